@@ -248,7 +248,7 @@ impl Pass<'_> {
     fn groups(&self, sources: &[Arc<Segment>]) -> Result<Vec<std::ops::Range<usize>>> {
         let mut sizes = Vec::with_capacity(sources.len());
         for segment in sources {
-            let (offsets, times) = segment.with_indexes(|indexes| indexes.entry_counts())?;
+            let (offsets, times) = segment.with_indexes(|indexes| Ok(indexes.entry_counts()))?;
             sizes.push(SegmentSize {
                 base: segment.base_offset(),
                 log_bytes: segment.size_bytes(),

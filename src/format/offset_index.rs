@@ -27,6 +27,7 @@ impl OffsetEntry {
 
     /// Entry number `index` of `bytes`, whatever it says: a damaged one may lie below the base.
     #[must_use]
+    #[inline]
     pub fn decode(bytes: &[u8], index: usize, base: Offset) -> Option<Self> {
         let at = index.checked_mul(ENTRY_BYTES)?;
         let relative = u32_at(bytes, at)?.cast_signed();

@@ -29,6 +29,7 @@ impl TimeEntry {
 
     /// Entry number `index` of `bytes`, whatever it says.
     #[must_use]
+    #[inline]
     pub fn decode(bytes: &[u8], index: usize, base: Offset) -> Option<Self> {
         let at = index.checked_mul(ENTRY_BYTES)?;
         let relative = u32_at(bytes, at + 8)?.cast_signed();

@@ -17,7 +17,7 @@ enum Inner {
 }
 
 impl Mapping {
-    /// Memory of the program's own: what file systems without mappings give.
+    /// Memory of the program's own: what a simulated file system gives.
     #[must_use]
     pub fn from_bytes(bytes: Vec<u8>) -> Self {
         Self(Inner::Heap(bytes.into()))

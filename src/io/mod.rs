@@ -143,8 +143,10 @@ pub trait File: Send + Sync + Debug {
     fn set_len(&self, len: u64) -> Result<()>;
     /// Makes content and length durable. After a failure the content must be taken for lost (hard-cases.md HC41).
     fn sync(&self) -> Result<()>;
-    /// The first `len` bytes as memory, for reading. The file must be that long at least.
-    fn map(&self, len: u64) -> Result<Mapping>;
+    /// The first `len` bytes as memory, for reading. The file must be that long at least. `None` where files are not mapped.
+    fn map(&self, _len: u64) -> Result<Option<Mapping>> {
+        Ok(None)
+    }
     /// A stretch of the file as memory and, where there are descriptors, as a region of one. Both stay as they are, whatever
     /// becomes of this file and its name; [`Self::set_len`] must not cut below it ([`Self::is_pinned_behind`]). A stretch that
     /// the file does not have is CORRUPT_MESSAGE.

@@ -14,8 +14,8 @@ use std::sync::Arc;
 use parking_lot::{Mutex, RwLock};
 
 use super::{
-    Clock, DirEntry, EntryKind, File, FileIdentity, FileLock, FileSystem, Mapping, OpenMode,
-    PinMemory, PinnedBytes, Stat, SystemClock,
+    Clock, DirEntry, EntryKind, File, FileIdentity, FileLock, FileSystem, OpenMode, PinMemory,
+    PinnedBytes, Stat, SystemClock,
 };
 use crate::error::{Error, Result};
 use crate::types::{TimestampMs, to_usize};
@@ -445,13 +445,6 @@ impl File for OverlayFile {
 
     fn sync(&self) -> Result<()> {
         Ok(())
-    }
-
-    fn map(&self, len: u64) -> Result<Mapping> {
-        let mut bytes = vec![0; to_usize(len)];
-        let read = self.read_at(&mut bytes, 0)?;
-        bytes.truncate(read);
-        Ok(Mapping::from_bytes(bytes))
     }
 
     fn pin(&self, range: Range<u64>, memory: PinMemory) -> Result<PinnedBytes> {

@@ -392,7 +392,7 @@ impl File for PooledFile {
         handle.file.sync()
     }
 
-    fn map(&self, len: u64) -> Result<Mapping> {
+    fn map(&self, len: u64) -> Result<Option<Mapping>> {
         self.handle()?.file.map(len)
     }
 

@@ -130,9 +130,9 @@ impl File for RealFile {
             .map_err(|e| Error::from_sync(&self.path, &e))
     }
 
-    fn map(&self, len: u64) -> Result<Mapping> {
+    fn map(&self, len: u64) -> Result<Option<Mapping>> {
         if len == 0 {
-            return Ok(Mapping::from_bytes(Vec::new()));
+            return Ok(Some(Mapping::from_bytes(Vec::new())));
         }
         // SAFETY: the mapping is read-only and not longer than the file, which `map` requires of its caller. klog
         // itself never cuts a file that is mapped; readers check the length before they touch a mapping of a file that
@@ -143,7 +143,7 @@ impl File for RealFile {
                 .len(to_usize(len))
                 .map(&self.file)
         };
-        map.map(Mapping::from_mmap)
+        map.map(|map| Some(Mapping::from_mmap(map)))
             .map_err(|e| Error::from_io("map", &self.path, &e))
     }
 
@@ -498,8 +498,8 @@ mod tests {
         let file = RealFs
             .open(&dir.path().join("a"), OpenMode::Create)
             .unwrap();
-        assert!(file.map(0).unwrap().is_empty());
+        assert!(file.map(0).unwrap().unwrap().is_empty());
         file.write_at(b"hello", 0).unwrap();
-        assert_eq!(&*file.map(4).unwrap(), b"hell");
+        assert_eq!(&*file.map(4).unwrap().unwrap(), b"hell");
     }
 }

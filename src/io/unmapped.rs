@@ -1,4 +1,4 @@
-//! A file system whose files are not mapped: what would be a mapping is a copy that was read. For network file systems, and
+//! A file system whose files are not mapped: indexes are read page by page, a view is a copy. For network file systems, and
 //! for data that other processes may cut while it is looked at: touching a mapping behind the end of its file ends the
 //! process (hard-cases.md HC42 (b)).
 
@@ -7,8 +7,8 @@ use std::os::fd::RawFd;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::pin::{PinMemory, PinnedBytes, read_range};
-use super::{DirEntry, File, FileIdentity, FileLock, FileSystem, Mapping, OpenMode, Stat};
+use super::pin::{PinMemory, PinnedBytes};
+use super::{DirEntry, File, FileIdentity, FileLock, FileSystem, OpenMode, Stat};
 use crate::error::Result;
 use crate::types::TimestampMs;
 
@@ -40,6 +40,10 @@ impl File for UnmappedFile {
         self.0.len()
     }
 
+    fn written_from(&self, position: u64) -> Result<Option<u64>> {
+        self.0.written_from(position)
+    }
+
     fn identity(&self) -> Result<FileIdentity> {
         self.0.identity()
     }
@@ -54,10 +58,6 @@ impl File for UnmappedFile {
 
     fn sync(&self) -> Result<()> {
         self.0.sync()
-    }
-
-    fn map(&self, len: u64) -> Result<Mapping> {
-        read_range(&*self.0, 0..len).map(Mapping::from_bytes)
     }
 
     fn pin(&self, range: Range<u64>, _memory: PinMemory) -> Result<PinnedBytes> {
@@ -143,13 +143,13 @@ mod tests {
         let fs = UnmappedFs::new(Arc::new(RealFs));
         let file = fs.open(&path, OpenMode::Create).unwrap();
         file.write_at(&[7; 10_000], 0).unwrap();
-        let map = file.map(10_000).unwrap();
+        assert!(file.map(10_000).unwrap().is_none());
         let pinned = file.pin(0..10_000, PinMemory::Mapped).unwrap();
         RealFs
             .open(&path, OpenMode::ReadWrite)
             .unwrap()
             .set_len(0)
             .unwrap();
-        assert_eq!((map[9_999], pinned[9_999]), (7, 7));
+        assert_eq!(pinned[9_999], 7);
     }
 }

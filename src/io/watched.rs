@@ -149,7 +149,7 @@ impl File for WatchedFile {
         self.base.sync()
     }
 
-    fn map(&self, len: u64) -> Result<Mapping> {
+    fn map(&self, len: u64) -> Result<Option<Mapping>> {
         self.tell(FileOperation::Map)?;
         self.base.map(len)
     }

@@ -2,6 +2,40 @@
 
 use once_cell::race::OnceBox;
 
+use crate::format::offset_index::floor;
+
+/// The entries next to a place in an index: all that a search has to tell.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Around<T> {
+    pub(super) before: Option<T>,
+    pub(super) at: Option<T>,
+    pub(super) behind: Option<T>,
+}
+
+impl<T: Copy> Around<T> {
+    /// The place behind the first entries, of which `is_before` holds.
+    pub(super) fn within(entries: &[T], is_before: impl Fn(&T) -> bool) -> Self {
+        let place = entries.partition_point(is_before);
+        Self::of(place, |i| entries.get(i).copied())
+    }
+
+    fn of(place: usize, entry: impl Fn(usize) -> Option<T>) -> Self {
+        Self {
+            before: place.checked_sub(1).and_then(&entry),
+            at: entry(place),
+            behind: entry(place + 1),
+        }
+    }
+
+    pub(super) fn decoded<E>(self, decode: impl Fn(&T) -> Option<E>) -> Around<E> {
+        Around {
+            before: self.before.as_ref().and_then(&decode),
+            at: self.at.as_ref().and_then(&decode),
+            behind: self.behind.as_ref().and_then(&decode),
+        }
+    }
+}
+
 /// A list that grows at its end. One thread adds, any number look meanwhile, without a lock.
 #[derive(Debug)]
 pub(super) struct Entries<T> {
@@ -27,6 +61,19 @@ impl<T: Copy> Entries<T> {
             None => self.loaded.get(i).copied(),
             Some(i) => self.added.get()?.get(i).copied(),
         }
+    }
+
+    /// The place behind the first entries, of which `is_before` holds. Those that are added meanwhile are not seen.
+    pub(super) fn around(&self, is_before: impl Fn(&T) -> bool) -> Around<T> {
+        let count = self.count();
+        if count == self.loaded.len() {
+            return Around::within(&self.loaded, is_before);
+        }
+        let last = floor(count, |i| {
+            self.get(i).is_some_and(|entry| is_before(&entry))
+        });
+        let place = last.map_or(0, |i| i + 1);
+        Around::of(place, |i| self.get(i).filter(|_| i < count))
     }
 
     pub(super) fn last(&self) -> Option<T> {
@@ -62,6 +109,11 @@ mod tests {
             assert!(entries.iter().eq(0..loaded + 100));
             assert!((0..loaded + 100).all(|n| entries.get(n) == Some(n)));
             assert_eq!(entries.get(loaded + 100), None);
+            let all: Vec<_> = entries.iter().collect();
+            for target in 0..loaded + 102 {
+                let is_before = |n: &usize| *n < target;
+                assert_eq!(entries.around(is_before), Around::within(&all, is_before));
+            }
         }
     }
 }

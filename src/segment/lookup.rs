@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use super::Segment;
-use super::index::{IndexView, Indexes, OffsetSurroundings};
+use super::index::{ClosedIndexes, IndexView, Indexes, OffsetSurroundings};
 use super::scan::{BatchScan, HEADERS_CHUNK_BYTES, Scanned, header_at};
 use crate::error::Result;
 use crate::format::batch::{BatchHeader, HEADER_BYTES};
@@ -25,12 +25,23 @@ pub struct BatchPosition {
 
 impl Segment {
     /// Looks into the indexes; those of a closed segment are opened and checked if this is the first time.
-    pub fn with_indexes<T>(&self, look: impl FnOnce(IndexView<'_>) -> Result<T>) -> Result<T> {
-        match &**self.indexes.load() {
-            Indexes::Growing(growing) => look(IndexView::Growing(growing)),
-            Indexes::Closed(cell) => look(IndexView::Closed(
-                cell.get_or_try_init(|| self.open_checked_indexes())?,
-            )),
+    pub fn with_indexes<T>(&self, look: impl Fn(IndexView<'_>) -> Result<T>) -> Result<T> {
+        let indexes = self.indexes.load();
+        let closed = match &**indexes {
+            Indexes::Growing(growing) => return look(IndexView::Growing(growing)),
+            Indexes::Closed(cell) => cell.get_or_try_init(|| self.open_checked_indexes())?,
+        };
+        match look(IndexView::Closed(closed)) {
+            // Another process has removed or rewritten the files: the log tells the same.
+            Err(e) if e.is_changed_meanwhile() => {
+                let (offsets, times) = self.derive_indexes()?.encode();
+                let derived = ClosedIndexes::own(self.base_offset, offsets, times);
+                let answer = look(IndexView::Closed(&derived));
+                let derived = Arc::new(Indexes::Closed(derived.into()));
+                self.indexes.compare_and_swap(&indexes, derived);
+                answer
+            }
+            answer => answer,
         }
     }
 

@@ -11,6 +11,7 @@
 mod entries;
 mod follow;
 mod index;
+mod index_file;
 mod lookup;
 mod open;
 mod recover;

@@ -12,7 +12,8 @@ use arc_swap::ArcSwap;
 use once_cell::sync::OnceCell;
 use parking_lot::Mutex;
 
-use super::index::{ClosedIndexes, GrowingIndexes, Indexes, TimeRoom};
+use super::index::{ClosedIndexes, GrowingIndexes, IndexView, Indexes, TimeRoom};
+use super::index_file::IndexFile;
 use super::scan::BatchScan;
 use super::time::MaxTimestamp;
 use super::write::{SegmentWriter, overwrite};
@@ -176,59 +177,55 @@ impl Segment {
         );
         let whole = offsets.len()? == offset_bytes.len() as u64;
         let extent = if whole { Extent::Whole } else { Extent::Ends };
-        Ok(if self.are_sane(&offset_bytes, &time_bytes, extent)? {
+        if !self.are_offsets_sane(&offset_bytes) || !self.are_times_sane(&time_bytes) {
+            return Ok(IndexFiles::Wrong);
+        }
+        let read = ClosedIndexes::own(self.base_offset, offset_bytes, time_bytes);
+        Ok(if self.agrees_with(&read, extent)? {
             IndexFiles::Sane
         } else {
             IndexFiles::Wrong
         })
     }
 
-    /// Whether indexes agree with themselves and with the log: the last offset entry leads to its batch, and so does the last
-    /// time entry, and an empty time index belongs to a log without timestamps.
-    fn are_sane(&self, offsets: &[u8], times: &[u8], extent: Extent) -> Result<bool> {
-        let size_bytes = self.size_bytes();
-        let end_offset_bound = Offset(
-            self.base_offset
-                .0
-                .saturating_add(i64::from(MAX_RELATIVE_OFFSET) + 1),
-        );
-        if !offset_index::is_sane(offsets, self.base_offset, size_bytes)
-            || !time_index::is_sane(times, self.base_offset, end_offset_bound)
-        {
-            return Ok(false);
-        }
-        let entry = |i| OffsetEntry::decode(offsets, i, self.base_offset);
-        if let Some(last) = (offsets.len() / offset_index::ENTRY_BYTES).checked_sub(1)
-            && let Some(entry_last) = entry(last)
-        {
-            let from = if extent == Extent::Whole {
-                last.checked_sub(1).and_then(entry)
-            } else {
-                Some(entry_last)
+    fn are_offsets_sane(&self, entries: &[u8]) -> bool {
+        offset_index::is_sane(entries, self.base_offset, self.size_bytes())
+    }
+
+    fn are_times_sane(&self, entries: &[u8]) -> bool {
+        let reach = i64::from(MAX_RELATIVE_OFFSET) + 1;
+        let end = Offset(self.base_offset.0.saturating_add(reach));
+        time_index::is_sane(entries, self.base_offset, end)
+    }
+
+    /// Whether indexes that are sane in themselves agree with the log: the last offset entry leads to its batch, and so does
+    /// the last time entry, and an empty time index belongs to a log without timestamps.
+    fn agrees_with(&self, indexes: &ClosedIndexes, extent: Extent) -> Result<bool> {
+        let indexes = IndexView::Closed(indexes);
+        if let Some(last) = indexes.last_offset()? {
+            let from = match extent {
+                Extent::Whole => indexes.search_offsets(|e| e.offset < last.offset)?.before,
+                Extent::Ends => Some(last),
             };
-            if !self.leads_to_its_batch(entry_last, from.map_or(0, |e| u64::from(e.position)))? {
+            if !self.leads_to_its_batch(last, from.map_or(0, |e| u64::from(e.position)))? {
                 return Ok(false);
             }
         }
-        let last = (times.len() / time_index::ENTRY_BYTES).checked_sub(1);
-        match last.and_then(|i| TimeEntry::decode(times, i, self.base_offset)) {
+        match indexes.last_time()? {
             None => Ok(!self
                 .first_batch_timestamp()?
                 .is_some_and(TimestampMs::is_some)),
             // Without the entries between, the way to the batch would be long.
             Some(_) if extent == Extent::Ends => Ok(true),
             Some(entry) => Ok(self
-                .header_of(offsets, entry.offset)?
+                .header_of(&indexes, entry.offset)?
                 .is_some_and(|h| h.max_timestamp == entry.timestamp)),
         }
     }
 
-    /// The header of the batch that holds `offset`, found by way of these bytes of an offset index.
-    fn header_of(&self, offsets: &[u8], offset: Offset) -> Result<Option<BatchHeader>> {
-        let entry = |i| OffsetEntry::decode(offsets, i, self.base_offset);
-        let len = offsets.len() / offset_index::ENTRY_BYTES;
-        let floor = offset_index::floor(len, |i| entry(i).is_some_and(|e| e.offset <= offset))
-            .and_then(entry);
+    /// The header of the batch that holds `offset`, found by way of these indexes.
+    fn header_of(&self, indexes: &IndexView<'_>, offset: Offset) -> Result<Option<BatchHeader>> {
+        let floor = indexes.floor_offset(offset)?;
         let from = floor.map_or(0, |e| u64::from(e.position));
         let mut scan = BatchScan::headers(Arc::clone(&self.file), from..self.size_bytes());
         loop {
@@ -274,12 +271,9 @@ impl Segment {
             self.path(SegmentFileKind::OffsetIndex),
             self.path(SegmentFileKind::TimeIndex),
         );
-        match ClosedIndexes::open(&*self.fs, self.base_offset, &offset_path, &time_path) {
-            Ok(opened) => {
-                if self.are_sane(opened.offset_bytes()?, opened.time_bytes()?, Extent::Whole)? {
-                    return Ok(opened);
-                }
-            }
+        match self.open_sane_indexes(&offset_path, &time_path) {
+            Ok(Some(opened)) if self.agrees_with(&opened, Extent::Whole)? => return Ok(opened),
+            Ok(_) => {}
             Err(e) if e.is_not_found() => {}
             Err(e) => return Err(e),
         }
@@ -288,6 +282,18 @@ impl Segment {
         let _ = overwrite(&*self.fs, &offset_path, &offsets)
             .and_then(|()| overwrite(&*self.fs, &time_path, &times));
         Ok(ClosedIndexes::own(self.base_offset, offsets, times))
+    }
+
+    /// Both files, if each is sane in itself.
+    fn open_sane_indexes(&self, offsets: &Path, times: &Path) -> Result<Option<ClosedIndexes>> {
+        let open = |path| self.fs.open(path, OpenMode::Read);
+        let offsets = IndexFile::open(open(offsets)?, |entries| self.are_offsets_sane(entries))?;
+        let times = IndexFile::open(open(times)?, |entries| self.are_times_sane(entries))?;
+        Ok(offsets.zip(times).map(|(offsets, times)| ClosedIndexes {
+            base_offset: self.base_offset,
+            offsets,
+            times,
+        }))
     }
 
     /// Makes the index files of a segment anew from its log (log.md 8.4). Nothing of the log is changed.
@@ -307,7 +313,7 @@ impl Segment {
 
     /// The entries that recovery would write, from the headers alone: to the first place that is no batch, or where
     /// offsets fall.
-    fn derive_indexes(&self) -> Result<GrowingIndexes> {
+    pub(super) fn derive_indexes(&self) -> Result<GrowingIndexes> {
         let capacity = IndexCapacity::of_bytes(self.options.index_bytes_max);
         let derived = GrowingIndexes::new(self.base_offset, capacity);
         let mut entries = EntriesDue::new(self.base_offset, self.options.index_interval_bytes);
@@ -338,13 +344,8 @@ impl Segment {
             Indexes::Growing(_) => None,
             Indexes::Closed(cell) => {
                 let checked = cell.get_or_try_init(|| self.open_checked_indexes())?;
-                let (offsets, times) = (checked.offset_bytes()?, checked.time_bytes()?);
-                Some(GrowingIndexes::from_bytes(
-                    self.base_offset,
-                    capacity,
-                    offsets,
-                    times,
-                ))
+                let view = IndexView::Closed(checked);
+                Some(GrowingIndexes::below(capacity, Offset::MAX, &view)?)
             }
         };
         let files_are_current = growing.is_some();

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use super::index::{GrowingIndexes, Indexes};
+use super::index::{GrowingIndexes, IndexView, Indexes};
 use super::scan::BatchScan;
 use super::time::MaxTimestamp;
 use super::write::SegmentWriter;
@@ -47,9 +47,7 @@ impl Segment {
             .position_of(target, self.size_bytes())?
             .unwrap_or(self.size_bytes());
         let capacity = IndexCapacity::of_bytes(self.options.index_bytes_max);
-        let indexes = self.with_indexes(|view| {
-            GrowingIndexes::below(self.base_offset, capacity, target, &view)
-        })?;
+        let indexes = self.with_indexes(|view| GrowingIndexes::below(capacity, target, &view))?;
         let mut max_timestamp = self.max_timestamp()?;
         if max_timestamp.timestamp.is_some() {
             max_timestamp = self.max_timestamp_below(size_bytes, &indexes)?;
@@ -75,8 +73,8 @@ impl Segment {
                 offset: entry.offset,
             },
         );
-        let position = indexes
-            .floor_offset(max.offset)
+        let position = IndexView::Growing(indexes)
+            .floor_offset(max.offset)?
             .map_or(0, |entry| u64::from(entry.position));
         let mut scan = BatchScan::headers(Arc::clone(&self.file), position..end);
         while let Some(scanned) = scan.next_batch()? {

@@ -541,11 +541,11 @@ impl File for SimFile {
         Ok(())
     }
 
-    fn map(&self, len: u64) -> Result<Mapping> {
+    fn map(&self, len: u64) -> Result<Option<Mapping>> {
         let shared = self.fs.shared.lock();
         let content = shared.disk.content(self.ino);
         let len = to_usize(len).min(content.len());
-        Ok(Mapping::from_bytes(content[..len].to_vec()))
+        Ok(Some(Mapping::from_bytes(content[..len].to_vec())))
     }
 
     fn is_pinned_behind(&self, len: u64) -> Result<bool> {

@@ -131,3 +131,25 @@ fn among_small_batches_a_look_up_takes_one_read() {
         assert_eq!(disk.counts().reads - before, 1);
     }
 }
+
+#[test]
+fn without_mappings_an_index_that_its_owner_rewrites_misleads_nobody() {
+    let (_, fs, dir) = sim();
+    let fs: Arc<dyn FileSystem> = Arc::new(crate::io::UnmappedFs::new(fs));
+    let mut w = writer(&fs, &dir, 0, options());
+    append(&mut w, &batches(&vec![(1, 500, 0, 50); 1000]));
+    let segment = close(w);
+    let before = offsets(&segment);
+    let path = segment.path(SegmentFileKind::OffsetIndex);
+    let index = fs.open(&path, OpenMode::ReadWrite).unwrap();
+    // In order in itself, and each entry points behind its batch.
+    for (i, pair) in before.windows(2).enumerate() {
+        let position = pair[1].1.to_be_bytes();
+        index.write_at(&position, 8 * i as u64 + 4).unwrap();
+    }
+    for offset in (0..1000).map(Offset) {
+        let found = segment.translate(offset, segment.size_bytes()).unwrap();
+        assert_eq!(found.map(|b| b.base_offset), Some(offset));
+    }
+    assert_eq!(offsets(&segment), before);
+}
