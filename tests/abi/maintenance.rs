@@ -180,14 +180,22 @@ fn a_thread_of_the_library_ticks_until_the_manager_is_closed() {
             .filter(|name| name.trim() == "klog-background")
             .count()
     };
-    let before = threads();
     let mut owner = klog_manager { id: 0 };
     ok(|e| klog_manager_open(&raw const options, &raw mut owner, e));
     let t = log(owner, "t");
     ok(|e| klog_append_one(t, null(), 0, null(), 0, NOW, null_mut(), e));
-    assert!(threads() > before);
+    // A thread gives itself its name, and the system lists it a moment longer than it takes to join it. Those of
+    // other tests end meanwhile.
+    let becomes = |count| {
+        let deadline = klog::io::Deadline::within(std::time::Duration::from_secs(30));
+        while threads() != count {
+            assert!(!deadline.has_passed(), "{} threads, not {count}", threads());
+            std::thread::yield_now();
+        }
+    };
+    becomes(1);
     close(owner);
-    assert_eq!(threads(), before);
+    becomes(0);
     close(manager(root.path()));
 }
 
