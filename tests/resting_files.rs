@@ -216,3 +216,41 @@ fn a_file_that_was_replaced_while_it_rested_is_not_read_as_the_old_one() {
     log.flush().unwrap();
     assert!(manager.dirs()[0].failure.is_none());
 }
+
+/// Whoever holds the segments, as each of these calls does while it works, can read them on.
+#[test]
+fn segments_that_are_put_out_of_use_keep_no_descriptors() {
+    let ways: [fn(&Manager, &Arc<Log>); 3] = [
+        |manager, log| {
+            assert!(
+                manager
+                    .clean(log, &CleanOptions::default())
+                    .unwrap()
+                    .is_some()
+            )
+        },
+        |manager, log| assert!(manager.truncate_to(log, Offset(1)).is_ok()),
+        |manager, log| manager.truncate_fully(log, Offset(0), None).unwrap(),
+    ];
+    for way in ways {
+        let home = Home::new()
+            .set("cleanup.policy", "compact")
+            .set_broker("klog.max.open.files", 16);
+        let manager = home.open();
+        let log = t0(&manager);
+        for _ in 0..100 {
+            append(&log, &[rec(NOW, "k", "v")]);
+            log.roll().unwrap();
+        }
+        let held = log.segment_list();
+        way(&manager, &log);
+        assert!(log.segment_list().len() <= 2);
+        assert!(open_files(&home.dir).len() <= 16);
+        for segment in &held[2..100] {
+            assert_eq!(
+                segment.read_next_offset().unwrap(),
+                segment.base_offset().next()
+            );
+        }
+    }
+}

@@ -1,8 +1,8 @@
 //! Many files over few descriptors: files that are in use are closed when others are wanted, and opened again when they are.
 //!
 //! What was written to a file is synced before it is closed: the system tells a failed write-back to descriptors that are
-//! open, and a later sync must not be told that all is well. A file whose name goes keeps its descriptor: it could not be
-//! opened again.
+//! open, and a later sync must not be told that all is well. A file that is renamed is known by its new name. One whose name
+//! goes keeps its descriptor: it could not be opened again.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ffi::{OsStr, OsString};
@@ -168,6 +168,8 @@ impl Pool {
             .in_use
             .entry(PathBuf::clone(&slot.path.load()).into_os_string())
             .or_default();
+        // Mostly one uses a name.
+        slots.reserve_exact(1);
         slots.push(Arc::downgrade(slot));
     }
 
@@ -275,13 +277,18 @@ impl State {
     /// From now on the files that were taken out are below another directory.
     fn put_below(&mut self, dir: &Path, files: Vec<(PathBuf, Vec<Weak<Slot>>)>) {
         for (within, slots) in files {
-            let path = Arc::new(dir.join(within));
-            for slot in slots.iter().filter_map(Weak::upgrade) {
-                slot.path.store(Arc::clone(&path));
-            }
-            let known = self.in_use.entry(path.as_os_str().to_owned()).or_default();
-            known.extend(slots);
+            self.put(dir.join(within), slots);
         }
+    }
+
+    /// From now on a file that was taken out has this name.
+    fn put(&mut self, path: PathBuf, slots: Vec<Weak<Slot>>) {
+        let path = Arc::new(path);
+        for slot in slots.iter().filter_map(Weak::upgrade) {
+            slot.path.store(Arc::clone(&path));
+        }
+        let known = self.in_use.entry(path.as_os_str().to_owned()).or_default();
+        known.extend(slots);
     }
 
     /// A file is no longer in use by its name.
@@ -471,11 +478,13 @@ impl FileSystem for PooledFs {
     }
 
     fn rename(&self, from: &Path, to: &Path) -> Result<()> {
-        self.pin(from)?;
         self.pin(to)?;
-        // With the lock: nobody opens a file below by the old name when that is gone.
+        // With the lock: nobody opens a file by the old name when that is gone.
         let mut state = self.pool.state.lock();
         self.inner.rename(from, to)?;
+        if let Some(slots) = state.in_use.remove(from.as_os_str()) {
+            state.put(to.to_path_buf(), slots);
+        }
         let below = state.take_below(from);
         state.put_below(to, below);
         Ok(())

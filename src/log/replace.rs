@@ -11,6 +11,7 @@
 //!
 //! Who reads an old segment goes on reading it: its indexes are in memory and its file stays open.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -194,7 +195,8 @@ impl Log {
         new: &[Arc<Segment>],
         old: &[Arc<Segment>],
     ) -> Result<()> {
-        let is_old = |segment: &Arc<Segment>| old.iter().any(|o| Arc::ptr_eq(o, segment));
+        let old_bases: BTreeSet<Offset> = old.iter().map(|old| old.base_offset()).collect();
+        let is_old = |segment: &Arc<Segment>| old_bases.contains(&segment.base_offset());
         let mut end = Offset::ZERO;
         for segment in new {
             end = end.max(segment.read_next_offset()?);
@@ -216,18 +218,10 @@ impl Log {
             // A load takes the last .swap files for all that there is to do, and what lies between two of them for old.
             self.fs.sync_dir(&self.dir())?;
         }
-        // Opened anew: the files have kept their descriptors through the renames, and would for ever.
-        let opened: Vec<Arc<Segment>> = new
-            .iter()
-            .map(|segment| {
-                self.reopened(segment)
-                    .unwrap_or_else(|_| Arc::clone(segment))
-            })
-            .collect();
         let list = self.segments();
         let kept = list.iter().filter(|segment| !is_old(segment)).cloned();
         self.segments
-            .store(Arc::new(SegmentList::new(kept.chain(opened))));
+            .store(Arc::new(SegmentList::new(kept.chain(new.iter().cloned()))));
         for segment in old {
             let base = segment.base_offset();
             if new.iter().all(|segment| segment.base_offset() != base) {
@@ -248,15 +242,5 @@ impl Log {
         self.fs
             .rename(&segment.path(SegmentFileKind::Log), &renamed)?;
         self.fs.sync_dir(&self.dir())
-    }
-
-    fn reopened(&self, segment: &Arc<Segment>) -> Result<Arc<Segment>> {
-        Segment::open(
-            &self.fs,
-            &self.dir(),
-            segment.base_offset(),
-            *segment.options(),
-            segment.created(),
-        )
     }
 }
