@@ -114,7 +114,7 @@ impl OverlayFs {
             content: RwLock::new(Content {
                 base_len: len,
                 len,
-                pages: BTreeMap::new(),
+                pages: Vec::new(),
                 changed: false,
                 modified,
             }),
@@ -142,7 +142,7 @@ impl FileSystem for OverlayFs {
                     content: RwLock::new(Content {
                         base_len: 0,
                         len: 0,
-                        pages: BTreeMap::new(),
+                        pages: Vec::new(),
                         changed: true,
                         modified: self.clock.now(),
                     }),
@@ -323,10 +323,18 @@ struct Content {
     /// How much of the base's beginning is still seen where no page covers it.
     base_len: u64,
     len: u64,
-    /// Changed pages by page number; bytes beyond `len` are zero.
-    pages: BTreeMap<u64, Box<[u8]>>,
+    /// Changed pages by rising page number; what one lacks at its end is zero. Most files here have a few bytes, and the
+    /// others are written front to back.
+    pages: Vec<(u64, Vec<u8>)>,
     changed: bool,
     modified: TimestampMs,
+}
+
+impl Content {
+    /// Where a page is among those that are changed, or would be.
+    fn find(&self, number: u64) -> std::result::Result<usize, usize> {
+        self.pages.binary_search_by_key(&number, |page| page.0)
+    }
 }
 
 impl OverlayFile {
@@ -370,9 +378,15 @@ impl File for OverlayFile {
             let at = position + done as u64;
             let in_page = to_usize(at % PAGE_BYTES);
             let n = (to_usize(PAGE_BYTES) - in_page).min(wanted - done);
-            match content.pages.get(&(at / PAGE_BYTES)) {
-                Some(page) => buf[done..done + n].copy_from_slice(&page[in_page..in_page + n]),
-                None => self.read_base(content.base_len, &mut buf[done..done + n], at)?,
+            let part = &mut buf[done..done + n];
+            match content.find(at / PAGE_BYTES) {
+                Ok(i) => {
+                    let held = content.pages[i].1.get(in_page..).unwrap_or_default();
+                    let (from_page, beyond) = part.split_at_mut(held.len().min(n));
+                    from_page.copy_from_slice(&held[..from_page.len()]);
+                    beyond.fill(0);
+                }
+                Err(_) => self.read_base(content.base_len, part, at)?,
             }
             done += n;
         }
@@ -387,14 +401,24 @@ impl File for OverlayFile {
             let number = at / PAGE_BYTES;
             let in_page = to_usize(at % PAGE_BYTES);
             let n = (to_usize(PAGE_BYTES) - in_page).min(buf.len() - done);
-            if !content.pages.contains_key(&number) {
-                let mut page = vec![0; to_usize(PAGE_BYTES)].into_boxed_slice();
-                self.read_base(content.base_len, &mut page, number * PAGE_BYTES)?;
-                content.pages.insert(number, page);
-            }
-            if let Some(page) = content.pages.get_mut(&number) {
-                page[in_page..in_page + n].copy_from_slice(&buf[done..done + n]);
-            }
+            let i = match content.find(number) {
+                Ok(i) => i,
+                Err(i) => {
+                    let of_base = content.base_len.saturating_sub(number * PAGE_BYTES);
+                    let mut page = vec![0; to_usize(of_base.min(PAGE_BYTES))];
+                    self.read_base(content.base_len, &mut page, number * PAGE_BYTES)?;
+                    if content.pages.is_empty() {
+                        content.pages.reserve_exact(1);
+                    }
+                    content.pages.insert(i, (number, page));
+                    i
+                }
+            };
+            let page = &mut content.pages[i].1;
+            let missing = (in_page + n).saturating_sub(page.len());
+            page.reserve_exact(missing);
+            page.resize(page.len() + missing, 0);
+            page[in_page..in_page + n].copy_from_slice(&buf[done..done + n]);
             done += n;
         }
         content.len = content.len.max(position + buf.len() as u64);
@@ -432,9 +456,11 @@ impl File for OverlayFile {
         }
         if len < content.len {
             content.base_len = content.base_len.min(len);
-            content.pages.split_off(&len.div_ceil(PAGE_BYTES));
-            if let Some(page) = content.pages.get_mut(&(len / PAGE_BYTES)) {
-                page[to_usize(len % PAGE_BYTES)..].fill(0);
+            content
+                .pages
+                .retain(|page| page.0 < len.div_ceil(PAGE_BYTES));
+            if let Ok(i) = content.find(len / PAGE_BYTES) {
+                content.pages[i].1.truncate(to_usize(len % PAGE_BYTES));
             }
         }
         content.len = len;

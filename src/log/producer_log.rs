@@ -4,11 +4,12 @@
 //! before anything relies on it; one that is damaged is removed, and an older one or the log itself has the state.
 
 use std::collections::{BTreeSet, HashMap};
+use std::ops::Bound;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::report::{FindingKind, LoadNotes};
-use super::segments::SegmentList;
+use super::segments;
 use crate::error::Result;
 use crate::format::batch::{Batch, BatchHeader};
 use crate::format::control::{self, ControlBatch};
@@ -200,10 +201,11 @@ impl ProducerLog {
 
     /// As [`Self::remove_strays`], of those that are known.
     pub(super) fn remove_known_strays(&mut self, segment_bases: &[Offset]) -> Result<()> {
+        debug_assert!(segment_bases.is_sorted());
         let strays: Vec<Offset> = self
             .snapshots
             .iter()
-            .filter(|o| !segment_bases.contains(o))
+            .filter(|o| segment_bases.binary_search(o).is_err())
             .copied()
             .collect();
         let newest_base = segment_bases.iter().max();
@@ -231,18 +233,13 @@ impl ProducerLog {
     /// (state.md 6.5-6.7). Snapshots are written at the last two segment bases and at the end.
     pub(super) fn rebuild(
         &mut self,
-        segments: &SegmentList,
+        segments: &[Arc<Segment>],
         range: RebuildRange,
         shutdown: Shutdown,
         notes: &mut LoadNotes,
     ) -> Result<()> {
-        let last_base = segments.last().map(|s| s.base_offset());
-        let mut snapshot_at = [
-            last_base
-                .and_then(|base| segments.below(base))
-                .map(|s| s.base_offset()),
-            last_base,
-        ];
+        let base_from_last = |n| segments.iter().nth_back(n).map(|s| s.base_offset());
+        let mut snapshot_at = [base_from_last(1), base_from_last(0)];
         // Without any snapshot Kafka believes a clean shutdown to mean that there were no producers, and writes empty
         // snapshots from the very start. The same files are written here, with what the log says (D49).
         let believed_empty = self.snapshots.is_empty() && shutdown == Shutdown::Clean;
@@ -274,12 +271,12 @@ impl ProducerLog {
     }
 
     fn drop_out_of_range(&mut self, range: RebuildRange) -> Result<()> {
-        let out: Vec<Offset> = self
+        let last_kept = range.end.max(range.log_start);
+        let below = self.snapshots.range(..=range.log_start);
+        let above = self
             .snapshots
-            .iter()
-            .filter(|&&o| o > range.end || o <= range.log_start)
-            .copied()
-            .collect();
+            .range((Bound::Excluded(last_kept), Bound::Unbounded));
+        let out: Vec<Offset> = below.chain(above).copied().collect();
         out.into_iter().try_for_each(|offset| self.remove(offset))
     }
 
@@ -335,13 +332,14 @@ impl ProducerLog {
 
     fn replay(
         &mut self,
-        segments: &SegmentList,
+        segments: &[Arc<Segment>],
         range: RebuildRange,
         snapshot_at: &[Option<Offset>; 2],
         notes: &mut LoadNotes,
     ) -> Result<()> {
-        let holds_end = segments.floor(range.end).map(|s| s.base_offset());
-        for segment in segments.range(self.map_end, range.end) {
+        let above = segments.partition_point(|s| s.base_offset() <= range.end);
+        let holds_end = above.checked_sub(1).map(|i| segments[i].base_offset());
+        for segment in segments::range(segments, self.map_end, range.end) {
             let base = segment.base_offset();
             let start = base.max(self.map_end).max(range.log_start);
             self.map_end = start;

@@ -88,11 +88,23 @@ pub struct LoadNotes {
     pub bytes_truncated: u64,
     /// Segments whose indexes were made anew, those of recovered segments not counted.
     pub indexes_rebuilt: u64,
+    /// How many findings were of things left alone.
+    ignored: u64,
 }
+
+/// Of things left alone so many are told: each batch of a log may be one.
+const IGNORED_TOLD_MAX: u64 = 1000;
 
 impl LoadNotes {
     /// Adds a finding.
     pub fn note(&mut self, kind: FindingKind, text: impl Into<String>) {
-        self.notes.push((kind, text.into()));
+        self.ignored += u64::from(kind == FindingKind::Ignored);
+        if kind != FindingKind::Ignored || self.ignored <= IGNORED_TOLD_MAX {
+            self.notes.push((kind, text.into()));
+        } else if self.ignored == IGNORED_TOLD_MAX + 1 {
+            let more =
+                format!("more than these {IGNORED_TOLD_MAX} was left alone, and is not told");
+            self.notes.push((kind, more));
+        }
     }
 }

@@ -61,6 +61,12 @@ impl SegmentList {
         self.0.segments.iter()
     }
 
+    /// All, rising.
+    #[must_use]
+    pub fn as_slice(&self) -> &[Arc<Segment>] {
+        &self.0.segments
+    }
+
     /// The one with the lowest base.
     #[must_use]
     pub fn first(&self) -> Option<&Arc<Segment>> {
@@ -92,26 +98,10 @@ impl SegmentList {
         self.from_floor(offset).first()
     }
 
-    /// The segment with the greatest base below `offset`.
-    #[must_use]
-    pub fn below(&self, offset: Offset) -> Option<&Arc<Segment>> {
-        self.0
-            .segments
-            .partition_point(|s| s.base_offset() < offset)
-            .checked_sub(1)
-            .and_then(|i| self.0.segments.get(i))
-    }
-
     /// Segments that may hold offsets of `[from, to)`: from the floor of `from`, or the first, up to bases below `to`.
     #[must_use]
     pub fn range(&self, from: Offset, to: Offset) -> &[Arc<Segment>] {
-        let start = self
-            .0
-            .segments
-            .partition_point(|s| s.base_offset() <= from)
-            .saturating_sub(1);
-        let end = self.0.segments.partition_point(|s| s.base_offset() < to);
-        self.0.segments.get(start..end).unwrap_or_default()
+        range(self.as_slice(), from, to)
     }
 
     /// The first one whose time is `target` or later ([`Segment::largest_timestamp`]). None is looked at twice, and none behind
@@ -164,6 +154,15 @@ impl SegmentList {
                 .collect(),
         )
     }
+}
+
+/// [`SegmentList::range`] of segments that rise and are no list yet.
+pub(super) fn range(segments: &[Arc<Segment>], from: Offset, to: Offset) -> &[Arc<Segment>] {
+    let above = segments.partition_point(|s| s.base_offset() <= from);
+    let end = segments.partition_point(|s| s.base_offset() < to);
+    segments
+        .get(above.saturating_sub(1)..end)
+        .unwrap_or_default()
 }
 
 impl<'a> IntoIterator for &'a SegmentList {

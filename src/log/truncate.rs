@@ -196,9 +196,12 @@ impl Log {
             now: self.clock.now(),
         };
         let mut notes = LoadNotes::default();
-        writer
-            .producers
-            .rebuild(&self.segments(), range, Shutdown::Unclean, &mut notes)?;
+        writer.producers.rebuild(
+            self.segments().as_slice(),
+            range,
+            Shutdown::Unclean,
+            &mut notes,
+        )?;
         let high_watermark = writer.high_watermark;
         writer.settle_at(high_watermark);
         self.publish(writer);

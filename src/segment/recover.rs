@@ -15,6 +15,9 @@ use crate::format::batch::{Batch, BatchHeader};
 use crate::format::control;
 use crate::format::txn_index::AbortedTxn;
 
+/// How many entries of a transaction index are written at a time.
+const ABORTED_AT_ONCE: usize = 4096;
+
 /// What the log that a segment belongs to learns from its batches.
 pub trait RecoverySink {
     /// A valid batch, in order; a control batch of a producer comes with its bytes. An aborted transaction that ends with
@@ -129,8 +132,8 @@ impl Segment {
         self.size_bytes
             .store(verified.valid_bytes, Ordering::SeqCst);
         self.reset_txn_index()?;
-        for txn in aborted {
-            self.append_aborted(txn)?;
+        for txns in aborted.chunks(ABORTED_AT_ONCE) {
+            self.append_all_aborted(txns)?;
         }
         *self.max_timestamp.lock() = Some(verified.max_timestamp);
         self.indexes.store(Arc::new(verified.indexes));

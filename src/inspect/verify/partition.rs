@@ -45,7 +45,7 @@ pub(super) fn check(
             let path = path_of(dir, *base, *kind);
             if *kind == SegmentFileKind::Snapshot {
                 small_files::producers(fs, &path, report)?;
-            } else if !bases.contains(base) {
+            } else if !kinds.contains(&SegmentFileKind::Log) {
                 report.damage(&path, None, "an index without its log", MISSING);
             }
         }

@@ -9,6 +9,7 @@ mod ahead;
 mod entries;
 mod leftovers;
 mod progress;
+mod sink;
 mod split;
 mod threads;
 
@@ -26,20 +27,17 @@ use super::segments::SegmentList;
 use super::watermark::HighWatermark;
 use crate::config::LogConfig;
 use crate::error::{ErrorKind, Result};
-use crate::format::batch::{Batch, BatchHeader};
 use crate::format::epoch_checkpoint;
 use crate::format::names::{FileState, SegmentFile, SegmentFileKind};
-use crate::format::txn_index::AbortedTxn;
 use crate::format::uuid::Uuid;
 use crate::io::{Clock, FileSystem};
-use crate::segment::{
-    BatchScan, IndexFiles, RecoverySink, Segment, SegmentOptions, SegmentWriter, rename_files,
-};
+use crate::segment::{BatchScan, IndexFiles, Segment, SegmentOptions, SegmentWriter, rename_files};
 use crate::state::epochs::EpochCache;
 use crate::types::{Offset, TimestampMs};
 use ahead::{Ahead, ReadAhead};
 pub(super) use entries::list_segment_files;
 use entries::{note_foreign_entries, read_topic_id, segment_files};
+use sink::Sink;
 
 pub use progress::RecoveryProgress;
 
@@ -219,7 +217,10 @@ impl Loader<'_> {
             .map(|f| f.offset)
             .collect();
         let mut changed = false;
-        for orphan in files.iter().filter(|f| !logs.contains(&f.offset)) {
+        for orphan in files
+            .iter()
+            .filter(|f| logs.binary_search(&f.offset).is_err())
+        {
             self.notes.note(
                 FindingKind::Repaired,
                 format!("removed {}: it has no .log file", orphan.name()),
@@ -303,7 +304,7 @@ impl Loader<'_> {
             end: base,
             now: self.now,
         };
-        producers.rebuild(&self.list(), range, Shutdown::Unclean, &mut self.notes)?;
+        producers.rebuild(&self.segments, range, Shutdown::Unclean, &mut self.notes)?;
         let progress = self.options.progress.as_deref();
         let mut sink = Sink {
             producers: &mut producers,
@@ -486,10 +487,9 @@ impl Loader<'_> {
                     if let Some(progress) = &self.options.progress {
                         progress.segment_done();
                     }
-                    self.segments
-                        .retain(|s| s.base_offset() != behind.base_offset());
                     *changed = true;
                 }
+                self.segments.retain(|s| s.base_offset() <= base);
                 self.fs.sync_dir(self.dir)?;
             }
             finish_recovered(&mut writer)?;
@@ -596,7 +596,12 @@ impl Loader<'_> {
             end,
             now: self.now,
         };
-        producers.rebuild(&segments, range, self.options.shutdown, &mut self.notes)?;
+        producers.rebuild(
+            segments.as_slice(),
+            range,
+            self.options.shutdown,
+            &mut self.notes,
+        )?;
         if self.options.new_name.is_none() {
             // Of thousands of logs few are used soon.
             segments.iter().for_each(|segment| segment.file().rest());
@@ -632,40 +637,6 @@ pub(super) fn segment_options(config: &LogConfig) -> SegmentOptions {
     SegmentOptions {
         index_interval_bytes: u64::from(config.index_interval_bytes),
         index_bytes_max: u64::from(config.segment_index_bytes),
-    }
-}
-
-/// What recovery tells the log.
-struct Sink<'a> {
-    producers: &'a mut ProducerLog,
-    epochs: &'a mut EpochCache,
-    notes: &'a mut LoadNotes,
-    progress: Option<&'a dyn RecoveryProgress>,
-}
-
-impl RecoverySink for Sink<'_> {
-    fn batch(
-        &mut self,
-        header: &BatchHeader,
-        control: Option<&Batch<'_>>,
-    ) -> Result<Option<AbortedTxn>> {
-        if let Some(progress) = self.progress {
-            progress.has_read(u64::from(header.size_bytes));
-        }
-        if header.is_v2() {
-            let _ = self
-                .epochs
-                .assign_recovered(header.leader_epoch, header.base_offset);
-        }
-        let completed = self.producers.apply(header, control, self.notes);
-        Ok(completed
-            .filter(|(txn, _)| txn.is_aborted)
-            .map(|(txn, last_stable_offset)| AbortedTxn {
-                producer_id: txn.producer_id,
-                first_offset: txn.first_offset,
-                last_offset: txn.last_offset,
-                last_stable_offset,
-            }))
     }
 }
 
