@@ -62,9 +62,8 @@ pub fn copy(
     only: &[TopicPartition],
     config: &Arc<Resolved>,
 ) -> Result<(Vec<Copied>, Vec<Finding>)> {
-    super::ensure_is_dir(&**fs, source)?;
     let from = Manager::open(ManagerOptions {
-        fs: Arc::clone(fs),
+        fs: super::narrowed(fs, source, only)?,
         access: Access::ReadOnly,
         ..ManagerOptions::new(vec![source.to_path_buf()], Arc::clone(config))
     })?;
@@ -105,6 +104,8 @@ pub fn copy(
         }
     }
     let mut findings = from.report().to_vec();
+    // The copy needs as many descriptors, and as much memory.
+    drop(from);
     // Opening takes it anew.
     drop(lock);
     let copy = Manager::open(ManagerOptions {
@@ -213,7 +214,8 @@ fn copy_segments(fs: &dyn FileSystem, log: &Log, to: &Path, total: &mut Travelle
         let Some(file) = SegmentFile::parse(&entry.name) else {
             continue;
         };
-        let is_old = !listed.contains(&file.offset) && file.kind != SegmentFileKind::Snapshot;
+        let is_old =
+            listed.binary_search(&file.offset).is_err() && file.kind != SegmentFileKind::Snapshot;
         if is_old || file.state != FileState::Live {
             remove_file_if_exists(fs, &to.join(&entry.name))?;
         }

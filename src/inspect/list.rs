@@ -53,7 +53,7 @@ pub fn list_logs(
     config: &Arc<Resolved>,
 ) -> Result<(Vec<LogLine>, Vec<Finding>)> {
     let clock: Arc<dyn Clock> = Arc::new(SystemClock);
-    let look = Look::at(base, &clock, dir, config)?;
+    let look = Look::at(base, &clock, dir, None, config)?;
     let lines = look.manager.logs().into_iter().map(|log| {
         let info = log.info();
         LogLine {

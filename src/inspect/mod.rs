@@ -28,7 +28,10 @@ use std::sync::Arc;
 
 use crate::config::Resolved;
 use crate::error::{Error, ErrorKind, Result};
-use crate::io::{Clock, EntryKind, FileSystem, ManualClock, OverlayFs};
+use crate::format::names::{DirKind, classify_dir};
+use crate::io::{
+    Clock, EntryKind, FileSystem, ManualClock, OverlayFs, PooledFs, ReadOnlyFs, default_max_open,
+};
 use crate::log::{Finding, FindingKind, Log};
 use crate::manager::{
     CleanOptions, CleanedLog, FailedLog, Manager, ManagerOptions, Pass, Retained,
@@ -45,15 +48,16 @@ struct Look {
 }
 
 impl Look {
-    /// Looks at `dir`. A live owner may remove files between our listing and our reading; then another look finds the
+    /// Looks at `dir`, or at one log of it. A live owner may remove files between our listing and our reading; then another look finds the
     /// directory in order.
     fn at(
         base: &Arc<dyn FileSystem>,
         clock: &Arc<dyn Clock>,
         dir: &Path,
+        only: Option<&TopicPartition>,
         config: &Arc<Resolved>,
     ) -> Result<Self> {
-        ensure_is_dir(&**base, dir)?;
+        let base = &narrowed(base, dir, only.map_or(&[], std::slice::from_ref))?;
         let mut looks = 0;
         loop {
             let look = Self::once(base, clock, dir, config)?;
@@ -71,7 +75,7 @@ impl Look {
         config: &Arc<Resolved>,
     ) -> Result<Self> {
         // What a load makes is as old as the clock says: at a stated time, a look at one directory always gives the same.
-        let fs = Arc::new(OverlayFs::with_clock(Arc::clone(base), Arc::clone(clock)));
+        let fs = Arc::new(OverlayFs::with_clock(pooled(base), Arc::clone(clock)));
         let options = ManagerOptions {
             fs: Arc::clone(&fs) as Arc<dyn FileSystem>,
             clock: Arc::clone(clock),
@@ -119,6 +123,32 @@ impl Look {
     }
 }
 
+/// A file system for reading in which `dir` has only these of its logs, or all if none is named: a question about one log costs
+/// nothing of the others, each of which a load beside a live broker would recover.
+pub fn narrowed(
+    base: &Arc<dyn FileSystem>,
+    dir: &Path,
+    only: &[TopicPartition],
+) -> Result<Arc<dyn FileSystem>> {
+    ensure_is_dir(&**base, dir)?;
+    if only.is_empty() {
+        return Ok(Arc::clone(base));
+    }
+    let names = base.list(dir)?.into_iter().map(|entry| entry.name);
+    let others = names.filter(|name| {
+        matches!(classify_dir(name), DirKind::Log(of) | DirKind::Future(of) if !only.contains(&of))
+    });
+    Ok(Arc::new(ReadOnlyFs::hiding(
+        Arc::clone(base),
+        others.collect(),
+    )))
+}
+
+/// What goes beneath an overlay: that keeps every file that it has seen, which may be more than a process has descriptors.
+fn pooled(base: &Arc<dyn FileSystem>) -> Arc<dyn FileSystem> {
+    Arc::new(PooledFs::new(Arc::clone(base), default_max_open()))
+}
+
 /// Asks a log of a directory, as a load would leave it; and what loading found of it. Nothing is written, no lock is taken.
 pub fn ask_log<T>(
     base: &Arc<dyn FileSystem>,
@@ -129,7 +159,7 @@ pub fn ask_log<T>(
 ) -> Result<(T, Vec<Finding>)> {
     // At time 0 no producer expires.
     let clock: Arc<dyn Clock> = Arc::new(ManualClock::new(TimestampMs(0)));
-    let look = Look::at(base, &clock, dir, config)?;
+    let look = Look::at(base, &clock, dir, Some(partition), config)?;
     let answer = ask(&*look.manager.log(partition)?)?;
     let mut findings = look.findings();
     findings.retain(|finding| finding.partition.as_ref().is_none_or(|p| p == partition));
@@ -147,7 +177,7 @@ pub fn ask_logs<T>(
     ask: impl Fn(&Log) -> Result<T>,
 ) -> Result<(Answers<T>, Vec<Finding>)> {
     let clock: Arc<dyn Clock> = Arc::new(ManualClock::new(TimestampMs(0)));
-    let look = Look::at(base, &clock, dir, config)?;
+    let look = Look::at(base, &clock, dir, None, config)?;
     let mut answers = Vec::new();
     for log in look.manager.logs() {
         answers.push((log.partition().clone(), ask(&log)?));
@@ -165,7 +195,7 @@ pub fn dry_retain(
     now: TimestampMs,
 ) -> Result<(Vec<Retained>, Vec<Finding>)> {
     let clock: Arc<dyn Clock> = Arc::new(ManualClock::new(now));
-    let look = Look::at(base, &clock, dir, config)?;
+    let look = Look::at(base, &clock, dir, only, config)?;
     let done = match only {
         Some(partition) => vec![
             look.manager
@@ -187,7 +217,7 @@ pub fn dry_clean(
     options: &CleanOptions<'_>,
 ) -> Result<(Vec<CleanedLog>, Vec<Finding>)> {
     let clock: Arc<dyn Clock> = Arc::new(ManualClock::new(now));
-    let look = Look::at(base, &clock, dir, config)?;
+    let look = Look::at(base, &clock, dir, only, config)?;
     let options = CleanOptions {
         pass: Some(Pass::DryRun),
         ..*options

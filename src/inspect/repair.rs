@@ -101,7 +101,7 @@ pub struct Repaired {
 /// What repairing `dir` would do. Writes nothing.
 pub fn plan(base: &Arc<dyn FileSystem>, dir: &Path, config: &Arc<Resolved>) -> Result<Plan> {
     let verdict = verify(&**base, dir, None)?;
-    let overlay = Arc::new(OverlayFs::new(Arc::clone(base)));
+    let overlay = Arc::new(OverlayFs::new(super::pooled(base)));
     if !verdict.is_damaged() {
         return Ok(Plan {
             verdict,

@@ -1,5 +1,7 @@
 //! Another file system for reading only: what would change it is refused, so that nothing above can.
 
+use std::collections::HashSet;
+use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -9,13 +11,22 @@ use crate::types::TimestampMs;
 
 /// A file system that reads from a base and answers READ_ONLY to every change.
 #[derive(Debug)]
-pub struct ReadOnlyFs(Arc<dyn FileSystem>);
+pub struct ReadOnlyFs {
+    base: Arc<dyn FileSystem>,
+    hidden: HashSet<OsString>,
+}
 
 impl ReadOnlyFs {
     /// Over another file system.
     #[must_use]
     pub fn new(base: Arc<dyn FileSystem>) -> Self {
-        Self(base)
+        Self::hiding(base, HashSet::new())
+    }
+
+    /// The same, whose listings leave these names out.
+    #[must_use]
+    pub fn hiding(base: Arc<dyn FileSystem>, hidden: HashSet<OsString>) -> Self {
+        Self { base, hidden }
     }
 }
 
@@ -34,7 +45,7 @@ impl FileSystem for ReadOnlyFs {
     fn open(&self, path: &Path, mode: OpenMode) -> Result<Arc<dyn File>> {
         match mode {
             // Who writes into a file that was opened so is refused by the system.
-            OpenMode::Read => self.0.open(path, mode),
+            OpenMode::Read => self.base.open(path, mode),
             OpenMode::ReadWrite | OpenMode::Create | OpenMode::Truncate => {
                 refused("open for writing", path)
             }
@@ -46,15 +57,17 @@ impl FileSystem for ReadOnlyFs {
     }
 
     fn list(&self, dir: &Path) -> Result<Vec<DirEntry>> {
-        self.0.list(dir)
+        let mut entries = self.base.list(dir)?;
+        entries.retain(|entry| !self.hidden.contains(&entry.name));
+        Ok(entries)
     }
 
     fn stat(&self, path: &Path) -> Result<Stat> {
-        self.0.stat(path)
+        self.base.stat(path)
     }
 
     fn canonicalize(&self, path: &Path) -> Result<PathBuf> {
-        self.0.canonicalize(path)
+        self.base.canonicalize(path)
     }
 
     fn rename(&self, from: &Path, _to: &Path) -> Result<()> {

@@ -108,6 +108,17 @@ pub(super) fn cleaning(
     };
     match manager.clean(log, &options) {
         Ok(pass) => {
+            if let Some(end) = pass
+                .as_ref()
+                .map(|pass| pass.end)
+                .filter(|&end| end < bound)
+            {
+                stat.clean = format!(
+                    "{}; what it saves is told of a first pass up to {end}, where a map of {} bytes is full (log.cleaner.dedupe.buffer.size)",
+                    stat.clean,
+                    manager.config().broker.cleaner.map_bytes_per_thread()
+                );
+            }
             stat.clean_saves = pass.map(|pass| {
                 let stats = pass.stats;
                 stats.read_bytes.saturating_sub(stats.written_bytes)

@@ -115,7 +115,7 @@ pub fn each(
     visit: &mut dyn FnMut(LogStat),
 ) -> Result<Vec<Finding>> {
     let clock: Arc<dyn Clock> = Arc::new(ManualClock::new(now));
-    let look = Look::at(base, &clock, dir, config)?;
+    let look = Look::at(base, &clock, dir, only, config)?;
     if let Some(partition) = only {
         visit(of_log(&look.manager, &look.manager.log(partition)?, now)?);
         let mut findings = look.findings();
