@@ -12,6 +12,7 @@
 #![allow(clippy::disallowed_methods)] // this is the place that the rule keeps free
 
 mod bell;
+mod ceiling;
 mod clock;
 mod deadline;
 mod eventfd;
@@ -39,6 +40,7 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::types::TimestampMs;
 
 pub use bell::{Bell, Heard};
+pub use ceiling::{Ceiling, LastWords};
 pub use clock::{Clock, ManualClock, Stopwatch, SystemClock};
 pub use deadline::Deadline;
 pub use eventfd::EventFd;

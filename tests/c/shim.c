@@ -66,3 +66,5 @@ int rename(const char *from, const char *to) { step(); return NEXT(rename)(from,
 int unlink(const char *path) { step(); return NEXT(unlink)(path); }
 int renameat2(int from_dir, const char *from, int to_dir, const char *to, unsigned flags) { step(); return NEXT(renameat2)(from_dir, from, to_dir, to, flags); }
 int mkdir(const char *path, mode_t mode) { step(); return NEXT(mkdir)(path, mode); }
+/* The command ends so when it would take too much memory: no destructor runs then. */
+void _exit(int status) { tell(); NEXT(_exit)(status); abort(); }

@@ -291,3 +291,9 @@ fn millions_of_headers_and_of_empty_batches_take_little_memory() {
     home.forget_marker();
     run_within(|_| PEAK_KIB / 2, &home, "empty batches");
 }
+
+/// A batch that fills a window of zstd, which the C library allocates.
+pub(super) fn filling_a_window() -> Vec<u8> {
+    const MANY: usize = 640_000;
+    around(&zstd(24, |out| feed_many(out, MANY)), 4, MANY as i32)
+}

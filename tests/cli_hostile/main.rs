@@ -15,6 +15,8 @@
 mod support;
 
 mod batches;
+mod bulk;
+mod ceiling;
 mod state;
 
 use std::fs::{self, File};
@@ -81,7 +83,13 @@ const SECONDS_MAX: u64 = 20;
 /// And when it waits for something that does not come.
 const WAITED_SECONDS_MAX: u64 = 300;
 
+/// What a shell has by default.
+const DESCRIPTORS_MAX: u64 = 1024;
+/// What a command names when it stops at its ceiling.
+const CEILING: &str = "KLOG_MAX_MEMORY_MB";
+
 /// Runs a command that takes no more than so much memory; its exit code and what it said on standard error.
+/// A limit above the usual one is told to the command.
 fn run(args: &[String], peak_kib: u64, what: &str) -> (Option<i32>, String) {
     static SHIM: OnceLock<(TempDir, PathBuf)> = OnceLock::new();
     let (_, shim) = SHIM.get_or_init(|| {
@@ -95,13 +103,14 @@ fn run(args: &[String], peak_kib: u64, what: &str) -> (Option<i32>, String) {
         .args([
             "-c",
             &format!(
-                "ulimit -t {SECONDS_MAX}; exec timeout {WAITED_SECONDS_MAX} env LD_PRELOAD=\"$SHIM\" \"$0\" \"$@\""
+                "ulimit -t {SECONDS_MAX} -n {DESCRIPTORS_MAX}; exec timeout {WAITED_SECONDS_MAX} env LD_PRELOAD=\"$SHIM\" \"$0\" \"$@\""
             ),
         ])
         .arg(binary())
         .args(args)
         .env("SHIM", shim)
         .env("KLOG_PEAK", &peak)
+        .envs((peak_kib > PEAK_KIB).then(|| (CEILING, (peak_kib / 1024).to_string())))
         .stdin(Stdio::null())
         .stdout(Stdio::piped())
         .stderr(File::create(&errors).unwrap())
@@ -115,7 +124,7 @@ fn run(args: &[String], peak_kib: u64, what: &str) -> (Option<i32>, String) {
     let mut bytes = Vec::new();
     File::open(&errors)
         .unwrap()
-        .take(10_000)
+        .take(OUTPUT_BYTES_MAX)
         .read_to_end(&mut bytes)
         .unwrap();
     let said = String::from_utf8_lossy(&bytes).into_owned();
@@ -133,9 +142,21 @@ fn run_all(home: &Home, what: &str) {
     run_within(|_| PEAK_KIB, home, what);
 }
 
-/// Every command on a directory, each within its own limit.
+/// Every command on a directory, each within its own limit and without meeting its ceiling.
 fn run_within(peak_kib: impl Fn(&str) -> u64, home: &Home, what: &str) {
-    for line in COMMANDS {
+    let stopped = stopped_of(&COMMANDS, peak_kib, home, what);
+    assert!(stopped.is_empty(), "{what}: {stopped:?} met the ceiling");
+}
+
+/// Runs commands on a directory, each within its own limit; those that stopped at their ceiling.
+fn stopped_of<'c>(
+    commands: &[&'c str],
+    peak_kib: impl Fn(&str) -> u64,
+    home: &Home,
+    what: &str,
+) -> Vec<&'c str> {
+    let mut stopped = Vec::new();
+    for &line in commands {
         let scratch = tree::scratch();
         let mut dir = home.dir.clone();
         if WRITING.iter().any(|name| line.starts_with(name)) {
@@ -151,6 +172,8 @@ fn run_within(peak_kib: impl Fn(&str) -> u64, home: &Home, what: &str) {
             .unwrap()
             .map(|entry| entry.unwrap().path())
             .map(|path| path.to_str().unwrap().to_owned())
+            // More do not fit one argument.
+            .take(1500)
             .collect();
         let args: Vec<String> = line
             .split(' ')
@@ -173,7 +196,13 @@ fn run_within(peak_kib: impl Fn(&str) -> u64, home: &Home, what: &str) {
                 || !said.is_empty(),
             "{what}: {line}"
         );
+        assert!(!said.contains("open files"), "{what}: {line}: {said}");
+        if said.contains(CEILING) {
+            assert_eq!(code, Some(1), "{what}: {line}");
+            stopped.push(line);
+        }
     }
+    stopped
 }
 
 /// A directory with a small log; `t-0/NAME` and `NAME` can be put beside it.
@@ -337,24 +366,9 @@ fn input_without_end_is_refused() {
         let line = format!(
             "(printf \"{feed}\"; head -c 300000000 /dev/zero | tr '\\0' x) | \"$0\" append \"$1\" t-0 --format={format}"
         );
-        let script = home.dir.join("../feed");
-        fs::write(&script, line).unwrap();
-        let output = Command::new("bash")
-            .args(["-c", &format!("ulimit -d {PEAK_KIB}; exec bash \"$@\"")])
-            .arg("bash")
-            .arg(&script)
-            .env("MALLOC_ARENA_MAX", "1")
-            .output();
-        let _ = output.unwrap();
         let args: Vec<PathBuf> = vec![binary().into(), home.dir.clone()];
         let output = Command::new("bash")
-            .args([
-                "-c",
-                &format!(
-                    "ulimit -d {PEAK_KIB}; {}",
-                    fs::read_to_string(&script).unwrap()
-                ),
-            ])
+            .args(["-c", &format!("ulimit -d {PEAK_KIB}; {line}")])
             .args(args)
             .env("MALLOC_ARENA_MAX", "1")
             .output()

@@ -79,7 +79,7 @@ fn state_of_hundreds_of_thousands_takes_little_memory() {
 }
 
 /// A snapshot of producers, some with an open transaction. They wrote last in a far future: they do not expire.
-fn snapshot_of(producers: impl Iterator<Item = (i64, bool)>) -> Vec<u8> {
+pub(super) fn snapshot_of(producers: impl Iterator<Item = (i64, bool)>) -> Vec<u8> {
     let mut body = vec![0; 4];
     for (id, is_open) in producers {
         body.extend_from_slice(&id.to_be_bytes());
@@ -157,18 +157,24 @@ fn producers_that_are_replayed_cost_what_is_said() {
     const COST: u64 = 300;
     assert!(docs_of_cli().contains("300 bytes while they are replayed from their batches"));
     let home = small();
-    let mut log = home.read("0.log");
-    for id in 0..PRODUCERS as i64 {
-        let mut bytes = v2(id + 1, &[("k", "v")]);
-        bytes[43..51].copy_from_slice(&id.to_be_bytes());
-        bytes[51..53].copy_from_slice(&0_i16.to_be_bytes());
-        bytes[53..57].copy_from_slice(&0_i32.to_be_bytes());
-        bytes[35..43].copy_from_slice(&(1_i64 << 50).to_be_bytes());
-        batch::seal(&mut bytes);
-        log.extend_from_slice(&bytes);
-    }
-    home.write("0.log", &log);
+    home.extend("0.log", &batches_of_producers(PRODUCERS as i64));
     home.forget_marker();
     let limit = |_: &str| 8 * 1024 + PRODUCERS * COST / 1024;
     run_within(limit, &home, "replayed");
+}
+
+/// A batch each, from offset 1 on.
+pub(super) fn batches_of_producers(count: i64) -> Vec<u8> {
+    let mut bytes = v2(0, &[("k", "v")]);
+    bytes[35..43].copy_from_slice(&(1_i64 << 50).to_be_bytes());
+    // Epoch and sequence.
+    bytes[51..57].fill(0);
+    let mut all = Vec::new();
+    for id in 0..count {
+        bytes[..8].copy_from_slice(&(id + 1).to_be_bytes());
+        bytes[43..51].copy_from_slice(&id.to_be_bytes());
+        batch::seal(&mut bytes);
+        all.extend_from_slice(&bytes);
+    }
+    all
 }

@@ -10,7 +10,7 @@ use klog::manager::{Adopted, Manager, ManagerOptions};
 use klog::types::TopicPartition;
 
 use super::args::BrokerArgs;
-use super::{Failure, config_args, output_error, progress, tell};
+use super::{Failure, config_args, memory, output_error, progress, tell};
 
 /// Hands a log over and prints a line about it.
 pub(crate) fn adopt(
@@ -19,7 +19,7 @@ pub(crate) fn adopt(
     partition: &TopicPartition,
 ) -> std::result::Result<ExitCode, Failure> {
     let config = config_args::resolve(&broker.config, Some(partition))?;
-    let options = |dir: &Path| ManagerOptions::new(vec![dir.to_path_buf()], config.clone());
+    let options = |dir: &Path| memory::manager_options(dir, config.clone());
     let (adopted, findings) = progress::show("adopting", || {
         apply(options(source), options(&broker.dir), partition)
     })?;

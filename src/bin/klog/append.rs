@@ -9,12 +9,12 @@ use klog::format::batch::{Next, PREFIX_AND_MAGIC_BYTES, next_in_file};
 use klog::format::builder::{BatchBuilder, BatchOptions};
 use klog::format::codec::Codec;
 use klog::log::{AppendOptions, Log, Origin};
-use klog::manager::{CreateOptions, Manager, ManagerOptions};
+use klog::manager::{CreateOptions, Manager};
 use klog::types::{LeaderEpoch, Offset, TimestampMs};
 
 use super::args::AppendArgs;
 use super::records::{Format, Incoming};
-use super::{Failure, config_args, output_error, tell};
+use super::{Failure, config_args, memory, output_error, tell};
 
 /// The longest line that is read.
 const LINE_BYTES_MAX: u64 = 16 << 20;
@@ -26,7 +26,8 @@ pub(crate) fn append(args: &AppendArgs) -> std::result::Result<ExitCode, Failure
         template.ensure_readable().map_err(Failure::Usage)?;
     }
     let config = config_args::resolve(&args.log.dir.config, Some(&args.log.partition))?;
-    let manager = Manager::open(ManagerOptions::new(vec![args.log.dir.dir.clone()], config))?;
+    memory::allow_batches(args.max_batch_bytes.max(args.batch_bytes));
+    let manager = Manager::open(memory::manager_options(&args.log.dir.dir, config))?;
     let mut findings = manager.report().to_vec();
     findings.retain(|f| f.partition.as_ref() == Some(&args.log.partition));
     tell(&findings);

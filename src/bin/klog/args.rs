@@ -1,14 +1,14 @@
 //! What can be typed.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::{CommandFactory, Parser, Subcommand};
 use klog::format::codec::Codec;
 use klog::format::names::parse_topic_partition;
 use klog::types::TopicPartition;
 
-use super::manual;
 use super::records::{Format, Template};
+use super::{manual, memory};
 
 /// Look at Kafka data directories, verify, repair, copy, clean and recover them, hand logs over.
 ///
@@ -182,6 +182,33 @@ pub(crate) enum Command {
     },
 }
 
+impl Command {
+    /// The directories that it loads, and which of their logs; all if none is named. Who writes loads all.
+    pub(crate) fn loads(&self) -> (Vec<&Path>, &[TopicPartition]) {
+        match self {
+            Self::DumpLog(_) | Self::Completions { .. } | Self::Man { .. } => (vec![], &[]),
+            Self::Ls(dir)
+            | Self::Recover(dir)
+            | Self::Retain { dir, .. }
+            | Self::Clean { dir, .. }
+            | Self::Repair(RepairArgs { dir, .. }) => (vec![&dir.dir], &[]),
+            Self::Append(args) => (vec![&args.log.dir.dir], &[]),
+            Self::Dump { dir, partition }
+            | Self::Transactions(TransactionsArgs { dir, partition, .. })
+            | Self::Stat(StatArgs { dir, partition, .. })
+            | Self::Report(ReportArgs { dir, partition, .. }) => {
+                (vec![&dir.dir], partition.as_slice())
+            }
+            Self::Verify(args) => (vec![&args.dir], args.partition.as_slice()),
+            Self::Offsets { log, .. } | Self::Producers(log) | Self::Cat(CatArgs { log, .. }) => {
+                (vec![&log.dir.dir], std::slice::from_ref(&log.partition))
+            }
+            Self::Adopt { source, broker, .. } => (vec![source, &broker.dir], &[]),
+            Self::Copy(args) => (vec![&args.source, &args.target], &[]),
+        }
+    }
+}
+
 /// Prints the help of a subcommand.
 pub(crate) fn print_help_of(name: &str) {
     let mut all = Args::command();
@@ -210,7 +237,7 @@ pub(crate) struct CleanArgs {
     #[arg(long, value_name = "N")]
     pub(crate) map_bytes: Option<u64>,
     /// The largest batch that is cleaned, and the most of a compressed one that is held; a log with a larger one is left as it is.
-    #[arg(long, value_name = "N", default_value_t = 16 << 20)]
+    #[arg(long, value_name = "N", default_value_t = memory::BATCH_BYTES)]
     pub(crate) max_batch_bytes: usize,
     /// Begin a new active segment first: the active one is never cleaned.
     #[arg(long, requires = "partition")]
@@ -300,7 +327,7 @@ pub(crate) struct CatArgs {
     #[command(flatten)]
     pub(crate) format: FormatArgs,
     /// The largest batch that is read, and the largest record of a compressed one.
-    #[arg(long, value_name = "N", default_value_t = 16 << 20)]
+    #[arg(long, value_name = "N", default_value_t = memory::BATCH_BYTES)]
     pub(crate) max_batch_bytes: usize,
 }
 
@@ -326,7 +353,7 @@ pub(crate) struct AppendArgs {
     #[arg(long, value_name = "N", default_value_t = 16384)]
     pub(crate) batch_bytes: usize,
     /// The largest raw batch that is taken.
-    #[arg(long, value_name = "N", default_value_t = 16 << 20)]
+    #[arg(long, value_name = "N", default_value_t = memory::BATCH_BYTES)]
     pub(crate) max_batch_bytes: usize,
 }
 

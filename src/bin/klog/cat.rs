@@ -9,13 +9,14 @@ use klog::config::Resolved;
 use klog::error::{Error, ErrorKind, Result};
 use klog::format::batches::Batches;
 use klog::format::record::Record;
+use klog::inspect::narrowed;
 use klog::log::{CursorOptions, FirstBatch, Isolation, Log, ReadOptions, TimeTarget};
 use klog::manager::{Access, Manager, ManagerOptions};
 use klog::types::{Offset, TimestampMs};
 
 use super::args::{CatArgs, Place};
 use super::records::Format;
-use super::{Failure, config_args, output_error, tell};
+use super::{Failure, config_args, memory, output_error, tell};
 
 /// How often a log that is followed is looked at.
 const FOLLOW_PAUSE: Duration = Duration::from_millis(100);
@@ -28,6 +29,7 @@ const RAW_BYTES: usize = 1 << 20;
 pub(crate) fn cat(args: &CatArgs) -> std::result::Result<ExitCode, Failure> {
     let format = args.format.resolve().map_err(Failure::Usage)?;
     let config = config_args::resolve(&args.log.dir.config, Some(&args.log.partition))?;
+    memory::allow_batches(args.max_batch_bytes);
     let manager = open(args, &config)?;
     let log = manager.log(&args.log.partition)?;
     let mut findings = manager.report().to_vec();
@@ -51,7 +53,14 @@ pub(crate) fn cat(args: &CatArgs) -> std::result::Result<ExitCode, Failure> {
         filter,
         upto,
     };
-    let look = || manager.refresh_log(&log);
+    let look = || {
+        let segments = log.segment_list().len();
+        manager.refresh_log(&log)?;
+        if log.segment_list().len() > segments {
+            memory::allow_logs(&[&args.log.dir.dir], std::slice::from_ref(log.partition()));
+        }
+        Ok(())
+    };
     match format {
         Format::Raw => printer.print_raw(args, &log, from, look)?,
         format => printer.print_records(args, &log, from, &format, look)?,
@@ -61,9 +70,11 @@ pub(crate) fn cat(args: &CatArgs) -> std::result::Result<ExitCode, Failure> {
 }
 
 fn open(args: &CatArgs, config: &Arc<Resolved>) -> Result<Manager> {
+    let only = std::slice::from_ref(&args.log.partition);
     Manager::open(ManagerOptions {
+        fs: narrowed(&memory::files(), &args.log.dir.dir, only)?,
         access: Access::ReadOnly,
-        ..ManagerOptions::new(vec![args.log.dir.dir.clone()], Arc::clone(config))
+        ..memory::manager_options(&args.log.dir.dir, Arc::clone(config))
     })
 }
 

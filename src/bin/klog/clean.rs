@@ -9,13 +9,13 @@ use klog::cleaner::filter::Fate;
 use klog::cleaner::stats::Cleaned;
 use klog::error::Result;
 use klog::inspect::dry_clean;
-use klog::io::{Clock, FileSystem, ManualClock, RealFs, SystemClock};
+use klog::io::{Clock, ManualClock, SystemClock};
 use klog::log::Finding;
 use klog::manager::{CleanOptions, CleanedLog, Manager, ManagerOptions, Pass, Roll};
 use klog::types::{Offset, TimestampMs, TopicPartition};
 
 use super::args::{CleanArgs, DirArgs};
-use super::{Failure, config_args, output_error, progress, tell};
+use super::{Failure, config_args, memory, output_error, progress, tell};
 
 /// Cleans one log, or all that are dirty enough, and prints a line for each pass.
 pub(crate) fn clean(
@@ -24,8 +24,10 @@ pub(crate) fn clean(
     args: &CleanArgs,
 ) -> std::result::Result<ExitCode, Failure> {
     let config = config_args::resolve(&dir.config, partition)?;
+    memory::allow_batches(args.max_batch_bytes);
+    memory::allow_map(args.map_bytes, &config);
     let now = args.now_ms.map_or_else(|| SystemClock.now(), TimestampMs);
-    let fs: Arc<dyn FileSystem> = Arc::new(RealFs);
+    let fs = memory::files();
     let options = CleanOptions {
         map_bytes: args.map_bytes,
         held_bytes_max: Some(args.max_batch_bytes),
@@ -41,7 +43,7 @@ pub(crate) fn clean(
     } else {
         let manager_options = ManagerOptions {
             clock: Arc::new(ManualClock::new(now)),
-            ..ManagerOptions::new(vec![dir.dir.clone()], config)
+            ..memory::manager_options(&dir.dir, config)
         };
         progress::show("cleaning", || apply(manager_options, partition, &options))?
     };

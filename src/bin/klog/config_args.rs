@@ -7,8 +7,8 @@ use klog::error::{Error, ErrorKind};
 use klog::io::{RealFs, read_file};
 use klog::types::TopicPartition;
 
-use super::Failure;
 use super::args::ConfigArgs;
+use super::{Failure, memory};
 
 /// The configuration that files and pairs make; pairs come after files. What is odd about it is said here, with the
 /// file's name where there is one.
@@ -28,6 +28,22 @@ pub(crate) fn resolve_for_lookup(
     set.set("max.decompressed.message.bytes", "16777216")
         .map_err(Failure::Usage)?;
     resolve_in(set, args, named)
+}
+
+/// The same for who tries a pass of the cleaner only to tell of it: with a small map unless it is told of another one.
+pub(crate) fn resolve_for_stat(
+    args: &ConfigArgs,
+    named: Option<&TopicPartition>,
+) -> Result<Arc<Resolved>, Failure> {
+    let mut set = ConfigSet::broker();
+    set.set(
+        "log.cleaner.dedupe.buffer.size",
+        &memory::MAP_BYTES.to_string(),
+    )
+    .map_err(Failure::Usage)?;
+    let config = resolve_in(set, args, named)?;
+    memory::allow_map(None, &config);
+    Ok(config)
 }
 
 fn resolve_in(

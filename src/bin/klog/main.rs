@@ -12,6 +12,7 @@ mod config_args;
 mod copy;
 mod dump_log;
 mod manual;
+mod memory;
 mod progress;
 mod records;
 mod report;
@@ -23,19 +24,21 @@ mod verify;
 
 use std::io::Write;
 use std::process::ExitCode;
-use std::sync::Arc;
 
 use clap::{CommandFactory, Parser};
 use klog::error::{Error, ErrorKind, Result};
 use klog::inspect::{DumpOptions, Print, ask_log, dump, list_logs, print_producers, time_line};
-use klog::io::{FileSystem, RealFs};
 use klog::log::{Finding, FindingKind, Log};
-use klog::manager::{Manager, ManagerOptions};
+use klog::manager::Manager;
 use klog::types::TimestampMs;
 
 use args::{Args, Command, DirArgs, LogArgs};
 
 fn main() -> ExitCode {
+    if let Err(e) = memory::bound() {
+        eprintln!("klog: {e}");
+        return ExitCode::from(2);
+    }
     // Command lines for Kafka's tool are not read as clap would.
     let mut typed = std::env::args_os().skip(1);
     if typed.next().is_some_and(|command| command == "dump-log") {
@@ -43,6 +46,8 @@ fn main() -> ExitCode {
     }
     // clap answers --help and --version with 0, and wrong usage with 2.
     let args = Args::parse();
+    let (dirs, only) = args.command.loads();
+    memory::allow_logs(&dirs, only);
     match run(&args.command) {
         Ok(code) => code,
         Err(Failure::Usage(e)) => {
@@ -124,7 +129,7 @@ fn completions(shell: clap_complete::Shell) -> std::result::Result<ExitCode, Fai
 
 fn ls(args: &DirArgs) -> std::result::Result<ExitCode, Failure> {
     let config = config_args::resolve(&args.config, None)?;
-    let fs: Arc<dyn FileSystem> = Arc::new(RealFs);
+    let fs = memory::files();
     let (lines, findings) = progress::show("reading", || list_logs(&fs, &args.dir, &config))?;
     let mut out = std::io::stdout().lock();
     for line in lines {
@@ -138,7 +143,7 @@ fn dump_dir(
     partition: Option<&klog::types::TopicPartition>,
 ) -> std::result::Result<ExitCode, Failure> {
     let config = config_args::resolve(&args.config, partition)?;
-    let fs: Arc<dyn FileSystem> = Arc::new(RealFs);
+    let fs = memory::files();
     let options = DumpOptions {
         only: partition.cloned(),
         config,
@@ -158,7 +163,7 @@ fn ask(
     lines: impl FnOnce(&Log, &mut Print<'_>) -> Result<()>,
 ) -> std::result::Result<ExitCode, Failure> {
     let config = config_args::resolve_for_lookup(&args.dir.config, Some(&args.partition))?;
-    let fs: Arc<dyn FileSystem> = Arc::new(RealFs);
+    let fs = memory::files();
     let mut out = std::io::stdout().lock();
     let mut print = |text: &mut String| {
         let written = out.write_all(text.as_bytes());
@@ -174,7 +179,7 @@ fn ask(
 
 fn recover(args: &DirArgs) -> std::result::Result<ExitCode, Failure> {
     let config = config_args::resolve(&args.config, None)?;
-    let options = ManagerOptions::new(vec![args.dir.clone()], config);
+    let options = memory::manager_options(&args.dir, config);
     let findings = progress::show("recovering", || -> Result<Vec<Finding>> {
         let manager = Manager::open(options)?;
         let findings = manager.report().to_vec();

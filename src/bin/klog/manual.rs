@@ -22,6 +22,11 @@ Exit status:
   1  An error, or damage that was found; standard error says what, where, and what to do.
   2  Wrong usage.
 
+Environment:
+  KLOG_MAX_MEMORY_MB  The most memory that a command takes, in MiB; it ends with 1 before it
+                      would take more. Without it 64, and more for a directory of many logs,
+                      segments or gigabytes.
+
 Examples:
   klog ls /var/lib/kafka/data
   klog stat /var/lib/kafka/data orders-0 --config cleanup.policy=compact

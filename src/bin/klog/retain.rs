@@ -6,13 +6,13 @@ use std::sync::Arc;
 
 use klog::error::Result;
 use klog::inspect::dry_retain;
-use klog::io::{Clock, FileSystem, ManualClock, RealFs, SystemClock};
+use klog::io::{Clock, ManualClock, SystemClock};
 use klog::log::Finding;
 use klog::manager::{Manager, ManagerOptions, Pass, Retained};
 use klog::types::{TimestampMs, TopicPartition};
 
 use super::args::DirArgs;
-use super::{Failure, config_args, output_error, progress, tell};
+use super::{Failure, config_args, memory, output_error, progress, tell};
 
 /// Deletes what has expired and prints a line for each log that was looked at; names the others on standard error.
 pub(crate) fn retain(
@@ -23,7 +23,7 @@ pub(crate) fn retain(
 ) -> std::result::Result<ExitCode, Failure> {
     let config = config_args::resolve(&args.config, partition)?;
     let now = now_ms.map_or_else(|| SystemClock.now(), TimestampMs);
-    let fs: Arc<dyn FileSystem> = Arc::new(RealFs);
+    let fs = memory::files();
     if let Some(named) = partition
         && config.overrides_for(&named.topic).is_none()
     {
@@ -39,7 +39,7 @@ pub(crate) fn retain(
     } else {
         let options = ManagerOptions {
             clock: Arc::new(ManualClock::new(now)),
-            ..ManagerOptions::new(vec![args.dir.clone()], config)
+            ..memory::manager_options(&args.dir, config)
         };
         progress::show("deleting", || apply(options, partition))?
     };

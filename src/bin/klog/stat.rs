@@ -2,20 +2,19 @@
 
 use std::io::Write;
 use std::process::ExitCode;
-use std::sync::Arc;
 
 use klog::inspect::stat::{KEYS_ERROR, LogStat, Share, stat as look};
-use klog::io::{Clock, FileSystem, RealFs, SystemClock};
+use klog::io::{Clock, SystemClock};
 use klog::types::TimestampMs;
 use serde_json::{Value, json};
 
 use super::args::StatArgs;
-use super::{Failure, config_args, output_error, progress, tell, units};
+use super::{Failure, config_args, memory, output_error, progress, tell, units};
 
 /// Prints what logs are made of and what holds them back from being smaller.
 pub(crate) fn stat(args: &StatArgs) -> std::result::Result<ExitCode, Failure> {
-    let config = config_args::resolve(&args.dir.config, args.partition.as_ref())?;
-    let fs: Arc<dyn FileSystem> = Arc::new(RealFs);
+    let config = config_args::resolve_for_stat(&args.dir.config, args.partition.as_ref())?;
+    let fs = memory::files();
     let now = args.now_ms.map_or_else(|| SystemClock.now(), TimestampMs);
     let (stats, findings) = progress::show("reading", || {
         look(&fs, &args.dir.dir, args.partition.as_ref(), &config, now)

@@ -3,15 +3,14 @@
 use std::cell::RefCell;
 use std::io::Write;
 use std::process::ExitCode;
-use std::sync::Arc;
 
 use klog::inspect::{Print, ask_log, ask_logs, print_aborted, print_open, stable_line};
-use klog::io::{Clock, FileSystem, RealFs, SystemClock};
+use klog::io::{Clock, SystemClock};
 use klog::log::Log;
 use klog::types::TimestampMs;
 
 use super::args::TransactionsArgs;
-use super::{Failure, config_args, output_error, tell};
+use super::{Failure, config_args, memory, output_error, tell};
 
 /// Older transactions hang, where nothing else is said: the default of `transaction.max.timeout.ms`.
 const HANGING_MS: i64 = 15 * 60 * 1000;
@@ -19,7 +18,7 @@ const HANGING_MS: i64 = 15 * 60 * 1000;
 /// Prints the transactions of one log, or of all with the log's name in front of each line.
 pub(crate) fn transactions(args: &TransactionsArgs) -> std::result::Result<ExitCode, Failure> {
     let config = config_args::resolve(&args.dir.config, args.partition.as_ref())?;
-    let fs: Arc<dyn FileSystem> = Arc::new(RealFs);
+    let fs = memory::files();
     let now = args.now_ms.map_or_else(|| SystemClock.now(), TimestampMs);
     let older_ms = match (args.hanging, args.older_than) {
         (_, Some(age)) => i64::try_from(age.as_millis()).unwrap_or(i64::MAX),

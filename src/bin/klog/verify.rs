@@ -3,7 +3,6 @@
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
-use std::sync::Arc;
 
 use klog::error::{Error, Result};
 use klog::inspect::repair::{self, Fate, Plan};
@@ -12,7 +11,7 @@ use klog::io::{Clock, FileSystem, RealFs, SystemClock};
 use serde_json::json;
 
 use super::args::{RepairArgs, VerifyArgs};
-use super::{Failure, config_args, output_error, progress};
+use super::{Failure, config_args, memory, output_error, progress};
 
 /// Prints what is damaged.
 pub(crate) fn verify(args: &VerifyArgs) -> std::result::Result<ExitCode, Failure> {
@@ -102,7 +101,7 @@ fn to_json(flaw: &Flaw) -> serde_json::Value {
 /// Says what a repair would do, or does it.
 pub(crate) fn repair(args: &RepairArgs) -> std::result::Result<ExitCode, Failure> {
     let config = config_args::resolve(&args.dir.config, None)?;
-    let fs: Arc<dyn FileSystem> = Arc::new(RealFs);
+    let fs = memory::files();
     let dir = &args.dir.dir;
     let quarantine = match &args.quarantine {
         Some(path) => path.clone(),

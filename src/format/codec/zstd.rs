@@ -23,6 +23,9 @@ const WINDOW_LOG_MAX: u32 = 27;
 /// What a context may hold from stream to stream. Windows up to 8 MiB, which levels up to 19 use, are kept.
 const KEPT_BYTES: usize = 16 * 1024 * 1024;
 
+/// A window is counted in steps of this size.
+const SHARE_STEP_BYTES: usize = 1024 * 1024;
+
 /// Compresses batches.
 #[derive(Default)]
 pub(super) struct Encoder {
@@ -122,6 +125,9 @@ pub(super) struct State {
     between_frames: bool,
     /// How many bytes came out.
     produced: usize,
+    /// Where memory is bounded: as large as the filled part of the window, and never touched. The library allocates by itself;
+    /// this shows an allocator that counts what it took.
+    window_share: Vec<u8>,
 }
 
 impl State {
@@ -131,6 +137,7 @@ impl State {
             pace: Pace::new(input.len()),
             between_frames: true,
             produced: 0,
+            window_share: Vec::new(),
         })
     }
 }
@@ -179,6 +186,12 @@ impl<'d, 'r, 'i> Reader<'d, 'r, 'i> {
             return Err(too_large(format_args!(
                 "a frame of zstd has a window above the limit of {limit} bytes, and more than that is in it"
             )));
+        }
+        if limit < usize::MAX && self.state.produced >= SHARE_STEP_BYTES {
+            let filled = self.state.produced.min(self.context.sizeof());
+            let share = filled - filled % SHARE_STEP_BYTES;
+            let reserved = self.state.window_share.try_reserve_exact(share);
+            reserved.map_err(|_| no_memory(share))?;
         }
         while !(self.state.between_frames && self.input.is_empty()) {
             let produced = self.decode_step(out, max)?;

@@ -14,16 +14,15 @@ mod scale;
 mod sections;
 
 use std::process::ExitCode;
-use std::sync::Arc;
 
 use klog::inspect::disk_use;
 use klog::inspect::stat::each;
 use klog::inspect::verify::verify;
-use klog::io::{Clock, FileSystem, RealFs, SystemClock};
+use klog::io::{Clock, SystemClock};
 use klog::types::TimestampMs;
 
 use crate::args::ReportArgs;
-use crate::{Failure, config_args, progress, tell};
+use crate::{Failure, config_args, memory, progress, tell};
 use gather::Gathered;
 use output::Target;
 use page::Content;
@@ -31,9 +30,9 @@ use page::Content;
 /// Writes the page.
 pub(crate) fn report(args: &ReportArgs) -> std::result::Result<ExitCode, Failure> {
     let dir = &args.dir.dir;
-    let fs: Arc<dyn FileSystem> = Arc::new(RealFs);
+    let fs = memory::files();
     let target = Target::of(&*fs, dir, &args.output)?;
-    let config = config_args::resolve(&args.dir.config, args.partition.as_ref())?;
+    let config = config_args::resolve_for_stat(&args.dir.config, args.partition.as_ref())?;
     let now = args.now_ms.map_or_else(|| SystemClock.now(), TimestampMs);
     let only = args.partition.as_ref();
     let (content, findings) = progress::show("reading", || -> klog::Result<_> {

@@ -1,0 +1,147 @@
+//! How much memory a command may take: 64 MiB whatever files hold, and more only for what is there in bulk (logs, segments,
+//! gigabytes on the disk) or what an option asks for.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use klog::config::Resolved;
+use klog::error::{Error, Result};
+use klog::format::names::{DirKind, SegmentFile, SegmentFileKind, classify_dir};
+use klog::io::{Ceiling, FileSystem, RealFs, UnmappedFs};
+use klog::manager::ManagerOptions;
+use klog::types::TopicPartition;
+use parking_lot::Mutex;
+
+const MIB: u64 = 1 << 20;
+/// What every command may take.
+const BASE_BYTES: u64 = 64 * MIB;
+/// Of that, what a map of the cleaner may have.
+pub(crate) const MAP_BYTES: u64 = 24 * MIB;
+/// And the largest batch, of which a few copies are held.
+pub(crate) const BATCH_BYTES: usize = 16 << 20;
+/// No segment is larger, so no file counts for more.
+const SEGMENT_BYTES_MAX: u64 = 2048 * MIB;
+/// Takes the place of all that is reckoned here. It is no option, as those of `dump-log` are Kafka's.
+const VARIABLE: &str = "KLOG_MAX_MEMORY_MB";
+
+#[global_allocator]
+static CEILING: Ceiling = Ceiling::new(|f, max_bytes| {
+    let mib = max_bytes >> 20;
+    write!(
+        f,
+        "klog: NO_MEMORY: stopped, as these files take more than {mib} MiB: they tell of that many producers, transactions \
+         or epochs, or have batches that large. Nothing is lost. `klog verify` checks them; to allow more, run the command \
+         again with {VARIABLE}={} or higher",
+        mib.saturating_mul(8)
+    )
+});
+
+/// What the ceiling is made of, in bytes.
+struct Allowance {
+    given: Option<u64>,
+    for_bulk: u64,
+    for_options: u64,
+}
+
+static ALLOWANCE: Mutex<Allowance> = Mutex::new(Allowance {
+    given: None,
+    for_bulk: 0,
+    for_options: 0,
+});
+
+fn change(how: impl FnOnce(&mut Allowance)) {
+    let mut allowed = ALLOWANCE.lock();
+    how(&mut allowed);
+    let reckoned = (BASE_BYTES + allowed.for_bulk).saturating_add(allowed.for_options);
+    CEILING.set(allowed.given.unwrap_or(reckoned));
+}
+
+/// Puts the ceiling in place.
+pub(crate) fn bound() -> Result<()> {
+    let given = std::env::var_os(VARIABLE).map(|text| {
+        let mib = text.to_str().and_then(|text| text.parse::<u64>().ok());
+        mib.filter(|&mib| mib >= 16).ok_or_else(|| {
+            let text = text.display();
+            Error::invalid_argument(format!(
+                "{VARIABLE}={text}: expected a number of MiB, 16 or more"
+            ))
+        })
+    });
+    let given = given.transpose()?.map(|mib| mib.saturating_mul(MIB));
+    change(|allowed| allowed.given = given);
+    Ok(())
+}
+
+/// Makes room for these logs of directories, or for all if none is named, as they are now.
+pub(crate) fn allow_logs(dirs: &[&Path], only: &[TopicPartition]) {
+    let mut bulk = Bulk::default();
+    for dir in dirs {
+        // What cannot be listed is told by the command.
+        for entry in RealFs.list(dir).unwrap_or_default() {
+            if let DirKind::Log(of) | DirKind::Future(of) = classify_dir(&entry.name)
+                && (only.is_empty() || only.contains(&of))
+            {
+                bulk.add_log(&dir.join(entry.name));
+            }
+        }
+    }
+    change(|allowed| allowed.for_bulk = allowed.for_bulk.max(bulk.memory_bytes()));
+}
+
+/// Makes room for batches of this size.
+pub(crate) fn allow_batches(bytes: usize) {
+    allow((bytes.saturating_sub(BATCH_BYTES) as u64).saturating_mul(8));
+}
+
+/// Makes room for a map of the cleaner: of this size, or of the one that is configured.
+pub(crate) fn allow_map(bytes: Option<u64>, config: &Resolved) {
+    let configured = u64::from(config.broker.cleaner.map_bytes_per_thread());
+    allow(bytes.unwrap_or(configured).saturating_sub(MAP_BYTES));
+}
+
+fn allow(bytes: u64) {
+    change(|allowed| allowed.for_options = allowed.for_options.saturating_add(bytes));
+}
+
+/// The machine's files, none of them mapped: pages of a mapping become resident without anybody asking for them.
+pub(crate) fn files() -> Arc<dyn FileSystem> {
+    Arc::new(UnmappedFs::new(Arc::new(RealFs)))
+}
+
+/// How a directory of [`files`] is opened.
+pub(crate) fn manager_options(dir: &Path, config: Arc<Resolved>) -> ManagerOptions {
+    ManagerOptions {
+        fs: files(),
+        ..ManagerOptions::new(vec![PathBuf::from(dir)], config)
+    }
+}
+
+/// What is there, by names and by room on the disk: nothing that the content of a file could claim.
+#[derive(Default)]
+struct Bulk {
+    logs: u64,
+    segments: u64,
+    stored_bytes: u64,
+}
+
+impl Bulk {
+    fn add_log(&mut self, dir: &Path) {
+        self.logs += 1;
+        for entry in RealFs.list(dir).unwrap_or_default() {
+            if SegmentFile::parse(&entry.name).is_some_and(|f| f.kind == SegmentFileKind::Log)
+                && let Ok(stat) = RealFs.stat(&dir.join(entry.name))
+            {
+                self.segments += 1;
+                self.stored_bytes += stat.allocated.min(stat.len).min(SEGMENT_BYTES_MAX);
+            }
+        }
+    }
+
+    /// Beyond what one log needs: for the producers of each other one, the files of each segment, and the indexes that a
+    /// recovery makes, which are up to a 64th of what it reads.
+    fn memory_bytes(&self) -> u64 {
+        self.logs.saturating_sub(1) * MIB
+            + self.segments.saturating_sub(5000) * (8 << 10)
+            + self.stored_bytes.saturating_sub(SEGMENT_BYTES_MAX) / 50
+    }
+}
