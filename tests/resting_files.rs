@@ -227,7 +227,7 @@ fn segments_that_are_put_out_of_use_keep_no_descriptors() {
                     .clean(log, &CleanOptions::default())
                     .unwrap()
                     .is_some()
-            )
+            );
         },
         |manager, log| assert!(manager.truncate_to(log, Offset(1)).is_ok()),
         |manager, log| manager.truncate_fully(log, Offset(0), None).unwrap(),

@@ -29,7 +29,11 @@ use crate::types::{LeaderEpoch, Offset, ProducerId, TimestampMs};
 pub(super) const TIMESTAMP_NOW: i64 = i64::MIN;
 
 /// Builders that wait for the next append, with their memory.
-static BUILDERS: Mutex<Vec<BatchBuilder>> = Mutex::new(Vec::new());
+#[allow(
+    clippy::vec_box,
+    reason = "each call takes one out and puts it back: moving it was a fifth of a small append"
+)]
+static BUILDERS: Mutex<Vec<Box<BatchBuilder>>> = Mutex::new(Vec::new());
 const BUILDERS_MAX: usize = 16;
 /// A builder with more memory than this is given up.
 const KEPT_BYTES: usize = 4 * 1024 * 1024;

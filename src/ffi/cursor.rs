@@ -291,6 +291,7 @@ pub(super) fn lend_header(header: crate::format::record::Header<'_>) -> klog_hea
     }
 }
 
+#[inline]
 pub(super) fn lend(record: &Record<'_>, headers: &[klog_header]) -> klog_record {
     let pointer = |bytes: Option<&[u8]>| bytes.map_or(std::ptr::null(), |b| b.as_ptr().cast());
     let len = |bytes: Option<&[u8]>| bytes.map_or(0, <[u8]>::len) as u64;

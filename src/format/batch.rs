@@ -200,6 +200,8 @@ impl BatchHeader {
     /// Reads the header from the first bytes of a batch: [`HEADER_BYTES`] of them, fewer if the batch is shorter.
     /// `None` if there are too few for its format. Checks nothing else.
     #[must_use]
+    #[inline(always)]
+    #[allow(clippy::inline_always)] // walks over small batches want two or three of its fields
     pub fn parse(bytes: &[u8]) -> Option<Self> {
         let [magic] = array(bytes, MAGIC_AT)?;
         let magic = magic.cast_signed();
@@ -358,18 +360,12 @@ impl fmt::Debug for Batch<'_> {
 
 impl<'a> Batch<'a> {
     /// The batch that `bytes` are. The bytes must be exactly those of one batch; its size is checked, not its checksum.
+    #[inline(always)]
+    #[allow(clippy::inline_always)] // or the header is copied twice on its way out
     pub fn new(bytes: &'a [u8]) -> Result<Self> {
         match BatchHeader::parse(bytes) {
             Some(header) if header.size_bytes as usize == bytes.len() => Ok(Self { bytes, header }),
-            Some(header) => Err(Error::corrupt(format!(
-                "a batch says it has {} bytes, {} are there",
-                header.size_bytes,
-                bytes.len()
-            ))),
-            None => Err(Error::corrupt(format!(
-                "{} bytes are too few for a batch",
-                bytes.len()
-            ))),
+            _ => Err(not_one_batch(bytes)),
         }
     }
 
@@ -518,6 +514,7 @@ pub fn next_in_memory(bytes: &[u8]) -> Result<Next> {
 
 /// What comes next in a file when `prefix` was read at a place with `left` bytes to the end: the walk of a reader,
 /// which knows every magic (records.md 2.14). The caller stops by itself when 17 bytes or fewer are left.
+#[inline]
 pub fn next_in_file(prefix: &[u8; PREFIX_AND_MAGIC_BYTES], left: u64) -> Result<Next> {
     let size_field = i32_at(prefix, SIZE_AT).unwrap_or(0);
     if size_field < MIN_SIZE_FIELD {
@@ -528,6 +525,18 @@ pub fn next_in_file(prefix: &[u8; PREFIX_AND_MAGIC_BYTES], left: u64) -> Result<
         Some(size) if u64::from(size) <= left => Ok(Next::Batch(size)),
         _ => Ok(Next::End),
     }
+}
+
+#[cold]
+fn not_one_batch(bytes: &[u8]) -> Error {
+    let len = bytes.len();
+    Error::corrupt(match BatchHeader::parse(bytes) {
+        Some(header) => format!(
+            "a batch says it has {} bytes, {len} are there",
+            header.size_bytes
+        ),
+        None => format!("{len} bytes are too few for a batch"),
+    })
 }
 
 fn checked_size(size_field: i32) -> Result<u32> {

@@ -1,9 +1,12 @@
 //! Makes batches of magic 2 from records, encoding each once into a buffer that is used again. Implements records.md
 //! 2.1-2.8 as a writer.
 
+#![allow(clippy::inline_always)] // a call for each record costs a third of encoding it
+
 use super::batch::{Attributes, BatchHeader, HEADER_BYTES, write_header};
 use super::codec::{Codec, Compressor, Lz4Header};
 use super::record::Header;
+use super::usual;
 use super::varint::{put_varint, put_varlong, varint_len, varlong_len};
 use crate::error::{Error, ErrorKind, Result};
 use crate::types::{LeaderEpoch, Offset, ProducerId, TimestampMs};
@@ -229,7 +232,7 @@ impl BatchBuilder {
     }
 
     /// Adds a record behind the last one. Timestamp -1 is none; other negative ones are INVALID_TIMESTAMP.
-    #[inline]
+    #[inline(always)]
     pub fn push<'a, H>(
         &mut self,
         timestamp: TimestampMs,
@@ -250,6 +253,7 @@ impl BatchBuilder {
     }
 
     /// Adds a record at a distance from the base offset; distances rise.
+    #[inline(always)]
     pub fn push_at<'a, H>(
         &mut self,
         offset_delta: i32,
@@ -261,9 +265,8 @@ impl BatchBuilder {
     where
         H: ExactSizeIterator<Item = Header<'a>> + Clone,
     {
-        let index = usize::try_from(self.record_count).unwrap_or(0);
         if timestamp.0 < -1 || offset_delta <= self.last_offset_delta {
-            return Err(self.refused(index, offset_delta, timestamp));
+            return Err(self.refused(offset_delta, timestamp));
         }
         let first = if self.record_count == 0 {
             timestamp
@@ -272,6 +275,40 @@ impl BatchBuilder {
         };
         let base = self.delete_horizon.unwrap_or(first);
         let timestamp_delta = timestamp.0.wrapping_sub(base.0);
+        let room = self
+            .buffer
+            .get_mut(self.used..)
+            .filter(|_| headers.len() == 0);
+        let written =
+            room.and_then(|room| usual::write(room, timestamp_delta, offset_delta, key, value));
+        let record_bytes = match written {
+            Some(bytes) => bytes,
+            None => self.write_any(timestamp_delta, offset_delta, key, value, headers)?,
+        };
+        self.used += record_bytes;
+        self.base_timestamp = base;
+        self.max_timestamp = self.max_timestamp.max(timestamp);
+        if timestamp.is_some() {
+            let smallest = self.min_timestamp.unwrap_or(timestamp);
+            self.min_timestamp = Some(smallest.min(timestamp));
+        }
+        self.has_null_key |= key.is_none();
+        self.last_offset_delta = offset_delta;
+        self.record_count += 1;
+        Ok(())
+    }
+
+    /// Writes a record behind the last one; its size.
+    #[inline(never)]
+    fn write_any<'a>(
+        &mut self,
+        timestamp_delta: i64,
+        offset_delta: i32,
+        key: Option<&[u8]>,
+        value: Option<&[u8]>,
+        headers: impl ExactSizeIterator<Item = Header<'a>> + Clone,
+    ) -> Result<usize> {
+        let index = usize::try_from(self.record_count).unwrap_or(0);
         let header_count = length(headers.len(), index)?;
         let mut body_bytes =
             1 + varlong_len(timestamp_delta) + varint_len(offset_delta) + varint_len(header_count);
@@ -300,21 +337,12 @@ impl BatchBuilder {
         }
         // An iterator that gave other headers the second time; zeros are left of what it gave less.
         debug_assert!(out.rest.is_empty(), "the headers are the same twice");
-        self.used += record_bytes;
-        self.base_timestamp = base;
-        self.max_timestamp = self.max_timestamp.max(timestamp);
-        if timestamp.is_some() {
-            let smallest = self.min_timestamp.unwrap_or(timestamp);
-            self.min_timestamp = Some(smallest.min(timestamp));
-        }
-        self.has_null_key |= key.is_none();
-        self.last_offset_delta = offset_delta;
-        self.record_count += 1;
-        Ok(())
+        Ok(record_bytes)
     }
 
     #[cold]
-    fn refused(&self, index: usize, offset_delta: i32, timestamp: TimestampMs) -> Error {
+    fn refused(&self, offset_delta: i32, timestamp: TimestampMs) -> Error {
+        let index = usize::try_from(self.record_count).unwrap_or(0);
         let error = if timestamp.0 < -1 {
             Error::new(
                 ErrorKind::InvalidTimestamp,

@@ -10,6 +10,7 @@ use super::batch::{Batch, BatchHeader, TimestampType, increment_sequence};
 use super::codec::{Codec, Decompressor, Lz4Header};
 use super::legacy::{self, InnerMessage};
 use super::record::{BatchFacts, Body, Record, RecordParts, parse_body};
+use super::usual;
 use super::varint::{MAX_VARINT_BYTES, read_varint};
 use crate::error::{Error, ErrorKind, Result};
 use crate::types::{LeaderEpoch, Offset, TimestampMs};
@@ -198,7 +199,7 @@ impl RecordDecoder {
 
     /// The next record, or `None` after the last. `batch` is the one that was begun. After an error the rest of the
     /// batch is given up.
-    #[inline]
+    #[inline(always)]
     pub fn next<'a>(&'a mut self, batch: &Batch<'a>) -> Result<Option<Record<'a>>> {
         match self.advance(batch)? {
             Some(parts) => Ok(Some(self.view(batch, &parts))),
@@ -276,46 +277,50 @@ impl RecordDecoder {
         &self.facts
     }
 
-    /// Gives the records that are left of a batch of magic 2 that is not compressed, until `take` wants no more. `false` if
-    /// the batch is not like that. Fewer steps a record than [`Self::next_parts`], to the same end.
+    /// Gives up to `max` of the next records of a batch of magic 2, as long as they are usual and at hand, and never the last one:
+    /// what [`Self::next_parts`] would give, in fewer steps. That goes on from there.
     #[inline(always)]
-    pub(crate) fn give_plain(
+    pub(crate) fn give_usual(
         &mut self,
         batch: &Batch<'_>,
-        mut take: impl FnMut(RecordParts) -> bool,
-    ) -> Result<bool> {
+        max: usize,
+        mut take: impl FnMut(RecordParts),
+    ) {
         let Left::Records(mut left) = self.left else {
-            return Ok(false);
+            return;
         };
-        if self.inflating {
-            return Ok(false);
-        }
-        let places = Places::of(batch.header());
+        let until = (left - i32::try_from(max).unwrap_or(i32::MAX)).max(1);
+        let (bytes, places) = (self.at_hand(batch), Places::of(batch.header()));
         let mut at = self.at;
-        // Whatever ends it early is no reason to go on.
-        self.left = Left::Nothing;
-        loop {
-            let body = plain_body(batch, &mut at)?;
+        while left > until
+            && let Some((body, end)) = usual::read(bytes, at)
+        {
+            take(places.parts(body));
+            at = end;
             left -= 1;
-            if left == 0 {
-                self.at = at;
-                self.ensure_exhausted(batch)?;
-            }
-            let goes_on = take(places.parts(body));
-            if left == 0 {
-                return Ok(true);
-            }
-            if !goes_on {
-                self.at = at;
-                self.left = Left::Records(left);
-                return Ok(true);
-            }
+        }
+        self.at = at;
+        self.left = Left::Records(left);
+    }
+
+    /// The bytes of which a usual record may be taken without a further question.
+    #[inline(always)]
+    fn at_hand<'a>(&'a self, batch: &Batch<'a>) -> &'a [u8] {
+        if !self.inflating {
+            batch.bytes()
+        } else if self.max_body_bytes >= usual::BODY_BYTES_MAX {
+            &self.inflated
+        } else {
+            &[]
         }
     }
 
     #[inline(always)]
     fn next_record(&mut self, batch: &Batch<'_>, left: i32) -> Result<Option<RecordParts>> {
-        let body = if self.inflating {
+        let body = if let Some((body, end)) = usual::read(self.at_hand(batch), self.at) {
+            self.at = end;
+            body
+        } else if self.inflating {
             self.inflated_body(batch)?
         } else {
             plain_body(batch, &mut self.at)?
@@ -509,7 +514,7 @@ impl Places {
 }
 
 /// The body of the record at `at` of a batch that is not compressed; `at` is behind it then.
-#[inline(always)]
+#[inline(never)]
 fn plain_body(batch: &Batch<'_>, at: &mut usize) -> Result<Body> {
     let rest = batch.bytes().get(*at..).unwrap_or_default();
     if rest.is_empty() {

@@ -27,6 +27,7 @@ pub mod skim;
 pub mod snapshot;
 pub mod time_index;
 pub mod txn_index;
+mod usual;
 pub mod uuid;
 pub mod varint;
 

@@ -40,8 +40,16 @@ impl OffsetEntry {
 
 /// The number of the last of `len` sorted entries for which `is_at_or_below` holds. Logarithmic.
 #[must_use]
+#[inline]
 pub fn floor(len: usize, is_at_or_below: impl Fn(usize) -> bool) -> Option<usize> {
     let (mut low, mut high) = (0, len);
+    // The bytes that reads copy push an index out of the caches: seven entries are fetched at once in the time of one.
+    while high - low > 64 {
+        let step = (high - low) / 8;
+        let holding = (1..8).filter(|i| is_at_or_below(low + i * step)).count();
+        low += holding * step;
+        high = if holding < 7 { low + step } else { high };
+    }
     while low < high {
         let middle = low + (high - low) / 2;
         if is_at_or_below(middle) {
@@ -144,5 +152,18 @@ mod tests {
             [None, Some(0), Some(0), Some(2), Some(2)]
         );
         assert_eq!(floor(0, |_| true), None);
+    }
+
+    #[test]
+    fn the_floor_is_found_among_any_number_of_entries() {
+        for len in (0..600).chain([4097, 40_001]) {
+            for holding in 0..=len {
+                let found = floor(len, |i| {
+                    assert!(i < len);
+                    i < holding
+                });
+                assert_eq!(found, holding.checked_sub(1), "{holding} of {len}");
+            }
+        }
     }
 }

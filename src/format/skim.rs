@@ -4,7 +4,8 @@
 #![allow(clippy::inline_always)] // as in the decoder
 
 use super::batch::BatchHeader;
-use super::record::{parse_brief, usual_brief};
+use super::record::{Body, Span, parse_body};
+use super::usual;
 use super::varint::read_varint;
 use crate::error::{Error, Result};
 use crate::types::{Offset, TimestampMs};
@@ -21,6 +22,15 @@ pub struct Brief {
 }
 
 impl Brief {
+    #[inline(always)]
+    fn of(body: &Body) -> Self {
+        Self {
+            timestamp_delta: body.timestamp_delta,
+            offset_delta: body.offset_delta,
+            has_key: body.key.start != Span::NULL.start,
+        }
+    }
+
     /// Its timestamp, as a reader sees it.
     #[must_use]
     #[inline(always)]
@@ -49,16 +59,16 @@ pub fn skim(records: &[u8], count: i32, mut take: impl FnMut(Brief) -> bool) -> 
             "a batch has the record count {count}"
         )));
     }
-    let (mut rest, mut left) = (records, count);
+    let (mut at, mut left) = (0, count);
     while left > 0 {
-        let (brief, behind) = match usual_brief(rest) {
-            Some(usual) => usual,
-            None => any_brief(rest, left)?,
+        let (brief, end) = match usual::read(records, at) {
+            Some((body, end)) => (Brief::of(&body), end),
+            None => any_brief(records, at, left)?,
         };
-        rest = behind;
+        at = end;
         left -= 1;
-        if left == 0 && !rest.is_empty() {
-            return Err(left_over(rest.len()));
+        if left == 0 && at < records.len() {
+            return Err(left_over(records.len() - at));
         }
         if !take(brief) {
             break;
@@ -67,9 +77,10 @@ pub fn skim(records: &[u8], count: i32, mut take: impl FnMut(Brief) -> bool) -> 
     Ok(())
 }
 
-/// The record at the front of `rest`, be it an unusual or a wrong one, with what follows it.
-#[inline(never)]
-fn any_brief(rest: &[u8], left: i32) -> Result<(Brief, &[u8])> {
+/// The record at `at`, be it an unusual or a wrong one, and where it ends.
+#[cold]
+fn any_brief(records: &[u8], at: usize, left: i32) -> Result<(Brief, usize)> {
+    let rest = records.get(at..).unwrap_or_default();
     if rest.is_empty() {
         return Err(premature(left));
     }
@@ -81,7 +92,10 @@ fn any_brief(rest: &[u8], left: i32) -> Result<(Brief, &[u8])> {
     let Some((body, behind)) = body else {
         return Err(overrun(len, behind.len()));
     };
-    Ok((parse_brief(body)?, behind))
+    Ok((
+        Brief::of(&parse_body(body, 0)?),
+        records.len() - behind.len(),
+    ))
 }
 
 #[cold]

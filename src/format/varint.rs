@@ -88,7 +88,7 @@ const fn zigzag_encode32(value: i32) -> u32 {
     ((value << 1) ^ (value >> 31)).cast_unsigned()
 }
 
-const fn zigzag_encode64(value: i64) -> u64 {
+pub(super) const fn zigzag_encode64(value: i64) -> u64 {
     ((value << 1) ^ (value >> 63)).cast_unsigned()
 }
 

@@ -24,7 +24,7 @@ const INFLATED_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// How a cursor reads.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct CursorOptions {
-    /// How much is read from the log at a time, in bytes; 0 for the default: 16 KiB at first, then more and more up to
+    /// How much is read from the log at a time, in bytes; 0 for the default: 16 KiB at first and after a seek, then more and more up to
     /// 256 KiB. A larger batch is read whole.
     pub read_bytes: usize,
     /// Whether control records are given too.
@@ -58,6 +58,8 @@ pub struct Cursor {
     /// Whole batches as they were read; the first `filled` bytes count.
     buffer: Vec<u8>,
     filled: usize,
+    /// How much was asked for last since the place was set.
+    last_read_bytes: usize,
     /// Where the next batch begins in `buffer`.
     batch_at: usize,
     decoder: RecordDecoder,
@@ -199,6 +201,7 @@ impl Log {
             next: start,
             buffer: Vec::new(),
             filled: 0,
+            last_read_bytes: 0,
             batch_at: 0,
             decoder,
             aborted: Aborted::default(),
@@ -247,6 +250,7 @@ impl Cursor {
         self.wanted_from = offset;
         self.next = offset;
         self.filled = 0;
+        self.last_read_bytes = 0;
         self.batch_at = 0;
         self.current = None;
         self.pending = None;
@@ -317,13 +321,13 @@ impl Cursor {
     /// Fills the buffer from the next offset on. Whether there was anything.
     fn read_on(&mut self) -> Result<bool> {
         let wanted = if self.options.read_bytes == 0 {
-            self.buffer
-                .len()
+            self.last_read_bytes
                 .saturating_mul(4)
                 .clamp(FIRST_READ_BYTES, DEFAULT_READ_BYTES)
         } else {
             self.options.read_bytes
         };
+        self.last_read_bytes = wanted;
         self.grow_buffer(wanted)?;
         let options = ReadOptions {
             max_bytes: wanted,
@@ -400,14 +404,16 @@ impl Cursor {
             facts: *self.decoder.facts(),
             batch_start,
         });
-        let (given, wanted_from) = (&mut self.given, self.wanted_from);
-        self.decoder.give_plain(&batch, |parts| {
-            if parts.offset >= wanted_from {
-                given.push(Given { parts, group });
-            }
-            given.len() < max
-        })?;
         loop {
+            let room = max - self.given.len();
+            give_usual(
+                &mut self.decoder,
+                &batch,
+                room,
+                self.wanted_from,
+                group,
+                &mut self.given,
+            );
             if self.given.len() >= max || self.decoder.inflated().len() >= INFLATED_BYTES_MAX {
                 self.current = Some(current);
                 self.next = self.given.last().map_or(current.next_offset, |last| {
@@ -470,4 +476,21 @@ impl Cursor {
             next_offset,
         }))
     }
+}
+
+/// Adds up to `max` records from `wanted_from` on. A function of its own: so the loop has all registers.
+#[inline(never)]
+fn give_usual(
+    decoder: &mut RecordDecoder,
+    batch: &Batch<'_>,
+    max: usize,
+    wanted_from: Offset,
+    group: u32,
+    given: &mut Vec<Given>,
+) {
+    decoder.give_usual(batch, max, |parts| {
+        if parts.offset >= wanted_from {
+            given.push(Given { parts, group });
+        }
+    });
 }

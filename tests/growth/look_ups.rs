@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use klog::log::{Log, ReadOptions, TimeTarget};
+use klog::log::{CursorOptions, Log, ReadOptions, TimeTarget};
 use klog::types::{Offset, TimestampMs};
 
 use crate::counted::{Disk, Done, SEGMENT_BATCHES, append_one, time_of};
@@ -122,4 +122,18 @@ fn the_first_look_up_by_time_opens_the_files_of_each_segment_at_most() {
         let segments = segments as u64;
         assert_alike(&[cost], 1 + 7 * segments, 1024 * (segments + 1));
     }
+}
+
+#[test]
+fn a_cursor_that_was_moved_reads_little_at_first_again() {
+    let home = crate::support::engine::Home::new();
+    let manager = home.open();
+    let log = t0(&manager);
+    crate::support::engine::fill(&log, 5000);
+    let mut cursor = log.cursor(Offset::ZERO, CursorOptions::default());
+    // A call gives what one read has.
+    let first = cursor.next_records(usize::MAX).unwrap().len();
+    assert!(cursor.next_records(usize::MAX).unwrap().len() > 3 * first);
+    cursor.seek(Offset::ZERO);
+    assert_eq!(cursor.next_records(usize::MAX).unwrap().len(), first);
 }
