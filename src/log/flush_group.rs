@@ -1,26 +1,26 @@
-//! Who wants a log flushed at the same time shares one sync: the first one does it for those that have come by then.
+//! Who wants a log flushed at the same time shares one sync: one of them does it for those that have come by then.
 //!
-//! Threads that append and sync in turn come back together. The next one to sync would go alone if it did not wait until the
-//! others have appended again; so it waits for as many as shared the sync before, at most half as long as that took, and never
-//! long. Alone it does not wait.
+//! Threads that append and sync in turn come back together. The first one would go alone if it did not wait until the others
+//! have appended again; so they wait until as many have come as were there at the end of the sync before, at most half as long
+//! as that took, and never long. The last one to come does it, as it need not be woken. One that is alone does not wait.
 
 use std::time::Duration;
 
-use parking_lot::{Condvar, Mutex, MutexGuard};
+use parking_lot::{Mutex, MutexGuard};
 
-use crate::io::{Deadline, Stopwatch};
+use crate::io::{Bell, Deadline, Stopwatch};
 
-/// A leader never waits longer than this: after a sync that took seconds the others may have gone for good.
+/// Nobody waits longer than this for others: after a sync that took seconds they may have gone for good.
 const GATHER_MAX: Duration = Duration::from_millis(10);
+/// Nor for more than so many: the others append while the disk works, and share the next sync.
+const GATHERED_MAX: usize = 16;
 
 /// The threads that wait for a flush of a log.
 #[derive(Debug, Default)]
 pub(super) struct FlushGroup {
     state: Mutex<State>,
-    /// A flush has ended.
-    ended: Condvar,
-    /// As many have come as are waited for.
-    gathered: Condvar,
+    /// A flush has ended. It wakes all by one call, where a condition variable would let each wake the next.
+    ended: Bell,
 }
 
 #[derive(Debug, Default)]
@@ -28,9 +28,9 @@ struct State {
     has_leader: bool,
     /// How many flushes have ended.
     ended: u64,
-    /// How many wait for the leader to end.
-    waiting: usize,
-    /// How many shared the last flush, its leader among them.
+    /// How many have come since then.
+    size: usize,
+    /// How many had come when the last flush ended, its leader among them.
     last_size: usize,
     last_took: Duration,
 }
@@ -40,44 +40,49 @@ struct State {
 pub(super) struct Leader<'a> {
     group: &'a FlushGroup,
     began: Stopwatch,
-    size: usize,
 }
 
 impl FlushGroup {
     /// Waits until `is_done`, or until the caller is to flush.
     pub(super) fn join(&self, is_done: impl Fn() -> bool) -> Option<Leader<'_>> {
-        let mut state = self.state.lock();
-        while state.has_leader {
-            state.waiting += 1;
-            if state.waiting + 1 >= state.last_size {
-                self.gathered.notify_one();
-            }
-            let ended = state.ended;
-            while state.ended == ended {
-                self.ended.wait(&mut state);
-            }
-            if is_done() {
-                return None;
+        loop {
+            let leader = self.lead_or_wait();
+            if leader.is_some() || is_done() {
+                return leader;
             }
         }
-        state.has_leader = true;
-        let size = self.gather(&mut state);
-        drop(state);
-        Some(Leader {
-            group: self,
-            began: Stopwatch::start(),
-            size,
-        })
     }
 
-    /// Lets those come back that shared the last flush. How many there are then.
-    fn gather(&self, state: &mut MutexGuard<'_, State>) -> usize {
-        let until = Deadline::within((state.last_took / 2).min(GATHER_MAX));
-        while state.waiting + 1 < state.last_size && !until.has_passed() {
-            let left = until.left().unwrap_or_default();
-            let _ = self.gathered.wait_for(state, left);
+    /// Leads the next flush, or waits for the end of another one's.
+    fn lead_or_wait(&self) -> Option<Leader<'_>> {
+        let mut state = self.state.lock();
+        state.size += 1;
+        let leads_at = if state.size >= state.last_size.min(GATHERED_MAX) {
+            Deadline::AT_ONCE
+        } else if state.size == 1 {
+            // The first one keeps the time for all.
+            Deadline::within((state.last_took / 2).min(GATHER_MAX))
+        } else {
+            Deadline::NEVER
+        };
+        let ended = state.ended;
+        while state.ended == ended {
+            let until = if state.has_leader {
+                Deadline::NEVER
+            } else {
+                leads_at
+            };
+            if until.has_passed() {
+                state.has_leader = true;
+                return Some(Leader {
+                    group: self,
+                    began: Stopwatch::start(),
+                });
+            }
+            let heard = self.ended.listen();
+            MutexGuard::unlocked(&mut state, || self.ended.sleep(heard, until));
         }
-        state.waiting + 1
+        None
     }
 }
 
@@ -85,13 +90,16 @@ impl Drop for Leader<'_> {
     fn drop(&mut self) {
         let took = Duration::from_nanos(self.began.elapsed_ns());
         let mut state = self.group.state.lock();
-        state.has_leader = false;
         // Before they wake: those of the last flush are none of the next one.
-        state.ended += 1;
-        state.waiting = 0;
-        (state.last_size, state.last_took) = (self.size, took);
+        *state = State {
+            has_leader: false,
+            ended: state.ended + 1,
+            size: 0,
+            last_size: state.size,
+            last_took: took,
+        };
         drop(state);
-        self.group.ended.notify_all();
+        self.group.ended.ring();
     }
 }
 
@@ -140,7 +148,8 @@ mod tests {
             (state.last_size, state.last_took) = (64, Duration::from_hours(1));
         }
         let began = Stopwatch::start();
-        assert_eq!(group.join(|| false).map(|leader| leader.size), Some(1));
+        assert!(group.join(|| false).is_some());
+        assert_eq!(group.state.lock().last_size, 1);
         let waited = Duration::from_nanos(began.elapsed_ns());
         assert!(waited < Duration::from_mins(1), "{waited:?}");
     }
@@ -150,7 +159,8 @@ mod tests {
         let group = FlushGroup::default();
         for _ in 0..3 {
             let leader = group.join(|| false).expect("nobody else is there");
-            assert_eq!(leader.size, 1);
+            drop(leader);
+            assert_eq!(group.state.lock().last_size, 1);
         }
         let panicked = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
             let _leader = group.join(|| false);
