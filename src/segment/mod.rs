@@ -16,6 +16,7 @@ mod lookup;
 mod open;
 mod recover;
 mod replace;
+mod room;
 mod scan;
 mod time;
 mod truncate;

@@ -93,7 +93,8 @@ impl Segment {
         let mut segment = Self::around(fs, dir, base_offset, options, file, 0, now);
         segment.state = AtomicU8::new(state.number());
         segment.indexes = ArcSwap::from_pointee(segment.empty_indexes());
-        SegmentWriter::new(Arc::new(segment), false)
+        let writer = SegmentWriter::new(Arc::new(segment), false)?;
+        Ok(writer.preallocated(preallocate_bytes.unwrap_or(0)))
     }
 
     /// Opens an existing segment for reading. Its indexes are opened when first used.

@@ -504,3 +504,33 @@ fn log_md_2_14_the_first_record_at_or_after_a_time() {
     assert_eq!(find(205, 0), None);
     assert_eq!(find(152, 10), Some((152, 12)));
 }
+
+#[test]
+fn zeros_ahead_cost_no_synced_byte_at_any_power_cut_and_end_with_the_preallocation() {
+    let (disk, fs, dir) = sim();
+    let mut w =
+        Segment::create(&fs, &dir, Offset(0), OPTIONS, Some(1 << 20), TimestampMs(0)).unwrap();
+    let name = "00000000000000000000.log";
+    disk.sync_all();
+    disk.record_moments();
+    let (writes, mut synced) = (disk.counts().writes, Vec::new());
+    for n in 0..30 {
+        let bytes = batch(n, 1, T, 10_000);
+        append(&mut w, std::slice::from_ref(&bytes));
+        w.segment().file().sync().unwrap();
+        for moment in disk.take_moments() {
+            let left = file(&moment.after_power_cut(n as u64), name).unwrap();
+            assert!(left.starts_with(&synced), "{n}");
+        }
+        disk.record_moments();
+        synced.extend(bytes);
+    }
+    assert_eq!(
+        disk.counts().writes - writes,
+        30 + 2,
+        "two steps were filled"
+    );
+    w.finish().unwrap();
+    (30..60).for_each(|n| append(&mut w, &[batch(n, 1, T, 10_000)]));
+    assert_eq!(w.segment().file().len().unwrap(), w.segment().size_bytes());
+}

@@ -7,6 +7,7 @@ use std::sync::atomic::Ordering;
 use once_cell::sync::OnceCell;
 
 use super::index::{GrowingIndexes, Indexes, TimeRoom};
+use super::room::Room;
 use super::time::MaxTimestamp;
 use super::{IndexCapacity, Segment};
 use crate::error::Result;
@@ -30,6 +31,7 @@ pub struct SegmentWriter {
     files_are_current: bool,
     /// What takes the place of the file when it is cut, made before; see [`Segment::prefix_if_pinned`].
     prefix: Option<Arc<dyn File>>,
+    room: Room,
 }
 
 impl SegmentWriter {
@@ -44,12 +46,19 @@ impl SegmentWriter {
             rolling_timestamp: None,
             files_are_current,
             prefix: None,
+            room: Room::default(),
         })
     }
 
     /// With a file that was made to take the place of the segment's when that is cut.
     pub(super) fn with_prefix(mut self, prefix: Option<Arc<dyn File>>) -> Self {
         self.prefix = prefix;
+        self
+    }
+
+    /// With a file that was given this length beforehand.
+    pub(super) fn preallocated(mut self, bytes: u64) -> Self {
+        self.room = Room::of_bytes(bytes);
         self
     }
 
@@ -84,7 +93,9 @@ impl SegmentWriter {
     /// Writes whole batches behind the end, where they do not count yet. When this fails some bytes may lie there: the
     /// caller cuts them off with [`Self::cut_back`].
     pub fn store(&mut self, bytes: &[u8]) -> Result<()> {
-        self.segment.file.write_at(bytes, self.segment.size_bytes())
+        let (file, end) = (&*self.segment.file, self.segment.size_bytes());
+        self.room.prepare(file, &(end..end + bytes.len() as u64));
+        file.write_at(bytes, end)
     }
 
     /// Lets the batches count that were stored last, of which `headers` are the fixed parts in order.
@@ -129,6 +140,7 @@ impl SegmentWriter {
     /// ([`crate::io::File::pin`]) the file is replaced by its prefix, durably, and [`Self::segment`] is another one from now
     /// on: that before can still be read, up to where it was cut.
     pub fn cut_back(&mut self) -> Result<()> {
+        self.room = Room::default();
         let segment = &self.segment;
         let prefix = match self.prefix.take() {
             None => segment.prefix_if_pinned(segment.size_bytes())?,
