@@ -15,18 +15,25 @@ pub(super) struct Around<T> {
 impl<T: Copy> Around<T> {
     /// The place behind the first entries, of which `is_before` holds.
     pub(super) fn within(entries: &[T], is_before: impl Fn(&T) -> bool) -> Self {
-        let place = entries.partition_point(is_before);
-        Self::of(place, |i| entries.get(i).copied())
+        Self::among(entries.len(), |i| entries.get(i).copied(), is_before)
     }
 
-    fn of(place: usize, entry: impl Fn(usize) -> Option<T>) -> Self {
+    fn among(
+        count: usize,
+        entry: impl Fn(usize) -> Option<T>,
+        is_before: impl Fn(&T) -> bool,
+    ) -> Self {
+        let last = floor(count, |i| entry(i).is_some_and(|entry| is_before(&entry)));
+        let place = last.map_or(0, |i| i + 1);
+        let entry = |i| entry(i).filter(|_| i < count);
         Self {
-            before: place.checked_sub(1).and_then(&entry),
+            before: last.and_then(entry),
             at: entry(place),
             behind: entry(place + 1),
         }
     }
 
+    #[inline]
     pub(super) fn decoded<E>(self, decode: impl Fn(&T) -> Option<E>) -> Around<E> {
         Around {
             before: self.before.as_ref().and_then(&decode),
@@ -52,10 +59,12 @@ impl<T: Copy> Entries<T> {
         }
     }
 
+    #[inline]
     pub(super) fn count(&self) -> usize {
         self.loaded.len() + self.added.get().map_or(0, boxcar::Vec::count)
     }
 
+    #[inline]
     pub(super) fn get(&self, i: usize) -> Option<T> {
         match i.checked_sub(self.loaded.len()) {
             None => self.loaded.get(i).copied(),
@@ -69,11 +78,7 @@ impl<T: Copy> Entries<T> {
         if count == self.loaded.len() {
             return Around::within(&self.loaded, is_before);
         }
-        let last = floor(count, |i| {
-            self.get(i).is_some_and(|entry| is_before(&entry))
-        });
-        let place = last.map_or(0, |i| i + 1);
-        Around::of(place, |i| self.get(i).filter(|_| i < count))
+        Around::among(count, |i| self.get(i), is_before)
     }
 
     pub(super) fn last(&self) -> Option<T> {

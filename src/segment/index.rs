@@ -246,11 +246,6 @@ impl IndexView<'_> {
         Ok(if is_first { behind } else { at })
     }
 
-    /// The entry with the largest timestamp at or below `target`.
-    pub fn floor_time(&self, target: TimestampMs) -> Result<Option<TimeEntry>> {
-        Ok(self.search_times(|e| e.timestamp <= target)?.before)
-    }
-
     /// The last entry of the time index.
     pub fn last_time(&self) -> Result<Option<TimeEntry>> {
         Ok(self.search_times(|_| true)?.before)

@@ -51,8 +51,8 @@ impl Segment {
         Ok(found.map(|(batch, _)| batch))
     }
 
-    /// As [`Self::translate`]. Where the index tells the batch, `ahead` gets what lies from there on, as far as it belongs to
-    /// the entry: so many bytes from the beginning of the batch on are there already.
+    /// As [`Self::translate`]. `ahead` gets what was read on the way: so many bytes from the beginning of the batch on are
+    /// there already.
     pub fn translate_reading(
         self: &Arc<Self>,
         target: Offset,
@@ -74,7 +74,10 @@ impl Segment {
             position: scanned.position,
             size_bytes: scanned.header.size_bytes,
         };
-        Ok(Some((batch, 0)))
+        let held = scan.held_from(scanned.position);
+        let held_bytes = held.len().min(ahead.len());
+        ahead[..held_bytes].copy_from_slice(&held[..held_bytes]);
+        Ok(Some((batch, held_bytes)))
     }
 
     /// Where the batch of [`Self::translate`] begins. It is not looked into: of a compressed one of an old format the first
@@ -106,13 +109,18 @@ impl Segment {
         Ok(None)
     }
 
-    /// A walk that begins at or in front of the batch that holds `target`, or the next one. It holds what a look at that batch
-    /// takes, if the index tells it.
-    pub(super) fn walk_to(self: &Arc<Self>, target: Offset, end: u64) -> Result<BatchScan> {
+    /// A walk that begins at or in front of the batch that holds `target`, or the next one. If the index tells that batch,
+    /// `wanted_of` says how many of its bytes are read at once.
+    pub(super) fn walk_to(
+        self: &Arc<Self>,
+        target: Offset,
+        end: u64,
+        wanted_of: impl Fn(u64) -> u64,
+    ) -> Result<BatchScan> {
         let around = self.with_indexes(|indexes| indexes.around_offset(target))?;
         if let Some(above) = self.likely_stretch(&around, end) {
             let scan = BatchScan::headers(Arc::clone(&self.file), above.start..end);
-            let mut scan = scan.expecting(above.end - above.start);
+            let mut scan = scan.expecting(wanted_of(above.end - above.start));
             match scan.next_batch() {
                 Ok(Some(first))
                     if is_plain(&first.header) && first.header.base_offset <= target =>

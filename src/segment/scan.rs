@@ -98,6 +98,12 @@ impl BatchScan {
         self
     }
 
+    /// The same, which begins anew with reading next to nothing behind what it is asked for.
+    pub(super) fn without_reading_ahead(mut self) -> Self {
+        self.chunk_bytes = HEADERS_FIRST_BYTES;
+        self
+    }
+
     /// A walk that reads so many bytes at a time.
     #[must_use]
     pub fn reading(file: Arc<dyn File>, range: Range<u64>, chunk_bytes: usize) -> Self {
@@ -235,16 +241,21 @@ impl BatchScan {
         })
     }
 
+    /// What was read already from `position` on.
+    #[inline]
+    pub(super) fn held_from(&self, position: u64) -> &[u8] {
+        let from = position.checked_sub(self.buffer_at).map(to_usize);
+        let held = from.and_then(|from| self.buffer.get(from..self.held));
+        held.unwrap_or_default()
+    }
+
     /// `len` bytes at `position`, fewer only if the file ends before them.
     #[inline]
     fn bytes_at(&mut self, position: u64, len: usize) -> Result<&[u8]> {
         if position < self.buffer_at || position + len as u64 > self.buffer_at + self.held as u64 {
             self.fill(position, len)?;
         }
-        let held = self.buffer.get(..self.held).unwrap_or_default();
-        let rest = held
-            .get(to_usize(position - self.buffer_at)..)
-            .unwrap_or_default();
+        let rest = self.held_from(position);
         Ok(rest.get(..len).unwrap_or(rest))
     }
 
@@ -307,6 +318,7 @@ impl Drop for BatchScan {
 }
 
 /// The header of the batch that begins with `head`, at `position` with `rest` bytes to the end; `None` if it ends behind that.
+#[inline]
 pub(super) fn header_at(head: &[u8], position: u64, rest: u64) -> Result<Option<BatchHeader>> {
     let Some(prefix) = head.first_chunk::<PREFIX_AND_MAGIC_BYTES>() else {
         return Err(

@@ -3,11 +3,13 @@
 use std::sync::Arc;
 
 use super::Segment;
+use super::entries::Around;
 use super::scan::BatchScan;
 use crate::error::Result;
-use crate::format::batch::{Batch, BatchHeader};
+use crate::format::batch::{Batch, BatchHeader, HEADER_BYTES};
 use crate::format::decoder::RecordDecoder;
 use crate::format::skim::skim;
+use crate::format::time_index::TimeEntry;
 use crate::types::{LeaderEpoch, Offset, TimestampMs, to_usize};
 
 /// The largest timestamp of a segment, and the last offset of the batch that has it.
@@ -72,8 +74,9 @@ impl Segment {
         end: u64,
         max_body_bytes: usize,
     ) -> Result<Option<RecordTime>> {
-        let entry = self.with_indexes(|indexes| indexes.floor_time(target))?;
-        let from = entry.map_or(self.base_offset, |e| {
+        let around =
+            self.with_indexes(|indexes| indexes.search_times(|e| e.timestamp <= target))?;
+        let from = around.before.map_or(self.base_offset, |e| {
             // No record up to that one is later than the entry says.
             if e.timestamp < target {
                 e.offset.saturating_next()
@@ -81,11 +84,25 @@ impl Segment {
                 e.offset
             }
         });
-        let mut scan = self.walk_to(from.max(start), end)?;
+        let mut scan = self.walk_to(from.max(start), end, |bytes| {
+            likely_bytes(&around, target, bytes)
+        })?;
         while let Some(scanned) = scan.next_batch()? {
             if scanned.header.max_timestamp < target {
                 continue;
             }
+            // Whatever the front does not settle, errors and the last record among it, the whole does.
+            let header = &scanned.header;
+            let front = scan.held_from(scanned.position);
+            if is_skimmed(header)
+                && front.len() < header.size_bytes as usize
+                && let Some(records) = front.get(HEADER_BYTES..)
+                && let Ok(Some((timestamp, offset))) = skim_to(header, records, target, start)
+                && offset < header.last_offset
+            {
+                return Ok(Some(found(header, timestamp, offset)));
+            }
+            scan = scan.without_reading_ahead();
             let batch = scan.bytes_of(&scanned)?;
             if let Some((timestamp, offset)) =
                 first_reaching(&batch, target, start, max_body_bytes)?
@@ -131,7 +148,7 @@ impl Segment {
 
     /// Max timestamp of the first batch, from which time-based rolling counts; none for an empty segment.
     pub fn first_batch_timestamp(&self) -> Result<Option<TimestampMs>> {
-        let mut head = [0; crate::format::batch::HEADER_BYTES];
+        let mut head = [0; HEADER_BYTES];
         let read = self
             .file
             .read_at(&mut head, 0)?
@@ -148,17 +165,8 @@ fn first_reaching(
     max_body_bytes: usize,
 ) -> Result<Option<(TimestampMs, Offset)>> {
     let header = batch.header();
-    if header.is_v2() && !header.attributes.is_compressed() {
-        let mut hit = None;
-        skim(batch.records_bytes(), header.record_count, |brief| {
-            let (timestamp, offset) = (brief.timestamp(header), brief.offset(header));
-            if timestamp >= target && offset >= start {
-                hit = Some((timestamp, offset));
-            }
-            hit.is_none()
-        })
-        .map_err(|e| e.at_offset(header.base_offset))?;
-        return Ok(hit);
+    if is_skimmed(header) {
+        return skim_to(header, batch.records_bytes(), target, start);
     }
     let mut decoder = RecordDecoder::new();
     decoder.set_max_body_bytes(max_body_bytes);
@@ -169,6 +177,45 @@ fn first_reaching(
         }
     }
     Ok(None)
+}
+
+fn is_skimmed(header: &BatchHeader) -> bool {
+    header.is_v2() && !header.attributes.is_compressed()
+}
+
+/// [`first_reaching`] among records that are not compressed.
+fn skim_to(
+    header: &BatchHeader,
+    records: &[u8],
+    target: TimestampMs,
+    start: Offset,
+) -> Result<Option<(TimestampMs, Offset)>> {
+    let mut hit = None;
+    skim(records, header.record_count, |brief| {
+        let (timestamp, offset) = (brief.timestamp(header), brief.offset(header));
+        if timestamp >= target && offset >= start {
+            hit = Some((timestamp, offset));
+        }
+        hit.is_none()
+    })
+    .map_err(|e| e.at_offset(header.base_offset))?;
+    Ok(hit)
+}
+
+/// How many of the bytes between two entries are read first: up to where `target` lies if time passed evenly, and some more.
+/// Copying them is most of a look-up.
+fn likely_bytes(around: &Around<TimeEntry>, target: TimestampMs, bytes: u64) -> u64 {
+    match (around.before, around.at) {
+        (Some(before), Some(after)) if before.timestamp < target => {
+            let passed = target.0.abs_diff(before.timestamp.0);
+            let between = after.timestamp.0.abs_diff(before.timestamp.0);
+            let even = bytes
+                .checked_mul(passed)
+                .and_then(|n| n.checked_div(between));
+            even.map_or(bytes, |even| bytes.min(even + bytes / 32))
+        }
+        _ => bytes,
+    }
 }
 
 fn found(header: &BatchHeader, timestamp: TimestampMs, offset: Offset) -> RecordTime {

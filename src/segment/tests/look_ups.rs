@@ -153,3 +153,41 @@ fn without_mappings_an_index_that_its_owner_rewrites_misleads_nobody() {
     }
     assert_eq!(offsets(&segment), before);
 }
+
+/// Times of a batch that are even, all at its beginning, or all at its end: the guess is right, too short, too long.
+#[test]
+fn a_look_up_by_time_reads_half_a_batch_where_times_are_even_and_is_right_where_not() {
+    let times: [fn(i64) -> i64; 3] = [|i| 10 * i, |i| if i < 99 { i } else { 990 }, |i| 891 + i];
+    for (way, time_of) in times.into_iter().enumerate() {
+        let (disk, fs, dir) = sim();
+        let mut w = writer(&fs, &dir, 0, OPTIONS);
+        let time = |offset: i64| TimestampMs(offset / 100 * 1000 + time_of(offset % 100));
+        for base in (0..1000).step_by(100) {
+            let mut builder = BatchBuilder::new();
+            for offset in base..base + 100 {
+                builder
+                    .push(time(offset), None, Some(&[7; 100]), [].into_iter())
+                    .unwrap();
+            }
+            let options = BatchOptions {
+                base_offset: Offset(base),
+                ..BatchOptions::default()
+            };
+            append(&mut w, &[builder.finish(&options).unwrap().to_vec()]);
+        }
+        let (end, before) = (w.segment().size_bytes(), disk.counts());
+        for offset in 200..1000 {
+            let found = w
+                .segment()
+                .find_by_timestamp(time(offset), Offset(0), end, 1000);
+            assert_eq!(found.unwrap().map(|r| r.offset.0), Some(offset), "{way}");
+        }
+        let (reads_max, percent_max) = if way == 0 { (1, 56) } else { (2, 100) };
+        let bytes = (disk.counts().bytes_read - before.bytes_read) / 800;
+        assert!(
+            disk.counts().reads - before.reads <= 800 * reads_max,
+            "{way}"
+        );
+        assert!(bytes * 100 <= end / 10 * percent_max, "{way}: {bytes}");
+    }
+}
