@@ -24,12 +24,14 @@
 
 mod append;
 mod bindings;
+mod buffer;
 mod clean;
 mod codecs;
 mod data;
 mod kafka;
 mod machine;
 mod many;
+mod preallocated;
 mod read;
 mod recovery;
 mod rounds;
@@ -83,7 +85,7 @@ struct Size {
 }
 
 const USUAL: Size = Size {
-    rounds: 7,
+    rounds: 15,
     rounds_of_slow: 3,
     batches: 10_000,
     partitions: 1000,
@@ -103,7 +105,7 @@ const LONG: Size = Size {
     partitions: 5000,
     tail_records: 10_000,
     patience: Duration::from_mins(10),
-    budget: Duration::from_hours(2),
+    budget: Duration::from_mins(15),
     ..USUAL
 };
 
@@ -238,6 +240,7 @@ fn main() {
     clean::rows(&mut bench);
     many::rows(&mut bench);
     append::more_rows(&mut bench);
+    preallocated::rows(&mut bench);
     threads::rows(&mut bench);
     read::more_rows(&mut bench);
     tail::rows(&mut bench);

@@ -12,6 +12,7 @@ use klog::format::codec::Codec;
 use klog::log::{AppendOptions, CursorOptions, Log, ReadOptions, Shutdown, TimeTarget};
 use klog::types::{Offset, TimestampMs};
 
+use super::buffer::Buffer;
 use super::clock::Worked;
 use super::data::{Data, EACH, TIME, next, open_log};
 use super::rounds::{Contest, Floor, GB, K_CALLS, KafkaWork, M_RECORDS, RAW, Work};
@@ -69,7 +70,7 @@ pub(crate) fn scan_by_klog(log: Arc<Log>, records: u64) -> Work<'static> {
 }
 
 fn fetch_by_klog(log: Arc<Log>) -> Work<'static> {
-    let mut buffer = vec![0; FETCH_BYTES];
+    let mut buffer = Buffer::new(FETCH_BYTES);
     Box::new(move || {
         let (mut at, mut bytes) = (Offset::ZERO, 0);
         let began = Worked::start();
@@ -149,7 +150,7 @@ pub(crate) fn rows(bench: &mut Bench) {
     let batch_bytes = data.batch(EACH, &BatchOptions::default()).len() as u64;
     let bytes = (batches * batch_bytes) as f64;
     let file = log_file(&klog);
-    let mut buffer = vec![0; 256 * 1024];
+    let mut buffer = Buffer::new(256 * 1024);
     bench.run(Contest {
         name: NAMES[0],
         includes: "each CRC checked, offset, key and value of each record; raw: pread of 256 KiB and CRC",
@@ -169,10 +170,10 @@ pub(crate) fn rows(bench: &mut Bench) {
         )),
         limit: None,
     });
-    let mut large = vec![0; FETCH_BYTES];
+    let mut large = Buffer::new(FETCH_BYTES);
     bench.run(Contest {
         name: NAMES[1],
-        includes: "whole batches into a buffer, no CRC, next offset; raw: pread of 1 MiB",
+        includes: "whole batches into a buffer, no CRC, next offset; raw: pread of 1 MiB from the same places",
         unit: GB,
         klog: fetch_by_klog(Arc::clone(&log)),
         kafka: Some((asked("fetch", &kafka, bytes, None), None)),
@@ -180,8 +181,11 @@ pub(crate) fn rows(bench: &mut Bench) {
             RAW,
             Box::new(|| {
                 let began = Worked::start();
-                let read = read_all(&file, &mut large, |_| ());
-                read as f64 / began.seconds()
+                let step = FETCH_BYTES - FETCH_BYTES % batch_bytes as usize;
+                for position in (0..batches * batch_bytes).step_by(step) {
+                    black_box(file.read_at(&mut large, position).unwrap());
+                }
+                bytes / began.seconds()
             }),
             Some(0.9),
         )),
@@ -205,7 +209,7 @@ pub(crate) fn rows(bench: &mut Bench) {
     });
     bench.run(Contest {
         name: NAMES[3],
-        includes: "times of all the log in no order, and the offset of each; raw: one pread of its batch",
+        includes: "times of all the log in no order, and the offset of each; raw: one pread of all of its batch",
         unit: K_CALLS,
         klog: lookups_by_klog(Arc::clone(&log), records, look_ups),
         kafka: Some((

@@ -8,6 +8,7 @@ use std::time::Instant;
 
 use klog::manager::Manager;
 
+use super::buffer::Buffer;
 use super::directories::{forget, large, log_dirs, options};
 use super::rounds::{Contest, Floor, GB, KafkaWork, RAW, Work};
 use super::{Bench, made_for};
@@ -52,7 +53,7 @@ fn log_bytes(dir: &Path) -> u64 {
 }
 
 fn raw(dir: PathBuf) -> Work<'static> {
-    let mut buffer = vec![0; 256 * 1024];
+    let mut buffer = Buffer::new(256 * 1024);
     Box::new(move || {
         let began = Instant::now();
         for path in log_files(&dir) {

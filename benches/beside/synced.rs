@@ -59,6 +59,23 @@ fn raw(path: PathBuf, batch: Vec<u8>, batches: u64, threads: u64) -> Work<'stati
     })
 }
 
+/// What sharing a sync can reach: a batch for each thread, then one sync, and nobody to wake.
+fn raw_in_groups(path: PathBuf, batch: Vec<u8>, groups: u64) -> Work<'static> {
+    Box::new(move || {
+        let _ = std::fs::remove_file(&path);
+        let file = File::create(&path).unwrap();
+        let seconds = in_threads(1, |_| {
+            for n in 0..groups * THREADS {
+                file.write_all_at(&batch, n * batch.len() as u64).unwrap();
+                if n % THREADS == THREADS - 1 {
+                    file.sync_data().unwrap();
+                }
+            }
+        });
+        (groups * THREADS) as f64 / seconds
+    })
+}
+
 /// The rows of the design.
 pub(crate) fn rows(bench: &mut Bench) {
     let data = Data::new();
@@ -73,19 +90,19 @@ pub(crate) fn rows(bench: &mut Bench) {
         kafka: Some((by_kafka(kafka.clone(), batches, 1), None)),
         other: Some((
             RAW,
-            raw(bench.path("raw"), batch, batches, 1),
+            raw(bench.path("raw"), batch.clone(), batches, 1),
             Some(0.9),
         )),
         limit: None,
     });
     bench.run(Contest {
         name: "append + fsync, 16 threads",
-        includes: "the same from 16 threads to one log, beside klog with one",
+        includes: "the same from 16 threads to one log, beside klog with one; raw: one thread that makes 16 pwrites, then one fdatasync",
         unit: A_SECOND,
         klog: by_klog(&data, klog.clone(), batches * THREADS / 4, THREADS),
         kafka: Some((by_kafka(kafka, batches, THREADS), None)),
         other: Some(("1 thread", by_klog(&data, klog, batches, 1), Some(6.0))),
-        limit: None,
+        limit: Some(raw_in_groups(bench.path("raw"), batch, batches / 4)),
     });
 }
 

@@ -11,19 +11,30 @@ use klog::types::{Offset, TimestampMs, TopicPartition};
 
 use super::peer::{EACH, Job, Peer, Result, Work, at_random, in_threads, timed};
 
-pub struct Klog;
+pub struct Klog {
+    pub preallocate: bool,
+}
 
 impl Peer for Klog {
     fn name(&self) -> &'static str {
-        "klog"
+        if self.preallocate {
+            "klog, preallocated"
+        } else {
+            "klog"
+        }
     }
 
     fn does(&self) -> &'static str {
+        if self.preallocate {
+            return "the same with `preallocate=true`: files have their length beforehand, as those of raft-engine and fjall";
+        }
         "CRC-32C made and checked; copied once in, lent out; a batch is one pwrite; a sync is an fdatasync"
     }
 
     fn run(&mut self, job: &Job<'_>) -> Result<f64> {
-        let config = Arc::new(ConfigSet::broker().resolve()?);
+        let mut config = ConfigSet::broker();
+        config.set("log.preallocate", &self.preallocate.to_string())?;
+        let config = Arc::new(config.resolve()?);
         let manager = Manager::open(ManagerOptions::new(vec![job.dir.to_path_buf()], config))?;
         let partition = TopicPartition::new("t", 0);
         let log = manager.get_or_create_log(&partition, &CreateOptions::default())?;
@@ -90,7 +101,8 @@ fn scan(job: &Job<'_>, log: &Arc<Log>) -> Result<()> {
 
 fn random(job: &Job<'_>, log: &Arc<Log>) -> Result<()> {
     let options = CursorOptions {
-        read_bytes: 1 << 14,
+        // The one batch.
+        read_bytes: 1,
         ..CursorOptions::default()
     };
     let mut cursor = log.cursor(Offset::ZERO, options);

@@ -109,7 +109,9 @@ fn peers(args: &[String], records: &Path) -> Vec<Box<dyn Peer>> {
             None => println!("{name}: left out: it could not be built"),
         }
     }
-    peers.push(Box::new(klog_side::Klog));
+    for preallocate in [false, true] {
+        peers.push(Box::new(klog_side::Klog { preallocate }));
+    }
     peers
 }
 
@@ -170,7 +172,7 @@ fn run(row: &Row, rounds: usize, data: &Data, all: &mut [Turns]) -> String {
             }
         }
     }
-    let (klog, peers) = all.split_last().unwrap();
+    let (peers, [klog, preallocated]) = all.split_last_chunk().unwrap();
     let mut text = String::new();
     for peer in peers {
         let name = peer.peer.name();
@@ -178,16 +180,14 @@ fn run(row: &Row, rounds: usize, data: &Data, all: &mut [Turns]) -> String {
             println!("{}, {name}: left out: {failure}", row.name);
             continue;
         }
-        let ratios = klog
-            .rates
-            .iter()
-            .zip(&peer.rates)
-            .map(|(klog, peer)| klog / peer);
-        let ratio = median(ratios.collect());
+        let [ratio, if_preallocated] = [klog, preallocated].map(|klog| {
+            let rounds = klog.rates.iter().zip(&peer.rates);
+            median(rounds.map(|(klog, peer)| klog / peer).collect())
+        });
         let [of_klog, of_peer] =
             [&klog.rates, &peer.rates].map(|rates| median(rates.clone()) / 1000.0);
         println!(
-            "{:<34} {name:<16} {of_peer:>10.2} k/s; klog {of_klog:>10.2} k/s: {ratio:.2}",
+            "{:<34} {name:<16} {of_peer:>10.2} k/s; klog {of_klog:>10.2} k/s: {ratio:.2}, preallocated {if_preallocated:.2}",
             row.name
         );
         let verdict = if ratio < 1.0 {
@@ -197,7 +197,7 @@ fn run(row: &Row, rounds: usize, data: &Data, all: &mut [Turns]) -> String {
         };
         writeln!(
             text,
-            "| {} | {name} | {of_peer:.2} | {of_klog:.2} | {ratio:.2} | {verdict} |",
+            "| {} | {name} | {of_peer:.2} | {of_klog:.2} | {ratio:.2} | {if_preallocated:.2} | {verdict} |",
             row.name
         )
         .unwrap();
@@ -227,7 +227,7 @@ fn main() {
         .collect();
     let (scale, rounds) = if is_long { (10, 7) } else { (1, 3) };
     let mut table = String::from(
-        "| work | peer | its k rec/s | klog's k rec/s | klog / peer | |\n|---|---|---|---|---|---|\n",
+        "| work | peer | its k rec/s | klog's k rec/s | klog / peer | preallocated / peer | |\n|---|---|---|---|---|---|---|\n",
     );
     // Rows that read do so from what the row in front of them left.
     for row in &rows(scale) {
