@@ -48,8 +48,8 @@ struct Look {
 }
 
 impl Look {
-    /// Looks at `dir`, or at one log of it. A live owner may remove files between our listing and our reading; then another look finds the
-    /// directory in order.
+    /// Looks at `dir`, or at one log of it. A live owner may remove or cut files between our listing and our reading; then
+    /// another look finds the directory in order.
     fn at(
         base: &Arc<dyn FileSystem>,
         clock: &Arc<dyn Clock>,
@@ -62,7 +62,8 @@ impl Look {
         loop {
             let look = Self::once(base, clock, dir, config)?;
             looks += 1;
-            if looks == LOOKS_MAX || !look.manager.failed_logs().iter().any(has_vanished) {
+            let failed = look.manager.failed_logs();
+            if looks == LOOKS_MAX || !failed.iter().any(|log| log.error.is_changed_meanwhile()) {
                 return Ok(look);
             }
         }

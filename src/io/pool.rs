@@ -102,12 +102,16 @@ impl PooledFs {
 
     /// Lets the files of these names stay open: their names go.
     fn pin(&self, path: &Path) -> Result<()> {
-        let found = self.pool.state.lock().in_use.remove(path.as_os_str());
-        found
-            .iter()
-            .flatten()
-            .filter_map(Weak::upgrade)
-            .try_for_each(|slot| self.pool.pin(&slot, &*self.inner))
+        let Some(found) = self.pool.state.lock().in_use.remove(path.as_os_str()) else {
+            return Ok(());
+        };
+        let mut slots = found.iter().filter_map(Weak::upgrade);
+        let pinned = slots.try_for_each(|slot| self.pool.pin(&slot, &*self.inner));
+        if pinned.as_ref().is_err_and(|e| !e.is_not_found()) {
+            // The name stays, and who tries again has to find them.
+            self.pool.state.lock().put(path.to_path_buf(), found);
+        }
+        pinned
     }
 }
 

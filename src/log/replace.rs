@@ -215,6 +215,8 @@ impl Log {
         for segment in new {
             self.rename_log_first(segment, FileState::Live)?;
             segment.rename_to(FileState::Live)?;
+            // Errors tell the name by which a file was opened.
+            segment.file().rest();
             // A load takes the last .swap files for all that there is to do, and what lies between two of them for old.
             self.fs.sync_dir(&self.dir())?;
         }

@@ -273,9 +273,9 @@ impl Segment {
             self.path(SegmentFileKind::TimeIndex),
         );
         match self.open_sane_indexes(&offset_path, &time_path) {
-            Ok(Some(opened)) if self.agrees_with(&opened, Extent::Whole)? => return Ok(opened),
-            Ok(_) => {}
-            Err(e) if e.is_not_found() => {}
+            Ok(Some(opened)) => return Ok(opened),
+            Ok(None) => {}
+            Err(e) if e.is_changed_meanwhile() => {}
             Err(e) => return Err(e),
         }
         let (offsets, times) = self.derive_indexes()?.encode();
@@ -285,16 +285,20 @@ impl Segment {
         Ok(ClosedIndexes::own(self.base_offset, offsets, times))
     }
 
-    /// Both files, if each is sane in itself.
+    /// Both files, if they are sane in themselves and agree with the log.
     fn open_sane_indexes(&self, offsets: &Path, times: &Path) -> Result<Option<ClosedIndexes>> {
         let open = |path| self.fs.open(path, OpenMode::Read);
         let offsets = IndexFile::open(open(offsets)?, |entries| self.are_offsets_sane(entries))?;
         let times = IndexFile::open(open(times)?, |entries| self.are_times_sane(entries))?;
-        Ok(offsets.zip(times).map(|(offsets, times)| ClosedIndexes {
+        let (Some(offsets), Some(times)) = (offsets, times) else {
+            return Ok(None);
+        };
+        let opened = ClosedIndexes {
             base_offset: self.base_offset,
             offsets,
             times,
-        }))
+        };
+        Ok(self.agrees_with(&opened, Extent::Whole)?.then_some(opened))
     }
 
     /// Makes the index files of a segment anew from its log (log.md 8.4). Nothing of the log is changed.
@@ -343,10 +347,8 @@ impl Segment {
         let capacity = IndexCapacity::of_bytes(self.options.index_bytes_max);
         let growing = match &*self.indexes() {
             Indexes::Growing(_) => None,
-            Indexes::Closed(cell) => {
-                let checked = cell.get_or_try_init(|| self.open_checked_indexes())?;
-                let view = IndexView::Closed(checked);
-                Some(GrowingIndexes::below(capacity, Offset::MAX, &view)?)
+            Indexes::Closed(_) => {
+                Some(self.with_indexes(|view| GrowingIndexes::below(capacity, Offset::MAX, &view))?)
             }
         };
         let files_are_current = growing.is_some();

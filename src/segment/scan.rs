@@ -291,7 +291,7 @@ impl BatchScan {
         }
         if self.buffer.len() < target {
             self.buffer
-                .try_reserve(target - self.buffer.len())
+                .try_reserve_exact(target - self.buffer.len())
                 .map_err(|_| {
                     Error::new(
                         ErrorKind::NoMemory,

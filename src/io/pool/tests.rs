@@ -208,3 +208,17 @@ fn a_file_whose_name_goes_is_read_on() {
         assert_eq!(&bytes, content);
     }
 }
+
+#[test]
+fn a_removal_that_is_tried_again_still_leaves_the_file_to_its_reader() {
+    use crate::io::sim::{Fault, OpKind};
+    let (disk, fs) = pooled(1);
+    let held = fs.open(&path(1), OpenMode::Create).unwrap();
+    held.write_at(b"abc", 0).unwrap();
+    fs.rename(&path(1), &path(2)).unwrap();
+    let _other = fs.open(&path(3), OpenMode::Create).unwrap();
+    disk.inject(Fault::once(OpKind::Open, "/d/2", libc::EMFILE));
+    assert!(fs.remove_file(&path(2)).is_err());
+    fs.remove_file(&path(2)).unwrap();
+    assert_eq!(held.read_at(&mut [0; 9], 0).unwrap(), 3);
+}

@@ -603,8 +603,11 @@ impl Loader<'_> {
             &mut self.notes,
         )?;
         if self.options.new_name.is_none() {
-            // Of thousands of logs few are used soon.
-            segments.iter().for_each(|segment| segment.file().rest());
+            // Of thousands of logs few are used soon. The last first: the pool looks for a file from its newest on.
+            segments
+                .iter()
+                .rev()
+                .for_each(|segment| segment.file().rest());
         }
         let is_changed = changed || self.notes.segments_recovered > 0;
         if is_changed && self.options.new_name.is_none() {
