@@ -221,19 +221,15 @@ fn write_segment(
     let size = segment.size_bytes();
     let _ = writeln!(text, "seg {} size={size}", segment.base_offset());
     let offsets = segment.with_indexes(|indexes| indexes.offset_entries())?;
-    write_runs(
-        text,
-        offsets
-            .iter()
-            .map(|e| format!("oi {} {}", e.offset, e.position)),
-    );
+    let lines = offsets
+        .into_iter()
+        .map(|e| format!("oi {} {}", e.offset, e.position));
+    write_runs(text, lines, |text| print(text, out))?;
     let times = segment.with_indexes(|indexes| indexes.time_entries())?;
-    write_runs(
-        text,
-        times
-            .iter()
-            .map(|e| format!("ti {} {}", e.timestamp, e.offset)),
-    );
+    let lines = times
+        .into_iter()
+        .map(|e| format!("ti {} {}", e.timestamp, e.offset));
+    write_runs(text, lines, |text| print(text, out))?;
     let mut decoder = RecordDecoder::new();
     decoder.bound_memory(HELD_BYTES_MAX as usize);
     let mut scan = BatchScan::new(Arc::clone(segment.file()), 0..size);
@@ -266,29 +262,21 @@ fn write_segment(
     Ok(())
 }
 
-/// Writes lines, equal ones that follow each other once with their number.
-fn write_runs(text: &mut String, lines: impl Iterator<Item = String>) {
-    let mut run: Option<(String, usize)> = None;
-    let flush = |text: &mut String, (line, n): (String, usize)| {
-        let _ = if n > 1 {
-            writeln!(text, "{line} x{n}")
-        } else {
-            writeln!(text, "{line}")
+/// Prints lines, equal ones that follow each other once with their number.
+fn write_runs(
+    text: &mut String,
+    lines: impl Iterator<Item = String>,
+    mut print: impl FnMut(&mut String) -> Result<()>,
+) -> Result<()> {
+    let mut lines = lines.peekable();
+    while let Some(line) = lines.next() {
+        let _ = match std::iter::from_fn(|| lines.next_if_eq(&line)).count() {
+            0 => writeln!(text, "{line}"),
+            more => writeln!(text, "{line} x{}", more + 1),
         };
-    };
-    for line in lines {
-        match &mut run {
-            Some((last, n)) if *last == line => *n += 1,
-            _ => {
-                if let Some(done) = run.replace((line, 1)) {
-                    flush(text, done);
-                }
-            }
-        }
+        print(text)?;
     }
-    if let Some(done) = run {
-        flush(text, done);
-    }
+    Ok(())
 }
 
 fn write_files(text: &mut String, fs: &dyn FileSystem, dir: &Path) -> Result<()> {

@@ -1,7 +1,8 @@
 //! Much of what is ordinary: segments, index entries, transactions, keys, other logs. Commands answer, below their ceiling.
 
+use klog::format::builder::BatchOptions;
 use support::command::klog;
-use support::engine::log;
+use support::engine::{NOW, log, rec};
 use support::producing::step;
 
 use super::*;
@@ -75,7 +76,14 @@ fn stat_tells_where_its_map_of_keys_was_full() {
     }
     home.forget_marker();
     let dir = home.dir.to_str().unwrap();
-    let stat = klog(["stat", dir, "t-0", "--config=cleanup.policy=compact"]);
+    let stat = klog([
+        "stat",
+        dir,
+        "t-0",
+        "--config=cleanup.policy=compact",
+        "--json",
+    ]);
+    assert!(stat.stdout.contains(r#""partial":true"#), "{stat:?}");
     assert!(
         stat.stdout.contains("a first pass up to 9437"),
         "{}{}",
@@ -109,4 +117,21 @@ fn a_question_about_one_log_loads_no_other() {
         "copy D T t-0",
     ];
     assert!(stopped_of(&commands, |_| PEAK_KIB / 4, &home, "beside a large log").is_empty());
+}
+
+/// As many entries as a segment of 2 GiB has.
+#[test]
+fn the_indexes_of_the_largest_segment_fit() {
+    let home = small();
+    let at = |time| support::engine::batch(&[rec(time, "k", "v")], &BatchOptions::default());
+    let batches: Vec<_> = (1..520_000).map(|n| at(2 * NOW + n)).collect();
+    home.extend("0.log", &repeated(&batches, batches.len() as i64));
+    home.forget_marker();
+    for command in ["dump D", "stat D", "copy D T", "recover D"] {
+        let line = format!("{command} --config log.index.interval.bytes=0");
+        assert!(
+            stopped_of(&[&line], |_| PEAK_KIB, &home, "indexes").is_empty(),
+            "{line}"
+        );
+    }
 }

@@ -64,3 +64,23 @@ fn a_ceiling_that_is_no_number_is_wrong_usage() {
         assert!(said.contains(CEILING), "{text}: {said}");
     }
 }
+
+/// What it has taken of its input cannot be taken again.
+#[test]
+fn an_append_that_has_begun_is_not_stopped() {
+    let home = small();
+    let input = home.dir.join("../input");
+    fs::write(&input, batches_of_producers(100_000)).unwrap();
+    let mut append = Command::new(binary());
+    append
+        .arg("append")
+        .arg(&home.dir)
+        .args(["t-0", "--format=raw"]);
+    let done = append
+        .env(CEILING, "16")
+        .stdin(File::open(input).unwrap())
+        .output()
+        .unwrap();
+    assert!(done.status.success(), "{done:?}");
+    assert_eq!(t0(&home.open()).end_offset(), Offset(100_001));
+}

@@ -26,12 +26,12 @@ pub(crate) fn append(args: &AppendArgs) -> std::result::Result<ExitCode, Failure
         template.ensure_readable().map_err(Failure::Usage)?;
     }
     let config = config_args::resolve(&args.log.dir.config, Some(&args.log.partition))?;
-    memory::allow_batches(args.max_batch_bytes.max(args.batch_bytes));
     let manager = Manager::open(memory::manager_options(&args.log.dir.dir, config))?;
     let mut findings = manager.report().to_vec();
     findings.retain(|f| f.partition.as_ref() == Some(&args.log.partition));
     tell(&findings);
     let done = log_of(&manager, args).and_then(|log| {
+        memory::lift();
         let mut input = std::io::stdin().lock();
         let mut writer = Writer::new(&log, args);
         let fed = match format {

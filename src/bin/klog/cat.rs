@@ -54,12 +54,8 @@ pub(crate) fn cat(args: &CatArgs) -> std::result::Result<ExitCode, Failure> {
         upto,
     };
     let look = || {
-        let segments = log.segment_list().len();
-        manager.refresh_log(&log)?;
-        if log.segment_list().len() > segments {
-            memory::allow_logs(&[&args.log.dir.dir], std::slice::from_ref(log.partition()));
-        }
-        Ok(())
+        memory::lift();
+        manager.refresh_log(&log)
     };
     match format {
         Format::Raw => printer.print_raw(args, &log, from, look)?,

@@ -30,17 +30,18 @@ pub(crate) fn resolve_for_lookup(
     resolve_in(set, args, named)
 }
 
-/// The same for who tries a pass of the cleaner only to tell of it: with a small map unless it is told of another one.
+/// The same for who tries a pass of the cleaner only to tell of it: with a small map unless it is told of another one, or
+/// given a broker's properties.
 pub(crate) fn resolve_for_stat(
     args: &ConfigArgs,
     named: Option<&TopicPartition>,
 ) -> Result<Arc<Resolved>, Failure> {
     let mut set = ConfigSet::broker();
-    set.set(
-        "log.cleaner.dedupe.buffer.size",
-        &memory::MAP_BYTES.to_string(),
-    )
-    .map_err(Failure::Usage)?;
+    if args.properties.is_empty() {
+        let bytes = memory::MAP_BYTES.to_string();
+        set.set("log.cleaner.dedupe.buffer.size", &bytes)
+            .map_err(Failure::Usage)?;
+    }
     let config = resolve_in(set, args, named)?;
     memory::allow_map(None, &config);
     Ok(config)

@@ -29,32 +29,15 @@ static CEILING: Ceiling = Ceiling::new(|f, max_bytes| {
     let mib = max_bytes >> 20;
     write!(
         f,
-        "klog: NO_MEMORY: stopped, as these files take more than {mib} MiB: they tell of that many producers, transactions \
-         or epochs, or have batches that large. Nothing is lost. `klog verify` checks them; to allow more, run the command \
-         again with {VARIABLE}={} or higher",
+        "klog: KLOG_ERR_NO_MEMORY: stopped, as these files take more than {mib} MiB: they tell of that many producers, transactions \
+         or epochs, have batches that large, or a segment that has to be split. Nothing is lost. `klog verify` checks them; \
+         to allow more, run the command again with {VARIABLE}={} or higher",
         mib.saturating_mul(8)
     )
 });
 
-/// What the ceiling is made of, in bytes.
-struct Allowance {
-    given: Option<u64>,
-    for_bulk: u64,
-    for_options: u64,
-}
-
-static ALLOWANCE: Mutex<Allowance> = Mutex::new(Allowance {
-    given: None,
-    for_bulk: 0,
-    for_options: 0,
-});
-
-fn change(how: impl FnOnce(&mut Allowance)) {
-    let mut allowed = ALLOWANCE.lock();
-    how(&mut allowed);
-    let reckoned = (BASE_BYTES + allowed.for_bulk).saturating_add(allowed.for_options);
-    CEILING.set(allowed.given.unwrap_or(reckoned));
-}
+/// The ceiling so far, in bytes; none if the variable has set it.
+static RECKONED: Mutex<Option<u64>> = Mutex::new(None);
 
 /// Puts the ceiling in place.
 pub(crate) fn bound() -> Result<()> {
@@ -68,11 +51,18 @@ pub(crate) fn bound() -> Result<()> {
         })
     });
     let given = given.transpose()?.map(|mib| mib.saturating_mul(MIB));
-    change(|allowed| allowed.given = given);
+    *RECKONED.lock() = given.is_none().then_some(BASE_BYTES);
+    CEILING.set(given.unwrap_or(BASE_BYTES));
     Ok(())
 }
 
-/// Makes room for these logs of directories, or for all if none is named, as they are now.
+/// Takes the ceiling away, once the files are loaded and a stream begins: that has no size to reckon with, and what was taken
+/// of it cannot be taken again.
+pub(crate) fn lift() {
+    CEILING.set(u64::MAX);
+}
+
+/// Makes room for these logs of directories, or for all if none is named.
 pub(crate) fn allow_logs(dirs: &[&Path], only: &[TopicPartition]) {
     let mut bulk = Bulk::default();
     for dir in dirs {
@@ -85,7 +75,7 @@ pub(crate) fn allow_logs(dirs: &[&Path], only: &[TopicPartition]) {
             }
         }
     }
-    change(|allowed| allowed.for_bulk = allowed.for_bulk.max(bulk.memory_bytes()));
+    allow(bulk.memory_bytes());
 }
 
 /// Makes room for batches of this size.
@@ -96,11 +86,17 @@ pub(crate) fn allow_batches(bytes: usize) {
 /// Makes room for a map of the cleaner: of this size, or of the one that is configured.
 pub(crate) fn allow_map(bytes: Option<u64>, config: &Resolved) {
     let configured = u64::from(config.broker.cleaner.map_bytes_per_thread());
-    allow(bytes.unwrap_or(configured).saturating_sub(MAP_BYTES));
+    let bytes = bytes.unwrap_or(configured);
+    if bytes > MAP_BYTES {
+        allow(bytes);
+    }
 }
 
 fn allow(bytes: u64) {
-    change(|allowed| allowed.for_options = allowed.for_options.saturating_add(bytes));
+    if let Some(reckoned) = &mut *RECKONED.lock() {
+        *reckoned = reckoned.saturating_add(bytes);
+        CEILING.set(*reckoned);
+    }
 }
 
 /// The machine's files, none of them mapped: pages of a mapping become resident without anybody asking for them.

@@ -105,7 +105,7 @@ fn to_json(stat: &LogStat) -> Value {
         "keys_error": KEYS_ERROR,
         "unread_batches": stat.unread_batches,
         "has_config": stat.has_config,
-        "clean": {"saves_bytes": stat.clean_saves, "why": stat.clean},
+        "clean": {"saves_bytes": stat.clean_saves, "partial": stat.is_clean_partial, "why": stat.clean},
         "retain": {"segments": stat.retention_takes.0, "bytes": stat.retention_takes.1, "why": stat.retention},
     })
 }

@@ -113,6 +113,7 @@ pub(super) fn cleaning(
                 .map(|pass| pass.end)
                 .filter(|&end| end < bound)
             {
+                stat.is_clean_partial = true;
                 stat.clean = format!(
                     "{}; what it saves is told of a first pass up to {end}, where a map of {} bytes is full (log.cleaner.dedupe.buffer.size)",
                     stat.clean,

@@ -72,6 +72,8 @@ pub struct LogStat {
     pub has_config: bool,
     /// Bytes that a pass of the cleaner would save now; none if it would do nothing.
     pub clean_saves: Option<u64>,
+    /// Whether the map of that pass was full before the end of what is dirty: further passes may save more.
+    pub is_clean_partial: bool,
     /// What the cleaner would do, in a word.
     pub cleaning: Cleaning,
     /// What the cleaner would do, or what holds it back.
@@ -163,6 +165,7 @@ fn of_log(manager: &Manager, log: &Arc<Log>, now: TimestampMs) -> Result<LogStat
         unread_batches: 0,
         has_config: manager.is_managed(log),
         clean_saves: None,
+        is_clean_partial: false,
         cleaning: Cleaning::Off,
         clean: String::new(),
         retention_takes: (0, 0),

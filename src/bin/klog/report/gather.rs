@@ -60,6 +60,8 @@ pub(crate) struct Gathered {
     /// Logs whose topic was given no configuration.
     pub(crate) unconfigured: u64,
     pub(crate) clean_saves: u64,
+    /// Whether a log has more keys than one pass takes.
+    pub(crate) is_clean_partial: bool,
     pub(crate) retention_takes: (u64, u64),
     pub(crate) cleaning: BTreeMap<Cleaning, Group>,
     pub(crate) deleting: BTreeMap<Deleting, Group>,
@@ -92,6 +94,7 @@ impl Gathered {
         let saves = stat.clean_saves.unwrap_or(0);
         let (segments, bytes) = stat.retention_takes;
         self.clean_saves += saves;
+        self.is_clean_partial |= stat.is_clean_partial;
         self.retention_takes.0 += segments as u64;
         self.retention_takes.1 += bytes;
         let stored = stat.total.stored_bytes;

@@ -126,7 +126,11 @@ fn glance(content: &Content, findings: &[Finding]) -> String {
     );
     tile(
         units::bytes(gathered.clean_saves),
-        "would be saved by a pass of the cleaner now".to_owned(),
+        if gathered.is_clean_partial {
+            "at least would be saved by the cleaner now".to_owned()
+        } else {
+            "would be saved by a pass of the cleaner now".to_owned()
+        },
     );
     let mut out =
         String::from("<section id=\"glance\"><h2>At a glance</h2>\n<ul class=\"tiles\">\n");
