@@ -10,9 +10,9 @@ import (
 
 // decoder goes through a packed buffer. Nothing in it is believed before the bytes are there.
 type decoder struct {
-	rest  []byte
-	left  uint32 // entries
-	total int
+	buf  []byte
+	at   int    // where the next entry begins
+	left uint32 // entries
 	// The batch of the record, where the buffer tells of batches.
 	batch BatchInfo
 	// Names of headers that were seen: there are few, and each becomes a string once.
@@ -24,7 +24,7 @@ const namesKept = 256
 
 // begin takes a buffer, and reads its head.
 func (d *decoder) begin(buf []byte) error {
-	d.left, d.total = 0, len(buf)
+	d.left = 0
 	if len(buf) < packedHead || binary.LittleEndian.Uint32(buf) != packedMagic || binary.LittleEndian.Uint16(buf[4:]) != 1 {
 		return malformed(0, "it is no packed buffer of version 1")
 	}
@@ -33,7 +33,7 @@ func (d *decoder) begin(buf []byte) error {
 	if head < packedHead || uint64(head) > total || total > uint64(len(buf)) {
 		return malformed(24, "its head does not fit it")
 	}
-	d.rest = buf[head:total]
+	d.buf, d.at = buf[:total], int(head)
 	d.left = binary.LittleEndian.Uint32(buf[8:])
 	return nil
 }
@@ -41,19 +41,20 @@ func (d *decoder) begin(buf []byte) error {
 // next reads the next record into r, whose slices then point into the buffer. There must be entries left.
 func (d *decoder) next(r *Record) error {
 	for {
-		at := d.total - len(d.rest)
-		if len(d.rest) < entryHead {
+		at := d.at
+		rest := d.buf[at:]
+		if len(rest) < entryHead {
 			d.left = 0
 			return malformed(at, "an entry is cut off")
 		}
-		head := d.rest[:entryHead]
-		size := uint64(binary.LittleEndian.Uint32(head))
-		if size < entryHead || size > uint64(len(d.rest)) {
+		head := (*[entryHead]byte)(rest)
+		size := uint64(binary.LittleEndian.Uint32(head[:]))
+		if size < entryHead || size > uint64(len(rest)) {
 			d.left = 0
 			return malformed(at, "an entry leaves the buffer")
 		}
-		entry := d.rest[:size]
-		d.rest = d.rest[size:]
+		entry := rest[:size]
+		d.at += int(size)
 		d.left--
 		if head[4] != kindRecord {
 			if head[4] == kindBatch && size >= batchEntry {
@@ -78,13 +79,14 @@ func (d *decoder) next(r *Record) error {
 		r.Attrs = Attrs(head[5]) &^ (hasKey | hasValue)
 		value := entryHead + keyLen
 		headers := value + valueLen
-		r.Key, r.Value = nil, nil
+		var keyBytes, valueBytes []byte
 		if head[5]&hasKey != 0 {
-			r.Key = entry[entryHead:value:value]
+			keyBytes = entry[entryHead:value:value]
 		}
 		if head[5]&hasValue != 0 {
-			r.Value = entry[value:headers:headers]
+			valueBytes = entry[value:headers:headers]
 		}
+		r.Key, r.Value = keyBytes, valueBytes
 		r.Headers = r.Headers[:0]
 		if headerLen == 0 {
 			return nil

@@ -215,10 +215,10 @@ fn pack(
     batches: Option<&mut ToldBatches>,
 ) -> (usize, usize) {
     let written = match batches {
-        None => given
-            .iter()
-            .take_while(|record| writer.push(record))
-            .count(),
+        None => {
+            let left_out = given.iter().position(|record| !writer.push(&record));
+            left_out.unwrap_or(given.len())
+        }
         Some(told) => pack_with_batches(&mut writer, given, told),
     };
     (written, writer.finish())

@@ -1,6 +1,8 @@
 //! The packed record buffer, format version 1: how records cross a language border, many in one call. Little-endian.
 //! Implements bindings.md 4. klog's own format: never on disk.
 
+#![allow(clippy::inline_always)] // or each record is put together in memory first, to be taken apart here
+
 use super::batch::BatchHeader;
 use super::record::{Header, Record};
 use crate::error::{Error, ErrorKind, Result};
@@ -299,8 +301,23 @@ impl<'b> PackedWriter<'b> {
     }
 
     /// Adds a record if there is room for all of it.
-    #[inline]
+    #[inline(always)]
     pub fn push(&mut self, record: &Record<'_>) -> bool {
+        if record.headers.is_empty() {
+            self.push_entry(record)
+        } else {
+            self.push_with_headers(*record)
+        }
+    }
+
+    /// Apart, so that the loops over headers take no registers from records that have none.
+    #[inline(never)]
+    fn push_with_headers(&mut self, record: Record<'_>) -> bool {
+        self.push_entry(&record)
+    }
+
+    #[inline(always)]
+    fn push_entry(&mut self, record: &Record<'_>) -> bool {
         let (key, value) = (
             record.key.unwrap_or_default(),
             record.value.unwrap_or_default(),
@@ -325,7 +342,7 @@ impl<'b> PackedWriter<'b> {
         let Some((head, body)) = entry.split_first_chunk_mut::<ENTRY_HEAD_BYTES>() else {
             return false;
         };
-        *head = entry_head(record, len, key.len(), value.len(), headers_len);
+        write_entry_head(head, record, len, key.len(), value.len(), headers_len);
         let body = write_bytes(write_bytes(body, key), value);
         write_headers(body, record);
         self.at += entry_len;
@@ -369,7 +386,7 @@ impl<'b> PackedWriter<'b> {
     }
 }
 
-#[inline]
+#[inline(always)]
 fn header_area_bytes(record: &Record<'_>) -> usize {
     if record.headers.is_empty() {
         return 0;
@@ -385,14 +402,15 @@ fn len_bytes(n: usize) -> [u8; 4] {
     u32::try_from(n).unwrap_or(u32::MAX).to_le_bytes()
 }
 
-#[inline]
-fn entry_head(
+#[inline(always)]
+fn write_entry_head(
+    head: &mut [u8; ENTRY_HEAD_BYTES],
     record: &Record<'_>,
     len: u32,
     key_len: usize,
     value_len: usize,
     headers_len: usize,
-) -> [u8; ENTRY_HEAD_BYTES] {
+) {
     let flag = |on: bool, bit: u8| if on { bit } else { 0 };
     let flags = flag(record.key.is_some(), HAS_KEY)
         | flag(record.value.is_some(), HAS_VALUE)
@@ -402,19 +420,17 @@ fn entry_head(
             record.timestamp_type == super::batch::TimestampType::LogAppendTime,
             LOG_APPEND_TIME,
         );
-    let mut head = [0; ENTRY_HEAD_BYTES];
     let put = super::bytes::put::<4>;
-    put(&mut head, 0, len.to_le_bytes());
-    put(&mut head, 4, [KIND_RECORD, flags, 0, 0]);
-    super::bytes::put(&mut head, 8, record.offset.0.to_le_bytes());
-    super::bytes::put(&mut head, 16, record.timestamp.0.to_le_bytes());
-    put(&mut head, 24, len_bytes(key_len));
-    put(&mut head, 28, len_bytes(value_len));
-    put(&mut head, 32, len_bytes(headers_len));
-    put(&mut head, 36, len_bytes(record.headers.len()));
-    put(&mut head, 40, record.leader_epoch.0.to_le_bytes());
-    put(&mut head, 44, record.sequence.to_le_bytes());
-    head
+    put(head, 0, len.to_le_bytes());
+    put(head, 4, [KIND_RECORD, flags, 0, 0]);
+    super::bytes::put(head, 8, record.offset.0.to_le_bytes());
+    super::bytes::put(head, 16, record.timestamp.0.to_le_bytes());
+    put(head, 24, len_bytes(key_len));
+    put(head, 28, len_bytes(value_len));
+    put(head, 32, len_bytes(headers_len));
+    put(head, 36, len_bytes(record.headers.len()));
+    put(head, 40, record.leader_epoch.0.to_le_bytes());
+    put(head, 44, record.sequence.to_le_bytes());
 }
 
 /// Writes bytes to the front of a place; what is left of it.
@@ -429,7 +445,7 @@ fn write_bytes<'b>(place: &'b mut [u8], bytes: &[u8]) -> &'b mut [u8] {
     }
 }
 
-#[inline]
+#[inline(always)]
 fn write_headers(mut place: &mut [u8], record: &Record<'_>) {
     if record.headers.is_empty() {
         return;
