@@ -56,7 +56,7 @@ fn metric(text: &str, unit: &str) -> Option<f64> {
 }
 
 fn go(bench: &mut Bench) {
-    let times = if bench.size.rounds > 7 {
+    let times = if bench.size.rounds > super::USUAL.rounds {
         GO_TIMES_LONG
     } else {
         GO_TIMES
@@ -89,7 +89,11 @@ fn java_line(text: &str, work: &str) -> Option<(f64, f64)> {
 }
 
 fn java(bench: &mut Bench) {
-    let turns = if bench.size.rounds > 7 { "3" } else { "1" };
+    let turns = if bench.size.rounds > super::USUAL.rounds {
+        "3"
+    } else {
+        "1"
+    };
     let program = Path::new(env!("CARGO_MANIFEST_DIR")).join("bindings/java/with-kafka/bench");
     let Some(text) = said(Command::new(program).arg(turns), "Java") else {
         return;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use klog::config::LogConfig;
 use klog::format::builder::{BatchBuilder, BatchOptions};
-use klog::io::{RealFs, SystemClock};
+use klog::io::{FileSystem, RealFs, SystemClock};
 use klog::log::{AppendOptions, DirHealth, HighWatermark, LoadOptions, Log, LogPlace, Shutdown};
 use klog::types::{Offset, TimestampMs, TopicPartition};
 
@@ -95,11 +95,21 @@ impl Data {
 
 /// Opens or makes a log outside of a manager.
 pub(crate) fn open_log(dir: &Path, config: LogConfig, shutdown: Shutdown) -> Arc<Log> {
+    open_log_on(Arc::new(RealFs), dir, config, shutdown)
+}
+
+/// The same on another file system.
+pub(crate) fn open_log_on(
+    fs: Arc<dyn FileSystem>,
+    dir: &Path,
+    config: LogConfig,
+    shutdown: Shutdown,
+) -> Arc<Log> {
     std::fs::create_dir_all(dir).unwrap();
     let place = LogPlace {
         partition: TopicPartition::new("t", 0),
         dir: dir.to_path_buf(),
-        fs: Arc::new(RealFs),
+        fs,
         clock: Arc::new(SystemClock),
         health: Arc::new(DirHealth::new(dir.to_path_buf())),
     };

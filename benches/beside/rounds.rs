@@ -125,7 +125,7 @@ impl Spread {
     pub(crate) fn of(mut values: Vec<f64>) -> Self {
         values.sort_by(f64::total_cmp);
         Self {
-            median: values[values.len() / 2],
+            median: values[(values.len() - 1) / 2].midpoint(values[values.len() / 2]),
             least: values[0],
             most: values[values.len() - 1],
         }

@@ -105,7 +105,8 @@ pub(crate) fn curves(sizes: &Sizes, root: &Path) -> Vec<Curve> {
             {
                 let filling = Filling {
                     records,
-                    keys: Keys::Of(records / 10),
+                    // No more than one pass has room for.
+                    keys: Keys::Of((records / 10).min(MAP_BYTES / 32)),
                     codec: Codec::None,
                 };
                 compacted::write_log(&fresh(&dir), filling, &[[b'v'; 100]]);

@@ -97,9 +97,9 @@ fn fresh(dir: &Path) -> PathBuf {
 }
 
 /// In memory where there is such a place, and it is not too much: how fast a disk syncs is not the question.
-fn place(is_long: bool) -> tempfile::TempDir {
+fn place(is_large: bool) -> tempfile::TempDir {
     let memory = Path::new("/dev/shm");
-    if memory.is_dir() && !is_long {
+    if memory.is_dir() && !is_large {
         return tempfile::tempdir_in(memory).unwrap();
     }
     let target = Path::new(env!("CARGO_MANIFEST_DIR")).join("target");
@@ -117,7 +117,7 @@ fn main() {
         (true, false) => LONG,
         (false, false) => USUAL,
     };
-    let root = place(is_long);
+    let root = place(false);
     // The first opening of all sets up what is no log's.
     drop(directories::open(&fresh(&root.path().join("first"))));
     let [of_segments, look_ups, memory_of_segments] = segments::curves(&sizes, root.path());
@@ -128,7 +128,7 @@ fn main() {
             title: "Work on a whole log, over its bytes",
             x: "megabytes",
             y: "seconds",
-            curves: bytes::curves(&sizes, root.path()),
+            curves: bytes::curves(&sizes, place(is_long).path()),
         },
         Chart {
             file: "look-ups",

@@ -1,15 +1,17 @@
 //! Curves over the segments of a log.
 
 use std::path::Path;
+use std::sync::Arc;
 
 use klog::config::LogConfig;
-use klog::format::builder::BatchBuilder;
-use klog::log::{AppendOptions, Log, ReadOptions, Shutdown, TimeTarget};
+use klog::format::builder::{BatchBuilder, BatchOptions};
+use klog::io::{FileSystem, PooledFs, RealFs, default_max_open};
+use klog::log::{Log, ReadOptions, Shutdown, TimeTarget};
 use klog::types::{Offset, TimestampMs};
 
 use super::clock::Worked;
 use super::curve::{Asked, Curve};
-use super::data::{Data, TIME, next, open_log};
+use super::data::{Data, TIME, next, open_log_on};
 use super::held::held;
 use super::{Sizes, fresh, shortest, timed};
 
@@ -18,22 +20,23 @@ const RECORDS: u64 = 10;
 /// In a log of ten times as many segments at most so many times what it takes: more memory and more files are visited.
 const LOOK_UP_TIMES: f64 = 1.6;
 
+/// The `.log` files alone.
 fn write(dir: &Path, segments: u64) {
     let data = Data::new();
-    let log = open_log(
-        &fresh(dir).join("t-0"),
-        LogConfig::default(),
-        Shutdown::Unclean,
-    );
+    let dir = fresh(&dir.join("t-0"));
     let mut builder = BatchBuilder::new();
-    for n in 0..segments {
-        if n > 0 {
-            log.roll().unwrap();
-        }
-        data.fill(&mut builder, 0, RECORDS, TIME + (n * RECORDS) as i64);
-        log.append(&mut builder, &AppendOptions::default()).unwrap();
+    for base in (0..segments).map(|n| (n * RECORDS).cast_signed()) {
+        data.fill(&mut builder, 0, RECORDS, TIME + base);
+        let options = BatchOptions {
+            base_offset: Offset(base),
+            ..BatchOptions::default()
+        };
+        std::fs::write(
+            dir.join(format!("{base:020}.log")),
+            builder.finish(&options).unwrap(),
+        )
+        .unwrap();
     }
-    log.close().unwrap();
 }
 
 fn find(log: &Log, offset: i64) {
@@ -68,6 +71,7 @@ pub(crate) fn curves(sizes: &Sizes, root: &Path) -> [Vec<Curve>; 3] {
     let decades = (sizes.segments[sizes.segments.len() - 1] as f64).log10();
     let look_up = Asked::AtMostTimes(LOOK_UP_TIMES.powf(decades));
     let mut open = Curve::new("open", Asked::Linear);
+    let mut recover = Curve::new("recover all of them", Asked::Linear);
     let mut first = Curve::new("open, and the first look-up by time", Asked::Linear);
     let mut by_offset = Curve::new("read by offset", look_up);
     let mut by_time = Curve::new("look-up by time", look_up);
@@ -75,7 +79,21 @@ pub(crate) fn curves(sizes: &Sizes, root: &Path) -> [Vec<Curve>; 3] {
     for &segments in sizes.segments {
         write(&dir, segments);
         let end = segments * RECORDS;
-        let again = || open_log(&dir.join("t-0"), LogConfig::default(), Shutdown::Clean);
+        // As a manager has it: there may be more segments than descriptors.
+        let fs: Arc<dyn FileSystem> = Arc::new(PooledFs::new(Arc::new(RealFs), default_max_open()));
+        let after = |shutdown| {
+            open_log_on(
+                Arc::clone(&fs),
+                &dir.join("t-0"),
+                LogConfig::default(),
+                shutdown,
+            )
+        };
+        recover.add(
+            segments,
+            timed(|| after(Shutdown::Unclean).close().unwrap()).0,
+        );
+        let again = || after(Shutdown::Clean);
         let before = held()[0];
         let mut log = again();
         memory.add(segments, (held()[0] - before) / 1024.0);
@@ -123,5 +141,9 @@ pub(crate) fn curves(sizes: &Sizes, root: &Path) -> [Vec<Curve>; 3] {
         log.close().unwrap();
     }
     fresh(&dir);
-    [vec![open, first], vec![by_offset, by_time], vec![memory]]
+    [
+        vec![open, first, recover],
+        vec![by_offset, by_time],
+        vec![memory],
+    ]
 }
