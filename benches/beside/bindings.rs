@@ -10,8 +10,8 @@ const APPEND_GO: &str = "build and append, Go";
 const SCAN_GO: &str = "scan, Go";
 const APPEND_JAVA: &str = "build and append, Java";
 const SCAN_JAVA: &str = "scan, Java";
-const GO_TIMES: &str = "40x";
-const GO_TIMES_LONG: &str = "300x";
+/// From 30 on it judges, as `make test-long` has it do, and tells no figures where it fails: the table wants those too.
+const GO_TIMES: &str = "29x";
 
 /// What a program printed; none, and a line about it, if it cannot be run.
 fn said(command: &mut Command, what: &str) -> Option<String> {
@@ -56,13 +56,8 @@ fn metric(text: &str, unit: &str) -> Option<f64> {
 }
 
 fn go(bench: &mut Bench) {
-    let times = if bench.size.rounds > super::USUAL.rounds {
-        GO_TIMES_LONG
-    } else {
-        GO_TIMES
-    };
     let script = format!(
-        "tests/run/go-lib >/dev/null 2>&1 && cd bindings/go && go test -run none -bench BesideC -benchtime {times} ."
+        "tests/run/go-lib >/dev/null 2>&1 && cd bindings/go && go test -run none -bench BesideC -benchtime {GO_TIMES} ."
     );
     let Some(text) = said(Command::new("sh").args(["-c", &script]), "Go") else {
         return;
