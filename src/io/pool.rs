@@ -125,7 +125,9 @@ impl Slot {
             self.failed_sync.lock().get_or_insert(error);
         }
         if let Some(handle) = self.handle.swap(None) {
-            *self.closed_as.lock() = handle.file.identity().ok();
+            // Once known, it was found to be the same at each opening since.
+            let mut closed_as = self.closed_as.lock();
+            *closed_as = closed_as.or_else(|| handle.file.identity().ok());
         }
     }
 
