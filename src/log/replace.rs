@@ -9,7 +9,7 @@
 //!    would be back that a later tombstone had deleted.
 //! 3. New files get their names, the lowest base first.
 //!
-//! Who reads an old segment goes on reading it: its indexes are in memory and its file stays open.
+//! Who reads an old segment goes on reading it: its files were opened before, and are found whatever becomes of their names.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
