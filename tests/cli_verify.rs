@@ -434,3 +434,47 @@ fn verify_takes_little_memory_for_hostile_files() {
     let output = klog_in_64_mib(["verify".as_ref(), home.dir.as_os_str()]);
     assert_eq!(output.status.code(), Some(1), "{output:?}");
 }
+
+#[test]
+fn every_spelling_of_a_path_gives_the_same_answers_and_the_same_repair() {
+    let mut results = Vec::new();
+    for spelling in ["ABSOLUTE", "d", "./d/", "d/../d", "link"] {
+        let fixture = fixture::extract("kafka-4.4.0-broker");
+        let top = fixture.dir.parent().unwrap();
+        let dir = top.join("d");
+        fs::rename(&fixture.dir, &dir).unwrap();
+        std::os::unix::fs::symlink("d", top.join("link")).unwrap();
+        let segment = "rolled-0/00000000000000000165.log";
+        let mut bytes = fs::read(dir.join(segment)).unwrap();
+        bytes[8000] ^= 1;
+        fs::write(dir.join(segment), bytes).unwrap();
+        fs::remove_file(dir.join("rolled-0/00000000000000000000.index")).unwrap();
+        let path = spelling.replace("ABSOLUTE", dir.to_str().unwrap());
+        let run = |args: &[&str]| {
+            let mut klog = std::process::Command::new(command::binary());
+            let output = klog
+                .current_dir(top)
+                .args(args)
+                .arg(&path)
+                .output()
+                .unwrap();
+            (
+                output.status.code(),
+                String::from_utf8(output.stdout).unwrap(),
+            )
+        };
+        let answers = [run(&["dump"]), run(&["transactions", "--now-ms=0"])];
+        assert!(run(&["repair"]).1.contains(&format!("cut {segment}")));
+        assert_eq!(run(&["repair", "--apply", "--quarantine", "q"]).0, Some(0));
+        let (left, kept) = (tree::content(&dir), tree::content(&top.join("q")));
+        let bytes: usize = (left.iter().chain(&kept))
+            .map(|(path, bytes)| (path.to_str().unwrap(), bytes))
+            .filter(|(path, _)| path.starts_with("rolled-0/0") && path.contains(".log"))
+            .filter(|(path, _)| !path.contains(".deleted"))
+            .map(|(_, bytes)| bytes.as_ref().unwrap().len())
+            .sum();
+        assert_eq!(bytes, 70860, "{spelling}");
+        results.push((answers, kept));
+        assert!(results.last() == results.first(), "{spelling}");
+    }
+}

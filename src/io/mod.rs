@@ -4,7 +4,7 @@
 //! libc) and, with the feature `sim`, `SimFs` (an in-memory disk that forgets what was not synced, fails on demand and
 //! counts). Over either go [`PooledFs`] (few descriptors for many files), [`UnmappedFs`] (copies in place of mappings),
 //! [`ReadOnlyFs`] (refuses every change) and [`OverlayFs`] (another file system for reading, memory for every change: how klog
-//! looks without writing). For tests there is `WatchedFs`, which tells of each operation before it is done.
+//! looks without writing). [`WatchedFs`] reports each operation beforehand, so that it can be refused.
 //!
 //! Promises: errors name the action and the path and keep the errno; a write either stores all bytes or answers an
 //! error (some bytes may then be on the disk, the caller cuts them back); no call is retried after a failed sync; every
@@ -27,7 +27,6 @@ pub mod sim;
 pub mod thread;
 mod unmapped;
 mod wait_fd;
-#[cfg(any(test, feature = "sim", feature = "test-hooks"))]
 mod watched;
 
 use std::ffi::OsString;
@@ -54,7 +53,6 @@ pub use real::RealFs;
 pub use sim::SimFs;
 pub use unmapped::UnmappedFs;
 pub use wait_fd::WaitFd;
-#[cfg(any(test, feature = "sim", feature = "test-hooks"))]
 pub use watched::{FileOperation, FileWatch, WatchedFs};
 
 /// How a file is opened.
@@ -203,6 +201,21 @@ pub trait FileSystem: Send + Sync + Debug {
     fn lock(&self, path: &Path) -> Result<Option<Box<dyn FileLock>>>;
 }
 
+/// Resolves `path` against the working directory. Symbolic links are not followed.
+pub(crate) fn absolute(path: &Path) -> Result<PathBuf> {
+    std::path::absolute(path).map_err(|e| Error::from_io("resolve", path, &e))
+}
+
+/// Returns the directory that holds `path`: the working directory for a bare name.
+fn parent_of(path: &Path) -> Option<&Path> {
+    let is_bare = path.parent()?.as_os_str().is_empty();
+    if is_bare {
+        Some(Path::new("."))
+    } else {
+        path.parent()
+    }
+}
+
 /// Whether anything is at `path`.
 pub fn exists(fs: &dyn FileSystem, path: &Path) -> Result<bool> {
     match fs.stat(path) {
@@ -281,8 +294,7 @@ pub fn remove_file_if_exists(fs: &dyn FileSystem, path: &Path) -> Result<bool> {
 
 /// Makes the name of an existing file or directory durable in its parent, where that may be opened.
 pub fn sync_name(fs: &dyn FileSystem, path: &Path) -> Result<()> {
-    let parent = path.parent().filter(|p| !p.as_os_str().is_empty());
-    match parent.map(|parent| fs.sync_dir(parent)) {
+    match parent_of(path).map(|parent| fs.sync_dir(parent)) {
         Some(Err(e)) if !matches!(e.os_errno(), Some(libc::EACCES | libc::EPERM)) => Err(e),
         _ => Ok(()),
     }
@@ -299,7 +311,7 @@ pub fn create_dir_all(fs: &dyn FileSystem, path: &Path) -> Result<()> {
         create_dir_all(fs, parent)?;
     }
     fs.create_dir(path)?;
-    match parent {
+    match parent_of(path) {
         Some(parent) => fs.sync_dir(parent),
         None => Ok(()),
     }
@@ -309,7 +321,7 @@ pub fn create_dir_all(fs: &dyn FileSystem, path: &Path) -> Result<()> {
 /// sync, rename, sync the directory (records.md 10.6).
 pub fn replace_file(fs: &dyn FileSystem, path: &Path, content: &[u8]) -> Result<()> {
     replace_file_unnamed(fs, path, content)?;
-    match path.parent() {
+    match parent_of(path) {
         Some(dir) => fs.sync_dir(dir),
         None => Ok(()),
     }

@@ -1,5 +1,5 @@
-//! A file system whose operations are told before they are done, and may be refused or held up: for tests that count syncs,
-//! let an operation fail, or stop a call in the middle.
+//! A file system whose operations are told before they are done, and may be refused or held up: for the guard of a repair, and
+//! for tests that count syncs, let an operation fail, or stop a call in the middle.
 
 use std::fmt::Debug;
 use std::ops::Range;
@@ -86,6 +86,11 @@ impl FileOperation {
 pub trait FileWatch: Debug + Send + Sync {
     /// Comes before each operation, on the thread that does it. An error is the operation's, which then is not done.
     fn before(&self, operation: FileOperation, path: &Path) -> Result<()>;
+
+    /// Also called before a file loses its bytes from `len` on: when it is resized, emptied or replaced by a rename.
+    fn before_truncation(&self, _path: &Path, _len: u64) -> Result<()> {
+        Ok(())
+    }
 }
 
 /// Another file system, and who is told of what is done to it.
@@ -131,6 +136,10 @@ impl File for WatchedFile {
         self.base.len()
     }
 
+    fn written_from(&self, position: u64) -> Result<Option<u64>> {
+        self.base.written_from(position)
+    }
+
     fn identity(&self) -> Result<FileIdentity> {
         self.base.identity()
     }
@@ -141,6 +150,7 @@ impl File for WatchedFile {
 
     fn set_len(&self, len: u64) -> Result<()> {
         self.tell(FileOperation::SetLen)?;
+        self.watch.before_truncation(&self.path, len)?;
         self.base.set_len(len)
     }
 
@@ -179,6 +189,9 @@ impl File for WatchedFile {
 impl FileSystem for WatchedFs {
     fn open(&self, path: &Path, mode: OpenMode) -> Result<Arc<dyn File>> {
         self.watch.before(FileOperation::Open, path)?;
+        if mode == OpenMode::Truncate {
+            self.watch.before_truncation(path, 0)?;
+        }
         Ok(Arc::new(WatchedFile {
             base: self.base.open(path, mode)?,
             path: path.to_path_buf(),
@@ -206,6 +219,7 @@ impl FileSystem for WatchedFs {
 
     fn rename(&self, from: &Path, to: &Path) -> Result<()> {
         self.watch.before(FileOperation::Rename, from)?;
+        self.watch.before_truncation(to, 0)?;
         self.base.rename(from, to)
     }
 

@@ -4,6 +4,8 @@
 //! will go into a quarantine folder outside of the directory, makes that durable, and then recovers for real. Whatever
 //! interrupts that, the directory is one that was not closed in order, as after a crash.
 
+mod guard;
+
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -15,8 +17,8 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::format::checkpoint::{self, RECOVERY_POINT_FILE};
 use crate::format::{epoch_checkpoint, marker};
 use crate::io::{
-    File, FileLock, FileSystem, OpenMode, OverlayFs, SMALL_FILE_BYTES_MAX, create_dir_all, exists,
-    read_parsed, remove_file_if_exists, replace_file, sync_name,
+    File, FileLock, FileSystem, OpenMode, OverlayFs, SMALL_FILE_BYTES_MAX, absolute,
+    create_dir_all, exists, read_parsed, remove_file_if_exists, replace_file, sync_name,
 };
 use crate::log::Finding;
 use crate::manager::{Manager, ManagerOptions};
@@ -100,32 +102,42 @@ pub struct Repaired {
 
 /// What repairing `dir` would do. Writes nothing.
 pub fn plan(base: &Arc<dyn FileSystem>, dir: &Path, config: &Arc<Resolved>) -> Result<Plan> {
-    let verdict = verify(&**base, dir, None)?;
-    let overlay = Arc::new(OverlayFs::new(super::pooled(base)));
-    if !verdict.is_damaged() {
-        return Ok(Plan {
-            verdict,
-            changes: Vec::new(),
-            findings: Vec::new(),
-        });
+    Ok(dry_run(base, dir, config)?.0)
+}
+
+/// Returns the plan, and the files that the repair writes without changing them in the end.
+fn dry_run(
+    base: &Arc<dyn FileSystem>,
+    dir: &Path,
+    config: &Arc<Resolved>,
+) -> Result<(Plan, BTreeSet<PathBuf>)> {
+    let mut plan = Plan {
+        verdict: verify(&**base, dir, None)?,
+        changes: Vec::new(),
+        findings: Vec::new(),
+    };
+    let mut scratch = BTreeSet::new();
+    if !plan.verdict.is_damaged() {
+        return Ok((plan, scratch));
     }
-    mend(&*overlay, dir, &verdict)?;
-    forget(&*overlay, dir, &verdict)?;
+    // The overlay knows a file by its path, and the manager uses absolute paths.
+    let dir = &absolute(dir)?;
+    let overlay = Arc::new(OverlayFs::new(super::pooled(base)));
+    mend(&*overlay, dir, &plan.verdict)?;
+    forget(&*overlay, dir, &plan.verdict)?;
     let fs: Arc<dyn FileSystem> = Arc::clone(&overlay) as Arc<dyn FileSystem>;
-    let findings = recover(&fs, dir, config)?;
-    let root = base.canonicalize(dir)?;
-    let mut changes = Vec::new();
+    plan.findings = recover(&fs, dir, config)?;
     for path in overlay.changed_paths() {
-        let Some(inside) = inside(&path, dir, &root) else {
+        let Ok(inside) = path.strip_prefix(dir) else {
             continue;
         };
-        changes.extend(change(&**base, &*overlay, &path, inside)?);
+        if let Some(change) = change(&**base, &*overlay, &path, inside)? {
+            plan.changes.push(change);
+        } else {
+            scratch.insert(path);
+        }
     }
-    Ok(Plan {
-        verdict,
-        changes,
-        findings,
-    })
+    Ok((plan, scratch))
 }
 
 /// Repairs `dir`. What is cut goes into `quarantine`, which must not be there yet and lies outside of it.
@@ -136,7 +148,7 @@ pub fn apply(
     quarantine: &Path,
 ) -> Result<Repaired> {
     let lock = lock(&**fs, dir)?;
-    let plan = plan(fs, dir, config)?;
+    let (plan, scratch) = dry_run(fs, dir, config)?;
     if !plan.verdict.is_damaged() {
         return Ok(Repaired {
             left: plan.verdict.clone(),
@@ -146,11 +158,25 @@ pub fn apply(
     }
     ensure_outside(&**fs, dir, quarantine)?;
     let kept = keep(&**fs, dir, quarantine, &plan)?;
-    mend(&**fs, dir, &plan.verdict)?;
-    forget(&**fs, dir, &plan.verdict)?;
+    let root = &absolute(dir)?;
+    let guarded = guard::guarded(fs, root, &plan.changes, scratch);
+    mend(&*guarded, root, &plan.verdict)?;
+    forget(&*guarded, root, &plan.verdict)?;
     // The recovery takes it anew.
     drop(lock);
-    recover(fs, dir, config)?;
+    let findings = recover(&guarded, root, config)?;
+    let has_failed = |findings: &[Finding], log: &Option<TopicPartition>| {
+        findings
+            .iter()
+            .any(|f| f.status.is_some() && f.partition == *log)
+    };
+    for finding in findings {
+        if let Some(kind) = finding.status
+            && !has_failed(&plan.findings, &finding.partition)
+        {
+            return Err(Error::new(kind, finding.text));
+        }
+    }
     Ok(Repaired {
         left: verify(&**fs, dir, None)?,
         plan,
@@ -213,12 +239,6 @@ fn recover(fs: &Arc<dyn FileSystem>, dir: &Path, config: &Arc<Resolved>) -> Resu
     let findings = manager.report().to_vec();
     manager.close()?;
     Ok(findings)
-}
-
-fn inside<'p>(path: &'p Path, dir: &Path, root: &Path) -> Option<&'p Path> {
-    path.strip_prefix(dir)
-        .or_else(|_| path.strip_prefix(root))
-        .ok()
 }
 
 /// How a file of the overlay differs from that of the base; none if it does not.
