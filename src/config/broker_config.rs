@@ -5,7 +5,7 @@
 use std::path::{Path, PathBuf};
 
 use super::broker_keys as keys;
-use super::choices::UnmanagedTopics;
+use super::choices::{OnCorruption, UnmanagedTopics};
 use super::log_config::unsigned;
 use super::set::ConfigWarning;
 use super::topic_keys;
@@ -58,6 +58,8 @@ pub struct BrokerConfig {
     pub unmanaged_topics: UnmanagedTopics,
     /// `klog.verify.on.open`.
     pub verify_on_open: bool,
+    /// `klog.on.corruption`.
+    pub on_corruption: OnCorruption,
 }
 
 /// The keys of the cleaner, for all of its threads together.
@@ -133,6 +135,8 @@ impl BrokerConfig {
             max_open_files: (max_open_files > 0).then_some(max_open_files),
             unmanaged_topics: UnmanagedTopics::from_name(&unmanaged_topics).unwrap_or_default(),
             verify_on_open: values.read(&keys::VERIFY_ON_OPEN),
+            on_corruption: OnCorruption::from_name(&values.read(&keys::ON_CORRUPTION))
+                .unwrap_or_default(),
         }
     }
 

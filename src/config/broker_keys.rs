@@ -1,6 +1,6 @@
 //! The broker keys that klog knows: those of config.md 2, then klog's own of config.md 9.
 
-use super::choices::{CleanupPolicy, Compression, TimestampType, UnmanagedTopics};
+use super::choices::{CleanupPolicy, Compression, OnCorruption, TimestampType, UnmanagedTopics};
 use super::key::{Key, KeyDef, Rule, Scope, keys};
 
 /// Largest array of a JVM: the limit that Kafka sets for decompressed records.
@@ -224,6 +224,9 @@ keys! {
          or manage them with the topic defaults.").rule(Rule::OneOf(UnmanagedTopics::NAMES));
     VERIFY_ON_OPEN: bool = Key::boolean("klog.verify.on.open", false,
         "Whether the checksum of every batch is checked after loading; damage is reported, nothing is cut.");
+    ON_CORRUPTION: String = Key::string("klog.on.corruption", "truncate",
+        "What loading does at a corrupt batch: truncate the log there and save the intact batches that this removes, \
+         fail the partition unchanged, or salvage every intact batch.").rule(Rule::OneOf(OnCorruption::NAMES));
 }
 
 /// The text of keys that only matter with tiered storage.

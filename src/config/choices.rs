@@ -66,6 +66,20 @@ choice! {
     }
 }
 
+choice! {
+    /// The value of `klog.on.corruption`: what loading does with a log that has a corrupt batch.
+    #[non_exhaustive]
+    OnCorruption {
+        /// Truncate the log at the corrupt batch, as Kafka does.
+        #[default]
+        Truncate = "truncate",
+        /// Leave the files unchanged and fail the partition.
+        Fail = "fail",
+        /// Drop the corrupt batches and keep all others at their offsets.
+        Salvage = "salvage",
+    }
+}
+
 /// What `cleanup.policy` says. Neither keeps records for ever, both apply both.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct CleanupPolicy {

@@ -33,7 +33,7 @@ mod value;
 mod values;
 
 pub use broker_config::{BrokerConfig, CleanerConfig, CordonedDirs};
-pub use choices::{CleanupPolicy, Compression, TimestampType, UnmanagedTopics};
+pub use choices::{CleanupPolicy, Compression, OnCorruption, TimestampType, UnmanagedTopics};
 pub use describe::{KeyDescription, describe, describe_all};
 pub use key::{Effect, Scope, ValueType};
 pub use log_config::{LogConfig, TopicDefaults, TopicOverrides};

@@ -100,6 +100,7 @@ const BROKER: &str = "
     klog.max.open.files INT 0 0 -
     klog.unmanaged.topics STRING ignore - -
     klog.verify.on.open BOOLEAN false - -
+    klog.on.corruption STRING truncate - -
 ";
 
 /// config.md 3, in the same way.
