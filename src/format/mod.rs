@@ -23,6 +23,8 @@ pub mod offset_index;
 pub mod packed;
 pub mod partition_metadata;
 pub mod record;
+#[doc(hidden)]
+pub mod schema;
 pub mod skim;
 pub mod snapshot;
 pub mod time_index;

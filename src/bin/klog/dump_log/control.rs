@@ -3,8 +3,8 @@
 use super::Dump;
 use super::batches::{i16_at, i32_at};
 use super::records::Shown;
-use super::schema::{self, Message, raft};
 use super::stop::{Result, Thrown};
+use klog::format::schema::{self, Message, raft};
 
 impl Dump<'_> {
     /// Prints what is in a control record.
@@ -47,7 +47,7 @@ impl Dump<'_> {
         schema::check(message, value, 0, version)?;
         let out = &mut self.console.out;
         out.text(title);
-        schema::print(message, value, 0, version, out);
+        super::json::print(message, value, 0, version, out);
         Ok(())
     }
 }

@@ -1,12 +1,13 @@
 //! How keys and values of records are shown.
 
 use super::java::decode_utf8;
+use super::json::Writer;
 use super::out::Out;
 use super::records::number;
 use super::remote;
-use super::schema::{self, Bytes, Json, Message, Nothing, Reading, Writer};
-use super::schema::{group, metadata, share, transaction};
 use super::stop::{Result, Thrown};
+use klog::format::schema::{self, Bytes, Json, Message, Nothing, Reading};
+use klog::format::schema::{group, metadata, share, transaction};
 
 /// A key or a value; a message of an old format may not have room for it.
 pub(crate) type Part<'a> = std::result::Result<Option<&'a [u8]>, Thrown>;
@@ -298,7 +299,7 @@ fn cluster_metadata(out: &mut Out<'_>, offset: i64, value: Part<'_>) {
             json.raw("\",\"version\":");
             json.int(version.into());
             json.raw(",\"data\":");
-            schema::print(message, body, version, version, out);
+            super::json::print(message, body, version, version, out);
             out.text("}");
         }
         Err(thrown) => {

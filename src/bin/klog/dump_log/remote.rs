@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use super::json::Writer;
 use super::out::Out;
 use super::parser::{Part, ensure_all_read, frame, unknown_metadata, unreadable};
-use super::schema::{Bytes, Writer, skip_tags};
 use super::stop::Thrown;
+use klog::format::schema::{Bytes, skip_tags};
 
 type Result<T> = std::result::Result<T, Thrown>;
 

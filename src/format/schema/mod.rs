@@ -2,59 +2,60 @@
 //! them as JSON.
 //!
 //! A message is read twice: once to know that it can be read, once to print it. So nothing of it is held.
+//!
+//! The module is public for the `klog` command and the tests. It is not part of the stable API.
 
 mod bytes;
-pub(crate) mod consumer;
-pub(crate) mod group;
+pub mod consumer;
+pub mod group;
 mod json;
-pub(crate) mod metadata;
-pub(crate) mod raft;
+pub mod metadata;
+pub mod raft;
 mod read;
-pub(crate) mod share;
-pub(crate) mod streams;
-pub(crate) mod transaction;
+pub mod share;
+pub mod streams;
+mod thrown;
+pub mod transaction;
 
-pub(crate) use bytes::Bytes;
-pub(crate) use json::{Json, Nothing, Writer};
-pub(crate) use read::{Reading, skip_tags};
-
-use super::out::Out;
-use super::stop::Thrown;
+pub use bytes::Bytes;
+pub use json::{Json, Nothing};
+pub use read::{Reading, skip_tags};
+pub use thrown::Thrown;
 
 /// The largest version.
 const MAX: i16 = i16::MAX;
 
 /// A message: its versions and its fields.
-pub(crate) struct Message {
-    pub(crate) name: &'static str,
-    pub(crate) lowest: i16,
-    pub(crate) highest: i16,
+pub struct Message {
+    pub name: &'static str,
+    pub lowest: i16,
+    pub highest: i16,
     /// From this version on sizes are varints, and fields may have tags.
-    flexible: i16,
-    fields: &'static [Field],
+    pub flexible: i16,
+    pub fields: &'static [Field],
 }
 
 /// A part of a message that has fields of its own.
-pub(crate) struct Struct {
+pub struct Struct {
     /// Its name, if it is refused in versions that its message does not have.
-    limited: Option<&'static str>,
-    fields: &'static [Field],
+    pub limited: Option<&'static str>,
+    pub fields: &'static [Field],
 }
 
 /// A field: in which versions it is there, may be null, or has a tag.
-pub(crate) struct Field {
-    name: &'static str,
-    kind: Kind,
-    since: i16,
-    until: i16,
-    nullable: i16,
-    tag: Option<(u32, i16)>,
-    default: Default,
+pub struct Field {
+    pub name: &'static str,
+    pub kind: Kind,
+    pub since: i16,
+    pub until: i16,
+    pub nullable: i16,
+    pub tag: Option<(u32, i16)>,
+    pub default: Default,
 }
 
 /// What a field holds.
 #[derive(Clone, Copy)]
-pub(crate) enum Kind {
+pub enum Kind {
     Bool,
     Int8,
     Int16,
@@ -73,7 +74,7 @@ pub(crate) enum Kind {
 
 /// What a field has that is not there.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Default {
+pub enum Default {
     /// 0, nothing, false.
     Zero,
     Number(i64),
@@ -177,7 +178,7 @@ impl Field {
 }
 
 /// Whether `bytes` begin with a message of version `read` that can be written as version `written`. How many bytes it has.
-pub(crate) fn check(
+pub fn check(
     message: &'static Message,
     bytes: &[u8],
     read: i16,
@@ -186,17 +187,4 @@ pub(crate) fn check(
     let mut reader = Bytes::new(bytes);
     Reading::new(message, read, written).message(&mut reader, &mut Nothing)?;
     Ok(reader.position())
-}
-
-/// Prints a message that was checked.
-pub(crate) fn print(
-    message: &'static Message,
-    bytes: &[u8],
-    read: i16,
-    written: i16,
-    out: &mut Out<'_>,
-) {
-    let mut reader = Bytes::new(bytes);
-    // It was checked: nothing can be wrong with it.
-    let _ = Reading::new(message, read, written).message(&mut reader, &mut Writer::new(out));
 }

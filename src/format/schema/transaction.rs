@@ -2,7 +2,7 @@
 
 use super::{Kind, Message, Struct, field, flexible, inner, rigid};
 
-pub(crate) static TRANSACTION_LOG_KEY: Message = rigid(
+pub static TRANSACTION_LOG_KEY: Message = rigid(
     "TransactionLogKey",
     (0, 0),
     &[field("transactionalId", Kind::Text)],
@@ -16,7 +16,7 @@ static TRANSACTION_LOG_VALUE_PARTITIONS_SCHEMA: Struct = inner(
     ],
 );
 
-pub(crate) static TRANSACTION_LOG_VALUE: Message = flexible(
+pub static TRANSACTION_LOG_VALUE: Message = flexible(
     "TransactionLogValue",
     (0, 1),
     1,
@@ -51,5 +51,5 @@ pub(crate) static TRANSACTION_LOG_VALUE: Message = flexible(
 );
 
 /// The records by their type: key and value.
-pub(crate) static RECORDS: &[(i16, &Message, &Message)] =
+pub static RECORDS: &[(i16, &Message, &Message)] =
     &[(0, &TRANSACTION_LOG_KEY, &TRANSACTION_LOG_VALUE)];

@@ -21,7 +21,7 @@ static REGISTER_BROKER_RECORD_BROKER_FEATURE: Struct = inner(
     ],
 );
 
-pub(crate) static REGISTER_BROKER_RECORD: Message = flexible(
+pub static REGISTER_BROKER_RECORD: Message = flexible(
     "RegisterBrokerRecord",
     (0, 4),
     0,
@@ -52,7 +52,7 @@ pub(crate) static REGISTER_BROKER_RECORD: Message = flexible(
     ],
 );
 
-pub(crate) static UNREGISTER_BROKER_RECORD: Message = flexible(
+pub static UNREGISTER_BROKER_RECORD: Message = flexible(
     "UnregisterBrokerRecord",
     (0, 0),
     0,
@@ -62,14 +62,14 @@ pub(crate) static UNREGISTER_BROKER_RECORD: Message = flexible(
     ],
 );
 
-pub(crate) static TOPIC_RECORD: Message = flexible(
+pub static TOPIC_RECORD: Message = flexible(
     "TopicRecord",
     (0, 0),
     0,
     &[field("name", Kind::Text), field("topicId", Kind::Uuid)],
 );
 
-pub(crate) static PARTITION_RECORD: Message = flexible(
+pub static PARTITION_RECORD: Message = flexible(
     "PartitionRecord",
     (0, 2),
     0,
@@ -98,7 +98,7 @@ pub(crate) static PARTITION_RECORD: Message = flexible(
     ],
 );
 
-pub(crate) static CONFIG_RECORD: Message = flexible(
+pub static CONFIG_RECORD: Message = flexible(
     "ConfigRecord",
     (0, 0),
     0,
@@ -110,7 +110,7 @@ pub(crate) static CONFIG_RECORD: Message = flexible(
     ],
 );
 
-pub(crate) static PARTITION_CHANGE_RECORD: Message = flexible(
+pub static PARTITION_CHANGE_RECORD: Message = flexible(
     "PartitionChangeRecord",
     (0, 2),
     0,
@@ -153,28 +153,28 @@ pub(crate) static PARTITION_CHANGE_RECORD: Message = flexible(
     ],
 );
 
-pub(crate) static FENCE_BROKER_RECORD: Message = flexible(
+pub static FENCE_BROKER_RECORD: Message = flexible(
     "FenceBrokerRecord",
     (0, 0),
     0,
     &[field("id", Kind::Int32), field("epoch", Kind::Int64)],
 );
 
-pub(crate) static UNFENCE_BROKER_RECORD: Message = flexible(
+pub static UNFENCE_BROKER_RECORD: Message = flexible(
     "UnfenceBrokerRecord",
     (0, 0),
     0,
     &[field("id", Kind::Int32), field("epoch", Kind::Int64)],
 );
 
-pub(crate) static REMOVE_TOPIC_RECORD: Message = flexible(
+pub static REMOVE_TOPIC_RECORD: Message = flexible(
     "RemoveTopicRecord",
     (0, 0),
     0,
     &[field("topicId", Kind::Uuid)],
 );
 
-pub(crate) static DELEGATION_TOKEN_RECORD: Message = flexible(
+pub static DELEGATION_TOKEN_RECORD: Message = flexible(
     "DelegationTokenRecord",
     (0, 0),
     0,
@@ -189,7 +189,7 @@ pub(crate) static DELEGATION_TOKEN_RECORD: Message = flexible(
     ],
 );
 
-pub(crate) static USER_SCRAM_CREDENTIAL_RECORD: Message = flexible(
+pub static USER_SCRAM_CREDENTIAL_RECORD: Message = flexible(
     "UserScramCredentialRecord",
     (0, 0),
     0,
@@ -203,7 +203,7 @@ pub(crate) static USER_SCRAM_CREDENTIAL_RECORD: Message = flexible(
     ],
 );
 
-pub(crate) static FEATURE_LEVEL_RECORD: Message = flexible(
+pub static FEATURE_LEVEL_RECORD: Message = flexible(
     "FeatureLevelRecord",
     (0, 0),
     0,
@@ -221,7 +221,7 @@ static CLIENT_QUOTA_RECORD_ENTITY_DATA: Struct = inner(
     ],
 );
 
-pub(crate) static CLIENT_QUOTA_RECORD: Message = flexible(
+pub static CLIENT_QUOTA_RECORD: Message = flexible(
     "ClientQuotaRecord",
     (0, 0),
     0,
@@ -236,7 +236,7 @@ pub(crate) static CLIENT_QUOTA_RECORD: Message = flexible(
     ],
 );
 
-pub(crate) static PRODUCER_IDS_RECORD: Message = flexible(
+pub static PRODUCER_IDS_RECORD: Message = flexible(
     "ProducerIdsRecord",
     (0, 0),
     0,
@@ -247,7 +247,7 @@ pub(crate) static PRODUCER_IDS_RECORD: Message = flexible(
     ],
 );
 
-pub(crate) static BROKER_REGISTRATION_CHANGE_RECORD: Message = flexible(
+pub static BROKER_REGISTRATION_CHANGE_RECORD: Message = flexible(
     "BrokerRegistrationChangeRecord",
     (0, 3),
     0,
@@ -269,7 +269,7 @@ pub(crate) static BROKER_REGISTRATION_CHANGE_RECORD: Message = flexible(
     ],
 );
 
-pub(crate) static ACCESS_CONTROL_ENTRY_RECORD: Message = flexible(
+pub static ACCESS_CONTROL_ENTRY_RECORD: Message = flexible(
     "AccessControlEntryRecord",
     (0, 0),
     0,
@@ -285,40 +285,39 @@ pub(crate) static ACCESS_CONTROL_ENTRY_RECORD: Message = flexible(
     ],
 );
 
-pub(crate) static REMOVE_ACCESS_CONTROL_ENTRY_RECORD: Message = flexible(
+pub static REMOVE_ACCESS_CONTROL_ENTRY_RECORD: Message = flexible(
     "RemoveAccessControlEntryRecord",
     (0, 0),
     0,
     &[field("id", Kind::Uuid)],
 );
 
-pub(crate) static NO_OP_RECORD: Message = flexible("NoOpRecord", (0, 0), 0, &[]);
+pub static NO_OP_RECORD: Message = flexible("NoOpRecord", (0, 0), 0, &[]);
 
-pub(crate) static ZK_MIGRATION_STATE_RECORD: Message = flexible(
+pub static ZK_MIGRATION_STATE_RECORD: Message = flexible(
     "ZkMigrationStateRecord",
     (0, 0),
     0,
     &[field("zkMigrationState", Kind::Int8)],
 );
 
-pub(crate) static REMOVE_USER_SCRAM_CREDENTIAL_RECORD: Message = flexible(
+pub static REMOVE_USER_SCRAM_CREDENTIAL_RECORD: Message = flexible(
     "RemoveUserScramCredentialRecord",
     (0, 0),
     0,
     &[field("name", Kind::Text), field("mechanism", Kind::Int8)],
 );
 
-pub(crate) static BEGIN_TRANSACTION_RECORD: Message = flexible(
+pub static BEGIN_TRANSACTION_RECORD: Message = flexible(
     "BeginTransactionRecord",
     (0, 0),
     0,
     &[field("name", Kind::Text).nullable(0).tagged(0, 0).or_null()],
 );
 
-pub(crate) static END_TRANSACTION_RECORD: Message =
-    flexible("EndTransactionRecord", (0, 0), 0, &[]);
+pub static END_TRANSACTION_RECORD: Message = flexible("EndTransactionRecord", (0, 0), 0, &[]);
 
-pub(crate) static ABORT_TRANSACTION_RECORD: Message = flexible(
+pub static ABORT_TRANSACTION_RECORD: Message = flexible(
     "AbortTransactionRecord",
     (0, 0),
     0,
@@ -328,7 +327,7 @@ pub(crate) static ABORT_TRANSACTION_RECORD: Message = flexible(
         .or_null()],
 );
 
-pub(crate) static REMOVE_DELEGATION_TOKEN_RECORD: Message = flexible(
+pub static REMOVE_DELEGATION_TOKEN_RECORD: Message = flexible(
     "RemoveDelegationTokenRecord",
     (0, 0),
     0,
@@ -354,7 +353,7 @@ static REGISTER_CONTROLLER_RECORD_CONTROLLER_FEATURE: Struct = inner(
     ],
 );
 
-pub(crate) static REGISTER_CONTROLLER_RECORD: Message = flexible(
+pub static REGISTER_CONTROLLER_RECORD: Message = flexible(
     "RegisterControllerRecord",
     (0, 0),
     0,
@@ -377,14 +376,14 @@ pub(crate) static REGISTER_CONTROLLER_RECORD: Message = flexible(
     ],
 );
 
-pub(crate) static CLEAR_ELR_RECORD: Message = flexible(
+pub static CLEAR_ELR_RECORD: Message = flexible(
     "ClearElrRecord",
     (0, 0),
     0,
     &[field("topicName", Kind::Text)],
 );
 
-pub(crate) static UNREGISTER_CONTROLLER_RECORD: Message = flexible(
+pub static UNREGISTER_CONTROLLER_RECORD: Message = flexible(
     "UnregisterControllerRecord",
     (0, 0),
     0,
@@ -392,7 +391,7 @@ pub(crate) static UNREGISTER_CONTROLLER_RECORD: Message = flexible(
 );
 
 /// The records by their type, with its name.
-pub(crate) static RECORDS: &[(i16, &str, &Message)] = &[
+pub static RECORDS: &[(i16, &str, &Message)] = &[
     (0, "REGISTER_BROKER_RECORD", &REGISTER_BROKER_RECORD),
     (1, "UNREGISTER_BROKER_RECORD", &UNREGISTER_BROKER_RECORD),
     (2, "TOPIC_RECORD", &TOPIC_RECORD),

@@ -2,7 +2,7 @@
 
 use super::{Kind, Message, Struct, common, field, flexible, inner, rigid};
 
-pub(crate) static STREAMS_GROUP_METADATA_KEY: Message = rigid(
+pub static STREAMS_GROUP_METADATA_KEY: Message = rigid(
     "StreamsGroupMetadataKey",
     (0, 0),
     &[field("groupId", Kind::Text)],
@@ -11,7 +11,7 @@ pub(crate) static STREAMS_GROUP_METADATA_KEY: Message = rigid(
 static STREAMS_GROUP_METADATA_VALUE_LAST_ASSIGNMENT_CONFIG: Struct =
     common(&[field("key", Kind::Text), field("value", Kind::Text)]);
 
-pub(crate) static STREAMS_GROUP_METADATA_VALUE: Message = flexible(
+pub static STREAMS_GROUP_METADATA_VALUE: Message = flexible(
     "StreamsGroupMetadataValue",
     (0, 0),
     0,
@@ -38,7 +38,7 @@ pub(crate) static STREAMS_GROUP_METADATA_VALUE: Message = flexible(
     ],
 );
 
-pub(crate) static STREAMS_GROUP_MEMBER_METADATA_KEY: Message = rigid(
+pub static STREAMS_GROUP_MEMBER_METADATA_KEY: Message = rigid(
     "StreamsGroupMemberMetadataKey",
     (0, 0),
     &[field("groupId", Kind::Text), field("memberId", Kind::Text)],
@@ -50,7 +50,7 @@ static STREAMS_GROUP_MEMBER_METADATA_VALUE_ENDPOINT: Struct =
 static STREAMS_GROUP_MEMBER_METADATA_VALUE_KEY_VALUE: Struct =
     common(&[field("key", Kind::Text), field("value", Kind::Text)]);
 
-pub(crate) static STREAMS_GROUP_MEMBER_METADATA_VALUE: Message = flexible(
+pub static STREAMS_GROUP_MEMBER_METADATA_VALUE: Message = flexible(
     "StreamsGroupMemberMetadataValue",
     (0, 0),
     0,
@@ -77,13 +77,13 @@ pub(crate) static STREAMS_GROUP_MEMBER_METADATA_VALUE: Message = flexible(
     ],
 );
 
-pub(crate) static STREAMS_GROUP_TARGET_ASSIGNMENT_METADATA_KEY: Message = rigid(
+pub static STREAMS_GROUP_TARGET_ASSIGNMENT_METADATA_KEY: Message = rigid(
     "StreamsGroupTargetAssignmentMetadataKey",
     (0, 0),
     &[field("groupId", Kind::Text)],
 );
 
-pub(crate) static STREAMS_GROUP_TARGET_ASSIGNMENT_METADATA_VALUE: Message = flexible(
+pub static STREAMS_GROUP_TARGET_ASSIGNMENT_METADATA_VALUE: Message = flexible(
     "StreamsGroupTargetAssignmentMetadataValue",
     (0, 0),
     0,
@@ -93,7 +93,7 @@ pub(crate) static STREAMS_GROUP_TARGET_ASSIGNMENT_METADATA_VALUE: Message = flex
     ],
 );
 
-pub(crate) static STREAMS_GROUP_TARGET_ASSIGNMENT_MEMBER_KEY: Message = rigid(
+pub static STREAMS_GROUP_TARGET_ASSIGNMENT_MEMBER_KEY: Message = rigid(
     "StreamsGroupTargetAssignmentMemberKey",
     (0, 0),
     &[field("groupId", Kind::Text), field("memberId", Kind::Text)],
@@ -104,7 +104,7 @@ static STREAMS_GROUP_TARGET_ASSIGNMENT_MEMBER_VALUE_TASK_IDS: Struct = common(&[
     field("partitions", Kind::Array(&Kind::Int32)),
 ]);
 
-pub(crate) static STREAMS_GROUP_TARGET_ASSIGNMENT_MEMBER_VALUE: Message = flexible(
+pub static STREAMS_GROUP_TARGET_ASSIGNMENT_MEMBER_VALUE: Message = flexible(
     "StreamsGroupTargetAssignmentMemberValue",
     (0, 0),
     0,
@@ -130,7 +130,7 @@ pub(crate) static STREAMS_GROUP_TARGET_ASSIGNMENT_MEMBER_VALUE: Message = flexib
     ],
 );
 
-pub(crate) static STREAMS_GROUP_CURRENT_MEMBER_ASSIGNMENT_KEY: Message = rigid(
+pub static STREAMS_GROUP_CURRENT_MEMBER_ASSIGNMENT_KEY: Message = rigid(
     "StreamsGroupCurrentMemberAssignmentKey",
     (0, 0),
     &[field("groupId", Kind::Text), field("memberId", Kind::Text)],
@@ -144,7 +144,7 @@ static STREAMS_GROUP_CURRENT_MEMBER_ASSIGNMENT_VALUE_TASK_IDS: Struct = common(&
         .tagged(0, 0),
 ]);
 
-pub(crate) static STREAMS_GROUP_CURRENT_MEMBER_ASSIGNMENT_VALUE: Message = flexible(
+pub static STREAMS_GROUP_CURRENT_MEMBER_ASSIGNMENT_VALUE: Message = flexible(
     "StreamsGroupCurrentMemberAssignmentValue",
     (0, 0),
     0,
@@ -191,7 +191,7 @@ pub(crate) static STREAMS_GROUP_CURRENT_MEMBER_ASSIGNMENT_VALUE: Message = flexi
     ],
 );
 
-pub(crate) static STREAMS_GROUP_TOPOLOGY_KEY: Message = rigid(
+pub static STREAMS_GROUP_TOPOLOGY_KEY: Message = rigid(
     "StreamsGroupTopologyKey",
     (0, 0),
     &[field("groupId", Kind::Text)],
@@ -243,7 +243,7 @@ static STREAMS_GROUP_TOPOLOGY_VALUE_SUBTOPOLOGY: Struct = inner(
     ],
 );
 
-pub(crate) static STREAMS_GROUP_TOPOLOGY_VALUE: Message = flexible(
+pub static STREAMS_GROUP_TOPOLOGY_VALUE: Message = flexible(
     "StreamsGroupTopologyValue",
     (0, 0),
     0,

@@ -7,7 +7,7 @@ static LEADER_CHANGE_MESSAGE_VOTER: Struct = common(&[
     field("voterDirectoryId", Kind::Uuid).since(1),
 ]);
 
-pub(crate) static LEADER_CHANGE_MESSAGE: Message = flexible(
+pub static LEADER_CHANGE_MESSAGE: Message = flexible(
     "LeaderChangeMessage",
     (0, 1),
     0,
@@ -25,7 +25,7 @@ pub(crate) static LEADER_CHANGE_MESSAGE: Message = flexible(
     ],
 );
 
-pub(crate) static SNAPSHOT_HEADER_RECORD: Message = flexible(
+pub static SNAPSHOT_HEADER_RECORD: Message = flexible(
     "SnapshotHeaderRecord",
     (0, 0),
     0,
@@ -35,14 +35,14 @@ pub(crate) static SNAPSHOT_HEADER_RECORD: Message = flexible(
     ],
 );
 
-pub(crate) static SNAPSHOT_FOOTER_RECORD: Message = flexible(
+pub static SNAPSHOT_FOOTER_RECORD: Message = flexible(
     "SnapshotFooterRecord",
     (0, 0),
     0,
     &[field("version", Kind::Int16)],
 );
 
-pub(crate) static K_RAFT_VERSION_RECORD: Message = flexible(
+pub static K_RAFT_VERSION_RECORD: Message = flexible(
     "KRaftVersionRecord",
     (0, 0),
     0,
@@ -85,7 +85,7 @@ static VOTERS_RECORD_VOTER: Struct = inner(
     ],
 );
 
-pub(crate) static VOTERS_RECORD: Message = flexible(
+pub static VOTERS_RECORD: Message = flexible(
     "VotersRecord",
     (0, 0),
     0,

@@ -1,7 +1,7 @@
 //! Reads a message by its table, and writes it as JSON: the fields in the order of the table, those with a tag only if they
 //! are not what they are by default.
 
-use super::super::stop::Thrown;
+use super::Thrown;
 use super::bytes::Bytes;
 use super::json::{Json, Nothing};
 use super::{Default, Field, Kind, Message};
@@ -34,7 +34,7 @@ impl Nullable {
 
 /// How one message is read and written.
 #[derive(Clone, Copy)]
-pub(crate) struct Reading {
+pub struct Reading {
     message: &'static Message,
     read: i16,
     written: i16,
@@ -45,7 +45,7 @@ pub(crate) struct Reading {
 }
 
 impl Reading {
-    pub(crate) fn new(message: &'static Message, read: i16, written: i16) -> Self {
+    pub fn new(message: &'static Message, read: i16, written: i16) -> Self {
         Self {
             message,
             read: read.max(message.lowest),
@@ -56,18 +56,20 @@ impl Reading {
     }
 
     /// With names for the numbers of one field.
-    pub(crate) fn naming(mut self, field: &'static str, name: Names) -> Self {
+    #[must_use]
+    pub fn naming(mut self, field: &'static str, name: Names) -> Self {
         self.names = Some((field, name));
         self
     }
 
     /// With the messages of members shown as such.
-    pub(crate) fn opening_nested(mut self) -> Self {
+    #[must_use]
+    pub fn opening_nested(mut self) -> Self {
         self.opens_nested = true;
         self
     }
 
-    pub(crate) fn message(&self, bytes: &mut Bytes<'_>, json: &mut impl Json) -> Result<()> {
+    pub fn message(&self, bytes: &mut Bytes<'_>, json: &mut impl Json) -> Result<()> {
         self.structure(self.message.fields, bytes, json)
     }
 
@@ -375,7 +377,7 @@ impl Reading {
 }
 
 /// Passes over tags that nobody knows.
-pub(crate) fn skip_tags(bytes: &mut Bytes<'_>) -> Result<()> {
+pub fn skip_tags(bytes: &mut Bytes<'_>) -> Result<()> {
     for _ in 0..bytes.tag_count()? {
         bytes.varint()?;
         let size = bytes.varint()?;

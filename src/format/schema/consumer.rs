@@ -10,7 +10,7 @@ static CONSUMER_PROTOCOL_SUBSCRIPTION_TOPIC_PARTITION: Struct = inner(
     ],
 );
 
-pub(crate) static CONSUMER_PROTOCOL_SUBSCRIPTION: Message = rigid(
+pub static CONSUMER_PROTOCOL_SUBSCRIPTION: Message = rigid(
     "ConsumerProtocolSubscription",
     (0, 3),
     &[
@@ -36,7 +36,7 @@ static CONSUMER_PROTOCOL_ASSIGNMENT_TOPIC_PARTITION: Struct = inner(
     ],
 );
 
-pub(crate) static CONSUMER_PROTOCOL_ASSIGNMENT: Message = rigid(
+pub static CONSUMER_PROTOCOL_ASSIGNMENT: Message = rigid(
     "ConsumerProtocolAssignment",
     (0, 3),
     &[

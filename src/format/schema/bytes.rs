@@ -1,6 +1,6 @@
 //! Reading the simple types of messages, with the words of Java for what cannot be read.
 
-use super::super::stop::Thrown;
+use super::Thrown;
 
 type Result<T> = std::result::Result<T, Thrown>;
 
@@ -8,21 +8,21 @@ const TAGS_MAX: i32 = 10_000;
 
 /// Bytes that are read from their start on.
 #[derive(Clone, Copy)]
-pub(crate) struct Bytes<'a> {
+pub struct Bytes<'a> {
     bytes: &'a [u8],
     at: usize,
 }
 
 impl<'a> Bytes<'a> {
-    pub(crate) fn new(bytes: &'a [u8]) -> Self {
+    pub fn new(bytes: &'a [u8]) -> Self {
         Self { bytes, at: 0 }
     }
 
-    pub(crate) fn position(&self) -> usize {
+    pub fn position(&self) -> usize {
         self.at
     }
 
-    pub(crate) fn remaining(&self) -> usize {
+    pub fn remaining(&self) -> usize {
         self.bytes.len() - self.at
     }
 
@@ -36,32 +36,32 @@ impl<'a> Bytes<'a> {
         Ok(found)
     }
 
-    pub(crate) fn int8(&mut self) -> Result<i8> {
+    pub fn int8(&mut self) -> Result<i8> {
         self.array().map(i8::from_be_bytes)
     }
 
-    pub(crate) fn int16(&mut self) -> Result<i16> {
+    pub fn int16(&mut self) -> Result<i16> {
         self.array().map(i16::from_be_bytes)
     }
 
-    pub(crate) fn int32(&mut self) -> Result<i32> {
+    pub fn int32(&mut self) -> Result<i32> {
         self.array().map(i32::from_be_bytes)
     }
 
-    pub(crate) fn int64(&mut self) -> Result<i64> {
+    pub fn int64(&mut self) -> Result<i64> {
         self.array().map(i64::from_be_bytes)
     }
 
-    pub(crate) fn float64(&mut self) -> Result<f64> {
+    pub fn float64(&mut self) -> Result<f64> {
         self.array().map(f64::from_be_bytes)
     }
 
-    pub(crate) fn uuid(&mut self) -> Result<[u8; 16]> {
+    pub fn uuid(&mut self) -> Result<[u8; 16]> {
         self.array()
     }
 
     /// A varint without a sign, as the signed number that Java takes it for.
-    pub(crate) fn varint(&mut self) -> Result<i32> {
+    pub fn varint(&mut self) -> Result<i32> {
         let mut value = 0_u32;
         for shift in [0, 7, 14, 21] {
             let byte = self.array::<1>()?[0];
@@ -81,7 +81,7 @@ impl<'a> Bytes<'a> {
     }
 
     /// How many tags follow.
-    pub(crate) fn tag_count(&mut self) -> Result<i32> {
+    pub fn tag_count(&mut self) -> Result<i32> {
         let count = self.varint()?;
         let remaining = self.remaining();
         if count < 0 {
@@ -102,7 +102,7 @@ impl<'a> Bytes<'a> {
         Ok(count)
     }
 
-    pub(crate) fn slice(&mut self, len: i32) -> Result<&'a [u8]> {
+    pub fn slice(&mut self, len: i32) -> Result<&'a [u8]> {
         let remaining = self.remaining();
         let Ok(wanted) = usize::try_from(len) else {
             return Err(Thrown::new(

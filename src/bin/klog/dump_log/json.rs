@@ -2,33 +2,10 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
+use klog::format::schema::{Bytes, Json, Message, Reading};
 
-use super::super::java::{self, decode_utf8};
-use super::super::out::Out;
-
-/// Where JSON goes.
-pub(crate) trait Json {
-    /// Brackets, commas, colons, numbers.
-    fn raw(&mut self, text: &str);
-    fn int(&mut self, value: i64);
-    /// A string, given as UTF-8 or what Java makes of it.
-    fn string(&mut self, bytes: &[u8]);
-    fn binary(&mut self, bytes: &[u8]);
-    fn uuid(&mut self, uuid: &[u8; 16]);
-    fn float(&mut self, value: f64);
-}
-
-/// Nowhere: what is read is only checked.
-pub(crate) struct Nothing;
-
-impl Json for Nothing {
-    fn raw(&mut self, _: &str) {}
-    fn int(&mut self, _: i64) {}
-    fn string(&mut self, _: &[u8]) {}
-    fn binary(&mut self, _: &[u8]) {}
-    fn uuid(&mut self, _: &[u8; 16]) {}
-    fn float(&mut self, _: f64) {}
-}
+use super::java::{self, decode_utf8};
+use super::out::Out;
 
 /// To the output.
 pub(crate) struct Writer<'o, 'w> {
@@ -106,4 +83,17 @@ fn escape(out: &mut Out<'_>, piece: &[u8]) {
         };
     }
     out.bytes(&piece[plain_from..]);
+}
+
+/// Prints a message that was checked.
+pub(crate) fn print(
+    message: &'static Message,
+    bytes: &[u8],
+    read: i16,
+    written: i16,
+    out: &mut Out<'_>,
+) {
+    let mut reader = Bytes::new(bytes);
+    // It was checked: nothing can be wrong with it.
+    let _ = Reading::new(message, read, written).message(&mut reader, &mut Writer::new(out));
 }

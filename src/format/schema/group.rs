@@ -4,7 +4,7 @@ use super::consumer::{CONSUMER_PROTOCOL_ASSIGNMENT, CONSUMER_PROTOCOL_SUBSCRIPTI
 use super::streams;
 use super::{Kind, Message, Struct, common, field, flexible, inner, rigid};
 
-pub(crate) static LEGACY_OFFSET_COMMIT_KEY: Message = rigid(
+pub static LEGACY_OFFSET_COMMIT_KEY: Message = rigid(
     "LegacyOffsetCommitKey",
     (0, 0),
     &[
@@ -14,7 +14,7 @@ pub(crate) static LEGACY_OFFSET_COMMIT_KEY: Message = rigid(
     ],
 );
 
-pub(crate) static LEGACY_OFFSET_COMMIT_VALUE: Message = rigid(
+pub static LEGACY_OFFSET_COMMIT_VALUE: Message = rigid(
     "LegacyOffsetCommitValue",
     (0, 0),
     &[
@@ -24,7 +24,7 @@ pub(crate) static LEGACY_OFFSET_COMMIT_VALUE: Message = rigid(
     ],
 );
 
-pub(crate) static OFFSET_COMMIT_KEY: Message = rigid(
+pub static OFFSET_COMMIT_KEY: Message = rigid(
     "OffsetCommitKey",
     (0, 0),
     &[
@@ -34,7 +34,7 @@ pub(crate) static OFFSET_COMMIT_KEY: Message = rigid(
     ],
 );
 
-pub(crate) static OFFSET_COMMIT_VALUE: Message = flexible(
+pub static OFFSET_COMMIT_VALUE: Message = flexible(
     "OffsetCommitValue",
     (0, 4),
     4,
@@ -51,7 +51,7 @@ pub(crate) static OFFSET_COMMIT_VALUE: Message = flexible(
     ],
 );
 
-pub(crate) static GROUP_METADATA_KEY: Message =
+pub static GROUP_METADATA_KEY: Message =
     rigid("GroupMetadataKey", (0, 0), &[field("group", Kind::Text)]);
 
 static GROUP_METADATA_VALUE_MEMBER_METADATA: Struct = common(&[
@@ -71,7 +71,7 @@ static GROUP_METADATA_VALUE_MEMBER_METADATA: Struct = common(&[
     field("assignment", Kind::Nested(&CONSUMER_PROTOCOL_ASSIGNMENT)),
 ]);
 
-pub(crate) static GROUP_METADATA_VALUE: Message = flexible(
+pub static GROUP_METADATA_VALUE: Message = flexible(
     "GroupMetadataValue",
     (0, 4),
     4,
@@ -88,13 +88,13 @@ pub(crate) static GROUP_METADATA_VALUE: Message = flexible(
     ],
 );
 
-pub(crate) static CONSUMER_GROUP_METADATA_KEY: Message = rigid(
+pub static CONSUMER_GROUP_METADATA_KEY: Message = rigid(
     "ConsumerGroupMetadataKey",
     (0, 0),
     &[field("groupId", Kind::Text)],
 );
 
-pub(crate) static CONSUMER_GROUP_METADATA_VALUE: Message = flexible(
+pub static CONSUMER_GROUP_METADATA_VALUE: Message = flexible(
     "ConsumerGroupMetadataValue",
     (0, 0),
     0,
@@ -104,7 +104,7 @@ pub(crate) static CONSUMER_GROUP_METADATA_VALUE: Message = flexible(
     ],
 );
 
-pub(crate) static CONSUMER_GROUP_PARTITION_METADATA_KEY: Message = rigid(
+pub static CONSUMER_GROUP_PARTITION_METADATA_KEY: Message = rigid(
     "ConsumerGroupPartitionMetadataKey",
     (0, 0),
     &[field("groupId", Kind::Text)],
@@ -133,7 +133,7 @@ static CONSUMER_GROUP_PARTITION_METADATA_VALUE_TOPIC_METADATA: Struct = inner(
     ],
 );
 
-pub(crate) static CONSUMER_GROUP_PARTITION_METADATA_VALUE: Message = flexible(
+pub static CONSUMER_GROUP_PARTITION_METADATA_VALUE: Message = flexible(
     "ConsumerGroupPartitionMetadataValue",
     (0, 0),
     0,
@@ -145,7 +145,7 @@ pub(crate) static CONSUMER_GROUP_PARTITION_METADATA_VALUE: Message = flexible(
     )],
 );
 
-pub(crate) static CONSUMER_GROUP_MEMBER_METADATA_KEY: Message = rigid(
+pub static CONSUMER_GROUP_MEMBER_METADATA_KEY: Message = rigid(
     "ConsumerGroupMemberMetadataKey",
     (0, 0),
     &[field("groupId", Kind::Text), field("memberId", Kind::Text)],
@@ -169,7 +169,7 @@ static CONSUMER_GROUP_MEMBER_METADATA_VALUE_CLASSIC_MEMBER_METADATA: Struct = in
     ],
 );
 
-pub(crate) static CONSUMER_GROUP_MEMBER_METADATA_VALUE: Message = flexible(
+pub static CONSUMER_GROUP_MEMBER_METADATA_VALUE: Message = flexible(
     "ConsumerGroupMemberMetadataValue",
     (0, 0),
     0,
@@ -191,13 +191,13 @@ pub(crate) static CONSUMER_GROUP_MEMBER_METADATA_VALUE: Message = flexible(
     ],
 );
 
-pub(crate) static CONSUMER_GROUP_TARGET_ASSIGNMENT_METADATA_KEY: Message = rigid(
+pub static CONSUMER_GROUP_TARGET_ASSIGNMENT_METADATA_KEY: Message = rigid(
     "ConsumerGroupTargetAssignmentMetadataKey",
     (0, 0),
     &[field("groupId", Kind::Text)],
 );
 
-pub(crate) static CONSUMER_GROUP_TARGET_ASSIGNMENT_METADATA_VALUE: Message = flexible(
+pub static CONSUMER_GROUP_TARGET_ASSIGNMENT_METADATA_VALUE: Message = flexible(
     "ConsumerGroupTargetAssignmentMetadataValue",
     (0, 0),
     0,
@@ -207,7 +207,7 @@ pub(crate) static CONSUMER_GROUP_TARGET_ASSIGNMENT_METADATA_VALUE: Message = fle
     ],
 );
 
-pub(crate) static CONSUMER_GROUP_TARGET_ASSIGNMENT_MEMBER_KEY: Message = rigid(
+pub static CONSUMER_GROUP_TARGET_ASSIGNMENT_MEMBER_KEY: Message = rigid(
     "ConsumerGroupTargetAssignmentMemberKey",
     (0, 0),
     &[field("groupId", Kind::Text), field("memberId", Kind::Text)],
@@ -221,7 +221,7 @@ static CONSUMER_GROUP_TARGET_ASSIGNMENT_MEMBER_VALUE_TOPIC_PARTITION: Struct = i
     ],
 );
 
-pub(crate) static CONSUMER_GROUP_TARGET_ASSIGNMENT_MEMBER_VALUE: Message = flexible(
+pub static CONSUMER_GROUP_TARGET_ASSIGNMENT_MEMBER_VALUE: Message = flexible(
     "ConsumerGroupTargetAssignmentMemberValue",
     (0, 0),
     0,
@@ -233,7 +233,7 @@ pub(crate) static CONSUMER_GROUP_TARGET_ASSIGNMENT_MEMBER_VALUE: Message = flexi
     )],
 );
 
-pub(crate) static CONSUMER_GROUP_CURRENT_MEMBER_ASSIGNMENT_KEY: Message = rigid(
+pub static CONSUMER_GROUP_CURRENT_MEMBER_ASSIGNMENT_KEY: Message = rigid(
     "ConsumerGroupCurrentMemberAssignmentKey",
     (0, 0),
     &[field("groupId", Kind::Text), field("memberId", Kind::Text)],
@@ -247,7 +247,7 @@ static CONSUMER_GROUP_CURRENT_MEMBER_ASSIGNMENT_VALUE_TOPIC_PARTITIONS: Struct =
         .tagged(0, 0),
 ]);
 
-pub(crate) static CONSUMER_GROUP_CURRENT_MEMBER_ASSIGNMENT_VALUE: Message = flexible(
+pub static CONSUMER_GROUP_CURRENT_MEMBER_ASSIGNMENT_VALUE: Message = flexible(
     "ConsumerGroupCurrentMemberAssignmentValue",
     (0, 0),
     0,
@@ -270,13 +270,13 @@ pub(crate) static CONSUMER_GROUP_CURRENT_MEMBER_ASSIGNMENT_VALUE: Message = flex
     ],
 );
 
-pub(crate) static SHARE_GROUP_MEMBER_METADATA_KEY: Message = rigid(
+pub static SHARE_GROUP_MEMBER_METADATA_KEY: Message = rigid(
     "ShareGroupMemberMetadataKey",
     (0, 0),
     &[field("groupId", Kind::Text), field("memberId", Kind::Text)],
 );
 
-pub(crate) static SHARE_GROUP_MEMBER_METADATA_VALUE: Message = flexible(
+pub static SHARE_GROUP_MEMBER_METADATA_VALUE: Message = flexible(
     "ShareGroupMemberMetadataValue",
     (0, 0),
     0,
@@ -288,13 +288,13 @@ pub(crate) static SHARE_GROUP_MEMBER_METADATA_VALUE: Message = flexible(
     ],
 );
 
-pub(crate) static SHARE_GROUP_METADATA_KEY: Message = rigid(
+pub static SHARE_GROUP_METADATA_KEY: Message = rigid(
     "ShareGroupMetadataKey",
     (0, 0),
     &[field("groupId", Kind::Text)],
 );
 
-pub(crate) static SHARE_GROUP_METADATA_VALUE: Message = flexible(
+pub static SHARE_GROUP_METADATA_VALUE: Message = flexible(
     "ShareGroupMetadataValue",
     (0, 0),
     0,
@@ -304,13 +304,13 @@ pub(crate) static SHARE_GROUP_METADATA_VALUE: Message = flexible(
     ],
 );
 
-pub(crate) static SHARE_GROUP_TARGET_ASSIGNMENT_METADATA_KEY: Message = rigid(
+pub static SHARE_GROUP_TARGET_ASSIGNMENT_METADATA_KEY: Message = rigid(
     "ShareGroupTargetAssignmentMetadataKey",
     (0, 0),
     &[field("groupId", Kind::Text)],
 );
 
-pub(crate) static SHARE_GROUP_TARGET_ASSIGNMENT_METADATA_VALUE: Message = flexible(
+pub static SHARE_GROUP_TARGET_ASSIGNMENT_METADATA_VALUE: Message = flexible(
     "ShareGroupTargetAssignmentMetadataValue",
     (0, 0),
     0,
@@ -320,7 +320,7 @@ pub(crate) static SHARE_GROUP_TARGET_ASSIGNMENT_METADATA_VALUE: Message = flexib
     ],
 );
 
-pub(crate) static SHARE_GROUP_TARGET_ASSIGNMENT_MEMBER_KEY: Message = rigid(
+pub static SHARE_GROUP_TARGET_ASSIGNMENT_MEMBER_KEY: Message = rigid(
     "ShareGroupTargetAssignmentMemberKey",
     (0, 0),
     &[field("groupId", Kind::Text), field("memberId", Kind::Text)],
@@ -334,7 +334,7 @@ static SHARE_GROUP_TARGET_ASSIGNMENT_MEMBER_VALUE_TOPIC_PARTITION: Struct = inne
     ],
 );
 
-pub(crate) static SHARE_GROUP_TARGET_ASSIGNMENT_MEMBER_VALUE: Message = flexible(
+pub static SHARE_GROUP_TARGET_ASSIGNMENT_MEMBER_VALUE: Message = flexible(
     "ShareGroupTargetAssignmentMemberValue",
     (0, 0),
     0,
@@ -346,7 +346,7 @@ pub(crate) static SHARE_GROUP_TARGET_ASSIGNMENT_MEMBER_VALUE: Message = flexible
     )],
 );
 
-pub(crate) static SHARE_GROUP_CURRENT_MEMBER_ASSIGNMENT_KEY: Message = rigid(
+pub static SHARE_GROUP_CURRENT_MEMBER_ASSIGNMENT_KEY: Message = rigid(
     "ShareGroupCurrentMemberAssignmentKey",
     (0, 0),
     &[field("groupId", Kind::Text), field("memberId", Kind::Text)],
@@ -357,7 +357,7 @@ static SHARE_GROUP_CURRENT_MEMBER_ASSIGNMENT_VALUE_TOPIC_PARTITIONS: Struct = co
     field("partitions", Kind::Array(&Kind::Int32)),
 ]);
 
-pub(crate) static SHARE_GROUP_CURRENT_MEMBER_ASSIGNMENT_VALUE: Message = flexible(
+pub static SHARE_GROUP_CURRENT_MEMBER_ASSIGNMENT_VALUE: Message = flexible(
     "ShareGroupCurrentMemberAssignmentValue",
     (0, 0),
     0,
@@ -374,7 +374,7 @@ pub(crate) static SHARE_GROUP_CURRENT_MEMBER_ASSIGNMENT_VALUE: Message = flexibl
     ],
 );
 
-pub(crate) static SHARE_GROUP_STATE_PARTITION_METADATA_KEY: Message = rigid(
+pub static SHARE_GROUP_STATE_PARTITION_METADATA_KEY: Message = rigid(
     "ShareGroupStatePartitionMetadataKey",
     (0, 0),
     &[field("groupId", Kind::Text)],
@@ -389,7 +389,7 @@ static SHARE_GROUP_STATE_PARTITION_METADATA_VALUE_TOPIC_PARTITIONS_INFO: Struct 
 static SHARE_GROUP_STATE_PARTITION_METADATA_VALUE_TOPIC_INFO: Struct =
     common(&[field("topicId", Kind::Uuid), field("topicName", Kind::Text)]);
 
-pub(crate) static SHARE_GROUP_STATE_PARTITION_METADATA_VALUE: Message = flexible(
+pub static SHARE_GROUP_STATE_PARTITION_METADATA_VALUE: Message = flexible(
     "ShareGroupStatePartitionMetadataValue",
     (0, 0),
     0,
@@ -415,7 +415,7 @@ pub(crate) static SHARE_GROUP_STATE_PARTITION_METADATA_VALUE: Message = flexible
     ],
 );
 
-pub(crate) static CONSUMER_GROUP_REGULAR_EXPRESSION_KEY: Message = rigid(
+pub static CONSUMER_GROUP_REGULAR_EXPRESSION_KEY: Message = rigid(
     "ConsumerGroupRegularExpressionKey",
     (0, 0),
     &[
@@ -424,7 +424,7 @@ pub(crate) static CONSUMER_GROUP_REGULAR_EXPRESSION_KEY: Message = rigid(
     ],
 );
 
-pub(crate) static CONSUMER_GROUP_REGULAR_EXPRESSION_VALUE: Message = flexible(
+pub static CONSUMER_GROUP_REGULAR_EXPRESSION_VALUE: Message = flexible(
     "ConsumerGroupRegularExpressionValue",
     (0, 0),
     0,
@@ -436,7 +436,7 @@ pub(crate) static CONSUMER_GROUP_REGULAR_EXPRESSION_VALUE: Message = flexible(
 );
 
 /// The records by their type: key and value.
-pub(crate) static RECORDS: &[(i16, &Message, &Message)] = &[
+pub static RECORDS: &[(i16, &Message, &Message)] = &[
     (0, &LEGACY_OFFSET_COMMIT_KEY, &LEGACY_OFFSET_COMMIT_VALUE),
     (1, &OFFSET_COMMIT_KEY, &OFFSET_COMMIT_VALUE),
     (2, &GROUP_METADATA_KEY, &GROUP_METADATA_VALUE),

@@ -2,7 +2,7 @@
 
 use super::{Kind, Message, Struct, field, flexible, inner, rigid};
 
-pub(crate) static SHARE_SNAPSHOT_KEY: Message = rigid(
+pub static SHARE_SNAPSHOT_KEY: Message = rigid(
     "ShareSnapshotKey",
     (0, 0),
     &[
@@ -22,7 +22,7 @@ static SHARE_SNAPSHOT_VALUE_STATE_BATCH: Struct = inner(
     ],
 );
 
-pub(crate) static SHARE_SNAPSHOT_VALUE: Message = flexible(
+pub static SHARE_SNAPSHOT_VALUE: Message = flexible(
     "ShareSnapshotValue",
     (0, 0),
     0,
@@ -43,7 +43,7 @@ pub(crate) static SHARE_SNAPSHOT_VALUE: Message = flexible(
     ],
 );
 
-pub(crate) static SHARE_UPDATE_KEY: Message = rigid(
+pub static SHARE_UPDATE_KEY: Message = rigid(
     "ShareUpdateKey",
     (0, 0),
     &[
@@ -63,7 +63,7 @@ static SHARE_UPDATE_VALUE_STATE_BATCH: Struct = inner(
     ],
 );
 
-pub(crate) static SHARE_UPDATE_VALUE: Message = flexible(
+pub static SHARE_UPDATE_VALUE: Message = flexible(
     "ShareUpdateValue",
     (0, 0),
     0,
@@ -82,7 +82,7 @@ pub(crate) static SHARE_UPDATE_VALUE: Message = flexible(
 );
 
 /// The records by their type: key and value.
-pub(crate) static RECORDS: &[(i16, &Message, &Message)] = &[
+pub static RECORDS: &[(i16, &Message, &Message)] = &[
     (0, &SHARE_SNAPSHOT_KEY, &SHARE_SNAPSHOT_VALUE),
     (1, &SHARE_UPDATE_KEY, &SHARE_UPDATE_VALUE),
 ];
