@@ -60,6 +60,8 @@ pub struct BrokerConfig {
     pub verify_on_open: bool,
     /// `klog.on.corruption`.
     pub on_corruption: OnCorruption,
+    /// `klog.retention.on.roll`.
+    pub retention_on_roll: bool,
 }
 
 /// The keys of the cleaner, for all of its threads together.
@@ -135,6 +137,7 @@ impl BrokerConfig {
             max_open_files: (max_open_files > 0).then_some(max_open_files),
             unmanaged_topics: UnmanagedTopics::from_name(&unmanaged_topics).unwrap_or_default(),
             verify_on_open: values.read(&keys::VERIFY_ON_OPEN),
+            retention_on_roll: values.read(&keys::RETENTION_ON_ROLL),
             on_corruption: OnCorruption::from_name(&values.read(&keys::ON_CORRUPTION))
                 .unwrap_or_default(),
         }

@@ -48,7 +48,7 @@ keys! {
     DIR_FAILURE_TIMEOUT_MS: i64 = Key::long("log.dir.failure.timeout.ms", 30_000,
         "Milliseconds until a broker that cannot report a failed directory stops.").at_least(1).stored();
     METADATA_LOG_DIR: Option<String> = Key::string_or_null("metadata.log.dir",
-        "The directory with the cluster's metadata log, which is never touched; the first one if not set.");
+        "The directory with the cluster's metadata log, from which topic configurations are read; the first one if not set.");
 
     // 2.2 Segments, retention, records: defaults of topic keys
     LOG_SEGMENT_BYTES: i32 = Key::int("log.segment.bytes", 1_073_741_824,
@@ -227,6 +227,8 @@ keys! {
     ON_CORRUPTION: String = Key::string("klog.on.corruption", "truncate",
         "What loading does at a corrupt batch: truncate the log there and save the intact batches that this removes, \
          fail the partition unchanged, or salvage every intact batch.").rule(Rule::OneOf(OnCorruption::NAMES));
+    RETENTION_ON_ROLL: bool = Key::boolean("klog.retention.on.roll", false,
+        "Whether retention also runs at open and after each roll, in the calling thread, and frees the space at once.");
 }
 
 /// The text of keys that only matter with tiered storage.

@@ -36,6 +36,7 @@ impl ConfigSet {
         }
         let mut changed = self.clone();
         changed.values.overlay(&changes.values);
+        changed.on_top.extend(changes.values.keys());
         for key in [&RECOVERY_THREADS, &BACKGROUND_THREADS] {
             check_pool_size(self, &changed, key)?;
         }

@@ -157,6 +157,14 @@ pub(super) struct KeyDef {
 }
 
 impl KeyDef {
+    /// The row without klog's refusal of features that only a broker has.
+    pub(super) fn of_a_broker(mut self) -> Self {
+        if matches!(self.rule, Rule::NeverTrue(_)) {
+            self.rule = Rule::Any;
+        }
+        self
+    }
+
     pub(super) fn default_value(&self) -> Value {
         match self.default {
             DefaultValue::Null => Value::Null,

@@ -5,6 +5,7 @@
 //! Implements config.md 4.5, 5 and 6.8.
 
 use super::choices::{CleanupPolicy, Compression, TimestampType};
+use super::entry::{ConfigSource, DeletionRules, Stated};
 use super::topic_keys as keys;
 use super::value::Value;
 use super::values::Values;
@@ -12,12 +13,12 @@ use crate::error::{Error, ErrorKind, Result};
 
 /// The topic defaults that a broker's keys give; [`Default`] is Kafka's.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct TopicDefaults(Values);
+pub struct TopicDefaults(pub(super) Values);
 
 /// The overrides of one topic, each checked on its own. [`Default`] is the empty set, which still says that the topic
 /// was given a configuration (manager.md 2.2).
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct TopicOverrides(Values);
+pub struct TopicOverrides(pub(super) Values);
 
 /// The effective configuration of one log. [`Default`] is what Kafka gives a topic without overrides on a broker
 /// without settings. Durations are milliseconds and never negative.
@@ -78,6 +79,10 @@ pub struct LogConfig {
     pub segment_ms: i64,
     /// What the topic itself set (manager.md 12.2: it stays when the defaults change).
     pub overrides: TopicOverrides,
+    /// Whether the log uses a broker's tiered storage. klog never deletes or compacts its segments.
+    pub tiered: bool,
+    pub(super) stated: Stated,
+    pub(crate) rules: DeletionRules,
 }
 
 impl Default for LogConfig {
@@ -154,7 +159,7 @@ pub(super) fn unsigned(number: i32) -> u32 {
 }
 
 impl LogConfig {
-    fn read(values: &Values, overrides: TopicOverrides) -> Self {
+    pub(super) fn read(values: &Values, overrides: TopicOverrides) -> Self {
         let segment_bytes = values
             .read(&keys::INTERNAL_SEGMENT_BYTES)
             .unwrap_or_else(|| values.read(&keys::SEGMENT_BYTES));
@@ -189,6 +194,16 @@ impl LogConfig {
             segment_index_bytes: unsigned(values.read(&keys::SEGMENT_INDEX_BYTES)),
             segment_jitter_ms: values.read(&keys::SEGMENT_JITTER_MS),
             segment_ms: values.read(&keys::SEGMENT_MS),
+            tiered: false,
+            stated: [
+                overrides.0.stated_by(ConfigSource::Topic),
+                values.stated_by(ConfigSource::StaticBroker),
+            ]
+            .concat(),
+            rules: DeletionRules {
+                is_managed: !overrides.is_empty(),
+                ..DeletionRules::default()
+            },
             overrides,
         }
     }

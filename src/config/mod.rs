@@ -5,8 +5,8 @@
 //!
 //! A caller fills a [`ConfigSet`] by calls or from a properties text; a bad value fails at once. [`ConfigSet::resolve`]
 //! checks across keys and gives a [`Resolved`]: the [`BrokerConfig`] that a manager reads, the [`TopicDefaults`], and
-//! for every topic the [`LogConfig`] that its logs share. Whether a topic was given a configuration at all is kept,
-//! for a topic found on disk without one is not managed.
+//! for every topic the [`LogConfig`] that its logs share. `effective.rs` combines that with what is stored on disk, and
+//! decides which limits may delete a log's records.
 //!
 //! Errors are `InvalidConfig` or `UnknownConfig`, with Kafka's text where Kafka has one, and always name the key.
 //! Imports `error` only; reads no file and no clock.
@@ -18,12 +18,15 @@ mod broker_keys;
 mod choices;
 mod describe;
 mod dynamic;
+mod effective;
+mod entry;
 mod key;
 mod log_config;
 mod other_keys;
 mod properties;
 mod resolved;
 mod set;
+mod settings;
 mod suggest;
 #[cfg(test)]
 mod tests;
@@ -35,8 +38,12 @@ mod values;
 pub use broker_config::{BrokerConfig, CleanerConfig, CordonedDirs};
 pub use choices::{CleanupPolicy, Compression, OnCorruption, TimestampType, UnmanagedTopics};
 pub use describe::{KeyDescription, describe, describe_all};
+pub use effective::Purpose;
+pub(crate) use effective::{LogFacts, Provenance};
+pub use entry::{ConfigEntry, ConfigSource, Suspension};
 pub use key::{Effect, Scope, ValueType};
 pub use log_config::{LogConfig, TopicDefaults, TopicOverrides};
 pub use properties::{Property, parse_properties};
 pub use resolved::Resolved;
 pub use set::{ConfigSet, ConfigWarning};
+pub(crate) use settings::{DynamicDefaults, TopicSettings};

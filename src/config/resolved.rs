@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::broker_config::{BrokerConfig, check_across_keys};
+use super::effective::Purpose;
 use super::key::Scope;
 use super::log_config::{LogConfig, TopicDefaults, TopicOverrides};
 use super::set::{ConfigSet, ConfigWarning};
@@ -24,7 +25,7 @@ pub struct Resolved {
     default_log_config: Arc<LogConfig>,
     topics: BTreeMap<String, Arc<LogConfig>>,
     /// What it was made from.
-    source: ConfigSet,
+    pub(super) source: ConfigSet,
 }
 
 impl ConfigSet {
@@ -84,6 +85,18 @@ impl Resolved {
             .topics
             .insert(topic.to_owned(), overrides.clone());
         Ok(changed)
+    }
+
+    /// This configuration without anything about a topic.
+    pub(crate) fn without_topic(&self, topic: &str) -> Self {
+        let mut changed = self.clone();
+        changed.topics.remove(topic);
+        changed.source.topics.remove(topic);
+        changed
+    }
+
+    pub(crate) fn purpose(&self) -> Purpose {
+        self.source.purpose
     }
 
     /// The overrides that a topic was given, which may be none at all; `None` if nothing was said about the topic

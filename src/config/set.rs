@@ -5,9 +5,10 @@
 //!
 //! Implements config.md 1.5-1.7, 7 and 8, and c-abi.md 3.2.9.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::fmt;
 
+use super::effective::Purpose;
 use super::key::{KeyDef, Scope};
 use super::log_config::TopicOverrides;
 use super::other_keys::{OldKey, find_old_key, is_cluster_key};
@@ -57,6 +58,11 @@ impl fmt::Display for ConfigWarning {
 #[derive(Clone, Debug, PartialEq)]
 pub struct ConfigSet {
     scope: Scope,
+    pub(super) purpose: Purpose,
+    /// Whether a command was given a properties text.
+    pub(super) has_properties: bool,
+    /// The broker keys that win over a broker's metadata: those set for one command, or changed while logs are open.
+    pub(super) on_top: BTreeSet<&'static str>,
     pub(super) values: Values,
     pub(super) topics: BTreeMap<String, TopicOverrides>,
     warnings: Vec<ConfigWarning>,
@@ -95,6 +101,15 @@ impl ConfigSet {
         Self::new(Scope::Broker)
     }
 
+    /// As [`Self::broker`], for a tool. Its properties text may be that of a broker with tiered storage.
+    #[must_use]
+    pub fn broker_for(purpose: Purpose) -> Self {
+        Self {
+            purpose,
+            ..Self::broker()
+        }
+    }
+
     /// An empty set of topic keys: overrides of one topic.
     #[must_use]
     pub fn topic() -> Self {
@@ -104,6 +119,9 @@ impl ConfigSet {
     fn new(scope: Scope) -> Self {
         Self {
             scope,
+            purpose: Purpose::Program,
+            has_properties: false,
+            on_top: BTreeSet::new(),
             values: Values::default(),
             topics: BTreeMap::new(),
             warnings: Vec::new(),
@@ -126,6 +144,9 @@ impl ConfigSet {
             Known::Row(row) => {
                 let value = self.parse(row, key, value, None)?;
                 self.values.set(row, value);
+                if self.purpose != Purpose::Program {
+                    self.on_top.insert(row.name);
+                }
             }
             Known::Old(old) => self.warn(None, key, old.warning(key)),
             Known::Cluster => {}
@@ -179,6 +200,7 @@ impl ConfigSet {
         let properties = parse_properties(text)?;
         // On a copy, for an error must leave nothing behind.
         let mut loaded = self.clone();
+        loaded.has_properties = self.purpose != Purpose::Program;
         for property in &properties {
             loaded.load(property).map_err(|error| {
                 error
@@ -248,6 +270,8 @@ impl ConfigSet {
                     Some((topic, _)) => error.context(format_args!("topic {topic}")),
                     None => error,
                 };
+                let is_brokers = self.purpose != Purpose::Program && topic_line.is_none();
+                let row = &if is_brokers { row.of_a_broker() } else { *row };
                 let parsed = self.parse(row, key, value, Some(*line)).map_err(in_topic)?;
                 if is_probably_utf8(value) {
                     let text = format!(

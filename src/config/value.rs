@@ -93,6 +93,11 @@ pub(super) fn parse(key: &KeyDef, text: &str) -> Result<Parsed> {
     })
 }
 
+/// As [`parse`], for a value that a broker recorded: it may switch on a feature that klog lacks.
+pub(super) fn parse_recorded(key: &KeyDef, text: &str) -> Result<Value> {
+    Ok(parse(&key.of_a_broker(), text)?.value)
+}
+
 /// Checks a value against its key's rule.
 pub(super) fn check(key: &KeyDef, value: &Value) -> Result<()> {
     // NaN fails no comparison: a bound is broken only by a number beyond it, as in Kafka.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use super::entry::{ConfigSource, Stated};
 use super::key::{Key, KeyDef, Read, Scope, Synonym};
 use super::topic_keys::{RETENTION_MS, TOPIC_KEYS};
 use super::value::{Value, check};
@@ -15,6 +16,31 @@ impl Values {
     /// Keeps a value that has passed its key's rule.
     pub(super) fn set(&mut self, key: &KeyDef, value: Value) {
         self.0.insert(key.name, value);
+    }
+
+    /// The first value of each key.
+    pub(super) fn of(stated: &Stated) -> Self {
+        let mut values = BTreeMap::new();
+        for (key, value, _) in stated {
+            values.entry(*key).or_insert_with(|| value.clone());
+        }
+        Self(values)
+    }
+
+    /// The values, each marked with `source`.
+    pub(super) fn stated_by(&self, source: ConfigSource) -> Stated {
+        self.0
+            .iter()
+            .map(|(key, value)| (*key, value.clone(), source))
+            .collect()
+    }
+
+    pub(super) fn has<T>(&self, key: &Key<T>) -> bool {
+        self.0.contains_key(key.def.name)
+    }
+
+    pub(super) fn remove(&mut self, name: &str) {
+        self.0.remove(name);
     }
 
     /// The value that was set.

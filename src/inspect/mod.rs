@@ -9,6 +9,7 @@ mod disk_use;
 mod dump;
 mod list;
 mod mend;
+mod preview;
 pub mod repair;
 pub mod stat;
 mod state_lines;
@@ -18,6 +19,7 @@ pub use batch_text::Print;
 pub use disk_use::{FileUse, Taken, disk_use};
 pub use dump::{DumpOptions, dump, log_text};
 pub use list::{LogLine, list_logs};
+pub use preview::{explain_retention, preview};
 pub use state_lines::{
     print_aborted, print_open, print_producers, producer_lines, stable_line, time_line,
 };

@@ -82,6 +82,7 @@ impl Log {
         let _flush = Locked::new(Level::Flush, || self.flush.lock());
         self.health().check()?;
         self.sync_new_log()?;
+        self.sync_properties()?;
         if is_done() {
             return Ok(());
         }
@@ -124,6 +125,7 @@ impl Log {
         let _flush = Locked::new(Level::Flush, || self.flush.lock());
         self.health().check()?;
         self.sync_names()?;
+        self.sync_properties()?;
         let end = self.sync_active(Files::All)?;
         self.raise_recovery_point(end);
         Ok(())
@@ -202,6 +204,9 @@ impl Log {
             return self.check_open();
         }
         self.health().check()?;
+        if self.is_new() {
+            self.sync_properties()?;
+        }
         let (names, snapshot) = {
             let mut writer = self.lock_writer();
             let names = writer.names;

@@ -32,6 +32,7 @@ mod lock_order;
 mod lookup;
 mod monitor;
 mod producer_log;
+mod properties;
 mod read;
 mod replace;
 mod report;
@@ -81,6 +82,7 @@ pub use lookup::TimeTarget;
 pub use monitor::FlushStats;
 pub(crate) use monitor::Monitor;
 pub use producer_log::Shutdown;
+pub(crate) use properties::PropertiesFile;
 pub use read::{FirstBatch, Isolation, ReadCut, ReadOptions, ReadResult};
 pub use replace::{LastOfProducer, LastOfProducers, Shape};
 pub use report::{Finding, FindingKind, LoadNotes, escape};
@@ -141,6 +143,10 @@ pub struct Log {
     last_flush: AtomicI64,
     state: AtomicU8,
     topic_id: Mutex<Option<Uuid>>,
+    /// A `klog.properties` that the next flush must store first.
+    unsynced_properties: Mutex<Option<PropertiesFile>>,
+    /// The start offset in the checkpoint, and the local one, when the log was loaded.
+    starts_at_load: (Offset, Offset),
     writer: Mutex<Writer>,
     /// Whether whoever would change the log has to wait. Changed under the append lock only.
     is_frozen: AtomicBool,
@@ -253,6 +259,8 @@ impl Log {
             last_flush: AtomicI64::new(opened_at),
             state: AtomicU8::new(OPEN),
             topic_id: Mutex::new(topic_id),
+            unsynced_properties: Mutex::default(),
+            starts_at_load: (options.log_start, start),
             writer: Mutex::new(writer),
             is_frozen: AtomicBool::new(false),
             thawed: Condvar::new(),
@@ -342,6 +350,13 @@ impl Log {
     #[must_use]
     pub fn start_offset(&self) -> Offset {
         Offset(self.start.load(Ordering::SeqCst))
+    }
+
+    /// The checkpoint entry to keep for a log that may start in remote storage, if its local start is still `start`.
+    pub(crate) fn remote_start(&self, start: Offset) -> Option<Offset> {
+        let ((stored, local), config) = (self.starts_at_load, self.config());
+        let is_kept = config.tiered || config.rules.may_be_tiered && stored > Offset::ZERO;
+        (is_kept && start == local && stored <= local).then_some(stored)
     }
 
     /// Below this offset everything was flushed.

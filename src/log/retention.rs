@@ -128,8 +128,12 @@ pub struct Deleted {
 impl Log {
     /// What retention would take now. Nothing changes.
     pub fn expired(&self) -> Result<Expired> {
+        self.expired_under(&self.config())
+    }
+
+    /// As [`Self::expired`], with the limits of `config`.
+    pub(crate) fn expired_under(&self, config: &LogConfig) -> Result<Expired> {
         self.check_open()?;
-        let config = self.config();
         let (end, watermarks) = self.ends();
         let list = self.segments();
         let segments: Vec<&Arc<Segment>> = list.iter().collect();
@@ -145,12 +149,15 @@ impl Log {
             });
         }
         let input = RetentionInput::of(
-            &config,
+            config,
             self.start_offset(),
             watermarks.high_watermark,
             self.clock.now(),
         );
-        let count = expired_segments(&ages, &input);
+        let count = match config.forbids_deletion() {
+            Some(_) => 0,
+            None => expired_segments(&ages, &input),
+        };
         let gone = ages.get(..count).unwrap_or_default();
         Ok(Expired {
             segments: count,
@@ -164,9 +171,14 @@ impl Log {
 
     /// The first step of taking what has expired: the log starts behind it. Whether there is anything to take.
     pub fn begin_retention(&self) -> Result<bool> {
+        self.begin_retention_under(&self.config())
+    }
+
+    /// As [`Self::begin_retention`], with the limits of `config`.
+    pub(crate) fn begin_retention_under(&self, config: &LogConfig) -> Result<bool> {
         self.check_open()?;
         self.check_owned()?;
-        let expired = self.expired()?;
+        let expired = self.expired_under(config)?;
         if expired.segments == 0 {
             return Ok(false);
         }

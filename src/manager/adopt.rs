@@ -154,6 +154,8 @@ impl Manager {
         // It was empty. If it does not go now, whoever opens the directory next removes it.
         let _ = remove_tree(&*self.fs, &removed);
         let log = Arc::new(self.load_adopted(partition, place, health_of(dir), start)?);
+        self.read_config(partition, &log.dir())?;
+        self.admit(&log);
         logs.insert(partition.clone(), Arc::clone(&log));
         Ok(log)
     }

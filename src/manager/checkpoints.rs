@@ -165,7 +165,9 @@ impl Served {
         };
         // One at the base of the first segment needs no entry (manager.md 7.4); but while a log is cut that may go.
         let first = log.segments().first().map(|first| first.base_offset());
-        if matches!(limit, Limit::NoneAbove(_)) || first.is_some_and(|first| start > first) {
+        if let Some(remote) = log.remote_start(start) {
+            self.log_starts.insert(partition.clone(), remote);
+        } else if matches!(limit, Limit::NoneAbove(_)) || first.is_some_and(|first| start > first) {
             self.log_starts.insert(partition.clone(), start);
         }
         self.high_watermarks

@@ -80,6 +80,12 @@ impl Manager {
     pub fn clean(&self, log: &Arc<Log>, options: &CleanOptions<'_>) -> Result<Option<Cleaned>> {
         self.check_cleans(options)?;
         log.check_open()?;
+        if let Some(why) = log.config().forbids_deletion() {
+            let text = format!("cannot compact {}: {why}", log.partition());
+            return Err(
+                Error::new(ErrorKind::InvalidConfig, text).in_partition(log.partition().partition)
+            );
+        }
         if !log.config().cleanup_policy.compact {
             return Err(Error::new(
                 ErrorKind::InvalidConfig,
@@ -141,6 +147,7 @@ impl Manager {
         for log in self.logs() {
             let config = log.config();
             if !config.cleanup_policy.compact
+                || config.rules.policy.is_some()
                 || !self.is_managed(&log)
                 || self.is_uncleanable(log.partition())
                 || skipped.contains(log.partition())

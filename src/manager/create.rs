@@ -9,12 +9,13 @@ use super::dirs::LogDir;
 use super::loading::load_options;
 use super::placement::{Candidate, by_preference};
 use super::{HighWatermarks, Manager, health_of, partition_dir};
+use crate::config::TopicOverrides;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::names::{check_partition, check_topic};
 use crate::format::partition_metadata;
 use crate::format::uuid::Uuid;
 use crate::io::{exists, replace_file};
-use crate::log::{EventKind, HighWatermark, LoadOptions, Log, LogPlace, Shutdown};
+use crate::log::{EventKind, HighWatermark, LoadOptions, Log, LogPlace, PropertiesFile, Shutdown};
 use crate::types::TopicPartition;
 
 /// How a log is made.
@@ -37,6 +38,17 @@ impl Manager {
         &self,
         partition: &TopicPartition,
         options: &CreateOptions,
+    ) -> Result<Arc<Log>> {
+        self.get_or_create_with(partition, options, None)
+    }
+
+    /// As [`Self::get_or_create_log`]. If this creates the topic's first partition, it stores `overrides`, so that a
+    /// following [`Self::set_topic_config`] with them needs no sync.
+    pub(crate) fn get_or_create_with(
+        &self,
+        partition: &TopicPartition,
+        options: &CreateOptions,
+        overrides: Option<&TopicOverrides>,
     ) -> Result<Arc<Log>> {
         self.check_open()?;
         check_topic(&partition.topic)?;
@@ -63,30 +75,31 @@ impl Manager {
             )
             .in_partition(partition.partition));
         }
-        let log = Arc::new(self.create_somewhere(partition, options, logs.values())?);
+        let create = |dir: &LogDir| self.create_in(dir, partition, options, overrides);
+        let log = Arc::new(self.create_somewhere(options, logs.values(), create)?);
         logs.insert(partition.clone(), Arc::clone(&log));
-        self.made.lock().insert(partition.clone());
         if let Some(dir) = self.dir_of(&log) {
             self.tell(EventKind::LogCreated, dir, partition);
         }
+        self.admit(&log);
         Ok(log)
     }
 
     /// Makes a log in the directory that is wanted, or else in the first of those that are best that works.
     fn create_somewhere<'a>(
         &self,
-        partition: &TopicPartition,
         options: &CreateOptions,
         logs: impl Iterator<Item = &'a Arc<Log>>,
+        create: impl Fn(&LogDir) -> Result<Log>,
     ) -> Result<Log> {
         if let Some(wanted) = &options.dir {
-            return self.create_in(self.dir_named(wanted)?, partition, options);
+            return create(self.dir_named(wanted)?);
         }
         let has_id = |dir: &&LogDir| dir.meta.read().directory_id == options.directory_id;
         if options.directory_id.is_some()
             && let Some(dir) = self.dirs.iter().find(has_id)
         {
-            return self.create_in(dir, partition, options);
+            return create(dir);
         }
         // With one directory there is nothing to choose, and each log costs the same however many there are.
         let mut homes = Vec::new();
@@ -112,7 +125,7 @@ impl Manager {
             .into_iter()
             .filter_map(|at| self.dirs.get(at))
         {
-            match self.create_in(dir, partition, options) {
+            match create(dir) {
                 // The directory failed, not the log.
                 Err(e) if !dir.is_online() => last = e,
                 other => return other,
@@ -143,6 +156,7 @@ impl Manager {
         dir: &LogDir,
         partition: &TopicPartition,
         options: &CreateOptions,
+        overrides: Option<&TopicOverrides>,
     ) -> Result<Log> {
         let is_manual =
             options.is_watermark_manual || self.high_watermarks == HighWatermarks::FromCheckpoint;
@@ -161,7 +175,24 @@ impl Manager {
             )
         };
         let path = partition_dir(&dir.path, partition);
-        self.create_at(dir, &path, partition, options.topic_id, load)
+        let open = |place: LogPlace, mut load: LoadOptions| {
+            if load.new_name.is_none() {
+                load.config = self.read_config(partition, &path)?;
+                return Ok(Log::open(place, &load)?.0);
+            }
+            let (mut topics, config) = (self.topics.lock(), self.config());
+            let initial = overrides.or_else(|| config.overrides_for(&partition.topic));
+            let content = topics.create(partition, options.topic_id, initial)?;
+            load.config = topics.config(partition, &config);
+            let file = PropertiesFile::create(&*self.fs, &path, content)?;
+            let (log, _) = Log::open(place, &load)?;
+            log.defer_properties(file);
+            Ok(log)
+        };
+        self.create_at(dir, &path, partition, options.topic_id, load, open)
+            .inspect_err(|_| {
+                self.topics.lock().remove(partition);
+            })
     }
 
     /// Makes a log in a directory of this path, which must lie in `dir`. If that fails nothing of it stays: the partition may
@@ -173,11 +204,13 @@ impl Manager {
         partition: &TopicPartition,
         topic_id: Option<Uuid>,
         load: LoadOptions,
+        open: impl FnOnce(LogPlace, LoadOptions) -> Result<Log>,
     ) -> Result<Log> {
         let was_there = exists(&*self.fs, path);
         let made = was_there
             .clone()
-            .and_then(|_| self.make_log(dir, path, partition, topic_id, load));
+            .and_then(|_| self.prepare_dir(dir, path, partition, topic_id, load))
+            .and_then(|(place, load)| open(place, load));
         let made = made.map_err(|e| {
             dir.health
                 .judge(e)
@@ -195,14 +228,14 @@ impl Manager {
         made
     }
 
-    fn make_log(
+    fn prepare_dir(
         &self,
         dir: &LogDir,
         path: &Path,
         partition: &TopicPartition,
         topic_id: Option<Uuid>,
         load: LoadOptions,
-    ) -> Result<Log> {
+    ) -> Result<(LogPlace, LoadOptions)> {
         self.fs.create_dir(path)?;
         let is_empty = self.fs.list(path)?.is_empty();
         let new_name = is_empty.then(|| dir.health.name_made());
@@ -233,7 +266,7 @@ impl Manager {
             new_name,
             ..load
         };
-        Ok(Log::open(place, &load)?.0)
+        Ok((place, load))
     }
 }
 

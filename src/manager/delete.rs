@@ -94,7 +94,7 @@ impl Manager {
             drop(frozen);
             logs.remove(partition);
             self.stats.departs(log, &logs);
-            self.made.lock().remove(partition);
+            self.forget_config(partition);
             self.fs.sync_dir(&dir.path).map_err(judge)?;
             self.deletions.lock().push(path, self.clock.now(), dir);
         }

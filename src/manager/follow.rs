@@ -229,6 +229,7 @@ impl Manager {
                 .is_some_and(|known| Arc::ptr_eq(known, log))
             {
                 logs.remove(log.partition());
+                self.topics.lock().remove(log.partition());
             }
         }
         Ok(())
@@ -300,7 +301,7 @@ impl Manager {
             shutdown: Shutdown::Unclean,
             recovery_point: stored.recovery_point,
             log_start: stored.log_start,
-            config: Arc::clone(self.config().log_config(&partition.topic)),
+            config: self.read_config(partition, path)?,
             producer_expiration_ms: self.config().broker.producer_id_expiration_ms,
             high_watermark: match self.high_watermarks {
                 HighWatermarks::FollowEnd => HighWatermark::FollowsEnd,

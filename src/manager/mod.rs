@@ -11,18 +11,21 @@
 //! Directories that are marked `-stray` are left as they are.
 
 mod adopt;
+mod broker;
 mod checkpoints;
 mod clean;
 mod cleaner_gauges;
 mod cleaner_offsets;
 mod cleaning;
 mod close;
+mod configure;
 mod create;
 mod delete;
 mod dirs;
 mod follow;
 mod loading;
 mod meta;
+mod metadata_log;
 mod move_intent;
 mod moving;
 mod open;
@@ -36,6 +39,7 @@ mod retain;
 mod retry;
 mod stats;
 mod tasks;
+mod topics;
 mod truncate;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -69,6 +73,9 @@ use stats::Stats;
 pub use stats::{DirStats, Snapshot};
 use tasks::Schedule;
 pub use tasks::{Task, TickResult};
+use topics::Topics;
+#[allow(unused_imports)]
+pub(crate) use {broker::BrokerView, topics::stored_log_id};
 
 /// How a manager is opened.
 #[derive(Clone, Debug)]
@@ -155,8 +162,11 @@ pub struct Manager {
     report: Vec<Finding>,
     counts: OpenCounts,
     closed: AtomicBool,
-    /// The logs that were made since the opening.
-    made: Mutex<BTreeSet<TopicPartition>>,
+    /// Locked after the list of logs, and before the locks of a log.
+    topics: Mutex<Topics>,
+    config_at_open: Arc<Resolved>,
+    /// The configuration warnings that were published, as topic and text.
+    warned: Mutex<BTreeSet<(String, String)>>,
     deletions: Mutex<Deletions>,
     schedule: Mutex<Schedule>,
     cleaning: Cleaning,

@@ -17,7 +17,9 @@ use super::{HighWatermarks, Manager, Role, health_of, partition_dir};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::names::{MAX_NAME_BYTES, marked_dir_name};
 use crate::format::uuid::Uuid;
-use crate::log::{CopyStep, EventKind, Frozen, LoadOptions, Log, LogPlace, Shutdown};
+use crate::log::{
+    CopyStep, EventKind, Frozen, LoadOptions, Log, LogPlace, PropertiesFile, Shutdown,
+};
 use crate::types::TopicPartition;
 
 /// The suffix of a directory that a log is on its way to.
@@ -120,7 +122,18 @@ impl Manager {
                 HighWatermarks::FollowEnd,
             )
         };
-        let future = self.create_at(to, &to.path.join(name), partition, log.topic_id(), load)?;
+        let open = |place: LogPlace, load| {
+            PropertiesFile::copy(&*self.fs, &log.dir(), &place.dir)?;
+            Ok(Log::open(place, &load)?.0)
+        };
+        let future = self.create_at(
+            to,
+            &to.path.join(name),
+            partition,
+            log.topic_id(),
+            load,
+            open,
+        )?;
         // What tells of the copy before it is whole relies on its names.
         future.flush()?;
         let future = Arc::new(future);
@@ -190,6 +203,7 @@ impl Manager {
         future.close()?;
         frozen
             .write_state(&*self.fs, &future.dir(), future.end_offset())
+            .and_then(|()| PropertiesFile::copy(&*self.fs, &log.dir(), &future.dir()))
             .map_err(|e| to.health.judge(e))?;
         self.checkpoint_dir(to)?;
         self.forget_cleaner_offset_in(to, log.partition())?;

@@ -9,6 +9,7 @@ use arc_swap::ArcSwap;
 use parking_lot::{Mutex, RwLock};
 
 use super::cleaning::Cleaning;
+use super::configure::read_topics;
 use super::delete::Deletions;
 use super::dirs::{LogDir, MissingDir, ensure_any_online, open_dirs};
 use super::follow::{Access, Following};
@@ -73,6 +74,7 @@ impl Manager {
             jobs.retain(|job| job.role == Role::Current);
         }
         options.fs = files;
+        let topics = read_topics(&options, &dirs, &mut jobs, &mut report)?;
         jobs = without_duplicates(jobs, &mut failed, &mut report);
         let threads = options
             .recovery_threads
@@ -101,10 +103,11 @@ impl Manager {
         let schedule = Schedule::new(&options.config.broker, options.clock.now());
         report.sort_by(|a, b| (&a.dir, &a.partition).cmp(&(&b.dir, &b.partition)));
         let cleaning = Cleaning::new(&options.config.broker, &options.clock);
-        let opened = Self {
+        let mut opened = Self {
             following: (!is_owner).then(|| Following::new(&dirs)),
             fs: options.fs,
             clock: options.clock,
+            config_at_open: Arc::clone(&options.config),
             config: ArcSwap::new(options.config),
             reconfiguring: Mutex::default(),
             recovery_threads: options.recovery_threads,
@@ -121,7 +124,8 @@ impl Manager {
             report,
             counts,
             closed: AtomicBool::new(false),
-            made: Mutex::default(),
+            topics: Mutex::new(topics),
+            warned: Mutex::default(),
             deletions: Mutex::new(deletions),
             schedule: Mutex::new(schedule),
             cleaning,
@@ -129,6 +133,7 @@ impl Manager {
         };
         if is_owner {
             opened.lower_checkpoints(&says_too_much)?;
+            opened.admit_loaded();
         }
         Ok(opened)
     }

@@ -99,6 +99,8 @@ impl Manager {
             self.load_moved(&future, home, place)
                 .map_err(|e| home.health.judge(e))?,
         );
+        self.read_config(partition, &log.dir())?;
+        self.admit(&log);
         logs.insert(partition.clone(), Arc::clone(&log));
         Ok(log)
     }

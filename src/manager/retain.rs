@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::Manager;
-use crate::config::UnmanagedTopics;
+use crate::config::LogConfig;
 use crate::error::Result;
 use crate::log::{Deleted, Log};
 use crate::types::{Offset, TopicPartition};
@@ -31,15 +31,11 @@ pub struct Retained {
 }
 
 impl Manager {
-    /// Whether retention and cleaning may touch a log: it was made by this manager, or its topic was given a configuration,
-    /// or all topics are managed (manager.md 2.2). The data directory does not say how long a topic's records are to be kept.
+    /// Whether passes of retention and cleaning over all logs include this one: klog created it, its topic has stored
+    /// overrides or was passed a configuration, or all topics are managed. A tiered log is never managed.
     #[must_use]
     pub fn is_managed(&self, log: &Log) -> bool {
-        let config = self.config();
-        config.broker.unmanaged_topics == UnmanagedTopics::Manage
-            || config.overrides_for(&log.partition().topic).is_some()
-            || self.made.lock().contains(log.partition())
-            || !log.config().overrides.is_empty()
+        log.config().rules.is_managed
     }
 
     /// One pass of retention: the task `kafka-log-retention`. Logs that are compacted are left to the cleaner, unmanaged ones
@@ -65,11 +61,18 @@ impl Manager {
     /// alone.
     pub fn retain(&self, log: &Arc<Log>, pass: Pass) -> Result<Retained> {
         self.check_open()?;
-        self.without_cleaning(log.partition(), || self.retain_now(log, pass))
+        self.warn_about_built_in_age(log);
+        self.without_cleaning(log.partition(), || {
+            self.retain_under(log, &log.config(), pass)
+        })
     }
 
-    /// As [`Self::retain`], by one who has seen to it that the log is not cleaned meanwhile.
+    /// Retention of a log that the caller did not name. The caller keeps the cleaner away.
     pub(super) fn retain_now(&self, log: &Arc<Log>, pass: Pass) -> Result<Retained> {
+        self.retain_under(log, &log.config().in_background(), pass)
+    }
+
+    fn retain_under(&self, log: &Arc<Log>, config: &LogConfig, pass: Pass) -> Result<Retained> {
         self.check_open()?;
         let retained = |deleted, log_start| Retained {
             partition: log.partition().clone(),
@@ -78,20 +81,20 @@ impl Manager {
             log_end: log.end_offset(),
         };
         if pass == Pass::DryRun {
-            let expired = log.expired()?;
+            let expired = log.expired_under(config)?;
             let deleted = Deleted {
                 segments: expired.segments,
                 bytes: expired.bytes,
             };
             return Ok(retained(deleted, expired.log_start));
         }
-        let deleted = self.delete_expired(log);
+        let deleted = self.delete_expired(log, config);
         log.end_retention();
         Ok(retained(deleted?, log.start_offset()))
     }
 
-    fn delete_expired(&self, log: &Arc<Log>) -> Result<Deleted> {
-        if !log.begin_retention()? {
+    fn delete_expired(&self, log: &Arc<Log>, config: &LogConfig) -> Result<Deleted> {
+        if !log.begin_retention_under(config)? {
             return Ok(Deleted::default());
         }
         // The log start is on disk before a segment goes: after a power cut a name may be back, and its records with it.

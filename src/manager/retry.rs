@@ -105,6 +105,7 @@ impl Manager {
         let options = LoadOptions {
             // Somebody may have worked on it meanwhile.
             shutdown: Shutdown::Unclean,
+            config: self.read_config(partition, &failed.dir)?,
             ..load_options(
                 &self.config(),
                 &dir.checkpoints,
@@ -141,7 +142,7 @@ impl Manager {
         }
         // It may have changed while the log was loaded.
         let config = self.config();
-        log.set_config(Arc::clone(config.log_config(&log.partition().topic)));
+        self.admit(&log);
         log.set_producer_expiration_ms(config.broker.producer_id_expiration_ms);
         logs.insert(log.partition().clone(), Arc::clone(&log));
         Ok(log)

@@ -31,6 +31,9 @@ pub(crate) fn append(args: &AppendArgs) -> std::result::Result<ExitCode, Failure
     findings.retain(|f| f.partition.as_ref() == Some(&args.log.partition));
     tell(&findings);
     let done = log_of(&manager, args).and_then(|log| {
+        if let Some(warning) = log.config().size_limit_warning() {
+            eprintln!("klog: warning: {warning}");
+        }
         memory::lift();
         let mut input = std::io::stdin().lock();
         let mut writer = Writer::new(&log, args);

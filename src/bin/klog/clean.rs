@@ -1,21 +1,19 @@
 //! `klog clean`.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 use std::process::ExitCode;
-use std::sync::Arc;
 
 use klog::cleaner::filter::Fate;
 use klog::cleaner::stats::Cleaned;
-use klog::error::Result;
-use klog::inspect::dry_clean;
-use klog::io::{Clock, ManualClock, SystemClock};
-use klog::log::Finding;
-use klog::manager::{CleanOptions, CleanedLog, Manager, ManagerOptions, Pass, Roll};
-use klog::types::{Offset, TimestampMs, TopicPartition};
+use klog::error::{Error, ErrorKind, Result};
+use klog::inspect::stat::explain_cleaning;
+use klog::manager::{CleanOptions, CleanedLog, Manager, Pass, Roll};
+use klog::types::{Offset, TopicPartition};
 
 use super::args::{CleanArgs, DirArgs};
-use super::{Failure, config_args, memory, output_error, progress, tell};
+use super::upkeep::{NO_OPTIONS, Run};
+use super::{Failure, config_args, memory, output_error};
 
 /// Cleans one log, or all that are dirty enough, and prints a line for each pass.
 pub(crate) fn clean(
@@ -26,8 +24,13 @@ pub(crate) fn clean(
     let config = config_args::resolve(&dir.config, partition)?;
     memory::allow_batches(args.max_batch_bytes);
     memory::allow_map(args.map_bytes, &config);
-    let now = args.now_ms.map_or_else(|| SystemClock.now(), TimestampMs);
-    let fs = memory::files();
+    let run = Run {
+        args: dir,
+        partition,
+        config,
+        now_ms: args.now_ms,
+        dry_run: args.dry_run,
+    };
     let options = CleanOptions {
         map_bytes: args.map_bytes,
         held_bytes_max: Some(args.max_batch_bytes),
@@ -36,17 +39,9 @@ pub(crate) fn clean(
         pass: args.dry_run.then_some(Pass::DryRun),
         ..CleanOptions::default()
     };
-    let (done, findings) = if args.dry_run {
-        progress::show("reading", || {
-            dry_clean(&fs, &dir.dir, partition, &config, now, &options)
-        })?
-    } else {
-        let manager_options = ManagerOptions {
-            clock: Arc::new(ManualClock::new(now)),
-            ..memory::manager_options(&dir.dir, config)
-        };
-        progress::show("cleaning", || apply(manager_options, partition, &options))?
-    };
+    let (done, told) = run.on_manager("cleaning", |manager, notes| {
+        apply(&run, manager, &options, notes)
+    })?;
     let mut out = std::io::stdout().lock();
     let mut any_failed = false;
     for log in &done {
@@ -64,7 +59,6 @@ pub(crate) fn clean(
         };
         written.map_err(|e| output_error(&e))?;
     }
-    let told = tell(&findings);
     Ok(if any_failed { ExitCode::FAILURE } else { told })
 }
 
@@ -83,31 +77,51 @@ fn line_of(cleaned: &Cleaned) -> String {
 }
 
 fn apply(
-    manager_options: ManagerOptions,
-    partition: Option<&TopicPartition>,
+    run: &Run<'_>,
+    manager: &Manager,
     options: &CleanOptions<'_>,
-) -> Result<(Vec<CleanedLog>, Vec<Finding>)> {
-    let manager = Manager::open(manager_options)?;
+    notes: &mut Vec<String>,
+) -> Result<Vec<CleanedLog>> {
     let mut done = Vec::new();
-    match partition {
-        Some(partition) => match manager.clean_one(partition, options) {
-            Ok(pass) => done.extend(pass),
-            Err(e) => {
-                manager.close()?;
-                return Err(e);
-            }
-        },
-        None => {
-            while let Some(pass) = manager.clean_filthiest(options, &BTreeSet::new())? {
-                done.push(pass);
-            }
+    let logs = if let Some(partition) = run.partition {
+        let log = manager.log(partition)?;
+        if log.config().cleanup_policy.compact && !run.has_options() {
+            return Err(Error::new(
+                ErrorKind::InvalidConfig,
+                format!("{partition}: {NO_OPTIONS}"),
+            ));
         }
+        done.extend(manager.clean_one(partition, options)?);
+        vec![log]
+    } else {
+        let mut skipped = BTreeSet::new();
+        while let Some(pass) = manager.clean_filthiest(options, &skipped)? {
+            // A dry run leaves the log as dirty as it was.
+            if run.dry_run {
+                skipped.insert(pass.partition.clone());
+            }
+            done.push(pass);
+        }
+        manager.logs()
+    };
+    let succeeded: BTreeMap<_, _> = done
+        .iter()
+        .map(|pass| (&pass.partition, pass.outcome.is_ok()))
+        .collect();
+    for log in logs {
+        let partition = log.partition();
+        notes.extend(match (succeeded.get(partition), run.left_alone(&log)) {
+            (Some(true), _) => log
+                .config()
+                .entry("cleanup.policy")
+                .map(|rule| format!("{partition}: compaction under {rule}")),
+            (Some(false), _) => None,
+            (None, Some(note)) if run.partition.is_none() => Some(note),
+            (None, _) => {
+                let why = explain_cleaning(manager, &log).unwrap_or_else(|e| e.to_string());
+                Some(format!("{partition}: {why}"))
+            }
+        });
     }
-    for log in manager.logs() {
-        // Nobody reads them here.
-        log.remove_retired_by(TimestampMs(i64::MAX))?;
-    }
-    let findings = manager.report().to_vec();
-    manager.close()?;
-    Ok((done, findings))
+    Ok(done)
 }

@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
-use klog::config::{ConfigSet, Resolved};
+use klog::config::{ConfigSet, Purpose, Resolved};
 use klog::error::{Error, ErrorKind};
 use klog::io::{RealFs, read_file};
+use klog::log::{Finding, FindingKind};
 use klog::types::TopicPartition;
 
 use super::args::ConfigArgs;
@@ -16,7 +17,7 @@ pub(crate) fn resolve(
     args: &ConfigArgs,
     named: Option<&TopicPartition>,
 ) -> Result<Arc<Resolved>, Failure> {
-    resolve_in(ConfigSet::broker(), args, named)
+    resolve_in(ConfigSet::broker_for(Purpose::Command), args, named)
 }
 
 /// The same for a look-up, which decompresses records of no more than this unless it is told to.
@@ -24,7 +25,7 @@ pub(crate) fn resolve_for_lookup(
     args: &ConfigArgs,
     named: Option<&TopicPartition>,
 ) -> Result<Arc<Resolved>, Failure> {
-    let mut set = ConfigSet::broker();
+    let mut set = ConfigSet::broker_for(Purpose::Command);
     set.set("max.decompressed.message.bytes", "16777216")
         .map_err(Failure::Usage)?;
     resolve_in(set, args, named)
@@ -36,7 +37,7 @@ pub(crate) fn resolve_for_stat(
     args: &ConfigArgs,
     named: Option<&TopicPartition>,
 ) -> Result<Arc<Resolved>, Failure> {
-    let mut set = ConfigSet::broker();
+    let mut set = ConfigSet::broker_for(Purpose::Report);
     if args.properties.is_empty() {
         let bytes = memory::MAP_BYTES.to_string();
         set.set("log.cleaner.dedupe.buffer.size", &bytes)
@@ -92,6 +93,19 @@ fn apply(set: &mut ConfigSet, pair: &str, named: Option<&TopicPartition>) -> Res
         (Err(e), Some(partition)) if e.kind() == ErrorKind::UnknownConfig => {
             set.set_topic(&partition.topic, key, value)
         }
+        // A key such as compression.type has both levels, and must win over the topic's stored value.
+        (Ok(()), Some(partition)) if matches!(ConfigSet::topic().get(key), Ok(Some(_))) => {
+            set.set_topic(&partition.topic, key, value)
+        }
         (answer, _) => answer,
+    }
+}
+
+/// Prints what the load found wrong with the stored configuration or with a broker's metadata.
+pub(crate) fn warn(findings: &[Finding]) {
+    for finding in findings {
+        if finding.kind == FindingKind::Config && finding.partition.is_some() {
+            eprintln!("klog: warning: {}", finding.text);
+        }
     }
 }

@@ -20,6 +20,7 @@ mod retain;
 mod stat;
 mod transactions;
 mod units;
+mod upkeep;
 mod verify;
 
 use std::io::Write;

@@ -2,19 +2,17 @@
 
 use std::io::Write;
 use std::process::ExitCode;
-use std::sync::Arc;
 
 use klog::error::Result;
-use klog::inspect::dry_retain;
-use klog::io::{Clock, ManualClock, SystemClock};
-use klog::log::Finding;
-use klog::manager::{Manager, ManagerOptions, Pass, Retained};
-use klog::types::{TimestampMs, TopicPartition};
+use klog::inspect::explain_retention;
+use klog::manager::{Manager, Pass, Retained};
+use klog::types::TopicPartition;
 
 use super::args::DirArgs;
-use super::{Failure, config_args, memory, output_error, progress, tell};
+use super::upkeep::{NO_OPTIONS, Run};
+use super::{Failure, config_args, output_error};
 
-/// Deletes what has expired and prints a line for each log that was looked at; names the others on standard error.
+/// Deletes expired segments and prints a line for each log that was examined. Standard error gets the reasons.
 pub(crate) fn retain(
     args: &DirArgs,
     partition: Option<&TopicPartition>,
@@ -22,27 +20,19 @@ pub(crate) fn retain(
     dry_run: bool,
 ) -> std::result::Result<ExitCode, Failure> {
     let config = config_args::resolve(&args.config, partition)?;
-    let now = now_ms.map_or_else(|| SystemClock.now(), TimestampMs);
-    let fs = memory::files();
-    if let Some(named) = partition
-        && config.overrides_for(&named.topic).is_none()
-    {
-        eprintln!(
-            "klog: {named}: no configuration was given; with the defaults it would be kept for {} ms; name a key, as in --config retention.ms=...",
-            config.log_config(&named.topic).retention_ms.unwrap_or(-1)
-        );
+    let run = Run {
+        args,
+        partition,
+        config,
+        now_ms,
+        dry_run,
+    };
+    if let Some(named) = partition.filter(|_| !run.has_options()) {
+        eprintln!("klog: {named}: {NO_OPTIONS}");
         return Ok(ExitCode::FAILURE);
     }
-    let (done, unmanaged, findings) = if dry_run {
-        let (done, findings) = dry_retain(&fs, &args.dir, partition, &config, now)?;
-        (done, Vec::new(), findings)
-    } else {
-        let options = ManagerOptions {
-            clock: Arc::new(ManualClock::new(now)),
-            ..memory::manager_options(&args.dir, config)
-        };
-        progress::show("deleting", || apply(options, partition))?
-    };
+    let ((done, has_failed), loaded) =
+        run.on_manager("deleting", |manager, notes| apply(&run, manager, notes))?;
     let mut out = std::io::stdout().lock();
     for log in &done {
         writeln!(
@@ -52,29 +42,50 @@ pub(crate) fn retain(
         )
         .map_err(|e| output_error(&e))?;
     }
-    for partition in unmanaged {
-        eprintln!("klog: {partition}: left alone: no configuration was given for its topic");
-    }
-    Ok(tell(&findings))
+    Ok(if has_failed {
+        ExitCode::FAILURE
+    } else {
+        loaded
+    })
 }
 
-type Done = (Vec<Retained>, Vec<TopicPartition>, Vec<Finding>);
-
-fn apply(options: ManagerOptions, partition: Option<&TopicPartition>) -> Result<Done> {
-    let manager = Manager::open(options)?;
-    let done = match partition {
-        Some(partition) => vec![manager.retain(&manager.log(partition)?, Pass::Apply)?],
-        None => manager.retain_all(Pass::Apply)?,
+/// Returns what was deleted, and whether a log failed or the named one was refused.
+fn apply(
+    run: &Run<'_>,
+    manager: &Manager,
+    notes: &mut Vec<String>,
+) -> Result<(Vec<Retained>, bool)> {
+    let logs = match run.partition {
+        Some(partition) => vec![manager.log(partition)?],
+        None => manager.logs(),
     };
-    let mut unmanaged = Vec::new();
-    for log in manager.logs() {
-        // Nobody reads them here.
-        log.remove_retired_by(TimestampMs(i64::MAX))?;
-        if partition.is_none() && !manager.is_managed(&log) {
-            unmanaged.push(log.partition().clone());
+    let (mut done, mut has_failed) = (Vec::new(), false);
+    for log in logs {
+        let (partition, policy) = (log.partition(), log.config().cleanup_policy);
+        if !manager.is_managed(&log) {
+            notes.extend(run.left_alone(&log));
+            has_failed |= run.partition.is_some();
+            continue;
+        }
+        // In a broker, the cleaner does the retention of compacted logs.
+        if run.partition.is_none()
+            && policy.compact
+            && !(policy.delete && run.config.broker.cleaner.enable)
+        {
+            notes.push(format!("{partition}: left alone: its topic is compacted"));
+            continue;
+        }
+        match explain_retention(&log).and_then(|why| Ok((why, manager.retain(&log, Pass::Apply)?)))
+        {
+            Ok((why, retained)) => {
+                notes.push(format!("{partition}: {why}"));
+                done.push(retained);
+            }
+            Err(e) => {
+                notes.push(format!("{partition}: {}: {e}", e.kind()));
+                has_failed = true;
+            }
         }
     }
-    let findings = manager.report().to_vec();
-    manager.close()?;
-    Ok((done, unmanaged, findings))
+    Ok((done, has_failed))
 }

@@ -29,6 +29,7 @@ pub(crate) fn stat(args: &StatArgs) -> std::result::Result<ExitCode, Failure> {
     written
         .and_then(|()| out.flush())
         .map_err(|e| output_error(&e))?;
+    config_args::warn(&findings);
     Ok(tell(&findings))
 }
 

@@ -101,6 +101,7 @@ const BROKER: &str = "
     klog.unmanaged.topics STRING ignore - -
     klog.verify.on.open BOOLEAN false - -
     klog.on.corruption STRING truncate - -
+    klog.retention.on.roll BOOLEAN false - -
 ";
 
 /// config.md 3, in the same way.

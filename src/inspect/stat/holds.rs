@@ -41,17 +41,27 @@ pub enum Deleting {
     Due,
 }
 
-/// What the cleaner would do, or what keeps it from that.
-pub(super) fn cleaning(
+/// Says whether the cleaner would compact the log now, or what keeps it from that.
+pub fn explain_cleaning(manager: &Manager, log: &Arc<Log>) -> Result<String> {
+    Ok(cleaning_state(manager, log, manager.clock().now())?.1)
+}
+
+/// The state, its explanation, and the end of the cleanable range if there is one.
+fn cleaning_state(
     manager: &Manager,
     log: &Arc<Log>,
     now: TimestampMs,
-    stat: &mut LogStat,
-) -> Result<()> {
+) -> Result<(Cleaning, String, Option<Offset>)> {
     let config = log.config();
     if !config.cleanup_policy.compact {
-        "not compacted: cleanup.policy has no compact".clone_into(&mut stat.clean);
-        return Ok(());
+        return Ok((
+            Cleaning::Off,
+            "not compacted: cleanup.policy has no compact".to_owned(),
+            None,
+        ));
+    }
+    if let Some(why) = config.forbids_deletion() {
+        return Ok((Cleaning::Off, format!("not compacted: {why}"), None));
     }
     let checkpoint = manager.first_dirty_offset(log);
     let cleanable = examine(log, checkpoint, Active::AsItIs, now)?.cleanable;
@@ -62,19 +72,19 @@ pub(super) fn cleaning(
             .last()
             .map_or(Offset::ZERO, |segment| segment.base_offset());
         let stable = log.last_stable_offset();
-        stat.cleaning = if dirty >= active {
+        let state = if dirty >= active {
             Cleaning::ActiveOnly
         } else if stable < active && bound <= stable {
             Cleaning::Unstable
         } else {
             Cleaning::TooYoung
         };
-        stat.clean = if stat.cleaning == Cleaning::ActiveOnly {
+        let text = if state == Cleaning::ActiveOnly {
             format!(
                 "nothing is dirty below the active segment at {active}, which is never cleaned: it rolls by segment.bytes={} or segment.ms={}",
                 config.segment_bytes, config.segment_ms
             )
-        } else if stat.cleaning == Cleaning::Unstable {
+        } else if state == Cleaning::Unstable {
             format!(
                 "the last stable offset {stable} holds it back: a transaction is open there, or the high watermark"
             )
@@ -84,16 +94,16 @@ pub(super) fn cleaning(
                 config.min_compaction_lag_ms
             )
         };
-        return Ok(());
+        return Ok((state, text, None));
     }
     let (ratio, least) = (cleanable.ratio(), config.min_cleanable_dirty_ratio);
     let is_due = cleanable.is_candidate(least);
-    stat.cleaning = if is_due {
+    let state = if is_due {
         Cleaning::Due
     } else {
         Cleaning::TooClean
     };
-    stat.clean = if is_due {
+    let text = if is_due {
         format!(
             "would be cleaned from {dirty} to {bound}: {ratio:.3} is dirty, min.cleanable.dirty.ratio={least}"
         )
@@ -101,6 +111,21 @@ pub(super) fn cleaning(
         format!(
             "min.cleanable.dirty.ratio={least} holds it back: only {ratio:.3} is dirty, from {dirty} to {bound}"
         )
+    };
+    Ok((state, text, Some(bound)))
+}
+
+/// What the cleaner would do, or what keeps it from that.
+pub(super) fn cleaning(
+    manager: &Manager,
+    log: &Arc<Log>,
+    now: TimestampMs,
+    stat: &mut LogStat,
+) -> Result<()> {
+    let bound;
+    (stat.cleaning, stat.clean, bound) = cleaning_state(manager, log, now)?;
+    let Some(bound) = bound else {
+        return Ok(());
     };
     let options = CleanOptions {
         pass: Some(Pass::DryRun),
@@ -168,13 +193,17 @@ pub(super) fn retention(log: &Log, now: TimestampMs, stat: &mut LogStat) -> Resu
         return Ok(());
     }
     let mut parts = Vec::new();
+    let no_limit = |key: &str, what: &str| match config.entry(key) {
+        Some(entry) if entry.suspended.is_some() => entry.to_string(),
+        _ => format!("{key}=-1 keeps {what}"),
+    };
     stat.deleting = if config.retention_ms.is_none() && config.retention_bytes.is_none() {
         Deleting::KeepsAll
     } else {
         Deleting::Waits
     };
     match (config.retention_ms, segments.first()) {
-        (None, _) => parts.push("retention.ms=-1 keeps records of any age".to_owned()),
+        (None, _) => parts.push(no_limit("retention.ms", "records of any age")),
         (Some(age_max_ms), Some(oldest)) => {
             let largest = oldest.largest_timestamp()?;
             let due_ms = largest.0.saturating_add(age_max_ms).saturating_sub(now.0);
@@ -186,7 +215,7 @@ pub(super) fn retention(log: &Log, now: TimestampMs, stat: &mut LogStat) -> Resu
         (Some(_), None) => {}
     }
     match config.retention_bytes {
-        None => parts.push("retention.bytes=-1 keeps any size".to_owned()),
+        None => parts.push(no_limit("retention.bytes", "any size")),
         Some(most) => parts.push(format!(
             "retention.bytes={most} keeps {} bytes: the oldest segment goes when what is behind it has as many",
             log.size_bytes()

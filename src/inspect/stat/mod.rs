@@ -19,7 +19,7 @@ use crate::log::{Finding, FindingKind, Log};
 use crate::manager::Manager;
 use crate::types::{Offset, TimestampMs, TopicPartition};
 
-pub use holds::{Cleaning, Deleting};
+pub use holds::{Cleaning, Deleting, explain_cleaning};
 pub use keys::KEYS_ERROR;
 pub use runs::{SegmentRun, SegmentRuns};
 pub use timeline::{Timeline, wider};
@@ -163,7 +163,7 @@ fn of_log(manager: &Manager, log: &Arc<Log>, now: TimestampMs) -> Result<LogStat
         null_keys: 0,
         keys: 0,
         unread_batches: 0,
-        has_config: manager.is_managed(log),
+        has_config: manager.is_managed(log) || log.config().tiered,
         clean_saves: None,
         is_clean_partial: false,
         cleaning: Cleaning::Off,

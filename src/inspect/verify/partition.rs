@@ -17,7 +17,9 @@ use crate::state::epochs::EpochCache;
 use crate::types::{Offset, TopicPartition};
 
 /// Names of a partition's directory besides those of segments.
-const NAMES: [&str; 3] = [
+const NAMES: [&str; 5] = [
+    crate::format::log_properties::FILE,
+    crate::format::log_properties::NEW_FILE,
     epoch_checkpoint::FILE,
     partition_metadata::FILE,
     partition_metadata::CORRUPT_FILE,

@@ -7,7 +7,7 @@ use super::super::report::{FindingKind, LoadNotes};
 use crate::error::Result;
 use crate::format::names::SegmentFile;
 use crate::format::uuid::Uuid;
-use crate::format::{epoch_checkpoint, partition_metadata};
+use crate::format::{epoch_checkpoint, log_properties, partition_metadata};
 use crate::io::{DirEntry, EntryKind, FileSystem, SMALL_FILE_BYTES_MAX, read_parsed};
 
 /// The files of a directory whose names are Kafka's, by offset and kind.
@@ -50,6 +50,8 @@ fn is_fixed_name(name: &std::ffi::OsStr) -> bool {
     let plain = name.strip_suffix(".tmp").unwrap_or(&name);
     plain == epoch_checkpoint::FILE
         || plain == partition_metadata::FILE
+        || plain == log_properties::FILE
+        || name == log_properties::NEW_FILE
         || name == partition_metadata::CORRUPT_FILE
 }
 

@@ -58,5 +58,6 @@ pub(crate) fn report(args: &ReportArgs) -> std::result::Result<ExitCode, Failure
         Ok((content, findings))
     })?;
     target.write(&page::render(&content, &findings))?;
+    config_args::warn(&findings);
     Ok(tell(&findings))
 }

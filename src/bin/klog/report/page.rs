@@ -186,7 +186,7 @@ fn verdicts(content: &Content, findings: &[Finding]) -> Vec<(&'static str, Strin
         said.push((
             "info",
             format!(
-                "No configuration was given for the topics of {} of {}: what is said of cleaning and deleting them is for Kafka's defaults. The directory does not hold the configurations of topics; give them with <code>--config TOPIC:KEY=VALUE</code> or <code>--properties FILE</code>.",
+                "No configuration was given for the topics of {} of {}: what is said of cleaning and deleting them is for Kafka's defaults. The directory does not hold their configurations; give them with <code>--config TOPIC:KEY=VALUE</code> or <code>--properties FILE</code>.",
                 units::count(gathered.unconfigured),
                 units::counted(gathered.logs, "log", "logs")
             ),

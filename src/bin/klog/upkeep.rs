@@ -1,0 +1,116 @@
+//! What `klog retain` and `klog clean` share: opening the directory, and explaining which logs they skip.
+
+use std::process::ExitCode;
+use std::sync::Arc;
+
+use klog::config::{Resolved, Suspension};
+use klog::error::Result;
+use klog::inspect::preview;
+use klog::io::{Clock, ManualClock, SystemClock};
+use klog::log::Log;
+use klog::manager::{Manager, ManagerOptions};
+use klog::types::{TimestampMs, TopicPartition};
+
+use super::args::DirArgs;
+use super::{config_args, memory, progress, tell};
+
+/// One run of either command.
+pub(crate) struct Run<'a> {
+    pub(crate) args: &'a DirArgs,
+    pub(crate) partition: Option<&'a TopicPartition>,
+    pub(crate) config: Arc<Resolved>,
+    pub(crate) now_ms: Option<i64>,
+    pub(crate) dry_run: bool,
+}
+
+/// Why a run without options changes nothing.
+pub(crate) const NO_OPTIONS: &str = "no configuration was given; pass --properties FILE or --config TOPIC:KEY=VALUE, \
+    or apply the stored rules with --config klog.unmanaged.topics=manage";
+
+impl Run<'_> {
+    pub(crate) fn has_options(&self) -> bool {
+        !(self.args.config.pairs.is_empty() && self.args.config.properties.is_empty())
+    }
+
+    /// Runs `work` on the directory, then prints the load report and the notes that `work` added. Returns its result
+    /// and the exit status of the load.
+    pub(crate) fn on_manager<T>(
+        &self,
+        activity: &'static str,
+        work: impl FnOnce(&Manager, &mut Vec<String>) -> Result<T>,
+    ) -> Result<(T, ExitCode)> {
+        let now = self.now_ms.map_or_else(|| SystemClock.now(), TimestampMs);
+        let mut notes = Vec::new();
+        let work = |manager: &Manager| {
+            notes = self.unused_topics(manager);
+            work(manager, &mut notes)
+        };
+        let dir = &self.args.dir;
+        let (done, findings) = if self.dry_run {
+            progress::show("reading", || {
+                preview(
+                    &memory::files(),
+                    dir,
+                    self.partition,
+                    &self.config,
+                    now,
+                    work,
+                )
+            })?
+        } else {
+            progress::show(activity, || -> Result<_> {
+                let manager = Manager::open(ManagerOptions {
+                    clock: Arc::new(ManualClock::new(now)),
+                    ..memory::manager_options(dir, Arc::clone(&self.config))
+                })?;
+                let done = work(&manager).and_then(|done| {
+                    // No reader holds the deleted segments, so their files need not wait.
+                    for log in manager.logs() {
+                        log.remove_retired_by(TimestampMs(i64::MAX))?;
+                    }
+                    Ok(done)
+                });
+                let closed = manager.close();
+                Ok((done?, closed.map(|()| manager.report().to_vec())?))
+            })?
+        };
+        config_args::warn(&findings);
+        for note in notes {
+            eprintln!("klog: {note}");
+        }
+        Ok((done, tell(&findings)))
+    }
+
+    /// A note for each topic in the options that the run has no log of.
+    fn unused_topics(&self, manager: &Manager) -> Vec<String> {
+        let (logs, failed) = (manager.logs(), manager.failed_logs());
+        let exists = |topic: &str| {
+            let all = logs.iter().map(|log| log.partition());
+            all.chain(failed.iter().map(|log| &log.partition))
+                .any(|partition| *partition.topic == *topic)
+        };
+        let note = |topic: &str| match self.partition {
+            Some(named) if *named.topic != *topic => Some(format!(
+                "the keys for topic {topic} do not apply to {named}"
+            )),
+            None if !exists(topic) => Some(format!(
+                "topic {topic} does not exist in {}",
+                self.args.dir.display()
+            )),
+            _ => None,
+        };
+        self.config.topics().filter_map(note).collect()
+    }
+
+    /// A note that says why the log's cleanup policy is not applied, if it is not.
+    pub(crate) fn left_alone(&self, log: &Log) -> Option<String> {
+        let why = match log.config().entry("cleanup.policy")?.suspended? {
+            Suspension::Unmanaged if self.has_options() => {
+                "no configuration was given for its topic".to_owned()
+            }
+            Suspension::Unmanaged => NO_OPTIONS.to_owned(),
+            why => why.to_string(),
+        };
+        Some(format!("{}: left alone: {why}", log.partition()))
+    }
+}

@@ -1,0 +1,256 @@
+//! The pure function that resolves a log's effective configuration and decides which limits may delete its records.
+//!
+//! Values follow Kafka's precedence. A limit that nobody chose for the log keeps its value and source, but is
+//! suspended. docs/topic-configuration.md states the rules for users.
+
+use super::broker_keys::REMOTE_LOG_STORAGE_SYSTEM_ENABLE;
+use super::choices::UnmanagedTopics;
+use super::entry::{ConfigSource, DeletionRules, Stated, Suspension};
+use super::log_config::{LogConfig, TopicDefaults, TopicOverrides};
+use super::resolved::Resolved;
+use super::settings::{DynamicDefaults, TopicSettings};
+use super::topic_keys::{
+    CLEANUP_POLICY, REMOTE_STORAGE_ENABLE, RETENTION_BYTES, RETENTION_MS, TOPIC_KEYS,
+};
+use super::value::Value;
+use super::values::Values;
+
+/// Who uses a configuration.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Purpose {
+    /// A program that owns its topics. Its overrides replace the stored ones.
+    #[default]
+    Program,
+    /// One run of a tool. Its overrides apply on top of the known ones, and are stored only for a new topic.
+    Command,
+    /// As `Command`, for a tool that only reports what the owner of the logs would do.
+    Report,
+}
+
+/// Whose log it is.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Provenance<'a> {
+    /// klog created it and recorded that.
+    Created,
+    /// It was found on disk, with no sign of a broker.
+    Found,
+    /// Intact metadata has its topic and topic id.
+    Broker(&'a TopicOverrides, &'a DynamicDefaults),
+    /// It is in a broker's directory that has no metadata log.
+    MetadataAbsent,
+    /// The metadata log is unusable, or does not describe this log.
+    MetadataDisagrees,
+}
+
+/// What the files say about one log.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct LogFacts<'a> {
+    pub(crate) topic: &'a str,
+    pub(crate) provenance: Provenance<'a>,
+    pub(crate) stored: Option<&'a TopicSettings>,
+    /// Whether its `klog.properties` cannot be used.
+    pub(crate) is_unreadable: bool,
+    /// Whether a log directory holds `remote-log-index-cache`.
+    pub(crate) has_remote_cache: bool,
+}
+
+impl Resolved {
+    /// The effective configuration of a log. Its retention fields hold the limits for a caller that names the log;
+    /// [`LogConfig::in_background`] removes those that other passes must not apply.
+    pub(crate) fn effective(&self, facts: &LogFacts<'_>) -> LogConfig {
+        let inherited = self.inherited(facts);
+        let settings = self.settings(facts, &inherited);
+        let mut stated = Stated::new();
+        if let Some(given) = self.overrides_for(facts.topic)
+            && self.purpose() != Purpose::Program
+        {
+            stated.extend(given.0.stated_by(ConfigSource::CommandTopic));
+        }
+        stated.extend(settings.overrides.0.stated_by(ConfigSource::Topic));
+        stated.extend(inherited);
+        let mut config = LogConfig::read(&Values::of(&stated), settings.overrides.clone());
+        config.stated = stated;
+        config.tiered = match facts.provenance {
+            Provenance::Broker(overrides, _) => overrides.0.read(&REMOTE_STORAGE_ENABLE),
+            _ => {
+                facts.has_remote_cache || self.source.values.read(&REMOTE_LOG_STORAGE_SYSTEM_ENABLE)
+            }
+        };
+        config.rules = self.rules(facts, &settings, &config);
+        // A program that names a log chooses the limits that the log inherits.
+        let applies_if_named = |why| match why {
+            None | Some(Suspension::Unmanaged) => true,
+            Some(Suspension::NotStated) => self.purpose() == Purpose::Program,
+            Some(_) => false,
+        };
+        config.retention_ms = config
+            .retention_ms
+            .filter(|_| applies_if_named(config.rules.age));
+        config.retention_bytes = config
+            .retention_bytes
+            .filter(|_| applies_if_named(config.rules.size));
+        config
+    }
+
+    /// The values below the topic's overrides, in order of precedence.
+    fn inherited(&self, facts: &LogFacts<'_>) -> Stated {
+        let mut stated = Stated::new();
+        let changed = match self.purpose() {
+            Purpose::Program => ConfigSource::DynamicBroker,
+            Purpose::Command | Purpose::Report => ConfigSource::CommandBroker,
+        };
+        for row in TOPIC_KEYS {
+            let Some(value) = self.topic_defaults.0.get(row.name) else {
+                continue;
+            };
+            let mut synonyms = row.synonyms.iter().map(|synonym| synonym.key);
+            let source = match synonyms.find(|key| self.source.values.get(key).is_some()) {
+                Some(key) if self.source.on_top.contains(key) => changed,
+                _ => ConfigSource::StaticBroker,
+            };
+            stated.push((row.name, value.clone(), source));
+        }
+        if let Provenance::Broker(_, dynamic) = facts.provenance {
+            stated.extend(dynamic.broker.stated_by(ConfigSource::DynamicBroker));
+            stated.extend(
+                dynamic
+                    .cluster
+                    .stated_by(ConfigSource::DynamicDefaultBroker),
+            );
+        }
+        stated.extend(internal_topic(facts.topic).stated_by(ConfigSource::InternalTopic));
+        stated.sort_by_key(|(.., source)| *source);
+        stated
+    }
+
+    /// The known settings of the topic, combined with the overrides of this run.
+    fn settings(&self, facts: &LogFacts<'_>, inherited: &Stated) -> TopicSettings {
+        let stored = facts.stored.cloned().unwrap_or_default();
+        let known = match facts.provenance {
+            Provenance::Broker(overrides, _) => TopicSettings::of(overrides),
+            _ => stored.clone(),
+        };
+        match (self.overrides_for(facts.topic), self.purpose()) {
+            (None, _) => known,
+            (Some(given), Purpose::Program) => {
+                let mut settings = known.replaced(given, &TopicDefaults(Values::of(inherited)));
+                // For a broker's topic, earlier replacements of this run are only in `stored`.
+                settings.protects_age |= stored.protects_age;
+                settings.protects_size |= stored.protects_size;
+                settings
+            }
+            (Some(given), _) => known.with(given),
+        }
+    }
+
+    fn rules(
+        &self,
+        facts: &LogFacts<'_>,
+        settings: &TopicSettings,
+        config: &LogConfig,
+    ) -> DeletionRules {
+        let is_unverified = matches!(
+            facts.provenance,
+            Provenance::MetadataAbsent | Provenance::MetadataDisagrees
+        );
+        let forbidden = match facts.provenance {
+            _ if config.tiered => Some(Suspension::Tiered),
+            Provenance::Broker(..) => None,
+            _ => facts.is_unreadable.then_some(Suspension::Unreadable),
+        };
+        let is_managed = forbidden.is_none() && self.manages(facts);
+        let unmanaged = (!is_managed).then_some(Suspension::Unmanaged);
+        let limit = |source: ConfigSource, is_protected: bool| {
+            let inherited = match source.is_inherited() {
+                false => None,
+                true if is_protected => Some(Suspension::Protected),
+                true if is_unverified => Some(Suspension::NoMetadata),
+                true => self.suspends_inherited(facts, source),
+            };
+            forbidden.or(inherited).or(unmanaged)
+        };
+        let guesses_compaction = is_unverified
+            && config.cleanup_policy.compact
+            && config.source_of(&CLEANUP_POLICY.def).is_inherited();
+        let deletes = config.cleanup_policy.delete;
+        DeletionRules {
+            is_managed,
+            may_be_tiered: config.tiered || is_unverified,
+            policy: forbidden
+                .or(guesses_compaction.then_some(Suspension::NoMetadata))
+                .or(unmanaged),
+            age: limit(config.source_of(&RETENTION_MS.def), settings.protects_age)
+                .filter(|_| deletes && config.retention_ms.is_some()),
+            size: limit(
+                config.source_of(&RETENTION_BYTES.def),
+                settings.protects_size,
+            )
+            .filter(|_| deletes && config.retention_bytes.is_some()),
+        }
+    }
+
+    fn manages_all(&self) -> bool {
+        self.broker.unmanaged_topics == UnmanagedTopics::Manage
+    }
+
+    /// Whether this run asked for the topic to be managed.
+    fn requests(&self, topic: &str) -> bool {
+        self.manages_all() || self.overrides_for(topic).is_some()
+    }
+
+    /// Whether passes over all logs include this one.
+    fn manages(&self, facts: &LogFacts<'_>) -> bool {
+        if self.requests(facts.topic) {
+            return true;
+        }
+        let has_options = self.source.has_properties || !self.source.on_top.is_empty();
+        if self.purpose() == Purpose::Command && (!has_options || self.topics().next().is_some()) {
+            return false;
+        }
+        match facts.provenance {
+            Provenance::Created => true,
+            Provenance::Found | Provenance::MetadataAbsent => facts.stored.is_some(),
+            Provenance::Broker(..) => self.purpose() != Purpose::Program,
+            // A broker may have changed the topic since the overrides were stored.
+            Provenance::MetadataDisagrees => false,
+        }
+    }
+
+    /// Why a limit from a broker key or a built-in default does not apply.
+    fn suspends_inherited(&self, facts: &LogFacts<'_>, source: ConfigSource) -> Option<Suspension> {
+        let is_explicit = source != ConfigSource::Default;
+        let applies = match (self.purpose(), facts.provenance) {
+            _ if source == ConfigSource::CommandBroker => true,
+            (_, Provenance::Created) if is_explicit => true,
+            (Purpose::Program, _) => self.requests(facts.topic),
+            (_, Provenance::Broker(..)) if self.source.has_properties => true,
+            (Purpose::Report, Provenance::Broker(..)) if is_explicit => true,
+            // Even a dynamic limit is void if the static default policy is `compact`.
+            (_, Provenance::Broker(..)) => return Some(Suspension::NoProperties),
+            // Nothing is known, so a report shows Kafka's defaults and says so.
+            (Purpose::Report, _) if !self.manages(facts) => true,
+            _ => is_explicit && self.manages_all(),
+        };
+        (!applies).then_some(Suspension::NotStated)
+    }
+}
+
+/// The overrides that keep the records of one of Kafka's internal topics.
+fn internal_topic(topic: &str) -> Values {
+    let mut values = Values::default();
+    let policy = |name: &str| Value::List(vec![name.to_owned()]);
+    match topic {
+        "__consumer_offsets" | "__transaction_state" => {
+            values.set(&CLEANUP_POLICY.def, policy("compact"));
+        }
+        // Their records are deltas, which compaction would lose.
+        "__share_group_state" | "__remote_log_metadata" => {
+            values.set(&CLEANUP_POLICY.def, policy("delete"));
+            values.set(&RETENTION_MS.def, Value::Long(-1));
+            values.set(&RETENTION_BYTES.def, Value::Long(-1));
+        }
+        _ => {}
+    }
+    values
+}

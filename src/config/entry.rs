@@ -1,0 +1,218 @@
+//! The effective configuration of a log, key by key: value, source, and why a limit is not applied.
+
+use std::fmt;
+
+use super::key::{KeyDef, Scope};
+use super::log_config::LogConfig;
+use super::topic_keys::{CLEANUP_POLICY, RETENTION_BYTES, RETENTION_MS, TOPIC_KEYS};
+use super::value::Value;
+use super::values::find;
+
+/// Where a value comes from, in order of precedence.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub enum ConfigSource {
+    /// A topic key given to one run of a command.
+    CommandTopic,
+    /// An override of the topic: passed by the program, stored by klog, or in a broker's metadata.
+    Topic,
+    /// The value that Kafka creates this internal topic with.
+    InternalTopic,
+    /// A broker key given to one run of a command.
+    CommandBroker,
+    /// A key of this broker in the metadata, or one changed while the manager is open.
+    DynamicBroker,
+    /// A cluster-wide default in the metadata.
+    DynamicDefaultBroker,
+    /// A broker key passed at open, or in `server.properties`.
+    StaticBroker,
+    /// Kafka's built-in default.
+    Default,
+}
+
+impl ConfigSource {
+    /// The name, which is the one that `kafka-configs` prints where Kafka has this source.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::CommandTopic => "COMMAND_TOPIC_CONFIG",
+            Self::Topic => "DYNAMIC_TOPIC_CONFIG",
+            Self::InternalTopic => "INTERNAL_TOPIC_CONFIG",
+            Self::CommandBroker => "COMMAND_BROKER_CONFIG",
+            Self::DynamicBroker => "DYNAMIC_BROKER_CONFIG",
+            Self::DynamicDefaultBroker => "DYNAMIC_DEFAULT_BROKER_CONFIG",
+            Self::StaticBroker => "STATIC_BROKER_CONFIG",
+            Self::Default => "DEFAULT_CONFIG",
+        }
+    }
+
+    pub(super) fn is_inherited(self) -> bool {
+        self > Self::InternalTopic
+    }
+}
+
+/// Why klog deletes nothing under a cleanup policy or a retention limit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Suspension {
+    /// The log uses tiered storage.
+    Tiered,
+    /// The log's `klog.properties` cannot be used.
+    Unreadable,
+    /// An override that kept records longer was omitted from a replacement, or lost.
+    Protected,
+    /// The log is a broker's, and no intact metadata describes it.
+    NoMetadata,
+    /// The value depends on the broker's `server.properties`, which the command was not given.
+    NoProperties,
+    /// The value is inherited, and nobody chose it for this log.
+    NotStated,
+    /// The log is unmanaged.
+    Unmanaged,
+}
+
+impl Suspension {
+    /// A stable name for programs.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Tiered => "tiered",
+            Self::Unreadable => "unreadable",
+            Self::Protected => "protected",
+            Self::NoMetadata => "no-metadata",
+            Self::NoProperties => "no-properties",
+            Self::NotStated => "not-stated",
+            Self::Unmanaged => "unmanaged",
+        }
+    }
+}
+
+impl fmt::Display for Suspension {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Tiered => "the log uses tiered storage, so only its broker may delete segments",
+            Self::Unreadable => "the log's klog.properties cannot be used",
+            Self::Protected => {
+                "an earlier override was omitted or lost; state the topic's cleanup.policy or retention.ms again"
+            }
+            Self::NoMetadata => "no intact broker metadata describes the log",
+            Self::NoProperties => "the broker's static configuration is unknown; pass --properties",
+            Self::NotStated => "it was not stated for this topic",
+            Self::Unmanaged => "the log is unmanaged",
+        })
+    }
+}
+
+/// One topic key in the effective configuration of a log.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ConfigEntry {
+    /// The topic key.
+    pub key: &'static str,
+    /// The value, spelled as Kafka spells it.
+    pub value: String,
+    /// Where the value comes from.
+    pub source: ConfigSource,
+    /// For `cleanup.policy`, `retention.ms` and `retention.bytes`: why a pass over all logs does not apply the value.
+    pub suspended: Option<Suspension>,
+}
+
+/// `key=value SOURCE`, followed by the reason if the value is not applied.
+impl fmt::Display for ConfigEntry {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}={} {}", self.key, self.value, self.source.name())?;
+        self.suspended
+            .map_or(Ok(()), |why| write!(f, " (not applied: {why})"))
+    }
+}
+
+/// The values that are not built-in defaults. The first item for a key wins.
+pub(super) type Stated = Vec<(&'static str, Value, ConfigSource)>;
+
+/// Which deletions a log's configuration permits.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct DeletionRules {
+    /// Whether passes over all logs include this one.
+    pub(crate) is_managed: bool,
+    /// Whether the log may start in remote storage, below its first local segment.
+    pub(crate) may_be_tiered: bool,
+    pub(crate) policy: Option<Suspension>,
+    pub(crate) age: Option<Suspension>,
+    pub(crate) size: Option<Suspension>,
+}
+
+impl LogConfig {
+    /// Every topic key that has a value, sorted by key.
+    #[must_use]
+    pub fn entries(&self) -> Vec<ConfigEntry> {
+        TOPIC_KEYS
+            .iter()
+            .filter_map(|row| self.entry_of(row))
+            .collect()
+    }
+
+    /// One of [`Self::entries`].
+    #[must_use]
+    pub fn entry(&self, key: &str) -> Option<ConfigEntry> {
+        self.entry_of(find(Scope::Topic, key)?)
+    }
+
+    fn entry_of(&self, row: &KeyDef) -> Option<ConfigEntry> {
+        let stated = self.stated.iter().find(|(key, ..)| *key == row.name);
+        let value = stated.map_or_else(|| row.default_value(), |(_, value, _)| value.clone());
+        let suspensions = [
+            (CLEANUP_POLICY.def.name, self.rules.policy),
+            (RETENTION_MS.def.name, self.rules.age),
+            (RETENTION_BYTES.def.name, self.rules.size),
+        ];
+        (value != Value::Null).then(|| ConfigEntry {
+            key: row.name,
+            value: value.to_string(),
+            source: self.source_of(row),
+            suspended: suspensions
+                .iter()
+                .find_map(|(key, why)| why.filter(|_| *key == row.name)),
+        })
+    }
+
+    pub(super) fn source_of(&self, row: &KeyDef) -> ConfigSource {
+        let stated = self.stated.iter().find(|(key, ..)| *key == row.name);
+        stated.map_or(ConfigSource::Default, |(.., source)| *source)
+    }
+
+    /// Why no segment may be deleted or compacted, even if the caller names the log.
+    pub(crate) fn forbids_deletion(&self) -> Option<Suspension> {
+        self.rules
+            .policy
+            .filter(|why| matches!(why, Suspension::Tiered | Suspension::Unreadable))
+    }
+
+    /// The configuration for a pass that does not name the log: without the suspended limits.
+    pub(crate) fn in_background(&self) -> Self {
+        Self {
+            retention_ms: self.retention_ms.filter(|_| self.rules.age.is_none()),
+            retention_bytes: self.retention_bytes.filter(|_| self.rules.size.is_none()),
+            ..self.clone()
+        }
+    }
+
+    /// Whether retention under this configuration applies the built-in 7 days.
+    pub(crate) fn has_built_in_age(&self) -> bool {
+        self.cleanup_policy.delete
+            && self.retention_ms.is_some()
+            && self.source_of(&RETENTION_MS.def) == ConfigSource::Default
+    }
+
+    /// A warning if segments are so large that `retention.bytes` cannot hold.
+    #[must_use]
+    pub fn size_limit_warning(&self) -> Option<String> {
+        let is_applied = self.cleanup_policy.delete && self.rules.size.is_none();
+        let (limit, segment) = (self.retention_bytes?, self.segment_bytes);
+        (is_applied && limit < u64::from(segment)).then(|| {
+            format!(
+                "retention.bytes={limit} is less than segment.bytes={segment}: retention deletes whole segments, so a log \
+                 grows to the sum of both; lower segment.bytes"
+            )
+        })
+    }
+}

@@ -1,0 +1,133 @@
+//! `klog.properties` in a partition directory: the log's id and its topic's overrides. Kafka ignores the file.
+//!
+//! The text is a Java properties file. Its last line holds the CRC-32C of all bytes before it, so a truncated or
+//! altered file is never mistaken for a different configuration.
+
+use super::uuid::Uuid;
+use crate::config::{TopicSettings, parse_properties};
+use crate::error::{Error, ErrorKind, Result};
+
+/// The name of the file.
+pub(crate) const FILE: &str = "klog.properties";
+/// Its name in a new log until the first flush. Only under this name can a power cut leave it incomplete.
+pub(crate) const NEW_FILE: &str = "klog.properties.new";
+
+const VERSION: &str = "1";
+const OVERRIDE: &str = "override.";
+
+/// The content of the file.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct LogProperties {
+    /// A random id, present if klog created the log.
+    pub(crate) log_id: Option<Uuid>,
+    /// Present once something was stated for the topic.
+    pub(crate) topic: Option<StoredTopic>,
+}
+
+/// The part that all partitions of a topic share.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct StoredTopic {
+    /// Random. Revisions are comparable only under the same id.
+    pub(crate) id: Uuid,
+    /// Rises with each change. 0 marks a placeholder for settings that were lost.
+    pub(crate) revision: u64,
+    pub(crate) settings: TopicSettings,
+}
+
+/// Encodes the file.
+pub(crate) fn write(properties: &LogProperties) -> Vec<u8> {
+    let mut lines = vec![
+        "# Written by klog. Change it with `klog config`.".to_owned(),
+        format!("version={VERSION}"),
+    ];
+    lines.extend(properties.log_id.map(|id| format!("log.id={id}")));
+    if let Some(StoredTopic {
+        id,
+        revision,
+        settings,
+    }) = &properties.topic
+    {
+        lines.push(format!("config.id={id}"));
+        lines.push(format!("config.revision={revision}"));
+        lines.push(format!("protected.age={}", settings.protects_age));
+        lines.push(format!("protected.size={}", settings.protects_size));
+        // Valid values of topic keys need no escapes.
+        let overrides = &settings.overrides;
+        let line = |key| Some(format!("{OVERRIDE}{key}={}", overrides.get(key)?));
+        lines.extend(overrides.keys().filter_map(line));
+    }
+    let text = lines.join("\n") + "\n";
+    [text.as_bytes(), checksum_line(text.as_bytes()).as_bytes()].concat()
+}
+
+fn checksum_line(body: &[u8]) -> String {
+    format!("crc32c={:08x}\n", crc32c::crc32c(body))
+}
+
+/// Decodes the file. Fails with CORRUPT_STATE if it is corrupt, and with UNSUPPORTED if a later release wrote it.
+pub(crate) fn parse(content: &[u8]) -> Result<LogProperties> {
+    let corrupt = |what: &str| Error::new(ErrorKind::CorruptState, what);
+    let later = |what: String| {
+        Error::new(
+            ErrorKind::Unsupported,
+            format!("{what}; use the release of klog that wrote it"),
+        )
+    };
+    let (body, last) = content.split_at(content.len().saturating_sub("crc32c=00000000\n".len()));
+    if last != checksum_line(body).as_bytes() {
+        return Err(corrupt(
+            "checksum mismatch: the file is truncated, corrupt or was edited",
+        ));
+    }
+    let lines = parse_properties(body).map_err(|e| corrupt(e.message()))?;
+    let get = |key: &str| {
+        lines
+            .iter()
+            .find(|line| line.key == key)
+            .map(|line| line.value.as_str())
+    };
+    let uuid = |key| {
+        get(key)
+            .map(Uuid::parse)
+            .transpose()
+            .map_err(|e| corrupt(e.message()))
+    };
+    match get("version") {
+        Some(VERSION) => {}
+        Some(other) => {
+            return Err(later(format!(
+                "unknown version {other:?}, expected {VERSION}"
+            )));
+        }
+        None => return Err(corrupt("the version is missing")),
+    }
+    let mut settings = TopicSettings {
+        protects_age: get("protected.age") != Some("false"),
+        protects_size: get("protected.size") != Some("false"),
+        ..TopicSettings::default()
+    };
+    for line in &lines {
+        if let Some(key) = line.key.strip_prefix(OVERRIDE)
+            && !matches!(settings.overrides.set_recorded(key, &line.value), Ok(true))
+        {
+            return Err(later(format!("unknown key or value in line {}", line.line)));
+        }
+    }
+    let topic = match (uuid("config.id")?, get("config.revision").map(str::parse)) {
+        (Some(id), Some(Ok(revision))) => Some(StoredTopic {
+            id,
+            revision,
+            settings,
+        }),
+        (None, None) if settings.overrides.is_empty() => None,
+        _ => {
+            return Err(corrupt(
+                "config.id or config.revision is missing or invalid",
+            ));
+        }
+    };
+    Ok(LogProperties {
+        log_id: uuid("log.id")?,
+        topic,
+    })
+}

@@ -1,0 +1,81 @@
+//! Previews and explanations of what a configuration does to the logs of a directory.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use super::Look;
+use crate::config::{LogConfig, Resolved};
+use crate::error::Result;
+use crate::io::{Clock, FileSystem, ManualClock};
+use crate::log::{Finding, Log};
+use crate::manager::Manager;
+use crate::types::{TimestampMs, TopicPartition};
+
+/// Runs `work` on a manager whose changes stay in memory, with the clock at `now`. Returns its result and the load
+/// report. Nothing is written and no lock is taken.
+pub fn preview<T>(
+    base: &Arc<dyn FileSystem>,
+    dir: &Path,
+    only: Option<&TopicPartition>,
+    config: &Arc<Resolved>,
+    now: TimestampMs,
+    work: impl FnOnce(&Manager) -> Result<T>,
+) -> Result<(T, Vec<Finding>)> {
+    let clock: Arc<dyn Clock> = Arc::new(ManualClock::new(now));
+    let look = Look::at(base, &clock, dir, only, config)?;
+    Ok((work(&look.manager)?, look.findings()))
+}
+
+/// Names the rule behind each segment that retention would delete from the log now, or says why it deletes none.
+pub fn explain_retention(log: &Log) -> Result<String> {
+    let config = log.config();
+    let rule = |key| {
+        config
+            .entry(key)
+            .map(|entry| entry.to_string())
+            .unwrap_or_default()
+    };
+    // Retention applies the log start offset, then the size, then the age.
+    let mut partial = LogConfig::clone(&config);
+    let (mut causes, mut counted) = (Vec::new(), 0);
+    for (bytes, ms, cause) in [
+        (
+            None,
+            None,
+            format!("below the log start offset {}", log.start_offset()),
+        ),
+        (
+            config.retention_bytes,
+            None,
+            format!("expired under {}", rule("retention.bytes")),
+        ),
+        (
+            config.retention_bytes,
+            config.retention_ms,
+            format!("expired under {}", rule("retention.ms")),
+        ),
+    ] {
+        (partial.retention_bytes, partial.retention_ms) = (bytes, ms);
+        let more = log
+            .expired_under(&partial)?
+            .segments
+            .saturating_sub(counted);
+        match more {
+            0 => {}
+            1 => causes.push(format!("1 segment {cause}")),
+            _ => causes.push(format!("{more} segments {cause}")),
+        }
+        counted += more;
+    }
+    Ok(if !causes.is_empty() {
+        causes.join(", ")
+    } else if config.cleanup_policy.delete {
+        format!(
+            "no segment expired under {} and {}",
+            rule("retention.bytes"),
+            rule("retention.ms")
+        )
+    } else {
+        format!("no segment expires under {}", rule("cleanup.policy"))
+    })
+}

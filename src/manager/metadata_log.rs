@@ -1,0 +1,163 @@
+//! Reads a broker's `__cluster_metadata-0`: the newest snapshot, then the log after it. Nothing is written.
+//!
+//! Metadata that lacks a record could show a retention that was since extended, so any defect is an error.
+
+use std::path::Path;
+
+use crate::error::{Error, ErrorKind, Result};
+use crate::format::batch::{Batch, Next, next_in_file};
+use crate::format::batches::Batches;
+use crate::format::cluster_metadata::ClusterMetadata;
+use crate::format::control;
+use crate::format::decoder::RecordDecoder;
+use crate::format::names::{FileState, SegmentFile, SegmentFileKind};
+use crate::io::{FileSystem, OpenMode};
+use crate::types::Offset;
+
+const READ_BYTES: usize = 256 << 10;
+/// KRaft's limit for one batch.
+const BATCH_BYTES_MAX: usize = 8 << 20;
+/// The type of the control record that ends a snapshot.
+const SNAPSHOT_FOOTER: i16 = 4;
+
+/// Reads the metadata in the partition directory `dir`.
+pub(super) fn read(fs: &dyn FileSystem, dir: &Path) -> Result<ClusterMetadata> {
+    let names: Vec<_> = fs.list(dir)?.into_iter().map(|entry| entry.name).collect();
+    let mut replay = Replay::default();
+    replay.decoder.bound_memory(BATCH_BYTES_MAX);
+    let snapshots = names
+        .iter()
+        .filter_map(|name| Some((snapshot_end(name.to_str()?)?, name)));
+    let mut next = Offset::ZERO;
+    if let Some((end, name)) = snapshots.max() {
+        replay
+            .snapshot(fs, &dir.join(name))
+            .map_err(|e| e.context(name.display()))?;
+        next = end;
+    }
+    let mut files: Vec<_> = names
+        .iter()
+        .filter_map(|name| SegmentFile::parse(name))
+        .collect();
+    files.retain(|file| file.state == FileState::Live);
+    files.sort();
+    let segments: Vec<_> = files
+        .iter()
+        .filter(|file| file.kind == SegmentFileKind::Log)
+        .collect();
+    let Some(first) = segments.iter().rposition(|file| file.offset <= next) else {
+        return Err(incomplete(format!(
+            "no snapshot or segment holds offset {next}"
+        )));
+    };
+    let (from, mut end) = (next, segments[first].offset);
+    for segment in &segments[first..] {
+        let name = segment.name();
+        for_each_batch(fs, &dir.join(&name), |batch| {
+            let header = batch.header();
+            if header.base_offset != end {
+                return Err(incomplete(format!(
+                    "found offset {}, expected {end}",
+                    header.base_offset
+                )));
+            }
+            end = header.last_offset.next();
+            replay.batch(batch, from).map(drop)
+        })
+        .map_err(|e| e.context(name))?;
+    }
+    // An index or a producer snapshot proves that the log once reached its offset.
+    match files.iter().find(|file| file.offset > end.max(from)) {
+        Some(file) => Err(incomplete(format!(
+            "the log ends at offset {end}, before {}",
+            file.name()
+        ))),
+        None => Ok(replay.metadata),
+    }
+}
+
+/// The end offset in the name `OFFSET-EPOCH.checkpoint`.
+fn snapshot_end(name: &str) -> Option<Offset> {
+    let (offset, epoch) = name.strip_suffix(".checkpoint")?.split_once('-')?;
+    epoch.parse::<u32>().and(offset.parse()).ok().map(Offset)
+}
+
+fn incomplete(what: impl Into<String>) -> Error {
+    Error::new(ErrorKind::CorruptState, what)
+}
+
+#[derive(Default)]
+struct Replay {
+    metadata: ClusterMetadata,
+    decoder: RecordDecoder,
+}
+
+impl Replay {
+    fn snapshot(&mut self, fs: &dyn FileSystem, path: &Path) -> Result<()> {
+        let mut last_control = None;
+        for_each_batch(fs, path, |batch| {
+            last_control = self.batch(batch, Offset(i64::MIN))?;
+            Ok(())
+        })?;
+        match last_control {
+            Some(SNAPSHOT_FOOTER) => Ok(()),
+            _ => Err(incomplete("the snapshot has no footer")),
+        }
+    }
+
+    /// Applies the records at or after `from`. Returns the type of the last record of a control batch.
+    fn batch(&mut self, batch: &Batch<'_>, from: Offset) -> Result<Option<i16>> {
+        let mut control_type = None;
+        if batch.header().last_offset < from {
+            return Ok(None);
+        }
+        self.decoder.begin(batch)?;
+        while let Some(record) = self.decoder.next(batch)? {
+            if batch.header().attributes.is_control() {
+                control_type = Some(control::parse_key(record.key)?.control_type);
+            } else if record.offset >= from {
+                self.metadata
+                    .replay(record.value.unwrap_or_default())
+                    .map_err(|e| e.context(format_args!("offset {}", record.offset)))?;
+            }
+        }
+        Ok(control_type)
+    }
+}
+
+/// Visits every batch of a file. Fails unless the file consists of valid batches only.
+fn for_each_batch(
+    fs: &dyn FileSystem,
+    path: &Path,
+    mut visit: impl FnMut(&Batch<'_>) -> Result<()>,
+) -> Result<()> {
+    let file = fs.open(path, OpenMode::Read)?;
+    let (len, mut position) = (file.len()?, 0);
+    let mut buffer = vec![0; READ_BYTES];
+    while position < len {
+        let read = file.read_at(&mut buffer, position)?;
+        let mut batches = Batches::new(&buffer[..read]);
+        while let Some(batch) = batches.next_batch()? {
+            visit(&batch)?;
+        }
+        position += batches.position() as u64;
+        if batches.position() == 0 {
+            match buffer[..read]
+                .first_chunk()
+                .map(|prefix| next_in_file(prefix, len - position))
+            {
+                Some(Ok(Next::Batch(size)))
+                    if (buffer.len() + 1..=BATCH_BYTES_MAX).contains(&(size as usize)) =>
+                {
+                    buffer.resize(size as usize, 0);
+                }
+                _ => {
+                    return Err(incomplete(format!(
+                        "incomplete batch at position {position}"
+                    )));
+                }
+            }
+        }
+    }
+    Ok(())
+}
