@@ -37,7 +37,7 @@
 //!
 //! # Layers
 //!
-//! Each imports only from those below it (`tests/architecture.rs`); docs/design.md has the picture.
+//! Each imports only from those below it (`tests/project/architecture.rs`); docs/design.md has the picture.
 //!
 //! | module | owns |
 //! |---|---|

@@ -3,7 +3,7 @@
 //! Each piece of work is measured at sizes ten times as large as the one before, the shortest of some times, since what others
 //! do on the machine only adds. Over the sizes an exponent is fitted: 1 is linear. A curve that is worse than linear fails, and so
 //! does a look-up that takes much longer in a large log than in a small one. The curves go to docs/growth as pictures, the figures
-//! to docs/benchmarks.md. `tests/growth` counts the same at the file system, whatever the machine is doing.
+//! to docs/benchmarks.md. `tests/manager/growth` counts the same at the file system, whatever the machine is doing.
 //!
 //! `--long` takes ten times as much; `--smoke` next to nothing, and writes nothing: a test that all of it works.
 #![allow(

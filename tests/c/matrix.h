@@ -1,5 +1,5 @@
 /*
- * What the generated program of tests/c_matrix.rs stands on: for each call a directory, a manager, and one handle of each kind,
+ * What the generated program of tests/native/c_matrix.rs stands on: for each call a directory, a manager, and one handle of each kind,
  * all of them open. The names of the fields are the parameters' or those of the types.
  */
 #include <stdio.h>

@@ -16,6 +16,7 @@
 mod support;
 
 mod bench;
+mod cleaned_fixture;
 
 mod examples;
 mod hard_cases;

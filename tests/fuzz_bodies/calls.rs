@@ -420,7 +420,7 @@ impl World {
                 }
             }
             1 if choices.u8() < 60 => {
-                // A start above the end is a state of its own, which tests/holes.rs looks at (log.md 1.2).
+                // A start above the end is a state of its own, which tests/log/holes.rs looks at (log.md 1.2).
                 let start = number(choices).min(offset);
                 if good(klog_truncate_fully(self.log, offset, start, null_mut())) {
                     self.end = offset;

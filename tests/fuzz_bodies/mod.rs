@@ -1,5 +1,5 @@
 //! What is fuzzed: one function for each format, which takes any bytes and checks what must hold for them. The targets of
-//! libFuzzer (`fuzz/`) and `tests/fuzz_corpus.rs` run the same ones.
+//! libFuzzer (`fuzz/`) and `tests/isolated/fuzz_corpus.rs` run the same ones.
 //!
 //! A body panics when a promise is broken: that no input makes klog panic is only the first. What parses is written and
 //! parsed again to the same; what is written parses to what it was made from; two ways of reading give the same; output is

@@ -14,7 +14,7 @@
 #[path = "../support/mod.rs"]
 mod support;
 
-#[path = "../crash/run.rs"]
+#[path = "../support/crash/run.rs"]
 mod run;
 
 mod kafka;

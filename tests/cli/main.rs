@@ -1,0 +1,23 @@
+//! The `klog` command, run as a child process.
+#![allow(
+    clippy::unwrap_used,
+    clippy::panic,
+    clippy::disallowed_methods,
+    reason = "a failure fails the test"
+)]
+
+#[path = "../support/mod.rs"]
+mod support;
+
+mod adoption;
+mod cat;
+mod contract;
+mod copy;
+mod dump_log;
+mod hostile;
+mod live_directory;
+mod manual;
+mod report;
+mod signals;
+mod stat;
+mod verify;

@@ -1,0 +1,24 @@
+//! Durability under power loss, killed processes, I/O errors and full disks.
+#![allow(
+    clippy::unwrap_used,
+    clippy::panic,
+    clippy::disallowed_methods,
+    reason = "a failure fails the test"
+)]
+
+#[path = "../support/crash/mod.rs"]
+mod crash;
+#[path = "../support/mod.rs"]
+mod support;
+
+mod cleaner_cuts;
+mod crashed_cuts;
+mod crashed_loads;
+mod faults;
+mod full_disk;
+mod full_files;
+mod log_model;
+mod new_logs;
+mod power_cuts;
+mod torture;
+mod whole_script;

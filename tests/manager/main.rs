@@ -1,0 +1,21 @@
+//! The log manager: directories, retention, configuration, events, metrics and read-only access.
+#![allow(
+    clippy::unwrap_used,
+    clippy::panic,
+    clippy::disallowed_methods,
+    reason = "a failure fails the test"
+)]
+
+#[path = "../support/mod.rs"]
+mod support;
+
+mod config_changes;
+mod directories;
+mod events;
+mod growth;
+mod metrics;
+mod moves;
+mod races;
+mod read_only;
+mod resting_files;
+mod retention;

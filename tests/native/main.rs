@@ -1,0 +1,18 @@
+//! C and C++ programs compiled against the headers and libraries, and the installed package.
+#![allow(
+    clippy::unwrap_used,
+    clippy::panic,
+    clippy::disallowed_methods,
+    reason = "a failure fails the test"
+)]
+
+#[path = "../support/native.rs"]
+mod native;
+#[path = "../support/skip.rs"]
+mod skip;
+
+mod c_matrix;
+mod c_programs;
+mod c_samples;
+mod cpp_programs;
+mod packaging;

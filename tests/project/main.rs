@@ -1,0 +1,10 @@
+//! Checks of the repository itself: module layers and documentation.
+#![allow(
+    clippy::unwrap_used,
+    clippy::panic,
+    clippy::disallowed_methods,
+    reason = "a failure fails the test"
+)]
+
+mod architecture;
+mod docs;
