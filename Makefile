@@ -46,9 +46,10 @@ test-long: ## What takes longer: fuzzing, the address sanitizer in the library, 
 	@tests/run/long
 
 header: ## Render include/klog.h from src/ffi, and the list of exported functions from it.
-	$(CARGO) check --quiet --features header
+	$(CARGO) check --quiet --features sim,test-hooks,header
 	cp "$$(ls -t $(TARGET)/debug/build/klog-*/out/klog.h | head -1)" include/klog.h
-	awk -f packaging/map.awk include/klog.h > packaging/klog.map
+	awk -f packaging/map.awk packaging/klog.map include/klog.h > $(TARGET)/klog.map
+	mv $(TARGET)/klog.map packaging/klog.map
 
 # Without the command, which the benchmarks do not need and which takes long to link.
 BENCH := $(CARGO) bench --no-default-features

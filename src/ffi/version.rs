@@ -11,6 +11,17 @@ use crate::error::{Error, ErrorKind};
 /// Hash over every struct's layout and every constant of this header, for klog_abi_check.
 pub const KLOG_LAYOUT_HASH: u64 = 3_106_880_494_487_818_162;
 
+/// The layout hash of every released header of this ABI. The C interface gate checks that the current header only adds to
+/// them.
+const RELEASED_LAYOUT_HASHES: &[u64] = &[
+    3_106_880_494_487_818_162, // 0.1.0
+];
+
+/// Whether a library whose own layout hash is `library` supports the header with the hash `header`.
+fn supports(library: u64, header: u64) -> bool {
+    header == library || RELEASED_LAYOUT_HASHES.contains(&header)
+}
+
 /// The version of the library that is loaded: (MAJOR << 16) | (MINOR << 8) | PATCH.
 ///
 /// Thread class T3, cost class C0.
@@ -68,7 +79,7 @@ pub extern "C" fn klog_abi_check(
     err: *mut klog_error,
 ) -> klog_status {
     guard("klog_abi_check", err, |_| {
-        if abi == KLOG_ABI && layout_hash_of_header == layout_hash() {
+        if abi == KLOG_ABI && supports(layout_hash(), layout_hash_of_header) {
             return Ok(());
         }
         Err(Error::new(
@@ -270,6 +281,16 @@ mod tests {
             klog_abi_check(KLOG_ABI, 1, std::ptr::null_mut()),
             KLOG_ERR_ABI
         );
+    }
+
+    #[test]
+    fn a_later_library_accepts_released_headers_but_not_newer_ones() {
+        let (released, later, newer) = (3_106_880_494_487_818_162, 7, 8);
+        assert!(supports(later, released));
+        assert!(supports(later, later));
+        assert!(!supports(later, newer));
+        let check = |abi| klog_abi_check(abi, released, std::ptr::null_mut());
+        assert_eq!((check(0), check(1)), (KLOG_OK, KLOG_ERR_ABI));
     }
 
     #[test]

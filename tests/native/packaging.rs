@@ -107,12 +107,17 @@ fn the_libraries_have_their_names_their_symbols_and_nothing_else() {
     let versioned: BTreeSet<String> =
         symbols(&["-D", "--defined-only", "--with-symbol-versions"], &shared)
             .into_iter()
-            .filter(|name| name != "KLOG_0_1")
+            .filter(|name| !name.starts_with("KLOG_0_"))
             .collect();
-    let wanted: BTreeSet<String> = exports()
-        .iter()
-        .map(|name| format!("{name}@@KLOG_0_1"))
-        .collect();
+    let script = std::fs::read_to_string(format!("{ROOT}/packaging/klog.map")).unwrap();
+    let (mut node, mut wanted) = ("", BTreeSet::new());
+    for line in script.lines().map(str::trim) {
+        if let Some(name) = line.strip_suffix(" {") {
+            node = name;
+        } else if line.starts_with("klog_") {
+            wanted.insert(format!("{}@@{node}", line.trim_end_matches(';')));
+        }
+    }
     assert_eq!(versioned, wanted);
     assert_eq!(
         symbols(&["-g", "--defined-only"], &lib.join("libklog.a")),
