@@ -1,4 +1,4 @@
-# Commands for people. Each sets up what it needs; .ci/run calls `make test`.
+# Commands for people. Each sets up what it needs; .ci/run calls `make test` and `make gates`.
 CARGO ?= cargo
 CC ?= cc
 CFLAGS ?= -O2
@@ -11,7 +11,7 @@ VERSION := $(shell sed -n '/^version = /{s/.*"\(.*\)"/\1/p;q}' Cargo.toml)
 FIXTURE := tests/fixtures/kafka-4.4.0-broker.tar.gz
 
 .DEFAULT_GOAL := help
-.PHONY: help quickstart install go-lib test test-long header bench bench-long growth peers interop java java-install java-bench tools clean
+.PHONY: help quickstart install go-lib go-bench check test gates test-long header bench bench-long growth peers interop java java-install java-bench tools clean
 
 help: ## List these commands.
 	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/  make \1\t\2/p' Makefile | expand -t 20
@@ -37,13 +37,17 @@ install: ## Build and install libraries, headers, pkg-config and CMake files, co
 go-lib: ## Build the static library, and put it where bindings/go looks for it. GO_LIBRARY=FILE takes a built one.
 	@tests/run/go-lib "$(GO_LIBRARY)"
 
-test: ## Build everything and run every test, in minutes. Installs what it needs where it may.
-	@tests/run/setup
-	@tests/run/all
+check: ## Check formatting, run clippy, the unit tests and the quick engine tests.
+	@tests/run/check $(PARTS)
 
-test-long: ## What takes longer: fuzzing, the address sanitizer in the library, many more seeds.
-	@tests/run/setup
-	@tests/run/long
+test: ## Test the engine, the command and all bindings, and compare with Kafka. PARTS="go java" selects parts.
+	@tests/run/all $(PARTS)
+
+gates: ## Run linters, interface gates, TSan, instruction counts, the LTO build and the browser test.
+	@tests/run/gates $(PARTS)
+
+test-long: ## Run fuzzers, sanitizers and many more seeds. Takes hours.
+	@tests/run/long $(PARTS)
 
 header: ## Render include/klog.h from src/ffi, and the list of exported functions from it.
 	$(CARGO) check --quiet --features sim,test-hooks,header
@@ -54,23 +58,27 @@ header: ## Render include/klog.h from src/ffi, and the list of exported function
 # Without the command, which the benchmarks do not need and which takes long to link.
 BENCH := $(CARGO) bench --no-default-features
 
-bench: interop ## Measure klog in turns with Kafka's own classes and with plain reads and writes; writes docs/benchmarks.md.
+bench: interop ## Benchmark against Kafka's storage classes and raw I/O; writes docs/benchmarks.md.
 	$(BENCH) --bench beside
 	$(BENCH) --bench growth
 
-bench-long: interop ## The same with more rounds and larger logs; then other queues, and calls of the C ABI.
+bench-long: interop ## The same with more rounds and larger logs; then other queues, C calls and dump-log.
 	$(BENCH) --bench beside -- --long
 	$(BENCH) --bench growth -- --long
 	benches/peers/run --long
 	$(BENCH) --bench calls --features sim,test-hooks
+	$(CARGO) bench --bench dump_log
+
+go-bench: go-lib ## Benchmark the Go binding against C.
+	cd bindings/go && go test -run none -bench BesideC -benchtime 60x .
 
 growth: ## Measure how time and memory grow with bytes, segments and partitions; writes docs/benchmarks.md and docs/growth.
 	$(BENCH) --bench growth
 
-peers: ## Measure klog in turns with other queues and logs that a program may embed; writes docs/benchmarks.md.
+peers: ## Benchmark against other embeddable queues and logs; writes docs/benchmarks.md.
 	benches/peers/run
 
-interop: tests/interop/target/klog-interop.jar ## Build the referee: Kafka's own storage classes.
+interop: tests/interop/target/klog-interop.jar ## Build the test driver for Kafka's storage classes.
 
 tests/interop/target/klog-interop.jar: tests/interop/pom.xml $(shell find tests/interop/src -name '*.java')
 	mvn --quiet --batch-mode --file tests/interop/pom.xml package
@@ -79,10 +87,10 @@ tests/interop/target/klog-interop.jar: tests/interop/pom.xml $(shell find tests/
 java: ## Build the Java binding, and run its tests.
 	@tests/run/java
 
-java-install: ## Build the jar, and put it where Maven projects of this machine find it.
+java-install: ## Build the jar, and install it in the local Maven repository.
 	@bindings/java/install
 
-java-bench: interop ## Measure the Java binding over both its backends beside C and beside Kafka's own log. TURNS=3
+java-bench: interop ## Benchmark both Java backends against C and Kafka. TURNS=3
 	@bindings/java/with-kafka/bench $(TURNS)
 
 tools: ## Install what the tests need and the machine lacks.

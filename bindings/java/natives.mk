@@ -22,7 +22,7 @@ MADE := $(OUT)/generated-sources/header/io/klog
 LAYOUT := $(MADE)/Layout.java
 FUNCTIONS := $(MADE)/Functions.java $(MADE)/JniFunctions.java $(OUT)/generated-sources/ffm/io/klog/FfmFunctions.java
 
-.PHONY: all archive
+.PHONY: all archive always
 all: $(LIBRARY).sha256 $(LAYOUT) $(FUNCTIONS)
 	@# Else the summary of the next run counts the failures of the last one.
 	@rm -rf $(OUT)/failsafe-reports
@@ -46,8 +46,13 @@ $(FUNCTIONS) $(OUT)/functions.inc: src/main/c/functions.awk $(ROOT)/include/klog
 $(OUT)/klogjni.o: src/main/c/klogjni.c $(OUT)/functions.inc $(ROOT)/include/klog.h
 	$(CC) $(STRICT) -O2 -fPIC -I$(OUT) -I$(ROOT)/include -I$(JAVA_HOME)/include -I$(JAVA_HOME)/include/linux -c $< -o $@
 
+# Relinks when another archive is chosen, so that the test build never ends up in an installed jar.
+$(OUT)/archive-path: always
+	@mkdir -p $(OUT)
+	@echo '$(KLOG_ARCHIVE)' | cmp -s - $@ || echo '$(KLOG_ARCHIVE)' > $@
+
 # Never unloaded: the library's threads, and destructors of thread locals, run until the process ends.
-$(LIBRARY): $(OUT)/klogjni.o src/main/c/klogjni.map $(KLOG_ARCHIVE)
+$(LIBRARY): $(OUT)/klogjni.o src/main/c/klogjni.map $(KLOG_ARCHIVE) $(OUT)/archive-path
 	mkdir -p $(NATIVE)
 	$(CC) -shared -s -o $@ $(OUT)/klogjni.o $(KLOG_ARCHIVE) -Wl,--version-script=src/main/c/klogjni.map \
 		-Wl,--gc-sections -Wl,--no-undefined -Wl,-z,nodelete -lpthread -ldl -lm

@@ -62,6 +62,9 @@ fn squeezed(text: &str) -> String {
 /// Every option and every example of a command's help is in its page, and man finds nothing wrong with any page.
 #[test]
 fn each_command_has_a_page_with_all_that_its_help_says() {
+    if support::skip::is_skipped("man") {
+        return;
+    }
     let root = tree::scratch();
     let dir = root.path().join("deep/man1");
     assert_eq!(klog(["man", "--out", dir.to_str().unwrap()]).code, 0);

@@ -444,13 +444,19 @@ fn what_the_directory_says_is_shown_and_never_meant() {
 
 #[test]
 fn a_browser_opens_it_without_a_word_and_without_the_network() {
+    if support::skip::is_skipped("chromium") {
+        return;
+    }
     let fixture = fixture::extract("kafka-4.4.0-broker");
     let page = page_of(&fixture.dir, &CONFIG);
     assert_eq!(load(&page), Loaded::default());
     // And would be heard if it had something to say.
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let image = format!("http://{}/x.png", listener.local_addr().unwrap());
+    std::thread::spawn(move || listener.incoming().for_each(drop));
     let planted = page.replace(
         "</main>",
-        "<img src=\"http://127.0.0.1:9/x.png\" alt=\"\"/></main>",
+        &format!("<img src=\"{image}\" alt=\"\"/></main>"),
     );
     let heard = load(&planted);
     assert!(
@@ -465,10 +471,7 @@ fn a_browser_opens_it_without_a_word_and_without_the_network() {
     let without_policy = format!("{}{}", &planted[..start], &planted[end..]);
     let heard = load(&without_policy);
     assert!(
-        heard
-            .requests
-            .iter()
-            .any(|url| url.contains("127.0.0.1:9/x.png")),
+        heard.requests.iter().any(|url| url.contains(&image)),
         "{heard:?}"
     );
 }

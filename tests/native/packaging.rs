@@ -2,7 +2,7 @@
 //! linking, a second Rust library in the same program. Implements c-abi.md 5.2.
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, clippy::panic)]
 
-use crate::native;
+use crate::{native, skip};
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -170,6 +170,9 @@ fn the_library_asks_for_no_newer_glibc_than_it_says() {
 
 #[test]
 fn pkg_config_leads_to_both_libraries() {
+    if skip::is_skipped("pkg-config") {
+        return;
+    }
     let installed = Installed::new();
     assert_eq!(
         installed.pkg_config(&["--modversion"]),
@@ -205,6 +208,9 @@ fn pkg_config_leads_to_both_libraries() {
 
 #[test]
 fn a_library_directory_with_an_architecture_in_its_name_is_found_too() {
+    if skip::is_skipped("pkg-config") {
+        return;
+    }
     let installed = Installed::under(
         "/usr",
         &[
@@ -233,6 +239,9 @@ fn a_library_directory_with_an_architecture_in_its_name_is_found_too() {
 
 #[test]
 fn cmake_finds_the_targets_of_its_version_and_no_other() {
+    if skip::is_skipped("cmake") {
+        return;
+    }
     let installed = Installed::new();
     let build = installed.scratch.path().join("build");
     let configure = |wanted: &str| {

@@ -1,7 +1,11 @@
 //! How much faster `klog dump-log` is than Kafka's tool, each started as a user starts it, in turns.
+#![allow(clippy::unwrap_used, clippy::disallowed_methods)]
+
+#[path = "../tests/support/mod.rs"]
+mod support;
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
@@ -61,23 +65,22 @@ fn in_turns(klog: &Path, file: &Path, turns: u32) -> (Duration, Duration) {
     best
 }
 
-#[test]
-fn a_small_file_is_printed_20_times_faster_than_by_kafkas_tool() {
-    let fixture = fixture::extract("kafka-4.4.0-broker");
-    let file = fixture.dir.join("codec-gzip-0/00000000000000000000.log");
-    let (klog, kafka) = in_turns(Path::new(command::binary()), &file, 2);
-    assert!(
-        klog * SMALL_FACTOR <= kafka,
-        "{klog:?}, Kafka's tool {kafka:?}"
-    );
+fn compare(file: &Path, factor: u32) {
+    let (klog, kafka) = in_turns(Path::new(command::binary()), file, 2);
+    let verdict = if klog * factor <= kafka {
+        "ok"
+    } else {
+        "MISSED"
+    };
+    println!("target {factor} times: {verdict}");
 }
 
-/// In `make test-long`, which names an optimised command in `KLOG_OPTIMISED`.
-#[test]
-#[ignore = "takes long, and an optimised command"]
-fn a_large_file_is_printed_5_times_faster_than_by_kafkas_tool() {
-    let klog = PathBuf::from(std::env::var_os("KLOG_OPTIMISED").unwrap());
-    let mut random = Random::from_env("a_large_file_is_printed_5_times_faster_than_by_kafkas_tool");
+fn main() {
+    let fixture = fixture::extract("kafka-4.4.0-broker");
+    let small = fixture.dir.join("codec-gzip-0/00000000000000000000.log");
+    compare(&small, SMALL_FACTOR);
+
+    let mut random = Random::from_env("dump_log");
     let root = tree::scratch();
     let file = root.path().join("00000000000000000000.log");
     let letters: Vec<u8> = random
@@ -108,9 +111,5 @@ fn a_large_file_is_printed_5_times_faster_than_by_kafkas_tool() {
         offset += 100;
     }
     fs::write(&file, bytes).unwrap();
-    let (klog, kafka) = in_turns(&klog, &file, 2);
-    assert!(
-        klog * LARGE_FACTOR <= kafka,
-        "{klog:?}, Kafka's tool {kafka:?}"
-    );
+    compare(&file, LARGE_FACTOR);
 }

@@ -1,0 +1,707 @@
+#ifndef KLOG_H
+#define KLOG_H
+#include <stdint.h>
+#include <stddef.h>
+#if defined(__cplusplus)
+#define KLOG_STATIC_ASSERT(condition, text) static_assert(condition, text)
+#elif defined(__STDC_VERSION__) && __STDC_VERSION__ >= 201112L
+#define KLOG_STATIC_ASSERT(condition, text) _Static_assert(condition, text)
+#else
+#define KLOG_STATIC_ASSERT(condition, text) extern char klog_static_assertion[(condition) ? 1 : -1]
+#endif
+KLOG_STATIC_ASSERT(sizeof(void *) == 8, "klog is for 64-bit targets");
+#if defined(__cplusplus) && __cplusplus >= 201703L
+#define KLOG_NODISCARD [[nodiscard]]
+#elif defined(__GNUC__)
+#define KLOG_NODISCARD __attribute__((warn_unused_result))
+#else
+#define KLOG_NODISCARD
+#endif
+#if defined(__cplusplus)
+template <typename Struct>
+inline Struct klog_init() {
+    Struct value = Struct();
+    value.struct_size = static_cast<uint32_t>(sizeof(Struct));
+    return value;
+}
+#define KLOG_INIT(type) klog_init<type>()
+#else
+#define KLOG_INIT(type) { .struct_size = (uint32_t)sizeof(type) }
+#endif
+#define KLOG_NTS ((size_t)-1)
+#define KLOG_TIMESTAMP_NONE ((int64_t)-1)
+#define KLOG_TIMESTAMP_NOW INT64_MIN
+#define KLOG_TIMESTAMP_LATEST ((int64_t)-1)
+#define KLOG_TIMESTAMP_EARLIEST ((int64_t)-2)
+#define KLOG_TIMESTAMP_MAX ((int64_t)-3)
+#define KLOG_ABI 0
+#define KLOG_CONFIG_BROKER 0
+#define KLOG_CONFIG_TOPIC 1
+#define KLOG_OPEN_MANUAL_CLOCK 1
+#define KLOG_OPEN_HAS_BROKER_EPOCH 2
+#define KLOG_OPEN_CREATE_DIRS 4
+#define KLOG_OPEN_HW_FROM_CHECKPOINT 8
+#define KLOG_OPEN_READ_ONLY 16
+#define KLOG_OPEN_NO_MMAP 32
+#define KLOG_CLOSE_ABANDON 1
+#define KLOG_CLOSE_DISCARD 2
+#define KLOG_LOG_CREATE 1
+#define KLOG_LOG_HAS_TOPIC_ID 2
+#define KLOG_LOG_MANUAL_HW 4
+#define KLOG_DRY_RUN 1
+#define KLOG_CLEAN_ROLL 2
+#define KLOG_CLEAN_HAS_FIRST_DIRTY 4
+#define KLOG_CLEAN_PHASE_IDLE 0
+#define KLOG_CLEAN_PHASE_MAP 1
+#define KLOG_CLEAN_PHASE_COPY 2
+#define KLOG_CLEAN_PHASE_SWAP 3
+#define KLOG_ORIGIN_CLIENT 0
+#define KLOG_ORIGIN_REPLICATION 1
+#define KLOG_ORIGIN_COORDINATOR 2
+#define KLOG_ORIGIN_RAFT_LEADER 3
+#define KLOG_DURABILITY_PAGE_CACHE 0
+#define KLOG_DURABILITY_FSYNC 1
+#define KLOG_COMPRESSION_CONFIG 0
+#define KLOG_COMPRESSION_NONE 1
+#define KLOG_COMPRESSION_GZIP 2
+#define KLOG_COMPRESSION_SNAPPY 3
+#define KLOG_COMPRESSION_LZ4 4
+#define KLOG_COMPRESSION_ZSTD 5
+#define KLOG_APPEND_HAS_PRODUCER 1
+#define KLOG_APPEND_HAS_EPOCH 2
+#define KLOG_APPEND_ANY_EPOCH 4
+#define KLOG_APPEND_IF_LOG_END 8
+#define KLOG_APPEND_TRANSACTIONAL 16
+#define KLOG_APPEND_TXN_V2 32
+#define KLOG_RECORD_HAS_TIMESTAMP 1
+#define KLOG_RECORD_CONTROL 2
+#define KLOG_RECORD_TRANSACTIONAL 4
+#define KLOG_RECORD_LOG_APPEND_TIME 8
+#define KLOG_ISOLATION_LOG_END 0
+#define KLOG_ISOLATION_HIGH_WATERMARK 1
+#define KLOG_ISOLATION_TXN_COMMITTED 2
+#define KLOG_READ_NO_MIN_ONE 1
+#define KLOG_READ_CONTROL 2
+#define KLOG_READ_SLICE 4
+#define KLOG_READ_BATCH_INFO 8
+#define KLOG_READ_HAS_EPOCH 16
+#define KLOG_READF_FIRST_INCOMPLETE 1
+#define KLOG_WAIT_LOG_END 0
+#define KLOG_WAIT_HIGH_WATERMARK 1
+#define KLOG_WAIT_LAST_STABLE 2
+#define KLOG_WAIT_DURABLE 3
+#define KLOG_CHECKPOINT_RECOVERY_POINT 1
+#define KLOG_CHECKPOINT_LOG_START 2
+#define KLOG_FEATURE_GZIP 1
+#define KLOG_FEATURE_SNAPPY 2
+#define KLOG_FEATURE_LZ4 4
+#define KLOG_FEATURE_ZSTD 8
+#define KLOG_FEATURE_MMAP 16
+#define KLOG_METRIC_GAUGE 0
+#define KLOG_METRIC_COUNTER 1
+#define KLOG_METRIC_TIMER_COUNT 2
+#define KLOG_METRIC_TIMER_SUM 3
+#define KLOG_METRICS_OPENMETRICS 0
+#define KLOG_EVENT_LOST 1
+#define KLOG_EVENT_RECOVERED 2
+#define KLOG_EVENT_REPAIRED 4
+#define KLOG_EVENT_IGNORED 8
+#define KLOG_EVENT_CONFIG 16
+#define KLOG_EVENT_LOAD_FAILED 32
+#define KLOG_EVENT_DIR_OFFLINE 64
+#define KLOG_EVENT_LOG_CREATED 128
+#define KLOG_EVENT_LOG_DELETED 256
+#define KLOG_EVENT_ROLLED 512
+#define KLOG_EVENT_SEGMENTS_DELETED 1024
+#define KLOG_EVENT_TRUNCATED 2048
+#define KLOG_EVENT_CLEANED 4096
+#define KLOG_EVENT_MOVED 8192
+#define KLOG_EVENT_TASK_FAILED 16384
+#define KLOG_ERRF_RETRIABLE 1
+#define KLOG_ERRF_FATAL 2
+#define KLOG_ERRF_DIR_OFFLINE 4
+#define KLOG_ERRF_CALLER_BUG 8
+#define KLOG_ERRF_MESSAGE_CUT 16
+#define KLOG_ERRF_PATH_CUT 32
+#define KLOG_OK 0
+#define KLOG_ERR_NULL_ARGUMENT 1
+#define KLOG_ERR_INVALID_ARGUMENT 2
+#define KLOG_ERR_STRUCT_SIZE 3
+#define KLOG_ERR_ABI 4
+#define KLOG_ERR_UNSUPPORTED 5
+#define KLOG_ERR_NULL_HANDLE 10
+#define KLOG_ERR_WRONG_KIND 11
+#define KLOG_ERR_STALE_HANDLE 12
+#define KLOG_ERR_FORKED 13
+#define KLOG_ERR_CLOSED 14
+#define KLOG_ERR_BUSY 15
+#define KLOG_ERR_REENTRANT 16
+#define KLOG_ERR_READ_ONLY 17
+#define KLOG_ERR_TIMED_OUT 20
+#define KLOG_ERR_CANCELLED 21
+#define KLOG_ERR_WOULD_BLOCK 22
+#define KLOG_ERR_QUEUE_FULL 23
+#define KLOG_ERR_END 24
+#define KLOG_ERR_BUFFER_TOO_SMALL 25
+#define KLOG_ERR_OFFSET_OUT_OF_RANGE 30
+#define KLOG_ERR_CORRUPT_MESSAGE 31
+#define KLOG_ERR_INVALID_RECORD 32
+#define KLOG_ERR_INVALID_TIMESTAMP 33
+#define KLOG_ERR_MESSAGE_TOO_LARGE 34
+#define KLOG_ERR_RECORD_LIST_TOO_LARGE 35
+#define KLOG_ERR_TOO_LARGE 36
+#define KLOG_ERR_UNSUPPORTED_FOR_MESSAGE_FORMAT 37
+#define KLOG_ERR_UNSUPPORTED_COMPRESSION_TYPE 38
+#define KLOG_ERR_OFFSETS_OUT_OF_ORDER 39
+#define KLOG_ERR_UNEXPECTED_APPEND_OFFSET 40
+#define KLOG_ERR_SEGMENT_OVERFLOW 41
+#define KLOG_ERR_OUT_OF_ORDER_SEQUENCE_NUMBER 42
+#define KLOG_ERR_DUPLICATE_SEQUENCE_NUMBER 43
+#define KLOG_ERR_INVALID_PRODUCER_EPOCH 44
+#define KLOG_ERR_PRODUCER_FENCED 45
+#define KLOG_ERR_UNKNOWN_PRODUCER_ID 46
+#define KLOG_ERR_INVALID_TXN_STATE 47
+#define KLOG_ERR_TRANSACTION_COORDINATOR_FENCED 48
+#define KLOG_ERR_LOG_END_MISMATCH 49
+#define KLOG_ERR_FENCED_LEADER_EPOCH 50
+#define KLOG_ERR_UNKNOWN_LEADER_EPOCH 51
+#define KLOG_ERR_UNKNOWN_TOPIC_OR_PARTITION 52
+#define KLOG_ERR_INVALID_TOPIC_EXCEPTION 53
+#define KLOG_ERR_INVALID_PARTITIONS 54
+#define KLOG_ERR_INCONSISTENT_TOPIC_ID 55
+#define KLOG_ERR_INVALID_CONFIG 56
+#define KLOG_ERR_UNKNOWN_CONFIG 57
+#define KLOG_ERR_DUPLICATE_LOG 58
+#define KLOG_ERR_OFFSET_MOVED_TO_TIERED_STORAGE 59
+#define KLOG_ERR_KAFKA_STORAGE_ERROR 60
+#define KLOG_ERR_NO_SPACE 61
+#define KLOG_ERR_DIR_OFFLINE 62
+#define KLOG_ERR_DIR_LOCKED 63
+#define KLOG_ERR_LOG_DIR_NOT_FOUND 64
+#define KLOG_ERR_NO_FILES 65
+#define KLOG_ERR_CORRUPT_INDEX 66
+#define KLOG_ERR_CORRUPT_STATE 67
+#define KLOG_ERR_CLEAN_ABORTED 70
+#define KLOG_ERR_CLEAN_PAUSED 71
+#define KLOG_ERR_NO_MEMORY 80
+#define KLOG_ERR_LIMIT 81
+#define KLOG_ERR_PANIC 90
+#define KLOG_ERR_POISONED 91
+#define KLOG_ERR_BUG 92
+#define KLOG_LAYOUT_HASH 3106880494487818162
+typedef int32_t klog_status;
+typedef struct {
+    uint32_t struct_size;
+    klog_status status;
+    int32_t kafka_code;
+    int32_t os_errno;
+    uint32_t flags;
+    int32_t partition;
+    int64_t offset;
+    int64_t position;
+    int32_t record_index;
+    uint32_t message_len;
+    uint32_t path_len;
+    uint32_t reserved0;
+    uint64_t reserved1;
+    char message[448];
+    char path[512];
+} klog_error;
+typedef struct {
+    uint64_t id;
+} klog_config;
+typedef struct {
+    uint32_t struct_size;
+    uint32_t flags;
+    const char *const *dirs;
+    uint64_t dir_count;
+    klog_config config;
+    uint32_t background_threads;
+    uint32_t recovery_threads;
+    int64_t now_ms;
+    int64_t broker_epoch;
+    uint64_t reserved[5];
+} klog_manager_options;
+typedef struct {
+    uint64_t id;
+} klog_manager;
+typedef struct {
+    uint64_t id;
+} klog_log;
+typedef struct {
+    uint32_t struct_size;
+    uint32_t flags;
+    uint64_t logs;
+    uint64_t segments_recovered;
+    uint64_t bytes_truncated;
+    uint64_t indexes_rebuilt;
+    uint32_t dirs_online;
+    uint32_t dirs_offline;
+    uint64_t open_handles;
+    uint64_t pinned_bytes;
+    uint64_t reserved[8];
+} klog_manager_info;
+typedef struct {
+    uint32_t struct_size;
+    uint32_t flags;
+    uint8_t topic_id[16];
+    klog_config config;
+    const char *dir;
+    uint64_t dir_len;
+    uint64_t reserved[4];
+} klog_log_options;
+typedef struct {
+    uint32_t struct_size;
+    uint32_t flags;
+    int32_t partition;
+    int32_t latest_epoch;
+    uint8_t topic_id[16];
+    int64_t log_start_offset;
+    int64_t high_watermark;
+    int64_t last_stable_offset;
+    int64_t log_end_offset;
+    int64_t recovery_point;
+    int64_t first_dirty_offset;
+    uint64_t segments;
+    uint64_t bytes;
+    uint64_t producers;
+    uint64_t reserved[8];
+} klog_log_info;
+typedef struct {
+    uint32_t struct_size;
+    uint32_t flags;
+    int64_t timestamp_ms;
+    int64_t offset;
+    int32_t leader_epoch;
+    uint32_t reserved0;
+} klog_timestamp_offset;
+typedef struct {
+    const char *key;
+    uint64_t key_len;
+    const void *value;
+    uint64_t value_len;
+} klog_header;
+typedef struct {
+    const void *key;
+    uint64_t key_len;
+    const void *value;
+    uint64_t value_len;
+    const klog_header *headers;
+    uint64_t header_count;
+    int64_t offset;
+    int64_t timestamp_ms;
+    int32_t leader_epoch;
+    int32_t sequence;
+    uint32_t flags;
+    uint32_t reserved;
+} klog_record;
+typedef struct {
+    int32_t record_index;
+    int32_t kafka_code;
+} klog_record_error;
+typedef struct {
+    uint32_t struct_size;
+    uint32_t flags;
+    uint32_t reserved0;
+    uint32_t origin;
+    int32_t leader_epoch;
+    int32_t compression;
+    int32_t compression_level;
+    int32_t base_sequence;
+    int64_t producer_id;
+    int32_t producer_epoch;
+    uint32_t durability;
+    klog_record_error *record_errors;
+    uint64_t record_errors_cap;
+    int64_t expected_log_end;
+    uint64_t reserved[5];
+} klog_append_options;
+typedef struct {
+    uint32_t struct_size;
+    uint32_t flags;
+    int64_t first_offset;
+    int64_t last_offset;
+    int64_t log_start_offset;
+    int64_t log_append_time_ms;
+    int64_t max_timestamp;
+    uint64_t bytes_appended;
+    uint32_t records;
+    uint32_t record_error_count;
+    int32_t hw_change;
+    uint32_t reserved0;
+    uint64_t reserved[4];
+} klog_append_result;
+typedef struct {
+    klog_log log;
+    const klog_record *records;
+    uint64_t count;
+    int64_t first_offset;
+    int64_t last_offset;
+    int64_t log_append_time_ms;
+    klog_status status;
+    int32_t kafka_code;
+    uint64_t reserved;
+} klog_append_item;
+typedef struct {
+    klog_log log;
+    const void *packed;
+    uint64_t len;
+    int64_t first_offset;
+    int64_t last_offset;
+    int64_t log_append_time_ms;
+    klog_status status;
+    int32_t kafka_code;
+    uint64_t reserved;
+} klog_packed_item;
+typedef struct {
+    uint32_t struct_size;
+    uint32_t flags;
+    const klog_append_options *append;
+    uint64_t batch_bytes;
+    uint64_t queue_bytes;
+    int64_t linger_us;
+    uint64_t reserved[6];
+} klog_appender_options;
+typedef struct {
+    uint64_t id;
+} klog_appender;
+typedef struct {
+    uint64_t id;
+} klog_cancel;
+typedef struct {
+    uint32_t struct_size;
+    uint32_t flags;
+    uint32_t reserved0;
+    uint32_t isolation;
+    uint64_t max_bytes;
+    uint32_t max_records;
+    int32_t leader_epoch;
+    uint64_t min_bytes;
+    int64_t timeout_ms;
+    klog_cancel cancel;
+    uint64_t reserved[6];
+} klog_read_options;
+typedef struct {
+    uint32_t struct_size;
+    uint32_t flags;
+    uint64_t bytes;
+    uint64_t bytes_needed;
+    uint32_t records;
+    uint32_t batches;
+    int64_t first_offset;
+    int64_t next_offset;
+    int64_t log_start_offset;
+    int64_t high_watermark;
+    int64_t last_stable_offset;
+    int64_t log_end_offset;
+    uint32_t aborted_txns;
+    uint32_t reserved0;
+    int64_t segment_base_offset;
+    uint64_t position;
+    int64_t aborted_upto;
+    uint64_t reserved[3];
+} klog_read_result;
+typedef struct {
+    uint64_t id;
+} klog_cursor;
+typedef struct {
+    uint64_t id;
+} klog_view;
+typedef struct {
+    uint32_t struct_size;
+    uint32_t flags;
+    const void *data;
+    uint64_t len;
+    int64_t first_offset;
+    int64_t next_offset;
+    int64_t segment_base_offset;
+    uint64_t position;
+    int32_t fd;
+    uint32_t reserved0;
+    uint64_t reserved[3];
+} klog_view_info;
+typedef struct {
+    uint32_t struct_size;
+    int32_t leader_epoch;
+    int64_t end_offset;
+} klog_epoch_offset;
+typedef struct {
+    int64_t producer_id;
+    int64_t first_offset;
+    int64_t last_offset;
+    int64_t last_stable_offset;
+} klog_aborted_txn;
+typedef struct {
+    uint32_t struct_size;
+    uint32_t flags;
+    uint64_t segments_deleted;
+    uint64_t bytes_deleted;
+    int64_t log_start_offset;
+    uint64_t reserved[4];
+} klog_retain_result;
+typedef struct {
+    uint32_t struct_size;
+    uint32_t tasks_run;
+    int64_t next_due_ms;
+    uint64_t reserved[2];
+} klog_tick_result;
+typedef struct {
+    uint32_t struct_size;
+    uint32_t flags;
+    double min_dirty_ratio;
+    uint64_t map_bytes;
+    uint64_t io_bytes_per_second;
+    uint32_t max_logs;
+    uint32_t reserved0;
+    int64_t timeout_ms;
+    klog_cancel cancel;
+    int64_t first_dirty_offset;
+    uint64_t reserved[3];
+} klog_clean_options;
+typedef struct {
+    uint32_t struct_size;
+    uint32_t flags;
+    uint64_t logs_cleaned;
+    uint64_t bytes_read;
+    uint64_t bytes_written;
+    uint64_t records_read;
+    uint64_t records_kept;
+    uint64_t dropped_superseded;
+    uint64_t dropped_tombstones;
+    uint64_t dropped_no_key;
+    uint64_t dropped_aborted;
+    uint64_t dropped_markers;
+    uint64_t map_slots;
+    uint64_t map_slots_used;
+    uint64_t elapsed_ms;
+    uint64_t throttled_ms;
+    int64_t first_dirty_offset;
+    uint64_t reserved[4];
+} klog_clean_result;
+typedef struct {
+    uint32_t struct_size;
+    uint32_t flags;
+    uint32_t phase;
+    uint32_t reserved0;
+    uint64_t bytes_done;
+    uint64_t bytes_total;
+    int64_t first_dirty_offset;
+    int64_t end_offset;
+    int64_t started_ms;
+    uint64_t reserved[3];
+} klog_clean_progress;
+typedef struct {
+    uint32_t struct_size;
+    uint32_t kind;
+    int64_t offset;
+    uint64_t min_bytes;
+    int64_t timeout_ms;
+    klog_cancel cancel;
+    uint64_t reserved[2];
+} klog_wait_options;
+typedef struct {
+    uint64_t id;
+} klog_waiter;
+typedef struct {
+    klog_log log;
+    uint64_t user_data;
+    int64_t offset;
+    uint32_t kind;
+    klog_status status;
+} klog_ready;
+typedef struct {
+    uint32_t struct_size;
+    uint32_t type;
+    const char *name;
+    const char *unit;
+    const char *help;
+} klog_metric;
+typedef struct {
+    uint32_t struct_size;
+    uint32_t flags;
+    uint64_t logs_total;
+    uint64_t logs_left;
+    uint64_t segments_left;
+    uint64_t bytes_total;
+    uint64_t bytes_done;
+    uint64_t reserved[4];
+} klog_open_progress;
+typedef struct {
+    uint64_t id;
+} klog_events;
+#ifdef __cplusplus
+extern "C" {
+#endif // __cplusplus
+uint32_t klog_version_number(void);
+const char *klog_version_string(void);
+uint64_t klog_features(void);
+KLOG_NODISCARD
+klog_status klog_abi_check(uint32_t abi, uint64_t layout_hash_of_header, klog_error *err);
+const char *klog_status_name(klog_status status);
+const char *klog_kafka_error_name(int32_t kafka_code);
+KLOG_NODISCARD
+klog_status klog_config_create(uint32_t kind, klog_config *out, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_config_set(klog_config config, const char *key, size_t key_len, const char *value, size_t value_len, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_config_set_topic(klog_config config, const char *topic_name, size_t topic_len, const char *key, size_t key_len, const char *value, size_t value_len, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_config_load(klog_config config, const char *properties, size_t len, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_config_get(klog_config config, const char *key, size_t key_len, char *buf, size_t cap, size_t *needed, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_config_describe(uint32_t index, char *buf, size_t cap, size_t *needed, klog_error *err);
+klog_status klog_config_close(klog_config config);
+KLOG_NODISCARD
+klog_status klog_manager_open(const klog_manager_options *opts, klog_manager *out, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_manager_refresh(klog_manager manager, klog_log only, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_manager_get_info(klog_manager manager, klog_manager_info *out, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_manager_report(klog_manager manager, char *buf, size_t cap, size_t *needed, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_manager_list(klog_manager manager, char *buf, size_t cap, size_t *needed, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_manager_dir_info(klog_manager manager, uint32_t index, char *buf, size_t cap, size_t *needed, klog_status *state, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_meta_create(klog_manager manager, uint32_t dir, const char *cluster_id, size_t cluster_id_len, int32_t node_id, const uint8_t *directory_id, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_manager_set_config(klog_manager manager, klog_config changes, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_flush_all(klog_manager manager, uint32_t flags, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_checkpoint(klog_manager manager, uint32_t which, klog_error *err);
+klog_status klog_manager_close(klog_manager manager, uint32_t flags, int64_t timeout_ms, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_log_open(klog_manager manager, const char *topic_name, size_t topic_len, int32_t partition, const klog_log_options *opts, klog_log *out, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_log_retry(klog_manager manager, const char *topic_name, size_t topic_len, int32_t partition, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_log_set_config(klog_log log, klog_config overrides, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_log_end_offset(klog_log log, int64_t *out);
+KLOG_NODISCARD
+klog_status klog_log_get_info(klog_log log, klog_log_info *out, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_offset_for_timestamp(klog_log log, int64_t timestamp_ms, klog_timestamp_offset *out, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_flush(klog_log log, int64_t upto_offset, uint32_t flags, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_roll(klog_log log, int64_t *new_base_offset, klog_error *err);
+klog_status klog_log_close(klog_log log);
+KLOG_NODISCARD
+klog_status klog_append(klog_log log, const klog_record *records, size_t count, const klog_append_options *opts, klog_append_result *out, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_append_packed(klog_log log, const void *packed, size_t len, const klog_append_options *opts, klog_append_result *out, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_append_batches(klog_log log, const void *batches, size_t len, const klog_append_options *opts, klog_append_result *out, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_append_one(klog_log log, const void *key, size_t key_len, const void *value, size_t value_len, int64_t timestamp_ms, int64_t *offset, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_append_marker(klog_log log, int64_t producer_id, int32_t producer_epoch, uint32_t commit, int32_t coordinator_epoch, klog_append_result *out, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_append_many(klog_manager manager, klog_append_item *items, size_t count, const klog_append_options *opts, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_append_many_packed(klog_manager manager, klog_packed_item *items, size_t count, const klog_append_options *opts, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_appender_open(klog_log log, const klog_appender_options *opts, klog_appender *out, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_appender_add(klog_appender appender, const klog_record *records, size_t count, int64_t timeout_ms, uint64_t *ticket, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_appender_add_packed(klog_appender appender, const void *packed, size_t len, int64_t timeout_ms, uint64_t *ticket, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_appender_wait(klog_appender appender, uint64_t ticket, int64_t timeout_ms, klog_cancel cancel, klog_append_result *out, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_appender_flush(klog_appender appender, int64_t timeout_ms, klog_error *err);
+klog_status klog_appender_close(klog_appender appender, uint32_t flags, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_read(klog_log log, int64_t start_offset, const klog_read_options *opts, void *buf, size_t cap, klog_read_result *out, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_cursor_open(klog_log log, int64_t start_offset, const klog_read_options *opts, klog_cursor *out, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_cursor_next(klog_cursor cursor, klog_record *records, size_t cap, klog_read_result *out, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_cursor_next_packed(klog_cursor cursor, void *buf, size_t cap, klog_read_result *out, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_cursor_seek(klog_cursor cursor, int64_t offset, klog_error *err);
+klog_status klog_cursor_close(klog_cursor cursor);
+KLOG_NODISCARD
+klog_status klog_view_open(klog_log log, int64_t start_offset, const klog_read_options *opts, klog_view *out, klog_view_info *info, klog_error *err);
+klog_status klog_view_close(klog_view view);
+KLOG_NODISCARD
+klog_status klog_decode(const void *batches, size_t len, uint32_t flags, klog_record *records, size_t cap, void *buf, size_t buf_cap, klog_read_result *out, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_decode_packed(const void *batches, size_t len, uint32_t flags, void *buf, size_t cap, klog_read_result *out, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_encode(const klog_record *records, size_t count, const klog_append_options *opts, int64_t base_offset, void *buf, size_t cap, size_t *needed, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_encode_packed(const void *packed, size_t len, const klog_append_options *opts, int64_t base_offset, void *buf, size_t cap, size_t *needed, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_offset_for_epoch(klog_log log, int32_t epoch, klog_epoch_offset *out, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_epoch_assign(klog_log log, int32_t epoch, int64_t start_offset, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_high_watermark_set(klog_log log, int64_t hw, int64_t *out, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_delete_records(klog_log log, int64_t before_offset, int64_t *log_start_offset, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_producers(klog_log log, char *buf, size_t cap, size_t *needed, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_aborted_txns(klog_log log, int64_t from, int64_t upto, klog_aborted_txn *buf, size_t cap, size_t *needed, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_truncate_to(klog_log log, int64_t offset, uint32_t *truncated, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_truncate_fully(klog_log log, int64_t new_offset, int64_t log_start_offset, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_retain(klog_manager manager, klog_log only, uint32_t flags, klog_retain_result *out, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_log_delete(klog_log log, uint32_t flags, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_tick(klog_manager manager, int64_t now_ms, int64_t budget_us, klog_tick_result *out, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_clean(klog_manager manager, klog_log only, const klog_clean_options *opts, klog_clean_result *out, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_clean_get_progress(klog_log log, klog_clean_progress *out, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_clean_pause(klog_log log, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_clean_resume(klog_log log, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_clean_await(klog_log log, int64_t offset, int64_t timeout_ms, klog_cancel cancel, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_log_move(klog_log log, uint32_t to_dir, int64_t timeout_ms, klog_cancel cancel, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_manager_resolve(klog_manager manager, const char *topic_name, size_t topic_len, int32_t partition, uint32_t drop_dir, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_log_promote(klog_manager manager, const char *topic_name, size_t topic_len, int32_t partition, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_cancel_create(klog_cancel *out, klog_error *err);
+klog_status klog_cancel_fire(klog_cancel cancel);
+klog_status klog_cancel_close(klog_cancel cancel);
+KLOG_NODISCARD
+klog_status klog_wait(klog_log log, const klog_wait_options *opts, int64_t *offset, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_waiter_open(klog_manager manager, klog_waiter *out, int *fd, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_waiter_arm(klog_waiter waiter, klog_log log, const klog_wait_options *opts, uint64_t user_data, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_waiter_poll(klog_waiter waiter, klog_ready *buf, size_t cap, size_t *count, int64_t timeout_ms, klog_error *err);
+klog_status klog_waiter_close(klog_waiter waiter);
+KLOG_NODISCARD
+klog_status klog_metric_describe(uint32_t index, klog_metric *out, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_metrics_read(klog_manager manager, klog_log only, uint64_t *values, size_t cap, size_t *count, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_metrics_text(klog_manager manager, uint32_t format, char *buf, size_t cap, size_t *needed, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_manager_open_progress(const char *dir, size_t dir_len, klog_open_progress *out, char *buf, size_t cap, size_t *needed, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_events_open(klog_manager manager, uint64_t mask, size_t capacity, klog_events *out, int *fd, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_events_poll(klog_events events, void *buf, size_t cap, size_t *count, int64_t timeout_ms, klog_cancel cancel, klog_error *err);
+klog_status klog_events_close(klog_events events);
+#ifdef __cplusplus
+}  // extern "C"
+#endif  // __cplusplus
+#endif
