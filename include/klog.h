@@ -1,54 +1,54 @@
 /*
  * klog.h: Apache Kafka's log as a C library.
  *
- * Opens Kafka data directories in process, appends, reads, looks up, flushes and recovers. What it leaves behind a stock
- * Kafka 4.4.0 broker loads as its own.
+ * Opens Kafka log directories in process to append, read, compact and recover. A stock Kafka 4.4.0 broker can load what
+ * klog writes. docs/guide.md introduces the API by task.
  *
- * This file is rendered from src/ffi by `make header`; change it there.
+ * This file is generated from src/ffi by `make header`. Do not edit it.
  *
- * CONTRACTS
+ * CONVENTIONS
  *
- * Answers. Every fallible function returns a klog_status: KLOG_OK (0), or a KLOG_ERR_ constant above 0. Details go into the
- * caller's klog_error, whose address may be null. On KLOG_OK it is untouched. errno means nothing after a call.
+ * Errors. A function that can fail returns a klog_status: KLOG_OK (0) or a positive KLOG_ERR_ constant. Details are written
+ * to the caller's klog_error, which may be null and is untouched on success. errno is unspecified after a call.
  *
  * Handles. klog_config, klog_manager, klog_log, klog_cursor, klog_view, klog_appender, klog_waiter, klog_cancel and
- * klog_events are numbers, copied freely; id 0 is null. Using a closed one is KLOG_ERR_STALE_HANDLE, never undefined; so is
- * closing twice. Children of a closed manager answer KLOG_ERR_CLOSED. Every open needs its close.
+ * klog_events are opaque values that can be copied; id 0 is null. Close every handle that you open. Using or closing a
+ * closed handle returns KLOG_ERR_STALE_HANDLE. Handles of a closed manager return KLOG_ERR_CLOSED.
  *
- * Ownership. The caller owns every buffer and struct that it passes; the library keeps no pointer to it after the return.
- * The library never returns memory that the caller must free. A cursor lends records until the next call on it, a view its
- * bytes until its close, also beyond the close of its manager.
+ * Ownership. The library keeps no pointer to the caller's memory after a call, and returns nothing that the caller must
+ * free. A cursor's records are valid until the next call on that cursor. A view's bytes are valid until the view is closed,
+ * even after its manager is closed.
  *
- * Structs. struct_size is sizeof the struct; zero is the default of every other field:
- * `klog_append_options options = KLOG_INIT(klog_append_options);` is complete. reserved fields are 0.
+ * Structs. Set struct_size to the size of the struct. Zero is the default of every other field, and reserved fields must be
+ * zero: `klog_append_options options = KLOG_INIT(klog_append_options);` does both.
  *
- * Texts in are pointer and length; KLOG_NTS as the length means that a NUL ends them. Texts out go to (buf, cap, *needed),
- * NUL included: if cap is too small nothing is written but *needed, and the answer is KLOG_ERR_BUFFER_TOO_SMALL. Outputs are
- * written on KLOG_OK only, except where a function says otherwise; an output handle is null on failure.
+ * Strings. Inputs are a pointer and a length; the length KLOG_NTS means NUL-terminated. Outputs use (buf, cap, *needed) and
+ * include a NUL. If cap is too small, only *needed is written and the call returns KLOG_ERR_BUFFER_TOO_SMALL.
  *
- * Pointers. nullable ones may be null; null for a required one is KLOG_ERR_NULL_ARGUMENT, which names it. Checks come in this
- * order, the first failure decides: null pointers, struct sizes, flags and ranges, handle, state, data.
+ * Outputs are written only on KLOG_OK, unless the function says otherwise. An output handle is null on failure.
  *
- * Threads. T0: any thread at any time, also at once with a close. T1: one call at a time on a handle; a second one answers
- * KLOG_ERR_BUSY. T2: any thread, serialised inside. T3: as T0, and safe in a signal handler.
+ * Pointers are either nullable or required. A null required pointer returns KLOG_ERR_NULL_ARGUMENT. Arguments are checked in
+ * this order: null pointers, struct sizes, flags and ranges, handle, state, data.
  *
- * Cost. C0: no lock, no system call. C1: memory only. C2: reads and writes of the page cache. C3: fsync, recovery, scans.
- * C4: sleeps on request.
+ * Thread safety. T0: thread-safe, even against a concurrent close. T1: one call at a time per handle; a concurrent call
+ * returns KLOG_ERR_BUSY. T2: thread-safe, serialized internally. T3: thread-safe and async-signal-safe.
  *
- * Defects. A panic inside the library answers KLOG_ERR_PANIC and poisons its manager: later changes answer
- * KLOG_ERR_POISONED, reads go on, close writes no clean-shutdown file, and the next open recovers.
+ * Latency. C0: no lock or system call. C1: memory only. C2: reads or writes the page cache. C3: may block on disk I/O (fsync,
+ * recovery, scans). C4: waits if the caller asks for it.
  *
- * Fork. In a forked child every call with an inherited handle answers KLOG_ERR_FORKED, but for its close, which touches no
- * file.
+ * Panics. A panic inside the library returns KLOG_ERR_PANIC and poisons the manager: writes return KLOG_ERR_POISONED, reads
+ * continue, closing writes no clean-shutdown file, and the next open runs recovery.
  *
- * Waiting. timeout_ms is 0 for not at all, -1 for no limit, else milliseconds of the monotonic clock; when it is up the answer
- * is KLOG_ERR_TIMED_OUT. A klog_cancel, which may be null, ends the calls that carry it with KLOG_ERR_CANCELLED, and no others.
- * Closing what a call waits on ends it with KLOG_ERR_CLOSED. None of them loses data or a place: an append that was accepted
- * is completed, a cursor stays where it was. Signals do not end calls.
+ * Fork. In a forked child, calls with an inherited handle return KLOG_ERR_FORKED. Closing it succeeds and touches no file.
  *
- * The library installs no signal handler, prints nothing, reads no environment variable, and has threads of its own only while
- * a call runs, with background_threads other than 0 until the manager is closed, and for a close that is not waited for. They take no
- * signals, and are named klog-.
+ * Timeouts. timeout_ms is 0 to not wait, -1 for no limit, or milliseconds on the monotonic clock; expiry returns
+ * KLOG_ERR_TIMED_OUT. Firing a klog_cancel ends the calls that use it with KLOG_ERR_CANCELLED. Closing the object that a call
+ * waits on ends it with KLOG_ERR_CLOSED. In each case an accepted append completes and a cursor keeps its position. Signals
+ * do not interrupt calls.
+ *
+ * Process. The library installs no signal handler, prints nothing and reads no environment variable. It runs threads only
+ * during a call, for background_threads, and to finish a close that timed out. They block signals, and their names start
+ * with klog-.
  */
 
 #ifndef KLOG_H
@@ -66,7 +66,7 @@
 
 KLOG_STATIC_ASSERT(sizeof(void *) == 8, "klog is for 64-bit targets");
 
-/** The caller must look at the answer. */
+/** The caller must check the result. */
 #if defined(__cplusplus) && __cplusplus >= 201703L
 #define KLOG_NODISCARD [[nodiscard]]
 #elif defined(__GNUC__)
@@ -75,7 +75,7 @@ KLOG_STATIC_ASSERT(sizeof(void *) == 8, "klog is for 64-bit targets");
 #define KLOG_NODISCARD
 #endif
 
-/** The initial value of a struct with a size: everything else is its default. */
+/** Initializes a struct: sets struct_size and zeroes the other fields. */
 #if defined(__cplusplus)
 template <typename Struct>
 inline Struct klog_init() {
@@ -88,7 +88,7 @@ inline Struct klog_init() {
 #define KLOG_INIT(type) { .struct_size = (uint32_t)sizeof(type) }
 #endif
 
-/** As the length of a text: it ends with a NUL. */
+/** As a string length: the string is NUL-terminated. */
 #define KLOG_NTS ((size_t)-1)
 /** A record timestamp: none. */
 #define KLOG_TIMESTAMP_NONE ((int64_t)-1)
@@ -103,7 +103,7 @@ inline Struct klog_init() {
 
 
 /**
- * The ABI number: the header of another number does not fit.
+ * The ABI version. A header and a library with different ABI versions are incompatible.
  */
 #define KLOG_ABI 0
 
@@ -118,37 +118,37 @@ inline Struct klog_init() {
 #define KLOG_CONFIG_TOPIC 1
 
 /**
- * klog_manager_open: klog_manager_options.now_ms is the time; it stands still.
+ * klog_manager_open: use a manual clock that starts at klog_manager_options.now_ms and is set by klog_tick.
  */
 #define KLOG_OPEN_MANUAL_CLOCK 1
 
 /**
- * klog_manager_open: klog_manager_options.broker_epoch goes into the clean-shutdown files.
+ * klog_manager_open: write klog_manager_options.broker_epoch to the clean-shutdown files.
  */
 #define KLOG_OPEN_HAS_BROKER_EPOCH 2
 
 /**
- * klog_manager_open: make log directories that do not exist. Without it they are KLOG_ERR_LOG_DIR_NOT_FOUND.
+ * klog_manager_open: create missing log directories instead of returning KLOG_ERR_LOG_DIR_NOT_FOUND.
  */
 #define KLOG_OPEN_CREATE_DIRS 4
 
 /**
- * In klog_manager_options.flags: high watermarks come from replication-offset-checkpoint and are moved by the caller, with
- * klog_high_watermark_set. Without it they follow the log ends.
+ * klog_manager_open: load high watermarks from replication-offset-checkpoint and let the caller move them with
+ * klog_high_watermark_set. By default they follow the log end offset.
  */
 #define KLOG_OPEN_HW_FROM_CHECKPOINT 8
 
 /**
- * klog_manager_open: the directories may be another process's, such as a live broker's. No lock is taken; nothing in them is
- * created, written, renamed, removed or synced, and they need not be writable. What loading would change (a torn end cut,
- * indexes and states made anew) is held in memory. Calls that would change a log are KLOG_ERR_READ_ONLY; klog_tick and
- * background threads have nothing to do. klog_manager_refresh takes in what the owner did since.
+ * klog_manager_open: open read-only. No lock is taken and nothing is written, so another process, such as a running
+ * broker, may own the directories. Recovery happens in memory. Calls that would modify a log return
+ * KLOG_ERR_READ_ONLY, and background tasks change no files. Call klog_manager_refresh to see the owner's later
+ * changes.
  */
 #define KLOG_OPEN_READ_ONLY 16
 
 /**
- * klog_manager_options.flags: files are read, never mapped: for network file systems, and for data that another process may
- * cut. Touching a mapping behind the end of its file would end this process. Views are copies then.
+ * klog_manager_open: never memory-map files; views become copies. Use it on network file systems, or if another
+ * process may truncate the files: accessing a mapping beyond the end of its file raises SIGBUS.
  */
 #define KLOG_OPEN_NO_MMAP 32
 
@@ -158,17 +158,17 @@ inline Struct klog_init() {
 #define KLOG_CLOSE_ABANDON 1
 
 /**
- * klog_appender_close: drop what is not appended yet.
+ * klog_appender_close: discard records that are still queued.
  */
 #define KLOG_CLOSE_DISCARD 2
 
 /**
- * klog_log_open: make the log if there is none.
+ * klog_log_open: create the log if it does not exist.
  */
 #define KLOG_LOG_CREATE 1
 
 /**
- * klog_log_open: klog_log_options.topic_id counts.
+ * klog_log_open: use klog_log_options.topic_id.
  */
 #define KLOG_LOG_HAS_TOPIC_ID 2
 
@@ -178,37 +178,37 @@ inline Struct klog_init() {
 #define KLOG_LOG_MANUAL_HW 4
 
 /**
- * Flag of klog_retain and klog_clean: what would go is counted, nothing goes.
+ * klog_retain, klog_clean: report what would be removed, and change nothing.
  */
 #define KLOG_DRY_RUN 1
 
 /**
- * Flag of klog_clean: a new active segment begins first, so that all that is in the log can be cleaned. Needs a log.
+ * klog_clean: roll first, so that the records of the active segment are compacted too. Requires a log.
  */
 #define KLOG_CLEAN_ROLL 2
 
 /**
- * Flag of klog_clean: klog_clean_options.first_dirty_offset counts. Needs a log.
+ * klog_clean: use klog_clean_options.first_dirty_offset. Requires a log.
  */
 #define KLOG_CLEAN_HAS_FIRST_DIRTY 4
 
 /**
- * Phase of a pass of the cleaner: none runs.
+ * Cleaner phase: no pass is running.
  */
 #define KLOG_CLEAN_PHASE_IDLE 0
 
 /**
- * Phase: the dirty part is read to learn the last offset of each key.
+ * Cleaner phase: building the offset map from the dirty section.
  */
 #define KLOG_CLEAN_PHASE_MAP 1
 
 /**
- * Phase: segments are written anew.
+ * Cleaner phase: rewriting segments.
  */
 #define KLOG_CLEAN_PHASE_COPY 2
 
 /**
- * Phase: new segments take the place of the old ones.
+ * Cleaner phase: swapping in the new segments.
  */
 #define KLOG_CLEAN_PHASE_SWAP 3
 
@@ -233,12 +233,12 @@ inline Struct klog_init() {
 #define KLOG_ORIGIN_RAFT_LEADER 3
 
 /**
- * Durability: the operating system has it, as in Kafka. Survives a crash of the process.
+ * Durability: written to the page cache, as in Kafka. Survives a process crash.
  */
 #define KLOG_DURABILITY_PAGE_CACHE 0
 
 /**
- * Durability: the disk has it. Survives a power cut.
+ * Durability: synced to disk. Survives power loss.
  */
 #define KLOG_DURABILITY_FSYNC 1
 
@@ -248,7 +248,7 @@ inline Struct klog_init() {
 #define KLOG_COMPRESSION_CONFIG 0
 
 /**
- * Compression: none. From here on 1 + Kafka's codec id.
+ * Compression: none. This and the following values are Kafka's codec id plus 1.
  */
 #define KLOG_COMPRESSION_NONE 1
 
@@ -273,22 +273,22 @@ inline Struct klog_init() {
 #define KLOG_COMPRESSION_ZSTD 5
 
 /**
- * Append: producer_id, producer_epoch and base_sequence count.
+ * Append: use producer_id, producer_epoch and base_sequence.
  */
 #define KLOG_APPEND_HAS_PRODUCER 1
 
 /**
- * Append: leader_epoch counts; without it the log's latest, 0 if it has none.
+ * Append: use leader_epoch. The default is the log's latest epoch, or 0.
  */
 #define KLOG_APPEND_HAS_EPOCH 2
 
 /**
- * Append: a leader epoch below the log's latest is taken, and later ones are forgotten, as Kafka's log does it.
+ * Append: accept a leader epoch below the log's latest and drop the later epochs, as Kafka does.
  */
 #define KLOG_APPEND_ANY_EPOCH 4
 
 /**
- * Append: expected_log_end counts.
+ * Append: fail with KLOG_ERR_LOG_END_MISMATCH unless the log end offset is expected_log_end.
  */
 #define KLOG_APPEND_IF_LOG_END 8
 
@@ -298,13 +298,13 @@ inline Struct klog_init() {
 #define KLOG_APPEND_TRANSACTIONAL 16
 
 /**
- * In klog_append_options.flags: markers among ready batches are of transaction version 2, whose epochs rise with each
- * transaction; without it of version 1.
+ * Append: markers in encoded batches use transaction version 2, which bumps the producer epoch with each transaction.
+ * The default is version 1.
  */
 #define KLOG_APPEND_TXN_V2 32
 
 /**
- * Record: timestamp_ms counts. Set by reads. Without it an append takes the time it is.
+ * Record: timestamp_ms is valid. Set by reads. If it is not set, an append uses the current time.
  */
 #define KLOG_RECORD_HAS_TIMESTAMP 1
 
@@ -324,45 +324,46 @@ inline Struct klog_init() {
 #define KLOG_RECORD_LOG_APPEND_TIME 8
 
 /**
- * Isolation: everything that is in the log.
+ * Isolation: read up to the log end offset.
  */
 #define KLOG_ISOLATION_LOG_END 0
 
 /**
- * Isolation: what is below the high watermark.
+ * Isolation: read up to the high watermark.
  */
 #define KLOG_ISOLATION_HIGH_WATERMARK 1
 
 /**
- * Isolation: what is below the last stable offset.
+ * Isolation: read up to the last stable offset (read_committed).
  */
 #define KLOG_ISOLATION_TXN_COMMITTED 2
 
 /**
- * Read: the first batch comes only if it fits max_bytes (Kafka's minOneMessage = false).
+ * Read: return the first batch only if it fits in max_bytes (Kafka's minOneMessage = false).
  */
 #define KLOG_READ_NO_MIN_ONE 1
 
 /**
- * Cursor: control records are given too.
+ * Cursor: also return control records.
  */
 #define KLOG_READ_CONTROL 2
 
 /**
- * In klog_read_options.flags: exactly the bytes that Kafka's log gives; max_bytes counts as it is, also 0, and cuts even
- * inside a batch. A smaller cap is KLOG_ERR_BUFFER_TOO_SMALL. Not for cursors.
+ * Read: return exactly the bytes that Kafka's log would. max_bytes is taken literally, even 0, so the last batch may
+ * be partial. A smaller cap returns KLOG_ERR_BUFFER_TOO_SMALL. Not for cursors.
  */
 #define KLOG_READ_SLICE 4
 
 /**
- * Packed buffers tell of batches: in front of the first record that is given of a batch there is an entry of kind 2 with its
- * header; of formats 0 and 1 both its offsets are the one that is stored. klog_cursor_next_packed and klog_decode_packed; klog_cursor_next, whose records are not packed, gives none.
+ * klog_cursor_next_packed, klog_decode_packed: put an entry of kind 2, with the batch header, before the first
+ * returned record of each batch. For message formats 0 and 1, both of its offsets are the stored offset.
+ * klog_cursor_next ignores the flag.
  */
 #define KLOG_READ_BATCH_INFO 8
 
 /**
- * In klog_read_options.flags: leader_epoch is what the reader takes for the log's latest epoch. KLOG_ERR_FENCED_LEADER_EPOCH if
- * the log has a newer one, KLOG_ERR_UNKNOWN_LEADER_EPOCH if it does not know that one yet.
+ * Read: check leader_epoch against the log's latest epoch. An older one returns KLOG_ERR_FENCED_LEADER_EPOCH, a newer
+ * one KLOG_ERR_UNKNOWN_LEADER_EPOCH.
  */
 #define KLOG_READ_HAS_EPOCH 16
 
@@ -372,22 +373,22 @@ inline Struct klog_init() {
 #define KLOG_READF_FIRST_INCOMPLETE 1
 
 /**
- * klog_wait_options.kind: the log end; something was appended.
+ * klog_wait_options.kind: wait for the log end offset.
  */
 #define KLOG_WAIT_LOG_END 0
 
 /**
- * klog_wait_options.kind: the high watermark; readers of committed data get on.
+ * klog_wait_options.kind: wait for the high watermark.
  */
 #define KLOG_WAIT_HIGH_WATERMARK 1
 
 /**
- * klog_wait_options.kind: the last stable offset; readers of committed transactions get on.
+ * klog_wait_options.kind: wait for the last stable offset.
  */
 #define KLOG_WAIT_LAST_STABLE 2
 
 /**
- * klog_wait_options.kind: the recovery point; records below survive a power cut.
+ * klog_wait_options.kind: wait for the recovery point. Records below it survive power loss.
  */
 #define KLOG_WAIT_DURABLE 3
 
@@ -427,22 +428,22 @@ inline Struct klog_init() {
 #define KLOG_FEATURE_MMAP 16
 
 /**
- * Of klog_metric.type: it rises and falls.
+ * klog_metric.type: a gauge.
  */
 #define KLOG_METRIC_GAUGE 0
 
 /**
- * Of klog_metric.type: it only rises, from the opening of its manager, log or topic on: Kafka's meter.
+ * klog_metric.type: a counter (a meter in Kafka). It starts when its manager, log or topic is opened.
  */
 #define KLOG_METRIC_COUNTER 1
 
 /**
- * Of klog_metric.type: how often, of Kafka's timer; it only rises.
+ * klog_metric.type: the number of samples of a timer.
  */
 #define KLOG_METRIC_TIMER_COUNT 2
 
 /**
- * Of klog_metric.type: how long all of them took together, of Kafka's timer; it only rises.
+ * klog_metric.type: the total duration of a timer's samples.
  */
 #define KLOG_METRIC_TIMER_SUM 3
 
@@ -452,78 +453,77 @@ inline Struct klog_init() {
 #define KLOG_METRICS_OPENMETRICS 0
 
 /**
- * Kind of event, "lost": the stream was full, count events are missing here. Comes whatever the mask is.
+ * Event "lost": the stream was full and dropped count events here. Delivered regardless of the mask.
  */
 #define KLOG_EVENT_LOST 1
 
 /**
- * Kind of event, "recovered": bytes not known to be good were read again by the open; some may have been cut off.
+ * Event "recovered": a log was recovered at startup and may have been truncated.
  */
 #define KLOG_EVENT_RECOVERED 2
 
 /**
- * Kind of event, "repaired": a derived file was missing or wrong and was made anew, or a small file was replaced.
+ * Event "repaired": a missing or corrupt index, checkpoint or metadata file was rebuilt.
  */
 #define KLOG_EVENT_REPAIRED 4
 
 /**
- * Kind of event, "ignored": something that is not Kafka's was found and left alone.
+ * Event "ignored": an unknown file or directory was found and left unchanged.
  */
 #define KLOG_EVENT_IGNORED 8
 
 /**
- * Kind of event, "config": a configuration key was not used, or not as it was written.
+ * Event "config": a configuration warning, such as an ignored or adjusted key.
  */
 #define KLOG_EVENT_CONFIG 16
 
 /**
- * Kind of event, "load-failed": a log could not be opened.
+ * Event "load-failed": a log could not be opened.
  */
 #define KLOG_EVENT_LOAD_FAILED 32
 
 /**
- * Kind of event, "dir-offline": a log directory went out of use, with its logs.
+ * Event "dir-offline": a log directory and its logs went offline.
  */
 #define KLOG_EVENT_DIR_OFFLINE 64
 
 /**
- * Kind of event, "log-created": a log was made.
+ * Event "log-created": a log was created.
  */
 #define KLOG_EVENT_LOG_CREATED 128
 
 /**
- * Kind of event, "log-deleted": a log was deleted.
+ * Event "log-deleted": a log was deleted.
  */
 #define KLOG_EVENT_LOG_DELETED 256
 
 /**
- * Kind of event, "rolled": a segment began at offset.
+ * Event "rolled": a new segment starts at offset.
  */
 #define KLOG_EVENT_ROLLED 512
 
 /**
- * Kind of event, "segments-deleted": retention took count segments with bytes; the log starts at offset.
+ * Event "segments-deleted": retention deleted count segments of size bytes; offset is the new log start offset.
  */
 #define KLOG_EVENT_SEGMENTS_DELETED 1024
 
 /**
- * Kind of event, "truncated": a log was cut, and ends at offset.
+ * Event "truncated": a log was truncated to offset.
  */
 #define KLOG_EVENT_TRUNCATED 2048
 
 /**
- * Kind of event, "cleaned": a log was cleaned.
+ * Event "cleaned": a log was compacted.
  */
 #define KLOG_EVENT_CLEANED 4096
 
 /**
- * Kind of event, "moved": a log was moved to another directory.
+ * Event "moved": a log was moved to another directory.
  */
 #define KLOG_EVENT_MOVED 8192
 
 /**
- * Kind of event, "task-failed": a task of klog_tick, or of the thread in the background, failed; the text begins with its
- * name.
+ * Event "task-failed": a background task failed. The text starts with the task's name.
  */
 #define KLOG_EVENT_TASK_FAILED 16384
 
@@ -543,22 +543,22 @@ inline Struct klog_init() {
 #define KLOG_ERRF_DIR_OFFLINE 4
 
 /**
- * klog_error.flags: the API was used wrongly.
+ * klog_error.flags: the caller misused the API.
  */
 #define KLOG_ERRF_CALLER_BUG 8
 
 /**
- * klog_error.flags: the message is longer than its field.
+ * klog_error.flags: message was truncated.
  */
 #define KLOG_ERRF_MESSAGE_CUT 16
 
 /**
- * klog_error.flags: the path is longer than its field.
+ * klog_error.flags: path was truncated.
  */
 #define KLOG_ERRF_PATH_CUT 32
 
 /**
- * Done.
+ * Success.
  */
 #define KLOG_OK 0
 
@@ -568,22 +568,22 @@ inline Struct klog_init() {
 #define KLOG_ERR_NULL_ARGUMENT 1
 
 /**
- * An argument is outside what the operation accepts.
+ * An argument is invalid or out of range.
  */
 #define KLOG_ERR_INVALID_ARGUMENT 2
 
 /**
- * The `struct_size` of a C struct does not fit this library.
+ * The `struct_size` of a struct is not supported by this library.
  */
 #define KLOG_ERR_STRUCT_SIZE 3
 
 /**
- * The header the caller was compiled with does not fit this library.
+ * The caller's header is incompatible with this library.
  */
 #define KLOG_ERR_ABI 4
 
 /**
- * Known, but not supported here.
+ * A Kafka feature that klog does not support.
  */
 #define KLOG_ERR_UNSUPPORTED 5
 
@@ -613,7 +613,7 @@ inline Struct klog_init() {
 #define KLOG_ERR_CLOSED 14
 
 /**
- * A second call ran at the same time on a handle that takes one at a time.
+ * Another call is using a handle that is not thread-safe, or the log is being moved or compacted.
  */
 #define KLOG_ERR_BUSY 15
 
@@ -623,12 +623,12 @@ inline Struct klog_init() {
 #define KLOG_ERR_REENTRANT 16
 
 /**
- * The manager was opened for looking only.
+ * The manager is read-only.
  */
 #define KLOG_ERR_READ_ONLY 17
 
 /**
- * The timeout passed.
+ * The timeout expired.
  */
 #define KLOG_ERR_TIMED_OUT 20
 
@@ -638,7 +638,7 @@ inline Struct klog_init() {
 #define KLOG_ERR_CANCELLED 21
 
 /**
- * Nothing to do without waiting.
+ * The call cannot complete without blocking.
  */
 #define KLOG_ERR_WOULD_BLOCK 22
 
@@ -648,7 +648,7 @@ inline Struct klog_init() {
 #define KLOG_ERR_QUEUE_FULL 23
 
 /**
- * Nothing left; not a failure.
+ * The end of the data or list was reached; not a failure.
  */
 #define KLOG_ERR_END 24
 
@@ -663,7 +663,7 @@ inline Struct klog_init() {
 #define KLOG_ERR_OFFSET_OUT_OF_RANGE 30
 
 /**
- * A checksum, size or magic byte is wrong.
+ * A batch is corrupt: its checksum, size or magic byte is invalid.
  */
 #define KLOG_ERR_CORRUPT_MESSAGE 31
 
@@ -828,7 +828,7 @@ inline Struct klog_init() {
 #define KLOG_ERR_DIR_LOCKED 63
 
 /**
- * A log directory that was named does not exist or is not one.
+ * A log directory does not exist or is not a directory.
  */
 #define KLOG_ERR_LOG_DIR_NOT_FOUND 64
 
@@ -838,7 +838,7 @@ inline Struct klog_init() {
 #define KLOG_ERR_NO_FILES 65
 
 /**
- * An index is damaged and could not be rebuilt.
+ * An index is corrupt and could not be rebuilt.
  */
 #define KLOG_ERR_CORRUPT_INDEX 66
 
@@ -858,7 +858,7 @@ inline Struct klog_init() {
 #define KLOG_ERR_CLEAN_PAUSED 71
 
 /**
- * Memory could not be reserved.
+ * Out of memory.
  */
 #define KLOG_ERR_NO_MEMORY 80
 
@@ -868,7 +868,7 @@ inline Struct klog_init() {
 #define KLOG_ERR_LIMIT 81
 
 /**
- * A defect of klog: a panic was caught.
+ * A bug in klog: a panic was caught.
  */
 #define KLOG_ERR_PANIC 90
 
@@ -878,39 +878,39 @@ inline Struct klog_init() {
 #define KLOG_ERR_POISONED 91
 
 /**
- * A defect of klog.
+ * A bug in klog: an internal invariant was violated.
  */
 #define KLOG_ERR_BUG 92
 
 /**
- * Hash over every struct's layout and every constant of this header, for klog_abi_check.
+ * Identifies the struct layouts and constants of this header, for klog_abi_check.
  */
 #define KLOG_LAYOUT_HASH 3106880494487818162
 
 /**
- * The answer of a function: KLOG_OK or a KLOG_ERR_ constant.
+ * The result of a call: KLOG_OK or a KLOG_ERR_ constant.
  */
 typedef int32_t klog_status;
 
 /**
- * What went wrong. The caller's own: set struct_size to sizeof(klog_error), give its address, read it if the call did
- * not answer KLOG_OK (else it is untouched). Holds no pointer and needs no freeing.
+ * Error details. The caller allocates the struct and sets struct_size. It is written only when a call does not return
+ * KLOG_OK. It contains no pointers and needs no cleanup.
  */
 typedef struct {
     /**
-     * In: how large the caller's struct is. At least 64, a multiple of 8.
+     * In: size of the caller's struct; a multiple of 8, at least 64.
      */
     uint32_t struct_size;
     /**
-     * The status, as the call answered it.
+     * The status that the call returned.
      */
     klog_status status;
     /**
-     * What Kafka 4.4.0 answers a client for the same failure; 0 where it has no counterpart.
+     * Kafka 4.4.0's error code for the same failure, or 0 if there is none.
      */
     int32_t kafka_code;
     /**
-     * The operating system's error number, 0 without one.
+     * The errno value, or 0.
      */
     int32_t os_errno;
     /**
@@ -942,11 +942,11 @@ typedef struct {
      */
     uint32_t path_len;
     /**
-     * 0.
+     * Reserved; must be 0.
      */
     uint32_t reserved0;
     /**
-     * 0.
+     * Reserved; must be 0.
      */
     uint64_t reserved1;
     /**
@@ -960,17 +960,17 @@ typedef struct {
 } klog_error;
 
 /**
- * A configuration. A handle: copied freely, 0 is null, of no meaning after its close.
+ * Handle of a configuration. Handles can be copied freely; id 0 is the null handle.
  */
 typedef struct {
     /**
-     * Not for the caller to interpret.
+     * Opaque.
      */
     uint64_t id;
 } klog_config;
 
 /**
- * How to open a manager. Zero is the default of every field but struct_size, dirs and dir_count.
+ * Options of klog_manager_open. Set struct_size, dirs and dir_count; the other fields default to zero.
  */
 typedef struct {
     /**
@@ -982,61 +982,62 @@ typedef struct {
      */
     uint32_t flags;
     /**
-     * The log directories, NUL-terminated paths. With dir_count 0 those of log.dirs in config.
+     * NUL-terminated paths of the log directories. If dir_count is 0, log.dirs from config is used.
      */
     const char *const *dirs;
     /**
-     * How many.
+     * Number of entries in dirs.
      */
     uint64_t dir_count;
     /**
-     * A broker config; null is all defaults. It is copied.
+     * A broker config (copied), or null for the defaults.
      */
     klog_config config;
     /**
-     * 0: the program calls klog_tick. Else a thread of the library does that, until the manager is closed.
+     * Nonzero: library threads run the background tasks until the manager is closed. 0: the caller must call
+     * klog_tick.
      */
     uint32_t background_threads;
     /**
-     * Threads that load and close logs, for each directory; 0 is num.recovery.threads.per.data.dir.
+     * Threads per directory that load and close logs. Default: num.recovery.threads.per.data.dir.
      */
     uint32_t recovery_threads;
     /**
-     * The time with KLOG_OPEN_MANUAL_CLOCK.
+     * The initial time, used with KLOG_OPEN_MANUAL_CLOCK.
      */
     int64_t now_ms;
     /**
-     * With KLOG_OPEN_HAS_BROKER_EPOCH.
+     * Used with KLOG_OPEN_HAS_BROKER_EPOCH.
      */
     int64_t broker_epoch;
     /**
-     * 0.
+     * Reserved; must be 0.
      */
     uint64_t reserved[5];
 } klog_manager_options;
 
 /**
- * Log directories that are open. A handle.
+ * Handle of a manager: a set of open log directories.
  */
 typedef struct {
     /**
-     * Not for the caller to interpret.
+     * Opaque.
      */
     uint64_t id;
 } klog_manager;
 
 /**
- * A log of a manager. A handle.
+ * Handle of a log: one partition.
  */
 typedef struct {
     /**
-     * Not for the caller to interpret.
+     * Opaque.
      */
     uint64_t id;
 } klog_log;
 
 /**
- * A manager at a glance.
+ * Statistics of a manager.
  */
 typedef struct {
     /**
@@ -1044,7 +1045,7 @@ typedef struct {
      */
     uint32_t struct_size;
     /**
-     * 0.
+     * Reserved; must be 0.
      */
     uint32_t flags;
     /**
@@ -1052,23 +1053,23 @@ typedef struct {
      */
     uint64_t logs;
     /**
-     * Segments that were recovered by the open.
+     * Segments recovered at startup.
      */
     uint64_t segments_recovered;
     /**
-     * Bytes that recovery cut off.
+     * Bytes truncated by recovery.
      */
     uint64_t bytes_truncated;
     /**
-     * Segments whose indexes were made anew.
+     * Segments whose indexes were rebuilt.
      */
     uint64_t indexes_rebuilt;
     /**
-     * Directories that work.
+     * Number of online directories.
      */
     uint32_t dirs_online;
     /**
-     * Directories that do not.
+     * Number of offline directories.
      */
     uint32_t dirs_offline;
     /**
@@ -1080,13 +1081,13 @@ typedef struct {
      */
     uint64_t pinned_bytes;
     /**
-     * 0.
+     * Reserved; must be 0.
      */
     uint64_t reserved[8];
 } klog_manager_info;
 
 /**
- * How to open a log.
+ * Options of klog_log_open.
  */
 typedef struct {
     /**
@@ -1106,7 +1107,7 @@ typedef struct {
      */
     klog_config config;
     /**
-     * The directory to make the log in; null is the one with the fewest logs.
+     * The directory in which to create the log. Default: the one with the fewest logs.
      */
     const char *dir;
     /**
@@ -1114,13 +1115,13 @@ typedef struct {
      */
     uint64_t dir_len;
     /**
-     * 0.
+     * Reserved; must be 0.
      */
     uint64_t reserved[4];
 } klog_log_options;
 
 /**
- * A log at a glance, at one moment.
+ * A consistent snapshot of a log's offsets and sizes.
  */
 typedef struct {
     /**
@@ -1128,7 +1129,7 @@ typedef struct {
      */
     uint32_t struct_size;
     /**
-     * KLOG_LOG_HAS_TOPIC_ID if topic_id counts.
+     * KLOG_LOG_HAS_TOPIC_ID if topic_id is valid.
      */
     uint32_t flags;
     /**
@@ -1148,7 +1149,7 @@ typedef struct {
      */
     int64_t log_start_offset;
     /**
-     * Readers of committed data stop here: the log end.
+     * The high watermark. It equals the log end offset unless the caller manages it.
      */
     int64_t high_watermark;
     /**
@@ -1160,15 +1161,15 @@ typedef struct {
      */
     int64_t log_end_offset;
     /**
-     * Below this everything was flushed.
+     * All records below this offset have been flushed.
      */
     int64_t recovery_point;
     /**
-     * Where the dirty part of the log begins, as far as compaction came; -1 if it never came, or another process owns it.
+     * The first offset not yet compacted; -1 if the log was never compacted or is read-only.
      */
     int64_t first_dirty_offset;
     /**
-     * How many segments.
+     * Number of segments.
      */
     uint64_t segments;
     /**
@@ -1176,17 +1177,17 @@ typedef struct {
      */
     uint64_t bytes;
     /**
-     * How many producers are known.
+     * Number of known producers.
      */
     uint64_t producers;
     /**
-     * 0.
+     * Reserved; must be 0.
      */
     uint64_t reserved[8];
 } klog_log_info;
 
 /**
- * A record found by its time.
+ * The result of a lookup by timestamp.
  */
 typedef struct {
     /**
@@ -1194,15 +1195,15 @@ typedef struct {
      */
     uint32_t struct_size;
     /**
-     * 0.
+     * Reserved; must be 0.
      */
     uint32_t flags;
     /**
-     * Its time; -1 for the ends of the log.
+     * The record's timestamp; -1 for the earliest and latest offsets.
      */
     int64_t timestamp_ms;
     /**
-     * Its offset; -1: no record qualifies.
+     * The record's offset; -1 if no record matches.
      */
     int64_t offset;
     /**
@@ -1210,7 +1211,7 @@ typedef struct {
      */
     int32_t leader_epoch;
     /**
-     * 0.
+     * Reserved; must be 0.
      */
     uint32_t reserved0;
 } klog_timestamp_offset;
@@ -1220,25 +1221,25 @@ typedef struct {
  */
 typedef struct {
     /**
-     * Its name: UTF-8, may be empty, not null unless key_len is 0.
+     * The header's name, in UTF-8. May be null only if key_len is 0.
      */
     const char *key;
     /**
-     * Bytes of its name.
+     * Length of key in bytes.
      */
     uint64_t key_len;
     /**
-     * Its value; null is a null value.
+     * The header's value; may be null.
      */
     const void *value;
     /**
-     * Bytes of its value.
+     * Length of value in bytes.
      */
     uint64_t value_len;
 } klog_header;
 
 /**
- * A record. Null key: no key. Null value: a tombstone. Length 0 behind a non-null pointer: empty.
+ * A record. A null key means no key, and a null value is a tombstone. A non-null pointer with length 0 is empty.
  */
 typedef struct {
     /**
@@ -1262,15 +1263,15 @@ typedef struct {
      */
     const klog_header *headers;
     /**
-     * How many headers.
+     * Number of headers.
      */
     uint64_t header_count;
     /**
-     * Its place in the log. Set by reads, ignored by appends.
+     * The record's offset. Set by reads, ignored by appends.
      */
     int64_t offset;
     /**
-     * Its time; counts with KLOG_RECORD_HAS_TIMESTAMP, else it must be 0 or KLOG_TIMESTAMP_NOW.
+     * The timestamp, used with KLOG_RECORD_HAS_TIMESTAMP. Otherwise it must be 0 or KLOG_TIMESTAMP_NOW.
      */
     int64_t timestamp_ms;
     /**
@@ -1286,27 +1287,27 @@ typedef struct {
      */
     uint32_t flags;
     /**
-     * 0.
+     * Reserved; must be 0.
      */
     uint32_t reserved;
 } klog_record;
 
 /**
- * Why one record of an append was refused.
+ * The error for one rejected record of an append.
  */
 typedef struct {
     /**
-     * Its index.
+     * Index of the record in the input.
      */
     int32_t record_index;
     /**
-     * Kafka's code.
+     * Kafka's error code.
      */
     int32_t kafka_code;
 } klog_record_error;
 
 /**
- * How to append. Zero is the default of every field but struct_size.
+ * Append options. Every field except struct_size defaults to zero.
  */
 typedef struct {
     /**
@@ -1318,7 +1319,7 @@ typedef struct {
      */
     uint32_t flags;
     /**
-     * 0.
+     * Reserved; must be 0.
      */
     uint32_t reserved0;
     /**
@@ -1326,27 +1327,27 @@ typedef struct {
      */
     uint32_t origin;
     /**
-     * With KLOG_APPEND_HAS_EPOCH.
+     * Used with KLOG_APPEND_HAS_EPOCH.
      */
     int32_t leader_epoch;
     /**
-     * KLOG_COMPRESSION_ constant. Ready batches keep their own.
+     * KLOG_COMPRESSION_ constant. Not used for encoded batches.
      */
     int32_t compression;
     /**
-     * Kafka's level of that codec; 0 is its default, or the topic's with KLOG_COMPRESSION_CONFIG.
+     * Compression level, as in Kafka. 0 selects the codec's default, or the topic's with KLOG_COMPRESSION_CONFIG.
      */
     int32_t compression_level;
     /**
-     * With KLOG_APPEND_HAS_PRODUCER.
+     * Used with KLOG_APPEND_HAS_PRODUCER.
      */
     int32_t base_sequence;
     /**
-     * With KLOG_APPEND_HAS_PRODUCER.
+     * Used with KLOG_APPEND_HAS_PRODUCER.
      */
     int64_t producer_id;
     /**
-     * With KLOG_APPEND_HAS_PRODUCER.
+     * Used with KLOG_APPEND_HAS_PRODUCER.
      */
     int32_t producer_epoch;
     /**
@@ -1354,25 +1355,25 @@ typedef struct {
      */
     uint32_t durability;
     /**
-     * Where to write why records were refused; may be null.
+     * Receives the errors of rejected records; may be null.
      */
     klog_record_error *record_errors;
     /**
-     * Room in record_errors.
+     * Capacity of record_errors.
      */
     uint64_t record_errors_cap;
     /**
-     * With KLOG_APPEND_IF_LOG_END.
+     * Used with KLOG_APPEND_IF_LOG_END.
      */
     int64_t expected_log_end;
     /**
-     * 0.
+     * Reserved; must be 0.
      */
     uint64_t reserved[5];
 } klog_append_options;
 
 /**
- * What an append did.
+ * The result of an append.
  */
 typedef struct {
     /**
@@ -1380,7 +1381,7 @@ typedef struct {
      */
     uint32_t struct_size;
     /**
-     * 0.
+     * Reserved; must be 0.
      */
     uint32_t flags;
     /**
@@ -1396,7 +1397,7 @@ typedef struct {
      */
     int64_t log_start_offset;
     /**
-     * The time of the append if the topic's timestamps are that, else -1.
+     * The append time if the topic uses LogAppendTime, otherwise -1.
      */
     int64_t log_append_time_ms;
     /**
@@ -1408,29 +1409,29 @@ typedef struct {
      */
     uint64_t bytes_appended;
     /**
-     * How many records.
+     * Number of records.
      */
     uint32_t records;
     /**
-     * How many entries of record_errors were written.
+     * Number of entries written to record_errors.
      */
     uint32_t record_error_count;
     /**
-     * 1: the high watermark rose with the append; 0: it stayed.
+     * 1 if the append advanced the high watermark, otherwise 0.
      */
     int32_t hw_change;
     /**
-     * 0.
+     * Reserved; must be 0.
      */
     uint32_t reserved0;
     /**
-     * 0.
+     * Reserved; must be 0.
      */
     uint64_t reserved[4];
 } klog_append_result;
 
 /**
- * One append of klog_append_many: log, records and count go in, the rest comes out.
+ * One append of klog_append_many. log, records and count are inputs; the other fields are outputs.
  */
 typedef struct {
     /**
@@ -1442,7 +1443,7 @@ typedef struct {
      */
     const klog_record *records;
     /**
-     * How many records.
+     * Number of records.
      */
     uint64_t count;
     /**
@@ -1454,25 +1455,25 @@ typedef struct {
      */
     int64_t last_offset;
     /**
-     * Out: the time of the append if the topic's timestamps are that, else -1.
+     * Out: the append time if the topic uses LogAppendTime, otherwise -1.
      */
     int64_t log_append_time_ms;
     /**
-     * Out: KLOG_OK, or why this one was not appended.
+     * Out: the status of this append.
      */
     klog_status status;
     /**
-     * Out: Kafka's code for that, 0 for none.
+     * Out: Kafka's error code, or 0.
      */
     int32_t kafka_code;
     /**
-     * 0.
+     * Reserved; must be 0.
      */
     uint64_t reserved;
 } klog_append_item;
 
 /**
- * One append of klog_append_many_packed: log, packed and len go in, the rest comes out.
+ * One append of klog_append_many_packed. log, packed and len are inputs; the other fields are outputs.
  */
 typedef struct {
     /**
@@ -1484,7 +1485,7 @@ typedef struct {
      */
     const void *packed;
     /**
-     * Its bytes.
+     * Length of packed in bytes.
      */
     uint64_t len;
     /**
@@ -1496,25 +1497,25 @@ typedef struct {
      */
     int64_t last_offset;
     /**
-     * Out: the time of the append if the topic's timestamps are that, else -1.
+     * Out: the append time if the topic uses LogAppendTime, otherwise -1.
      */
     int64_t log_append_time_ms;
     /**
-     * Out: KLOG_OK, or why this one was not appended.
+     * Out: the status of this append.
      */
     klog_status status;
     /**
-     * Out: Kafka's code for that, 0 for none.
+     * Out: Kafka's error code, or 0.
      */
     int32_t kafka_code;
     /**
-     * 0.
+     * Reserved; must be 0.
      */
     uint64_t reserved;
 } klog_packed_item;
 
 /**
- * How an appender works. Zero is the default of every field but struct_size.
+ * Appender options. Every field except struct_size defaults to zero.
  */
 typedef struct {
     /**
@@ -1522,54 +1523,54 @@ typedef struct {
      */
     uint32_t struct_size;
     /**
-     * 0.
+     * Reserved; must be 0.
      */
     uint32_t flags;
     /**
-     * How its batches are appended; null is the defaults. It is copied. Without KLOG_APPEND_IF_LOG_END and record_errors, of
-     * origin KLOG_ORIGIN_CLIENT.
+     * Options for each batch (copied), or null for the defaults. The origin must be KLOG_ORIGIN_CLIENT;
+     * KLOG_APPEND_IF_LOG_END and record_errors are not allowed.
      */
     const klog_append_options *append;
     /**
-     * A batch is closed when it holds so many bytes, uncompressed; 0 is 65536. max.message.bytes of the topic bounds it too.
+     * Uncompressed size at which a batch is closed, also limited by max.message.bytes. Default: 65536.
      */
     uint64_t batch_bytes;
     /**
-     * Adds wait when so many bytes are not appended yet; 0 is 16777216.
+     * Number of pending bytes at which klog_appender_add blocks. Default: 16777216.
      */
     uint64_t queue_bytes;
     /**
-     * How long a batch that is not full waits for more records; 0 is not at all.
+     * Time that a partial batch waits for more records. Default: no delay.
      */
     int64_t linger_us;
     /**
-     * 0.
+     * Reserved; must be 0.
      */
     uint64_t reserved[6];
 } klog_appender_options;
 
 /**
- * An accumulator of small appends to one log. A handle.
+ * Handle of an appender, which batches small appends to one log.
  */
 typedef struct {
     /**
-     * Not for the caller to interpret.
+     * Opaque.
      */
     uint64_t id;
 } klog_appender;
 
 /**
- * A token that ends long calls (klog_cancel_create). A handle.
+ * Handle of a cancellation token (klog_cancel_create).
  */
 typedef struct {
     /**
-     * Not for the caller to interpret.
+     * Opaque.
      */
     uint64_t id;
 } klog_cancel;
 
 /**
- * How to read. Zero is the default of every field but struct_size.
+ * Read options. Every field except struct_size defaults to zero.
  */
 typedef struct {
     /**
@@ -1581,7 +1582,7 @@ typedef struct {
      */
     uint32_t flags;
     /**
-     * 0.
+     * Reserved; must be 0.
      */
     uint32_t reserved0;
     /**
@@ -1589,37 +1590,37 @@ typedef struct {
      */
     uint32_t isolation;
     /**
-     * At most so many bytes; 0 is what the buffer holds, and for a cursor how much it reads at a time (16 KiB first, then more and more up to 256 KiB).
+     * Maximum bytes per read. Default: the buffer size; a cursor starts at 16 KiB and grows to 256 KiB.
      */
     uint64_t max_bytes;
     /**
-     * At most so many records a call of a cursor; 0 is no limit.
+     * Maximum records per cursor call. Default: no limit.
      */
     uint32_t max_records;
     /**
-     * With KLOG_READ_HAS_EPOCH: the log's latest epoch, as the reader knows it; else 0.
+     * The reader's current leader epoch, used with KLOG_READ_HAS_EPOCH. Otherwise 0.
      */
     int32_t leader_epoch;
     /**
-     * With timeout_ms: wait until so many bytes can be read; 0 is one.
+     * With timeout_ms: the number of bytes to wait for. Default: 1.
      */
     uint64_t min_bytes;
     /**
-     * How long to wait if there is less: 0 not at all, -1 without limit.
+     * Time to wait for min_bytes: 0 does not wait, -1 waits indefinitely.
      */
     int64_t timeout_ms;
     /**
-     * What ends the waiting, and the call; null is nothing.
+     * Cancellation token; may be null.
      */
     klog_cancel cancel;
     /**
-     * 0.
+     * Reserved; must be 0.
      */
     uint64_t reserved[6];
 } klog_read_options;
 
 /**
- * What a read gave.
+ * The result of a read.
  */
 typedef struct {
     /**
@@ -1635,23 +1636,23 @@ typedef struct {
      */
     uint64_t bytes;
     /**
-     * With KLOG_ERR_BUFFER_TOO_SMALL: the bytes that the buffer must hold.
+     * With KLOG_ERR_BUFFER_TOO_SMALL: the required buffer size.
      */
     uint64_t bytes_needed;
     /**
-     * How many records (cursor).
+     * Number of records (cursor).
      */
     uint32_t records;
     /**
-     * How many batches (klog_read).
+     * Number of batches (klog_read).
      */
     uint32_t batches;
     /**
-     * First offset of what was given; may be below the one asked for (klog_read).
+     * The first offset returned. For klog_read it may be below the requested offset.
      */
     int64_t first_offset;
     /**
-     * Where the next read goes on.
+     * The offset at which to continue reading.
      */
     int64_t next_offset;
     /**
@@ -1671,53 +1672,53 @@ typedef struct {
      */
     int64_t log_end_offset;
     /**
-     * 0.
+     * With KLOG_ISOLATION_TXN_COMMITTED: the number of aborted transactions that klog_aborted_txns lists (klog_read).
      */
     uint32_t aborted_txns;
     /**
-     * 0.
+     * Reserved; must be 0.
      */
     uint32_t reserved0;
     /**
-     * Base offset of the segment that the first byte lies in, -1 without bytes (klog_read).
+     * Base offset of the segment that was read, or -1 if no data was returned (klog_read).
      */
     int64_t segment_base_offset;
     /**
-     * Where the first byte lies in it (klog_read).
+     * Byte position of the data in that segment (klog_read).
      */
     uint64_t position;
     /**
-     * -1.
+     * With KLOG_ISOLATION_TXN_COMMITTED: the upto argument for klog_aborted_txns (klog_read). Otherwise -1.
      */
     int64_t aborted_upto;
     /**
-     * 0.
+     * Reserved; must be 0.
      */
     uint64_t reserved[3];
 } klog_read_result;
 
 /**
- * A place in a log from which records are read. A handle.
+ * Handle of a cursor: a read position in a log.
  */
 typedef struct {
     /**
-     * Not for the caller to interpret.
+     * Opaque.
      */
     uint64_t id;
 } klog_cursor;
 
 /**
- * Stored batches that stay as they are. A handle.
+ * Handle of a view: zero-copy access to stored batches.
  */
 typedef struct {
     /**
-     * Not for the caller to interpret.
+     * Opaque.
      */
     uint64_t id;
 } klog_view;
 
 /**
- * What a view holds: the same bytes as memory and as a region of a file.
+ * The data of a view, both as memory and as a file region.
  */
 typedef struct {
     /**
@@ -1729,23 +1730,24 @@ typedef struct {
      */
     uint32_t flags;
     /**
-     * The batches, for reading, until klog_view_close. Null if there are none.
+     * The batches: read-only, valid until klog_view_close. Null if there are none.
      */
     const void *data;
     /**
-     * How many bytes.
+     * Length of data in bytes.
      */
     uint64_t len;
     /**
-     * First offset of the first batch; may be below the one asked for. That one if there is no whole batch.
+     * Base offset of the first batch, which may be below the requested offset. The requested offset if there is no
+     * complete batch.
      */
     int64_t first_offset;
     /**
-     * Where the next read goes on.
+     * The offset at which to continue reading.
      */
     int64_t next_offset;
     /**
-     * Base offset of the segment that the bytes lie in, -1 if there was nothing to read.
+     * Base offset of the segment, or -1 if there was nothing to read.
      */
     int64_t segment_base_offset;
     /**
@@ -1753,15 +1755,15 @@ typedef struct {
      */
     uint64_t position;
     /**
-     * The segment file, open for reading at least; -1 without bytes. The view's: not to be closed, nor written.
+     * Descriptor of the segment file, or -1 if the view is empty. The view owns it: do not close it or write to it.
      */
     int32_t fd;
     /**
-     * 0.
+     * Reserved; must be 0.
      */
     uint32_t reserved0;
     /**
-     * 0.
+     * Reserved; must be 0.
      */
     uint64_t reserved[3];
 } klog_view_info;
@@ -1775,12 +1777,11 @@ typedef struct {
      */
     uint32_t struct_size;
     /**
-     * The epoch that the answer is for: the one asked for, or the highest below it that the log has; -1 if the log cannot
-     * know the epoch.
+     * The log's highest epoch at or below the requested one; -1 if the epoch is unknown.
      */
     int32_t leader_epoch;
     /**
-     * The offset behind its last record; -1 if the log cannot know the epoch.
+     * The offset after that epoch's last record; -1 if the epoch is unknown.
      */
     int64_t end_offset;
 } klog_epoch_offset;
@@ -1790,7 +1791,7 @@ typedef struct {
  */
 typedef struct {
     /**
-     * Whose it was.
+     * The producer id.
      */
     int64_t producer_id;
     /**
@@ -1808,7 +1809,7 @@ typedef struct {
 } klog_aborted_txn;
 
 /**
- * What retention took.
+ * The result of a retention pass.
  */
 typedef struct {
     /**
@@ -1816,29 +1817,29 @@ typedef struct {
      */
     uint32_t struct_size;
     /**
-     * 0.
+     * Reserved; must be 0.
      */
     uint32_t flags;
     /**
-     * Segments that are gone, or would be.
+     * Segments deleted (in a dry run: that would be deleted).
      */
     uint64_t segments_deleted;
     /**
-     * Bytes of their records.
+     * Their size in bytes.
      */
     uint64_t bytes_deleted;
     /**
-     * Where the log starts now, or would; -1 for a pass over all logs.
+     * The resulting log start offset; -1 for a pass over all logs.
      */
     int64_t log_start_offset;
     /**
-     * 0.
+     * Reserved; must be 0.
      */
     uint64_t reserved[4];
 } klog_retain_result;
 
 /**
- * What a tick did.
+ * The result of klog_tick.
  */
 typedef struct {
     /**
@@ -1846,21 +1847,21 @@ typedef struct {
      */
     uint32_t struct_size;
     /**
-     * How many tasks were run.
+     * Number of tasks run.
      */
     uint32_t tasks_run;
     /**
-     * When the next one is due, in ms since 1970.
+     * When the next task is due, in ms since 1970.
      */
     int64_t next_due_ms;
     /**
-     * 0.
+     * Reserved; must be 0.
      */
     uint64_t reserved[2];
 } klog_tick_result;
 
 /**
- * How logs are cleaned. All zero is as the configuration says.
+ * Compaction options. Fields left at zero use the configuration.
  */
 typedef struct {
     /**
@@ -1872,45 +1873,45 @@ typedef struct {
      */
     uint32_t flags;
     /**
-     * Without a log: only those of which a larger share is dirty; 0 is each log's min.cleanable.dirty.ratio.
+     * When no log is given: compact only logs above this dirty ratio. Default: each log's min.cleanable.dirty.ratio.
      */
     double min_dirty_ratio;
     /**
-     * Memory of the map from key to offset, 24 bytes a slot; 0 is log.cleaner.dedupe.buffer.size / log.cleaner.threads.
+     * Size of the offset map, at 24 bytes per slot. Default: log.cleaner.dedupe.buffer.size / log.cleaner.threads.
      */
     uint64_t map_bytes;
     /**
-     * Bytes a second that are read and written at most; 0 is log.cleaner.io.max.bytes.per.second.
+     * Limit on read and write throughput. Default: log.cleaner.io.max.bytes.per.second.
      */
     uint64_t io_bytes_per_second;
     /**
-     * Without a log: passes at most; 0 is as many as there is something to clean.
+     * When no log is given: the maximum number of passes. Default: no limit.
      */
     uint32_t max_logs;
     /**
-     * 0.
+     * Reserved; must be 0.
      */
     uint32_t reserved0;
     /**
-     * How long this may take, in ms; 0 is as long as it takes.
+     * Time limit in ms. Default: no limit.
      */
     int64_t timeout_ms;
     /**
-     * Ends the call when it is fired; may be null.
+     * Cancellation token; may be null.
      */
     klog_cancel cancel;
     /**
-     * Where the dirty part of the log begins, with KLOG_CLEAN_HAS_FIRST_DIRTY; else where its checkpoint says.
+     * Start of the dirty section, used with KLOG_CLEAN_HAS_FIRST_DIRTY. Default: the cleaner checkpoint.
      */
     int64_t first_dirty_offset;
     /**
-     * 0.
+     * Reserved; must be 0.
      */
     uint64_t reserved[3];
 } klog_clean_options;
 
 /**
- * What cleaning did, or would do: the sums over all passes.
+ * The result of compaction, summed over all passes.
  */
 typedef struct {
     /**
@@ -1918,35 +1919,35 @@ typedef struct {
      */
     uint32_t struct_size;
     /**
-     * 0.
+     * Reserved; must be 0.
      */
     uint32_t flags;
     /**
-     * Passes that were made.
+     * Number of passes.
      */
     uint64_t logs_cleaned;
     /**
-     * Bytes of all batches that were looked at.
+     * Bytes read.
      */
     uint64_t bytes_read;
     /**
-     * Bytes of the batches in their place.
+     * Bytes written to the new segments.
      */
     uint64_t bytes_written;
     /**
-     * Records that were looked at.
+     * Records read.
      */
     uint64_t records_read;
     /**
-     * Records that stay.
+     * Records retained.
      */
     uint64_t records_kept;
     /**
-     * Records whose key has a later one.
+     * Records superseded by a later record with the same key.
      */
     uint64_t dropped_superseded;
     /**
-     * Tombstones past their time.
+     * Expired tombstones.
      */
     uint64_t dropped_tombstones;
     /**
@@ -1958,37 +1959,37 @@ typedef struct {
      */
     uint64_t dropped_aborted;
     /**
-     * Markers of transactions of which nothing is left.
+     * Markers of transactions with no remaining records.
      */
     uint64_t dropped_markers;
     /**
-     * Slots of the largest map from key to offset.
+     * Capacity of the largest offset map.
      */
     uint64_t map_slots;
     /**
-     * Slots that were taken in it.
+     * Slots used in that map.
      */
     uint64_t map_slots_used;
     /**
-     * How long it took.
+     * Elapsed time.
      */
     uint64_t elapsed_ms;
     /**
-     * How much of that it was held up so that it kept below a rate.
+     * Time spent throttled.
      */
     uint64_t throttled_ms;
     /**
-     * Where the dirty part of the log begins now; -1 without a log, or if there was nothing to clean.
+     * The new first dirty offset; -1 if no log was given or there was nothing to compact.
      */
     int64_t first_dirty_offset;
     /**
-     * 0.
+     * Reserved; must be 0.
      */
     uint64_t reserved[4];
 } klog_clean_result;
 
 /**
- * How far a pass of the cleaner is.
+ * The progress of a cleaner pass.
  */
 typedef struct {
     /**
@@ -1996,7 +1997,7 @@ typedef struct {
      */
     uint32_t struct_size;
     /**
-     * 0.
+     * Reserved; must be 0.
      */
     uint32_t flags;
     /**
@@ -2004,7 +2005,7 @@ typedef struct {
      */
     uint32_t phase;
     /**
-     * 0.
+     * Reserved; must be 0.
      */
     uint32_t reserved0;
     /**
@@ -2016,11 +2017,11 @@ typedef struct {
      */
     uint64_t bytes_total;
     /**
-     * Where the dirty part began; -1 if no pass runs.
+     * Start of the dirty section; -1 if no pass is running.
      */
     int64_t first_dirty_offset;
     /**
-     * Up to where the log is cleaned; -1 if no pass runs.
+     * End of the range being compacted; -1 if no pass is running.
      */
     int64_t end_offset;
     /**
@@ -2028,13 +2029,13 @@ typedef struct {
      */
     int64_t started_ms;
     /**
-     * 0.
+     * Reserved; must be 0.
      */
     uint64_t reserved[3];
 } klog_clean_progress;
 
 /**
- * What to wait for. Zero is the default of every field but struct_size.
+ * Wait options. Every field except struct_size defaults to zero.
  */
 typedef struct {
     /**
@@ -2042,37 +2043,37 @@ typedef struct {
      */
     uint32_t struct_size;
     /**
-     * KLOG_WAIT_ constant: which end of the log.
+     * KLOG_WAIT_ constant: the log offset to watch.
      */
     uint32_t kind;
     /**
-     * The end has to lie above this offset: the record at it is there then.
+     * Wait until the watched offset is greater than this.
      */
     int64_t offset;
     /**
-     * Bytes of stored batches that have to lie between the offset and the end; 0 is any.
+     * Also wait until this many stored bytes follow offset. Default: no minimum.
      */
     uint64_t min_bytes;
     /**
-     * How long to wait: 0 not at all, -1 without limit.
+     * Time to wait: 0 does not wait, -1 waits indefinitely.
      */
     int64_t timeout_ms;
     /**
-     * What ends the waiting; null is nothing.
+     * Cancellation token; may be null.
      */
     klog_cancel cancel;
     /**
-     * 0.
+     * Reserved; must be 0.
      */
     uint64_t reserved[2];
 } klog_wait_options;
 
 /**
- * Logs that are waited for together. A handle.
+ * Handle of a waiter, which waits for many logs at once.
  */
 typedef struct {
     /**
-     * Not for the caller to interpret.
+     * Opaque.
      */
     uint64_t id;
 } klog_waiter;
@@ -2086,11 +2087,11 @@ typedef struct {
      */
     klog_log log;
     /**
-     * What was given with it.
+     * The value passed to klog_waiter_arm.
      */
     uint64_t user_data;
     /**
-     * Where the end is that was waited for; -1 unless status is KLOG_OK.
+     * Current value of the watched offset; -1 unless status is KLOG_OK.
      */
     int64_t offset;
     /**
@@ -2098,13 +2099,13 @@ typedef struct {
      */
     uint32_t kind;
     /**
-     * KLOG_OK, or why the wait ended without it.
+     * KLOG_OK, or the error that ended the wait.
      */
     klog_status status;
 } klog_ready;
 
 /**
- * A metric, as klog_metric_describe tells of it. Its texts are static.
+ * The description of a metric. Its strings are static.
  */
 typedef struct {
     /**
@@ -2116,7 +2117,7 @@ typedef struct {
      */
     uint32_t type;
     /**
-     * Kafka's name: that of the MBean, without its tags.
+     * Kafka's MBean name, without tags.
      */
     const char *name;
     /**
@@ -2124,13 +2125,13 @@ typedef struct {
      */
     const char *unit;
     /**
-     * What it says, in a sentence.
+     * A one-sentence description.
      */
     const char *help;
 } klog_metric;
 
 /**
- * How far the opening of a log directory is.
+ * The progress of loading a log directory.
  */
 typedef struct {
     /**
@@ -2138,41 +2139,41 @@ typedef struct {
      */
     uint32_t struct_size;
     /**
-     * 0.
+     * Reserved; must be 0.
      */
     uint32_t flags;
     /**
-     * Logs that were found in it; 0 until it was looked at.
+     * Logs found; 0 until the directory has been listed.
      */
     uint64_t logs_total;
     /**
-     * Those that are not loaded yet.
+     * Logs not loaded yet.
      */
     uint64_t logs_left;
     /**
-     * Segments to be read again of the logs that are being loaded.
+     * Segments left to recover in the logs being loaded.
      */
     uint64_t segments_left;
     /**
-     * Bytes to be read again of all logs that were looked at so far. It rises, until no log is left.
+     * Bytes to recover in the logs examined so far. It grows until all logs have been examined.
      */
     uint64_t bytes_total;
     /**
-     * Those that were read.
+     * Bytes recovered.
      */
     uint64_t bytes_done;
     /**
-     * 0.
+     * Reserved; must be 0.
      */
     uint64_t reserved[4];
 } klog_open_progress;
 
 /**
- * A stream of what happens in a manager. A handle.
+ * Handle of a manager's event stream.
  */
 typedef struct {
     /**
-     * Not for the caller to interpret.
+     * Opaque.
      */
     uint64_t id;
 } klog_events;
@@ -2182,31 +2183,32 @@ extern "C" {
 #endif // __cplusplus
 
 /**
- * The version of the library that is loaded: (MAJOR << 16) | (MINOR << 8) | PATCH.
+ * Returns the version of the loaded library: (MAJOR << 16) | (MINOR << 8) | PATCH.
  *
- * Thread class T3, cost class C0.
+ * Thread class T3 (async-signal-safe), cost class C0 (lock-free).
  */
 uint32_t klog_version_number(void);
 
 /**
- * The version of the library that is loaded, as text. Static.
+ * Returns the version of the loaded library as a static string.
  *
- * Thread class T3, cost class C0.
+ * Thread class T3 (async-signal-safe), cost class C0 (lock-free).
  */
 const char *klog_version_string(void);
 
 /**
- * What is built in: KLOG_FEATURE_ bits.
+ * Returns the KLOG_FEATURE_ bits of this build.
  *
- * Thread class T3, cost class C0.
+ * Thread class T3 (async-signal-safe), cost class C0 (lock-free).
  */
 uint64_t klog_features(void);
 
 /**
- * Whether the header that the caller was compiled with fits this library: call
- * `klog_abi_check(KLOG_ABI, KLOG_LAYOUT_HASH, &err)` first. KLOG_ERR_ABI if not.
+ * Checks that the library supports the caller's header: call `klog_abi_check(KLOG_ABI, KLOG_LAYOUT_HASH, &err)` first.
+ * The library accepts its own header and that of every earlier release with the same KLOG_ABI. Any other returns
+ * KLOG_ERR_ABI.
  *
- * Thread class T0, cost class C0. err is nullable.
+ * Thread class T0 (thread-safe), cost class C0 (lock-free). err is nullable.
  */
 KLOG_NODISCARD
 klog_status klog_abi_check(uint32_t abi,
@@ -2214,24 +2216,25 @@ klog_status klog_abi_check(uint32_t abi,
                            klog_error *err);
 
 /**
- * The name of a status, "KLOG_ERR_STALE_HANDLE"; "KLOG_ERR_?" for a number that is none. Static.
+ * Returns the static name of a status, such as "KLOG_ERR_STALE_HANDLE", or "KLOG_ERR_?" if it is unknown.
  *
- * Thread class T3, cost class C0.
+ * Thread class T3 (async-signal-safe), cost class C0 (lock-free).
  */
 const char *klog_status_name(klog_status status);
 
 /**
- * The name of an error code of Kafka's protocol, "OFFSET_OUT_OF_RANGE"; "UNKNOWN_SERVER_ERROR" for an unknown one.
- * Static.
+ * Returns the static name of a Kafka error code, such as "OFFSET_OUT_OF_RANGE", or "UNKNOWN_SERVER_ERROR" if it is
+ * unknown.
  *
- * Thread class T3, cost class C0.
+ * Thread class T3 (async-signal-safe), cost class C0 (lock-free).
  */
 const char *klog_kafka_error_name(int32_t kafka_code);
 
 /**
- * Makes an empty configuration: KLOG_CONFIG_BROKER for klog_manager_open, KLOG_CONFIG_TOPIC for klog_log_open.
+ * Creates an empty configuration: KLOG_CONFIG_BROKER for klog_manager_open, KLOG_CONFIG_TOPIC for klog_log_open.
  *
- * Thread class T2, cost class C1. out is required, null on failure; err is nullable.
+ * Thread class T2 (thread-safe, serialized), cost class C1 (no I/O). out is required, null on failure; err is
+ * nullable.
  */
 KLOG_NODISCARD
 klog_status klog_config_create(uint32_t kind,
@@ -2239,10 +2242,10 @@ klog_status klog_config_create(uint32_t kind,
                                klog_error *err);
 
 /**
- * Sets a key. A bad value is KLOG_ERR_INVALID_CONFIG and an unknown key KLOG_ERR_UNKNOWN_CONFIG, which names the nearest
- * known one; both change nothing. Lengths may be KLOG_NTS.
+ * Sets a key. Returns KLOG_ERR_INVALID_CONFIG for an invalid value, or KLOG_ERR_UNKNOWN_CONFIG with the closest known
+ * key; the configuration is then unchanged. Lengths may be KLOG_NTS.
  *
- * Thread class T1, cost class C1. key and value are required; err is nullable.
+ * Thread class T1 (one thread at a time), cost class C1 (no I/O). key and value are required; err is nullable.
  */
 KLOG_NODISCARD
 klog_status klog_config_set(klog_config config,
@@ -2253,10 +2256,11 @@ klog_status klog_config_set(klog_config config,
                             klog_error *err);
 
 /**
- * Sets a key for one topic, in a broker config. A null key of length 0 gives the topic an empty set of overrides: it is
- * managed then, with the defaults.
+ * Sets a topic override in a broker config. A null key of length 0 gives the topic an empty set of overrides, so that
+ * it is managed with the defaults.
  *
- * Thread class T1, cost class C1. topic is required, key and value unless key_len is 0; err is nullable.
+ * Thread class T1 (one thread at a time), cost class C1 (no I/O). topic is required, key and value unless key_len is
+ * 0; err is nullable.
  */
 KLOG_NODISCARD
 klog_status klog_config_set_topic(klog_config config,
@@ -2269,11 +2273,12 @@ klog_status klog_config_set_topic(klog_config config,
                                   klog_error *err);
 
 /**
- * Takes in a text in the syntax of server.properties, read as Kafka reads it (ISO-8859-1 with \uXXXX), also with
- * topic.NAME.KEY lines. A bad value is an error with its line in err->record_index, and changes nothing; an unknown key
- * is a line of klog_manager_report when the config is used.
+ * Parses text in the server.properties format (ISO-8859-1 with \uXXXX escapes). topic.NAME.KEY lines set topic
+ * overrides. An invalid value changes nothing and returns an error with the line in err->record_index. Unknown keys
+ * are listed by klog_manager_report when the config is used.
  *
- * Thread class T1, cost class C1. properties is required unless len is 0; err is nullable.
+ * Thread class T1 (one thread at a time), cost class C1 (no I/O). properties is required unless len is 0; err is
+ * nullable.
  */
 KLOG_NODISCARD
 klog_status klog_config_load(klog_config config,
@@ -2282,10 +2287,11 @@ klog_status klog_config_load(klog_config config,
                              klog_error *err);
 
 /**
- * The value of a key as it is in effect: set, or the default; empty if it has none. With its NUL it needs *needed bytes;
- * KLOG_ERR_BUFFER_TOO_SMALL if cap is below that.
+ * Returns a key's value or default, or an empty string if it has neither. *needed is the size including the NUL; a
+ * smaller cap returns KLOG_ERR_BUFFER_TOO_SMALL.
  *
- * Thread class T1, cost class C1. key is required; buf may be null with cap 0; needed and err are nullable.
+ * Thread class T1 (one thread at a time), cost class C1 (no I/O). key is required; buf may be null with cap 0; needed
+ * and err are nullable.
  */
 KLOG_NODISCARD
 klog_status klog_config_get(klog_config config,
@@ -2297,10 +2303,10 @@ klog_status klog_config_get(klog_config config,
                             klog_error *err);
 
 /**
- * What is known of key number index, as lines with a name each: `key: `, `scope: `, `type: `, `default: `, where there is one
- * `range: `, `dynamic: `, what else is to be said, and `doc: `. KLOG_ERR_END behind the last.
+ * Describes the key at index in labelled lines: `key: `, `scope: `, `type: `, `default: `, `range: ` (if any),
+ * `dynamic: `, further attributes, and `doc: `. Returns KLOG_ERR_END after the last key.
  *
- * Thread class T0, cost class C1. buf may be null with cap 0; needed and err are nullable.
+ * Thread class T0 (thread-safe), cost class C1 (no I/O). buf may be null with cap 0; needed and err are nullable.
  */
 KLOG_NODISCARD
 klog_status klog_config_describe(uint32_t index,
@@ -2310,21 +2316,22 @@ klog_status klog_config_describe(uint32_t index,
                                  klog_error *err);
 
 /**
- * Ends a configuration. What was opened with it has a copy.
+ * Closes a configuration. Managers and logs opened with it keep their own copy.
  *
- * Thread class T2, cost class C1.
+ * Thread class T2 (thread-safe, serialized), cost class C1 (no I/O).
  */
 klog_status klog_config_close(klog_config config);
 
 /**
- * Opens log directories: locks them, and loads and recovers every log in them. A directory or log that cannot be opened
- * is reported (klog_manager_report) and left as it is; the others are served. Fails if no directory can be used
- * (KLOG_ERR_LOG_DIR_NOT_FOUND, KLOG_ERR_KAFKA_STORAGE_ERROR), or if one is owned by another manager, broker or process
- * (KLOG_ERR_DIR_LOCKED); then nothing is open and nothing was changed. With KLOG_OPEN_READ_ONLY nothing is locked or changed
- * in any case: what follows of a load is seen by this manager alone. klog_manager_open_progress tells another thread how far
- * it is.
+ * Locks the log directories, then loads and recovers their logs. A directory or log that fails to load is left
+ * unchanged and listed by klog_manager_report; the others are served. With KLOG_OPEN_READ_ONLY nothing is locked or
+ * written. Another thread can watch with klog_manager_open_progress.
  *
- * Thread class T2, cost class C3. opts and out are required; out is null on failure; err is nullable.
+ * Fails, and changes nothing, if no directory is usable (KLOG_ERR_LOG_DIR_NOT_FOUND, KLOG_ERR_KAFKA_STORAGE_ERROR) or
+ * if another manager or a broker has locked one (KLOG_ERR_DIR_LOCKED).
+ *
+ * Thread class T2 (thread-safe, serialized), cost class C3 (may block on disk I/O). opts and out are required; out is
+ * null on failure; err is nullable.
  */
 KLOG_NODISCARD
 klog_status klog_manager_open(const klog_manager_options *opts,
@@ -2332,15 +2339,16 @@ klog_status klog_manager_open(const klog_manager_options *opts,
                               klog_error *err);
 
 /**
- * Takes in what the owner of the directories did since the last look, with KLOG_OPEN_READ_ONLY: what it appended, rolled,
- * cleaned, cut, deleted and created. With a log of id 0 in all logs, else in that one. Nothing else does, but for a read that
- * finds its segment gone: it looks at that log and starts over. It costs as much as there is new, so it may be called again
- * and again. A batch that is not written to its end is not seen yet. Handles stay good; those of a log that was deleted
- * answer KLOG_ERR_UNKNOWN_TOPIC_OR_PARTITION from now on, also if another one has its name. Cursors go on from where they
- * are. The first failure is answered, the other logs are looked at all the same. On a manager that owns its directories:
- * KLOG_OK, and nothing happens.
+ * Refreshes a read-only manager with the changes that the owning process has made since the last refresh, for one log
+ * or, with a null log (id 0), for all. The cost is proportional to the changes. A partly written batch is not yet
+ * visible. The only automatic refresh is by a read whose segment has been deleted.
  *
- * Thread class T0, cost class C2; C3 if a log was cut and must be loaded anew. err is nullable.
+ * Handles stay valid and cursors keep their position. Handles of a deleted log return
+ * KLOG_ERR_UNKNOWN_TOPIC_OR_PARTITION, even if it was re-created. If one log fails, the others are still refreshed and
+ * the first error is returned. On a writable manager the call does nothing.
+ *
+ * Thread class T0 (thread-safe), cost class C2 (page cache I/O); C3 (may block on disk I/O) if a truncated log must be
+ * reloaded. err is nullable.
  */
 KLOG_NODISCARD
 klog_status klog_manager_refresh(klog_manager manager,
@@ -2348,9 +2356,9 @@ klog_status klog_manager_refresh(klog_manager manager,
                                  klog_error *err);
 
 /**
- * Counts of a manager, and what its open did.
+ * Returns a manager's statistics, including the work done by recovery.
  *
- * Thread class T0, cost class C1. out is required; err is nullable.
+ * Thread class T0 (thread-safe), cost class C1 (no I/O). out is required; err is nullable.
  */
 KLOG_NODISCARD
 klog_status klog_manager_get_info(klog_manager manager,
@@ -2358,10 +2366,10 @@ klog_status klog_manager_get_info(klog_manager manager,
                                   klog_error *err);
 
 /**
- * What the open found and did, a finding a line: kind TAB directory TAB topic-partition or "-" TAB status or "-" TAB text
- * LF. Kinds: recovered, repaired, ignored, config, failed. Tab, LF and backslash inside a field are \t, \n, \\.
+ * Returns the load report, one finding per line: kind TAB directory TAB topic-partition or "-" TAB status or "-" TAB
+ * text LF. Kinds: recovered, repaired, ignored, config, failed. Tab, LF and backslash are escaped as \t, \n, \\.
  *
- * Thread class T0, cost class C1. buf may be null with cap 0; needed and err are nullable.
+ * Thread class T0 (thread-safe), cost class C1 (no I/O). buf may be null with cap 0; needed and err are nullable.
  */
 KLOG_NODISCARD
 klog_status klog_manager_report(klog_manager manager,
@@ -2371,10 +2379,10 @@ klog_status klog_manager_report(klog_manager manager,
                                 klog_error *err);
 
 /**
- * Every log, sorted: topic-partition TAB directory TAB topic id or "-" TAB flags LF. Flags: "-", or "unmanaged" for a
- * topic that was given no configuration, or "failed" for a log that could not be opened.
+ * Lists all logs, sorted: topic-partition TAB directory TAB topic id or "-" TAB flags LF. flags is "-", "unmanaged"
+ * (the topic has no configuration) or "failed" (the log failed to load).
  *
- * Thread class T0, cost class C1. buf may be null with cap 0; needed and err are nullable.
+ * Thread class T0 (thread-safe), cost class C1 (no I/O). buf may be null with cap 0; needed and err are nullable.
  */
 KLOG_NODISCARD
 klog_status klog_manager_list(klog_manager manager,
@@ -2384,10 +2392,11 @@ klog_status klog_manager_list(klog_manager manager,
                               klog_error *err);
 
 /**
- * The path of directory number index, and whether it works: KLOG_OK in *state, or the status of what took it offline.
- * KLOG_ERR_END behind the last.
+ * Returns the path of the directory at index. *state is KLOG_OK, or the error that took it offline. Returns
+ * KLOG_ERR_END after the last directory.
  *
- * Thread class T0, cost class C1. buf may be null with cap 0; needed, state and err are nullable.
+ * Thread class T0 (thread-safe), cost class C1 (no I/O). buf may be null with cap 0; needed, state and err are
+ * nullable.
  */
 KLOG_NODISCARD
 klog_status klog_manager_dir_info(klog_manager manager,
@@ -2399,12 +2408,13 @@ klog_status klog_manager_dir_info(klog_manager manager,
                                   klog_error *err);
 
 /**
- * Says whose a directory is: writes its meta.properties of version 1, so that a broker of that cluster takes the directory
- * for its own. Nothing else writes that file. dir is its number in klog_manager_dir_info; directory_id has 16 bytes, null
- * is a random one. A file that says the same stays.
+ * Writes a directory's meta.properties (version 1), so that a broker of that cluster accepts it. The library never
+ * writes this file otherwise. dir is the index used by klog_manager_dir_info. directory_id has 16 bytes, or is null
+ * for a random id. A matching file is left unchanged.
  *
- * Thread class T2, cost class C3. cluster_id is required; directory_id and err are nullable. KLOG_ERR_INVALID_ARGUMENT if
- * the file says something else, or another directory is of another cluster or node.
+ * Thread class T2 (thread-safe, serialized), cost class C3 (may block on disk I/O). cluster_id is required;
+ * directory_id and err are nullable. Returns KLOG_ERR_INVALID_ARGUMENT if the existing file differs, or another
+ * directory belongs to a different cluster or node.
  */
 KLOG_NODISCARD
 klog_status klog_meta_create(klog_manager manager,
@@ -2416,11 +2426,11 @@ klog_status klog_meta_create(klog_manager manager,
                              klog_error *err);
 
 /**
- * Changes broker keys while logs are open: what topics without overrides of these keys go by, and the manager itself.
- * Either all changes are made or none. changes is a broker config with nothing but the keys to change.
+ * Atomically changes broker keys at run time. They apply to the manager, and to topics that do not override them.
+ * changes is a broker config that contains only the keys to change.
  *
- * Thread class T0, cost class C2. err is nullable. KLOG_ERR_INVALID_CONFIG for keys that cannot be changed while logs are
- * open, or values that they do not take.
+ * Thread class T0 (thread-safe), cost class C2 (page cache I/O). err is nullable. Returns KLOG_ERR_INVALID_CONFIG for
+ * an invalid value or a key that is not dynamic.
  */
 KLOG_NODISCARD
 klog_status klog_manager_set_config(klog_manager manager,
@@ -2428,9 +2438,9 @@ klog_status klog_manager_set_config(klog_manager manager,
                                     klog_error *err);
 
 /**
- * Makes every log durable.
+ * Syncs every log to disk.
  *
- * Thread class T0, cost class C3. flags is 0; err is nullable.
+ * Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). flags is 0; err is nullable.
  */
 KLOG_NODISCARD
 klog_status klog_flush_all(klog_manager manager,
@@ -2438,9 +2448,9 @@ klog_status klog_flush_all(klog_manager manager,
                            klog_error *err);
 
 /**
- * Writes the checkpoints of all directories now: KLOG_CHECKPOINT_ bits. They are written together.
+ * Writes the checkpoint files of all directories. Takes KLOG_CHECKPOINT_ bits; the files are always written together.
  *
- * Thread class T0, cost class C3. err is nullable.
+ * Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). err is nullable.
  */
 KLOG_NODISCARD
 klog_status klog_checkpoint(klog_manager manager,
@@ -2448,17 +2458,16 @@ klog_status klog_checkpoint(klog_manager manager,
                             klog_error *err);
 
 /**
- * Closes every log in order, writes checkpoints and clean-shutdown files, and gives the directories back. The logs, cursors,
- * appenders, waiters and event streams of this manager answer KLOG_ERR_CLOSED from now on; calls that wait for them wake with
- * it, and calls that are inside end first. What appenders hold that was not appended is dropped: close them before. The handle
- * ends, also with an error, which says what could not be stored; the next open recovers that. With KLOG_CLOSE_ABANDON nothing
- * is written.
+ * Shuts down cleanly: flushes all logs, writes checkpoints and clean-shutdown files, and unlocks the directories. With
+ * KLOG_CLOSE_ABANDON nothing is written. Running calls finish first. Waiting calls, and later calls on the manager's
+ * logs, cursors, appenders, waiters and event streams, return KLOG_ERR_CLOSED. Close appenders first, or their queued
+ * records are dropped. The handle is closed even if writing fails; the next open then runs recovery.
  *
- * KLOG_ERR_TIMED_OUT if that took longer than timeout_ms (-1 is no limit, 0 only begins it): it goes on in a thread of the
- * library, calls with the handle answer KLOG_ERR_CLOSED, and the close may be called again, to wait for it and learn how it ended;
- * its flags do not count any more.
+ * Returns KLOG_ERR_TIMED_OUT after timeout_ms (0: only start the shutdown, -1: no limit). The shutdown then continues
+ * in a library thread, and other calls return KLOG_ERR_CLOSED. Call this function again to wait for the result; flags
+ * are then ignored.
  *
- * Thread class T2, cost class C4. err is nullable.
+ * Thread class T2 (thread-safe, serialized), cost class C4 (may wait). err is nullable.
  */
 klog_status klog_manager_close(klog_manager manager,
                                uint32_t flags,
@@ -2466,11 +2475,12 @@ klog_status klog_manager_close(klog_manager manager,
                                klog_error *err);
 
 /**
- * Opens a log of a manager; with KLOG_LOG_CREATE it is made if there is none. Handles of one partition lead to one log.
- * A log that was made is there after a power cut once it was flushed (klog_flush, also without records), or the manager closed.
- * KLOG_ERR_UNKNOWN_TOPIC_OR_PARTITION if there is none; the status of its load if that failed.
+ * Opens a log, or creates it with KLOG_LOG_CREATE. All handles of a partition share one log. A new log survives power
+ * loss once it has been flushed (even if empty) or the manager has been closed. Returns
+ * KLOG_ERR_UNKNOWN_TOPIC_OR_PARTITION if the log does not exist, or the error with which it failed to load.
  *
- * Thread class T2, cost class C2. topic and out are required; opts may be null; out is null on failure; err is nullable.
+ * Thread class T2 (thread-safe, serialized), cost class C2 (page cache I/O). topic and out are required; opts may be
+ * null; out is null on failure; err is nullable.
  */
 KLOG_NODISCARD
 klog_status klog_log_open(klog_manager manager,
@@ -2482,11 +2492,12 @@ klog_status klog_log_open(klog_manager manager,
                           klog_error *err);
 
 /**
- * Loads a log again that failed to load when its manager was opened, as after a crash: the cause is mended, or of two
- * directories of one partition one is left. KLOG_OK also if the log is loaded already;
- * KLOG_ERR_UNKNOWN_TOPIC_OR_PARTITION if there is none; the status of the load if it fails again.
+ * Retries loading a log that failed at startup, with recovery. Call it after fixing the cause or resolving a duplicate
+ * partition. Returns KLOG_OK if the log is already loaded, KLOG_ERR_UNKNOWN_TOPIC_OR_PARTITION if it does not exist,
+ * or the new load error.
  *
- * Thread class T2, cost class C3. topic is required; err is nullable.
+ * Thread class T2 (thread-safe, serialized), cost class C3 (may block on disk I/O). topic is required; err is
+ * nullable.
  */
 KLOG_NODISCARD
 klog_status klog_log_retry(klog_manager manager,
@@ -2496,10 +2507,11 @@ klog_status klog_log_retry(klog_manager manager,
                            klog_error *err);
 
 /**
- * Gives the log's topic these overrides, instead of those that it had; all logs of the topic go by them from now on, and
- * are managed. overrides is a topic config; an empty one leaves the defaults.
+ * Replaces all overrides of the log's topic with the given topic config. They apply to every partition of the topic,
+ * which becomes managed.
  *
- * Thread class T0, cost class C1. err is nullable. KLOG_ERR_INVALID_CONFIG if they contradict each other.
+ * Thread class T0 (thread-safe), cost class C1 (no I/O). err is nullable. KLOG_ERR_INVALID_CONFIG if they contradict
+ * each other.
  */
 KLOG_NODISCARD
 klog_status klog_log_set_config(klog_log log,
@@ -2507,18 +2519,18 @@ klog_status klog_log_set_config(klog_log log,
                                 klog_error *err);
 
 /**
- * The next offset to be assigned: the cheapest call.
+ * Returns the log end offset: the next offset to be assigned.
  *
- * Thread class T0, cost class C0. out is required.
+ * Thread class T0 (thread-safe), cost class C0 (lock-free). out is required.
  */
 KLOG_NODISCARD
 klog_status klog_log_end_offset(klog_log log,
                                 int64_t *out);
 
 /**
- * Offsets, epochs and sizes of a log: one consistent snapshot.
+ * Returns a consistent snapshot of a log's offsets, epoch and sizes.
  *
- * Thread class T0, cost class C1. out is required; err is nullable.
+ * Thread class T0 (thread-safe), cost class C1 (no I/O). out is required; err is nullable.
  */
 KLOG_NODISCARD
 klog_status klog_log_get_info(klog_log log,
@@ -2526,11 +2538,11 @@ klog_status klog_log_get_info(klog_log log,
                               klog_error *err);
 
 /**
- * The offset for a time: of the first record at or after timestamp_ms in the first segment that reaches it. -1 latest,
- * -2 and -4 earliest, -3 the first record with the largest timestamp; -5 and -6 are KLOG_ERR_UNSUPPORTED. No record: offset
- * -1 and KLOG_OK.
+ * Finds the first record at or after timestamp_ms, in the first segment whose largest timestamp reaches it. Special
+ * values: -1 latest, -2 and -4 earliest, -3 the largest timestamp; -5 and -6 return KLOG_ERR_UNSUPPORTED. If no record
+ * matches, returns KLOG_OK with offset -1.
  *
- * Thread class T0, cost class C2. out is required; err is nullable.
+ * Thread class T0 (thread-safe), cost class C2 (page cache I/O). out is required; err is nullable.
  */
 KLOG_NODISCARD
 klog_status klog_offset_for_timestamp(klog_log log,
@@ -2539,10 +2551,10 @@ klog_status klog_offset_for_timestamp(klog_log log,
                                       klog_error *err);
 
 /**
- * Makes everything below upto_offset durable, -1 for all of the log, and moves the recovery point. A failure takes the log
- * directory offline.
+ * Syncs all records below upto_offset (-1: the whole log) to disk and advances the recovery point. A failure takes the
+ * log directory offline.
  *
- * Thread class T0, cost class C3. flags is 0; err is nullable.
+ * Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). flags is 0; err is nullable.
  */
 KLOG_NODISCARD
 klog_status klog_flush(klog_log log,
@@ -2551,9 +2563,9 @@ klog_status klog_flush(klog_log log,
                        klog_error *err);
 
 /**
- * Begins a new segment at the log end; its base offset is written to *new_base_offset.
+ * Starts a new segment at the log end and writes its base offset to *new_base_offset.
  *
- * Thread class T0, cost class C3. new_base_offset and err are nullable.
+ * Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). new_base_offset and err are nullable.
  */
 KLOG_NODISCARD
 klog_status klog_roll(klog_log log,
@@ -2561,28 +2573,27 @@ klog_status klog_roll(klog_log log,
                       klog_error *err);
 
 /**
- * Ends the handle. The log stays open in its manager. Calls that wait with this handle answer KLOG_ERR_CLOSED, and so does
- * what was armed with it.
+ * Closes the handle; the log stays open in its manager. Waits and waiter entries that use this handle end with
+ * KLOG_ERR_CLOSED.
  *
- * Thread class T2, cost class C1.
+ * Thread class T2 (thread-safe, serialized), cost class C1 (no I/O).
  */
 klog_status klog_log_close(klog_log log);
 
 /**
- * Appends records as one batch, all or nothing. The library keeps no pointer into them. count 0 is no error: offsets -1.
- * A refused or failed append changes nothing.
+ * Appends records atomically as one batch. The records are copied. If count is 0, the call succeeds with offsets of
+ * -1. A rejected or failed append changes nothing.
  *
- * With KLOG_APPEND_HAS_PRODUCER the batch is that of an idempotent producer, and of its transaction with
- * KLOG_APPEND_TRANSACTIONAL. What is wrong with single records goes to opts->record_errors, as far as there is room.
+ * KLOG_APPEND_HAS_PRODUCER makes the batch idempotent, and KLOG_APPEND_TRANSACTIONAL adds it to the producer's
+ * transaction. Errors of individual records are written to opts->record_errors, up to its capacity.
  *
- * Statuses beside those of every function: KLOG_ERR_MESSAGE_TOO_LARGE, KLOG_ERR_RECORD_LIST_TOO_LARGE,
- * KLOG_ERR_INVALID_RECORD, KLOG_ERR_INVALID_TIMESTAMP, KLOG_ERR_LOG_END_MISMATCH,
- * KLOG_ERR_OUT_OF_ORDER_SEQUENCE_NUMBER, KLOG_ERR_INVALID_PRODUCER_EPOCH, KLOG_ERR_INVALID_TXN_STATE,
- * KLOG_ERR_TOO_LARGE, KLOG_ERR_FENCED_LEADER_EPOCH, KLOG_ERR_NO_SPACE,
- * KLOG_ERR_KAFKA_STORAGE_ERROR, KLOG_ERR_DIR_OFFLINE, KLOG_ERR_CLOSED.
+ * Errors: KLOG_ERR_MESSAGE_TOO_LARGE, KLOG_ERR_RECORD_LIST_TOO_LARGE, KLOG_ERR_INVALID_RECORD,
+ * KLOG_ERR_INVALID_TIMESTAMP, KLOG_ERR_LOG_END_MISMATCH, KLOG_ERR_OUT_OF_ORDER_SEQUENCE_NUMBER,
+ * KLOG_ERR_INVALID_PRODUCER_EPOCH, KLOG_ERR_INVALID_TXN_STATE, KLOG_ERR_TOO_LARGE, KLOG_ERR_FENCED_LEADER_EPOCH,
+ * KLOG_ERR_NO_SPACE, KLOG_ERR_KAFKA_STORAGE_ERROR, KLOG_ERR_DIR_OFFLINE, KLOG_ERR_CLOSED.
  *
- * Thread class T0, cost class C2, with KLOG_DURABILITY_FSYNC C3. records is required unless count is 0; opts, out and err
- * are nullable.
+ * Thread class T0 (thread-safe), cost class C2 (page cache I/O) or, with KLOG_DURABILITY_FSYNC, C3 (may block on disk
+ * I/O). records is required unless count is 0; opts, out and err are nullable.
  */
 KLOG_NODISCARD
 klog_status klog_append(klog_log log,
@@ -2593,10 +2604,11 @@ klog_status klog_append(klog_log log,
                         klog_error *err);
 
 /**
- * As klog_append, from a packed buffer of len bytes (docs/format.md describes it). A buffer that breaks its rules is
+ * Like klog_append, but takes a packed buffer of len bytes (see docs/format.md). A malformed buffer returns
  * KLOG_ERR_INVALID_ARGUMENT with err->record_index and err->position, and nothing is appended.
  *
- * Thread class T0, cost class C2, with KLOG_DURABILITY_FSYNC C3. packed is required; opts, out and err are nullable.
+ * Thread class T0 (thread-safe), cost class C2 (page cache I/O) or, with KLOG_DURABILITY_FSYNC, C3 (may block on disk
+ * I/O). packed is required; opts, out and err are nullable.
  */
 KLOG_NODISCARD
 klog_status klog_append_packed(klog_log log,
@@ -2607,20 +2619,21 @@ klog_status klog_append_packed(klog_log log,
                                klog_error *err);
 
 /**
- * Appends ready record batches. Of a client (origin 0) one batch, as a broker gets it from a producer, or messages of magic
- * 0 and 1, which become one batch: every record is checked, offset, leader epoch and, where the topic says so, time and
- * codec are assigned. Of a follower (KLOG_ORIGIN_REPLICATION) as many as there are, with the offsets and epochs that they
- * have; those of an epoch above opts->leader_epoch are left out, with KLOG_APPEND_HAS_EPOCH. Bytes behind the last whole
- * batch are dropped. The caller's bytes are not changed. A batch that its producer sent before, one of the last five, is
- * KLOG_OK with the offsets of the first time.
+ * Appends encoded record batches. The input is not modified, and bytes after the last complete batch are ignored.
  *
- * Statuses beside those of klog_append: KLOG_ERR_CORRUPT_MESSAGE, KLOG_ERR_INVALID_RECORD,
- * KLOG_ERR_UNSUPPORTED_COMPRESSION_TYPE, KLOG_ERR_OUT_OF_ORDER_SEQUENCE_NUMBER, KLOG_ERR_INVALID_PRODUCER_EPOCH,
- * KLOG_ERR_INVALID_TXN_STATE, KLOG_ERR_TRANSACTION_COORDINATOR_FENCED; of a follower KLOG_ERR_UNEXPECTED_APPEND_OFFSET,
+ * With KLOG_ORIGIN_CLIENT, pass one batch as a producer sends it, or messages of magic 0 or 1, which are converted to
+ * one batch. Every record is validated, and offsets and the leader epoch are assigned. The topic's timestamp type and
+ * codec apply. A duplicate of one of the producer's last five batches returns KLOG_OK with the original offsets.
+ *
+ * With KLOG_ORIGIN_REPLICATION, pass any number of batches; they keep their offsets and epochs. With
+ * KLOG_APPEND_HAS_EPOCH, batches with an epoch above opts->leader_epoch are skipped.
+ *
+ * Errors: those of klog_append, KLOG_ERR_CORRUPT_MESSAGE, KLOG_ERR_UNSUPPORTED_COMPRESSION_TYPE and
+ * KLOG_ERR_TRANSACTION_COORDINATOR_FENCED; for a follower also KLOG_ERR_UNEXPECTED_APPEND_OFFSET and
  * KLOG_ERR_OFFSETS_OUT_OF_ORDER.
  *
- * Thread class T0, cost class C2, with KLOG_DURABILITY_FSYNC C3. batches is required unless len is 0; opts, out and err are
- * nullable.
+ * Thread class T0 (thread-safe), cost class C2 (page cache I/O) or, with KLOG_DURABILITY_FSYNC, C3 (may block on disk
+ * I/O). batches is required unless len is 0; opts, out and err are nullable.
  */
 KLOG_NODISCARD
 klog_status klog_append_batches(klog_log log,
@@ -2631,11 +2644,11 @@ klog_status klog_append_batches(klog_log log,
                                 klog_error *err);
 
 /**
- * Appends one record without headers. A null key or value is null; KLOG_TIMESTAMP_NOW and KLOG_TIMESTAMP_NONE are
- * timestamps. Its offset is written to *offset.
+ * Appends one record without headers and writes its offset to *offset. A null pointer stores a null key or value. The
+ * timestamp may be KLOG_TIMESTAMP_NOW or KLOG_TIMESTAMP_NONE.
  *
- * Thread class T0, cost class C2. key and value are required unless their length is 0; offset and err are
- * nullable.
+ * Thread class T0 (thread-safe), cost class C2 (page cache I/O). key and value are required unless their length is 0;
+ * offset and err are nullable.
  */
 KLOG_NODISCARD
 klog_status klog_append_one(klog_log log,
@@ -2648,11 +2661,11 @@ klog_status klog_append_one(klog_log log,
                             klog_error *err);
 
 /**
- * Ends the transaction of a producer, as its coordinator does: commit is 1 for a commit, 0 for an abort. The batch that is
- * appended holds the marker alone. KLOG_ERR_INVALID_PRODUCER_EPOCH for an epoch below the producer's,
- * KLOG_ERR_TRANSACTION_COORDINATOR_FENCED for a coordinator epoch below that of its last marker.
+ * Appends the marker that ends a producer's transaction: commit is 1 to commit, 0 to abort. Returns
+ * KLOG_ERR_INVALID_PRODUCER_EPOCH for an outdated producer epoch, and KLOG_ERR_TRANSACTION_COORDINATOR_FENCED for a
+ * coordinator epoch below that of the producer's last marker.
  *
- * Thread class T0, cost class C2. out and err are nullable.
+ * Thread class T0 (thread-safe), cost class C2 (page cache I/O). out and err are nullable.
  */
 KLOG_NODISCARD
 klog_status klog_append_marker(klog_log log,
@@ -2664,16 +2677,16 @@ klog_status klog_append_marker(klog_log log,
                                klog_error *err);
 
 /**
- * Appends to many logs of a manager in one call: each item is a batch of its own, as klog_append would append it, and has its
- * own answer. Items are appended in order, several of one log too; one that fails does not keep the others from being appended.
- * With KLOG_DURABILITY_FSYNC each log is synced once, after all items.
+ * Appends to many logs of a manager in one call. Each item becomes one batch, as with klog_append, and gets its own
+ * status. Items are appended in order, and a failure does not stop the rest. With KLOG_DURABILITY_FSYNC each log is
+ * synced once, at the end.
  *
- * KLOG_OK if every item was appended; else the status of the first one that was not, which err describes. Every item is
- * written in both cases, unless an argument of the call itself is wrong: then nothing was appended, and no item is written.
- * KLOG_APPEND_IF_LOG_END and record_errors are for one log: with them the call is KLOG_ERR_INVALID_ARGUMENT.
+ * Returns KLOG_OK, or the status of the first failed item, which err describes. The outputs of every item are set,
+ * unless the call's own arguments are invalid; then nothing is appended. KLOG_APPEND_IF_LOG_END and record_errors are
+ * not allowed (KLOG_ERR_INVALID_ARGUMENT).
  *
- * Thread class T0, cost class C2, with KLOG_DURABILITY_FSYNC C3. items is required unless count is 0; opts and err are
- * nullable.
+ * Thread class T0 (thread-safe), cost class C2 (page cache I/O) or, with KLOG_DURABILITY_FSYNC, C3 (may block on disk
+ * I/O). items is required unless count is 0; opts and err are nullable.
  */
 KLOG_NODISCARD
 klog_status klog_append_many(klog_manager manager,
@@ -2683,10 +2696,10 @@ klog_status klog_append_many(klog_manager manager,
                              klog_error *err);
 
 /**
- * As klog_append_many, each item from a packed buffer.
+ * Like klog_append_many, but each item is a packed buffer.
  *
- * Thread class T0, cost class C2, with KLOG_DURABILITY_FSYNC C3. items is required unless count is 0; opts and err are
- * nullable.
+ * Thread class T0 (thread-safe), cost class C2 (page cache I/O) or, with KLOG_DURABILITY_FSYNC, C3 (may block on disk
+ * I/O). items is required unless count is 0; opts and err are nullable.
  */
 KLOG_NODISCARD
 klog_status klog_append_many_packed(klog_manager manager,
@@ -2696,19 +2709,20 @@ klog_status klog_append_many_packed(klog_manager manager,
                                     klog_error *err);
 
 /**
- * Opens an appender for a log: what many threads add in small lots is appended in few batches, and with KLOG_DURABILITY_FSYNC
- * synced together. What is added is in the log in the order of its tickets.
+ * Opens an appender, which combines small appends from many threads into larger batches for higher throughput. With
+ * KLOG_DURABILITY_FSYNC they share one fsync (group commit). Records reach the log in ticket order.
  *
- * Who waits does the work: a call that waits for a ticket, flushes, or finds the queue full appends what is there, for all
- * others too, unless another one does it already. With background_threads of the manager other than 0 one thread of the
- * library does it for the batches that nobody waits for, when they are full or opts->linger_us has passed. Without, there is
- * none, and what nobody waits for stays where it is until the queue is full, or the close.
+ * A caller that waits for a ticket, flushes or finds the queue full appends all pending records, unless another thread
+ * is already doing so. If the manager has background_threads, a library thread also appends batches when they are full
+ * or after opts->linger_us. Otherwise, records that nobody waits for stay queued until the queue is full or the
+ * appender is closed.
  *
- * With KLOG_APPEND_HAS_PRODUCER the sequence numbers begin at base_sequence and go on from batch to batch; a batch that is
- * refused uses none.
+ * With KLOG_APPEND_HAS_PRODUCER, sequence numbers start at base_sequence and continue across batches. A rejected batch
+ * uses none.
  *
- * Thread class T2, cost class C1. opts and err are nullable; out is required, null on failure. KLOG_ERR_INVALID_ARGUMENT with
- * KLOG_APPEND_IF_LOG_END, record_errors or another origin than KLOG_ORIGIN_CLIENT.
+ * Thread class T2 (thread-safe, serialized), cost class C1 (no I/O). opts and err are nullable; out is required, null
+ * on failure. KLOG_ERR_INVALID_ARGUMENT with KLOG_APPEND_IF_LOG_END, record_errors or another origin than
+ * KLOG_ORIGIN_CLIENT.
  */
 KLOG_NODISCARD
 klog_status klog_appender_open(klog_log log,
@@ -2717,14 +2731,16 @@ klog_status klog_appender_open(klog_log log,
                                klog_error *err);
 
 /**
- * Adds records, all or nothing, to be appended together and in this order. They are copied, and checked as far as they can be
- * by themselves; what the log says of them, klog_appender_wait tells. The batch that they are in is refused as a whole. *ticket
- * stands for them; 0 if count is 0. Adding does not sleep but while opts->queue_bytes are not appended yet.
+ * Queues records to be appended atomically and in order. The records are copied and validated; errors that depend on
+ * the log are reported by klog_appender_wait and reject the whole batch. *ticket identifies the records, and is 0 if
+ * count is 0. Blocks only while the queue is full (opts->queue_bytes bytes are pending).
  *
- * KLOG_ERR_QUEUE_FULL if the queue is full, timeout_ms is 0 and another call appends what is in it (if none does, this one does), KLOG_ERR_TIMED_OUT if it was full for timeout_ms (-1: no
- * limit): then, and after any other error, nothing was added. KLOG_ERR_CLOSED once the appender or the manager is closed.
+ * If the queue is full, this call drains it, unless another thread is doing so. In that case it returns
+ * KLOG_ERR_QUEUE_FULL if timeout_ms is 0, or KLOG_ERR_TIMED_OUT after timeout_ms (-1: no limit). Returns
+ * KLOG_ERR_CLOSED if the appender or manager is closed. After an error nothing has been queued.
  *
- * Thread class T0, cost class C4. records is required unless count is 0; ticket and err are nullable.
+ * Thread class T0 (thread-safe), cost class C4 (may wait). records is required unless count is 0; ticket and err are
+ * nullable.
  */
 KLOG_NODISCARD
 klog_status klog_appender_add(klog_appender appender,
@@ -2735,9 +2751,9 @@ klog_status klog_appender_add(klog_appender appender,
                               klog_error *err);
 
 /**
- * As klog_appender_add, from a packed buffer of len bytes (docs/format.md describes it).
+ * Like klog_appender_add, but takes a packed buffer of len bytes (see docs/format.md).
  *
- * Thread class T0, cost class C4. packed is required; ticket and err are nullable.
+ * Thread class T0 (thread-safe), cost class C4 (may wait). packed is required; ticket and err are nullable.
  */
 KLOG_NODISCARD
 klog_status klog_appender_add_packed(klog_appender appender,
@@ -2748,17 +2764,16 @@ klog_status klog_appender_add_packed(klog_appender appender,
                                      klog_error *err);
 
 /**
- * Waits until the records of a ticket are appended, and durable with KLOG_DURABILITY_FSYNC. out->first_offset, last_offset
- * and records are those of the ticket; the rest is that of the batch that holds them. Any thread may wait for a ticket, any
- * number of times: the results of the last 16000 adds at least are kept.
+ * Waits until a ticket's records are appended and, with KLOG_DURABILITY_FSYNC, synced. out->first_offset, last_offset
+ * and records describe the ticket; the other fields describe its batch. Any thread may wait for a ticket, repeatedly,
+ * and after the manager is closed. At least the last 16000 results are kept.
  *
- * Fails as the append of the batch did, for each of its tickets. KLOG_ERR_TIMED_OUT after timeout_ms (0: not at all, -1: no
- * limit), KLOG_ERR_CANCELLED once cancel was fired: the records are still on their way, and can be waited for again. A call
- * that appends for all is not interrupted in it. KLOG_ERR_CLOSED if they were dropped by a close.
- * KLOG_ERR_INVALID_ARGUMENT for a ticket that this appender did not give out, or whose result is not kept. What was appended
- * is told also after the manager's close.
+ * Returns the error of the batch's append, if any. After KLOG_ERR_TIMED_OUT (timeout_ms 0: do not wait, -1: no limit)
+ * or KLOG_ERR_CANCELLED the records are still queued, and the caller can wait again. An append in progress is not
+ * interrupted. Returns KLOG_ERR_CLOSED if a close discarded the records, and KLOG_ERR_INVALID_ARGUMENT for an unknown
+ * or expired ticket.
  *
- * Thread class T0, cost class C4. cancel may be null; out and err are nullable.
+ * Thread class T0 (thread-safe), cost class C4 (may wait). cancel may be null; out and err are nullable.
  */
 KLOG_NODISCARD
 klog_status klog_appender_wait(klog_appender appender,
@@ -2769,13 +2784,13 @@ klog_status klog_appender_wait(klog_appender appender,
                                klog_error *err);
 
 /**
- * Waits until everything is appended that was added before, and durable with KLOG_DURABILITY_FSYNC. The first failure since
- * the last flush is answered, also that of records that nobody waited for.
+ * Waits until all records added so far are appended and, with KLOG_DURABILITY_FSYNC, synced. Returns the first error
+ * since the last flush, including errors of tickets that nobody waited for.
  *
- * KLOG_ERR_TIMED_OUT after timeout_ms; 0 does not sleep, -1 is no limit. After the manager's close it is KLOG_OK if there is
- * nothing that was not appended.
+ * Returns KLOG_ERR_TIMED_OUT after timeout_ms (0: do not wait, -1: no limit). After the manager is closed, returns
+ * KLOG_OK if no records were left in the queue.
  *
- * Thread class T0, cost class C4. err is nullable.
+ * Thread class T0 (thread-safe), cost class C4 (may wait). err is nullable.
  */
 KLOG_NODISCARD
 klog_status klog_appender_flush(klog_appender appender,
@@ -2783,32 +2798,33 @@ klog_status klog_appender_flush(klog_appender appender,
                                 klog_error *err);
 
 /**
- * Ends the appender, after a flush; with KLOG_CLOSE_DISCARD what is not being appended yet is dropped, and its tickets answer
- * KLOG_ERR_CLOSED to those that wait. The handle ends in any case, also if the flush fails: its failure is the answer. Close
- * appenders before their manager: of a closed one what is left is dropped.
+ * Flushes and closes the appender. With KLOG_CLOSE_DISCARD, queued records are dropped and their waiters get
+ * KLOG_ERR_CLOSED. If the flush fails, the handle is still closed and the error is returned. Close appenders before
+ * their manager, or queued records are dropped.
  *
- * Thread class T2, cost class C2, with KLOG_DURABILITY_FSYNC C3. err is nullable.
+ * Thread class T2 (thread-safe, serialized), cost class C2 (page cache I/O) or, with KLOG_DURABILITY_FSYNC, C3 (may
+ * block on disk I/O). err is nullable.
  */
 klog_status klog_appender_close(klog_appender appender,
                                 uint32_t flags,
                                 klog_error *err);
 
 /**
- * Reads whole record batches of one segment, as a broker sends them, from the one that holds start_offset on: up to
- * min(max_bytes, cap) bytes, the first batch also if it is larger than max_bytes. Nothing to read is KLOG_OK with bytes 0.
- * Go on at out->next_offset.
+ * Reads complete batches from one segment, as a broker's fetch does, starting with the batch that contains
+ * start_offset. Returns up to min(max_bytes, cap) bytes, but the first batch may exceed max_bytes. At the end of the
+ * log, returns KLOG_OK with 0 bytes. Continue at out->next_offset.
  *
- * With opts->timeout_ms other than 0 it waits until there are opts->min_bytes to be read from start_offset on, one at least;
- * then, and when the time is up, it gives what there is, which may be less where a segment ends. KLOG_ERR_TIMED_OUT if that is
- * nothing, and out says the offsets then too; KLOG_ERR_CANCELLED once opts->cancel was fired; KLOG_ERR_CLOSED once the log handle
- * or the manager is closed; KLOG_ERR_DIR_OFFLINE if nothing is there and nothing can come.
+ * With a nonzero opts->timeout_ms, first waits until opts->min_bytes are available or the timeout expires. The result
+ * may still be smaller at the end of a segment. If there is no data, returns KLOG_ERR_TIMED_OUT (out still has the
+ * offsets), KLOG_ERR_CANCELLED, KLOG_ERR_CLOSED or KLOG_ERR_DIR_OFFLINE.
  *
- * KLOG_ERR_OFFSET_OUT_OF_RANGE below the log start and above the log end. KLOG_ERR_FENCED_LEADER_EPOCH and
- * KLOG_ERR_UNKNOWN_LEADER_EPOCH with KLOG_READ_HAS_EPOCH. KLOG_ERR_BUFFER_TOO_SMALL if the first batch does
- * not fit cap: out->bytes_needed says what does. Checksums are not checked here; a cursor does. What is in buf behind
- * out->bytes, and after an error, means nothing.
+ * Errors: KLOG_ERR_OFFSET_OUT_OF_RANGE; KLOG_ERR_FENCED_LEADER_EPOCH and KLOG_ERR_UNKNOWN_LEADER_EPOCH with
+ * KLOG_READ_HAS_EPOCH; KLOG_ERR_BUFFER_TOO_SMALL, with out->bytes_needed, if the first batch exceeds cap. Unlike a
+ * cursor, this call does not verify checksums. The contents of buf are unspecified beyond out->bytes and after an
+ * error.
  *
- * Thread class T0, cost class C2, with opts->timeout_ms C4. buf may be null with cap 0; opts and err are nullable; out is required.
+ * Thread class T0 (thread-safe), cost class C2 (page cache I/O) or, with opts->timeout_ms, C4 (may wait). buf may be
+ * null with cap 0; opts and err are nullable; out is required.
  */
 KLOG_NODISCARD
 klog_status klog_read(klog_log log,
@@ -2820,11 +2836,12 @@ klog_status klog_read(klog_log log,
                       klog_error *err);
 
 /**
- * Opens a cursor at start_offset, which may lie inside a batch. Whether it can be read shows at the first call. What opts say
- * of waiting and of the leader epoch holds for each call on the cursor: with timeout_ms other than 0 it waits at the end of what may be read. A token
- * in opts->cancel goes on to end these calls as long as its own handle is open.
+ * Opens a cursor at start_offset, which may be inside a batch. The offset is checked by the first read. The options
+ * apply to every read: with a nonzero timeout_ms the cursor waits for new records. opts->cancel applies for as long as
+ * the token is open.
  *
- * Thread class T2, cost class C1. opts and err are nullable; out is required, null on failure.
+ * Thread class T2 (thread-safe, serialized), cost class C1 (no I/O). opts and err are nullable; out is required, null
+ * on failure.
  */
 KLOG_NODISCARD
 klog_status klog_cursor_open(klog_log log,
@@ -2834,16 +2851,18 @@ klog_status klog_cursor_open(klog_log log,
                              klog_error *err);
 
 /**
- * Gives up to min(cap, max_records) records. Keys, values and headers point into memory that the cursor lends until the
- * next call on it or its close. out->records says how many; out->next_offset where the next call goes on.
+ * Returns up to min(cap, max_records) records. Their keys, values and headers are valid until the next call on the
+ * cursor. out->records is the number of records, and out->next_offset the cursor's new position.
  *
- * Without timeout_ms KLOG_ERR_END at the end of what may be read; out is written then too. With it the call waits there, until
- * opts->min_bytes of stored batches came (one at least), and gives what there is when the time is up: KLOG_ERR_TIMED_OUT if
- * that is nothing, and out is written then too; KLOG_ERR_CANCELLED once opts->cancel was fired; KLOG_ERR_CLOSED once the
- * cursor or the manager is closed. Whatever ends it, the cursor keeps its place. A batch that cannot be decoded gives its error once, after the
- * records before it, and the next call goes on behind it. Each batch's checksum is checked.
+ * At the end of the readable data, returns KLOG_ERR_END if timeout_ms is 0. Otherwise it waits for opts->min_bytes;
+ * when the timeout expires it returns the available records, or KLOG_ERR_TIMED_OUT if there are none. out is written
+ * in all these cases. A wait can also end with KLOG_ERR_CANCELLED or KLOG_ERR_CLOSED. The cursor keeps its position.
  *
- * Thread class T1, cost class C2, with timeout_ms C4. records is required unless cap is 0; out is required; err is nullable.
+ * Checksums are verified. Corruption is reported once, after the records that precede it, and the next call resumes
+ * after it.
+ *
+ * Thread class T1 (one thread at a time), cost class C2 (page cache I/O) or, with timeout_ms, C4 (may wait). records
+ * is required unless cap is 0; out is required; err is nullable.
  */
 KLOG_NODISCARD
 klog_status klog_cursor_next(klog_cursor cursor,
@@ -2853,11 +2872,12 @@ klog_status klog_cursor_next(klog_cursor cursor,
                              klog_error *err);
 
 /**
- * As klog_cursor_next, as whole entries of a packed buffer of cap bytes; out->bytes says how many were written, out->records
- * counts records only. Of a cursor with KLOG_READ_BATCH_INFO each batch is told of once, before the first of its records that is given.
- * KLOG_ERR_BUFFER_TOO_SMALL and out->bytes_needed if not even the first record fits.
+ * Like klog_cursor_next, but writes a packed buffer of at most cap bytes. out->bytes is the size written. out->records
+ * does not count the batch entries of KLOG_READ_BATCH_INFO. If the first record does not fit, returns
+ * KLOG_ERR_BUFFER_TOO_SMALL and sets out->bytes_needed.
  *
- * Thread class T1, cost class C2, with timeout_ms C4. buf and out are required; err is nullable.
+ * Thread class T1 (one thread at a time), cost class C2 (page cache I/O) or, with timeout_ms, C4 (may wait). buf and
+ * out are required; err is nullable.
  */
 KLOG_NODISCARD
 klog_status klog_cursor_next_packed(klog_cursor cursor,
@@ -2867,9 +2887,9 @@ klog_status klog_cursor_next_packed(klog_cursor cursor,
                                     klog_error *err);
 
 /**
- * Goes on from offset. Whether it can be read shows at the next call. What was lent is given back.
+ * Moves the cursor to offset, which is checked by the next read. Records returned earlier become invalid.
  *
- * Thread class T1, cost class C1. err is nullable.
+ * Thread class T1 (one thread at a time), cost class C1 (no I/O). err is nullable.
  */
 KLOG_NODISCARD
 klog_status klog_cursor_seek(klog_cursor cursor,
@@ -2877,28 +2897,29 @@ klog_status klog_cursor_seek(klog_cursor cursor,
                              klog_error *err);
 
 /**
- * Ends the cursor and what it lent. A call that waits in it answers KLOG_ERR_CLOSED.
+ * Closes the cursor and invalidates its records. A call waiting on it returns KLOG_ERR_CLOSED.
  *
- * Thread class T2, cost class C1.
+ * Thread class T2 (thread-safe, serialized), cost class C1 (no I/O).
  */
 klog_status klog_cursor_close(klog_cursor cursor);
 
 /**
- * Holds stored batches of one segment without a copy, from the one that holds start_offset on, to at most max_bytes (0: to
- * the segment's end): what klog_read would give. info says where they are: as memory, and as a region of a descriptor, for
- * sendfile. Both stay as they are until klog_view_close, also if the log is cut, cleaned or deleted meanwhile, or its manager
- * closed. Nothing to read is KLOG_OK with len 0, and a view to close.
+ * Opens a zero-copy view of the batches that klog_read would return, up to max_bytes (0: the end of the segment). info
+ * describes them as memory, and as a file region for sendfile. Both stay valid until klog_view_close, even if the log
+ * is truncated, compacted or deleted, or the manager is closed. At the end of the log the view has len 0 and must
+ * still be closed.
  *
- * The memory is that of the file, or a copy with KLOG_OPEN_NO_MMAP and on file systems that map nothing. It is only for
- * reading. Checksums are not checked here; klog_decode does. With KLOG_ISOLATION_TXN_COMMITTED the list that goes with it is
- * klog_aborted_txns from start_offset up to info->next_offset. Each view keeps a descriptor open.
+ * The memory is a read-only mapping, so an I/O error raises SIGBUS. With KLOG_OPEN_NO_MMAP, or where mapping is
+ * unsupported, it is a copy. Checksums are not verified; klog_decode does that. With KLOG_ISOLATION_TXN_COMMITTED,
+ * call klog_aborted_txns from start_offset to info->next_offset. Each view holds a file descriptor.
  *
- * With opts->timeout_ms other than 0 it waits as klog_read does: KLOG_ERR_TIMED_OUT if nothing came, KLOG_ERR_CANCELLED,
- * KLOG_ERR_CLOSED, KLOG_ERR_DIR_OFFLINE.
+ * With a nonzero opts->timeout_ms, waits like klog_read and can return KLOG_ERR_TIMED_OUT, KLOG_ERR_CANCELLED,
+ * KLOG_ERR_CLOSED or KLOG_ERR_DIR_OFFLINE.
  *
- * KLOG_ERR_OFFSET_OUT_OF_RANGE below the log start and above the log end, KLOG_ERR_NO_FILES, KLOG_ERR_NO_MEMORY.
+ * Other errors: KLOG_ERR_OFFSET_OUT_OF_RANGE, KLOG_ERR_NO_FILES, KLOG_ERR_NO_MEMORY.
  *
- * Thread class T0, cost class C2, with opts->timeout_ms C4. opts and err are nullable; out, null on failure, and info are required.
+ * Thread class T0 (thread-safe), cost class C2 (page cache I/O) or, with opts->timeout_ms, C4 (may wait). opts and err
+ * are nullable; out, null on failure, and info are required.
  */
 KLOG_NODISCARD
 klog_status klog_view_open(klog_log log,
@@ -2909,25 +2930,25 @@ klog_status klog_view_open(klog_log log,
                            klog_error *err);
 
 /**
- * Ends a view, its memory and its descriptor. Good also after the log, its manager or the segment went.
+ * Releases a view's memory and descriptor. It may be called after the log is deleted or the manager is closed.
  *
- * Thread class T0, cost class C1.
+ * Thread class T0 (thread-safe), cost class C1 (no I/O).
  */
 klog_status klog_view_close(klog_view view);
 
 /**
- * Decodes whole record batches of any origin and magic: as many as fit cap records and buf_cap bytes. Records point into
- * batches, or into buf where bytes had to be decompressed; header arrays are in buf too. out->records says how many there are,
- * out->bytes how many bytes of batches they took: go on behind those. KLOG_ERR_END if no whole batch is left; out is written
- * then too. Bytes behind the last whole batch, which a read with KLOG_READ_SLICE may give, are not looked at.
+ * Decodes as many complete batches, of any magic, as fit in cap records and buf_cap bytes. Records point into batches,
+ * or into buf for decompressed data and header arrays. out->records is the number of records, and out->bytes the input
+ * consumed. Returns KLOG_ERR_END, and still writes out, if no complete batch is left. A trailing partial batch (see
+ * KLOG_READ_SLICE) is ignored.
  *
- * flags: KLOG_READ_CONTROL gives control records too; else they are passed over, and records may be 0. KLOG_ERR_BUFFER_TOO_SMALL
- * if the first batch does not fit: out->records and out->bytes_needed are the cap and the buf_cap that it needs.
- * KLOG_ERR_CORRUPT_MESSAGE, KLOG_ERR_INVALID_RECORD or KLOG_ERR_UNSUPPORTED_COMPRESSION_TYPE if the first batch is damaged,
- * with err->position in batches; batches before a damaged one are given first. Each batch's checksum is checked.
+ * Control records are skipped unless flags has KLOG_READ_CONTROL, so out->records may be 0. If the first batch does
+ * not fit, returns KLOG_ERR_BUFFER_TOO_SMALL with the required cap in out->records and buf_cap in out->bytes_needed.
+ * Checksums are verified. Decoding stops before a corrupt batch; if it is the first, the call returns
+ * KLOG_ERR_CORRUPT_MESSAGE, KLOG_ERR_INVALID_RECORD or KLOG_ERR_UNSUPPORTED_COMPRESSION_TYPE with err->position.
  *
- * Thread class T0, cost class C1. batches, records and buf are required unless their size is 0; out is required; err is
- * nullable.
+ * Thread class T0 (thread-safe), cost class C1 (no I/O). batches, records and buf are required unless their size is 0;
+ * out is required; err is nullable.
  */
 KLOG_NODISCARD
 klog_status klog_decode(const void *batches,
@@ -2941,10 +2962,11 @@ klog_status klog_decode(const void *batches,
                         klog_error *err);
 
 /**
- * As klog_decode, as a packed buffer of at most cap bytes; its head says how long it is. out->bytes counts bytes of batches.
- * With KLOG_READ_BATCH_INFO in flags an entry of kind 2 tells of each batch in front of its first record.
+ * Like klog_decode, but writes a packed buffer of at most cap bytes, whose header holds its length. out->bytes is the
+ * input consumed. flags may include KLOG_READ_BATCH_INFO.
  *
- * Thread class T0, cost class C1. batches is required unless len is 0; buf and out are required; err is nullable.
+ * Thread class T0 (thread-safe), cost class C1 (no I/O). batches is required unless len is 0; buf and out are
+ * required; err is nullable.
  */
 KLOG_NODISCARD
 klog_status klog_decode_packed(const void *batches,
@@ -2956,16 +2978,16 @@ klog_status klog_decode_packed(const void *batches,
                                klog_error *err);
 
 /**
- * Encodes records as one batch of magic 2 with the offsets from base_offset on, for klog_append_batches of a follower, or for
- * the network. Of opts count: compression (KLOG_COMPRESSION_CONFIG is none, there is no topic) and its level, the producer with
- * KLOG_APPEND_HAS_PRODUCER, KLOG_APPEND_TRANSACTIONAL, the leader epoch with KLOG_APPEND_HAS_EPOCH (else -1, as a producer
- * sends it); the others must be 0. The time of records without one is the system's.
+ * Encodes records as one magic 2 batch that starts at base_offset, for a follower append or for the network. These
+ * options apply: compression (KLOG_COMPRESSION_CONFIG means none) and its level, the producer fields,
+ * KLOG_APPEND_TRANSACTIONAL, and the leader epoch (default: -1, as a producer sends it). The others must be 0. Records
+ * without a timestamp get the system time.
  *
- * The size of the batch goes to *needed; 0 for no records. KLOG_ERR_BUFFER_TOO_SMALL if cap is less. KLOG_ERR_TOO_LARGE,
- * KLOG_ERR_INVALID_TIMESTAMP, KLOG_ERR_INVALID_ARGUMENT with err->record_index.
+ * Writes the batch size to *needed (0 for no records), and returns KLOG_ERR_BUFFER_TOO_SMALL if cap is smaller.
+ * KLOG_ERR_TOO_LARGE, KLOG_ERR_INVALID_TIMESTAMP and KLOG_ERR_INVALID_ARGUMENT set err->record_index.
  *
- * Thread class T0, cost class C1. records is required unless count is 0; buf may be null with cap 0; opts, needed and err are
- * nullable.
+ * Thread class T0 (thread-safe), cost class C1 (no I/O). records is required unless count is 0; buf may be null with
+ * cap 0; opts, needed and err are nullable.
  */
 KLOG_NODISCARD
 klog_status klog_encode(const klog_record *records,
@@ -2978,9 +3000,10 @@ klog_status klog_encode(const klog_record *records,
                         klog_error *err);
 
 /**
- * As klog_encode, from a packed buffer of len bytes.
+ * Like klog_encode, but takes a packed buffer of len bytes.
  *
- * Thread class T0, cost class C1. packed is required; buf may be null with cap 0; opts, needed and err are nullable.
+ * Thread class T0 (thread-safe), cost class C1 (no I/O). packed is required; buf may be null with cap 0; opts, needed
+ * and err are nullable.
  */
 KLOG_NODISCARD
 klog_status klog_encode_packed(const void *packed,
@@ -2993,10 +3016,10 @@ klog_status klog_encode_packed(const void *packed,
                                klog_error *err);
 
 /**
- * Where a leader epoch ends, as OffsetsForLeaderEpoch answers: the highest epoch of the log at or below it, and the offset
- * behind that epoch's last record. -1 for both if the log cannot know the epoch.
+ * Returns the end of a leader epoch, like OffsetsForLeaderEpoch: the log's highest epoch at or below the given one,
+ * and the offset after its last record. Both are -1 if the epoch is unknown.
  *
- * Thread class T0, cost class C1. out is required; err is nullable.
+ * Thread class T0 (thread-safe), cost class C1 (no I/O). out is required; err is nullable.
  */
 KLOG_NODISCARD
 klog_status klog_offset_for_epoch(klog_log log,
@@ -3005,10 +3028,9 @@ klog_status klog_offset_for_epoch(klog_log log,
                                   klog_error *err);
 
 /**
- * Notes that a leader epoch begins at an offset, durably. Entries that contradict it go: those of the same or a later epoch
- * that begin at or above it.
+ * Durably records that a leader epoch starts at an offset, and removes the entries that conflict with it.
  *
- * Thread class T0, cost class C3. err is nullable.
+ * Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). err is nullable.
  */
 KLOG_NODISCARD
 klog_status klog_epoch_assign(klog_log log,
@@ -3017,11 +3039,10 @@ klog_status klog_epoch_assign(klog_log log,
                               klog_error *err);
 
 /**
- * Moves the high watermark, also down: to hw, or to the nearest offset that it can be. What it is now is written to *out.
- * KLOG_ERR_INVALID_ARGUMENT if it follows the log end: it is the caller's with KLOG_LOG_MANUAL_HW or
- * KLOG_OPEN_HW_FROM_CHECKPOINT.
+ * Sets the high watermark, which may move backwards. hw is clamped to the valid range, and the result is written to
+ * *out. Returns KLOG_ERR_INVALID_ARGUMENT unless KLOG_LOG_MANUAL_HW or KLOG_OPEN_HW_FROM_CHECKPOINT is in effect.
  *
- * Thread class T0, cost class C1. out and err are nullable.
+ * Thread class T0 (thread-safe), cost class C1 (no I/O). out and err are nullable.
  */
 KLOG_NODISCARD
 klog_status klog_high_watermark_set(klog_log log,
@@ -3030,11 +3051,11 @@ klog_status klog_high_watermark_set(klog_log log,
                                     klog_error *err);
 
 /**
- * Deletes the records below before_offset for readers, durably, as DeleteRecords does; -1 is the high watermark. Their bytes go when
- * retention takes their segments. Where the log starts now is written to *log_start_offset.
- * KLOG_ERR_OFFSET_OUT_OF_RANGE above the high watermark.
+ * Durably advances the log start offset to before_offset (-1: the high watermark), like DeleteRecords, and writes the
+ * result to *log_start_offset. Retention frees the space later. Returns KLOG_ERR_OFFSET_OUT_OF_RANGE above the high
+ * watermark.
  *
- * Thread class T0, cost class C3. log_start_offset and err are nullable.
+ * Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). log_start_offset and err are nullable.
  */
 KLOG_NODISCARD
 klog_status klog_delete_records(klog_log log,
@@ -3043,7 +3064,7 @@ klog_status klog_delete_records(klog_log log,
                                 klog_error *err);
 
 /**
- * Every producer that the log knows, by rising id, and each of the batches that are remembered of it:
+ * Lists the log's producers by ascending id, each with its most recent batches:
  *
  * producer ID epoch=E last_seq=S last_offset=O offset_delta=D ts=T coordinator_epoch=C txn_first=F
  *
@@ -3051,7 +3072,7 @@ klog_status klog_delete_records(klog_log log,
  *
  * txn_first is the first offset of an open transaction, or "-". *needed is the length with its NUL.
  *
- * Thread class T0, cost class C1. buf may be null with cap 0; needed and err are nullable.
+ * Thread class T0 (thread-safe), cost class C1 (no I/O). buf may be null with cap 0; needed and err are nullable.
  */
 KLOG_NODISCARD
 klog_status klog_producers(klog_log log,
@@ -3061,11 +3082,12 @@ klog_status klog_producers(klog_log log,
                            klog_error *err);
 
 /**
- * The aborted transactions that a reader of batches leaves out: those with a marker at or above from that began below upto,
- * in the order of the index. With from the offset that was read from and upto the result's aborted_upto it is Kafka's list.
- * *needed is how many there are.
+ * Returns the aborted transactions that a read_committed reader of raw batches must skip: those that start below upto
+ * and whose marker is at or above from, in index order. For the list that Kafka would send, pass the fetch offset and
+ * the read result's aborted_upto. *needed is the number of transactions.
  *
- * Thread class T0, cost class C2. buf is required unless cap is 0; needed and err are nullable.
+ * Thread class T0 (thread-safe), cost class C2 (page cache I/O). buf is required unless cap is 0; needed and err are
+ * nullable.
  */
 KLOG_NODISCARD
 klog_status klog_aborted_txns(klog_log log,
@@ -3077,11 +3099,11 @@ klog_status klog_aborted_txns(klog_log log,
                               klog_error *err);
 
 /**
- * Cuts the log at offset, durably: offset is the next one to be assigned then. The whole batch that holds it goes, so that
- * offsets below it may be missing. High watermark, recovery point and log start come down with it if they lie above.
- * *truncated is 1 if anything was cut, else 0.
+ * Durably truncates the log, so that offset is the next one assigned. The whole batch that contains offset is removed,
+ * which may leave a gap below it. The high watermark, recovery point and log start offset are lowered if necessary.
+ * *truncated is 1 if anything was removed, otherwise 0.
  *
- * Thread class T0, cost class C3. truncated and err are nullable.
+ * Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). truncated and err are nullable.
  */
 KLOG_NODISCARD
 klog_status klog_truncate_to(klog_log log,
@@ -3090,9 +3112,10 @@ klog_status klog_truncate_to(klog_log log,
                              klog_error *err);
 
 /**
- * Drops all records, durably. The log goes on at new_offset; it starts at log_start_offset, -1 for new_offset.
+ * Durably deletes all records and restarts the log at new_offset. The log start offset becomes log_start_offset, or
+ * new_offset if that is -1.
  *
- * Thread class T0, cost class C3. err is nullable.
+ * Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). err is nullable.
  */
 KLOG_NODISCARD
 klog_status klog_truncate_fully(klog_log log,
@@ -3101,14 +3124,14 @@ klog_status klog_truncate_fully(klog_log log,
                                 klog_error *err);
 
 /**
- * One pass of retention: over one log, or with a log of id 0 over all that are managed and not compacted. Segments go from
- * the oldest on that lie below the log start, are too much for retention.bytes or too old for retention.ms. Their files are
- * renamed now and removed after file.delete.delay.ms; who reads them goes on. With KLOG_DRY_RUN nothing goes.
+ * Applies retention to one log or, with a null log (id 0), to all managed logs that are not compacted. Deletes the
+ * oldest segments that are below the log start offset or exceed retention.bytes or retention.ms. Files are renamed
+ * immediately and removed after file.delete.delay.ms; reads in progress continue. KLOG_DRY_RUN deletes nothing.
  *
- * A topic is managed if it was given a configuration, or klog made the log since the manager was opened. A log that is named
- * is taken whether it is managed or not.
+ * docs/topic-configuration.md defines which logs are managed. Retention applies to a named log even if it is
+ * unmanaged.
  *
- * Thread class T0, cost class C3. out and err are nullable.
+ * Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). out and err are nullable.
  */
 KLOG_NODISCARD
 klog_status klog_retain(klog_manager manager,
@@ -3118,11 +3141,11 @@ klog_status klog_retain(klog_manager manager,
                         klog_error *err);
 
 /**
- * Deletes a log: it is gone for every call when this returns, and another one may be made under its name. Reads that run
- * go on; handles answer KLOG_ERR_UNKNOWN_TOPIC_OR_PARTITION. Its files are removed after the default file.delete.delay.ms,
- * by klog_tick, or by the manager that opens the directory next.
+ * Deletes a log. When the call returns, the name can be reused and the log's handles return
+ * KLOG_ERR_UNKNOWN_TOPIC_OR_PARTITION; reads in progress continue. The files are removed by klog_tick after the
+ * default file.delete.delay.ms, or by the next manager that opens the directory.
  *
- * Thread class T2, cost class C3. flags is 0; err is nullable.
+ * Thread class T2 (thread-safe, serialized), cost class C3 (may block on disk I/O). flags is 0; err is nullable.
  */
 KLOG_NODISCARD
 klog_status klog_log_delete(klog_log log,
@@ -3130,11 +3153,11 @@ klog_status klog_log_delete(klog_log log,
                             klog_error *err);
 
 /**
- * Runs what is due: retention, flushes by time, checkpoints, removal of files and logs, expiry of producers, under the keys
- * and with the periods that Kafka has. With KLOG_OPEN_MANUAL_CLOCK the manager's clock is set to now_ms first, if that is
- * not -1; else now_ms must be -1. budget_us must be 0: all that is due is done.
+ * Runs the background tasks that are due: retention, time-based flushes, checkpoints, file removal and producer
+ * expiry. Their intervals come from Kafka's configuration keys. With KLOG_OPEN_MANUAL_CLOCK, the clock is first set to
+ * now_ms unless that is -1; otherwise now_ms must be -1. budget_us must be 0.
  *
- * Thread class T0, cost class C3. out and err are nullable.
+ * Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). out and err are nullable.
  */
 KLOG_NODISCARD
 klog_status klog_tick(klog_manager manager,
@@ -3144,17 +3167,16 @@ klog_status klog_tick(klog_manager manager,
                       klog_error *err);
 
 /**
- * Compacts now: the log that is named in one pass, whatever share of it is dirty; with a log of id 0 every log that is managed
- * and compacted, the filthiest first, as long as one is dirty enough. With KLOG_DRY_RUN nothing is changed, and each log
- * is looked at once.
+ * Compacts one log in a single pass, whatever its dirty ratio. With a null log (id 0), compacts all managed logs that
+ * are dirty enough, dirtiest first. With KLOG_DRY_RUN, examines each log once and changes nothing.
  *
- * KLOG_ERR_INVALID_CONFIG if the log's cleanup.policy has no compact. KLOG_ERR_BUSY if another pass runs on it,
- * KLOG_ERR_CLEAN_PAUSED if it is paused, KLOG_ERR_CLEAN_ABORTED if it was cut, deleted or paused meanwhile.
- * KLOG_ERR_CORRUPT_MESSAGE if a batch is damaged: the log stays as it was. Over several logs the first failure is answered
- * after all others were cleaned. KLOG_ERR_TIMED_OUT after timeout_ms,
- * KLOG_ERR_CANCELLED when cancel is fired; what was done by then stays done.
+ * Errors: KLOG_ERR_INVALID_CONFIG if cleanup.policy does not include compact; KLOG_ERR_BUSY if another pass is running
+ * on the log; KLOG_ERR_CLEAN_PAUSED; KLOG_ERR_CLEAN_ABORTED if the log was truncated, deleted or paused during the
+ * pass; KLOG_ERR_CORRUPT_MESSAGE for a corrupt batch, which leaves the log unchanged. With several logs, the first
+ * error is returned after the others are compacted. After KLOG_ERR_TIMED_OUT or KLOG_ERR_CANCELLED, completed work is
+ * kept.
  *
- * Thread class T0, cost class C3. opts, out and err are nullable.
+ * Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). opts, out and err are nullable.
  */
 KLOG_NODISCARD
 klog_status klog_clean(klog_manager manager,
@@ -3164,9 +3186,9 @@ klog_status klog_clean(klog_manager manager,
                        klog_error *err);
 
 /**
- * How far the pass is that runs on a log, in whatever thread; KLOG_CLEAN_PHASE_IDLE if none does.
+ * Returns the progress of the cleaner pass on a log. The phase is KLOG_CLEAN_PHASE_IDLE if none is running.
  *
- * Thread class T0, cost class C0. err is nullable; out is required.
+ * Thread class T0 (thread-safe), cost class C0 (lock-free). err is nullable; out is required.
  */
 KLOG_NODISCARD
 klog_status klog_clean_get_progress(klog_log log,
@@ -3174,31 +3196,30 @@ klog_status klog_clean_get_progress(klog_log log,
                                     klog_error *err);
 
 /**
- * Lets no pass of the cleaner run on a log until klog_clean_resume; one that runs is ended, and waited for. Pauses count:
- * each needs its resume. They end with the manager.
+ * Pauses compaction of a log. Aborts a running pass and waits for it to stop. Pauses nest: each needs a
+ * klog_clean_resume. They do not persist after the manager is closed.
  *
- * Thread class T0, cost class C4. err is nullable.
+ * Thread class T0 (thread-safe), cost class C4 (may wait). err is nullable.
  */
 KLOG_NODISCARD
 klog_status klog_clean_pause(klog_log log,
                              klog_error *err);
 
 /**
- * Takes back one klog_clean_pause. KLOG_ERR_INVALID_ARGUMENT if the log is not paused.
+ * Undoes one klog_clean_pause. Returns KLOG_ERR_INVALID_ARGUMENT if the log is not paused.
  *
- * Thread class T0, cost class C1. err is nullable.
+ * Thread class T0 (thread-safe), cost class C1 (no I/O). err is nullable.
  */
 KLOG_NODISCARD
 klog_status klog_clean_resume(klog_log log,
                               klog_error *err);
 
 /**
- * Waits until the cleaner has come to an offset: until the log's checkpoint is at or above it. timeout_ms 0 only looks, -1
- * waits without end.
+ * Waits until the log's cleaner checkpoint has reached an offset. timeout_ms 0 does not wait, -1 waits indefinitely.
  *
- * KLOG_ERR_TIMED_OUT if the time passed first, KLOG_ERR_CANCELLED if cancel was fired. cancel may be null.
+ * Errors: KLOG_ERR_TIMED_OUT, KLOG_ERR_CANCELLED. cancel may be null.
  *
- * Thread class T0, cost class C4. err is nullable.
+ * Thread class T0 (thread-safe), cost class C4 (may wait). err is nullable.
  */
 KLOG_NODISCARD
 klog_status klog_clean_await(klog_log log,
@@ -3208,14 +3229,17 @@ klog_status klog_clean_await(klog_log log,
                              klog_error *err);
 
 /**
- * Moves a log to another of its manager's directories, by its number in klog_manager_dir_info. Appends and reads of it go
- * on, but for a moment at the end, and all handles stay good. Its old files are removed after the default
- * file.delete.delay.ms. If the time is up, or cancel is fired, what was copied stays, and the next call goes on from there;
- * a call with the directory that the log is in gives it up. After any other error the log is where it was, or,
- * if only the old directory failed at the very end, where it was to go.
+ * Moves a log to another directory of its manager, given by its index in klog_manager_dir_info. Appends and reads
+ * continue, apart from a short pause at the end, and handles stay valid. The old files are removed after the default
+ * file.delete.delay.ms.
  *
- * Thread class T0, cost class C3. timeout_ms -1 is no limit; cancel may be null, err is nullable. KLOG_ERR_BUSY if the log
- * is being moved already; KLOG_ERR_LOG_DIR_NOT_FOUND if there is no such directory.
+ * After a timeout or cancellation the partial copy is kept and the next call resumes it; to abandon it, move the log
+ * to its current directory. After other errors the log stays in place, unless only the old directory failed in the
+ * last step, in which case it has moved.
+ *
+ * Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). timeout_ms -1 is no limit; cancel may be null,
+ * err is nullable. KLOG_ERR_BUSY if the log is being moved already; KLOG_ERR_LOG_DIR_NOT_FOUND if there is no such
+ * directory.
  */
 KLOG_NODISCARD
 klog_status klog_log_move(klog_log log,
@@ -3225,11 +3249,12 @@ klog_status klog_log_move(klog_log log,
                           klog_error *err);
 
 /**
- * Drops one of the copies of a partition that was found in several directories, so that none of them was loaded: the one in
- * the directory of this number. It is removed as klog_log_delete removes. When one is left klog_log_retry loads it.
+ * Resolves a partition that exists in several directories by deleting the copy in the given one, as klog_log_delete
+ * would. When one copy is left, load it with klog_log_retry.
  *
- * Thread class T2, cost class C2. topic is required; err is nullable. KLOG_ERR_INVALID_ARGUMENT if the partition was not
- * found in several directories, or not in this one, or only there is a copy left.
+ * Thread class T2 (thread-safe, serialized), cost class C2 (page cache I/O). topic is required; err is nullable.
+ * Returns KLOG_ERR_INVALID_ARGUMENT if the partition is not duplicated, is not in this directory, or this is its last
+ * copy.
  */
 KLOG_NODISCARD
 klog_status klog_manager_resolve(klog_manager manager,
@@ -3240,11 +3265,11 @@ klog_status klog_manager_resolve(klog_manager manager,
                                  klog_error *err);
 
 /**
- * Lets a copy that was on its way to another directory be the partition's log, where there is none: the directory that it
- * came from is lost, or not among those of this manager. It may lack what was appended last there.
+ * Promotes the future log of an unfinished move, when the source directory is lost or not part of this manager. The
+ * promoted log may lack the most recent records.
  *
- * Thread class T2, cost class C3. topic is required; err is nullable. KLOG_ERR_INVALID_ARGUMENT if there is no such copy, or
- * the log is there.
+ * Thread class T2 (thread-safe, serialized), cost class C3 (may block on disk I/O). topic is required; err is
+ * nullable. Returns KLOG_ERR_INVALID_ARGUMENT if there is no future log, or the original still exists.
  */
 KLOG_NODISCARD
 klog_status klog_log_promote(klog_manager manager,
@@ -3254,45 +3279,44 @@ klog_status klog_log_promote(klog_manager manager,
                              klog_error *err);
 
 /**
- * Makes a token. Firing it ends the calls that carry it with KLOG_ERR_CANCELLED, and no others: those that sleep wake, those
- * that work stop soon, and later ones end at once. What a call had done by then stays. A token is fired once; the next call
- * takes a new one.
+ * Creates a cancellation token. Once it is fired, calls that were given the token return KLOG_ERR_CANCELLED: blocked
+ * calls wake up, running calls stop soon, and later calls return immediately. Completed work is kept. A token cannot
+ * be reset.
  *
- * Thread class T0, cost class C1. out is required; err is nullable.
+ * Thread class T0 (thread-safe), cost class C1 (no I/O). out is required; err is nullable.
  */
 KLOG_NODISCARD
 klog_status klog_cancel_create(klog_cancel *out,
                                klog_error *err);
 
 /**
- * Ends the calls that carry the token, those that run and those to come. Takes no lock, allocates nothing and leaves errno
- * as it is, so a signal handler may call it.
+ * Cancels current and future calls that use the token. It takes no lock, allocates nothing and preserves errno, so a
+ * signal handler may call it.
  *
- * Thread class T3; cost class C0, with a system call if a call sleeps.
+ * Thread class T3 (async-signal-safe); cost class C0 (lock-free), with a system call if a call sleeps.
  */
 klog_status klog_cancel_fire(klog_cancel cancel);
 
 /**
- * Ends a token's handle. Calls that carry it go on, and can no longer be ended by it.
+ * Closes a token. Calls that use it continue and can no longer be cancelled.
  *
- * Thread class T0, cost class C1.
+ * Thread class T0 (thread-safe), cost class C1 (no I/O).
  */
 klog_status klog_cancel_close(klog_cancel cancel);
 
 /**
- * Waits until the end that opts->kind names lies above opts->offset, with opts->min_bytes of stored batches from there on; at
- * once if it does already. *offset is where that end is then.
+ * Waits until the offset selected by opts->kind is greater than opts->offset and opts->min_bytes are available, then
+ * writes its value to *offset.
  *
- * A reader waits for the offset that it would read next. One can also wait for an offset far ahead: the log need not have it
- * yet. The end may have moved on when the call returns, or have been cut back.
+ * A reader passes the next offset that it wants to read; an offset beyond the log end is allowed too. By the time the
+ * call returns, the log may have grown or been truncated. A read-only manager sees new data only after
+ * klog_manager_refresh.
  *
- * KLOG_ERR_TIMED_OUT if it did not come in opts->timeout_ms: 0 only looks, -1 waits without limit. KLOG_ERR_CANCELLED once
- * opts->cancel was fired. KLOG_ERR_CLOSED once this handle, or the manager, is closed; KLOG_ERR_UNKNOWN_TOPIC_OR_PARTITION once
- * the log is deleted; KLOG_ERR_OFFSET_OUT_OF_RANGE if the log is cut meanwhile so that it ends below opts->offset, which lay in
- * it before: err->offset is the log end; KLOG_ERR_DIR_OFFLINE if the log's directory is out of use, so that nothing can come.
- * Of a read-only manager klog_manager_refresh lets what its owner did count.
+ * Errors: KLOG_ERR_TIMED_OUT; KLOG_ERR_CANCELLED; KLOG_ERR_CLOSED if the handle or manager is closed;
+ * KLOG_ERR_UNKNOWN_TOPIC_OR_PARTITION if the log is deleted; KLOG_ERR_OFFSET_OUT_OF_RANGE if truncation removes
+ * opts->offset during the wait (err->offset is the new log end offset); KLOG_ERR_DIR_OFFLINE.
  *
- * Thread class T0, cost class C4. opts is required; offset and err are nullable.
+ * Thread class T0 (thread-safe), cost class C4 (may wait). opts is required; offset and err are nullable.
  */
 KLOG_NODISCARD
 klog_status klog_wait(klog_log log,
@@ -3301,14 +3325,15 @@ klog_status klog_wait(klog_log log,
                       klog_error *err);
 
 /**
- * Opens a waiter: logs are armed with it, and those that get ready are taken together. One does for thousands of logs.
+ * Opens a waiter, which waits for thousands of logs at once. Register logs with klog_waiter_arm and collect the ready
+ * ones with klog_waiter_poll.
  *
- * *fd is a descriptor of the waiter's, for poll, select, epoll or a loop that uses them; it is never to be read, written or
- * closed. It is readable while klog_waiter_poll has something to answer, entries or KLOG_ERR_CLOSED, also a timeout that has
- * passed. (It is an epoll descriptor with an eventfd and a timer in it.)
+ * *fd receives a descriptor for poll, select or epoll; do not read, write or close it. It is readable while
+ * klog_waiter_poll would return entries (including expired ones) or KLOG_ERR_CLOSED. It is an epoll descriptor that
+ * contains an eventfd and a timer.
  *
- * Thread class T2, cost class C1. out is required, null on failure; fd and err are nullable. KLOG_ERR_NO_FILES without
- * descriptors left.
+ * Thread class T2 (thread-safe, serialized), cost class C1 (no I/O). out is required, null on failure; fd and err are
+ * nullable. KLOG_ERR_NO_FILES without descriptors left.
  */
 KLOG_NODISCARD
 klog_status klog_waiter_open(klog_manager manager,
@@ -3317,13 +3342,12 @@ klog_status klog_waiter_open(klog_manager manager,
                              klog_error *err);
 
 /**
- * Arms the waiter for a log, once: when klog_wait with these options would answer, a poll gives an entry, with user_data. To
- * go on waiting arm it again. opts->timeout_ms counts from now: when it has passed the entry comes with KLOG_ERR_TIMED_OUT, so 0
- * is an entry at the next poll; -1 is no limit. A log may be armed several times, each gives an entry; it need not be of the
- * waiter's manager.
+ * Registers a one-shot wait. When klog_wait with these options would return, klog_waiter_poll returns an entry with
+ * user_data. After opts->timeout_ms (-1: no limit) the entry has KLOG_ERR_TIMED_OUT, so 0 produces an entry at the
+ * next poll. A log may be armed several times and may belong to another manager.
  *
- * Thread class T0, cost class C1. opts is required; opts->cancel must be null, since an entry waits for nobody: close the
- * waiter, or its log's handle; err is nullable.
+ * Thread class T0 (thread-safe), cost class C1 (no I/O). opts is required; opts->cancel must be null (to cancel, close
+ * the waiter or the log handle); err is nullable.
  */
 KLOG_NODISCARD
 klog_status klog_waiter_arm(klog_waiter waiter,
@@ -3333,13 +3357,14 @@ klog_status klog_waiter_arm(klog_waiter waiter,
                             klog_error *err);
 
 /**
- * Takes entries of logs that are ready, those that got ready first, as many as fit, and waits for the first one up to
- * timeout_ms: 0 not at all, -1 without limit. An entry's status is KLOG_OK and its offset where the end is that was waited for;
- * or what klog_wait would have failed with, and the offset -1. It is armed no more. *count is how many were written.
+ * Returns as many ready entries as fit, oldest first, and writes their number to *count. Waits up to timeout_ms for
+ * the first (0: do not wait, -1: no limit). Each entry has the status and offset that klog_wait would return, and is
+ * no longer armed.
  *
- * KLOG_ERR_TIMED_OUT if none was ready. KLOG_ERR_CLOSED once the waiter or the manager is closed, also for a call that waits.
+ * Returns KLOG_ERR_TIMED_OUT if no entry is ready, and KLOG_ERR_CLOSED once the waiter or manager is closed.
  *
- * Thread class T0, cost class C4. buf is required unless cap is 0; count and err are nullable.
+ * Thread class T0 (thread-safe), cost class C4 (may wait). buf is required unless cap is 0; count and err are
+ * nullable.
  */
 KLOG_NODISCARD
 klog_status klog_waiter_poll(klog_waiter waiter,
@@ -3350,17 +3375,17 @@ klog_status klog_waiter_poll(klog_waiter waiter,
                              klog_error *err);
 
 /**
- * Ends the waiter and its descriptor. What was armed is armed no more; calls that wait in it answer KLOG_ERR_CLOSED.
+ * Closes the waiter and its descriptor, and drops its entries. Calls waiting on it return KLOG_ERR_CLOSED.
  *
- * Thread class T2, cost class C1.
+ * Thread class T2 (thread-safe, serialized), cost class C1 (no I/O).
  */
 klog_status klog_waiter_close(klog_waiter waiter);
 
 /**
- * What metric number index is. KLOG_ERR_END behind the last. The texts live as long as the process; new metrics come at the
- * end.
+ * Describes the metric at index. Returns KLOG_ERR_END after the last one. The strings are static. Later versions add
+ * metrics at the end.
  *
- * Thread class T0, cost class C0. out is required; err is nullable.
+ * Thread class T0 (thread-safe), cost class C0 (lock-free). out is required; err is nullable.
  */
 KLOG_NODISCARD
 klog_status klog_metric_describe(uint32_t index,
@@ -3368,12 +3393,13 @@ klog_status klog_metric_describe(uint32_t index,
                                  klog_error *err);
 
 /**
- * The values of all metrics, in the order of klog_metric_describe; *count is how many there are. With a log those of this
- * log, of its topic, of its directory, or of the manager, whichever is the narrowest that there is. With a log of id 0 those
- * of the whole manager: numbers of logs and directories are added up, of RetentionSizeInPercent it is the largest.
- * KLOG_ERR_UNKNOWN_TOPIC_OR_PARTITION for a log of another manager, and for one that was deleted.
+ * Reads all metrics, in the order of klog_metric_describe, and writes their number to *count. With a log, each value
+ * has the narrowest available scope: log, topic, directory or manager. With a null log (id 0), values are summed over
+ * the manager, except that RetentionSizeInPercent is the maximum. Returns KLOG_ERR_UNKNOWN_TOPIC_OR_PARTITION for a
+ * deleted log or one of another manager.
  *
- * Thread class T0, cost class C1. values is required unless cap is 0; count and err are nullable.
+ * Thread class T0 (thread-safe), cost class C1 (no I/O). values is required unless cap is 0; count and err are
+ * nullable.
  */
 KLOG_NODISCARD
 klog_status klog_metrics_read(klog_manager manager,
@@ -3384,10 +3410,10 @@ klog_status klog_metrics_read(klog_manager manager,
                               klog_error *err);
 
 /**
- * All metrics as text, for a scraper: format is KLOG_METRICS_OPENMETRICS. *needed is the length with its NUL. Logs come and
- * go: ask for the size and the text with some room in between.
+ * Returns all metrics as text; format must be KLOG_METRICS_OPENMETRICS. *needed is the size including the NUL. The
+ * text can grow between calls, so allocate some extra space.
  *
- * Thread class T0, cost class C1. buf may be null with cap 0; needed and err are nullable.
+ * Thread class T0 (thread-safe), cost class C1 (no I/O). buf may be null with cap 0; needed and err are nullable.
  */
 KLOG_NODISCARD
 klog_status klog_metrics_text(klog_manager manager,
@@ -3398,13 +3424,14 @@ klog_status klog_metrics_text(klog_manager manager,
                               klog_error *err);
 
 /**
- * How far the opening of a log directory is: for another thread while klog_manager_open runs, which may take minutes. dir is
- * the directory as it was given there. buf gets a line for each log that is being loaded: topic-partition TAB number of the
- * thread TAB segments left TAB bytes to be read TAB bytes read LF. Without a buffer only out is written.
+ * Returns the progress of a klog_manager_open that is running in another thread. dir is the path as it was passed to
+ * that call. buf, if given, receives one line per log being loaded: topic-partition TAB thread number TAB segments
+ * left TAB bytes to read TAB bytes read LF.
  *
- * KLOG_ERR_END while no opening of this process has that directory: before it owns it, and once it is done.
+ * Returns KLOG_ERR_END if this process is not currently loading the directory.
  *
- * Thread class T0, cost class C1. dir and out are required; buf may be null with cap 0; needed and err are nullable.
+ * Thread class T0 (thread-safe), cost class C1 (no I/O). dir and out are required; buf may be null with cap 0; needed
+ * and err are nullable.
  */
 KLOG_NODISCARD
 klog_status klog_manager_open_progress(const char *dir,
@@ -3416,14 +3443,15 @@ klog_status klog_manager_open_progress(const char *dir,
                                        klog_error *err);
 
 /**
- * Opens a stream of events: mask is KLOG_EVENT_ bits, 0 for all; it holds up to capacity of them, 0 for 1024. When it is
- * full the newest are lost and counted, and nobody waits. The stream begins with what the open found, as in
- * klog_manager_report, and with the directories that are offline by now; so nothing of the open is missed.
+ * Opens an event stream. mask selects KLOG_EVENT_ bits (0: all), and capacity is the queue size (0: 1024). A full
+ * stream drops and counts new events; it never blocks the log. The stream starts with the findings of
+ * klog_manager_report and the directories that are already offline.
  *
- * *fd is an eventfd of the stream's, to be waited on and never read or closed: it is readable while klog_events_poll has
- * something to answer, events or KLOG_ERR_CLOSED. Without an fd there is none.
+ * *fd receives an eventfd that is readable while klog_events_poll would return events or KLOG_ERR_CLOSED. Poll it, but
+ * do not read or close it. If fd is null, no eventfd is created.
  *
- * Thread class T2, cost class C1. out is required, null on failure; fd and err are nullable.
+ * Thread class T2 (thread-safe, serialized), cost class C1 (no I/O). out is required, null on failure; fd and err are
+ * nullable.
  */
 KLOG_NODISCARD
 klog_status klog_events_open(klog_manager manager,
@@ -3434,15 +3462,16 @@ klog_status klog_events_open(klog_manager manager,
                              klog_error *err);
 
 /**
- * Takes events out of the stream, the oldest first, as many as fit, and waits for the first one up to timeout_ms: 0 not at
- * all, -1 without limit. buf gets a line for each, and a NUL: kind TAB ms since 1970 TAB directory TAB topic-partition TAB
- * status TAB offset TAB count TAB bytes TAB text LF. A field without a value is "-"; tab, LF and backslash inside of one are
- * \t, \n, \\. *count is how many lines were written.
+ * Returns as many events as fit, oldest first. Waits up to timeout_ms for the first (0: do not wait, -1: no limit).
+ * buf receives *count lines and a NUL: kind TAB ms since 1970 TAB directory TAB topic-partition TAB status TAB offset
+ * TAB count TAB bytes TAB text LF. An empty field is "-"; tab, LF and backslash are escaped as \t, \n, \\.
  *
- * KLOG_ERR_TIMED_OUT if none came, KLOG_ERR_CANCELLED once cancel was fired. KLOG_ERR_BUFFER_TOO_SMALL if the first one does not fit; it stays, and err->position says
- * how many bytes it needs. KLOG_ERR_CLOSED once the manager is closed, also for a call that waits.
+ * Errors: KLOG_ERR_TIMED_OUT, KLOG_ERR_CANCELLED, and KLOG_ERR_CLOSED once the manager is closed. If the first event
+ * does not fit, it stays queued, and the call returns KLOG_ERR_BUFFER_TOO_SMALL with the required size in
+ * err->position.
  *
- * Thread class T0, cost class C4. buf is required; cancel may be null; count and err are nullable.
+ * Thread class T0 (thread-safe), cost class C4 (may wait). buf is required; cancel may be null; count and err are
+ * nullable.
  */
 KLOG_NODISCARD
 klog_status klog_events_poll(klog_events events,
@@ -3454,9 +3483,9 @@ klog_status klog_events_poll(klog_events events,
                              klog_error *err);
 
 /**
- * Ends the stream and its eventfd. Calls that wait in it answer KLOG_ERR_CLOSED.
+ * Closes the stream and its eventfd. Calls waiting on it return KLOG_ERR_CLOSED.
  *
- * Thread class T2, cost class C1.
+ * Thread class T2 (thread-safe, serialized), cost class C1 (no I/O).
  */
 klog_status klog_events_close(klog_events events);
 

@@ -51,20 +51,19 @@ pub(crate) fn with_builder<T>(work: impl FnOnce(&mut BatchBuilder) -> Result<T>)
     answer
 }
 
-/// Appends records as one batch, all or nothing. The library keeps no pointer into them. count 0 is no error: offsets -1.
-/// A refused or failed append changes nothing.
+/// Appends records atomically as one batch. The records are copied. If count is 0, the call succeeds with offsets of
+/// -1. A rejected or failed append changes nothing.
 ///
-/// With KLOG_APPEND_HAS_PRODUCER the batch is that of an idempotent producer, and of its transaction with
-/// KLOG_APPEND_TRANSACTIONAL. What is wrong with single records goes to opts->record_errors, as far as there is room.
+/// KLOG_APPEND_HAS_PRODUCER makes the batch idempotent, and KLOG_APPEND_TRANSACTIONAL adds it to the producer's
+/// transaction. Errors of individual records are written to opts->record_errors, up to its capacity.
 ///
-/// Statuses beside those of every function: KLOG_ERR_MESSAGE_TOO_LARGE, KLOG_ERR_RECORD_LIST_TOO_LARGE,
-/// KLOG_ERR_INVALID_RECORD, KLOG_ERR_INVALID_TIMESTAMP, KLOG_ERR_LOG_END_MISMATCH,
-/// KLOG_ERR_OUT_OF_ORDER_SEQUENCE_NUMBER, KLOG_ERR_INVALID_PRODUCER_EPOCH, KLOG_ERR_INVALID_TXN_STATE,
-/// KLOG_ERR_TOO_LARGE, KLOG_ERR_FENCED_LEADER_EPOCH, KLOG_ERR_NO_SPACE,
-/// KLOG_ERR_KAFKA_STORAGE_ERROR, KLOG_ERR_DIR_OFFLINE, KLOG_ERR_CLOSED.
+/// Errors: KLOG_ERR_MESSAGE_TOO_LARGE, KLOG_ERR_RECORD_LIST_TOO_LARGE, KLOG_ERR_INVALID_RECORD,
+/// KLOG_ERR_INVALID_TIMESTAMP, KLOG_ERR_LOG_END_MISMATCH, KLOG_ERR_OUT_OF_ORDER_SEQUENCE_NUMBER,
+/// KLOG_ERR_INVALID_PRODUCER_EPOCH, KLOG_ERR_INVALID_TXN_STATE, KLOG_ERR_TOO_LARGE, KLOG_ERR_FENCED_LEADER_EPOCH,
+/// KLOG_ERR_NO_SPACE, KLOG_ERR_KAFKA_STORAGE_ERROR, KLOG_ERR_DIR_OFFLINE, KLOG_ERR_CLOSED.
 ///
-/// Thread class T0, cost class C2, with KLOG_DURABILITY_FSYNC C3. records is required unless count is 0; opts, out and err
-/// are nullable.
+/// Thread class T0 (thread-safe), cost class C2 (page cache I/O) or, with KLOG_DURABILITY_FSYNC, C3 (may block on disk
+/// I/O). records is required unless count is 0; opts, out and err are nullable.
 #[unsafe(no_mangle)]
 #[must_use]
 pub extern "C" fn klog_append(
@@ -93,10 +92,11 @@ pub extern "C" fn klog_append(
     })
 }
 
-/// As klog_append, from a packed buffer of len bytes (docs/format.md describes it). A buffer that breaks its rules is
+/// Like klog_append, but takes a packed buffer of len bytes (see docs/format.md). A malformed buffer returns
 /// KLOG_ERR_INVALID_ARGUMENT with err->record_index and err->position, and nothing is appended.
 ///
-/// Thread class T0, cost class C2, with KLOG_DURABILITY_FSYNC C3. packed is required; opts, out and err are nullable.
+/// Thread class T0 (thread-safe), cost class C2 (page cache I/O) or, with KLOG_DURABILITY_FSYNC, C3 (may block on disk
+/// I/O). packed is required; opts, out and err are nullable.
 #[unsafe(no_mangle)]
 #[must_use]
 pub extern "C" fn klog_append_packed(
@@ -123,20 +123,21 @@ pub extern "C" fn klog_append_packed(
     })
 }
 
-/// Appends ready record batches. Of a client (origin 0) one batch, as a broker gets it from a producer, or messages of magic
-/// 0 and 1, which become one batch: every record is checked, offset, leader epoch and, where the topic says so, time and
-/// codec are assigned. Of a follower (KLOG_ORIGIN_REPLICATION) as many as there are, with the offsets and epochs that they
-/// have; those of an epoch above opts->leader_epoch are left out, with KLOG_APPEND_HAS_EPOCH. Bytes behind the last whole
-/// batch are dropped. The caller's bytes are not changed. A batch that its producer sent before, one of the last five, is
-/// KLOG_OK with the offsets of the first time.
+/// Appends encoded record batches. The input is not modified, and bytes after the last complete batch are ignored.
 ///
-/// Statuses beside those of klog_append: KLOG_ERR_CORRUPT_MESSAGE, KLOG_ERR_INVALID_RECORD,
-/// KLOG_ERR_UNSUPPORTED_COMPRESSION_TYPE, KLOG_ERR_OUT_OF_ORDER_SEQUENCE_NUMBER, KLOG_ERR_INVALID_PRODUCER_EPOCH,
-/// KLOG_ERR_INVALID_TXN_STATE, KLOG_ERR_TRANSACTION_COORDINATOR_FENCED; of a follower KLOG_ERR_UNEXPECTED_APPEND_OFFSET,
+/// With KLOG_ORIGIN_CLIENT, pass one batch as a producer sends it, or messages of magic 0 or 1, which are converted to
+/// one batch. Every record is validated, and offsets and the leader epoch are assigned. The topic's timestamp type and
+/// codec apply. A duplicate of one of the producer's last five batches returns KLOG_OK with the original offsets.
+///
+/// With KLOG_ORIGIN_REPLICATION, pass any number of batches; they keep their offsets and epochs. With
+/// KLOG_APPEND_HAS_EPOCH, batches with an epoch above opts->leader_epoch are skipped.
+///
+/// Errors: those of klog_append, KLOG_ERR_CORRUPT_MESSAGE, KLOG_ERR_UNSUPPORTED_COMPRESSION_TYPE and
+/// KLOG_ERR_TRANSACTION_COORDINATOR_FENCED; for a follower also KLOG_ERR_UNEXPECTED_APPEND_OFFSET and
 /// KLOG_ERR_OFFSETS_OUT_OF_ORDER.
 ///
-/// Thread class T0, cost class C2, with KLOG_DURABILITY_FSYNC C3. batches is required unless len is 0; opts, out and err are
-/// nullable.
+/// Thread class T0 (thread-safe), cost class C2 (page cache I/O) or, with KLOG_DURABILITY_FSYNC, C3 (may block on disk
+/// I/O). batches is required unless len is 0; opts, out and err are nullable.
 #[unsafe(no_mangle)]
 #[must_use]
 pub extern "C" fn klog_append_batches(
@@ -157,11 +158,11 @@ pub extern "C" fn klog_append_batches(
     })
 }
 
-/// Appends one record without headers. A null key or value is null; KLOG_TIMESTAMP_NOW and KLOG_TIMESTAMP_NONE are
-/// timestamps. Its offset is written to *offset.
+/// Appends one record without headers and writes its offset to *offset. A null pointer stores a null key or value. The
+/// timestamp may be KLOG_TIMESTAMP_NOW or KLOG_TIMESTAMP_NONE.
 ///
-/// Thread class T0, cost class C2. key and value are required unless their length is 0; offset and err are
-/// nullable.
+/// Thread class T0 (thread-safe), cost class C2 (page cache I/O). key and value are required unless their length is 0;
+/// offset and err are nullable.
 #[unsafe(no_mangle)]
 #[must_use]
 pub extern "C" fn klog_append_one(
@@ -196,11 +197,11 @@ pub extern "C" fn klog_append_one(
     })
 }
 
-/// Ends the transaction of a producer, as its coordinator does: commit is 1 for a commit, 0 for an abort. The batch that is
-/// appended holds the marker alone. KLOG_ERR_INVALID_PRODUCER_EPOCH for an epoch below the producer's,
-/// KLOG_ERR_TRANSACTION_COORDINATOR_FENCED for a coordinator epoch below that of its last marker.
+/// Appends the marker that ends a producer's transaction: commit is 1 to commit, 0 to abort. Returns
+/// KLOG_ERR_INVALID_PRODUCER_EPOCH for an outdated producer epoch, and KLOG_ERR_TRANSACTION_COORDINATOR_FENCED for a
+/// coordinator epoch below that of the producer's last marker.
 ///
-/// Thread class T0, cost class C2. out and err are nullable.
+/// Thread class T0 (thread-safe), cost class C2 (page cache I/O). out and err are nullable.
 #[unsafe(no_mangle)]
 #[must_use]
 pub extern "C" fn klog_append_marker(

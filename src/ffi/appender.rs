@@ -77,19 +77,20 @@ impl Appending {
     }
 }
 
-/// Opens an appender for a log: what many threads add in small lots is appended in few batches, and with KLOG_DURABILITY_FSYNC
-/// synced together. What is added is in the log in the order of its tickets.
+/// Opens an appender, which combines small appends from many threads into larger batches for higher throughput. With
+/// KLOG_DURABILITY_FSYNC they share one fsync (group commit). Records reach the log in ticket order.
 ///
-/// Who waits does the work: a call that waits for a ticket, flushes, or finds the queue full appends what is there, for all
-/// others too, unless another one does it already. With background_threads of the manager other than 0 one thread of the
-/// library does it for the batches that nobody waits for, when they are full or opts->linger_us has passed. Without, there is
-/// none, and what nobody waits for stays where it is until the queue is full, or the close.
+/// A caller that waits for a ticket, flushes or finds the queue full appends all pending records, unless another thread
+/// is already doing so. If the manager has background_threads, a library thread also appends batches when they are full
+/// or after opts->linger_us. Otherwise, records that nobody waits for stay queued until the queue is full or the
+/// appender is closed.
 ///
-/// With KLOG_APPEND_HAS_PRODUCER the sequence numbers begin at base_sequence and go on from batch to batch; a batch that is
-/// refused uses none.
+/// With KLOG_APPEND_HAS_PRODUCER, sequence numbers start at base_sequence and continue across batches. A rejected batch
+/// uses none.
 ///
-/// Thread class T2, cost class C1. opts and err are nullable; out is required, null on failure. KLOG_ERR_INVALID_ARGUMENT with
-/// KLOG_APPEND_IF_LOG_END, record_errors or another origin than KLOG_ORIGIN_CLIENT.
+/// Thread class T2 (thread-safe, serialized), cost class C1 (no I/O). opts and err are nullable; out is required, null
+/// on failure. KLOG_ERR_INVALID_ARGUMENT with KLOG_APPEND_IF_LOG_END, record_errors or another origin than
+/// KLOG_ORIGIN_CLIENT.
 #[unsafe(no_mangle)]
 #[must_use]
 pub extern "C" fn klog_appender_open(
@@ -139,14 +140,16 @@ fn options(given: &klog_appender_options) -> Result<AppenderOptions> {
     })
 }
 
-/// Adds records, all or nothing, to be appended together and in this order. They are copied, and checked as far as they can be
-/// by themselves; what the log says of them, klog_appender_wait tells. The batch that they are in is refused as a whole. *ticket
-/// stands for them; 0 if count is 0. Adding does not sleep but while opts->queue_bytes are not appended yet.
+/// Queues records to be appended atomically and in order. The records are copied and validated; errors that depend on
+/// the log are reported by klog_appender_wait and reject the whole batch. *ticket identifies the records, and is 0 if
+/// count is 0. Blocks only while the queue is full (opts->queue_bytes bytes are pending).
 ///
-/// KLOG_ERR_QUEUE_FULL if the queue is full, timeout_ms is 0 and another call appends what is in it (if none does, this one does), KLOG_ERR_TIMED_OUT if it was full for timeout_ms (-1: no
-/// limit): then, and after any other error, nothing was added. KLOG_ERR_CLOSED once the appender or the manager is closed.
+/// If the queue is full, this call drains it, unless another thread is doing so. In that case it returns
+/// KLOG_ERR_QUEUE_FULL if timeout_ms is 0, or KLOG_ERR_TIMED_OUT after timeout_ms (-1: no limit). Returns
+/// KLOG_ERR_CLOSED if the appender or manager is closed. After an error nothing has been queued.
 ///
-/// Thread class T0, cost class C4. records is required unless count is 0; ticket and err are nullable.
+/// Thread class T0 (thread-safe), cost class C4 (may wait). records is required unless count is 0; ticket and err are
+/// nullable.
 #[unsafe(no_mangle)]
 #[must_use]
 pub extern "C" fn klog_appender_add(
@@ -174,9 +177,9 @@ pub extern "C" fn klog_appender_add(
     })
 }
 
-/// As klog_appender_add, from a packed buffer of len bytes (docs/format.md describes it).
+/// Like klog_appender_add, but takes a packed buffer of len bytes (see docs/format.md).
 ///
-/// Thread class T0, cost class C4. packed is required; ticket and err are nullable.
+/// Thread class T0 (thread-safe), cost class C4 (may wait). packed is required; ticket and err are nullable.
 #[unsafe(no_mangle)]
 #[must_use]
 pub extern "C" fn klog_appender_add_packed(
@@ -209,17 +212,16 @@ fn give_ticket(out: *mut u64, ticket: Ticket) {
     }
 }
 
-/// Waits until the records of a ticket are appended, and durable with KLOG_DURABILITY_FSYNC. out->first_offset, last_offset
-/// and records are those of the ticket; the rest is that of the batch that holds them. Any thread may wait for a ticket, any
-/// number of times: the results of the last 16000 adds at least are kept.
+/// Waits until a ticket's records are appended and, with KLOG_DURABILITY_FSYNC, synced. out->first_offset, last_offset
+/// and records describe the ticket; the other fields describe its batch. Any thread may wait for a ticket, repeatedly,
+/// and after the manager is closed. At least the last 16000 results are kept.
 ///
-/// Fails as the append of the batch did, for each of its tickets. KLOG_ERR_TIMED_OUT after timeout_ms (0: not at all, -1: no
-/// limit), KLOG_ERR_CANCELLED once cancel was fired: the records are still on their way, and can be waited for again. A call
-/// that appends for all is not interrupted in it. KLOG_ERR_CLOSED if they were dropped by a close.
-/// KLOG_ERR_INVALID_ARGUMENT for a ticket that this appender did not give out, or whose result is not kept. What was appended
-/// is told also after the manager's close.
+/// Returns the error of the batch's append, if any. After KLOG_ERR_TIMED_OUT (timeout_ms 0: do not wait, -1: no limit)
+/// or KLOG_ERR_CANCELLED the records are still queued, and the caller can wait again. An append in progress is not
+/// interrupted. Returns KLOG_ERR_CLOSED if a close discarded the records, and KLOG_ERR_INVALID_ARGUMENT for an unknown
+/// or expired ticket.
 ///
-/// Thread class T0, cost class C4. cancel may be null; out and err are nullable.
+/// Thread class T0 (thread-safe), cost class C4 (may wait). cancel may be null; out and err are nullable.
 #[unsafe(no_mangle)]
 #[must_use]
 pub extern "C" fn klog_appender_wait(
@@ -244,13 +246,13 @@ pub extern "C" fn klog_appender_wait(
     })
 }
 
-/// Waits until everything is appended that was added before, and durable with KLOG_DURABILITY_FSYNC. The first failure since
-/// the last flush is answered, also that of records that nobody waited for.
+/// Waits until all records added so far are appended and, with KLOG_DURABILITY_FSYNC, synced. Returns the first error
+/// since the last flush, including errors of tickets that nobody waited for.
 ///
-/// KLOG_ERR_TIMED_OUT after timeout_ms; 0 does not sleep, -1 is no limit. After the manager's close it is KLOG_OK if there is
-/// nothing that was not appended.
+/// Returns KLOG_ERR_TIMED_OUT after timeout_ms (0: do not wait, -1: no limit). After the manager is closed, returns
+/// KLOG_OK if no records were left in the queue.
 ///
-/// Thread class T0, cost class C4. err is nullable.
+/// Thread class T0 (thread-safe), cost class C4 (may wait). err is nullable.
 #[unsafe(no_mangle)]
 #[must_use]
 pub extern "C" fn klog_appender_flush(
@@ -264,11 +266,12 @@ pub extern "C" fn klog_appender_flush(
     })
 }
 
-/// Ends the appender, after a flush; with KLOG_CLOSE_DISCARD what is not being appended yet is dropped, and its tickets answer
-/// KLOG_ERR_CLOSED to those that wait. The handle ends in any case, also if the flush fails: its failure is the answer. Close
-/// appenders before their manager: of a closed one what is left is dropped.
+/// Flushes and closes the appender. With KLOG_CLOSE_DISCARD, queued records are dropped and their waiters get
+/// KLOG_ERR_CLOSED. If the flush fails, the handle is still closed and the error is returned. Close appenders before
+/// their manager, or queued records are dropped.
 ///
-/// Thread class T2, cost class C2, with KLOG_DURABILITY_FSYNC C3. err is nullable.
+/// Thread class T2 (thread-safe, serialized), cost class C2 (page cache I/O) or, with KLOG_DURABILITY_FSYNC, C3 (may
+/// block on disk I/O). err is nullable.
 #[unsafe(no_mangle)]
 pub extern "C" fn klog_appender_close(
     appender: klog_appender,

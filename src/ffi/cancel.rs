@@ -10,11 +10,11 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::io::Deadline;
 use crate::service::Patience;
 
-/// Makes a token. Firing it ends the calls that carry it with KLOG_ERR_CANCELLED, and no others: those that sleep wake, those
-/// that work stop soon, and later ones end at once. What a call had done by then stays. A token is fired once; the next call
-/// takes a new one.
+/// Creates a cancellation token. Once it is fired, calls that were given the token return KLOG_ERR_CANCELLED: blocked
+/// calls wake up, running calls stop soon, and later calls return immediately. Completed work is kept. A token cannot
+/// be reset.
 ///
-/// Thread class T0, cost class C1. out is required; err is nullable.
+/// Thread class T0 (thread-safe), cost class C1 (no I/O). out is required; err is nullable.
 #[unsafe(no_mangle)]
 #[must_use]
 pub extern "C" fn klog_cancel_create(out: *mut klog_cancel, err: *mut klog_error) -> klog_status {
@@ -24,10 +24,10 @@ pub extern "C" fn klog_cancel_create(out: *mut klog_cancel, err: *mut klog_error
     })
 }
 
-/// Ends the calls that carry the token, those that run and those to come. Takes no lock, allocates nothing and leaves errno
-/// as it is, so a signal handler may call it.
+/// Cancels current and future calls that use the token. It takes no lock, allocates nothing and preserves errno, so a
+/// signal handler may call it.
 ///
-/// Thread class T3; cost class C0, with a system call if a call sleeps.
+/// Thread class T3 (async-signal-safe); cost class C0 (lock-free), with a system call if a call sleeps.
 #[unsafe(no_mangle)]
 pub extern "C" fn klog_cancel_fire(cancel: klog_cancel) -> klog_status {
     match tokens::fire(cancel) {
@@ -36,9 +36,9 @@ pub extern "C" fn klog_cancel_fire(cancel: klog_cancel) -> klog_status {
     }
 }
 
-/// Ends a token's handle. Calls that carry it go on, and can no longer be ended by it.
+/// Closes a token. Calls that use it continue and can no longer be cancelled.
 ///
-/// Thread class T0, cost class C1.
+/// Thread class T0 (thread-safe), cost class C1 (no I/O).
 #[unsafe(no_mangle)]
 pub extern "C" fn klog_cancel_close(cancel: klog_cancel) -> klog_status {
     guard("klog_cancel_close", std::ptr::null_mut(), |_| {

@@ -22,17 +22,16 @@ use crate::log::Log;
 use crate::manager::{CleanOptions, CleanedLog, Manager, Pass, Roll, total};
 use crate::types::{Offset, TimestampMs};
 
-/// Compacts now: the log that is named in one pass, whatever share of it is dirty; with a log of id 0 every log that is managed
-/// and compacted, the filthiest first, as long as one is dirty enough. With KLOG_DRY_RUN nothing is changed, and each log
-/// is looked at once.
+/// Compacts one log in a single pass, whatever its dirty ratio. With a null log (id 0), compacts all managed logs that
+/// are dirty enough, dirtiest first. With KLOG_DRY_RUN, examines each log once and changes nothing.
 ///
-/// KLOG_ERR_INVALID_CONFIG if the log's cleanup.policy has no compact. KLOG_ERR_BUSY if another pass runs on it,
-/// KLOG_ERR_CLEAN_PAUSED if it is paused, KLOG_ERR_CLEAN_ABORTED if it was cut, deleted or paused meanwhile.
-/// KLOG_ERR_CORRUPT_MESSAGE if a batch is damaged: the log stays as it was. Over several logs the first failure is answered
-/// after all others were cleaned. KLOG_ERR_TIMED_OUT after timeout_ms,
-/// KLOG_ERR_CANCELLED when cancel is fired; what was done by then stays done.
+/// Errors: KLOG_ERR_INVALID_CONFIG if cleanup.policy does not include compact; KLOG_ERR_BUSY if another pass is running
+/// on the log; KLOG_ERR_CLEAN_PAUSED; KLOG_ERR_CLEAN_ABORTED if the log was truncated, deleted or paused during the
+/// pass; KLOG_ERR_CORRUPT_MESSAGE for a corrupt batch, which leaves the log unchanged. With several logs, the first
+/// error is returned after the others are compacted. After KLOG_ERR_TIMED_OUT or KLOG_ERR_CANCELLED, completed work is
+/// kept.
 ///
-/// Thread class T0, cost class C3. opts, out and err are nullable.
+/// Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). opts, out and err are nullable.
 #[unsafe(no_mangle)]
 #[must_use]
 pub extern "C" fn klog_clean(
@@ -194,9 +193,9 @@ fn result_of(passes: &[CleanedLog], is_named: bool, started: TimestampMs) -> klo
     }
 }
 
-/// How far the pass is that runs on a log, in whatever thread; KLOG_CLEAN_PHASE_IDLE if none does.
+/// Returns the progress of the cleaner pass on a log. The phase is KLOG_CLEAN_PHASE_IDLE if none is running.
 ///
-/// Thread class T0, cost class C0. err is nullable; out is required.
+/// Thread class T0 (thread-safe), cost class C0 (lock-free). err is nullable; out is required.
 #[unsafe(no_mangle)]
 #[must_use]
 pub extern "C" fn klog_clean_get_progress(
@@ -235,10 +234,10 @@ pub extern "C" fn klog_clean_get_progress(
     })
 }
 
-/// Lets no pass of the cleaner run on a log until klog_clean_resume; one that runs is ended, and waited for. Pauses count:
-/// each needs its resume. They end with the manager.
+/// Pauses compaction of a log. Aborts a running pass and waits for it to stop. Pauses nest: each needs a
+/// klog_clean_resume. They do not persist after the manager is closed.
 ///
-/// Thread class T0, cost class C4. err is nullable.
+/// Thread class T0 (thread-safe), cost class C4 (may wait). err is nullable.
 #[unsafe(no_mangle)]
 #[must_use]
 pub extern "C" fn klog_clean_pause(log: klog_log, err: *mut klog_error) -> klog_status {
@@ -249,9 +248,9 @@ pub extern "C" fn klog_clean_pause(log: klog_log, err: *mut klog_error) -> klog_
     })
 }
 
-/// Takes back one klog_clean_pause. KLOG_ERR_INVALID_ARGUMENT if the log is not paused.
+/// Undoes one klog_clean_pause. Returns KLOG_ERR_INVALID_ARGUMENT if the log is not paused.
 ///
-/// Thread class T0, cost class C1. err is nullable.
+/// Thread class T0 (thread-safe), cost class C1 (no I/O). err is nullable.
 #[unsafe(no_mangle)]
 #[must_use]
 pub extern "C" fn klog_clean_resume(log: klog_log, err: *mut klog_error) -> klog_status {
@@ -262,12 +261,11 @@ pub extern "C" fn klog_clean_resume(log: klog_log, err: *mut klog_error) -> klog
     })
 }
 
-/// Waits until the cleaner has come to an offset: until the log's checkpoint is at or above it. timeout_ms 0 only looks, -1
-/// waits without end.
+/// Waits until the log's cleaner checkpoint has reached an offset. timeout_ms 0 does not wait, -1 waits indefinitely.
 ///
-/// KLOG_ERR_TIMED_OUT if the time passed first, KLOG_ERR_CANCELLED if cancel was fired. cancel may be null.
+/// Errors: KLOG_ERR_TIMED_OUT, KLOG_ERR_CANCELLED. cancel may be null.
 ///
-/// Thread class T0, cost class C4. err is nullable.
+/// Thread class T0 (thread-safe), cost class C4 (may wait). err is nullable.
 #[unsafe(no_mangle)]
 #[must_use]
 pub extern "C" fn klog_clean_await(

@@ -24,18 +24,18 @@ use crate::format::record::RecordParts;
 use crate::io::{Clock, SystemClock};
 use crate::types::{LeaderEpoch, Offset, ProducerId, TimestampMs};
 
-/// Decodes whole record batches of any origin and magic: as many as fit cap records and buf_cap bytes. Records point into
-/// batches, or into buf where bytes had to be decompressed; header arrays are in buf too. out->records says how many there are,
-/// out->bytes how many bytes of batches they took: go on behind those. KLOG_ERR_END if no whole batch is left; out is written
-/// then too. Bytes behind the last whole batch, which a read with KLOG_READ_SLICE may give, are not looked at.
+/// Decodes as many complete batches, of any magic, as fit in cap records and buf_cap bytes. Records point into batches,
+/// or into buf for decompressed data and header arrays. out->records is the number of records, and out->bytes the input
+/// consumed. Returns KLOG_ERR_END, and still writes out, if no complete batch is left. A trailing partial batch (see
+/// KLOG_READ_SLICE) is ignored.
 ///
-/// flags: KLOG_READ_CONTROL gives control records too; else they are passed over, and records may be 0. KLOG_ERR_BUFFER_TOO_SMALL
-/// if the first batch does not fit: out->records and out->bytes_needed are the cap and the buf_cap that it needs.
-/// KLOG_ERR_CORRUPT_MESSAGE, KLOG_ERR_INVALID_RECORD or KLOG_ERR_UNSUPPORTED_COMPRESSION_TYPE if the first batch is damaged,
-/// with err->position in batches; batches before a damaged one are given first. Each batch's checksum is checked.
+/// Control records are skipped unless flags has KLOG_READ_CONTROL, so out->records may be 0. If the first batch does
+/// not fit, returns KLOG_ERR_BUFFER_TOO_SMALL with the required cap in out->records and buf_cap in out->bytes_needed.
+/// Checksums are verified. Decoding stops before a corrupt batch; if it is the first, the call returns
+/// KLOG_ERR_CORRUPT_MESSAGE, KLOG_ERR_INVALID_RECORD or KLOG_ERR_UNSUPPORTED_COMPRESSION_TYPE with err->position.
 ///
-/// Thread class T0, cost class C1. batches, records and buf are required unless their size is 0; out is required; err is
-/// nullable.
+/// Thread class T0 (thread-safe), cost class C1 (no I/O). batches, records and buf are required unless their size is 0;
+/// out is required; err is nullable.
 #[unsafe(no_mangle)]
 #[must_use]
 pub extern "C" fn klog_decode(
@@ -65,10 +65,11 @@ pub extern "C" fn klog_decode(
     })
 }
 
-/// As klog_decode, as a packed buffer of at most cap bytes; its head says how long it is. out->bytes counts bytes of batches.
-/// With KLOG_READ_BATCH_INFO in flags an entry of kind 2 tells of each batch in front of its first record.
+/// Like klog_decode, but writes a packed buffer of at most cap bytes, whose header holds its length. out->bytes is the
+/// input consumed. flags may include KLOG_READ_BATCH_INFO.
 ///
-/// Thread class T0, cost class C1. batches is required unless len is 0; buf and out are required; err is nullable.
+/// Thread class T0 (thread-safe), cost class C1 (no I/O). batches is required unless len is 0; buf and out are
+/// required; err is nullable.
 #[unsafe(no_mangle)]
 #[must_use]
 pub extern "C" fn klog_decode_packed(
@@ -315,16 +316,16 @@ fn pack(
     })
 }
 
-/// Encodes records as one batch of magic 2 with the offsets from base_offset on, for klog_append_batches of a follower, or for
-/// the network. Of opts count: compression (KLOG_COMPRESSION_CONFIG is none, there is no topic) and its level, the producer with
-/// KLOG_APPEND_HAS_PRODUCER, KLOG_APPEND_TRANSACTIONAL, the leader epoch with KLOG_APPEND_HAS_EPOCH (else -1, as a producer
-/// sends it); the others must be 0. The time of records without one is the system's.
+/// Encodes records as one magic 2 batch that starts at base_offset, for a follower append or for the network. These
+/// options apply: compression (KLOG_COMPRESSION_CONFIG means none) and its level, the producer fields,
+/// KLOG_APPEND_TRANSACTIONAL, and the leader epoch (default: -1, as a producer sends it). The others must be 0. Records
+/// without a timestamp get the system time.
 ///
-/// The size of the batch goes to *needed; 0 for no records. KLOG_ERR_BUFFER_TOO_SMALL if cap is less. KLOG_ERR_TOO_LARGE,
-/// KLOG_ERR_INVALID_TIMESTAMP, KLOG_ERR_INVALID_ARGUMENT with err->record_index.
+/// Writes the batch size to *needed (0 for no records), and returns KLOG_ERR_BUFFER_TOO_SMALL if cap is smaller.
+/// KLOG_ERR_TOO_LARGE, KLOG_ERR_INVALID_TIMESTAMP and KLOG_ERR_INVALID_ARGUMENT set err->record_index.
 ///
-/// Thread class T0, cost class C1. records is required unless count is 0; buf may be null with cap 0; opts, needed and err are
-/// nullable.
+/// Thread class T0 (thread-safe), cost class C1 (no I/O). records is required unless count is 0; buf may be null with
+/// cap 0; opts, needed and err are nullable.
 #[unsafe(no_mangle)]
 #[must_use]
 pub extern "C" fn klog_encode(
@@ -351,9 +352,10 @@ pub extern "C" fn klog_encode(
     })
 }
 
-/// As klog_encode, from a packed buffer of len bytes.
+/// Like klog_encode, but takes a packed buffer of len bytes.
 ///
-/// Thread class T0, cost class C1. packed is required; buf may be null with cap 0; opts, needed and err are nullable.
+/// Thread class T0 (thread-safe), cost class C1 (no I/O). packed is required; buf may be null with cap 0; opts, needed
+/// and err are nullable.
 #[unsafe(no_mangle)]
 #[must_use]
 pub extern "C" fn klog_encode_packed(

@@ -10,9 +10,10 @@ use super::types::{klog_config, klog_error, klog_status};
 use crate::config::{ConfigSet, describe};
 use crate::error::{Error, ErrorKind};
 
-/// Makes an empty configuration: KLOG_CONFIG_BROKER for klog_manager_open, KLOG_CONFIG_TOPIC for klog_log_open.
+/// Creates an empty configuration: KLOG_CONFIG_BROKER for klog_manager_open, KLOG_CONFIG_TOPIC for klog_log_open.
 ///
-/// Thread class T2, cost class C1. out is required, null on failure; err is nullable.
+/// Thread class T2 (thread-safe, serialized), cost class C1 (no I/O). out is required, null on failure; err is
+/// nullable.
 #[unsafe(no_mangle)]
 #[must_use]
 pub extern "C" fn klog_config_create(
@@ -52,10 +53,10 @@ pub(crate) fn put_handle<H>(
     answer
 }
 
-/// Sets a key. A bad value is KLOG_ERR_INVALID_CONFIG and an unknown key KLOG_ERR_UNKNOWN_CONFIG, which names the nearest
-/// known one; both change nothing. Lengths may be KLOG_NTS.
+/// Sets a key. Returns KLOG_ERR_INVALID_CONFIG for an invalid value, or KLOG_ERR_UNKNOWN_CONFIG with the closest known
+/// key; the configuration is then unchanged. Lengths may be KLOG_NTS.
 ///
-/// Thread class T1, cost class C1. key and value are required; err is nullable.
+/// Thread class T1 (one thread at a time), cost class C1 (no I/O). key and value are required; err is nullable.
 #[unsafe(no_mangle)]
 #[must_use]
 pub extern "C" fn klog_config_set(
@@ -72,10 +73,11 @@ pub extern "C" fn klog_config_set(
     })
 }
 
-/// Sets a key for one topic, in a broker config. A null key of length 0 gives the topic an empty set of overrides: it is
-/// managed then, with the defaults.
+/// Sets a topic override in a broker config. A null key of length 0 gives the topic an empty set of overrides, so that
+/// it is managed with the defaults.
 ///
-/// Thread class T1, cost class C1. topic is required, key and value unless key_len is 0; err is nullable.
+/// Thread class T1 (one thread at a time), cost class C1 (no I/O). topic is required, key and value unless key_len is
+/// 0; err is nullable.
 #[unsafe(no_mangle)]
 #[must_use]
 pub extern "C" fn klog_config_set_topic(
@@ -98,11 +100,12 @@ pub extern "C" fn klog_config_set_topic(
     })
 }
 
-/// Takes in a text in the syntax of server.properties, read as Kafka reads it (ISO-8859-1 with \uXXXX), also with
-/// topic.NAME.KEY lines. A bad value is an error with its line in err->record_index, and changes nothing; an unknown key
-/// is a line of klog_manager_report when the config is used.
+/// Parses text in the server.properties format (ISO-8859-1 with \uXXXX escapes). topic.NAME.KEY lines set topic
+/// overrides. An invalid value changes nothing and returns an error with the line in err->record_index. Unknown keys
+/// are listed by klog_manager_report when the config is used.
 ///
-/// Thread class T1, cost class C1. properties is required unless len is 0; err is nullable.
+/// Thread class T1 (one thread at a time), cost class C1 (no I/O). properties is required unless len is 0; err is
+/// nullable.
 #[unsafe(no_mangle)]
 #[must_use]
 pub extern "C" fn klog_config_load(
@@ -117,10 +120,11 @@ pub extern "C" fn klog_config_load(
     })
 }
 
-/// The value of a key as it is in effect: set, or the default; empty if it has none. With its NUL it needs *needed bytes;
-/// KLOG_ERR_BUFFER_TOO_SMALL if cap is below that.
+/// Returns a key's value or default, or an empty string if it has neither. *needed is the size including the NUL; a
+/// smaller cap returns KLOG_ERR_BUFFER_TOO_SMALL.
 ///
-/// Thread class T1, cost class C1. key is required; buf may be null with cap 0; needed and err are nullable.
+/// Thread class T1 (one thread at a time), cost class C1 (no I/O). key is required; buf may be null with cap 0; needed
+/// and err are nullable.
 #[unsafe(no_mangle)]
 #[must_use]
 pub extern "C" fn klog_config_get(
@@ -139,10 +143,10 @@ pub extern "C" fn klog_config_get(
     })
 }
 
-/// What is known of key number index, as lines with a name each: `key: `, `scope: `, `type: `, `default: `, where there is one
-/// `range: `, `dynamic: `, what else is to be said, and `doc: `. KLOG_ERR_END behind the last.
+/// Describes the key at index in labelled lines: `key: `, `scope: `, `type: `, `default: `, `range: ` (if any),
+/// `dynamic: `, further attributes, and `doc: `. Returns KLOG_ERR_END after the last key.
 ///
-/// Thread class T0, cost class C1. buf may be null with cap 0; needed and err are nullable.
+/// Thread class T0 (thread-safe), cost class C1 (no I/O). buf may be null with cap 0; needed and err are nullable.
 #[unsafe(no_mangle)]
 #[must_use]
 pub extern "C" fn klog_config_describe(
@@ -159,9 +163,9 @@ pub extern "C" fn klog_config_describe(
     })
 }
 
-/// Ends a configuration. What was opened with it has a copy.
+/// Closes a configuration. Managers and logs opened with it keep their own copy.
 ///
-/// Thread class T2, cost class C1.
+/// Thread class T2 (thread-safe, serialized), cost class C1 (no I/O).
 #[unsafe(no_mangle)]
 pub extern "C" fn klog_config_close(config: klog_config) -> klog_status {
     guard("klog_config_close", std::ptr::null_mut(), |_| {

@@ -1,6 +1,6 @@
 //! The constants of klog.h. Plain literals: cbindgen copies them as they stand (c-abi.md 5.1.3).
 
-/// The ABI number: the header of another number does not fit.
+/// The ABI version. A header and a library with different ABI versions are incompatible.
 pub const KLOG_ABI: u32 = 0;
 
 /// A config of broker keys and topic overrides, for klog_manager_open.
@@ -8,50 +8,50 @@ pub const KLOG_CONFIG_BROKER: u32 = 0;
 /// A config of topic keys, for klog_log_open.
 pub const KLOG_CONFIG_TOPIC: u32 = 1;
 
-/// klog_manager_open: klog_manager_options.now_ms is the time; it stands still.
+/// klog_manager_open: use a manual clock that starts at klog_manager_options.now_ms and is set by klog_tick.
 pub const KLOG_OPEN_MANUAL_CLOCK: u32 = 1;
-/// klog_manager_open: klog_manager_options.broker_epoch goes into the clean-shutdown files.
+/// klog_manager_open: write klog_manager_options.broker_epoch to the clean-shutdown files.
 pub const KLOG_OPEN_HAS_BROKER_EPOCH: u32 = 2;
-/// klog_manager_open: make log directories that do not exist. Without it they are KLOG_ERR_LOG_DIR_NOT_FOUND.
+/// klog_manager_open: create missing log directories instead of returning KLOG_ERR_LOG_DIR_NOT_FOUND.
 pub const KLOG_OPEN_CREATE_DIRS: u32 = 4;
-/// In klog_manager_options.flags: high watermarks come from replication-offset-checkpoint and are moved by the caller, with
-/// klog_high_watermark_set. Without it they follow the log ends.
+/// klog_manager_open: load high watermarks from replication-offset-checkpoint and let the caller move them with
+/// klog_high_watermark_set. By default they follow the log end offset.
 pub const KLOG_OPEN_HW_FROM_CHECKPOINT: u32 = 8;
-/// klog_manager_open: the directories may be another process's, such as a live broker's. No lock is taken; nothing in them is
-/// created, written, renamed, removed or synced, and they need not be writable. What loading would change (a torn end cut,
-/// indexes and states made anew) is held in memory. Calls that would change a log are KLOG_ERR_READ_ONLY; klog_tick and
-/// background threads have nothing to do. klog_manager_refresh takes in what the owner did since.
+/// klog_manager_open: open read-only. No lock is taken and nothing is written, so another process, such as a running
+/// broker, may own the directories. Recovery happens in memory. Calls that would modify a log return
+/// KLOG_ERR_READ_ONLY, and background tasks change no files. Call klog_manager_refresh to see the owner's later
+/// changes.
 pub const KLOG_OPEN_READ_ONLY: u32 = 16;
-/// klog_manager_options.flags: files are read, never mapped: for network file systems, and for data that another process may
-/// cut. Touching a mapping behind the end of its file would end this process. Views are copies then.
+/// klog_manager_open: never memory-map files; views become copies. Use it on network file systems, or if another
+/// process may truncate the files: accessing a mapping beyond the end of its file raises SIGBUS.
 pub const KLOG_OPEN_NO_MMAP: u32 = 32;
 
 /// klog_manager_close: write nothing, as a crash would; the next open recovers.
 pub const KLOG_CLOSE_ABANDON: u32 = 1;
-/// klog_appender_close: drop what is not appended yet.
+/// klog_appender_close: discard records that are still queued.
 pub const KLOG_CLOSE_DISCARD: u32 = 2;
 
-/// klog_log_open: make the log if there is none.
+/// klog_log_open: create the log if it does not exist.
 pub const KLOG_LOG_CREATE: u32 = 1;
-/// klog_log_open: klog_log_options.topic_id counts.
+/// klog_log_open: use klog_log_options.topic_id.
 pub const KLOG_LOG_HAS_TOPIC_ID: u32 = 2;
 /// In klog_log_options.flags: the caller moves the log's high watermark, with klog_high_watermark_set.
 pub const KLOG_LOG_MANUAL_HW: u32 = 4;
 
-/// Flag of klog_retain and klog_clean: what would go is counted, nothing goes.
+/// klog_retain, klog_clean: report what would be removed, and change nothing.
 pub const KLOG_DRY_RUN: u32 = 1;
-/// Flag of klog_clean: a new active segment begins first, so that all that is in the log can be cleaned. Needs a log.
+/// klog_clean: roll first, so that the records of the active segment are compacted too. Requires a log.
 pub const KLOG_CLEAN_ROLL: u32 = 2;
-/// Flag of klog_clean: klog_clean_options.first_dirty_offset counts. Needs a log.
+/// klog_clean: use klog_clean_options.first_dirty_offset. Requires a log.
 pub const KLOG_CLEAN_HAS_FIRST_DIRTY: u32 = 4;
 
-/// Phase of a pass of the cleaner: none runs.
+/// Cleaner phase: no pass is running.
 pub const KLOG_CLEAN_PHASE_IDLE: u32 = 0;
-/// Phase: the dirty part is read to learn the last offset of each key.
+/// Cleaner phase: building the offset map from the dirty section.
 pub const KLOG_CLEAN_PHASE_MAP: u32 = 1;
-/// Phase: segments are written anew.
+/// Cleaner phase: rewriting segments.
 pub const KLOG_CLEAN_PHASE_COPY: u32 = 2;
-/// Phase: new segments take the place of the old ones.
+/// Cleaner phase: swapping in the new segments.
 pub const KLOG_CLEAN_PHASE_SWAP: u32 = 3;
 
 /// Append origin: a client; offsets are assigned.
@@ -63,14 +63,14 @@ pub const KLOG_ORIGIN_COORDINATOR: u32 = 2;
 /// Append origin: the leader of a Raft log.
 pub const KLOG_ORIGIN_RAFT_LEADER: u32 = 3;
 
-/// Durability: the operating system has it, as in Kafka. Survives a crash of the process.
+/// Durability: written to the page cache, as in Kafka. Survives a process crash.
 pub const KLOG_DURABILITY_PAGE_CACHE: u32 = 0;
-/// Durability: the disk has it. Survives a power cut.
+/// Durability: synced to disk. Survives power loss.
 pub const KLOG_DURABILITY_FSYNC: u32 = 1;
 
 /// Compression: the topic's compression.type; "producer" there means none.
 pub const KLOG_COMPRESSION_CONFIG: i32 = 0;
-/// Compression: none. From here on 1 + Kafka's codec id.
+/// Compression: none. This and the following values are Kafka's codec id plus 1.
 pub const KLOG_COMPRESSION_NONE: i32 = 1;
 /// Compression: gzip.
 pub const KLOG_COMPRESSION_GZIP: i32 = 2;
@@ -81,21 +81,21 @@ pub const KLOG_COMPRESSION_LZ4: i32 = 4;
 /// Compression: zstd.
 pub const KLOG_COMPRESSION_ZSTD: i32 = 5;
 
-/// Append: producer_id, producer_epoch and base_sequence count.
+/// Append: use producer_id, producer_epoch and base_sequence.
 pub const KLOG_APPEND_HAS_PRODUCER: u32 = 1;
-/// Append: leader_epoch counts; without it the log's latest, 0 if it has none.
+/// Append: use leader_epoch. The default is the log's latest epoch, or 0.
 pub const KLOG_APPEND_HAS_EPOCH: u32 = 2;
-/// Append: a leader epoch below the log's latest is taken, and later ones are forgotten, as Kafka's log does it.
+/// Append: accept a leader epoch below the log's latest and drop the later epochs, as Kafka does.
 pub const KLOG_APPEND_ANY_EPOCH: u32 = 4;
-/// Append: expected_log_end counts.
+/// Append: fail with KLOG_ERR_LOG_END_MISMATCH unless the log end offset is expected_log_end.
 pub const KLOG_APPEND_IF_LOG_END: u32 = 8;
 /// In klog_append_options.flags, with KLOG_APPEND_HAS_PRODUCER: the records belong to the producer's transaction.
 pub const KLOG_APPEND_TRANSACTIONAL: u32 = 16;
-/// In klog_append_options.flags: markers among ready batches are of transaction version 2, whose epochs rise with each
-/// transaction; without it of version 1.
+/// Append: markers in encoded batches use transaction version 2, which bumps the producer epoch with each transaction.
+/// The default is version 1.
 pub const KLOG_APPEND_TXN_V2: u32 = 32;
 
-/// Record: timestamp_ms counts. Set by reads. Without it an append takes the time it is.
+/// Record: timestamp_ms is valid. Set by reads. If it is not set, an append uses the current time.
 pub const KLOG_RECORD_HAS_TIMESTAMP: u32 = 1;
 /// Record: a control record. Set by reads; not for appends.
 pub const KLOG_RECORD_CONTROL: u32 = 2;
@@ -104,37 +104,38 @@ pub const KLOG_RECORD_TRANSACTIONAL: u32 = 4;
 /// Record: its timestamp is the time of the append. Set by reads, ignored by appends.
 pub const KLOG_RECORD_LOG_APPEND_TIME: u32 = 8;
 
-/// Isolation: everything that is in the log.
+/// Isolation: read up to the log end offset.
 pub const KLOG_ISOLATION_LOG_END: u32 = 0;
-/// Isolation: what is below the high watermark.
+/// Isolation: read up to the high watermark.
 pub const KLOG_ISOLATION_HIGH_WATERMARK: u32 = 1;
-/// Isolation: what is below the last stable offset.
+/// Isolation: read up to the last stable offset (read_committed).
 pub const KLOG_ISOLATION_TXN_COMMITTED: u32 = 2;
 
-/// Read: the first batch comes only if it fits max_bytes (Kafka's minOneMessage = false).
+/// Read: return the first batch only if it fits in max_bytes (Kafka's minOneMessage = false).
 pub const KLOG_READ_NO_MIN_ONE: u32 = 1;
-/// Cursor: control records are given too.
+/// Cursor: also return control records.
 pub const KLOG_READ_CONTROL: u32 = 2;
-/// In klog_read_options.flags: exactly the bytes that Kafka's log gives; max_bytes counts as it is, also 0, and cuts even
-/// inside a batch. A smaller cap is KLOG_ERR_BUFFER_TOO_SMALL. Not for cursors.
+/// Read: return exactly the bytes that Kafka's log would. max_bytes is taken literally, even 0, so the last batch may
+/// be partial. A smaller cap returns KLOG_ERR_BUFFER_TOO_SMALL. Not for cursors.
 pub const KLOG_READ_SLICE: u32 = 4;
-/// Packed buffers tell of batches: in front of the first record that is given of a batch there is an entry of kind 2 with its
-/// header; of formats 0 and 1 both its offsets are the one that is stored. klog_cursor_next_packed and klog_decode_packed; klog_cursor_next, whose records are not packed, gives none.
+/// klog_cursor_next_packed, klog_decode_packed: put an entry of kind 2, with the batch header, before the first
+/// returned record of each batch. For message formats 0 and 1, both of its offsets are the stored offset.
+/// klog_cursor_next ignores the flag.
 pub const KLOG_READ_BATCH_INFO: u32 = 8;
-/// In klog_read_options.flags: leader_epoch is what the reader takes for the log's latest epoch. KLOG_ERR_FENCED_LEADER_EPOCH if
-/// the log has a newer one, KLOG_ERR_UNKNOWN_LEADER_EPOCH if it does not know that one yet.
+/// Read: check leader_epoch against the log's latest epoch. An older one returns KLOG_ERR_FENCED_LEADER_EPOCH, a newer
+/// one KLOG_ERR_UNKNOWN_LEADER_EPOCH.
 pub const KLOG_READ_HAS_EPOCH: u32 = 16;
 
 /// klog_read_result.flags: the first batch is larger than max_bytes.
 pub const KLOG_READF_FIRST_INCOMPLETE: u32 = 1;
 
-/// klog_wait_options.kind: the log end; something was appended.
+/// klog_wait_options.kind: wait for the log end offset.
 pub const KLOG_WAIT_LOG_END: u32 = 0;
-/// klog_wait_options.kind: the high watermark; readers of committed data get on.
+/// klog_wait_options.kind: wait for the high watermark.
 pub const KLOG_WAIT_HIGH_WATERMARK: u32 = 1;
-/// klog_wait_options.kind: the last stable offset; readers of committed transactions get on.
+/// klog_wait_options.kind: wait for the last stable offset.
 pub const KLOG_WAIT_LAST_STABLE: u32 = 2;
-/// klog_wait_options.kind: the recovery point; records below survive a power cut.
+/// klog_wait_options.kind: wait for the recovery point. Records below it survive power loss.
 pub const KLOG_WAIT_DURABLE: u32 = 3;
 
 /// klog_checkpoint: recovery points.
@@ -153,48 +154,47 @@ pub const KLOG_FEATURE_ZSTD: u64 = 8;
 /// klog_features: indexes are mapped into memory.
 pub const KLOG_FEATURE_MMAP: u64 = 16;
 
-/// Of klog_metric.type: it rises and falls.
+/// klog_metric.type: a gauge.
 pub const KLOG_METRIC_GAUGE: u32 = 0;
-/// Of klog_metric.type: it only rises, from the opening of its manager, log or topic on: Kafka's meter.
+/// klog_metric.type: a counter (a meter in Kafka). It starts when its manager, log or topic is opened.
 pub const KLOG_METRIC_COUNTER: u32 = 1;
-/// Of klog_metric.type: how often, of Kafka's timer; it only rises.
+/// klog_metric.type: the number of samples of a timer.
 pub const KLOG_METRIC_TIMER_COUNT: u32 = 2;
-/// Of klog_metric.type: how long all of them took together, of Kafka's timer; it only rises.
+/// klog_metric.type: the total duration of a timer's samples.
 pub const KLOG_METRIC_TIMER_SUM: u32 = 3;
 
 /// Format of klog_metrics_text: OpenMetrics, version 1.0.0.
 pub const KLOG_METRICS_OPENMETRICS: u32 = 0;
 
-/// Kind of event, "lost": the stream was full, count events are missing here. Comes whatever the mask is.
+/// Event "lost": the stream was full and dropped count events here. Delivered regardless of the mask.
 pub const KLOG_EVENT_LOST: u64 = 1;
-/// Kind of event, "recovered": bytes not known to be good were read again by the open; some may have been cut off.
+/// Event "recovered": a log was recovered at startup and may have been truncated.
 pub const KLOG_EVENT_RECOVERED: u64 = 2;
-/// Kind of event, "repaired": a derived file was missing or wrong and was made anew, or a small file was replaced.
+/// Event "repaired": a missing or corrupt index, checkpoint or metadata file was rebuilt.
 pub const KLOG_EVENT_REPAIRED: u64 = 4;
-/// Kind of event, "ignored": something that is not Kafka's was found and left alone.
+/// Event "ignored": an unknown file or directory was found and left unchanged.
 pub const KLOG_EVENT_IGNORED: u64 = 8;
-/// Kind of event, "config": a configuration key was not used, or not as it was written.
+/// Event "config": a configuration warning, such as an ignored or adjusted key.
 pub const KLOG_EVENT_CONFIG: u64 = 16;
-/// Kind of event, "load-failed": a log could not be opened.
+/// Event "load-failed": a log could not be opened.
 pub const KLOG_EVENT_LOAD_FAILED: u64 = 32;
-/// Kind of event, "dir-offline": a log directory went out of use, with its logs.
+/// Event "dir-offline": a log directory and its logs went offline.
 pub const KLOG_EVENT_DIR_OFFLINE: u64 = 64;
-/// Kind of event, "log-created": a log was made.
+/// Event "log-created": a log was created.
 pub const KLOG_EVENT_LOG_CREATED: u64 = 128;
-/// Kind of event, "log-deleted": a log was deleted.
+/// Event "log-deleted": a log was deleted.
 pub const KLOG_EVENT_LOG_DELETED: u64 = 256;
-/// Kind of event, "rolled": a segment began at offset.
+/// Event "rolled": a new segment starts at offset.
 pub const KLOG_EVENT_ROLLED: u64 = 512;
-/// Kind of event, "segments-deleted": retention took count segments with bytes; the log starts at offset.
+/// Event "segments-deleted": retention deleted count segments of size bytes; offset is the new log start offset.
 pub const KLOG_EVENT_SEGMENTS_DELETED: u64 = 1024;
-/// Kind of event, "truncated": a log was cut, and ends at offset.
+/// Event "truncated": a log was truncated to offset.
 pub const KLOG_EVENT_TRUNCATED: u64 = 2048;
-/// Kind of event, "cleaned": a log was cleaned.
+/// Event "cleaned": a log was compacted.
 pub const KLOG_EVENT_CLEANED: u64 = 4096;
-/// Kind of event, "moved": a log was moved to another directory.
+/// Event "moved": a log was moved to another directory.
 pub const KLOG_EVENT_MOVED: u64 = 8192;
-/// Kind of event, "task-failed": a task of klog_tick, or of the thread in the background, failed; the text begins with its
-/// name.
+/// Event "task-failed": a background task failed. The text starts with the task's name.
 pub const KLOG_EVENT_TASK_FAILED: u64 = 16384;
 
 /// klog_error.flags: the same call may succeed later.
@@ -203,25 +203,25 @@ pub const KLOG_ERRF_RETRIABLE: u32 = 1;
 pub const KLOG_ERRF_FATAL: u32 = 2;
 /// klog_error.flags: the log's directory went offline.
 pub const KLOG_ERRF_DIR_OFFLINE: u32 = 4;
-/// klog_error.flags: the API was used wrongly.
+/// klog_error.flags: the caller misused the API.
 pub const KLOG_ERRF_CALLER_BUG: u32 = 8;
-/// klog_error.flags: the message is longer than its field.
+/// klog_error.flags: message was truncated.
 pub const KLOG_ERRF_MESSAGE_CUT: u32 = 16;
-/// klog_error.flags: the path is longer than its field.
+/// klog_error.flags: path was truncated.
 pub const KLOG_ERRF_PATH_CUT: u32 = 32;
 
 // The statuses. Names equal Kafka's wherever Kafka has the error.
-/// Done.
+/// Success.
 pub const KLOG_OK: i32 = 0;
 /// A required pointer argument of the C ABI was null.
 pub const KLOG_ERR_NULL_ARGUMENT: i32 = 1;
-/// An argument is outside what the operation accepts.
+/// An argument is invalid or out of range.
 pub const KLOG_ERR_INVALID_ARGUMENT: i32 = 2;
-/// The `struct_size` of a C struct does not fit this library.
+/// The `struct_size` of a struct is not supported by this library.
 pub const KLOG_ERR_STRUCT_SIZE: i32 = 3;
-/// The header the caller was compiled with does not fit this library.
+/// The caller's header is incompatible with this library.
 pub const KLOG_ERR_ABI: i32 = 4;
-/// Known, but not supported here.
+/// A Kafka feature that klog does not support.
 pub const KLOG_ERR_UNSUPPORTED: i32 = 5;
 /// A C handle is null.
 pub const KLOG_ERR_NULL_HANDLE: i32 = 10;
@@ -233,27 +233,27 @@ pub const KLOG_ERR_STALE_HANDLE: i32 = 12;
 pub const KLOG_ERR_FORKED: i32 = 13;
 /// The object or its parent is closed or closing.
 pub const KLOG_ERR_CLOSED: i32 = 14;
-/// A second call ran at the same time on a handle that takes one at a time.
+/// Another call is using a handle that is not thread-safe, or the log is being moved or compacted.
 pub const KLOG_ERR_BUSY: i32 = 15;
 /// Called from inside a callback of the same handle.
 pub const KLOG_ERR_REENTRANT: i32 = 16;
-/// The manager was opened for looking only.
+/// The manager is read-only.
 pub const KLOG_ERR_READ_ONLY: i32 = 17;
-/// The timeout passed.
+/// The timeout expired.
 pub const KLOG_ERR_TIMED_OUT: i32 = 20;
 /// The caller's cancel token fired.
 pub const KLOG_ERR_CANCELLED: i32 = 21;
-/// Nothing to do without waiting.
+/// The call cannot complete without blocking.
 pub const KLOG_ERR_WOULD_BLOCK: i32 = 22;
 /// A bounded queue is full.
 pub const KLOG_ERR_QUEUE_FULL: i32 = 23;
-/// Nothing left; not a failure.
+/// The end of the data or list was reached; not a failure.
 pub const KLOG_ERR_END: i32 = 24;
 /// The caller's buffer is too small; not a failure.
 pub const KLOG_ERR_BUFFER_TOO_SMALL: i32 = 25;
 /// Below the log start offset or above the log end offset.
 pub const KLOG_ERR_OFFSET_OUT_OF_RANGE: i32 = 30;
-/// A checksum, size or magic byte is wrong.
+/// A batch is corrupt: its checksum, size or magic byte is invalid.
 pub const KLOG_ERR_CORRUPT_MESSAGE: i32 = 31;
 /// A record or batch breaks a rule of its format or of the log.
 pub const KLOG_ERR_INVALID_RECORD: i32 = 32;
@@ -319,11 +319,11 @@ pub const KLOG_ERR_NO_SPACE: i32 = 61;
 pub const KLOG_ERR_DIR_OFFLINE: i32 = 62;
 /// Another process or manager owns the directory.
 pub const KLOG_ERR_DIR_LOCKED: i32 = 63;
-/// A log directory that was named does not exist or is not one.
+/// A log directory does not exist or is not a directory.
 pub const KLOG_ERR_LOG_DIR_NOT_FOUND: i32 = 64;
 /// The process or system has no file descriptor left.
 pub const KLOG_ERR_NO_FILES: i32 = 65;
-/// An index is damaged and could not be rebuilt.
+/// An index is corrupt and could not be rebuilt.
 pub const KLOG_ERR_CORRUPT_INDEX: i32 = 66;
 /// A checkpoint, snapshot or metadata file is malformed.
 pub const KLOG_ERR_CORRUPT_STATE: i32 = 67;
@@ -331,15 +331,15 @@ pub const KLOG_ERR_CORRUPT_STATE: i32 = 67;
 pub const KLOG_ERR_CLEAN_ABORTED: i32 = 70;
 /// Cleaning of the log is paused.
 pub const KLOG_ERR_CLEAN_PAUSED: i32 = 71;
-/// Memory could not be reserved.
+/// Out of memory.
 pub const KLOG_ERR_NO_MEMORY: i32 = 80;
 /// A limit on pins, handles or queues was reached.
 pub const KLOG_ERR_LIMIT: i32 = 81;
-/// A defect of klog: a panic was caught.
+/// A bug in klog: a panic was caught.
 pub const KLOG_ERR_PANIC: i32 = 90;
 /// An earlier panic poisoned the manager.
 pub const KLOG_ERR_POISONED: i32 = 91;
-/// A defect of klog.
+/// A bug in klog: an internal invariant was violated.
 pub const KLOG_ERR_BUG: i32 = 92;
 
 #[cfg(test)]

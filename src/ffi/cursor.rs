@@ -26,11 +26,12 @@ use crate::types::{Offset, to_usize};
 /// Records that a packed call takes from the cursor at a time.
 const PACKED_RECORDS_MAX: usize = 4096;
 
-/// Opens a cursor at start_offset, which may lie inside a batch. Whether it can be read shows at the first call. What opts say
-/// of waiting and of the leader epoch holds for each call on the cursor: with timeout_ms other than 0 it waits at the end of what may be read. A token
-/// in opts->cancel goes on to end these calls as long as its own handle is open.
+/// Opens a cursor at start_offset, which may be inside a batch. The offset is checked by the first read. The options
+/// apply to every read: with a nonzero timeout_ms the cursor waits for new records. opts->cancel applies for as long as
+/// the token is open.
 ///
-/// Thread class T2, cost class C1. opts and err are nullable; out is required, null on failure.
+/// Thread class T2 (thread-safe, serialized), cost class C1 (no I/O). opts and err are nullable; out is required, null
+/// on failure.
 #[unsafe(no_mangle)]
 #[must_use]
 pub extern "C" fn klog_cursor_open(
@@ -81,16 +82,18 @@ pub extern "C" fn klog_cursor_open(
     })
 }
 
-/// Gives up to min(cap, max_records) records. Keys, values and headers point into memory that the cursor lends until the
-/// next call on it or its close. out->records says how many; out->next_offset where the next call goes on.
+/// Returns up to min(cap, max_records) records. Their keys, values and headers are valid until the next call on the
+/// cursor. out->records is the number of records, and out->next_offset the cursor's new position.
 ///
-/// Without timeout_ms KLOG_ERR_END at the end of what may be read; out is written then too. With it the call waits there, until
-/// opts->min_bytes of stored batches came (one at least), and gives what there is when the time is up: KLOG_ERR_TIMED_OUT if
-/// that is nothing, and out is written then too; KLOG_ERR_CANCELLED once opts->cancel was fired; KLOG_ERR_CLOSED once the
-/// cursor or the manager is closed. Whatever ends it, the cursor keeps its place. A batch that cannot be decoded gives its error once, after the
-/// records before it, and the next call goes on behind it. Each batch's checksum is checked.
+/// At the end of the readable data, returns KLOG_ERR_END if timeout_ms is 0. Otherwise it waits for opts->min_bytes;
+/// when the timeout expires it returns the available records, or KLOG_ERR_TIMED_OUT if there are none. out is written
+/// in all these cases. A wait can also end with KLOG_ERR_CANCELLED or KLOG_ERR_CLOSED. The cursor keeps its position.
 ///
-/// Thread class T1, cost class C2, with timeout_ms C4. records is required unless cap is 0; out is required; err is nullable.
+/// Checksums are verified. Corruption is reported once, after the records that precede it, and the next call resumes
+/// after it.
+///
+/// Thread class T1 (one thread at a time), cost class C2 (page cache I/O) or, with timeout_ms, C4 (may wait). records
+/// is required unless cap is 0; out is required; err is nullable.
 #[unsafe(no_mangle)]
 #[must_use]
 pub extern "C" fn klog_cursor_next(
@@ -130,11 +133,12 @@ pub extern "C" fn klog_cursor_next(
     })
 }
 
-/// As klog_cursor_next, as whole entries of a packed buffer of cap bytes; out->bytes says how many were written, out->records
-/// counts records only. Of a cursor with KLOG_READ_BATCH_INFO each batch is told of once, before the first of its records that is given.
-/// KLOG_ERR_BUFFER_TOO_SMALL and out->bytes_needed if not even the first record fits.
+/// Like klog_cursor_next, but writes a packed buffer of at most cap bytes. out->bytes is the size written. out->records
+/// does not count the batch entries of KLOG_READ_BATCH_INFO. If the first record does not fit, returns
+/// KLOG_ERR_BUFFER_TOO_SMALL and sets out->bytes_needed.
 ///
-/// Thread class T1, cost class C2, with timeout_ms C4. buf and out are required; err is nullable.
+/// Thread class T1 (one thread at a time), cost class C2 (page cache I/O) or, with timeout_ms, C4 (may wait). buf and
+/// out are required; err is nullable.
 #[unsafe(no_mangle)]
 #[must_use]
 pub extern "C" fn klog_cursor_next_packed(
@@ -327,9 +331,9 @@ pub(super) fn lend(record: &Record<'_>, headers: &[klog_header]) -> klog_record 
     }
 }
 
-/// Goes on from offset. Whether it can be read shows at the next call. What was lent is given back.
+/// Moves the cursor to offset, which is checked by the next read. Records returned earlier become invalid.
 ///
-/// Thread class T1, cost class C1. err is nullable.
+/// Thread class T1 (one thread at a time), cost class C1 (no I/O). err is nullable.
 #[unsafe(no_mangle)]
 #[must_use]
 pub extern "C" fn klog_cursor_seek(
@@ -349,9 +353,9 @@ pub extern "C" fn klog_cursor_seek(
     })
 }
 
-/// Ends the cursor and what it lent. A call that waits in it answers KLOG_ERR_CLOSED.
+/// Closes the cursor and invalidates its records. A call waiting on it returns KLOG_ERR_CLOSED.
 ///
-/// Thread class T2, cost class C1.
+/// Thread class T2 (thread-safe, serialized), cost class C1 (no I/O).
 #[unsafe(no_mangle)]
 pub extern "C" fn klog_cursor_close(cursor: klog_cursor) -> klog_status {
     guard("klog_cursor_close", std::ptr::null_mut(), |_| {

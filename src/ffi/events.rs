@@ -13,14 +13,15 @@ use crate::error::{Error, ErrorKind};
 use crate::io::Deadline;
 use crate::service::{Descriptor, EventOptions, EventStream, Take};
 
-/// Opens a stream of events: mask is KLOG_EVENT_ bits, 0 for all; it holds up to capacity of them, 0 for 1024. When it is
-/// full the newest are lost and counted, and nobody waits. The stream begins with what the open found, as in
-/// klog_manager_report, and with the directories that are offline by now; so nothing of the open is missed.
+/// Opens an event stream. mask selects KLOG_EVENT_ bits (0: all), and capacity is the queue size (0: 1024). A full
+/// stream drops and counts new events; it never blocks the log. The stream starts with the findings of
+/// klog_manager_report and the directories that are already offline.
 ///
-/// *fd is an eventfd of the stream's, to be waited on and never read or closed: it is readable while klog_events_poll has
-/// something to answer, events or KLOG_ERR_CLOSED. Without an fd there is none.
+/// *fd receives an eventfd that is readable while klog_events_poll would return events or KLOG_ERR_CLOSED. Poll it, but
+/// do not read or close it. If fd is null, no eventfd is created.
 ///
-/// Thread class T2, cost class C1. out is required, null on failure; fd and err are nullable.
+/// Thread class T2 (thread-safe, serialized), cost class C1 (no I/O). out is required, null on failure; fd and err are
+/// nullable.
 #[unsafe(no_mangle)]
 #[must_use]
 pub extern "C" fn klog_events_open(
@@ -56,15 +57,16 @@ pub extern "C" fn klog_events_open(
     })
 }
 
-/// Takes events out of the stream, the oldest first, as many as fit, and waits for the first one up to timeout_ms: 0 not at
-/// all, -1 without limit. buf gets a line for each, and a NUL: kind TAB ms since 1970 TAB directory TAB topic-partition TAB
-/// status TAB offset TAB count TAB bytes TAB text LF. A field without a value is "-"; tab, LF and backslash inside of one are
-/// \t, \n, \\. *count is how many lines were written.
+/// Returns as many events as fit, oldest first. Waits up to timeout_ms for the first (0: do not wait, -1: no limit).
+/// buf receives *count lines and a NUL: kind TAB ms since 1970 TAB directory TAB topic-partition TAB status TAB offset
+/// TAB count TAB bytes TAB text LF. An empty field is "-"; tab, LF and backslash are escaped as \t, \n, \\.
 ///
-/// KLOG_ERR_TIMED_OUT if none came, KLOG_ERR_CANCELLED once cancel was fired. KLOG_ERR_BUFFER_TOO_SMALL if the first one does not fit; it stays, and err->position says
-/// how many bytes it needs. KLOG_ERR_CLOSED once the manager is closed, also for a call that waits.
+/// Errors: KLOG_ERR_TIMED_OUT, KLOG_ERR_CANCELLED, and KLOG_ERR_CLOSED once the manager is closed. If the first event
+/// does not fit, it stays queued, and the call returns KLOG_ERR_BUFFER_TOO_SMALL with the required size in
+/// err->position.
 ///
-/// Thread class T0, cost class C4. buf is required; cancel may be null; count and err are nullable.
+/// Thread class T0 (thread-safe), cost class C4 (may wait). buf is required; cancel may be null; count and err are
+/// nullable.
 #[unsafe(no_mangle)]
 #[must_use]
 pub extern "C" fn klog_events_poll(
@@ -131,9 +133,9 @@ impl Lines<'_> {
     }
 }
 
-/// Ends the stream and its eventfd. Calls that wait in it answer KLOG_ERR_CLOSED.
+/// Closes the stream and its eventfd. Calls waiting on it return KLOG_ERR_CLOSED.
 ///
-/// Thread class T2, cost class C1.
+/// Thread class T2 (thread-safe, serialized), cost class C1 (no I/O).
 #[unsafe(no_mangle)]
 pub extern "C" fn klog_events_close(events: klog_events) -> klog_status {
     guard("klog_events_close", std::ptr::null_mut(), |_| {

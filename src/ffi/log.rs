@@ -23,11 +23,12 @@ use crate::log::{Log, TimeTarget};
 use crate::manager::CreateOptions;
 use crate::types::{Offset, TopicPartition};
 
-/// Opens a log of a manager; with KLOG_LOG_CREATE it is made if there is none. Handles of one partition lead to one log.
-/// A log that was made is there after a power cut once it was flushed (klog_flush, also without records), or the manager closed.
-/// KLOG_ERR_UNKNOWN_TOPIC_OR_PARTITION if there is none; the status of its load if that failed.
+/// Opens a log, or creates it with KLOG_LOG_CREATE. All handles of a partition share one log. A new log survives power
+/// loss once it has been flushed (even if empty) or the manager has been closed. Returns
+/// KLOG_ERR_UNKNOWN_TOPIC_OR_PARTITION if the log does not exist, or the error with which it failed to load.
 ///
-/// Thread class T2, cost class C2. topic and out are required; opts may be null; out is null on failure; err is nullable.
+/// Thread class T2 (thread-safe, serialized), cost class C2 (page cache I/O). topic and out are required; opts may be
+/// null; out is null on failure; err is nullable.
 #[unsafe(no_mangle)]
 #[must_use]
 pub extern "C" fn klog_log_open(
@@ -73,11 +74,12 @@ pub extern "C" fn klog_log_open(
     })
 }
 
-/// Loads a log again that failed to load when its manager was opened, as after a crash: the cause is mended, or of two
-/// directories of one partition one is left. KLOG_OK also if the log is loaded already;
-/// KLOG_ERR_UNKNOWN_TOPIC_OR_PARTITION if there is none; the status of the load if it fails again.
+/// Retries loading a log that failed at startup, with recovery. Call it after fixing the cause or resolving a duplicate
+/// partition. Returns KLOG_OK if the log is already loaded, KLOG_ERR_UNKNOWN_TOPIC_OR_PARTITION if it does not exist,
+/// or the new load error.
 ///
-/// Thread class T2, cost class C3. topic is required; err is nullable.
+/// Thread class T2 (thread-safe, serialized), cost class C3 (may block on disk I/O). topic is required; err is
+/// nullable.
 #[unsafe(no_mangle)]
 #[must_use]
 pub extern "C" fn klog_log_retry(
@@ -150,10 +152,11 @@ fn open_log(
     Ok(log)
 }
 
-/// Gives the log's topic these overrides, instead of those that it had; all logs of the topic go by them from now on, and
-/// are managed. overrides is a topic config; an empty one leaves the defaults.
+/// Replaces all overrides of the log's topic with the given topic config. They apply to every partition of the topic,
+/// which becomes managed.
 ///
-/// Thread class T0, cost class C1. err is nullable. KLOG_ERR_INVALID_CONFIG if they contradict each other.
+/// Thread class T0 (thread-safe), cost class C1 (no I/O). err is nullable. KLOG_ERR_INVALID_CONFIG if they contradict
+/// each other.
 #[unsafe(no_mangle)]
 #[must_use]
 pub extern "C" fn klog_log_set_config(
@@ -170,9 +173,9 @@ pub extern "C" fn klog_log_set_config(
     })
 }
 
-/// The next offset to be assigned: the cheapest call.
+/// Returns the log end offset: the next offset to be assigned.
 ///
-/// Thread class T0, cost class C0. out is required.
+/// Thread class T0 (thread-safe), cost class C0 (lock-free). out is required.
 #[unsafe(no_mangle)]
 #[must_use]
 pub extern "C" fn klog_log_end_offset(log: klog_log, out: *mut i64) -> klog_status {
@@ -187,9 +190,9 @@ pub extern "C" fn klog_log_end_offset(log: klog_log, out: *mut i64) -> klog_stat
     })
 }
 
-/// Offsets, epochs and sizes of a log: one consistent snapshot.
+/// Returns a consistent snapshot of a log's offsets, epoch and sizes.
 ///
-/// Thread class T0, cost class C1. out is required; err is nullable.
+/// Thread class T0 (thread-safe), cost class C1 (no I/O). out is required; err is nullable.
 #[unsafe(no_mangle)]
 #[must_use]
 pub extern "C" fn klog_log_get_info(
@@ -235,11 +238,11 @@ pub extern "C" fn klog_log_get_info(
     })
 }
 
-/// The offset for a time: of the first record at or after timestamp_ms in the first segment that reaches it. -1 latest,
-/// -2 and -4 earliest, -3 the first record with the largest timestamp; -5 and -6 are KLOG_ERR_UNSUPPORTED. No record: offset
-/// -1 and KLOG_OK.
+/// Finds the first record at or after timestamp_ms, in the first segment whose largest timestamp reaches it. Special
+/// values: -1 latest, -2 and -4 earliest, -3 the largest timestamp; -5 and -6 return KLOG_ERR_UNSUPPORTED. If no record
+/// matches, returns KLOG_OK with offset -1.
 ///
-/// Thread class T0, cost class C2. out is required; err is nullable.
+/// Thread class T0 (thread-safe), cost class C2 (page cache I/O). out is required; err is nullable.
 #[unsafe(no_mangle)]
 #[must_use]
 pub extern "C" fn klog_offset_for_timestamp(
@@ -271,10 +274,10 @@ pub extern "C" fn klog_offset_for_timestamp(
     })
 }
 
-/// Makes everything below upto_offset durable, -1 for all of the log, and moves the recovery point. A failure takes the log
-/// directory offline.
+/// Syncs all records below upto_offset (-1: the whole log) to disk and advances the recovery point. A failure takes the
+/// log directory offline.
 ///
-/// Thread class T0, cost class C3. flags is 0; err is nullable.
+/// Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). flags is 0; err is nullable.
 #[unsafe(no_mangle)]
 #[must_use]
 pub extern "C" fn klog_flush(
@@ -301,9 +304,9 @@ pub extern "C" fn klog_flush(
     })
 }
 
-/// Begins a new segment at the log end; its base offset is written to *new_base_offset.
+/// Starts a new segment at the log end and writes its base offset to *new_base_offset.
 ///
-/// Thread class T0, cost class C3. new_base_offset and err are nullable.
+/// Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). new_base_offset and err are nullable.
 #[unsafe(no_mangle)]
 #[must_use]
 pub extern "C" fn klog_roll(
@@ -323,10 +326,10 @@ pub extern "C" fn klog_roll(
     })
 }
 
-/// Ends the handle. The log stays open in its manager. Calls that wait with this handle answer KLOG_ERR_CLOSED, and so does
-/// what was armed with it.
+/// Closes the handle; the log stays open in its manager. Waits and waiter entries that use this handle end with
+/// KLOG_ERR_CLOSED.
 ///
-/// Thread class T2, cost class C1.
+/// Thread class T2 (thread-safe, serialized), cost class C1 (no I/O).
 #[unsafe(no_mangle)]
 pub extern "C" fn klog_log_close(log: klog_log) -> klog_status {
     guard("klog_log_close", std::ptr::null_mut(), |_| {

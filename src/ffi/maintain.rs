@@ -22,14 +22,14 @@ pub(crate) fn manager_of(open: &OpenLog) -> Result<Arc<Manager>> {
         .ok_or_else(|| Error::new(ErrorKind::Closed, "the manager of the log is closed"))
 }
 
-/// One pass of retention: over one log, or with a log of id 0 over all that are managed and not compacted. Segments go from
-/// the oldest on that lie below the log start, are too much for retention.bytes or too old for retention.ms. Their files are
-/// renamed now and removed after file.delete.delay.ms; who reads them goes on. With KLOG_DRY_RUN nothing goes.
+/// Applies retention to one log or, with a null log (id 0), to all managed logs that are not compacted. Deletes the
+/// oldest segments that are below the log start offset or exceed retention.bytes or retention.ms. Files are renamed
+/// immediately and removed after file.delete.delay.ms; reads in progress continue. KLOG_DRY_RUN deletes nothing.
 ///
-/// A topic is managed if it was given a configuration, or klog made the log since the manager was opened. A log that is named
-/// is taken whether it is managed or not.
+/// docs/topic-configuration.md defines which logs are managed. Retention applies to a named log even if it is
+/// unmanaged.
 ///
-/// Thread class T0, cost class C3. out and err are nullable.
+/// Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). out and err are nullable.
 #[unsafe(no_mangle)]
 #[must_use]
 pub extern "C" fn klog_retain(
@@ -80,11 +80,11 @@ pub extern "C" fn klog_retain(
     })
 }
 
-/// Deletes a log: it is gone for every call when this returns, and another one may be made under its name. Reads that run
-/// go on; handles answer KLOG_ERR_UNKNOWN_TOPIC_OR_PARTITION. Its files are removed after the default file.delete.delay.ms,
-/// by klog_tick, or by the manager that opens the directory next.
+/// Deletes a log. When the call returns, the name can be reused and the log's handles return
+/// KLOG_ERR_UNKNOWN_TOPIC_OR_PARTITION; reads in progress continue. The files are removed by klog_tick after the
+/// default file.delete.delay.ms, or by the next manager that opens the directory.
 ///
-/// Thread class T2, cost class C3. flags is 0; err is nullable.
+/// Thread class T2 (thread-safe, serialized), cost class C3 (may block on disk I/O). flags is 0; err is nullable.
 #[unsafe(no_mangle)]
 #[must_use]
 pub extern "C" fn klog_log_delete(log: klog_log, flags: u32, err: *mut klog_error) -> klog_status {
@@ -96,11 +96,11 @@ pub extern "C" fn klog_log_delete(log: klog_log, flags: u32, err: *mut klog_erro
     })
 }
 
-/// Runs what is due: retention, flushes by time, checkpoints, removal of files and logs, expiry of producers, under the keys
-/// and with the periods that Kafka has. With KLOG_OPEN_MANUAL_CLOCK the manager's clock is set to now_ms first, if that is
-/// not -1; else now_ms must be -1. budget_us must be 0: all that is due is done.
+/// Runs the background tasks that are due: retention, time-based flushes, checkpoints, file removal and producer
+/// expiry. Their intervals come from Kafka's configuration keys. With KLOG_OPEN_MANUAL_CLOCK, the clock is first set to
+/// now_ms unless that is -1; otherwise now_ms must be -1. budget_us must be 0.
 ///
-/// Thread class T0, cost class C3. out and err are nullable.
+/// Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). out and err are nullable.
 #[unsafe(no_mangle)]
 #[must_use]
 pub extern "C" fn klog_tick(

@@ -31,14 +31,15 @@ use crate::manager::{self, HighWatermarks, Manager, ManagerOptions, MissingDir};
 use crate::service::Background;
 use crate::types::TimestampMs;
 
-/// Opens log directories: locks them, and loads and recovers every log in them. A directory or log that cannot be opened
-/// is reported (klog_manager_report) and left as it is; the others are served. Fails if no directory can be used
-/// (KLOG_ERR_LOG_DIR_NOT_FOUND, KLOG_ERR_KAFKA_STORAGE_ERROR), or if one is owned by another manager, broker or process
-/// (KLOG_ERR_DIR_LOCKED); then nothing is open and nothing was changed. With KLOG_OPEN_READ_ONLY nothing is locked or changed
-/// in any case: what follows of a load is seen by this manager alone. klog_manager_open_progress tells another thread how far
-/// it is.
+/// Locks the log directories, then loads and recovers their logs. A directory or log that fails to load is left
+/// unchanged and listed by klog_manager_report; the others are served. With KLOG_OPEN_READ_ONLY nothing is locked or
+/// written. Another thread can watch with klog_manager_open_progress.
 ///
-/// Thread class T2, cost class C3. opts and out are required; out is null on failure; err is nullable.
+/// Fails, and changes nothing, if no directory is usable (KLOG_ERR_LOG_DIR_NOT_FOUND, KLOG_ERR_KAFKA_STORAGE_ERROR) or
+/// if another manager or a broker has locked one (KLOG_ERR_DIR_LOCKED).
+///
+/// Thread class T2 (thread-safe, serialized), cost class C3 (may block on disk I/O). opts and out are required; out is
+/// null on failure; err is nullable.
 #[unsafe(no_mangle)]
 #[must_use]
 pub extern "C" fn klog_manager_open(
@@ -150,15 +151,16 @@ fn resolve(options: &klog_manager_options) -> Result<Arc<Resolved>> {
     Ok(Arc::new(resolved))
 }
 
-/// Takes in what the owner of the directories did since the last look, with KLOG_OPEN_READ_ONLY: what it appended, rolled,
-/// cleaned, cut, deleted and created. With a log of id 0 in all logs, else in that one. Nothing else does, but for a read that
-/// finds its segment gone: it looks at that log and starts over. It costs as much as there is new, so it may be called again
-/// and again. A batch that is not written to its end is not seen yet. Handles stay good; those of a log that was deleted
-/// answer KLOG_ERR_UNKNOWN_TOPIC_OR_PARTITION from now on, also if another one has its name. Cursors go on from where they
-/// are. The first failure is answered, the other logs are looked at all the same. On a manager that owns its directories:
-/// KLOG_OK, and nothing happens.
+/// Refreshes a read-only manager with the changes that the owning process has made since the last refresh, for one log
+/// or, with a null log (id 0), for all. The cost is proportional to the changes. A partly written batch is not yet
+/// visible. The only automatic refresh is by a read whose segment has been deleted.
 ///
-/// Thread class T0, cost class C2; C3 if a log was cut and must be loaded anew. err is nullable.
+/// Handles stay valid and cursors keep their position. Handles of a deleted log return
+/// KLOG_ERR_UNKNOWN_TOPIC_OR_PARTITION, even if it was re-created. If one log fails, the others are still refreshed and
+/// the first error is returned. On a writable manager the call does nothing.
+///
+/// Thread class T0 (thread-safe), cost class C2 (page cache I/O); C3 (may block on disk I/O) if a truncated log must be
+/// reloaded. err is nullable.
 #[unsafe(no_mangle)]
 #[must_use]
 pub extern "C" fn klog_manager_refresh(
@@ -180,9 +182,9 @@ pub extern "C" fn klog_manager_refresh(
     })
 }
 
-/// Counts of a manager, and what its open did.
+/// Returns a manager's statistics, including the work done by recovery.
 ///
-/// Thread class T0, cost class C1. out is required; err is nullable.
+/// Thread class T0 (thread-safe), cost class C1 (no I/O). out is required; err is nullable.
 #[unsafe(no_mangle)]
 #[must_use]
 pub extern "C" fn klog_manager_get_info(
@@ -217,10 +219,10 @@ pub extern "C" fn klog_manager_get_info(
     })
 }
 
-/// What the open found and did, a finding a line: kind TAB directory TAB topic-partition or "-" TAB status or "-" TAB text
-/// LF. Kinds: recovered, repaired, ignored, config, failed. Tab, LF and backslash inside a field are \t, \n, \\.
+/// Returns the load report, one finding per line: kind TAB directory TAB topic-partition or "-" TAB status or "-" TAB
+/// text LF. Kinds: recovered, repaired, ignored, config, failed. Tab, LF and backslash are escaped as \t, \n, \\.
 ///
-/// Thread class T0, cost class C1. buf may be null with cap 0; needed and err are nullable.
+/// Thread class T0 (thread-safe), cost class C1 (no I/O). buf may be null with cap 0; needed and err are nullable.
 #[unsafe(no_mangle)]
 #[must_use]
 pub extern "C" fn klog_manager_report(
@@ -238,10 +240,10 @@ pub extern "C" fn klog_manager_report(
     })
 }
 
-/// Every log, sorted: topic-partition TAB directory TAB topic id or "-" TAB flags LF. Flags: "-", or "unmanaged" for a
-/// topic that was given no configuration, or "failed" for a log that could not be opened.
+/// Lists all logs, sorted: topic-partition TAB directory TAB topic id or "-" TAB flags LF. flags is "-", "unmanaged"
+/// (the topic has no configuration) or "failed" (the log failed to load).
 ///
-/// Thread class T0, cost class C1. buf may be null with cap 0; needed and err are nullable.
+/// Thread class T0 (thread-safe), cost class C1 (no I/O). buf may be null with cap 0; needed and err are nullable.
 #[unsafe(no_mangle)]
 #[must_use]
 pub extern "C" fn klog_manager_list(
@@ -292,10 +294,11 @@ pub(crate) fn lines(lines: impl Iterator<Item = String>) -> String {
     lines.fold(String::new(), |text, line| text + &line + "\n")
 }
 
-/// The path of directory number index, and whether it works: KLOG_OK in *state, or the status of what took it offline.
-/// KLOG_ERR_END behind the last.
+/// Returns the path of the directory at index. *state is KLOG_OK, or the error that took it offline. Returns
+/// KLOG_ERR_END after the last directory.
 ///
-/// Thread class T0, cost class C1. buf may be null with cap 0; needed, state and err are nullable.
+/// Thread class T0 (thread-safe), cost class C1 (no I/O). buf may be null with cap 0; needed, state and err are
+/// nullable.
 #[unsafe(no_mangle)]
 #[must_use]
 pub extern "C" fn klog_manager_dir_info(
@@ -326,12 +329,13 @@ pub extern "C" fn klog_manager_dir_info(
     })
 }
 
-/// Says whose a directory is: writes its meta.properties of version 1, so that a broker of that cluster takes the directory
-/// for its own. Nothing else writes that file. dir is its number in klog_manager_dir_info; directory_id has 16 bytes, null
-/// is a random one. A file that says the same stays.
+/// Writes a directory's meta.properties (version 1), so that a broker of that cluster accepts it. The library never
+/// writes this file otherwise. dir is the index used by klog_manager_dir_info. directory_id has 16 bytes, or is null
+/// for a random id. A matching file is left unchanged.
 ///
-/// Thread class T2, cost class C3. cluster_id is required; directory_id and err are nullable. KLOG_ERR_INVALID_ARGUMENT if
-/// the file says something else, or another directory is of another cluster or node.
+/// Thread class T2 (thread-safe, serialized), cost class C3 (may block on disk I/O). cluster_id is required;
+/// directory_id and err are nullable. Returns KLOG_ERR_INVALID_ARGUMENT if the existing file differs, or another
+/// directory belongs to a different cluster or node.
 #[unsafe(no_mangle)]
 #[must_use]
 pub extern "C" fn klog_meta_create(
@@ -359,11 +363,11 @@ pub extern "C" fn klog_meta_create(
     })
 }
 
-/// Changes broker keys while logs are open: what topics without overrides of these keys go by, and the manager itself.
-/// Either all changes are made or none. changes is a broker config with nothing but the keys to change.
+/// Atomically changes broker keys at run time. They apply to the manager, and to topics that do not override them.
+/// changes is a broker config that contains only the keys to change.
 ///
-/// Thread class T0, cost class C2. err is nullable. KLOG_ERR_INVALID_CONFIG for keys that cannot be changed while logs are
-/// open, or values that they do not take.
+/// Thread class T0 (thread-safe), cost class C2 (page cache I/O). err is nullable. Returns KLOG_ERR_INVALID_CONFIG for
+/// an invalid value or a key that is not dynamic.
 #[unsafe(no_mangle)]
 #[must_use]
 pub extern "C" fn klog_manager_set_config(
@@ -379,9 +383,9 @@ pub extern "C" fn klog_manager_set_config(
     })
 }
 
-/// Makes every log durable.
+/// Syncs every log to disk.
 ///
-/// Thread class T0, cost class C3. flags is 0; err is nullable.
+/// Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). flags is 0; err is nullable.
 #[unsafe(no_mangle)]
 #[must_use]
 pub extern "C" fn klog_flush_all(
@@ -397,9 +401,9 @@ pub extern "C" fn klog_flush_all(
     })
 }
 
-/// Writes the checkpoints of all directories now: KLOG_CHECKPOINT_ bits. They are written together.
+/// Writes the checkpoint files of all directories. Takes KLOG_CHECKPOINT_ bits; the files are always written together.
 ///
-/// Thread class T0, cost class C3. err is nullable.
+/// Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). err is nullable.
 #[unsafe(no_mangle)]
 #[must_use]
 pub extern "C" fn klog_checkpoint(
@@ -420,17 +424,16 @@ pub extern "C" fn klog_checkpoint(
     })
 }
 
-/// Closes every log in order, writes checkpoints and clean-shutdown files, and gives the directories back. The logs, cursors,
-/// appenders, waiters and event streams of this manager answer KLOG_ERR_CLOSED from now on; calls that wait for them wake with
-/// it, and calls that are inside end first. What appenders hold that was not appended is dropped: close them before. The handle
-/// ends, also with an error, which says what could not be stored; the next open recovers that. With KLOG_CLOSE_ABANDON nothing
-/// is written.
+/// Shuts down cleanly: flushes all logs, writes checkpoints and clean-shutdown files, and unlocks the directories. With
+/// KLOG_CLOSE_ABANDON nothing is written. Running calls finish first. Waiting calls, and later calls on the manager's
+/// logs, cursors, appenders, waiters and event streams, return KLOG_ERR_CLOSED. Close appenders first, or their queued
+/// records are dropped. The handle is closed even if writing fails; the next open then runs recovery.
 ///
-/// KLOG_ERR_TIMED_OUT if that took longer than timeout_ms (-1 is no limit, 0 only begins it): it goes on in a thread of the
-/// library, calls with the handle answer KLOG_ERR_CLOSED, and the close may be called again, to wait for it and learn how it ended;
-/// its flags do not count any more.
+/// Returns KLOG_ERR_TIMED_OUT after timeout_ms (0: only start the shutdown, -1: no limit). The shutdown then continues
+/// in a library thread, and other calls return KLOG_ERR_CLOSED. Call this function again to wait for the result; flags
+/// are then ignored.
 ///
-/// Thread class T2, cost class C4. err is nullable.
+/// Thread class T2 (thread-safe, serialized), cost class C4 (may wait). err is nullable.
 #[unsafe(no_mangle)]
 pub extern "C" fn klog_manager_close(
     manager: klog_manager,

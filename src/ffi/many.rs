@@ -17,16 +17,16 @@ use crate::log::{AppendOptions, AppendResult, Log, WriteDurability};
 use crate::manager::Manager;
 use crate::types::Offset;
 
-/// Appends to many logs of a manager in one call: each item is a batch of its own, as klog_append would append it, and has its
-/// own answer. Items are appended in order, several of one log too; one that fails does not keep the others from being appended.
-/// With KLOG_DURABILITY_FSYNC each log is synced once, after all items.
+/// Appends to many logs of a manager in one call. Each item becomes one batch, as with klog_append, and gets its own
+/// status. Items are appended in order, and a failure does not stop the rest. With KLOG_DURABILITY_FSYNC each log is
+/// synced once, at the end.
 ///
-/// KLOG_OK if every item was appended; else the status of the first one that was not, which err describes. Every item is
-/// written in both cases, unless an argument of the call itself is wrong: then nothing was appended, and no item is written.
-/// KLOG_APPEND_IF_LOG_END and record_errors are for one log: with them the call is KLOG_ERR_INVALID_ARGUMENT.
+/// Returns KLOG_OK, or the status of the first failed item, which err describes. The outputs of every item are set,
+/// unless the call's own arguments are invalid; then nothing is appended. KLOG_APPEND_IF_LOG_END and record_errors are
+/// not allowed (KLOG_ERR_INVALID_ARGUMENT).
 ///
-/// Thread class T0, cost class C2, with KLOG_DURABILITY_FSYNC C3. items is required unless count is 0; opts and err are
-/// nullable.
+/// Thread class T0 (thread-safe), cost class C2 (page cache I/O) or, with KLOG_DURABILITY_FSYNC, C3 (may block on disk
+/// I/O). items is required unless count is 0; opts and err are nullable.
 #[unsafe(no_mangle)]
 #[must_use]
 pub extern "C" fn klog_append_many(
@@ -41,10 +41,10 @@ pub extern "C" fn klog_append_many(
     })
 }
 
-/// As klog_append_many, each item from a packed buffer.
+/// Like klog_append_many, but each item is a packed buffer.
 ///
-/// Thread class T0, cost class C2, with KLOG_DURABILITY_FSYNC C3. items is required unless count is 0; opts and err are
-/// nullable.
+/// Thread class T0 (thread-safe), cost class C2 (page cache I/O) or, with KLOG_DURABILITY_FSYNC, C3 (may block on disk
+/// I/O). items is required unless count is 0; opts and err are nullable.
 #[unsafe(no_mangle)]
 #[must_use]
 pub extern "C" fn klog_append_many_packed(

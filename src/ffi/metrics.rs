@@ -19,10 +19,10 @@ use crate::log::{Log, escape};
 use crate::manager::{DirOpening, LogOpening, OpenProgress};
 use crate::service::metrics::{self, METRICS, MetricKind};
 
-/// What metric number index is. KLOG_ERR_END behind the last. The texts live as long as the process; new metrics come at the
-/// end.
+/// Describes the metric at index. Returns KLOG_ERR_END after the last one. The strings are static. Later versions add
+/// metrics at the end.
 ///
-/// Thread class T0, cost class C0. out is required; err is nullable.
+/// Thread class T0 (thread-safe), cost class C0 (lock-free). out is required; err is nullable.
 #[unsafe(no_mangle)]
 #[must_use]
 pub extern "C" fn klog_metric_describe(
@@ -54,12 +54,13 @@ pub extern "C" fn klog_metric_describe(
     })
 }
 
-/// The values of all metrics, in the order of klog_metric_describe; *count is how many there are. With a log those of this
-/// log, of its topic, of its directory, or of the manager, whichever is the narrowest that there is. With a log of id 0 those
-/// of the whole manager: numbers of logs and directories are added up, of RetentionSizeInPercent it is the largest.
-/// KLOG_ERR_UNKNOWN_TOPIC_OR_PARTITION for a log of another manager, and for one that was deleted.
+/// Reads all metrics, in the order of klog_metric_describe, and writes their number to *count. With a log, each value
+/// has the narrowest available scope: log, topic, directory or manager. With a null log (id 0), values are summed over
+/// the manager, except that RetentionSizeInPercent is the maximum. Returns KLOG_ERR_UNKNOWN_TOPIC_OR_PARTITION for a
+/// deleted log or one of another manager.
 ///
-/// Thread class T0, cost class C1. values is required unless cap is 0; count and err are nullable.
+/// Thread class T0 (thread-safe), cost class C1 (no I/O). values is required unless cap is 0; count and err are
+/// nullable.
 #[unsafe(no_mangle)]
 #[must_use]
 pub extern "C" fn klog_metrics_read(
@@ -84,10 +85,10 @@ pub extern "C" fn klog_metrics_read(
     })
 }
 
-/// All metrics as text, for a scraper: format is KLOG_METRICS_OPENMETRICS. *needed is the length with its NUL. Logs come and
-/// go: ask for the size and the text with some room in between.
+/// Returns all metrics as text; format must be KLOG_METRICS_OPENMETRICS. *needed is the size including the NUL. The
+/// text can grow between calls, so allocate some extra space.
 ///
-/// Thread class T0, cost class C1. buf may be null with cap 0; needed and err are nullable.
+/// Thread class T0 (thread-safe), cost class C1 (no I/O). buf may be null with cap 0; needed and err are nullable.
 #[unsafe(no_mangle)]
 #[must_use]
 pub extern "C" fn klog_metrics_text(
@@ -143,13 +144,14 @@ impl Drop for Opening {
     }
 }
 
-/// How far the opening of a log directory is: for another thread while klog_manager_open runs, which may take minutes. dir is
-/// the directory as it was given there. buf gets a line for each log that is being loaded: topic-partition TAB number of the
-/// thread TAB segments left TAB bytes to be read TAB bytes read LF. Without a buffer only out is written.
+/// Returns the progress of a klog_manager_open that is running in another thread. dir is the path as it was passed to
+/// that call. buf, if given, receives one line per log being loaded: topic-partition TAB thread number TAB segments
+/// left TAB bytes to read TAB bytes read LF.
 ///
-/// KLOG_ERR_END while no opening of this process has that directory: before it owns it, and once it is done.
+/// Returns KLOG_ERR_END if this process is not currently loading the directory.
 ///
-/// Thread class T0, cost class C1. dir and out are required; buf may be null with cap 0; needed and err are nullable.
+/// Thread class T0 (thread-safe), cost class C1 (no I/O). dir and out are required; buf may be null with cap 0; needed
+/// and err are nullable.
 #[unsafe(no_mangle)]
 #[must_use]
 pub extern "C" fn klog_manager_open_progress(

@@ -13,14 +13,17 @@ use crate::format::names::{check_partition, check_topic};
 use crate::manager::Manager;
 use crate::types::TopicPartition;
 
-/// Moves a log to another of its manager's directories, by its number in klog_manager_dir_info. Appends and reads of it go
-/// on, but for a moment at the end, and all handles stay good. Its old files are removed after the default
-/// file.delete.delay.ms. If the time is up, or cancel is fired, what was copied stays, and the next call goes on from there;
-/// a call with the directory that the log is in gives it up. After any other error the log is where it was, or,
-/// if only the old directory failed at the very end, where it was to go.
+/// Moves a log to another directory of its manager, given by its index in klog_manager_dir_info. Appends and reads
+/// continue, apart from a short pause at the end, and handles stay valid. The old files are removed after the default
+/// file.delete.delay.ms.
 ///
-/// Thread class T0, cost class C3. timeout_ms -1 is no limit; cancel may be null, err is nullable. KLOG_ERR_BUSY if the log
-/// is being moved already; KLOG_ERR_LOG_DIR_NOT_FOUND if there is no such directory.
+/// After a timeout or cancellation the partial copy is kept and the next call resumes it; to abandon it, move the log
+/// to its current directory. After other errors the log stays in place, unless only the old directory failed in the
+/// last step, in which case it has moved.
+///
+/// Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). timeout_ms -1 is no limit; cancel may be null,
+/// err is nullable. KLOG_ERR_BUSY if the log is being moved already; KLOG_ERR_LOG_DIR_NOT_FOUND if there is no such
+/// directory.
 #[unsafe(no_mangle)]
 #[must_use]
 pub extern "C" fn klog_log_move(
@@ -40,11 +43,12 @@ pub extern "C" fn klog_log_move(
     })
 }
 
-/// Drops one of the copies of a partition that was found in several directories, so that none of them was loaded: the one in
-/// the directory of this number. It is removed as klog_log_delete removes. When one is left klog_log_retry loads it.
+/// Resolves a partition that exists in several directories by deleting the copy in the given one, as klog_log_delete
+/// would. When one copy is left, load it with klog_log_retry.
 ///
-/// Thread class T2, cost class C2. topic is required; err is nullable. KLOG_ERR_INVALID_ARGUMENT if the partition was not
-/// found in several directories, or not in this one, or only there is a copy left.
+/// Thread class T2 (thread-safe, serialized), cost class C2 (page cache I/O). topic is required; err is nullable.
+/// Returns KLOG_ERR_INVALID_ARGUMENT if the partition is not duplicated, is not in this directory, or this is its last
+/// copy.
 #[unsafe(no_mangle)]
 #[must_use]
 pub extern "C" fn klog_manager_resolve(
@@ -64,11 +68,11 @@ pub extern "C" fn klog_manager_resolve(
     })
 }
 
-/// Lets a copy that was on its way to another directory be the partition's log, where there is none: the directory that it
-/// came from is lost, or not among those of this manager. It may lack what was appended last there.
+/// Promotes the future log of an unfinished move, when the source directory is lost or not part of this manager. The
+/// promoted log may lack the most recent records.
 ///
-/// Thread class T2, cost class C3. topic is required; err is nullable. KLOG_ERR_INVALID_ARGUMENT if there is no such copy, or
-/// the log is there.
+/// Thread class T2 (thread-safe, serialized), cost class C3 (may block on disk I/O). topic is required; err is
+/// nullable. Returns KLOG_ERR_INVALID_ARGUMENT if there is no future log, or the original still exists.
 #[unsafe(no_mangle)]
 #[must_use]
 pub extern "C" fn klog_log_promote(

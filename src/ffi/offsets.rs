@@ -18,10 +18,10 @@ fn give_offset(out: *mut i64, offset: Offset) {
     }
 }
 
-/// Where a leader epoch ends, as OffsetsForLeaderEpoch answers: the highest epoch of the log at or below it, and the offset
-/// behind that epoch's last record. -1 for both if the log cannot know the epoch.
+/// Returns the end of a leader epoch, like OffsetsForLeaderEpoch: the log's highest epoch at or below the given one,
+/// and the offset after its last record. Both are -1 if the epoch is unknown.
 ///
-/// Thread class T0, cost class C1. out is required; err is nullable.
+/// Thread class T0 (thread-safe), cost class C1 (no I/O). out is required; err is nullable.
 #[unsafe(no_mangle)]
 #[must_use]
 pub extern "C" fn klog_offset_for_epoch(
@@ -48,10 +48,9 @@ pub extern "C" fn klog_offset_for_epoch(
     })
 }
 
-/// Notes that a leader epoch begins at an offset, durably. Entries that contradict it go: those of the same or a later epoch
-/// that begin at or above it.
+/// Durably records that a leader epoch starts at an offset, and removes the entries that conflict with it.
 ///
-/// Thread class T0, cost class C3. err is nullable.
+/// Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). err is nullable.
 #[unsafe(no_mangle)]
 #[must_use]
 pub extern "C" fn klog_epoch_assign(
@@ -68,11 +67,10 @@ pub extern "C" fn klog_epoch_assign(
     })
 }
 
-/// Moves the high watermark, also down: to hw, or to the nearest offset that it can be. What it is now is written to *out.
-/// KLOG_ERR_INVALID_ARGUMENT if it follows the log end: it is the caller's with KLOG_LOG_MANUAL_HW or
-/// KLOG_OPEN_HW_FROM_CHECKPOINT.
+/// Sets the high watermark, which may move backwards. hw is clamped to the valid range, and the result is written to
+/// *out. Returns KLOG_ERR_INVALID_ARGUMENT unless KLOG_LOG_MANUAL_HW or KLOG_OPEN_HW_FROM_CHECKPOINT is in effect.
 ///
-/// Thread class T0, cost class C1. out and err are nullable.
+/// Thread class T0 (thread-safe), cost class C1 (no I/O). out and err are nullable.
 #[unsafe(no_mangle)]
 #[must_use]
 pub extern "C" fn klog_high_watermark_set(
@@ -90,11 +88,11 @@ pub extern "C" fn klog_high_watermark_set(
     })
 }
 
-/// Deletes the records below before_offset for readers, durably, as DeleteRecords does; -1 is the high watermark. Their bytes go when
-/// retention takes their segments. Where the log starts now is written to *log_start_offset.
-/// KLOG_ERR_OFFSET_OUT_OF_RANGE above the high watermark.
+/// Durably advances the log start offset to before_offset (-1: the high watermark), like DeleteRecords, and writes the
+/// result to *log_start_offset. Retention frees the space later. Returns KLOG_ERR_OFFSET_OUT_OF_RANGE above the high
+/// watermark.
 ///
-/// Thread class T0, cost class C3. log_start_offset and err are nullable.
+/// Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). log_start_offset and err are nullable.
 #[unsafe(no_mangle)]
 #[must_use]
 pub extern "C" fn klog_delete_records(
@@ -112,7 +110,7 @@ pub extern "C" fn klog_delete_records(
     })
 }
 
-/// Every producer that the log knows, by rising id, and each of the batches that are remembered of it:
+/// Lists the log's producers by ascending id, each with its most recent batches:
 ///
 /// producer ID epoch=E last_seq=S last_offset=O offset_delta=D ts=T coordinator_epoch=C txn_first=F
 ///
@@ -120,7 +118,7 @@ pub extern "C" fn klog_delete_records(
 ///
 /// txn_first is the first offset of an open transaction, or "-". *needed is the length with its NUL.
 ///
-/// Thread class T0, cost class C1. buf may be null with cap 0; needed and err are nullable.
+/// Thread class T0 (thread-safe), cost class C1 (no I/O). buf may be null with cap 0; needed and err are nullable.
 #[unsafe(no_mangle)]
 #[must_use]
 pub extern "C" fn klog_producers(
@@ -139,11 +137,12 @@ pub extern "C" fn klog_producers(
     })
 }
 
-/// The aborted transactions that a reader of batches leaves out: those with a marker at or above from that began below upto,
-/// in the order of the index. With from the offset that was read from and upto the result's aborted_upto it is Kafka's list.
-/// *needed is how many there are.
+/// Returns the aborted transactions that a read_committed reader of raw batches must skip: those that start below upto
+/// and whose marker is at or above from, in index order. For the list that Kafka would send, pass the fetch offset and
+/// the read result's aborted_upto. *needed is the number of transactions.
 ///
-/// Thread class T0, cost class C2. buf is required unless cap is 0; needed and err are nullable.
+/// Thread class T0 (thread-safe), cost class C2 (page cache I/O). buf is required unless cap is 0; needed and err are
+/// nullable.
 #[unsafe(no_mangle)]
 #[must_use]
 pub extern "C" fn klog_aborted_txns(

@@ -18,21 +18,21 @@ use crate::log::{FirstBatch, Log, ReadCut, ReadOptions};
 use crate::service::{Patience, read_waiting};
 use crate::types::{LeaderEpoch, Offset, to_usize};
 
-/// Reads whole record batches of one segment, as a broker sends them, from the one that holds start_offset on: up to
-/// min(max_bytes, cap) bytes, the first batch also if it is larger than max_bytes. Nothing to read is KLOG_OK with bytes 0.
-/// Go on at out->next_offset.
+/// Reads complete batches from one segment, as a broker's fetch does, starting with the batch that contains
+/// start_offset. Returns up to min(max_bytes, cap) bytes, but the first batch may exceed max_bytes. At the end of the
+/// log, returns KLOG_OK with 0 bytes. Continue at out->next_offset.
 ///
-/// With opts->timeout_ms other than 0 it waits until there are opts->min_bytes to be read from start_offset on, one at least;
-/// then, and when the time is up, it gives what there is, which may be less where a segment ends. KLOG_ERR_TIMED_OUT if that is
-/// nothing, and out says the offsets then too; KLOG_ERR_CANCELLED once opts->cancel was fired; KLOG_ERR_CLOSED once the log handle
-/// or the manager is closed; KLOG_ERR_DIR_OFFLINE if nothing is there and nothing can come.
+/// With a nonzero opts->timeout_ms, first waits until opts->min_bytes are available or the timeout expires. The result
+/// may still be smaller at the end of a segment. If there is no data, returns KLOG_ERR_TIMED_OUT (out still has the
+/// offsets), KLOG_ERR_CANCELLED, KLOG_ERR_CLOSED or KLOG_ERR_DIR_OFFLINE.
 ///
-/// KLOG_ERR_OFFSET_OUT_OF_RANGE below the log start and above the log end. KLOG_ERR_FENCED_LEADER_EPOCH and
-/// KLOG_ERR_UNKNOWN_LEADER_EPOCH with KLOG_READ_HAS_EPOCH. KLOG_ERR_BUFFER_TOO_SMALL if the first batch does
-/// not fit cap: out->bytes_needed says what does. Checksums are not checked here; a cursor does. What is in buf behind
-/// out->bytes, and after an error, means nothing.
+/// Errors: KLOG_ERR_OFFSET_OUT_OF_RANGE; KLOG_ERR_FENCED_LEADER_EPOCH and KLOG_ERR_UNKNOWN_LEADER_EPOCH with
+/// KLOG_READ_HAS_EPOCH; KLOG_ERR_BUFFER_TOO_SMALL, with out->bytes_needed, if the first batch exceeds cap. Unlike a
+/// cursor, this call does not verify checksums. The contents of buf are unspecified beyond out->bytes and after an
+/// error.
 ///
-/// Thread class T0, cost class C2, with opts->timeout_ms C4. buf may be null with cap 0; opts and err are nullable; out is required.
+/// Thread class T0 (thread-safe), cost class C2 (page cache I/O) or, with opts->timeout_ms, C4 (may wait). buf may be
+/// null with cap 0; opts and err are nullable; out is required.
 #[unsafe(no_mangle)]
 #[must_use]
 pub extern "C" fn klog_read(

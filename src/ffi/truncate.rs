@@ -6,11 +6,11 @@ use super::maintain::manager_of;
 use super::types::{klog_error, klog_log, klog_status};
 use crate::types::Offset;
 
-/// Cuts the log at offset, durably: offset is the next one to be assigned then. The whole batch that holds it goes, so that
-/// offsets below it may be missing. High watermark, recovery point and log start come down with it if they lie above.
-/// *truncated is 1 if anything was cut, else 0.
+/// Durably truncates the log, so that offset is the next one assigned. The whole batch that contains offset is removed,
+/// which may leave a gap below it. The high watermark, recovery point and log start offset are lowered if necessary.
+/// *truncated is 1 if anything was removed, otherwise 0.
 ///
-/// Thread class T0, cost class C3. truncated and err are nullable.
+/// Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). truncated and err are nullable.
 #[unsafe(no_mangle)]
 #[must_use]
 pub extern "C" fn klog_truncate_to(
@@ -31,9 +31,10 @@ pub extern "C" fn klog_truncate_to(
     })
 }
 
-/// Drops all records, durably. The log goes on at new_offset; it starts at log_start_offset, -1 for new_offset.
+/// Durably deletes all records and restarts the log at new_offset. The log start offset becomes log_start_offset, or
+/// new_offset if that is -1.
 ///
-/// Thread class T0, cost class C3. err is nullable.
+/// Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). err is nullable.
 #[unsafe(no_mangle)]
 #[must_use]
 pub extern "C" fn klog_truncate_fully(

@@ -8,7 +8,7 @@ use super::layout::layout_hash;
 use super::types::{klog_error, klog_status};
 use crate::error::{Error, ErrorKind};
 
-/// Hash over every struct's layout and every constant of this header, for klog_abi_check.
+/// Identifies the struct layouts and constants of this header, for klog_abi_check.
 pub const KLOG_LAYOUT_HASH: u64 = 3_106_880_494_487_818_162;
 
 /// The layout hash of every released header of this ABI. The C interface gate checks that the current header only adds to
@@ -22,9 +22,9 @@ fn supports(library: u64, header: u64) -> bool {
     header == library || RELEASED_LAYOUT_HASHES.contains(&header)
 }
 
-/// The version of the library that is loaded: (MAJOR << 16) | (MINOR << 8) | PATCH.
+/// Returns the version of the loaded library: (MAJOR << 16) | (MINOR << 8) | PATCH.
 ///
-/// Thread class T3, cost class C0.
+/// Thread class T3 (async-signal-safe), cost class C0 (lock-free).
 #[unsafe(no_mangle)]
 pub extern "C" fn klog_version_number() -> u32 {
     const fn number(text: &str) -> u32 {
@@ -42,9 +42,9 @@ pub extern "C" fn klog_version_number() -> u32 {
     (MAJOR << 16) | (MINOR << 8) | PATCH
 }
 
-/// The version of the library that is loaded, as text. Static.
+/// Returns the version of the loaded library as a static string.
 ///
-/// Thread class T3, cost class C0.
+/// Thread class T3 (async-signal-safe), cost class C0 (lock-free).
 #[unsafe(no_mangle)]
 pub extern "C" fn klog_version_string() -> *const c_char {
     const TEXT: &CStr =
@@ -55,9 +55,9 @@ pub extern "C" fn klog_version_string() -> *const c_char {
     TEXT.as_ptr()
 }
 
-/// What is built in: KLOG_FEATURE_ bits.
+/// Returns the KLOG_FEATURE_ bits of this build.
 ///
-/// Thread class T3, cost class C0.
+/// Thread class T3 (async-signal-safe), cost class C0 (lock-free).
 #[unsafe(no_mangle)]
 pub extern "C" fn klog_features() -> u64 {
     KLOG_FEATURE_GZIP
@@ -67,10 +67,11 @@ pub extern "C" fn klog_features() -> u64 {
         | KLOG_FEATURE_MMAP
 }
 
-/// Whether the header that the caller was compiled with fits this library: call
-/// `klog_abi_check(KLOG_ABI, KLOG_LAYOUT_HASH, &err)` first. KLOG_ERR_ABI if not.
+/// Checks that the library supports the caller's header: call `klog_abi_check(KLOG_ABI, KLOG_LAYOUT_HASH, &err)` first.
+/// The library accepts its own header and that of every earlier release with the same KLOG_ABI. Any other returns
+/// KLOG_ERR_ABI.
 ///
-/// Thread class T0, cost class C0. err is nullable.
+/// Thread class T0 (thread-safe), cost class C0 (lock-free). err is nullable.
 #[unsafe(no_mangle)]
 #[must_use]
 pub extern "C" fn klog_abi_check(
@@ -94,9 +95,9 @@ pub extern "C" fn klog_abi_check(
     })
 }
 
-/// The name of a status, "KLOG_ERR_STALE_HANDLE"; "KLOG_ERR_?" for a number that is none. Static.
+/// Returns the static name of a status, such as "KLOG_ERR_STALE_HANDLE", or "KLOG_ERR_?" if it is unknown.
 ///
-/// Thread class T3, cost class C0.
+/// Thread class T3 (async-signal-safe), cost class C0 (lock-free).
 #[unsafe(no_mangle)]
 pub extern "C" fn klog_status_name(status: klog_status) -> *const c_char {
     let name = match status {
@@ -106,10 +107,10 @@ pub extern "C" fn klog_status_name(status: klog_status) -> *const c_char {
     name.as_ptr()
 }
 
-/// The name of an error code of Kafka's protocol, "OFFSET_OUT_OF_RANGE"; "UNKNOWN_SERVER_ERROR" for an unknown one.
-/// Static.
+/// Returns the static name of a Kafka error code, such as "OFFSET_OUT_OF_RANGE", or "UNKNOWN_SERVER_ERROR" if it is
+/// unknown.
 ///
-/// Thread class T3, cost class C0.
+/// Thread class T3 (async-signal-safe), cost class C0 (lock-free).
 #[unsafe(no_mangle)]
 pub extern "C" fn klog_kafka_error_name(kafka_code: i32) -> *const c_char {
     kafka_name(kafka_code).as_ptr()

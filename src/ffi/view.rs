@@ -13,21 +13,22 @@ use crate::log::View;
 use crate::service::view_waiting;
 use crate::types::Offset;
 
-/// Holds stored batches of one segment without a copy, from the one that holds start_offset on, to at most max_bytes (0: to
-/// the segment's end): what klog_read would give. info says where they are: as memory, and as a region of a descriptor, for
-/// sendfile. Both stay as they are until klog_view_close, also if the log is cut, cleaned or deleted meanwhile, or its manager
-/// closed. Nothing to read is KLOG_OK with len 0, and a view to close.
+/// Opens a zero-copy view of the batches that klog_read would return, up to max_bytes (0: the end of the segment). info
+/// describes them as memory, and as a file region for sendfile. Both stay valid until klog_view_close, even if the log
+/// is truncated, compacted or deleted, or the manager is closed. At the end of the log the view has len 0 and must
+/// still be closed.
 ///
-/// The memory is that of the file, or a copy with KLOG_OPEN_NO_MMAP and on file systems that map nothing. It is only for
-/// reading. Checksums are not checked here; klog_decode does. With KLOG_ISOLATION_TXN_COMMITTED the list that goes with it is
-/// klog_aborted_txns from start_offset up to info->next_offset. Each view keeps a descriptor open.
+/// The memory is a read-only mapping, so an I/O error raises SIGBUS. With KLOG_OPEN_NO_MMAP, or where mapping is
+/// unsupported, it is a copy. Checksums are not verified; klog_decode does that. With KLOG_ISOLATION_TXN_COMMITTED,
+/// call klog_aborted_txns from start_offset to info->next_offset. Each view holds a file descriptor.
 ///
-/// With opts->timeout_ms other than 0 it waits as klog_read does: KLOG_ERR_TIMED_OUT if nothing came, KLOG_ERR_CANCELLED,
-/// KLOG_ERR_CLOSED, KLOG_ERR_DIR_OFFLINE.
+/// With a nonzero opts->timeout_ms, waits like klog_read and can return KLOG_ERR_TIMED_OUT, KLOG_ERR_CANCELLED,
+/// KLOG_ERR_CLOSED or KLOG_ERR_DIR_OFFLINE.
 ///
-/// KLOG_ERR_OFFSET_OUT_OF_RANGE below the log start and above the log end, KLOG_ERR_NO_FILES, KLOG_ERR_NO_MEMORY.
+/// Other errors: KLOG_ERR_OFFSET_OUT_OF_RANGE, KLOG_ERR_NO_FILES, KLOG_ERR_NO_MEMORY.
 ///
-/// Thread class T0, cost class C2, with opts->timeout_ms C4. opts and err are nullable; out, null on failure, and info are required.
+/// Thread class T0 (thread-safe), cost class C2 (page cache I/O) or, with opts->timeout_ms, C4 (may wait). opts and err
+/// are nullable; out, null on failure, and info are required.
 #[unsafe(no_mangle)]
 #[must_use]
 pub extern "C" fn klog_view_open(
@@ -89,9 +90,9 @@ fn info_of(view: &View) -> klog_view_info {
     }
 }
 
-/// Ends a view, its memory and its descriptor. Good also after the log, its manager or the segment went.
+/// Releases a view's memory and descriptor. It may be called after the log is deleted or the manager is closed.
 ///
-/// Thread class T0, cost class C1.
+/// Thread class T0 (thread-safe), cost class C1 (no I/O).
 #[unsafe(no_mangle)]
 pub extern "C" fn klog_view_close(view: klog_view) -> klog_status {
     guard("klog_view_close", std::ptr::null_mut(), |_| {

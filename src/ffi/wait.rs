@@ -18,19 +18,18 @@ use crate::log::{Condition, WaitKind};
 use crate::service::{Ready, Waiter, wait};
 use crate::types::Offset;
 
-/// Waits until the end that opts->kind names lies above opts->offset, with opts->min_bytes of stored batches from there on; at
-/// once if it does already. *offset is where that end is then.
+/// Waits until the offset selected by opts->kind is greater than opts->offset and opts->min_bytes are available, then
+/// writes its value to *offset.
 ///
-/// A reader waits for the offset that it would read next. One can also wait for an offset far ahead: the log need not have it
-/// yet. The end may have moved on when the call returns, or have been cut back.
+/// A reader passes the next offset that it wants to read; an offset beyond the log end is allowed too. By the time the
+/// call returns, the log may have grown or been truncated. A read-only manager sees new data only after
+/// klog_manager_refresh.
 ///
-/// KLOG_ERR_TIMED_OUT if it did not come in opts->timeout_ms: 0 only looks, -1 waits without limit. KLOG_ERR_CANCELLED once
-/// opts->cancel was fired. KLOG_ERR_CLOSED once this handle, or the manager, is closed; KLOG_ERR_UNKNOWN_TOPIC_OR_PARTITION once
-/// the log is deleted; KLOG_ERR_OFFSET_OUT_OF_RANGE if the log is cut meanwhile so that it ends below opts->offset, which lay in
-/// it before: err->offset is the log end; KLOG_ERR_DIR_OFFLINE if the log's directory is out of use, so that nothing can come.
-/// Of a read-only manager klog_manager_refresh lets what its owner did count.
+/// Errors: KLOG_ERR_TIMED_OUT; KLOG_ERR_CANCELLED; KLOG_ERR_CLOSED if the handle or manager is closed;
+/// KLOG_ERR_UNKNOWN_TOPIC_OR_PARTITION if the log is deleted; KLOG_ERR_OFFSET_OUT_OF_RANGE if truncation removes
+/// opts->offset during the wait (err->offset is the new log end offset); KLOG_ERR_DIR_OFFLINE.
 ///
-/// Thread class T0, cost class C4. opts is required; offset and err are nullable.
+/// Thread class T0 (thread-safe), cost class C4 (may wait). opts is required; offset and err are nullable.
 #[unsafe(no_mangle)]
 #[must_use]
 pub extern "C" fn klog_wait(
@@ -91,14 +90,15 @@ fn kind_number(kind: WaitKind) -> u32 {
     }
 }
 
-/// Opens a waiter: logs are armed with it, and those that get ready are taken together. One does for thousands of logs.
+/// Opens a waiter, which waits for thousands of logs at once. Register logs with klog_waiter_arm and collect the ready
+/// ones with klog_waiter_poll.
 ///
-/// *fd is a descriptor of the waiter's, for poll, select, epoll or a loop that uses them; it is never to be read, written or
-/// closed. It is readable while klog_waiter_poll has something to answer, entries or KLOG_ERR_CLOSED, also a timeout that has
-/// passed. (It is an epoll descriptor with an eventfd and a timer in it.)
+/// *fd receives a descriptor for poll, select or epoll; do not read, write or close it. It is readable while
+/// klog_waiter_poll would return entries (including expired ones) or KLOG_ERR_CLOSED. It is an epoll descriptor that
+/// contains an eventfd and a timer.
 ///
-/// Thread class T2, cost class C1. out is required, null on failure; fd and err are nullable. KLOG_ERR_NO_FILES without
-/// descriptors left.
+/// Thread class T2 (thread-safe, serialized), cost class C1 (no I/O). out is required, null on failure; fd and err are
+/// nullable. KLOG_ERR_NO_FILES without descriptors left.
 #[unsafe(no_mangle)]
 #[must_use]
 pub extern "C" fn klog_waiter_open(
@@ -123,13 +123,12 @@ pub extern "C" fn klog_waiter_open(
     })
 }
 
-/// Arms the waiter for a log, once: when klog_wait with these options would answer, a poll gives an entry, with user_data. To
-/// go on waiting arm it again. opts->timeout_ms counts from now: when it has passed the entry comes with KLOG_ERR_TIMED_OUT, so 0
-/// is an entry at the next poll; -1 is no limit. A log may be armed several times, each gives an entry; it need not be of the
-/// waiter's manager.
+/// Registers a one-shot wait. When klog_wait with these options would return, klog_waiter_poll returns an entry with
+/// user_data. After opts->timeout_ms (-1: no limit) the entry has KLOG_ERR_TIMED_OUT, so 0 produces an entry at the
+/// next poll. A log may be armed several times and may belong to another manager.
 ///
-/// Thread class T0, cost class C1. opts is required; opts->cancel must be null, since an entry waits for nobody: close the
-/// waiter, or its log's handle; err is nullable.
+/// Thread class T0 (thread-safe), cost class C1 (no I/O). opts is required; opts->cancel must be null (to cancel, close
+/// the waiter or the log handle); err is nullable.
 #[unsafe(no_mangle)]
 #[must_use]
 pub extern "C" fn klog_waiter_arm(
@@ -158,13 +157,14 @@ pub extern "C" fn klog_waiter_arm(
     })
 }
 
-/// Takes entries of logs that are ready, those that got ready first, as many as fit, and waits for the first one up to
-/// timeout_ms: 0 not at all, -1 without limit. An entry's status is KLOG_OK and its offset where the end is that was waited for;
-/// or what klog_wait would have failed with, and the offset -1. It is armed no more. *count is how many were written.
+/// Returns as many ready entries as fit, oldest first, and writes their number to *count. Waits up to timeout_ms for
+/// the first (0: do not wait, -1: no limit). Each entry has the status and offset that klog_wait would return, and is
+/// no longer armed.
 ///
-/// KLOG_ERR_TIMED_OUT if none was ready. KLOG_ERR_CLOSED once the waiter or the manager is closed, also for a call that waits.
+/// Returns KLOG_ERR_TIMED_OUT if no entry is ready, and KLOG_ERR_CLOSED once the waiter or manager is closed.
 ///
-/// Thread class T0, cost class C4. buf is required unless cap is 0; count and err are nullable.
+/// Thread class T0 (thread-safe), cost class C4 (may wait). buf is required unless cap is 0; count and err are
+/// nullable.
 #[unsafe(no_mangle)]
 #[must_use]
 pub extern "C" fn klog_waiter_poll(
@@ -207,9 +207,9 @@ fn entry(ready: &Ready<(klog_log, u64)>) -> klog_ready {
     }
 }
 
-/// Ends the waiter and its descriptor. What was armed is armed no more; calls that wait in it answer KLOG_ERR_CLOSED.
+/// Closes the waiter and its descriptor, and drops its entries. Calls waiting on it return KLOG_ERR_CLOSED.
 ///
-/// Thread class T2, cost class C1.
+/// Thread class T2 (thread-safe, serialized), cost class C1 (no I/O).
 #[unsafe(no_mangle)]
 pub extern "C" fn klog_waiter_close(waiter: klog_waiter) -> klog_status {
     guard("klog_waiter_close", std::ptr::null_mut(), |_| {

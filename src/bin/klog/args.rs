@@ -10,12 +10,12 @@ use klog::types::TopicPartition;
 use super::records::{Format, Template};
 use super::{manual, memory};
 
-/// Look at Kafka data directories, verify, repair, copy, clean and recover them, hand logs over.
+/// Inspect, verify, repair, copy and compact Kafka log directories.
 ///
-/// Opens the data directories of an Apache Kafka broker without a broker and without a JVM. All commands but retain, clean,
-/// append, repair, copy, adopt and recover leave it as it is and take no lock: a broker may be running on it.
+/// klog works on the files directly, without a broker or a JVM. Read-only commands take no lock, so a broker may be
+/// running on the directory. Commands that write require the broker to be stopped.
 ///
-/// Standard output carries the stated lines and nothing else; what is for a person goes to standard error.
+/// Results go to standard output. Progress, warnings and errors go to standard error.
 #[derive(Debug, Parser)]
 #[command(
     name = "klog",
@@ -32,27 +32,29 @@ pub(crate) struct Args {
 /// The subcommands.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// List the logs, a line each. Changes nothing; the directory may be a live broker's.
+    /// List the logs with their offsets and sizes (read-only).
     #[command(after_long_help = manual::LS)]
     Ls(DirArgs),
-    /// Print what a load would leave, as canonical text. Changes nothing; the directory may be a live broker's.
+    /// Print the state and records of each log after recovery, as text to compare (read-only).
     #[command(after_long_help = manual::DUMP)]
     Dump {
         /// Where and how.
         #[command(flatten)]
         dir: DirArgs,
-        /// Only this log.
+        /// Limit the command to this partition.
         #[arg(value_name = "TOPIC-PARTITION", value_parser = parse_partition)]
         partition: Option<TopicPartition>,
     },
-    /// Print files as kafka-dump-log.sh of Kafka 4.4.0 prints them, with its options. Changes nothing.
+    /// Print files exactly as Kafka 4.4.0's kafka-dump-log.sh does (read-only).
     ///
-    /// Byte for byte: .log, .index, .timeindex, .snapshot, .txnindex and .checkpoint. Where Kafka's tool ends with an exception,
-    /// standard error has its first line and the exit status is 1. Java classes are not run: as decoders of keys and values
-    /// there are StringDecoder, IntegerDecoder and LongDecoder of org.apache.kafka.tools.api.
+    /// Reads .log, .index, .timeindex, .snapshot, .txnindex and .checkpoint files, and takes the same options. Where
+    /// Kafka's tool throws an exception, klog prints its first line to standard error and exits with 1. The only key
+    /// and value decoders are StringDecoder, IntegerDecoder and LongDecoder of org.apache.kafka.tools.api.
     #[command(name = "dump-log", after_long_help = manual::DUMP_LOG)]
     DumpLog(crate::dump_log::options::Listed),
-    /// Look offsets up by time: a `time` line for each timestamp, in the order given. Changes nothing.
+    /// Look up offsets by timestamp (read-only).
+    ///
+    /// Prints one `time` line per timestamp, in the order given.
     #[command(after_long_help = manual::OFFSETS)]
     Offsets {
         /// Which log.
@@ -67,72 +69,72 @@ pub(crate) enum Command {
         )]
         timestamps: Vec<i64>,
     },
-    /// Print the last stable offset, every aborted transaction and every open one; of one log or of all. Changes nothing.
+    /// Print the last stable offset and the aborted and open transactions (read-only).
     ///
-    /// The time of an open one is when its producer wrote last. Of all logs, each line has the log's name in front.
+    /// The timestamp of an open transaction is that of its producer's last write.
     #[command(after_long_help = manual::TRANSACTIONS)]
     Transactions(TransactionsArgs),
-    /// Print what is known of each producer. Changes nothing.
+    /// Print the state of each producer (read-only).
     #[command(after_long_help = manual::PRODUCERS)]
     Producers(LogArgs),
-    /// Delete what has expired of each log whose configuration was given, and close the directory in order.
+    /// Delete the segments that exceed a topic's retention limits.
     #[command(after_long_help = manual::RETAIN)]
     Retain {
         /// Where and how.
         #[command(flatten)]
         dir: DirArgs,
-        /// Only this log.
+        /// Limit the command to this partition.
         #[arg(value_name = "TOPIC-PARTITION", value_parser = parse_partition)]
         partition: Option<TopicPartition>,
-        /// What time it is, in ms since 1970; the machine's clock without it.
+        /// Use this as the current time, in ms since 1970 [default: the system clock].
         #[arg(long = "now-ms", value_name = "MS", allow_negative_numbers = true)]
         now_ms: Option<i64>,
-        /// Only say what would go. Changes nothing; the directory may be a live broker's.
+        /// Only report what would be deleted (read-only).
         #[arg(long)]
         dry_run: bool,
     },
-    /// Compact each log whose configuration was given and that is dirty enough, and close the directory in order.
+    /// Compact the logs that have reached their minimum dirty ratio.
     ///
-    /// Prints a line for each pass. A log that is named is cleaned whatever share of it is dirty; its configuration must have
-    /// compact in cleanup.policy.
+    /// Prints one line per pass. A named partition is compacted whatever its dirty ratio; its cleanup.policy must
+    /// include compact.
     #[command(after_long_help = manual::CLEAN)]
     Clean {
         /// Where and how.
         #[command(flatten)]
         dir: DirArgs,
-        /// Only this log, in one pass.
+        /// Compact only this partition, in one pass.
         #[arg(value_name = "TOPIC-PARTITION", value_parser = parse_partition)]
         partition: Option<TopicPartition>,
         /// How it is cleaned.
         #[command(flatten)]
         clean: CleanArgs,
     },
-    /// Hand a log that klog wrote in a directory of its own to a broker, which is stopped and has its topic.
+    /// Copy a log written by klog into an existing topic of a stopped broker.
     ///
-    /// The broker's log of that partition must be empty; a copy takes its place, under the broker's topic id and the
-    /// leader epoch 0. Producers that wrote it are forgotten: the broker gives their ids to others. SRC keeps its log.
+    /// The broker's partition must be empty. The copy gets the broker's topic id and leader epoch 0. Producer state is
+    /// dropped, because the broker assigns the same producer ids to other clients. SRC keeps its log.
     #[command(after_long_help = manual::ADOPT)]
     Adopt {
-        /// The directory that has the log.
+        /// The directory that contains the log.
         #[arg(value_name = "SRC")]
         source: PathBuf,
         /// Where it goes, and how both directories are read.
         #[command(flatten)]
         broker: BrokerArgs,
-        /// The log, by its name in both.
+        /// The partition; it has the same name in both directories.
         #[arg(value_name = "TOPIC-PARTITION", value_parser = parse_partition)]
         partition: TopicPartition,
     },
-    /// Load every log for real, as a broker does after a crash, and close the directory in order.
+    /// Recover every log as a broker does at startup, then shut down cleanly.
     #[command(after_long_help = manual::RECOVER)]
     Recover(DirArgs),
-    /// Print the records of a log. Changes nothing; the directory may be a live broker's.
+    /// Print the records of a log (read-only).
     ///
-    /// As text with a tab between offset, timestamp, key, value and headers, as JSON lines, by a template, or as the batches are
-    /// stored.
+    /// The default format is tab-separated text: offset, timestamp, key, value and headers. JSON lines, templates and
+    /// raw batches are also available.
     #[command(after_long_help = manual::CAT)]
     Cat(CatArgs),
-    /// Append records of standard input to a log, in the formats that `cat` prints, and close the directory in order.
+    /// Append records from standard input, in any format that `cat` prints.
     #[command(after_long_help = manual::APPEND)]
     Append(AppendArgs),
     /// Look for damage in every file: what, where, what it costs, what would mend it. Changes nothing; 1 if there is any.
@@ -151,29 +153,29 @@ pub(crate) enum Command {
     /// What DST holds already does not travel again: copy once more to bring it up to date.
     #[command(after_long_help = manual::COPY)]
     Copy(CopyArgs),
-    /// Print what logs are made of, and why they are not cleaned or deleted. Changes nothing.
+    /// Print log statistics, and what holds back retention or compaction (read-only).
     ///
-    /// Batches, records and bytes, by codec and by day, tombstones, about how many keys there are; what a pass of the cleaner
-    /// would save and what retention would delete, or which key of the configuration and which offset hold them back.
+    /// Counts batches, records and bytes by codec and by day, and estimates the number of distinct keys. Shows how much
+    /// compaction and retention would free, or the configuration key and offset that prevent it.
     #[command(after_long_help = manual::STAT)]
     Stat(StatArgs),
-    /// Write what `stat` tells as one page of HTML with plots, readable without a network. Changes nothing in DIR.
+    /// Write the output of `stat` as an HTML page with charts (read-only).
     ///
-    /// The page has everything in it: no scripts, no fonts, nothing that is loaded. Of many logs it shows the largest and sums
-    /// of the others; name a log for a page of its own.
+    /// The page is self-contained and has no scripts. It shows the largest logs and totals for the rest. Name a
+    /// partition for a page about that log alone.
     #[command(after_long_help = manual::REPORT)]
     Report(ReportArgs),
-    /// Print what a shell needs to complete the commands and options.
+    /// Print a shell completion script.
     #[command(after_long_help = manual::COMPLETIONS)]
     Completions {
         /// The shell.
         #[arg(value_name = "SHELL")]
         shell: clap_complete::Shell,
     },
-    /// Print a page of the manual, in the language of man, or write all of them.
+    /// Print one man page, or write all of them to a directory.
     #[command(after_long_help = manual::MAN)]
     Man {
-        /// The command whose page is printed; without it that of klog.
+        /// The command whose page to print [default: the page of klog itself].
         #[arg(value_name = "COMMAND", conflicts_with = "out")]
         command: Option<String>,
         /// Write all pages into this directory: klog.1, and klog-COMMAND.1 for each command.
@@ -221,7 +223,7 @@ pub(crate) fn print_help_of(name: &str) {
 /// How logs are cleaned.
 #[derive(Debug, clap::Args)]
 pub(crate) struct CleanArgs {
-    /// Where the dirty part of the log begins; where its checkpoint says without it.
+    /// Start the dirty section at this offset [default: the cleaner checkpoint].
     #[arg(
         long,
         value_name = "N",
@@ -229,20 +231,20 @@ pub(crate) struct CleanArgs {
         allow_negative_numbers = true
     )]
     pub(crate) first_dirty_offset: Option<i64>,
-    /// What time it is, in ms since 1970; the machine's clock without it.
+    /// Use this as the current time, in ms since 1970 [default: the system clock].
     #[arg(long = "now-ms", value_name = "MS", allow_negative_numbers = true)]
     pub(crate) now_ms: Option<i64>,
-    /// Memory of the map from key to last offset, 24 bytes a key and some; a cleaner thread's share of
-    /// log.cleaner.dedupe.buffer.size without it.
+    /// Use this much memory for the offset map, a little over 24 bytes per key [default: log.cleaner.dedupe.buffer.size
+    /// / log.cleaner.threads].
     #[arg(long, value_name = "N")]
     pub(crate) map_bytes: Option<u64>,
-    /// The largest batch that is cleaned, and the most of a compressed one that is held; a log with a larger one is left as it is.
+    /// Leave a log unchanged if it has a batch larger than this, stored or decompressed.
     #[arg(long, value_name = "N", default_value_t = memory::BATCH_BYTES)]
     pub(crate) max_batch_bytes: usize,
-    /// Begin a new active segment first: the active one is never cleaned.
+    /// Roll first, so that the records of the active segment are compacted too.
     #[arg(long, requires = "partition")]
     pub(crate) roll: bool,
-    /// Only say what a pass would do. Changes nothing; the directory may be a live broker's.
+    /// Only report what would be removed (read-only).
     #[arg(long)]
     pub(crate) dry_run: bool,
 }
@@ -275,7 +277,7 @@ pub(crate) struct LogArgs {
     /// The directory and how it is read.
     #[command(flatten)]
     pub(crate) dir: DirArgs,
-    /// The log.
+    /// The partition, e.g. orders-0.
     #[arg(value_name = "TOPIC-PARTITION", value_parser = parse_partition)]
     pub(crate) partition: TopicPartition,
 }
@@ -283,10 +285,10 @@ pub(crate) struct LogArgs {
 /// Configuration by Kafka's keys.
 #[derive(Debug, clap::Args)]
 pub(crate) struct ConfigArgs {
-    /// A broker key; a topic key for the log that is named; or a topic key for TOPIC.
+    /// Set a broker key, a topic key for the named partition, or a topic key for TOPIC.
     #[arg(long = "config", value_name = "[TOPIC:]KEY=VALUE")]
     pub(crate) pairs: Vec<String>,
-    /// A file as a broker's server.properties, with `topic.NAME.KEY` lines for topics.
+    /// Read a server.properties file; `topic.NAME.KEY` lines set topic keys.
     #[arg(long, value_name = "FILE")]
     pub(crate) properties: Vec<PathBuf>,
 }
@@ -297,36 +299,36 @@ pub(crate) struct CatArgs {
     /// Which log.
     #[command(flatten)]
     pub(crate) log: LogArgs,
-    /// Where to begin: an offset, `start`, `end`, `-N` for N before the end, `@TIME` for a time in ms since 1970 or as in
-    /// 2026-01-31T12:00:00Z.
+    /// Start at an offset, `start`, `end`, `-N` (N offsets before the end) or `@TIME` (ms since 1970, or
+    /// 2026-01-31T12:00:00Z).
     #[arg(long, value_name = "PLACE", default_value = "start", value_parser = parse_place, allow_hyphen_values = true)]
     pub(crate) from: Place,
-    /// Where to stop, before that offset; the end without it.
+    /// Stop before this position [default: end].
     #[arg(long, value_name = "PLACE", value_parser = parse_place, allow_hyphen_values = true)]
     pub(crate) to: Option<Place>,
-    /// Print so many records and stop.
+    /// Stop after N records.
     #[arg(long, short = 'n', value_name = "N")]
     pub(crate) count: Option<u64>,
-    /// Only records with this key.
+    /// Print only records with this key.
     #[arg(long, value_name = "TEXT")]
     pub(crate) key: Option<String>,
-    /// Only records whose key begins so.
+    /// Print only records whose key has this prefix.
     #[arg(long, value_name = "TEXT")]
     pub(crate) key_prefix: Option<String>,
-    /// Only records with this header; given more than once, with each of them.
+    /// Print only records with this header; if repeated, all headers must match.
     #[arg(long = "header", value_name = "NAME[=VALUE]")]
     pub(crate) headers: Vec<String>,
-    /// Pass over records of transactions that were aborted, and stop where one is open. Raw batches are given as to a
-    /// consumer, which leaves aborted ones out itself.
+    /// Skip aborted transactions and stop at the last stable offset (read_committed). Raw batches are not filtered: a
+    /// consumer drops the aborted ones itself.
     #[arg(long)]
     pub(crate) committed: bool,
-    /// At the end wait for more, until interrupted.
+    /// Wait for new records at the end of the log, until interrupted.
     #[arg(long, short = 'f')]
     pub(crate) follow: bool,
     /// How records are written.
     #[command(flatten)]
     pub(crate) format: FormatArgs,
-    /// The largest batch that is read, and the largest record of a compressed one.
+    /// Do not read batches, or decompressed records, larger than this.
     #[arg(long, value_name = "N", default_value_t = memory::BATCH_BYTES)]
     pub(crate) max_batch_bytes: usize,
 }
@@ -340,19 +342,19 @@ pub(crate) struct AppendArgs {
     /// How the records are written.
     #[command(flatten)]
     pub(crate) format: FormatArgs,
-    /// Make the log if it is not there.
+    /// Create the log if it does not exist.
     #[arg(long)]
     pub(crate) create: bool,
-    /// Give each record the offset that its line says, as a follower does; raw batches always keep theirs.
+    /// Keep the offsets in the input, as a follower does; raw batches always keep theirs.
     #[arg(long)]
     pub(crate) keep_offsets: bool,
-    /// Compress with this codec; without it as the line says, or as the topic's compression.type does.
+    /// Compress with this codec [default: the codec in the input, or the topic's compression.type].
     #[arg(long, value_name = "CODEC")]
     pub(crate) codec: Option<CodecName>,
-    /// Bytes of a batch before it is compressed; a larger record gets one of its own.
+    /// Limit batches to this uncompressed size; a larger record gets its own batch.
     #[arg(long, value_name = "N", default_value_t = 16384)]
     pub(crate) batch_bytes: usize,
-    /// The largest raw batch that is taken.
+    /// Reject raw batches larger than this.
     #[arg(long, value_name = "N", default_value_t = memory::BATCH_BYTES)]
     pub(crate) max_batch_bytes: usize,
 }
@@ -363,16 +365,16 @@ pub(crate) struct TransactionsArgs {
     /// The directory and how it is read.
     #[command(flatten)]
     pub(crate) dir: DirArgs,
-    /// The log; without it every log, with its name in front of each line.
+    /// Limit the command to this partition [default: all, with the name at the start of each line].
     #[arg(value_name = "TOPIC-PARTITION", value_parser = parse_partition)]
     pub(crate) partition: Option<TopicPartition>,
-    /// Only open transactions whose producer has written nothing for a while.
+    /// Print only open transactions whose producer is idle.
     #[arg(long)]
     pub(crate) hanging: bool,
-    /// How long a while is, as in 90s or 2h; 15m without it.
+    /// Idle time after which an open transaction is reported as hanging, e.g. 90s or 2h [default: 15m].
     #[arg(long, value_name = "D", requires = "hanging", value_parser = humantime::parse_duration)]
     pub(crate) older_than: Option<std::time::Duration>,
-    /// What time it is, in ms since 1970; the machine's clock without it.
+    /// Use this as the current time, in ms since 1970 [default: the system clock].
     #[arg(long = "now-ms", value_name = "MS", allow_negative_numbers = true)]
     pub(crate) now_ms: Option<i64>,
 }
@@ -400,13 +402,13 @@ pub(crate) struct StatArgs {
     /// The directory and how it is read.
     #[command(flatten)]
     pub(crate) dir: DirArgs,
-    /// Only this log.
+    /// Limit the command to this partition.
     #[arg(value_name = "TOPIC-PARTITION", value_parser = parse_partition)]
     pub(crate) partition: Option<TopicPartition>,
     /// Print one JSON object.
     #[arg(long)]
     pub(crate) json: bool,
-    /// What time it is, in ms since 1970; the machine's clock without it.
+    /// Use this as the current time, in ms since 1970 [default: the system clock].
     #[arg(long = "now-ms", value_name = "MS", allow_negative_numbers = true)]
     pub(crate) now_ms: Option<i64>,
 }
@@ -417,18 +419,17 @@ pub(crate) struct ReportArgs {
     /// The directory and how it is read.
     #[command(flatten)]
     pub(crate) dir: DirArgs,
-    /// Only this log.
+    /// Limit the command to this partition.
     #[arg(value_name = "TOPIC-PARTITION", value_parser = parse_partition)]
     pub(crate) partition: Option<TopicPartition>,
-    /// Where the page goes; `-` is standard output. A file of that name is replaced once the page is complete. It may not
-    /// lie inside of a directory of logs.
+    /// Write the page to this file, or to standard output with `-`. An existing file is replaced atomically. It must be
+    /// outside the log directory.
     #[arg(long, short = 'o', value_name = "FILE")]
     pub(crate) output: PathBuf,
-    /// List what `klog verify` finds, too. All is read once more for it.
+    /// Include the findings of `klog verify`; this reads all data a second time.
     #[arg(long)]
     pub(crate) verify: bool,
-    /// What time it is, in ms since 1970; the machine's clock without it. The same directory gives the same page at the same
-    /// time.
+    /// Use this as the current time, in ms since 1970, for a reproducible page [default: the system clock].
     #[arg(long = "now-ms", value_name = "MS", allow_negative_numbers = true)]
     pub(crate) now_ms: Option<i64>,
 }
@@ -439,7 +440,7 @@ pub(crate) struct VerifyArgs {
     /// The log directory.
     #[arg(value_name = "DIR")]
     pub(crate) dir: PathBuf,
-    /// Only this log.
+    /// Limit the command to this partition.
     #[arg(value_name = "TOPIC-PARTITION", value_parser = parse_partition)]
     pub(crate) partition: Option<TopicPartition>,
     /// Print one JSON object.
@@ -464,7 +465,7 @@ pub(crate) struct RepairArgs {
 /// How records are written or read.
 #[derive(Debug, clap::Args)]
 pub(crate) struct FormatArgs {
-    /// The format.
+    /// Use this record format.
     #[arg(
         long,
         value_name = "FORMAT",
@@ -472,7 +473,7 @@ pub(crate) struct FormatArgs {
         conflicts_with = "template"
     )]
     format: FormatName,
-    /// A line for each record: %k key, %v value, %h headers (escaped); %K %V as they are; %o offset, %T timestamp.
+    /// Use this line format: %k key, %v value, %h headers (escaped); %K, %V unescaped; %o offset, %T timestamp.
     #[arg(long, value_name = "TEMPLATE")]
     template: Option<String>,
 }
@@ -494,9 +495,10 @@ impl FormatArgs {
 /// Names of formats.
 #[derive(Clone, Copy, Debug, clap::ValueEnum)]
 enum FormatName {
-    /// `offset TAB timestamp TAB key TAB value [TAB headers]`; control characters and what is no UTF-8 as \xNN, null as \N.
+    /// `offset TAB timestamp TAB key TAB value [TAB headers]`; control characters and invalid UTF-8 as \xNN, null as
+    /// \N.
     Text,
-    /// A JSON object a line; bytes that are no UTF-8 as base64 under the name with _base64.
+    /// One JSON object per line; invalid UTF-8 is base64, in a field whose name ends in _base64.
     Json,
     /// The batches as they are stored.
     Raw,

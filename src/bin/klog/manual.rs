@@ -18,14 +18,13 @@ use crate::{Failure, output_error};
 
 pub(crate) const KLOG: &str = "\
 Exit status:
-  0  Done.
-  1  An error, or damage that was found; standard error says what, where, and what to do.
-  2  Wrong usage.
+  0  Success.
+  1  An error occurred or corruption was found; see standard error.
+  2  Invalid usage.
 
 Environment:
-  KLOG_MAX_MEMORY_MB  The most memory that a command takes, in MiB; it ends with 1 before it
-                      would take more. Without it 64, and more for a directory of many logs,
-                      segments or gigabytes.
+  KLOG_MAX_MEMORY_MB  Memory limit in MiB; a command that would exceed it exits with 1. The default
+                      is 64, and grows with the number of logs, segments and bytes.
 
 Examples:
   klog ls /var/lib/kafka/data
@@ -36,9 +35,9 @@ Examples:
   klog retain --config orders:retention.ms=86400000 --dry-run /var/lib/kafka/data
 
 See also:
-  Each command has a page of its own, as klog-cat(1).
-  The header klog.h is the manual of the library;
-  `pkg-config --cflags --libs klog` tells a compiler where it is.";
+  Each command has its own page, such as klog-cat(1).
+  The header klog.h is the library reference;
+  `pkg-config --cflags --libs klog` prints the compiler flags.";
 
 pub(crate) const LS: &str = "\
 Output:
@@ -65,7 +64,7 @@ Examples:
 
 pub(crate) const TRANSACTIONS: &str = "\
 Output:
-  of an open one: open producer=P first=F ts=T age_ms=A
+  open producer=P first=F ts=T age_ms=A
 
 Examples:
   klog transactions /var/lib/kafka/data payments-0
@@ -105,7 +104,7 @@ Examples:
 
 pub(crate) const APPEND: &str = "\
 Examples:
-  printf 'order-7\\tpaid\\n' | klog append data orders-0 --create --template '%k %v'
+  printf 'order-7 paid\\n' | klog append data orders-0 --create --template '%k %v'
   klog cat a orders-0 --format json | klog append b orders-0 --create --format json
   klog cat a orders-0 --format raw | klog append b orders-0 --create --format raw";
 
@@ -113,7 +112,7 @@ pub(crate) const VERIFY: &str = "\
 Exit status:
   0  Nothing is damaged.
   1  Something is damaged, or could not be read.
-  2  Wrong usage.
+  2  Invalid usage.
 
 Examples:
   klog verify /var/lib/kafka/data
@@ -165,7 +164,7 @@ pub(crate) fn man(
     let page = pages().find(|(name, _)| *name == wanted).ok_or_else(|| {
         let name = command.unwrap_or_default();
         Failure::Usage(Error::invalid_argument(format!(
-            "{name}: there is no such command"
+            "{name}: no such command"
         )))
     })?;
     let mut out = std::io::stdout().lock();

@@ -2,93 +2,93 @@
 
 use std::ffi::{c_char, c_void};
 
-/// The answer of a function: KLOG_OK or a KLOG_ERR_ constant.
+/// The result of a call: KLOG_OK or a KLOG_ERR_ constant.
 pub type klog_status = i32;
 
-/// A configuration. A handle: copied freely, 0 is null, of no meaning after its close.
+/// Handle of a configuration. Handles can be copied freely; id 0 is the null handle.
 #[repr(C)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct klog_config {
-    /// Not for the caller to interpret.
+    /// Opaque.
     pub id: u64,
 }
 
-/// Log directories that are open. A handle.
+/// Handle of a manager: a set of open log directories.
 #[repr(C)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct klog_manager {
-    /// Not for the caller to interpret.
+    /// Opaque.
     pub id: u64,
 }
 
-/// A log of a manager. A handle.
+/// Handle of a log: one partition.
 #[repr(C)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct klog_log {
-    /// Not for the caller to interpret.
+    /// Opaque.
     pub id: u64,
 }
 
-/// A place in a log from which records are read. A handle.
+/// Handle of a cursor: a read position in a log.
 #[repr(C)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct klog_cursor {
-    /// Not for the caller to interpret.
+    /// Opaque.
     pub id: u64,
 }
 
-/// A token that ends long calls (klog_cancel_create). A handle.
+/// Handle of a cancellation token (klog_cancel_create).
 #[repr(C)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct klog_cancel {
-    /// Not for the caller to interpret.
+    /// Opaque.
     pub id: u64,
 }
 
-/// A stream of what happens in a manager. A handle.
+/// Handle of a manager's event stream.
 #[repr(C)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct klog_events {
-    /// Not for the caller to interpret.
+    /// Opaque.
     pub id: u64,
 }
 
-/// Stored batches that stay as they are. A handle.
+/// Handle of a view: zero-copy access to stored batches.
 #[repr(C)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct klog_view {
-    /// Not for the caller to interpret.
+    /// Opaque.
     pub id: u64,
 }
 
-/// Logs that are waited for together. A handle.
+/// Handle of a waiter, which waits for many logs at once.
 #[repr(C)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct klog_waiter {
-    /// Not for the caller to interpret.
+    /// Opaque.
     pub id: u64,
 }
 
-/// An accumulator of small appends to one log. A handle.
+/// Handle of an appender, which batches small appends to one log.
 #[repr(C)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct klog_appender {
-    /// Not for the caller to interpret.
+    /// Opaque.
     pub id: u64,
 }
 
-/// What went wrong. The caller's own: set struct_size to sizeof(klog_error), give its address, read it if the call did
-/// not answer KLOG_OK (else it is untouched). Holds no pointer and needs no freeing.
+/// Error details. The caller allocates the struct and sets struct_size. It is written only when a call does not return
+/// KLOG_OK. It contains no pointers and needs no cleanup.
 #[repr(C)]
 #[derive(Clone, Copy)]
 pub struct klog_error {
-    /// In: how large the caller's struct is. At least 64, a multiple of 8.
+    /// In: size of the caller's struct; a multiple of 8, at least 64.
     pub struct_size: u32,
-    /// The status, as the call answered it.
+    /// The status that the call returned.
     pub status: klog_status,
-    /// What Kafka 4.4.0 answers a client for the same failure; 0 where it has no counterpart.
+    /// Kafka 4.4.0's error code for the same failure, or 0 if there is none.
     pub kafka_code: i32,
-    /// The operating system's error number, 0 without one.
+    /// The errno value, or 0.
     pub os_errno: i32,
     /// KLOG_ERRF_ bits.
     pub flags: u32,
@@ -104,9 +104,9 @@ pub struct klog_error {
     pub message_len: u32,
     /// Bytes of path, without its NUL.
     pub path_len: u32,
-    /// 0.
+    /// Reserved; must be 0.
     pub reserved0: u32,
-    /// 0.
+    /// Reserved; must be 0.
     pub reserved1: u64,
     /// One sentence in English, NUL-terminated UTF-8.
     pub message: [c_char; 448],
@@ -118,17 +118,17 @@ pub struct klog_error {
 #[repr(C)]
 #[derive(Clone, Copy, Debug)]
 pub struct klog_header {
-    /// Its name: UTF-8, may be empty, not null unless key_len is 0.
+    /// The header's name, in UTF-8. May be null only if key_len is 0.
     pub key: *const c_char,
-    /// Bytes of its name.
+    /// Length of key in bytes.
     pub key_len: u64,
-    /// Its value; null is a null value.
+    /// The header's value; may be null.
     pub value: *const c_void,
-    /// Bytes of its value.
+    /// Length of value in bytes.
     pub value_len: u64,
 }
 
-/// A record. Null key: no key. Null value: a tombstone. Length 0 behind a non-null pointer: empty.
+/// A record. A null key means no key, and a null value is a tombstone. A non-null pointer with length 0 is empty.
 #[repr(C)]
 #[derive(Clone, Copy, Debug)]
 pub struct klog_record {
@@ -142,11 +142,11 @@ pub struct klog_record {
     pub value_len: u64,
     /// The headers, in order.
     pub headers: *const klog_header,
-    /// How many headers.
+    /// Number of headers.
     pub header_count: u64,
-    /// Its place in the log. Set by reads, ignored by appends.
+    /// The record's offset. Set by reads, ignored by appends.
     pub offset: i64,
-    /// Its time; counts with KLOG_RECORD_HAS_TIMESTAMP, else it must be 0 or KLOG_TIMESTAMP_NOW.
+    /// The timestamp, used with KLOG_RECORD_HAS_TIMESTAMP. Otherwise it must be 0 or KLOG_TIMESTAMP_NOW.
     pub timestamp_ms: i64,
     /// Leader epoch of its batch, -1 for none. Set by reads, ignored by appends.
     pub leader_epoch: i32,
@@ -154,6 +154,6 @@ pub struct klog_record {
     pub sequence: i32,
     /// KLOG_RECORD_ bits.
     pub flags: u32,
-    /// 0.
+    /// Reserved; must be 0.
     pub reserved: u32,
 }

@@ -4,7 +4,7 @@ use std::ffi::c_char;
 
 use super::*;
 
-/// How to open a manager. Zero is the default of every field but struct_size, dirs and dir_count.
+/// Options of klog_manager_open. Set struct_size, dirs and dir_count; the other fields default to zero.
 #[repr(C)]
 #[derive(Clone, Copy, Debug)]
 pub struct klog_manager_options {
@@ -12,53 +12,54 @@ pub struct klog_manager_options {
     pub struct_size: u32,
     /// KLOG_OPEN_ bits.
     pub flags: u32,
-    /// The log directories, NUL-terminated paths. With dir_count 0 those of log.dirs in config.
+    /// NUL-terminated paths of the log directories. If dir_count is 0, log.dirs from config is used.
     pub dirs: *const *const c_char,
-    /// How many.
+    /// Number of entries in dirs.
     pub dir_count: u64,
-    /// A broker config; null is all defaults. It is copied.
+    /// A broker config (copied), or null for the defaults.
     pub config: klog_config,
-    /// 0: the program calls klog_tick. Else a thread of the library does that, until the manager is closed.
+    /// Nonzero: library threads run the background tasks until the manager is closed. 0: the caller must call
+    /// klog_tick.
     pub background_threads: u32,
-    /// Threads that load and close logs, for each directory; 0 is num.recovery.threads.per.data.dir.
+    /// Threads per directory that load and close logs. Default: num.recovery.threads.per.data.dir.
     pub recovery_threads: u32,
-    /// The time with KLOG_OPEN_MANUAL_CLOCK.
+    /// The initial time, used with KLOG_OPEN_MANUAL_CLOCK.
     pub now_ms: i64,
-    /// With KLOG_OPEN_HAS_BROKER_EPOCH.
+    /// Used with KLOG_OPEN_HAS_BROKER_EPOCH.
     pub broker_epoch: i64,
-    /// 0.
+    /// Reserved; must be 0.
     pub reserved: [u64; 5],
 }
 
-/// A manager at a glance.
+/// Statistics of a manager.
 #[repr(C)]
 #[derive(Clone, Copy, Debug)]
 pub struct klog_manager_info {
     /// In: sizeof(klog_manager_info).
     pub struct_size: u32,
-    /// 0.
+    /// Reserved; must be 0.
     pub flags: u32,
     /// Logs that are open.
     pub logs: u64,
-    /// Segments that were recovered by the open.
+    /// Segments recovered at startup.
     pub segments_recovered: u64,
-    /// Bytes that recovery cut off.
+    /// Bytes truncated by recovery.
     pub bytes_truncated: u64,
-    /// Segments whose indexes were made anew.
+    /// Segments whose indexes were rebuilt.
     pub indexes_rebuilt: u64,
-    /// Directories that work.
+    /// Number of online directories.
     pub dirs_online: u32,
-    /// Directories that do not.
+    /// Number of offline directories.
     pub dirs_offline: u32,
     /// Handles of this process that are open, of every kind.
     pub open_handles: u64,
     /// Bytes that the views of this manager's logs hold.
     pub pinned_bytes: u64,
-    /// 0.
+    /// Reserved; must be 0.
     pub reserved: [u64; 8],
 }
 
-/// How to open a log.
+/// Options of klog_log_open.
 #[repr(C)]
 #[derive(Clone, Copy, Debug)]
 pub struct klog_log_options {
@@ -70,21 +71,21 @@ pub struct klog_log_options {
     pub topic_id: [u8; 16],
     /// A topic config that replaces the topic's overrides; null leaves them. It is copied.
     pub config: klog_config,
-    /// The directory to make the log in; null is the one with the fewest logs.
+    /// The directory in which to create the log. Default: the one with the fewest logs.
     pub dir: *const c_char,
     /// Bytes of dir, or KLOG_NTS.
     pub dir_len: u64,
-    /// 0.
+    /// Reserved; must be 0.
     pub reserved: [u64; 4],
 }
 
-/// A log at a glance, at one moment.
+/// A consistent snapshot of a log's offsets and sizes.
 #[repr(C)]
 #[derive(Clone, Copy, Debug)]
 pub struct klog_log_info {
     /// In: sizeof(klog_log_info).
     pub struct_size: u32,
-    /// KLOG_LOG_HAS_TOPIC_ID if topic_id counts.
+    /// KLOG_LOG_HAS_TOPIC_ID if topic_id is valid.
     pub flags: u32,
     /// The partition.
     pub partition: i32,
@@ -94,22 +95,22 @@ pub struct klog_log_info {
     pub topic_id: [u8; 16],
     /// The first offset that can be read.
     pub log_start_offset: i64,
-    /// Readers of committed data stop here: the log end.
+    /// The high watermark. It equals the log end offset unless the caller manages it.
     pub high_watermark: i64,
     /// Readers of committed transactions stop here.
     pub last_stable_offset: i64,
     /// The next offset to be assigned.
     pub log_end_offset: i64,
-    /// Below this everything was flushed.
+    /// All records below this offset have been flushed.
     pub recovery_point: i64,
-    /// Where the dirty part of the log begins, as far as compaction came; -1 if it never came, or another process owns it.
+    /// The first offset not yet compacted; -1 if the log was never compacted or is read-only.
     pub first_dirty_offset: i64,
-    /// How many segments.
+    /// Number of segments.
     pub segments: u64,
     /// Bytes of all .log files.
     pub bytes: u64,
-    /// How many producers are known.
+    /// Number of known producers.
     pub producers: u64,
-    /// 0.
+    /// Reserved; must be 0.
     pub reserved: [u64; 8],
 }

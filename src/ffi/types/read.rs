@@ -4,7 +4,7 @@ use std::ffi::c_void;
 
 use super::*;
 
-/// How to read. Zero is the default of every field but struct_size.
+/// Read options. Every field except struct_size defaults to zero.
 #[repr(C)]
 #[derive(Clone, Copy, Debug)]
 pub struct klog_read_options {
@@ -12,27 +12,27 @@ pub struct klog_read_options {
     pub struct_size: u32,
     /// KLOG_READ_ bits.
     pub flags: u32,
-    /// 0.
+    /// Reserved; must be 0.
     pub reserved0: u32,
     /// KLOG_ISOLATION_ constant.
     pub isolation: u32,
-    /// At most so many bytes; 0 is what the buffer holds, and for a cursor how much it reads at a time (16 KiB first, then more and more up to 256 KiB).
+    /// Maximum bytes per read. Default: the buffer size; a cursor starts at 16 KiB and grows to 256 KiB.
     pub max_bytes: u64,
-    /// At most so many records a call of a cursor; 0 is no limit.
+    /// Maximum records per cursor call. Default: no limit.
     pub max_records: u32,
-    /// With KLOG_READ_HAS_EPOCH: the log's latest epoch, as the reader knows it; else 0.
+    /// The reader's current leader epoch, used with KLOG_READ_HAS_EPOCH. Otherwise 0.
     pub leader_epoch: i32,
-    /// With timeout_ms: wait until so many bytes can be read; 0 is one.
+    /// With timeout_ms: the number of bytes to wait for. Default: 1.
     pub min_bytes: u64,
-    /// How long to wait if there is less: 0 not at all, -1 without limit.
+    /// Time to wait for min_bytes: 0 does not wait, -1 waits indefinitely.
     pub timeout_ms: i64,
-    /// What ends the waiting, and the call; null is nothing.
+    /// Cancellation token; may be null.
     pub cancel: klog_cancel,
-    /// 0.
+    /// Reserved; must be 0.
     pub reserved: [u64; 6],
 }
 
-/// What a read gave.
+/// The result of a read.
 #[repr(C)]
 #[derive(Clone, Copy, Debug)]
 pub struct klog_read_result {
@@ -42,15 +42,15 @@ pub struct klog_read_result {
     pub flags: u32,
     /// Bytes in the buffer.
     pub bytes: u64,
-    /// With KLOG_ERR_BUFFER_TOO_SMALL: the bytes that the buffer must hold.
+    /// With KLOG_ERR_BUFFER_TOO_SMALL: the required buffer size.
     pub bytes_needed: u64,
-    /// How many records (cursor).
+    /// Number of records (cursor).
     pub records: u32,
-    /// How many batches (klog_read).
+    /// Number of batches (klog_read).
     pub batches: u32,
-    /// First offset of what was given; may be below the one asked for (klog_read).
+    /// The first offset returned. For klog_read it may be below the requested offset.
     pub first_offset: i64,
-    /// Where the next read goes on.
+    /// The offset at which to continue reading.
     pub next_offset: i64,
     /// The first offset that can be read.
     pub log_start_offset: i64,
@@ -60,21 +60,21 @@ pub struct klog_read_result {
     pub last_stable_offset: i64,
     /// The next offset to be assigned.
     pub log_end_offset: i64,
-    /// 0.
+    /// With KLOG_ISOLATION_TXN_COMMITTED: the number of aborted transactions that klog_aborted_txns lists (klog_read).
     pub aborted_txns: u32,
-    /// 0.
+    /// Reserved; must be 0.
     pub reserved0: u32,
-    /// Base offset of the segment that the first byte lies in, -1 without bytes (klog_read).
+    /// Base offset of the segment that was read, or -1 if no data was returned (klog_read).
     pub segment_base_offset: i64,
-    /// Where the first byte lies in it (klog_read).
+    /// Byte position of the data in that segment (klog_read).
     pub position: u64,
-    /// -1.
+    /// With KLOG_ISOLATION_TXN_COMMITTED: the upto argument for klog_aborted_txns (klog_read). Otherwise -1.
     pub aborted_upto: i64,
-    /// 0.
+    /// Reserved; must be 0.
     pub reserved: [u64; 3],
 }
 
-/// What a view holds: the same bytes as memory and as a region of a file.
+/// The data of a view, both as memory and as a file region.
 #[repr(C)]
 #[derive(Clone, Copy, Debug)]
 pub struct klog_view_info {
@@ -82,43 +82,44 @@ pub struct klog_view_info {
     pub struct_size: u32,
     /// KLOG_READF_ bits.
     pub flags: u32,
-    /// The batches, for reading, until klog_view_close. Null if there are none.
+    /// The batches: read-only, valid until klog_view_close. Null if there are none.
     pub data: *const c_void,
-    /// How many bytes.
+    /// Length of data in bytes.
     pub len: u64,
-    /// First offset of the first batch; may be below the one asked for. That one if there is no whole batch.
+    /// Base offset of the first batch, which may be below the requested offset. The requested offset if there is no
+    /// complete batch.
     pub first_offset: i64,
-    /// Where the next read goes on.
+    /// The offset at which to continue reading.
     pub next_offset: i64,
-    /// Base offset of the segment that the bytes lie in, -1 if there was nothing to read.
+    /// Base offset of the segment, or -1 if there was nothing to read.
     pub segment_base_offset: i64,
     /// Where the bytes begin in the segment file, for sendfile.
     pub position: u64,
-    /// The segment file, open for reading at least; -1 without bytes. The view's: not to be closed, nor written.
+    /// Descriptor of the segment file, or -1 if the view is empty. The view owns it: do not close it or write to it.
     pub fd: i32,
-    /// 0.
+    /// Reserved; must be 0.
     pub reserved0: u32,
-    /// 0.
+    /// Reserved; must be 0.
     pub reserved: [u64; 3],
 }
 
-/// What to wait for. Zero is the default of every field but struct_size.
+/// Wait options. Every field except struct_size defaults to zero.
 #[repr(C)]
 #[derive(Clone, Copy, Debug)]
 pub struct klog_wait_options {
     /// sizeof(klog_wait_options).
     pub struct_size: u32,
-    /// KLOG_WAIT_ constant: which end of the log.
+    /// KLOG_WAIT_ constant: the log offset to watch.
     pub kind: u32,
-    /// The end has to lie above this offset: the record at it is there then.
+    /// Wait until the watched offset is greater than this.
     pub offset: i64,
-    /// Bytes of stored batches that have to lie between the offset and the end; 0 is any.
+    /// Also wait until this many stored bytes follow offset. Default: no minimum.
     pub min_bytes: u64,
-    /// How long to wait: 0 not at all, -1 without limit.
+    /// Time to wait: 0 does not wait, -1 waits indefinitely.
     pub timeout_ms: i64,
-    /// What ends the waiting; null is nothing.
+    /// Cancellation token; may be null.
     pub cancel: klog_cancel,
-    /// 0.
+    /// Reserved; must be 0.
     pub reserved: [u64; 2],
 }
 
@@ -128,31 +129,31 @@ pub struct klog_wait_options {
 pub struct klog_ready {
     /// The handle that was armed.
     pub log: klog_log,
-    /// What was given with it.
+    /// The value passed to klog_waiter_arm.
     pub user_data: u64,
-    /// Where the end is that was waited for; -1 unless status is KLOG_OK.
+    /// Current value of the watched offset; -1 unless status is KLOG_OK.
     pub offset: i64,
     /// KLOG_WAIT_ constant.
     pub kind: u32,
-    /// KLOG_OK, or why the wait ended without it.
+    /// KLOG_OK, or the error that ended the wait.
     pub status: klog_status,
 }
 
-/// A record found by its time.
+/// The result of a lookup by timestamp.
 #[repr(C)]
 #[derive(Clone, Copy, Debug)]
 pub struct klog_timestamp_offset {
     /// In: sizeof(klog_timestamp_offset).
     pub struct_size: u32,
-    /// 0.
+    /// Reserved; must be 0.
     pub flags: u32,
-    /// Its time; -1 for the ends of the log.
+    /// The record's timestamp; -1 for the earliest and latest offsets.
     pub timestamp_ms: i64,
-    /// Its offset; -1: no record qualifies.
+    /// The record's offset; -1 if no record matches.
     pub offset: i64,
     /// Leader epoch of its batch, -1 for none.
     pub leader_epoch: i32,
-    /// 0.
+    /// Reserved; must be 0.
     pub reserved0: u32,
 }
 
@@ -162,10 +163,9 @@ pub struct klog_timestamp_offset {
 pub struct klog_epoch_offset {
     /// In: sizeof(klog_epoch_offset).
     pub struct_size: u32,
-    /// The epoch that the answer is for: the one asked for, or the highest below it that the log has; -1 if the log cannot
-    /// know the epoch.
+    /// The log's highest epoch at or below the requested one; -1 if the epoch is unknown.
     pub leader_epoch: i32,
-    /// The offset behind its last record; -1 if the log cannot know the epoch.
+    /// The offset after that epoch's last record; -1 if the epoch is unknown.
     pub end_offset: i64,
 }
 
@@ -173,7 +173,7 @@ pub struct klog_epoch_offset {
 #[repr(C)]
 #[derive(Clone, Copy, Debug)]
 pub struct klog_aborted_txn {
-    /// Whose it was.
+    /// The producer id.
     pub producer_id: i64,
     /// Its first offset.
     pub first_offset: i64,

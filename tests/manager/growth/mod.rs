@@ -12,8 +12,6 @@
     reason = "a failure fails the test"
 )]
 
-use crate::support;
-
 mod counted;
 mod look_ups;
 mod partitions;

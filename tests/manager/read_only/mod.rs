@@ -9,8 +9,6 @@
     reason = "a failure fails the test"
 )]
 
-use crate::support;
-
 mod cleaned;
 mod cost;
 mod followed;

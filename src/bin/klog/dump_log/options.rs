@@ -10,52 +10,52 @@ use super::parser::{Coordinator, Decoder, Parser};
 #[derive(Debug, clap::Args)]
 #[allow(clippy::struct_excessive_bools, reason = "each is an option")]
 pub(crate) struct Listed {
-    /// The files, with commas between them: .log, .index, .timeindex, .snapshot, .txnindex, .checkpoint.
+    /// Read these comma-separated files: .log, .index, .timeindex, .snapshot, .txnindex, .checkpoint.
     #[arg(long, value_name = "FILE,...")]
     files: Option<OsString>,
     /// Print keys and values of records.
     #[arg(long)]
     print_data_log: bool,
-    /// Print a line for each record too; so does whatever prints keys and values.
+    /// Also print one line per record; implied by options that print keys and values.
     #[arg(long)]
     deep_iteration: bool,
-    /// Hold indexes against their log without printing them.
+    /// Check indexes against their log without printing them.
     #[arg(long)]
     verify_index_only: bool,
-    /// Only make the check of indexes that a broker makes when it starts.
+    /// Run only the index check that a broker runs at startup.
     #[arg(long)]
     index_sanity_check: bool,
-    /// The largest batch that an index entry may lead to.
+    /// Limit the size of a batch that an index entry points to.
     #[arg(long, value_name = "BYTES", default_value_t = 5_242_880)]
     max_message_size: i32,
-    /// Read so much of each log and no more.
+    /// Read at most this many bytes of each log.
     #[arg(long, value_name = "BYTES", default_value_t = i32::MAX)]
     max_bytes: i32,
-    /// Print keys and values only, without offsets and the like; control records are left out too.
+    /// Print only keys and values, without metadata or control records.
     #[arg(long)]
     skip_record_metadata: bool,
-    /// How keys are read: StringDecoder, IntegerDecoder or LongDecoder of org.apache.kafka.tools.api.
+    /// Decode keys with StringDecoder, IntegerDecoder or LongDecoder of org.apache.kafka.tools.api.
     #[arg(long, value_name = "CLASS")]
     key_decoder_class: Option<String>,
-    /// How values are read: as keys.
+    /// Decode values with one of the same classes.
     #[arg(long, value_name = "CLASS")]
     value_decoder_class: Option<String>,
-    /// Read records as those of __consumer_offsets.
+    /// Decode records of __consumer_offsets.
     #[arg(long)]
     offsets_decoder: bool,
-    /// Read records as those of __transaction_state.
+    /// Decode records of __transaction_state.
     #[arg(long)]
     transaction_log_decoder: bool,
-    /// Read records as those of __cluster_metadata.
+    /// Decode records of __cluster_metadata.
     #[arg(long)]
     cluster_metadata_decoder: bool,
-    /// Read records as those of __remote_log_metadata.
+    /// Decode records of __remote_log_metadata.
     #[arg(long)]
     remote_log_metadata_decoder: bool,
-    /// Read records as those of __share_group_state.
+    /// Decode records of __share_group_state.
     #[arg(long)]
     share_group_state_decoder: bool,
-    /// Print the version of Kafka whose output this is.
+    /// Print the Kafka version whose output is reproduced.
     #[arg(long)]
     version: bool,
 }

@@ -113,7 +113,7 @@ BEGIN {
 }
 
 # What neither takes locks nor makes system calls; the comment stands before the declaration.
-/cost class C/ { quick = /cost class C0\./ }
+/cost class C/ { quick = /cost class C0( \(lock-free\))?\./ }
 /^[a-z].*[ *]klog_[a-z0-9_]+\(/ && !/klog_init/ { declaration = ""; open = 1 }
 open {
     gsub(/^ +/, "")
