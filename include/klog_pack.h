@@ -1,7 +1,6 @@
 /*
- * Packed record buffers in C: what klog_append_packed, klog_appender_add_packed and klog_encode_packed take, and
- * klog_cursor_next_packed and klog_decode_packed give (docs/format.md). All of it is inline; nothing is allocated, and nothing
- * here calls the library.
+ * Inline helpers that write and read packed record buffers (docs/format.md), as used by the klog_*_packed functions.
+ * They do not allocate or call the library.
  *
  *     klog_packer packer;                               klog_unpacker unpacker;
  *     klog_pack_begin(&packer, buf, sizeof buf);        klog_unpacked entry;
@@ -22,15 +21,15 @@ extern "C" {
 #endif
 
 #define KLOG_PACK_MAGIC 0x3152504BU
-/* Bytes of the head of a buffer, and of the head of an entry in it. */
+/* Sizes of the buffer header and of an entry header. */
 #define KLOG_PACK_HEAD_BYTES 32U
 #define KLOG_PACK_ENTRY_BYTES 48U
 #define KLOG_PACK_BATCH_BYTES 72U
-/* Kinds of entries. Others may come in later versions: klog_unpack_next passes over them. */
+/* Entry kinds. klog_unpack_next skips kinds added by later versions. */
 #define KLOG_PACK_RECORD 1
 #define KLOG_PACK_BATCH 2
 
-/* A buffer that is written. */
+/* Writes a packed buffer. */
 typedef struct klog_packer {
     unsigned char *buf;
     size_t cap;
@@ -41,7 +40,7 @@ typedef struct klog_packer {
     uint32_t reserved0;
 } klog_packer;
 
-/* A buffer that is read. */
+/* Reads a packed buffer. */
 typedef struct klog_unpacker {
     const unsigned char *at;
     size_t left;
@@ -50,14 +49,14 @@ typedef struct klog_unpacker {
     uint32_t reserved0;
 } klog_unpacker;
 
-/* The batch whose records come next: an entry of a cursor, or of klog_decode_packed, with KLOG_READ_BATCH_INFO. */
+/* The header of the batch whose records follow. Present with KLOG_READ_BATCH_INFO. */
 typedef struct klog_unpacked_batch {
     int64_t base_offset;
     int64_t last_offset;
     int64_t max_timestamp_ms;
     int64_t producer_id;
     uint32_t bytes;
-    /* -1 of formats 0 and 1, which count none. */
+    /* -1 for message formats 0 and 1. */
     int32_t record_count;
     int32_t leader_epoch;
     int32_t base_sequence;
@@ -69,11 +68,11 @@ typedef struct klog_unpacked_batch {
     uint32_t reserved0;
 } klog_unpacked_batch;
 
-/* An entry. What record points to lies in the buffer; its headers are taken by klog_unpack_header, headers is null. */
+/* An entry. record points into the buffer. record.headers is null: read the headers with klog_unpack_header. */
 typedef struct klog_unpacked {
-    /* KLOG_PACK_RECORD or KLOG_PACK_BATCH: which of the two was set; the other is as it was. */
+    /* KLOG_PACK_RECORD or KLOG_PACK_BATCH: the member that was set. The other is unchanged. */
     uint32_t kind;
-    /* Bytes of headers that klog_unpack_header has not given yet. */
+    /* Header bytes not yet read by klog_unpack_header. */
     uint32_t header_bytes;
     const unsigned char *header_at;
     klog_record record;
@@ -113,7 +112,7 @@ static inline void klog_pack_put64(unsigned char *at, int64_t value) {
     memcpy(at, &value, sizeof value);
 }
 
-/* Copies len bytes and answers the place behind them; a null pointer has none. */
+/* Copies len bytes and returns the position after them. A null pointer copies nothing. */
 static inline unsigned char *klog_pack_copy(unsigned char *to, const void *from, uint64_t len) {
     if (from != NULL && len > 0) {
         memcpy(to, from, (size_t)len);
@@ -122,7 +121,7 @@ static inline unsigned char *klog_pack_copy(unsigned char *to, const void *from,
     return to;
 }
 
-/* Begins a buffer: 1, or 0 if cap has no room for its head. */
+/* Starts a buffer. Returns 1, or 0 if cap is too small for the header. */
 static inline int klog_pack_begin(klog_packer *packer, void *buf, size_t cap) {
     packer->buf = (unsigned char *)buf;
     packer->cap = cap;
@@ -132,7 +131,7 @@ static inline int klog_pack_begin(klog_packer *packer, void *buf, size_t cap) {
     return buf != NULL && cap >= KLOG_PACK_HEAD_BYTES;
 }
 
-/* What a record takes; 0 if it is too large for any buffer, or has a count of headers without headers. */
+/* Returns a record's packed size, or 0 if it is too large or has a header count but null headers. */
 static inline size_t klog_pack_bytes(const klog_record *record) {
     const uint64_t limit = INT32_MAX;
     uint64_t bytes = KLOG_PACK_ENTRY_BYTES;
@@ -157,8 +156,8 @@ static inline size_t klog_pack_bytes(const klog_record *record) {
 }
 
 /*
- * Adds a record to be appended: 1, or 0 if it does not fit; then the buffer is as it was. Of the record count what klog_append takes:
- * key, value, headers, and the time with KLOG_RECORD_HAS_TIMESTAMP, else it is the time of the append.
+ * Adds a record's key, value, headers and, with KLOG_RECORD_HAS_TIMESTAMP, timestamp. Returns 1, or 0 if it does not
+ * fit; the buffer is then unchanged.
  */
 static inline int klog_pack(klog_packer *packer, const klog_record *record) {
     const size_t bytes = klog_pack_bytes(record);
@@ -196,7 +195,7 @@ static inline int klog_pack(klog_packer *packer, const klog_record *record) {
     return 1;
 }
 
-/* Completes the buffer and answers its bytes; more can be added, and this be called again. 0 if it was not begun. */
+/* Finishes the buffer and returns its size, or 0 if it was not started. More records may be added before another call. */
 static inline size_t klog_pack_end(klog_packer *packer) {
     if (packer->buf == NULL || packer->cap < KLOG_PACK_HEAD_BYTES) {
         return 0;
@@ -210,7 +209,7 @@ static inline size_t klog_pack_end(klog_packer *packer) {
     return packer->used;
 }
 
-/* Begins to read a buffer of which len bytes are there: 1, or 0 if it is none. */
+/* Starts reading a buffer of len bytes. Returns 1, or 0 if it is not a valid packed buffer. */
 static inline int klog_unpack_begin(klog_unpacker *unpacker, const void *buf, size_t len) {
     const unsigned char *head = (const unsigned char *)buf;
     uint32_t head_bytes;
@@ -282,7 +281,7 @@ static inline void klog_unpack_batch(const unsigned char *entry, klog_unpacked_b
     out->last_offset = klog_pack_get64(entry + 64);
 }
 
-/* The next entry: 1, 0 behind the last, or -1 if the buffer is damaged there; then nothing more can be read from it. */
+/* Reads the next entry. Returns 1, 0 after the last entry, or -1 if the buffer is corrupt and cannot be read further. */
 static inline int klog_unpack_next(klog_unpacker *unpacker, klog_unpacked *out) {
     while (unpacker->count > 0) {
         const unsigned char *entry = unpacker->at;
@@ -312,7 +311,7 @@ static inline int klog_unpack_next(klog_unpacker *unpacker, klog_unpacked *out) 
     return 0;
 }
 
-/* The next header of a record: 1, 0 behind the last, or -1 if it is damaged. record.header_count says how many there are. */
+/* Reads the next of a record's header_count headers. Returns 1, 0 after the last one, or -1 if it is corrupt. */
 static inline int klog_unpack_header(klog_unpacked *entry, klog_header *out) {
     const unsigned char *at = entry->header_at;
     uint32_t left = entry->header_bytes;

@@ -1,6 +1,5 @@
 /*
- * klog.hpp: klog.h for C++17 and later. Header only; everything here is inline over the C functions, and nothing of the C++
- * library crosses the border of the shared one.
+ * klog.hpp: a header-only C++17 wrapper of klog.h. No C++ type crosses the boundary of the shared library.
  *
  *     auto manager = klog::Manager::open("data", {KLOG_OPEN_CREATE_DIRS});
  *     auto log = manager->log("orders", 0, {KLOG_LOG_CREATE});
@@ -9,26 +8,25 @@
  *     for (auto records = cursor->next(); records && !records->empty(); records = cursor->next())
  *         for (klog::RecordRef record : *records) use(record.value_text());
  *
- * Results. What can fail answers a Result<T>: a value or a klog::Error. `if (result)` asks, `*result` and `result->` look
- * (there must be a value), `result.error()` tells. With exceptions `result.value()` throws the Error. Everything compiles with
- * -fno-exceptions -fno-rtti too, where value() is not there; memory that the C++ library cannot get ends the program then.
+ * Errors. A call that can fail returns Result<T>, which holds a value or a klog::Error. Test it with `if (result)`,
+ * then use `*result`, `result->` or `result.error()`. `result.value()` throws the Error. With -fno-exceptions
+ * -fno-rtti, value() is unavailable and an allocation failure terminates the program.
  *
- * Handles. Manager, Log, Cursor, View, Appender, Waiter, Config, Cancel and Events own a handle: they can be moved, not copied,
- * and close it when they end. close() does so at once and answers what went wrong, which a destructor cannot; use it for a
- * Manager and an Appender, whose closes flush. Handles may end in any order: what is left of a closed manager answers
- * KLOG_ERR_CLOSED.
+ * Handles. Manager, Log, Cursor, View, Appender, Waiter, Config, Cancel and Events are move-only and close their
+ * handle when destroyed. Call close() on a Manager or Appender, because closing flushes and a destructor cannot report
+ * errors. Objects may be destroyed in any order; those of a closed manager return KLOG_ERR_CLOSED.
  *
- * Threads. Manager, Log, Appender, Waiter, Cancel and Events: any thread at any time. Cursor, Batch, Decoder: one at a time.
- * Moving, close() and the end of an object are no calls of it: no other thread may use it then. To end a call that waits, fire
- * the Cancel that it carries.
+ * Thread safety. Manager, Log, Appender, Waiter, Cancel and Events are thread-safe. Cursor, Batch and Decoder are not.
+ * No other thread may use an object while it is moved, closed or destroyed. To interrupt a blocked call, fire its
+ * Cancel.
  *
- * Waiting. With a timeout, a read, a view or a cursor that finds nothing gives nothing, as it does without; a wait or a poll
- * answers KLOG_ERR_TIMED_OUT.
+ * Timeouts. A read, view or cursor that times out returns an empty result. A wait or poll returns KLOG_ERR_TIMED_OUT.
  *
- * Lending. What a Cursor or a Decoder gives is good until its next call or its end; with KLOG_DEBUG defined the records given
- * before are overwritten then. What a View gives is good until the View ends, also after the manager is closed.
+ * Lifetimes. Records from a Cursor or Decoder are valid until its next call or its destruction; with KLOG_DEBUG
+ * defined, they are then overwritten. A View's bytes are valid until it is destroyed, even after the manager is
+ * closed.
  *
- * klog.h is the manual of what each call does; the statuses are its KLOG_ERR_ constants.
+ * klog.h documents each call and the KLOG_ERR_ statuses.
  */
 #ifndef KLOG_HPP
 #define KLOG_HPP
@@ -38,21 +36,21 @@
 namespace klog {
 inline namespace v0 {
 
-/** Logs that are waited for together, thousands of them if need be. */
+/** Waits for many logs at once. */
 class Waiter : public detail::Handle<klog_waiter, klog_waiter_close> {
 public:
     Waiter() noexcept = default;
     Waiter(klog_waiter raw, int fd) noexcept : Handle(raw), fd_(fd) {}
 
-    /** Readable while there is something to poll; for epoll, not to be read or closed. */
+    /** A descriptor for epoll, readable while poll() has results. Do not read or close it. */
     int fd() const noexcept { return fd_; }
-    /** When log.wait(offset, options) would answer, a poll gives an entry with user_data, once. */
+    /** Registers a one-shot wait: poll() returns user_data when log.wait(offset, options) would return. */
     Result<void> arm(const Log &log, std::int64_t offset, std::uint64_t user_data = 0, const WaitOptions &options = {}) {
         const klog_wait_options opts = options.raw(offset);
         return detail::call(
             [&](klog_error *err) { return klog_waiter_arm(raw(), log.raw(), &opts, user_data, err); });
     }
-    /** Those that are ready, as many as there is room for; KLOG_ERR_TIMED_OUT if none is. */
+    /** Returns as many ready entries as fit, or KLOG_ERR_TIMED_OUT. */
     Result<span<const klog_ready>> poll(span<klog_ready> room,
                                         std::chrono::milliseconds timeout = std::chrono::milliseconds(0)) {
         std::size_t count = 0;
@@ -68,15 +66,15 @@ private:
     int fd_ = -1;
 };
 
-/** What happens in a manager, a line an event; the fields are those of klog_events_poll. */
+/** A manager's event stream. See klog_events_poll for the line format. */
 class Events : public detail::Handle<klog_events, klog_events_close> {
 public:
     Events() noexcept = default;
     Events(klog_events raw, int fd) noexcept : Handle(raw), fd_(fd) {}
 
-    /** Readable while there is something to poll; for epoll, not to be read or closed. */
+    /** A descriptor for epoll, readable while poll() has results. Do not read or close it. */
     int fd() const noexcept { return fd_; }
-    /** Lines of events, the oldest first; KLOG_ERR_TIMED_OUT if none came. */
+    /** Returns events, one per line and oldest first, or KLOG_ERR_TIMED_OUT. */
     Result<std::string> poll(std::chrono::milliseconds timeout = std::chrono::milliseconds(0),
                              const Cancel *cancel = nullptr) {
         std::string lines(4096, '\0');
@@ -98,19 +96,19 @@ private:
     int fd_ = -1;
 };
 
-/** How log directories are opened. As klog_manager_options. */
+/** Options of Manager::open. See klog_manager_options. */
 struct ManagerOptions {
     std::uint32_t flags = 0;
     const Config *config = nullptr;
     std::uint32_t background_threads = 0;
     std::uint32_t recovery_threads = 0;
-    /** Set: KLOG_OPEN_MANUAL_CLOCK, with this time. */
+    /** If set, uses a manual clock that starts at this time. */
     std::optional<std::int64_t> now_ms = std::nullopt;
-    /** Set: KLOG_OPEN_HAS_BROKER_EPOCH. */
+    /** If set, implies KLOG_OPEN_HAS_BROKER_EPOCH. */
     std::optional<std::int64_t> broker_epoch = std::nullopt;
 };
 
-/** Log directories that are open. */
+/** A set of open log directories. */
 class Manager : public detail::Handle<klog_manager, detail::close_manager> {
 public:
     using Handle::Handle;
@@ -150,10 +148,7 @@ public:
         if (!made) return made.error();
         return Log(log);
     }
-    /**
-     * Appends to many logs in one call, each item a batch of its own with its own answer in the item: klog::append_item makes
-     * them. The error is that of the first one that was not appended.
-     */
+    /** Appends one batch per item (see klog::append_item) and stores each result in its item. Returns the first error. */
     Result<void> append_many(span<klog_packed_item> items, const AppendOptions &options = {}) {
         const klog_append_options opts = options.raw();
         return detail::call(
@@ -169,13 +164,13 @@ public:
             return klog_manager_get_info(raw(), out, err);
         });
     }
-    /** Every log, a line each: see klog_manager_list. */
+    /** Lists the logs, one per line. See klog_manager_list. */
     Result<std::string> list() const {
         return detail::call_for_text([&](char *buf, std::size_t cap, std::size_t *needed, klog_error *err) {
             return klog_manager_list(raw(), buf, cap, needed, err);
         });
     }
-    /** What the open found, a line each: see klog_manager_report. */
+    /** Returns the load report, one finding per line. See klog_manager_report. */
     Result<std::string> report() const {
         return detail::call_for_text([&](char *buf, std::size_t cap, std::size_t *needed, klog_error *err) {
             return klog_manager_report(raw(), buf, cap, needed, err);
@@ -187,7 +182,7 @@ public:
             return klog_metrics_text(raw(), KLOG_METRICS_OPENMETRICS, buf, cap, needed, err);
         });
     }
-    /** The values of all metrics, in the order of klog_metric_describe; of one log, or of all. */
+    /** Returns the metrics of one log or of the manager, in the order of klog_metric_describe. */
     Result<std::vector<std::uint64_t>> metrics(const Log *only = nullptr) const {
         std::vector<std::uint64_t> values;
         for (;;) {
@@ -216,11 +211,11 @@ public:
         if (!made) return made.error();
         return Events(events, fd);
     }
-    /** With KLOG_OPEN_READ_ONLY: takes in what the owner did; of one log, or of all. */
+    /** Refreshes one or all logs of a read-only manager with the owner's changes. */
     Result<void> refresh(const Log *only = nullptr) {
         return detail::call([&](klog_error *err) { return klog_manager_refresh(raw(), raw_of(only), err); });
     }
-    /** One pass of retention. flags: KLOG_DRY_RUN. */
+    /** Applies retention now. flags: KLOG_DRY_RUN. */
     Result<klog_retain_result> retain(const Log *only = nullptr, std::uint32_t flags = 0) {
         return detail::call_for(klog_init<klog_retain_result>(), [&](klog_retain_result *out, klog_error *err) {
             return klog_retain(raw(), raw_of(only), flags, out, err);
@@ -236,7 +231,7 @@ public:
     Result<void> flush() {
         return detail::call([&](klog_error *err) { return klog_flush_all(raw(), 0, err); });
     }
-    /** Runs what is due; with a manual clock sets the time first. */
+    /** Runs the background tasks that are due. With a manual clock, sets the time first. */
     Result<klog_tick_result> tick(std::int64_t now_ms = -1, std::chrono::microseconds budget = std::chrono::microseconds(0)) {
         return detail::call_for(klog_init<klog_tick_result>(), [&](klog_tick_result *out, klog_error *err) {
             return klog_tick(raw(), now_ms, budget.count(), out, err);
@@ -257,12 +252,12 @@ public:
             return klog_manager_resolve(raw(), topic.data(), topic.size(), partition, drop_dir, err);
         });
     }
-    /** Lets a copy that was on its way to another directory be the log. */
+    /** Promotes the future log of an unfinished move. */
     Result<void> promote(std::string_view topic, std::int32_t partition) {
         return detail::call(
             [&](klog_error *err) { return klog_log_promote(raw(), topic.data(), topic.size(), partition, err); });
     }
-    /** The path of directory number index, and KLOG_OK or what took it offline; KLOG_ERR_END behind the last. */
+    /** Returns a directory's path and its status; KLOG_ERR_END after the last directory. */
     Result<std::pair<std::filesystem::path, klog_status>> dir(std::uint32_t index) const {
         klog_status state = KLOG_OK;
         auto path = detail::call_for_text([&](char *buf, std::size_t cap, std::size_t *needed, klog_error *err) {
@@ -271,7 +266,7 @@ public:
         if (!path) return path.error();
         return std::make_pair(std::filesystem::path(*path), state);
     }
-    /** Says whose a directory is: see klog_meta_create. The id has 16 bytes; without one it is random. */
+    /** Writes meta.properties; see klog_meta_create. The id has 16 bytes and defaults to a random one. */
     Result<void> own(std::uint32_t dir, std::string_view cluster_id, std::int32_t node_id,
                      const std::uint8_t *directory_id = nullptr) {
         return detail::call([&](klog_error *err) {
@@ -282,8 +277,8 @@ public:
         return detail::call([&](klog_error *err) { return klog_manager_set_config(raw(), changes.raw(), err); });
     }
     /**
-     * Flushes, writes checkpoints, gives the directories back. flags: KLOG_CLOSE_ABANDON. KLOG_ERR_TIMED_OUT if that takes
-     * longer than timeout, -1 is no limit: it goes on, and can be waited for by another close.
+     * Flushes, writes checkpoints and unlocks the directories. flags: KLOG_CLOSE_ABANDON. After KLOG_ERR_TIMED_OUT
+     * (timeout -1: no limit) the shutdown continues; call close() again to wait for it.
      */
     Result<void> close(std::uint32_t flags = 0, std::chrono::milliseconds timeout = std::chrono::milliseconds(-1)) {
         detail::ErrorPlace err;
@@ -297,7 +292,7 @@ private:
     static klog_log raw_of(const Log *log) noexcept { return log != nullptr ? log->raw() : klog_log{0}; }
 };
 
-/** One append of Manager::append_many. The batch must stay until then; what came of it is in the item after it. */
+/** Creates an item for Manager::append_many. The batch must outlive that call. */
 inline klog_packed_item append_item(const Log &log, const Batch &records) noexcept {
     klog_packed_item item{};
     item.log = log.raw();
@@ -305,7 +300,7 @@ inline klog_packed_item append_item(const Log &log, const Batch &records) noexce
     item.len = records.packed().size();
     return item;
 }
-/** Of C structs. */
+/** Overload for C structs. */
 inline klog_append_item append_item(const Log &log, span<const klog_record> records) noexcept {
     klog_append_item item{};
     item.log = log.raw();
@@ -314,7 +309,7 @@ inline klog_append_item append_item(const Log &log, span<const klog_record> reco
     return item;
 }
 
-/** How far the opening of a directory is, for another thread: klog_manager_open_progress. KLOG_ERR_END while none runs. */
+/** Returns the progress of an open running in another thread, or KLOG_ERR_END. See klog_manager_open_progress. */
 inline Result<klog_open_progress> open_progress(const std::filesystem::path &dir) {
     return detail::call_for(klog_init<klog_open_progress>(), [&](klog_open_progress *out, klog_error *err) {
         const std::string &path = dir.native();
@@ -322,13 +317,13 @@ inline Result<klog_open_progress> open_progress(const std::filesystem::path &dir
     });
 }
 
-/** What metric number index is; KLOG_ERR_END behind the last. Its texts are static. */
+/** Describes the metric at index; KLOG_ERR_END after the last one. Its strings are static. */
 inline Result<klog_metric> describe_metric(std::uint32_t index) {
     return detail::call_for(klog_init<klog_metric>(),
                             [&](klog_metric *out, klog_error *err) { return klog_metric_describe(index, out, err); });
 }
 
-/** Whether this header fits the library that is loaded; for programs that may meet another one. */
+/** Checks that the loaded library supports this header. */
 inline Result<void> check_library() {
     return detail::call([](klog_error *err) { return klog_abi_check(KLOG_ABI, KLOG_LAYOUT_HASH, err); });
 }

@@ -1,7 +1,4 @@
-/*
- * klog_base.hpp: what klog.hpp stands on: spans, Error and Result, handles that close, records that were lent, and Batch, which
- * collects records. Include klog.hpp.
- */
+/* klog_base.hpp: spans, Error, Result, RAII handles, record references and Batch. Include klog.hpp instead. */
 #ifndef KLOG_BASE_HPP
 #define KLOG_BASE_HPP
 
@@ -44,7 +41,7 @@ inline namespace v0 {
 #if __cplusplus >= 202002L
 using std::span;
 #else
-/** What std::span is in C++20: elements of somebody else, in a row. */
+/** A non-owning view of contiguous elements, like C++20's std::span. */
 template <class T>
 class span {
 public:
@@ -57,7 +54,7 @@ public:
     constexpr span(T *data, std::size_t size) noexcept : data_(data), size_(size) {}
     template <std::size_t N>
     constexpr span(T (&array)[N]) noexcept : data_(array), size_(N) {}
-    /** Anything with data() and size() of such elements: a vector, an array, a span of elements that may change. */
+    /** Converts from any container with data() and size(). */
     template <class C, class = std::enable_if_t<std::is_convertible_v<
                            std::remove_pointer_t<decltype(std::declval<C &>().data())> (*)[], T (*)[]>>>
     constexpr span(C &&elements) noexcept : data_(elements.data()), size_(elements.size()) {}
@@ -78,36 +75,36 @@ private:
 };
 #endif
 
-/** Bytes of somebody else. */
+/** A non-owning view of bytes. */
 using bytes_view = span<const std::byte>;
 
-/** The bytes of a text. */
+/** Views a string as bytes. */
 inline bytes_view bytes(std::string_view text) noexcept {
     return bytes_view(reinterpret_cast<const std::byte *>(text.data()), text.size());
 }
 
-/** Bytes as a text. */
+/** Views bytes as a string. */
 inline std::string_view text(bytes_view bytes) noexcept {
     return std::string_view(reinterpret_cast<const char *>(bytes.data()), bytes.size());
 }
 
-/** Why a call did not do what it should. */
+/** The error of a failed call. */
 class Error : public std::exception {
 public:
-    /** Of a call that filled the struct. */
+    /** Wraps a klog_error. */
     explicit Error(const klog_error &raw) noexcept : raw_(raw) {}
-    /** Of a call that gives a status alone. */
+    /** Wraps a status without details. */
     explicit Error(klog_status status) noexcept : raw_(klog_init<klog_error>()) { raw_.status = status; }
 
     /** A KLOG_ERR_ constant. */
     klog_status status() const noexcept { return raw_.status; }
     const char *status_name() const noexcept { return klog_status_name(raw_.status); }
-    /** What Kafka answers to a client for it. */
+    /** Kafka's error code for the same failure. */
     std::int32_t kafka_code() const noexcept { return raw_.kafka_code; }
     const char *kafka_name() const noexcept { return klog_kafka_error_name(raw_.kafka_code); }
     /** The errno of the system, 0 for none. */
     int os_errno() const noexcept { return raw_.os_errno; }
-    /** -1 for none, as those below. */
+    /** This and the following accessors return -1 if they do not apply. */
     std::int32_t partition() const noexcept { return raw_.partition; }
     std::int64_t offset() const noexcept { return raw_.offset; }
     std::int64_t position() const noexcept { return raw_.position; }
@@ -126,7 +123,7 @@ private:
     klog_error raw_;
 };
 
-/** A value or an Error. What std::expected is in C++23. */
+/** A value or an Error, like C++23's std::expected. */
 template <class T>
 class [[nodiscard]] Result {
 public:
@@ -150,7 +147,7 @@ public:
         return has_value() ? std::move(*get()) : static_cast<T>(std::forward<U>(other));
     }
 #if KLOG_EXCEPTIONS
-    /** The value; else the error is thrown. */
+    /** Returns the value, or throws the error. */
     T &value() & {
         if (!has_value()) throw error();
         return *get();
@@ -174,7 +171,7 @@ private:
     std::variant<T, Error> held_;
 };
 
-/** Nothing, or an Error. */
+/** Success or an Error. */
 template <>
 class [[nodiscard]] Result<void> {
 public:
@@ -189,7 +186,7 @@ public:
     }
     klog_status status() const noexcept { return has_value() ? KLOG_OK : error_->status(); }
 #if KLOG_EXCEPTIONS
-    /** If there is an error it is thrown. */
+    /** Throws the error, if any. */
     void value() const {
         if (!has_value()) throw error();
     }
@@ -260,13 +257,13 @@ Result<std::vector<std::byte>> call_for_bytes(F &&f) {
 inline klog_status close_manager(klog_manager manager) noexcept { return klog_manager_close(manager, 0, -1, nullptr); }
 inline klog_status close_appender(klog_appender appender) noexcept { return klog_appender_close(appender, 0, nullptr); }
 
-/** A handle that is closed at the end. */
+/** Owns a handle and closes it on destruction. */
 template <class Raw, klog_status (*Close)(Raw)>
 class Handle {
 public:
-    /** Without a handle: every call answers KLOG_ERR_NULL_HANDLE. */
+    /** Creates a null handle; calls return KLOG_ERR_NULL_HANDLE. */
     Handle() noexcept = default;
-    /** Takes a handle over. */
+    /** Takes ownership of a handle. */
     explicit Handle(Raw raw) noexcept : raw_(raw) {}
     Handle(Handle &&other) noexcept : raw_(other.release()) {}
     Handle &operator=(Handle &&other) noexcept {
@@ -280,9 +277,9 @@ public:
     Handle &operator=(const Handle &) = delete;
     ~Handle() { end(); }
 
-    /** The handle, which stays this object's. */
+    /** Returns the handle and keeps ownership. */
     Raw raw() const noexcept { return raw_; }
-    /** The handle, which is the caller's to close from now on. */
+    /** Releases ownership; the caller must close the handle. */
     Raw release() noexcept { return std::exchange(raw_, Raw{0}); }
     /** Whether there is a handle. */
     explicit operator bool() const noexcept { return raw_.id != 0; }
@@ -329,19 +326,19 @@ inline klog_record plain_record(std::optional<bytes_view> key, std::optional<byt
 
 } // namespace detail
 
-/** A header of a record that was lent. */
+/** A reference to a record header. */
 class HeaderRef {
 public:
     explicit HeaderRef(const klog_header &raw) noexcept : raw_(&raw) {}
     std::string_view key() const noexcept { return std::string_view(raw_->key, static_cast<std::size_t>(raw_->key_len)); }
-    /** Nothing is a null value. */
+    /** std::nullopt for a null value. */
     std::optional<bytes_view> value() const noexcept { return detail::nullable(raw_->value, raw_->value_len); }
 
 private:
     const klog_header *raw_;
 };
 
-/** Makes a range of references out of an array of C structs. */
+/** A range of references over an array of C structs. */
 template <class Ref, class Raw>
 class Range {
 public:
@@ -385,18 +382,18 @@ private:
 
 using Headers = Range<HeaderRef, klog_header>;
 
-/** A record that was lent: good until the next call on what lent it. */
+/** A reference to a record, valid until the next call on its Cursor or Decoder. */
 class RecordRef {
 public:
     explicit RecordRef(const klog_record &raw) noexcept : raw_(&raw) {}
     std::int64_t offset() const noexcept { return raw_->offset; }
     /** Milliseconds since 1970, -1 for none. */
     std::int64_t timestamp_ms() const noexcept { return raw_->timestamp_ms; }
-    /** Nothing is a null key. */
+    /** std::nullopt for a null key. */
     std::optional<bytes_view> key() const noexcept { return detail::nullable(raw_->key, raw_->key_len); }
-    /** Nothing is a null value: a tombstone. */
+    /** std::nullopt for a tombstone. */
     std::optional<bytes_view> value() const noexcept { return detail::nullable(raw_->value, raw_->value_len); }
-    /** The key as a text; that of a null one is empty. */
+    /** The key as a string; empty for a null key. */
     std::string_view key_text() const noexcept { return text(key().value_or(bytes_view())); }
     std::string_view value_text() const noexcept { return text(value().value_or(bytes_view())); }
     Headers headers() const noexcept { return Headers(raw_->headers, static_cast<std::size_t>(raw_->header_count)); }
@@ -410,17 +407,17 @@ private:
     const klog_record *raw_;
 };
 
-/** Records that were lent. */
+/** A range of record references. */
 using Records = Range<RecordRef, klog_record>;
 
 /** A header of a record to be appended. */
 struct Header {
     std::string_view key;
-    /** Nothing is a null value. */
+    /** std::nullopt for a null value. */
     std::optional<bytes_view> value;
 };
 
-/** Collects records that become one batch, in the packed form. Use it again after clear(): the memory stays. */
+/** Collects the records of one batch in packed form. clear() keeps the memory for reuse. */
 class Batch {
 public:
     Batch() { clear(); }
@@ -434,7 +431,7 @@ public:
         seal();
     }
 
-    /** Adds a record. Nothing is a null key, or a null value. KLOG_TIMESTAMP_NOW is the time of the append. */
+    /** Adds a record. std::nullopt is a null key or value. KLOG_TIMESTAMP_NOW is the time of the append. */
     void add(std::optional<bytes_view> key, std::optional<bytes_view> value, std::int64_t timestamp_ms = KLOG_TIMESTAMP_NOW,
              std::initializer_list<Header> headers = {}) {
         add(key, value, timestamp_ms, span<const Header>(headers.begin(), headers.size()));
@@ -467,7 +464,7 @@ public:
         ++count_;
         seal();
     }
-    /** As above, of texts. */
+    /** Overload for strings. */
     void add(std::string_view key, std::string_view value, std::int64_t timestamp_ms = KLOG_TIMESTAMP_NOW) {
         add(bytes(key), bytes(value), timestamp_ms);
     }

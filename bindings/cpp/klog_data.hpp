@@ -1,7 +1,4 @@
-/*
- * klog_data.hpp: how records get into a log and out of it: options of appends and reads, cursors, views, the codec, and the
- * token that ends a long call. Include klog.hpp.
- */
+/* klog_data.hpp: append and read options, cursors, views, the codec and cancellation. Include klog.hpp instead. */
 #ifndef KLOG_DATA_HPP
 #define KLOG_DATA_HPP
 
@@ -12,7 +9,7 @@
 namespace klog {
 inline namespace v0 {
 
-/** Ends long calls from another thread. */
+/** A token that cancels calls from another thread. */
 class Cancel : public detail::Handle<klog_cancel, klog_cancel_close> {
 public:
     using Handle::Handle;
@@ -23,7 +20,7 @@ public:
         if (!made) return made.error();
         return Cancel(cancel);
     }
-    /** Also in a signal handler. */
+    /** Cancels the calls that use this token. Async-signal-safe. */
     void fire() const noexcept { static_cast<void>(klog_cancel_fire(raw())); }
 };
 
@@ -36,22 +33,22 @@ inline klog_cancel cancel_of(const Cancel *cancel) noexcept { return cancel != n
 
 } // namespace detail
 
-/** How to append. As klog_append_options, whose fields they are. */
+/** Append options. See klog_append_options. */
 struct AppendOptions {
     std::uint32_t flags = 0;
     std::uint32_t origin = KLOG_ORIGIN_CLIENT;
     std::int32_t compression = KLOG_COMPRESSION_CONFIG;
     std::int32_t compression_level = 0;
     std::uint32_t durability = KLOG_DURABILITY_PAGE_CACHE;
-    /** Set: KLOG_APPEND_HAS_EPOCH. */
+    /** If set, implies KLOG_APPEND_HAS_EPOCH. */
     std::optional<std::int32_t> leader_epoch = std::nullopt;
-    /** Set: KLOG_APPEND_IF_LOG_END. */
+    /** If set, implies KLOG_APPEND_IF_LOG_END. */
     std::optional<std::int64_t> expected_log_end = std::nullopt;
-    /** Set: KLOG_APPEND_HAS_PRODUCER, with the two below. */
+    /** If set, implies KLOG_APPEND_HAS_PRODUCER, and the next two fields are used. */
     std::optional<std::int64_t> producer_id = std::nullopt;
     std::int32_t producer_epoch = 0;
     std::int32_t base_sequence = 0;
-    /** Gets what is wrong with single records of a refused append, as far as there is room. */
+    /** Receives the per-record errors of a rejected append, up to its size. */
     span<klog_record_error> record_errors = {};
 
     klog_append_options raw() const noexcept {
@@ -73,19 +70,19 @@ struct AppendOptions {
     }
 };
 
-/** How to read. As klog_read_options. */
+/** Read options. See klog_read_options. */
 struct ReadOptions {
     std::uint32_t flags = 0;
     std::uint32_t isolation = KLOG_ISOLATION_LOG_END;
     std::uint64_t max_bytes = 0;
-    /** Of a cursor: at most so many records a call; 0 is 1,000. */
+    /** Maximum records per cursor call. Default: 1,000. */
     std::uint32_t max_records = 0;
-    /** How long to wait if there is less than min_bytes, or nothing; -1 is without limit. */
+    /** Time to wait for min_bytes; -1 waits indefinitely. */
     std::chrono::milliseconds timeout = std::chrono::milliseconds(0);
     std::uint64_t min_bytes = 0;
-    /** Ends what waits with KLOG_ERR_CANCELLED. A cursor goes on to use it. */
+    /** Cancels a wait with KLOG_ERR_CANCELLED. A cursor uses it for all its reads. */
     const Cancel *cancel = nullptr;
-    /** With KLOG_READ_HAS_EPOCH in flags: what is taken for the log's latest leader epoch. */
+    /** The reader's current leader epoch, used with KLOG_READ_HAS_EPOCH. */
     std::int32_t leader_epoch = 0;
 
     klog_read_options raw() const noexcept {
@@ -102,14 +99,14 @@ struct ReadOptions {
     }
 };
 
-/** A place in a log from which records are read. */
+/** Reads the records of a log in order. */
 class Cursor : public detail::Handle<klog_cursor, klog_cursor_close> {
 public:
     Cursor() noexcept = default;
     explicit Cursor(klog_cursor raw, std::uint32_t max_records = 0)
         : Handle(raw), records_(max_records != 0 ? max_records : 1000U) {}
 
-    /** The next records, none at the log end, or if none came in the timeout. They are lent until the next call. */
+    /** Returns the next records, valid until the next call. Empty at the log end or after a timeout. */
     Result<Records> next() {
         forget();
         detail::ErrorPlace err;
@@ -118,7 +115,7 @@ public:
         if (status != KLOG_OK) return Error(err.raw);
         return Records(records_.data(), result_.records);
     }
-    /** The next records as whole entries of a packed buffer; result().bytes of it count, none at the log end. */
+    /** Writes the next records as a packed buffer of result().bytes bytes; 0 at the log end. */
     Result<std::size_t> next_packed(span<std::byte> buffer) {
         forget();
         detail::ErrorPlace err;
@@ -131,7 +128,7 @@ public:
         forget();
         return detail::call([&](klog_error *err) { return klog_cursor_seek(raw(), offset, err); });
     }
-    /** Of the last call: where the next one goes on, the ends of the log. */
+    /** The result of the last read: the next offset and the log's offsets. */
     const klog_read_result &result() const noexcept { return result_; }
     Result<void> close() noexcept { return close_now(); }
 
@@ -146,18 +143,18 @@ private:
     klog_read_result result_ = klog_init<klog_read_result>();
 };
 
-/** Stored batches, without a copy. */
+/** Zero-copy access to stored batches. */
 class View : public detail::Handle<klog_view, klog_view_close> {
 public:
     View() noexcept = default;
     View(klog_view raw, const klog_view_info &info) noexcept : Handle(raw), info_(info) {}
 
-    /** The batches; good until the View ends. */
+    /** The batches, valid until the View is destroyed. */
     bytes_view data() const noexcept {
         return bytes_view(static_cast<const std::byte *>(info_.data), static_cast<std::size_t>(info_.len));
     }
     bool empty() const noexcept { return info_.len == 0; }
-    /** The segment file with the same bytes from position() on, for sendfile; the View's own. -1 without bytes. */
+    /** The segment file, for sendfile from position(); -1 if the View is empty. The View owns it. */
     int fd() const noexcept { return info_.fd; }
     std::uint64_t position() const noexcept { return info_.position; }
     std::int64_t first_offset() const noexcept { return info_.first_offset; }
@@ -169,13 +166,13 @@ private:
     klog_view_info info_ = klog_init<klog_view_info>();
 };
 
-/** Decodes batches from anywhere, a piece a call. */
+/** Decodes record batches incrementally. */
 class Decoder {
 public:
-    /** The batches must stay as long as this is used. flags: KLOG_READ_CONTROL. */
+    /** The batches must outlive the Decoder. flags: KLOG_READ_CONTROL. */
     explicit Decoder(bytes_view batches, std::uint32_t flags = 0) noexcept : left_(batches), flags_(flags) {}
 
-    /** The next records, none when no whole batch is left(). They are lent until the next call. */
+    /** Returns the next records, valid until the next call. Empty when no complete batch is left. */
     Result<Records> next() {
         for (;;) {
             auto result = klog_init<klog_read_result>();
@@ -193,7 +190,7 @@ public:
             if (result.records > 0) return Records(records_.data(), result.records);
         }
     }
-    /** The next whole batches as a packed buffer, the bytes of it that count; 0 when no whole batch is left(). */
+    /** Writes the next batches as a packed buffer and returns its size; 0 when no complete batch is left. */
     Result<std::size_t> next_packed(span<std::byte> buffer) {
         auto result = klog_init<klog_read_result>();
         detail::ErrorPlace err;
@@ -206,7 +203,7 @@ public:
         std::memcpy(&packed, buffer.data() + 24, sizeof packed);
         return static_cast<std::size_t>(packed);
     }
-    /** What is not decoded yet. */
+    /** The input not yet decoded. */
     bytes_view left() const noexcept { return left_; }
 
 private:
@@ -216,7 +213,7 @@ private:
     std::vector<std::byte> memory_;
 };
 
-/** Encodes records as one batch with the offsets from base_offset on. */
+/** Encodes records as one batch that starts at base_offset. */
 inline Result<std::vector<std::byte>> encode(const Batch &records, std::int64_t base_offset = 0,
                                              const AppendOptions &options = {}) {
     const klog_append_options opts = options.raw();

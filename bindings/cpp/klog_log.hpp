@@ -1,7 +1,4 @@
-/*
- * klog_log.hpp: a log of a manager, what it is configured with, how it is waited for and cleaned, and the appender that
- * collects small appends. Include klog.hpp.
- */
+/* klog_log.hpp: Log, Config, Appender and their options. Include klog.hpp instead. */
 #ifndef KLOG_LOG_HPP
 #define KLOG_LOG_HPP
 
@@ -10,7 +7,7 @@
 namespace klog {
 inline namespace v0 {
 
-/** Configuration keys of Kafka. Copied where it is used, so it may end at once. */
+/** A set of Kafka configuration keys. Calls copy it, so it need not outlive them. */
 class Config : public detail::Handle<klog_config, klog_config_close> {
 public:
     using Handle::Handle;
@@ -31,12 +28,12 @@ public:
                                          value.size(), err);
         });
     }
-    /** Takes a text in the syntax of .properties files. */
+    /** Parses text in the .properties format. */
     Result<void> load(std::string_view properties) {
         return detail::call(
             [&](klog_error *err) { return klog_config_load(raw(), properties.data(), properties.size(), err); });
     }
-    /** What is known of key number index, as lines; KLOG_ERR_END behind the last. */
+    /** Describes the key at index; KLOG_ERR_END after the last one. */
     static Result<std::string> describe(std::uint32_t index) {
         return detail::call_for_text([&](char *buf, std::size_t cap, std::size_t *needed, klog_error *err) {
             return klog_config_describe(index, buf, cap, needed, err);
@@ -57,21 +54,21 @@ private:
     }
 };
 
-/** How a log is opened. As klog_log_options. */
+/** Options of Manager::log. See klog_log_options. */
 struct LogOptions {
     std::uint32_t flags = 0;
     const Config *config = nullptr;
-    /** The log directory that it is created in; empty: klog chooses. */
+    /** The directory in which to create the log. Default: the one with the fewest logs. */
     std::string dir = {};
 };
 
-/** What to wait for. As klog_wait_options. */
+/** Wait options. See klog_wait_options. */
 struct WaitOptions {
     std::uint32_t kind = KLOG_WAIT_LOG_END;
     std::uint64_t min_bytes = 0;
-    /** -1 is without limit. */
+    /** -1 waits indefinitely. */
     std::chrono::milliseconds timeout = std::chrono::milliseconds(-1);
-    /** Ends the waiting; not for Waiter::arm. */
+    /** Cancels the wait. Not allowed with Waiter::arm. */
     const Cancel *cancel = nullptr;
 
     klog_wait_options raw(std::int64_t offset) const noexcept {
@@ -85,17 +82,17 @@ struct WaitOptions {
     }
 };
 
-/** How logs are cleaned. As klog_clean_options. */
+/** Compaction options. See klog_clean_options. */
 struct CleanOptions {
     std::uint32_t flags = 0;
     double min_dirty_ratio = 0;
     std::uint64_t map_bytes = 0;
     std::uint64_t io_bytes_per_second = 0;
     std::uint32_t max_logs = 0;
-    /** 0 is as long as it takes. */
+    /** 0 means no limit. */
     std::chrono::milliseconds timeout = std::chrono::milliseconds(0);
     const Cancel *cancel = nullptr;
-    /** Set: KLOG_CLEAN_HAS_FIRST_DIRTY. */
+    /** If set, implies KLOG_CLEAN_HAS_FIRST_DIRTY. */
     std::optional<std::int64_t> first_dirty_offset = std::nullopt;
 
     klog_clean_options raw() const noexcept {
@@ -112,7 +109,7 @@ struct CleanOptions {
     }
 };
 
-/** How an appender works. As klog_appender_options. */
+/** Appender options. See klog_appender_options. */
 struct AppenderOptions {
     AppendOptions append = {};
     std::uint64_t batch_bytes = 0;
@@ -120,26 +117,29 @@ struct AppenderOptions {
     std::chrono::microseconds linger = std::chrono::microseconds(0);
 };
 
-/** Collects small appends of many threads into few batches. Ends with a flush; close() tells what came of that. */
+/** Combines small appends from many threads into larger batches. The destructor flushes; close() also reports errors. */
 class Appender : public detail::Handle<klog_appender, detail::close_appender> {
 public:
     using Handle::Handle;
 
-    /** Adds records, all or none; their ticket. Waits while the queue is full, with timeout 0 it is KLOG_ERR_QUEUE_FULL. */
+    /**
+     * Queues records atomically and returns their ticket. Blocks while the queue is full, or returns
+     * KLOG_ERR_QUEUE_FULL if timeout is 0.
+     */
     Result<std::uint64_t> add(const Batch &records, std::chrono::milliseconds timeout = std::chrono::milliseconds(-1)) {
         const bytes_view packed = records.packed();
         return detail::call_for(std::uint64_t{0}, [&](std::uint64_t *ticket, klog_error *err) {
             return klog_appender_add_packed(raw(), packed.data(), packed.size(), timeout.count(), ticket, err);
         });
     }
-    /** Of C structs. */
+    /** Overload for C structs. */
     Result<std::uint64_t> add(span<const klog_record> records,
                               std::chrono::milliseconds timeout = std::chrono::milliseconds(-1)) {
         return detail::call_for(std::uint64_t{0}, [&](std::uint64_t *ticket, klog_error *err) {
             return klog_appender_add(raw(), records.data(), records.size(), timeout.count(), ticket, err);
         });
     }
-    /** One record. */
+    /** Queues one record. */
     Result<std::uint64_t> add(std::optional<bytes_view> key, std::optional<bytes_view> value,
                               std::int64_t timestamp_ms = KLOG_TIMESTAMP_NOW) {
         const klog_record record = detail::plain_record(key, value, timestamp_ms);
@@ -149,24 +149,24 @@ public:
                               std::int64_t timestamp_ms = KLOG_TIMESTAMP_NOW) {
         return add(bytes(key), bytes(value), timestamp_ms);
     }
-    /** What came of a ticket, once it is appended. KLOG_ERR_TIMED_OUT if that was not in time: it may be asked for again. */
+    /** Waits for a ticket's result. After KLOG_ERR_TIMED_OUT the caller can wait again. */
     Result<klog_append_result> wait(std::uint64_t ticket, std::chrono::milliseconds timeout = std::chrono::milliseconds(-1),
                                     const Cancel *cancel = nullptr) {
         return detail::call_for(klog_init<klog_append_result>(), [&](klog_append_result *out, klog_error *err) {
             return klog_appender_wait(raw(), ticket, timeout.count(), detail::cancel_of(cancel), out, err);
         });
     }
-    /** Appends all that was added; the first failure since the last flush. */
+    /** Appends all queued records. Returns the first error since the last flush. */
     Result<void> flush(std::chrono::milliseconds timeout = std::chrono::milliseconds(-1)) {
         return detail::call([&](klog_error *err) { return klog_appender_flush(raw(), timeout.count(), err); });
     }
-    /** Flushes and ends it. flags: KLOG_CLOSE_DISCARD drops what is not appended yet. */
+    /** Flushes and closes. KLOG_CLOSE_DISCARD drops the queued records instead. */
     Result<void> close(std::uint32_t flags = 0) {
         return detail::call([&](klog_error *err) { return klog_appender_close(release(), flags, err); });
     }
 };
 
-/** A log of a manager. */
+/** The log of one partition. */
 class Log : public detail::Handle<klog_log, klog_log_close> {
 public:
     using Handle::Handle;
@@ -178,21 +178,21 @@ public:
             return klog_append_packed(raw(), packed.data(), packed.size(), &opts, out, err);
         });
     }
-    /** Of C structs, without a copy between. */
+    /** Appends C structs without an intermediate copy. */
     Result<klog_append_result> append(span<const klog_record> records, const AppendOptions &options = {}) {
         const klog_append_options opts = options.raw();
         return detail::call_for(klog_init<klog_append_result>(), [&](klog_append_result *out, klog_error *err) {
             return klog_append(raw(), records.data(), records.size(), &opts, out, err);
         });
     }
-    /** Ready record batches. */
+    /** Appends encoded record batches. */
     Result<klog_append_result> append_raw(bytes_view batches, const AppendOptions &options = {}) {
         const klog_append_options opts = options.raw();
         return detail::call_for(klog_init<klog_append_result>(), [&](klog_append_result *out, klog_error *err) {
             return klog_append_batches(raw(), batches.data(), batches.size(), &opts, out, err);
         });
     }
-    /** One record; its offset. */
+    /** Appends one record and returns its offset. */
     Result<std::int64_t> append(std::optional<bytes_view> key, std::optional<bytes_view> value,
                                 std::int64_t timestamp_ms = KLOG_TIMESTAMP_NOW) {
         return detail::call_for(std::int64_t{-1}, [&](std::int64_t *offset, klog_error *err) {
@@ -212,7 +212,7 @@ public:
         });
     }
 
-    /** For small appends of many threads. */
+    /** Opens an Appender for this log. */
     Result<Appender> appender(const AppenderOptions &options = {}) {
         const klog_append_options append = options.append.raw();
         auto opts = klog_init<klog_appender_options>();
@@ -227,8 +227,8 @@ public:
     }
 
     /**
-     * Whole batches into a buffer; bytes is 0 if there are none, or none came in the timeout. If the first does not fit the error
-     * is KLOG_ERR_BUFFER_TOO_SMALL; a View always fits.
+     * Reads complete batches into a buffer. bytes is 0 at the log end or after a timeout. Returns
+     * KLOG_ERR_BUFFER_TOO_SMALL if the first batch does not fit; view() has no such limit.
      */
     Result<klog_read_result> read(std::int64_t offset, span<std::byte> buffer, const ReadOptions &options = {}) const {
         const klog_read_options opts = options.raw();
@@ -245,7 +245,7 @@ public:
         if (!made) return made.error();
         return Cursor(cursor, options.max_records);
     }
-    /** Stored batches in place; empty() if there are none, or none came in the timeout. */
+    /** Opens a zero-copy view; empty() at the log end or after a timeout. */
     Result<View> view(std::int64_t from, const ReadOptions &options = {}) const {
         const klog_read_options opts = options.raw();
         klog_view view{};
@@ -261,7 +261,7 @@ public:
         return View(view, info);
     }
 
-    /** Waits until an end of the log lies above the offset, and says where it is; else KLOG_ERR_TIMED_OUT. */
+    /** Waits until the watched offset is greater than offset and returns it, or KLOG_ERR_TIMED_OUT. */
     Result<std::int64_t> wait(std::int64_t offset, const WaitOptions &options = {}) const {
         const klog_wait_options opts = options.raw(offset);
         return detail::call_for(std::int64_t{-1}, [&](std::int64_t *end, klog_error *err) {
@@ -279,7 +279,7 @@ public:
         return detail::call_for(klog_init<klog_log_info>(),
                                 [&](klog_log_info *out, klog_error *err) { return klog_log_get_info(raw(), out, err); });
     }
-    /** The first record of this time or later; offset -1 if there is none. Or a KLOG_TIMESTAMP_ constant. */
+    /** Finds the first record at or after a timestamp or KLOG_TIMESTAMP_ constant; offset -1 if there is none. */
     Result<klog_timestamp_offset> offset_for_time(std::int64_t timestamp_ms) const {
         return detail::call_for(klog_init<klog_timestamp_offset>(), [&](klog_timestamp_offset *out, klog_error *err) {
             return klog_offset_for_timestamp(raw(), timestamp_ms, out, err);
@@ -293,7 +293,7 @@ public:
     Result<void> assign_epoch(std::int32_t epoch, std::int64_t start_offset) {
         return detail::call([&](klog_error *err) { return klog_epoch_assign(raw(), epoch, start_offset, err); });
     }
-    /** The high watermark as it is then. */
+    /** Sets the high watermark and returns the resulting value. */
     Result<std::int64_t> set_high_watermark(std::int64_t offset) {
         return detail::call_for(std::int64_t{-1}, [&](std::int64_t *out, klog_error *err) {
             return klog_high_watermark_set(raw(), offset, out, err);
@@ -317,16 +317,16 @@ public:
         });
     }
 
-    /** Makes what lies below an offset durable; -1 is the log end. */
+    /** Syncs the records below an offset to disk; -1 is the log end. */
     Result<void> flush(std::int64_t upto = -1) {
         return detail::call([&](klog_error *err) { return klog_flush(raw(), upto, 0, err); });
     }
-    /** Begins a new segment; its base offset. */
+    /** Starts a new segment and returns its base offset. */
     Result<std::int64_t> roll() {
         return detail::call_for(std::int64_t{-1},
                                 [&](std::int64_t *base, klog_error *err) { return klog_roll(raw(), base, err); });
     }
-    /** Whether anything was cut. */
+    /** Truncates the log. Returns whether anything was removed. */
     Result<bool> truncate_to(std::int64_t offset) {
         std::uint32_t truncated = 0;
         auto done = detail::call([&](klog_error *err) { return klog_truncate_to(raw(), offset, &truncated, err); });
@@ -337,7 +337,7 @@ public:
         return detail::call(
             [&](klog_error *err) { return klog_truncate_fully(raw(), new_offset, log_start_offset, err); });
     }
-    /** Where the log starts then. */
+    /** Advances the log start offset and returns it. */
     Result<std::int64_t> delete_records(std::int64_t before) {
         return detail::call_for(std::int64_t{-1}, [&](std::int64_t *start, klog_error *err) {
             return klog_delete_records(raw(), before, start, err);
@@ -352,21 +352,21 @@ public:
             return klog_log_move(raw(), dir, timeout.count(), detail::cancel_of(cancel), err);
         });
     }
-    /** No pass of the cleaner runs until as many resumes. */
+    /** Pauses compaction. Each pause needs its own resume. */
     Result<void> pause_cleaning() {
         return detail::call([&](klog_error *err) { return klog_clean_pause(raw(), err); });
     }
     Result<void> resume_cleaning() {
         return detail::call([&](klog_error *err) { return klog_clean_resume(raw(), err); });
     }
-    /** Waits until the cleaner has come to an offset; else KLOG_ERR_TIMED_OUT. */
+    /** Waits until the log is compacted up to an offset, or returns KLOG_ERR_TIMED_OUT. */
     Result<void> await_cleaning(std::int64_t offset, std::chrono::milliseconds timeout = std::chrono::milliseconds(-1),
                                 const Cancel *cancel = nullptr) const {
         return detail::call([&](klog_error *err) {
             return klog_clean_await(raw(), offset, timeout.count(), detail::cancel_of(cancel), err);
         });
     }
-    /** How far the pass is that runs. */
+    /** Returns the progress of the running cleaner pass. */
     Result<klog_clean_progress> cleaning() const {
         return detail::call_for(klog_init<klog_clean_progress>(), [&](klog_clean_progress *out, klog_error *err) {
             return klog_clean_get_progress(raw(), out, err);
@@ -376,7 +376,7 @@ public:
     Result<void> delete_log() {
         return detail::call([&](klog_error *err) { return klog_log_delete(raw(), 0, err); });
     }
-    /** Gives the handle back; the log stays open. */
+    /** Closes the handle; the log stays open in its manager. */
     Result<void> close() noexcept { return close_now(); }
 };
 

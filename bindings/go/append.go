@@ -11,10 +11,10 @@ import (
 	"unsafe"
 )
 
-// Compression is a codec of batches.
+// Compression is a batch compression codec.
 type Compression int32
 
-// The codecs. CompressionConfig, the zero value, is what the topic's compression.type says.
+// The codecs. CompressionConfig, the zero value, uses the topic's compression.type.
 const (
 	CompressionConfig Compression = C.KLOG_COMPRESSION_CONFIG
 	CompressionNone   Compression = C.KLOG_COMPRESSION_NONE
@@ -33,17 +33,17 @@ func (c Compression) String() string {
 	return names[c]
 }
 
-// Durability is what an append waits for.
+// Durability is the guarantee that an append provides when it returns.
 type Durability uint32
 
 const (
-	// PageCache: the operating system has it, as in Kafka. It survives a crash of the process.
+	// PageCache writes to the page cache, as Kafka does. The records survive a process crash.
 	PageCache Durability = C.KLOG_DURABILITY_PAGE_CACHE
-	// Fsync: the disk has it. It survives a power cut.
+	// Fsync syncs to disk. The records survive power loss.
 	Fsync Durability = C.KLOG_DURABILITY_FSYNC
 )
 
-// Origin is who made the batches that are appended.
+// Origin is the source of appended batches, which determines how they are validated.
 type Origin uint32
 
 const (
@@ -51,13 +51,13 @@ const (
 	Client Origin = C.KLOG_ORIGIN_CLIENT
 	// Replication: offsets are kept.
 	Replication Origin = C.KLOG_ORIGIN_REPLICATION
-	// Coordinator: of transactions or groups.
+	// Coordinator: a transaction or group coordinator.
 	Coordinator Origin = C.KLOG_ORIGIN_COORDINATOR
 	// RaftLeader: the leader of a Raft log.
 	RaftLeader Origin = C.KLOG_ORIGIN_RAFT_LEADER
 )
 
-// Producer makes a batch that of an idempotent producer: sent again, it is answered with the offsets of the first time.
+// Producer identifies an idempotent producer. A duplicate batch returns the original offsets.
 type Producer struct {
 	ID           int64
 	Epoch        int16
@@ -66,28 +66,28 @@ type Producer struct {
 	Transactional bool
 }
 
-// AppendOptions say how to append. The zero value, and nil, are the defaults.
+// AppendOptions configure an append. nil and the zero value select the defaults.
 type AppendOptions struct {
 	Durability  Durability
 	Compression Compression
-	// CompressionLevel is Kafka's level of the codec, 0 its default.
+	// CompressionLevel is the codec's level, as in Kafka; 0 selects the default.
 	CompressionLevel int32
-	// Producer, if not nil, is whose batch it is.
+	// Producer, if not nil, makes the batch idempotent.
 	Producer *Producer
-	// LeaderEpoch, if not nil, is that of the batch; without it it is the log's latest. One below is ErrFencedLeaderEpoch,
-	// unless AnyLeaderEpoch.
+	// LeaderEpoch is the batch's epoch; nil selects the log's latest. An older epoch returns ErrFencedLeaderEpoch
+	// unless AnyLeaderEpoch is set.
 	LeaderEpoch *int32
-	// AnyLeaderEpoch takes a leader epoch below the log's latest, and forgets later ones, as Kafka's log does it.
+	// AnyLeaderEpoch accepts an epoch below the log's latest and drops the later epochs, as Kafka does.
 	AnyLeaderEpoch bool
-	// ExpectedLogEnd, if not nil, is where the log must end; else the answer is ErrLogEndMismatch.
+	// ExpectedLogEnd, if not nil, makes the append fail with ErrLogEndMismatch unless it equals the log end offset.
 	ExpectedLogEnd *int64
-	// Origin is who made ready batches.
+	// Origin is the source of encoded batches.
 	Origin Origin
-	// TxnV2: markers among ready batches are of transaction version 2.
+	// TxnV2 means that markers in encoded batches use transaction version 2.
 	TxnV2 bool
 }
 
-// AppendResult is what an append did.
+// AppendResult is the result of an append.
 type AppendResult struct {
 	FirstOffset    int64 // -1 if nothing was appended
 	LastOffset     int64
@@ -146,8 +146,8 @@ var batches = sync.Pool{New: func() any { return new(Batch) }}
 // A batch above this size is not kept for the next append.
 const batchKept = 1 << 20
 
-// Append appends records as one batch, all or nothing: a call that failed changed nothing. What is wrong with single
-// records is in Error.Refused. No records is no error: offsets -1.
+// Append appends records atomically as one batch; a failed call changes nothing. Error.Refused lists invalid records.
+// Appending no records succeeds with offsets of -1.
 func (l *Log) Append(records []Record, opts *AppendOptions) (AppendResult, error) {
 	b := batches.Get().(*Batch)
 	b.Reset()
@@ -164,7 +164,7 @@ func (l *Log) Append(records []Record, opts *AppendOptions) (AppendResult, error
 // refusedKept is of how many records an error tells.
 const refusedKept = 32
 
-// AppendBatch appends the records of a Batch, which stay in it: Append for those who reuse their memory.
+// AppendBatch is like Append, but takes a reusable Batch, which it does not modify.
 func (l *Log) AppendBatch(b *Batch, opts *AppendOptions) (AppendResult, error) {
 	defer runtime.KeepAlive(l)
 	with := opts.c()
@@ -181,8 +181,8 @@ func (l *Log) AppendBatch(b *Batch, opts *AppendOptions) (AppendResult, error) {
 	return appendResult(&result), nil
 }
 
-// AppendRaw appends ready record batches, as a broker gets them: of a client one, of Origin Replication as many as there
-// are, with the offsets that they have. The bytes are not changed.
+// AppendRaw appends encoded batches: one from a client, or any number with Origin Replication, which keep their
+// offsets. It does not modify the input.
 func (l *Log) AppendRaw(batches []byte, opts *AppendOptions) (AppendResult, error) {
 	defer runtime.KeepAlive(l)
 	with := opts.c()
@@ -211,7 +211,7 @@ func (l *Log) refused(status C.klog_status, refused []C.klog_record_error, resul
 	return failed
 }
 
-// AppendOne appends a record without headers, and answers its offset. The zero Time is the time it is.
+// AppendOne appends a record without headers and returns its offset. The zero Time means the current time.
 func (l *Log) AppendOne(key, value []byte, timestamp time.Time) (int64, error) {
 	defer runtime.KeepAlive(l)
 	ms := C.int64_t(math.MinInt64)
@@ -227,7 +227,7 @@ func (l *Log) AppendOne(key, value []byte, timestamp time.Time) (int64, error) {
 	return int64(offset), nil
 }
 
-// EndTransaction ends the transaction of a producer, as its coordinator does.
+// EndTransaction appends the marker that commits or aborts a producer's transaction.
 func (l *Log) EndTransaction(producerID int64, producerEpoch int16, commit bool, coordinatorEpoch int32) (AppendResult, error) {
 	defer runtime.KeepAlive(l)
 	result := C.klog_append_result{struct_size: C.sizeof_klog_append_result}

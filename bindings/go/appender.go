@@ -12,25 +12,24 @@ import (
 	"unsafe"
 )
 
-// AppenderOptions say how an appender works. The zero value, and nil, are the defaults.
+// AppenderOptions configure an Appender. nil and the zero value select the defaults.
 type AppenderOptions struct {
-	// Append is how its batches are appended; nil is the defaults. Of a Producer the sequence numbers begin at BaseSequence
-	// and go on from batch to batch. ExpectedLogEnd and an Origin are not for appenders.
+	// Append holds the options for each batch and may be nil. A Producer's sequence numbers start at BaseSequence and
+	// continue across batches. ExpectedLogEnd and Origin are not allowed.
 	Append *AppendOptions
-	// BatchBytes is when a batch is full, uncompressed; 0 is 64 KiB. max.message.bytes of the topic bounds it too.
+	// BatchBytes is the uncompressed batch size, also limited by max.message.bytes. The default is 64 KiB.
 	BatchBytes uint64
-	// QueueBytes is when adding waits, as so much is not appended yet; 0 is 16 MiB.
+	// QueueBytes is the number of pending bytes at which Add blocks. The default is 16 MiB.
 	QueueBytes uint64
-	// Linger is how long a batch that is not full waits for more records; 0 is not at all.
+	// Linger is how long a partial batch waits for more records. The default is no delay.
 	Linger time.Duration
 }
 
-// Appender collects what many goroutines add in small lots, and appends it in few batches, which with Durability Fsync are
-// synced together. What is added is in the log in the order of its tickets. All its methods may be called from any goroutine
-// at any time, also at once with Close.
+// Appender combines small appends from many goroutines into larger batches, which share one fsync with Durability
+// Fsync (group commit). Records reach the log in ticket order. It is safe for concurrent use, including Close.
 //
-// Who waits for a ticket does the work for all. What nobody waits for is appended by a thread of the library; with
-// Options.NoBackground there is none, and it stays in the queue until that is full, or until Flush or Close.
+// A caller that waits for a ticket appends all pending records. Otherwise a library thread does; with
+// Options.NoBackground, they stay queued until the queue is full, or until Flush or Close.
 type Appender struct {
 	log     *Log
 	c       C.klog_appender
@@ -70,15 +69,15 @@ func (l *Log) Appender(opts *AppenderOptions) (*Appender, error) {
 	return a, nil
 }
 
-// Ticket stands for the records of one Add. The zero value is that of no records.
+// Ticket identifies the records of one Add. The zero value stands for no records.
 type Ticket struct {
 	appender *Appender
 	number   uint64
 }
 
-// Add adds records, all or nothing, to be appended together and in this order. They are copied, and checked as far as they
-// can be by themselves; what the log says of them Ticket.Wait tells. It waits only while the queue is full, and ends when ctx
-// is done: then, and after any other error, nothing was added.
+// Add copies, validates and queues records, to be appended atomically and in order. Ticket.Wait reports errors that
+// depend on the log. Add blocks only while the queue is full, until ctx is done. After an error nothing has been
+// queued.
 func (a *Appender) Add(ctx context.Context, records ...Record) (Ticket, error) {
 	b := batches.Get().(*Batch)
 	b.Reset()
@@ -92,7 +91,7 @@ func (a *Appender) Add(ctx context.Context, records ...Record) (Ticket, error) {
 	return ticket, err
 }
 
-// AddBatch adds the records of a Batch, which stay in it: Add for those who reuse their memory.
+// AddBatch is like Add, but takes a reusable Batch, which it does not modify.
 func (a *Appender) AddBatch(ctx context.Context, b *Batch) (Ticket, error) {
 	defer runtime.KeepAlive(a)
 	if ctx.Err() != nil {
@@ -137,10 +136,10 @@ func (a *Appender) sleep(ctx context.Context, call func(timeout C.int64_t) error
 	}
 }
 
-// Wait waits until the records are appended, and durable with Durability Fsync: FirstOffset, LastOffset and Records are those
-// of the ticket, the rest is that of the batch that holds them. It fails as the append of the batch did. When ctx is done the
-// records are still on their way, and can be waited for again, by any goroutine and any number of times: the results of the
-// last 16,000 adds at least are kept. It is ErrClosed if they were dropped by a close.
+// Wait blocks until the records are appended and, with Durability Fsync, synced. FirstOffset, LastOffset and Records
+// describe the ticket; the other fields and any error are those of its batch. If ctx is done first, the records stay
+// queued and any goroutine can wait again. At least the last 16,000 results are kept. It returns ErrClosed if a close
+// discarded the records.
 func (t Ticket) Wait(ctx context.Context) (AppendResult, error) {
 	if t.appender == nil {
 		return AppendResult{FirstOffset: -1, LastOffset: -1}, nil
@@ -174,8 +173,8 @@ func (a *Appender) wait(ctx context.Context, ticket uint64) (AppendResult, error
 	return appendResult(&result), nil
 }
 
-// Flush waits until everything is appended that was added before, and durable with Durability Fsync. The first failure since
-// the last flush is answered, also that of records that nobody waited for.
+// Flush blocks until all records added so far are appended and, with Durability Fsync, synced. It returns the first
+// error since the last flush, including errors of tickets that nobody waited for.
 func (a *Appender) Flush(ctx context.Context) error {
 	defer runtime.KeepAlive(a)
 	if ctx.Err() != nil {
@@ -192,10 +191,10 @@ func (a *Appender) Flush(ctx context.Context) error {
 	return err
 }
 
-// Close ends the appender after a flush, whose failure is the answer. Closing twice does nothing.
+// Close flushes and closes the appender, and returns the flush error. Closing twice does nothing.
 func (a *Appender) Close() error { return a.close(0) }
 
-// Discard ends the appender, and drops what is not being appended yet: its tickets are ErrClosed.
+// Discard closes the appender and drops the queued records. Their tickets return ErrClosed.
 func (a *Appender) Discard() error { return a.close(C.KLOG_CLOSE_DISCARD) }
 
 func (a *Appender) close(flags C.uint32_t) error {

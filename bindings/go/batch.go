@@ -19,8 +19,8 @@ const (
 	nullHeaderValue = math.MaxUint32
 )
 
-// Batch collects records to be appended as one batch. It can be used again after Reset, and then needs no new memory. The
-// zero value is an empty batch. It is for one goroutine at a time.
+// Batch collects the records of one append. Reset keeps its memory for reuse. The zero value is an empty batch. It is
+// not safe for concurrent use.
 type Batch struct {
 	buf   []byte
 	count uint32
@@ -101,10 +101,10 @@ func (b *Batch) grow(by int) {
 	b.buf = b.buf[:need]
 }
 
-// Len is how many records are in the batch.
+// Len returns the number of records.
 func (b *Batch) Len() int { return int(b.count) }
 
-// Size is how many bytes the batch takes in memory; in the log it takes less.
+// Size returns the batch's size in memory, which is larger than its size in the log.
 func (b *Batch) Size() int { return max(len(b.buf), packedHead) }
 
 // Reset empties the batch, and keeps its memory.

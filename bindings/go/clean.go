@@ -10,21 +10,23 @@ import (
 	"time"
 )
 
-// CleanOptions say how logs are compacted. The zero value, and nil, are as the configuration says.
+// CleanOptions configure compaction. nil and the zero value use the configuration.
 type CleanOptions struct {
-	// DryRun counts what would go; nothing is changed.
+	// DryRun reports what would be removed and changes nothing.
 	DryRun bool
-	// Roll begins a new active segment first, so that all that is in the log can be cleaned. For one log.
+	// Roll rolls first, so that the records of the active segment are compacted too. Log.Clean only.
 	Roll bool
-	// FirstDirty, if not nil, is where the dirty part of the log begins; else its checkpoint says. For one log.
+	// FirstDirty is the start of the dirty section; nil uses the cleaner checkpoint. Log.Clean only.
 	FirstDirty *int64
-	// MinDirtyRatio: over all logs, only those of which a larger share is dirty; 0 is each log's min.cleanable.dirty.ratio.
+	// MinDirtyRatio limits Manager.Clean to logs above this ratio. The default is each log's
+	// min.cleanable.dirty.ratio.
 	MinDirtyRatio float64
-	// MapBytes is the memory of the map from key to offset, 24 bytes a key; 0 is log.cleaner.dedupe.buffer.size.
+	// MapBytes is the size of the offset map, at 24 bytes per key. The default comes from
+	// log.cleaner.dedupe.buffer.size.
 	MapBytes uint64
-	// BytesPerSecond are read and written at most; 0 is log.cleaner.io.max.bytes.per.second.
+	// BytesPerSecond limits read and write throughput. The default is log.cleaner.io.max.bytes.per.second.
 	BytesPerSecond uint64
-	// MaxLogs is how many passes are made at most, over all logs; 0 is as many as there is something to clean.
+	// MaxLogs limits the number of passes of Manager.Clean. The default is no limit.
 	MaxLogs uint32
 	// Progress, if not nil, is called every ProgressEvery (0: 100 ms) while one log is cleaned, from another goroutine, and
 	// never after the call returned.
@@ -32,7 +34,7 @@ type CleanOptions struct {
 	ProgressEvery time.Duration
 }
 
-// CleanResult is what compaction did, or would do: the sums over all passes.
+// CleanResult is the result of compaction, summed over all passes.
 type CleanResult struct {
 	Logs              uint64
 	BytesRead         uint64
@@ -51,7 +53,7 @@ type CleanResult struct {
 	FirstDirtyOffset  int64 // -1 over all logs, or if there was nothing to clean
 }
 
-// CleanPhase is what a pass of the cleaner is doing.
+// CleanPhase is the phase of a cleaner pass.
 type CleanPhase uint32
 
 // The phases, in their order.
@@ -71,7 +73,7 @@ func (p CleanPhase) String() string {
 	return names[p]
 }
 
-// CleanProgress is how far a pass is.
+// CleanProgress is the progress of a cleaner pass.
 type CleanProgress struct {
 	Phase            CleanPhase
 	BytesDone        uint64 // in this phase
@@ -81,14 +83,14 @@ type CleanProgress struct {
 	Started          time.Time
 }
 
-// Clean compacts now: every log that is managed and compacted, the filthiest first, as long as one is dirty enough. When
-// ctx is done it ends soon, and what was done by then stays done.
+// Clean compacts all managed logs that are dirty enough, dirtiest first. It stops soon after ctx is done and keeps
+// completed work.
 func (m *Manager) Clean(ctx context.Context, opts *CleanOptions) (CleanResult, error) {
 	return clean(ctx, m, C.klog_log{}, opts)
 }
 
-// Clean compacts this log now, in one pass, whatever share of it is dirty. When ctx is done it ends soon, and what was
-// done by then stays done.
+// Clean compacts this log in one pass, whatever its dirty ratio. It stops soon after ctx is done and keeps completed
+// work.
 func (l *Log) Clean(ctx context.Context, opts *CleanOptions) (CleanResult, error) {
 	defer runtime.KeepAlive(l)
 	if opts != nil && opts.Progress != nil {
@@ -161,7 +163,7 @@ func (l *Log) tellProgress(opts *CleanOptions) (end func()) {
 	}
 }
 
-// CleanProgress is how far the pass is that runs on the log, in whatever thread; CleanIdle if none does.
+// CleanProgress returns the progress of the pass on this log. The phase is CleanIdle if none is running.
 func (l *Log) CleanProgress() (CleanProgress, error) {
 	defer runtime.KeepAlive(l)
 	c := C.klog_clean_progress{struct_size: C.sizeof_klog_clean_progress}
@@ -175,14 +177,15 @@ func (l *Log) CleanProgress() (CleanProgress, error) {
 	}, nil
 }
 
-// PauseCleaning lets no pass run on the log until ResumeCleaning; one that runs is ended, and waited for. Pauses count.
+// PauseCleaning pauses compaction of the log, and aborts and waits for a running pass. Each call needs a
+// ResumeCleaning.
 func (l *Log) PauseCleaning() error {
 	defer runtime.KeepAlive(l)
 	err := cError()
 	return l.failed(C.klog_clean_pause(l.c, &err), &err)
 }
 
-// ResumeCleaning takes back one PauseCleaning.
+// ResumeCleaning undoes one PauseCleaning.
 func (l *Log) ResumeCleaning() error {
 	defer runtime.KeepAlive(l)
 	err := cError()

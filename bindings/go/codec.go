@@ -9,9 +9,9 @@ import (
 	"unsafe"
 )
 
-// Decode gives the records of whole record batches, of any origin and format, checked and decompressed; what is behind the
-// last whole batch is not looked at. Of opts only Control counts. A record is valid until the next one is asked for;
-// Record.Clone keeps one. A damaged batch is yielded as an error, and the loop goes on behind it unless it is left.
+// Decode verifies and decompresses batches of any message format and yields their records. It ignores a trailing
+// partial batch, and all options except Control. A record is valid until the next iteration; use Record.Clone to keep
+// it. A corrupt batch yields an error, and iteration continues after it.
 func Decode(raw []byte, opts *ReadOptions) iter.Seq2[Record, error] {
 	return func(yield func(Record, error) bool) {
 		pooled := buffers.Get().(*[]byte)
@@ -66,10 +66,9 @@ func Decode(raw []byte, opts *ReadOptions) iter.Seq2[Record, error] {
 	}
 }
 
-// Encode appends the records to dst as one batch of format 2, with the offsets from base on: for AppendRaw with Origin
-// Replication, or for the network. Of opts count Compression (CompressionConfig is none, as there is no topic), its level,
-// Producer and LeaderEpoch (without it -1, as a producer sends it). Records without a time get the system's. No records are
-// no bytes.
+// Encode appends to dst one format 2 batch that starts at offset base, for AppendRaw with Origin Replication or for
+// the network. It uses the options Compression (CompressionConfig means none), CompressionLevel, Producer and
+// LeaderEpoch (default -1). Records without a timestamp get the system time. With no records it appends nothing.
 func (b *Batch) Encode(dst []byte, base int64, opts *AppendOptions) ([]byte, error) {
 	with := opts.c()
 	packed := b.packed()

@@ -10,12 +10,12 @@ import (
 	"time"
 )
 
-// Config is configuration under Kafka's names: broker keys in Options ("log.dirs" and the like), topic keys in LogOptions
-// ("retention.ms"). Values are written as Kafka writes them. A wrong value is ErrInvalidConfig, and an unknown key
-// ErrUnknownConfig, which names the nearest known one.
+// Config maps Kafka's configuration keys to values in Kafka's syntax: broker keys ("log.dirs") in Options, topic keys
+// ("retention.ms") in LogOptions. An invalid value returns ErrInvalidConfig. An unknown key returns ErrUnknownConfig,
+// with the closest known key.
 type Config map[string]string
 
-// TopicConfig is the topic configuration that is used most, with types. Zero is Kafka's default.
+// TopicConfig is a typed form of the most common topic keys. A zero field leaves its key unset.
 type TopicConfig struct {
 	// Compact keeps the last record of each key (cleanup.policy=compact); with a Retention or RetentionBytes beside it old
 	// segments are deleted as well.
@@ -24,22 +24,22 @@ type TopicConfig struct {
 	Retention time.Duration
 	// RetentionBytes is how much is kept; below 0 without limit (retention.bytes).
 	RetentionBytes int64
-	// SegmentBytes and SegmentAge are when a new segment begins (segment.bytes, segment.ms).
+	// SegmentBytes and SegmentAge determine when the log rolls (segment.bytes, segment.ms).
 	SegmentBytes int64
 	SegmentAge   time.Duration
-	// MaxMessageBytes is how large a batch may be (max.message.bytes).
+	// MaxMessageBytes is the maximum batch size (max.message.bytes).
 	MaxMessageBytes int64
 	// DeleteRetention is how long compaction keeps tombstones (delete.retention.ms).
 	DeleteRetention time.Duration
-	// Compression is what batches are stored with (compression.type).
+	// Compression is the codec of stored batches (compression.type).
 	Compression Compression
-	// LogAppendTime makes the time of the append that of the records (message.timestamp.type).
+	// LogAppendTime stamps records with the time of the append (message.timestamp.type).
 	LogAppendTime bool
-	// Other keys, which win over the fields above.
+	// Other holds further keys, which override the fields above.
 	Other Config
 }
 
-// Config gives the same under Kafka's names.
+// Config converts the fields to Kafka's keys.
 func (t TopicConfig) Config() Config {
 	config := Config{}
 	number := func(key string, value int64) {
@@ -75,10 +75,10 @@ func (t TopicConfig) Config() Config {
 	return config
 }
 
-// BrokerValue is the value that a broker's key has with this configuration: what it says, or the default.
+// BrokerValue returns the value of a broker key in this configuration, or its default.
 func (c Config) BrokerValue(key string) (string, error) { return c.value(C.KLOG_CONFIG_BROKER, key) }
 
-// TopicValue is the value that a topic's key has with these overrides: what they say, or the default.
+// TopicValue returns the value of a topic key in these overrides, or its default.
 func (c Config) TopicValue(key string) (string, error) { return c.value(C.KLOG_CONFIG_TOPIC, key) }
 
 func (c Config) value(kind C.uint32_t, key string) (string, error) {
@@ -96,12 +96,12 @@ func (c Config) value(kind C.uint32_t, key string) (string, error) {
 	})
 }
 
-// ConfigKey is what is known of a key.
+// ConfigKey describes a configuration key.
 type ConfigKey struct {
 	Name, Type, Default, Range, Text string
 }
 
-// ConfigKeys are all keys that the library knows.
+// ConfigKeys returns all keys that the library knows.
 func ConfigKeys() ([]ConfigKey, error) {
 	var keys []ConfigKey
 	for {

@@ -16,8 +16,8 @@ import (
 // How large a cursor's buffer is at first. It grows to what the largest record needs.
 const bufferAtFirst = 256 << 10
 
-// Cursor reads the records of a log in order. It crosses to the library once for a buffer full of records, and takes no
-// memory for a record. It is for one goroutine at a time, but for Close, which may come from any at any time.
+// Cursor reads the records of a log in order, with one cgo call per buffer and no allocation per record. It is not
+// safe for concurrent use, except that any goroutine may call Close.
 type Cursor struct {
 	log     *Log
 	c       C.klog_cursor
@@ -36,7 +36,7 @@ type Cursor struct {
 	record Record
 }
 
-// Cursor opens a cursor at an offset, which may lie inside a batch. Whether it can be read shows at the first Next.
+// Cursor opens a cursor at an offset, which may be inside a batch. The first Next checks the offset.
 func (l *Log) Cursor(from int64, opts *ReadOptions) (*Cursor, error) {
 	return l.cursor(from, opts, nil)
 }
@@ -63,12 +63,12 @@ func (l *Log) cursor(from int64, opts *ReadOptions, buf []byte) (*Cursor, error)
 	return cursor, nil
 }
 
-// Next gives the next record. It belongs to the cursor: its key, value and headers are valid until the next call of Next,
-// SeekTo or Close; Record.Clone keeps one.
+// Next returns the next record. Its key, value and headers are valid until the next call of Next, SeekTo or Close; use
+// Record.Clone to keep it.
 //
-// At the log end it is io.EOF, and a later call goes on when there is more; with ReadOptions.Follow the call waits there,
-// holding no thread, until there is more, ctx is done, or the cursor or its log is closed. Whatever ended it, the cursor
-// keeps its place. A batch that is damaged is an error once, and the next call goes on behind it.
+// At the log end it returns io.EOF, and a later call returns newer records. With ReadOptions.Follow it waits instead,
+// without holding a thread, until a record arrives, ctx is done, or the cursor or log is closed. The cursor keeps its
+// position. Corruption is reported once, and the next call resumes after it.
 func (c *Cursor) Next(ctx context.Context) (*Record, error) {
 	if c.packed.left == 0 {
 		if err := c.fill(ctx); err != nil {
@@ -119,13 +119,13 @@ func (c *Cursor) fill(ctx context.Context) error {
 	}
 }
 
-// Batch is the batch that the last record is in, with ReadOptions.BatchInfo.
+// Batch describes the batch of the last record. It requires ReadOptions.BatchInfo.
 func (c *Cursor) Batch() BatchInfo { return c.packed.batch }
 
-// Offset is where the next call of Next goes on.
+// Offset returns the cursor's position.
 func (c *Cursor) Offset() int64 { return c.next }
 
-// SeekTo goes on from another offset.
+// SeekTo moves the cursor to an offset.
 func (c *Cursor) SeekTo(offset int64) error {
 	defer runtime.KeepAlive(c)
 	err := cError()
@@ -137,9 +137,9 @@ func (c *Cursor) SeekTo(offset int64) error {
 	return nil
 }
 
-// All gives the records up to the log end, or with ReadOptions.Follow until ctx is done. A record is valid until the next one is asked for; Record.Clone keeps one. An
-// error that is yielded does not end it: the loop goes on behind a damaged batch unless it is left, but when the context
-// is done or the cursor can read no more it ends.
+// All yields the records up to the log end or, with ReadOptions.Follow, until ctx is done. A record is valid until the
+// next iteration; use Record.Clone to keep it. Iteration continues after the error of a corrupt batch, and stops when
+// ctx is done or the cursor cannot read any further.
 func (c *Cursor) All(ctx context.Context) iter.Seq2[Record, error] {
 	return func(yield func(Record, error) bool) {
 		for {
@@ -166,7 +166,7 @@ func goesOn(err error) bool {
 	return is && (e.Status == ErrCorruptMessage || e.Status == ErrInvalidRecord || e.Status == ErrUnsupportedCompressionType)
 }
 
-// Close ends the cursor. Records that it gave are no longer valid. Closing twice does nothing.
+// Close closes the cursor and invalidates its records. Closing twice does nothing.
 func (c *Cursor) Close() error {
 	if c.closed.CompareAndSwap(false, true) {
 		c.cleanup.Stop()
@@ -184,8 +184,8 @@ var buffers = sync.Pool{New: func() any {
 	return &buf
 }}
 
-// Records gives the records of the log from an offset up to the log end. A record is valid until the next one is asked
-// for; Record.Clone keeps one. What goes wrong is yielded in place of a record.
+// Records yields the records, or errors, from an offset to the log end. A record is valid until the next iteration;
+// use Record.Clone to keep it.
 //
 //	for record, err := range log.Records(ctx, 0) {
 //		if err != nil {
@@ -197,8 +197,8 @@ func (l *Log) Records(ctx context.Context, from int64) iter.Seq2[Record, error] 
 	return l.records(ctx, from, nil)
 }
 
-// Follow gives the records of the log from an offset on, and waits for more at the log end, until ctx is done or the log is
-// closed, which is yielded as the last error. A record is valid until the next one is asked for; Record.Clone keeps one.
+// Follow is like Records, but waits for new records at the log end. It ends with an error when ctx is done or the log
+// is closed.
 //
 //	for record, err := range log.Follow(ctx, 0) {
 //		if errors.Is(err, context.Canceled) {

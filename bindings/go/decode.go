@@ -99,7 +99,7 @@ func (d *decoder) next(r *Record) error {
 	}
 }
 
-// BatchInfo is the head of a batch as it is stored, of which a Cursor tells with ReadOptions.BatchInfo.
+// BatchInfo is the header of a stored batch. See ReadOptions.BatchInfo.
 type BatchInfo struct {
 	BaseOffset, LastOffset int64
 	MaxTimestamp           time.Time

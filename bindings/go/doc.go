@@ -1,6 +1,5 @@
-// Package klog is Apache Kafka's log as a library, called through cgo. It opens Kafka data directories inside the process,
-// without a JVM and without a broker: it reads, repairs, appends, retains and compacts. What it leaves behind a stock Kafka
-// broker loads as its own.
+// Package klog is Apache Kafka's log as a library, called through cgo. It opens Kafka log directories in process,
+// without a JVM or a broker, to append, read, compact and recover. A stock Kafka broker can load what it writes.
 //
 //	manager, err := klog.Open(ctx, []string{"data"}, &klog.Options{CreateDirs: true})
 //	log, err := manager.Log("orders", 0, &klog.LogOptions{Create: true})
@@ -12,33 +11,32 @@
 //
 // # Memory
 //
-// Records that are read point into the buffer of their cursor, and are valid until the next record is asked for;
-// Record.Clone keeps one. Records that are appended are copied. A Cursor and a Batch that are used again take no memory for
-// a record. With -tags klog_debug memory that records lose is overwritten, so that who kept one sees it.
+// A record that was read points into its cursor's buffer and is valid until the next read; use Record.Clone to keep
+// it. Appended records are copied. A reused Cursor or Batch does not allocate per record. With -tags klog_debug,
+// invalidated records are overwritten, so that tests notice a late use.
 //
-// A Fetch is the exception: its bytes are the file's memory, and gone with its Close.
+// A Fetch is zero-copy: its bytes are a file mapping that Close unmaps.
 //
 // # Waiting
 //
-// Log.Follow, and all that takes ReadOptions.Follow, waits at the log end until there is more or its context is done; Log.Wait
-// waits for an end of the log. The goroutines that wait hold no threads, and one more goroutine for each manager serves them,
-// from the first wait to the close. Ticket.Wait appends for all who wait, unless another one does.
+// Log.Follow and reads with ReadOptions.Follow wait at the log end until records arrive or the context is done.
+// Log.Wait waits for an offset. Waiting goroutines hold no threads: one goroutine per manager, started by the first
+// wait, serves them all. Ticket.Wait appends the pending records itself, unless another caller is doing so.
 //
 // # Closing
 //
-// Manager, Log, Cursor, Fetch, Appender and Events have a Close, which may be called twice, and at once with anything else;
-// calls afterwards are ErrClosed, which is os.ErrClosed to errors.Is, and so are those that wait. Closing a manager closes all
-// that it gave out but for each Fetch, which stays. What was forgotten is closed when it is collected, and counted by Leaked;
-// but never a Manager or an Appender, whose close flushes and must be asked for, nor a Fetch whose bytes were given out.
+// Close on a Manager, Log, Cursor, Fetch, Appender or Events is idempotent and safe to call concurrently with other
+// methods. Waiting and later calls return ErrClosed, which matches os.ErrClosed. Closing a manager closes everything
+// opened from it except a Fetch. The garbage collector closes forgotten objects and Leaked counts them. It never
+// closes a Manager or an Appender, because that would flush, or a Fetch whose bytes were handed out.
 //
 // # Errors
 //
-// Errors are *Error, with the status, Kafka's code, the path, the offset and more as fields. errors.Is takes the statuses
-// (ErrOffsetOutOfRange), the operating system's errors and the standard library's (os.ErrClosed, context.Canceled).
+// Errors have the type *Error, with fields for the status, Kafka's code, the path and the offset. errors.Is matches
+// statuses (ErrOffsetOutOfRange), system errors and standard errors (os.ErrClosed, context.Canceled).
 //
 // # Linking
 //
-// `make go-lib`, at the root of klog's repository, builds the library and puts it where this package looks for it; then
-// the go command needs no flags. With -tags klog_dynamic the library is the installed one that pkg-config knows as klog; with
-// -tags musl the one in lib/GOOS_GOARCH_musl, for systems with musl.
+// Run `make go-lib` in the root of the repository to build the static library; the go command then needs no flags.
+// -tags klog_dynamic links the installed library through pkg-config. -tags musl links the one in lib/GOOS_GOARCH_musl.
 package klog

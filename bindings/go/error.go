@@ -12,52 +12,52 @@ import (
 	"unsafe"
 )
 
-// Error is what failed calls return: as fields, so that nobody has to take a text apart. Get at it with errors.As.
+// Error holds the details of a failed call. Extract it with errors.As.
 //
 // errors.Is finds the status (klog.ErrOffsetOutOfRange), the operating system's error (syscall.ENOSPC), the cause of a
 // cancellation (context.Canceled), and os.ErrClosed, os.ErrDeadlineExceeded and fs.ErrNotExist where they apply.
 type Error struct {
-	// Status says why.
+	// Status is the kind of error.
 	Status Status
-	// Kafka is what a broker would answer; 0 where Kafka has no counterpart.
+	// Kafka is Kafka's error code for the same failure, or 0.
 	Kafka KafkaCode
 	// Errno is the operating system's error number, 0 without one.
 	Errno syscall.Errno
-	// Topic is the topic of the log that the call was made on; empty if it was made on none.
+	// Topic is the topic of the log concerned, or empty.
 	Topic string
 	// Partition is the one concerned, -1 if none.
 	Partition int32
 	// Offset is that of the record concerned, -1 if none.
 	Offset int64
-	// Position is where in a file or buffer, -1 if nowhere. With ErrBufferTooSmall it may say how much is needed.
+	// Position is a byte position in a file or buffer, or -1. With ErrBufferTooSmall it may be the required size.
 	Position int64
 	// RecordIndex is the index in the input, or the line of a text; -1 if none.
 	RecordIndex int32
-	// Refused says which records of an append were refused, and why.
+	// Refused lists the rejected records of an append.
 	Refused []RefusedRecord
 	// Path is the file or directory concerned, empty if none.
 	Path string
-	// Msg is one sentence: what was expected, what was found, what to do.
+	// Msg is the error message.
 	Msg string
 	// Retriable: the same call may succeed later.
 	Retriable bool
 	// Fatal: close the manager.
 	Fatal bool
-	// DirOffline: the log's directory went out of use.
+	// DirOffline: the log's directory went offline.
 	DirOffline bool
-	// Misuse: the call was wrong whatever the log holds, an option that does not exist or an offset below 0.
+	// Misuse: the caller misused the API, for example with an invalid option or a negative offset.
 	Misuse bool
 
 	cause error
 }
 
-// RefusedRecord is why one record of an append was refused.
+// RefusedRecord is the error for one rejected record.
 type RefusedRecord struct {
 	Index int32
 	Kafka KafkaCode
 }
 
-// Error is the status and the sentence.
+// Error returns the status and the message.
 func (e *Error) Error() string {
 	var text strings.Builder
 	text.WriteString("klog: ")
@@ -74,7 +74,7 @@ func (e *Error) Error() string {
 	return text.String()
 }
 
-// Is says whether target is the error's status, or the standard library's error for the same.
+// Is reports whether target is the error's status or the equivalent standard error.
 func (e *Error) Is(target error) bool {
 	switch target {
 	case e.Status:
@@ -89,7 +89,7 @@ func (e *Error) Is(target error) bool {
 	return false
 }
 
-// Unwrap gives the operating system's error and the cause of a cancellation, as far as there are any.
+// Unwrap returns the system error and the cause of a cancellation, if any.
 func (e *Error) Unwrap() []error {
 	var all []error
 	if e.Errno != 0 {

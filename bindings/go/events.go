@@ -43,16 +43,16 @@ type Event struct {
 	// Kind is its name: recovered, rolled, cleaned and so on.
 	Kind string
 	Time time.Time
-	// Dir and Log (topic-partition) are concerned; empty if none is.
+	// Dir and Log (topic-partition) identify the subject, and may be empty.
 	Dir, Log string
-	// Status is the name of one, empty without.
+	// Status is the name of a status, or empty.
 	Status string
 	// Offset, Count and Bytes are -1 where they have no meaning.
 	Offset, Count, Bytes int64
 	Text                 string
 }
 
-// LogValue gives the event's fields to log/slog, but for its kind and time.
+// LogValue returns the event's fields, except kind and time, for log/slog.
 func (e Event) LogValue() slog.Value {
 	var attrs []slog.Attr
 	for _, text := range [...]struct{ key, value string }{{"dir", e.Dir}, {"log", e.Log}, {"status", e.Status}, {"text", e.Text}} {
@@ -71,7 +71,7 @@ func (e Event) LogValue() slog.Value {
 	return slog.GroupValue(attrs...)
 }
 
-// Level is how grave the event is.
+// Level returns the event's severity.
 func (e Event) Level() slog.Level {
 	switch e.Kind {
 	case "load-failed", "dir-offline", "task-failed":
@@ -84,7 +84,7 @@ func (e Event) Level() slog.Level {
 	return slog.LevelInfo
 }
 
-// Events is a stream of what happens in a manager. It is for one goroutine at a time, but for Close.
+// Events is a manager's event stream. It is not safe for concurrent use, except for Close.
 type Events struct {
 	manager *Manager
 	c       C.klog_events
@@ -95,8 +95,8 @@ type Events struct {
 	buf     []byte
 }
 
-// Events opens a stream of events of these kinds, 0 for all. It begins with what the open found. It holds up to capacity
-// of them, 0 for 1024; when it is full the newest are lost, and counted.
+// Events opens a stream of the given kinds (0: all), starting with the load report. It holds capacity events (0:
+// 1024); when full, it drops and counts new ones.
 func (m *Manager) Events(kinds EventKind, capacity int) (*Events, error) {
 	var c C.klog_events
 	var fd C.int
@@ -115,8 +115,8 @@ func (m *Manager) Events(kinds EventKind, capacity int) (*Events, error) {
 	return e, nil
 }
 
-// Poll takes what there is, and waits for the first event until ctx is done. The goroutine that waits holds no thread.
-// It is ErrClosed once the manager or the stream is closed.
+// Poll returns the queued events, waiting for the first until ctx is done. It holds no thread while waiting. It
+// returns ErrClosed once the manager or stream is closed.
 func (e *Events) Poll(ctx context.Context) ([]Event, error) {
 	defer runtime.KeepAlive(e)
 	if ctx.Err() != nil {
@@ -182,7 +182,7 @@ func event(line string) Event {
 	}
 }
 
-// All gives events until ctx is done or the manager is closed, which end it; anything else is yielded as an error.
+// All yields events, or errors, until ctx is done or the manager is closed.
 func (e *Events) All(ctx context.Context) iter.Seq2[Event, error] {
 	return func(yield func(Event, error) bool) {
 		for {
@@ -214,7 +214,7 @@ func (e *Events) LogTo(ctx context.Context, logger *slog.Logger) error {
 	return nil
 }
 
-// Close ends the stream, and a Poll that waits. Closing twice does nothing.
+// Close closes the stream and wakes a waiting Poll. Closing twice does nothing.
 func (e *Events) Close() error {
 	if e.closed.CompareAndSwap(false, true) {
 		e.cleanup.Stop()

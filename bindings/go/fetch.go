@@ -15,12 +15,11 @@ import (
 	"unsafe"
 )
 
-// Fetch holds stored batches of one segment where they lie, without a copy: as memory, and as a region of a file that
-// WriteTo sends without a copy either. It stays as it is until Close, also if the log is cut, compacted or deleted meanwhile,
-// or its manager closed. It keeps a descriptor open.
+// Fetch is a zero-copy view of stored batches in one segment. It stays valid until Close, even if the log is
+// truncated, compacted or deleted, or its manager is closed. It holds a file descriptor.
 //
-// Its methods may be called from any goroutine at any time, also at once with Close, but what Bytes and Batches gave is gone
-// with Close: touching it afterwards ends the program.
+// It is safe for concurrent use, including Close. Using the result of Bytes or Batches after Close crashes the
+// program.
 type Fetch struct {
 	log  *Log
 	c    C.klog_view
@@ -39,8 +38,8 @@ type Fetch struct {
 	lent *atomic.Bool
 }
 
-// Fetch takes stored batches from the one that holds the offset on, to the end of its segment or opts.MaxBytes. Nothing to
-// read is no error, and gives a Fetch without bytes; with ReadOptions.Follow it waits until there is something.
+// Fetch returns stored batches, from the one that contains the offset to opts.MaxBytes or the end of the segment. At
+// the log end it returns an empty Fetch, or waits if ReadOptions.Follow is set.
 func (l *Log) Fetch(ctx context.Context, from int64, opts *ReadOptions) (*Fetch, error) {
 	if ctx.Err() != nil {
 		return nil, l.named(cancelled(ctx))
@@ -112,7 +111,7 @@ func (f *Fetch) unuse() {
 	runtime.KeepAlive(f)
 }
 
-// Close ends it, once calls that use it have returned. Closing twice does nothing.
+// Close releases the Fetch after running calls have returned. Closing twice does nothing.
 func (f *Fetch) Close() error {
 	if f.closed.CompareAndSwap(false, true) {
 		f.cleanup.Stop()
@@ -121,17 +120,17 @@ func (f *Fetch) Close() error {
 	return nil
 }
 
-// Len is how many bytes there are.
+// Len returns the size in bytes.
 func (f *Fetch) Len() int { return len(f.data) }
 
-// FirstOffset is that of the first batch; it may be below the one asked for.
+// FirstOffset returns the base offset of the first batch, which may be below the requested offset.
 func (f *Fetch) FirstOffset() int64 { return f.firstOffset }
 
-// NextOffset is where the next Fetch goes on.
+// NextOffset returns the offset for the next Fetch.
 func (f *Fetch) NextOffset() int64 { return f.nextOffset }
 
-// Bytes are the batches, for reading only, until Close; nil once it is closed. They are the file's memory, not Go's. Keep the
-// Fetch as long as they are used: they do not keep it.
+// Bytes returns the batches, or nil after Close. The slice is a read-only file mapping that does not keep the Fetch
+// alive: keep a reference to the Fetch while using it.
 func (f *Fetch) Bytes() []byte {
 	if f.closed.Load() {
 		return nil
@@ -140,12 +139,12 @@ func (f *Fetch) Bytes() []byte {
 	return f.data
 }
 
-// Region is where the batches lie: so many bytes from position on, in the segment file that begins with segmentBaseOffset.
+// Region returns the segment, byte position and length of the batches.
 func (f *Fetch) Region() (segmentBaseOffset, position, length int64) {
 	return f.segmentBaseOffset, f.position, int64(len(f.data))
 }
 
-// Batches are the batches, one by one. Each is valid until Close.
+// Batches yields the batches. Each is valid until Close.
 func (f *Fetch) Batches() iter.Seq[RawBatch] {
 	return func(yield func(RawBatch) bool) {
 		for rest := f.Bytes(); len(rest) > 0; {
@@ -158,8 +157,8 @@ func (f *Fetch) Batches() iter.Seq[RawBatch] {
 	}
 }
 
-// Records are the records of the batches, checked and decompressed, those below the offset that was asked for among them. A
-// record is valid until the next one is asked for; Record.Clone keeps one.
+// Records yields the verified, decompressed records, including any below the requested offset. A record is valid until
+// the next iteration; use Record.Clone to keep it.
 func (f *Fetch) Records() iter.Seq2[Record, error] {
 	return func(yield func(Record, error) bool) {
 		if !f.use() {
@@ -171,8 +170,7 @@ func (f *Fetch) Records() iter.Seq2[Record, error] {
 	}
 }
 
-// WriteTo writes the batches. To a *net.TCPConn, *net.UnixConn or *os.File the system copies them out of the file, and they
-// do not come through this program.
+// WriteTo writes the batches. For a *net.TCPConn, *net.UnixConn or *os.File it uses sendfile.
 func (f *Fetch) WriteTo(w io.Writer) (int64, error) {
 	if !f.use() {
 		return 0, f.log.named(statusError(C.KLOG_ERR_CLOSED))

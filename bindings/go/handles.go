@@ -73,8 +73,8 @@ func (h *handles) removeAll() {
 
 var leaked atomic.Uint64
 
-// Leaked is how many logs, cursors, appenders, fetches and streams of events this process forgot to close before they were
-// collected. What could be was closed then; but the garbage collector comes late, and knows nothing of what they hold.
+// Leaked returns the number of logs, cursors, appenders, fetches and event streams that were garbage collected without
+// Close. Do not rely on the collector to release their resources in time.
 func Leaked() uint64 { return leaked.Load() }
 
 // guard sees to a handle whose object is forgotten. The object must not be reachable from what is given here.

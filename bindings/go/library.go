@@ -3,7 +3,7 @@ package klog
 // #include "shim.h"
 import "C"
 
-// Feature is a set of what is built into the library.
+// Feature is a set of library features.
 type Feature uint64
 
 // The features.
@@ -16,7 +16,7 @@ const (
 	FeatureMmap Feature = C.KLOG_FEATURE_MMAP
 )
 
-// Features are what is built into the library that is linked in or loaded.
+// Features returns the features of the linked library.
 func Features() Feature { return Feature(C.klog_features()) }
 
 // LibraryVersion is the version of the library that is linked in or loaded.

@@ -9,8 +9,7 @@ import (
 	"sync/atomic"
 )
 
-// Log is a log of a manager: one partition of a topic. All its methods may be called from any goroutine at any time, also
-// at once with Close.
+// Log is one partition of a topic. It is safe for concurrent use, including Close.
 type Log struct {
 	id      LogID
 	manager *Manager
@@ -19,22 +18,23 @@ type Log struct {
 	closed  atomic.Bool
 }
 
-// LogOptions say how to open a log.
+// LogOptions configure Manager.Log.
 type LogOptions struct {
-	// Create makes the log if there is none.
+	// Create creates the log if it does not exist.
 	Create bool
-	// Config are the topic's overrides, instead of those that it has; nil leaves them. TopicConfig has the usual ones.
+	// Config, if not nil, replaces the topic's overrides. See TopicConfig.
 	Config Config
-	// TopicID is the topic's id; a log with another one is ErrInconsistentTopicID.
+	// TopicID is the topic's id. A log with a different id returns ErrInconsistentTopicID.
 	TopicID *[16]byte
-	// ManualHighWatermark leaves it to SetHighWatermark to move the high watermark. Without it it follows the log end.
+	// ManualHighWatermark lets the caller move the high watermark with SetHighWatermark. By default it follows the log
+	// end.
 	ManualHighWatermark bool
-	// Dir is the log directory to make the log in; empty is the one with the fewest logs.
+	// Dir is the directory in which to create the log. The default is the one with the fewest logs.
 	Dir string
 }
 
-// Log opens a log. If there is none, and opts does not say Create, the error is ErrUnknownTopicOrPartition. Two opens of
-// one partition lead to one log.
+// Log opens a log. It returns ErrUnknownTopicOrPartition if the log does not exist and Create is not set. All handles
+// of a partition share one log.
 func (m *Manager) Log(topic string, partition int32, opts *LogOptions) (*Log, error) {
 	if opts == nil {
 		opts = &LogOptions{}
@@ -86,7 +86,7 @@ func (m *Manager) Log(topic string, partition int32, opts *LogOptions) (*Log, er
 // ID is the log's name.
 func (l *Log) ID() LogID { return l.id }
 
-// Close ends the use of the log by this object; the log stays open in its manager. It may be left to Manager.Close.
+// Close closes this handle; the log stays open in its manager. Manager.Close also closes it.
 func (l *Log) Close() error {
 	if l.closed.CompareAndSwap(false, true) {
 		l.cleanup.Stop()
@@ -112,7 +112,7 @@ func (l *Log) named(failed error) error {
 	return failed
 }
 
-// EndOffset is the next offset to be assigned: the cheapest call.
+// EndOffset returns the log end offset: the next offset to be assigned.
 func (l *Log) EndOffset() (int64, error) {
 	defer runtime.KeepAlive(l)
 	var end C.int64_t
@@ -122,7 +122,7 @@ func (l *Log) EndOffset() (int64, error) {
 	return int64(end), nil
 }
 
-// LogInfo is a log at one moment.
+// LogInfo is a snapshot of a log's offsets and sizes.
 type LogInfo struct {
 	LogStartOffset   int64
 	HighWatermark    int64
@@ -137,7 +137,7 @@ type LogInfo struct {
 	TopicID          *[16]byte // nil without one
 }
 
-// Info gives offsets, epochs and sizes: one consistent snapshot.
+// Info returns a consistent snapshot of the log's offsets, epoch and sizes.
 func (l *Log) Info() (LogInfo, error) {
 	defer runtime.KeepAlive(l)
 	c := C.klog_log_info{struct_size: C.sizeof_klog_log_info}
@@ -161,7 +161,7 @@ func (l *Log) Info() (LogInfo, error) {
 	return info, nil
 }
 
-// SetConfig gives the log's topic these overrides, instead of those that it had. All logs of the topic go by them.
+// SetConfig replaces all overrides of the log's topic, for every partition.
 func (l *Log) SetConfig(overrides Config) error {
 	defer runtime.KeepAlive(l)
 	config, failed := cConfig(C.KLOG_CONFIG_TOPIC, overrides)
@@ -173,14 +173,14 @@ func (l *Log) SetConfig(overrides Config) error {
 	return l.failed(C.klog_log_set_config(l.c, config, &err), &err)
 }
 
-// Flush makes everything below upto durable, -1 for all of the log.
+// Flush syncs the records below upto to disk; -1 syncs the whole log.
 func (l *Log) Flush(upto int64) error {
 	defer runtime.KeepAlive(l)
 	err := cError()
 	return l.failed(C.klog_flush(l.c, C.int64_t(upto), 0, &err), &err)
 }
 
-// Roll begins a new segment at the log end, and answers its base offset.
+// Roll starts a new segment and returns its base offset.
 func (l *Log) Roll() (int64, error) {
 	defer runtime.KeepAlive(l)
 	var base C.int64_t
@@ -189,15 +189,15 @@ func (l *Log) Roll() (int64, error) {
 	return int64(base), l.failed(status, &err)
 }
 
-// Delete deletes the log: it is gone for every call when this returns. Its files follow after file.delete.delay.ms.
+// Delete deletes the log immediately. Its files are removed after file.delete.delay.ms.
 func (l *Log) Delete() error {
 	defer runtime.KeepAlive(l)
 	err := cError()
 	return l.failed(C.klog_log_delete(l.c, 0, &err), &err)
 }
 
-// Move moves the log to another of its manager's directories, by its number in Manager.Dirs. Appends and reads go on
-// meanwhile. If ctx is done what was copied stays, and the next Move goes on from there.
+// Move moves the log to another directory, given by its index in Manager.Dirs. Appends and reads continue. If ctx is
+// done first, the next Move resumes the partial copy.
 func (l *Log) Move(ctx context.Context, toDir int) error {
 	defer runtime.KeepAlive(l)
 	return l.named(cancellable(ctx, func(token C.klog_cancel, err *C.klog_error) C.klog_status {
@@ -205,7 +205,7 @@ func (l *Log) Move(ctx context.Context, toDir int) error {
 	}))
 }
 
-// Refresh takes in what the owner of the directory did to this log, with Options.ReadOnly.
+// Refresh updates a read-only log with the changes made by the directory's owner.
 func (l *Log) Refresh() error {
 	defer runtime.KeepAlive(l)
 	err := cError()

@@ -5,8 +5,8 @@ import "C"
 
 import "runtime"
 
-// TruncateTo cuts the log at an offset, durably: it is the next one to be assigned then. The whole batch that holds it
-// goes. It answers whether anything was cut.
+// TruncateTo durably truncates the log, so that the offset is the next one assigned. It removes the whole batch that
+// contains the offset, and reports whether anything was removed.
 func (l *Log) TruncateTo(offset int64) (bool, error) {
 	defer runtime.KeepAlive(l)
 	var cut C.uint32_t
@@ -15,15 +15,16 @@ func (l *Log) TruncateTo(offset int64) (bool, error) {
 	return cut != 0, l.failed(status, &err)
 }
 
-// TruncateFully drops all records, durably. The log goes on at next, and starts at start, or at next if that is -1.
+// TruncateFully durably deletes all records and restarts the log at next. The log start offset becomes start, or next
+// if start is -1.
 func (l *Log) TruncateFully(next, start int64) error {
 	defer runtime.KeepAlive(l)
 	err := cError()
 	return l.failed(C.klog_truncate_fully(l.c, C.int64_t(next), C.int64_t(start), &err), &err)
 }
 
-// DeleteRecords deletes the records below an offset for readers, durably; -1 is the high watermark. Their bytes go when
-// retention takes their segments. It answers where the log starts now.
+// DeleteRecords durably advances the log start offset (-1: to the high watermark) and returns it. Retention frees the
+// space later.
 func (l *Log) DeleteRecords(before int64) (logStart int64, failed error) {
 	defer runtime.KeepAlive(l)
 	var start C.int64_t
@@ -32,27 +33,27 @@ func (l *Log) DeleteRecords(before int64) (logStart int64, failed error) {
 	return int64(start), l.failed(status, &err)
 }
 
-// RetainOptions say how retention is done.
+// RetainOptions configure a retention pass.
 type RetainOptions struct {
-	// DryRun counts what would go; nothing goes.
+	// DryRun reports what would be deleted and changes nothing.
 	DryRun bool
 }
 
-// RetainResult is what retention took.
+// RetainResult is the result of a retention pass.
 type RetainResult struct {
 	Segments       uint64
 	Bytes          uint64
 	LogStartOffset int64 // -1 over all logs
 }
 
-// Retain does one pass of retention now, over all logs that are managed and not compacted: segments go that lie below the
-// log start, are too much for retention.bytes, or too old for retention.ms.
+// Retain applies retention to all managed logs that are not compacted. It deletes segments that are below the log
+// start offset or exceed retention.bytes or retention.ms.
 func (m *Manager) Retain(opts *RetainOptions) (RetainResult, error) {
 	result, status, err := retain(m, C.klog_log{}, opts)
 	return result, newError(status, &err)
 }
 
-// Retain does one pass of retention over this log, whether its topic is managed or not.
+// Retain applies retention to this log, even if its topic is unmanaged.
 func (l *Log) Retain(opts *RetainOptions) (RetainResult, error) {
 	defer runtime.KeepAlive(l)
 	result, status, err := retain(l.manager, l.c, opts)

@@ -14,39 +14,39 @@ import (
 	"unsafe"
 )
 
-// Options say how to open log directories. The zero value is good for a program that owns them.
+// Options configure Open. The zero value opens existing directories for writing.
 type Options struct {
-	// CreateDirs makes directories that do not exist; without it they are ErrLogDirNotFound.
+	// CreateDirs creates missing directories instead of returning ErrLogDirNotFound.
 	CreateDirs bool
-	// ReadOnly looks at directories that another process may own, such as a live broker's: nothing in them is changed or
-	// locked, and Refresh takes in what the owner did since.
+	// ReadOnly takes no lock and writes nothing, so a running broker may own the directories. Call Refresh to see its
+	// changes.
 	ReadOnly bool
-	// NoBackground leaves retention, compaction, flushes by time and checkpoints to calls of Tick. Without it a thread of
-	// the library does them until Close. It follows from ReadOnly and Clock.
+	// NoBackground disables the library threads that run retention, compaction, flushes and checkpoints; call Tick
+	// instead. ReadOnly and Clock imply it.
 	NoBackground bool
-	// Clock, if not zero, is the time that it is for the manager; it stands still, and Tick moves it. For tests.
+	// Clock, if not zero, starts a manual clock that only Tick advances. It is meant for tests.
 	Clock time.Time
-	// RecoveryThreads load and close logs, for each directory; 0 is num.recovery.threads.per.data.dir.
+	// RecoveryThreads is the number of threads per directory that load and close logs. The default is
+	// num.recovery.threads.per.data.dir.
 	RecoveryThreads int
-	// HighWatermarkFromCheckpoint takes high watermarks from replication-offset-checkpoint, and leaves it to
-	// Log.SetHighWatermark to move them. Without it they follow the log ends.
+	// HighWatermarkFromCheckpoint loads high watermarks from replication-offset-checkpoint; the caller moves them with
+	// Log.SetHighWatermark. By default they follow the log end.
 	HighWatermarkFromCheckpoint bool
-	// NoMmap reads files instead of mapping them: for network file systems, and for data that another process may cut.
-	// Touching a mapping behind the end of its file would end this process. A Fetch holds copies then.
+	// NoMmap disables memory mapping, so a Fetch holds a copy. Use it on network file systems, or if another process
+	// may truncate the files, which would raise SIGBUS.
 	NoMmap bool
-	// BrokerEpoch, if not nil, goes into the clean-shutdown files.
+	// BrokerEpoch, if not nil, is written to the clean-shutdown files.
 	BrokerEpoch *int64
 	// Config is the configuration of the broker.
 	Config Config
-	// Topics are the overrides of single topics, by their names. A topic that is named here is managed: retention and
-	// compaction take its logs.
+	// Topics holds overrides by topic name. A topic listed here is managed: retention and compaction apply to it.
 	Topics map[string]Config
-	// Properties is a text in the syntax of server.properties, also with topic.NAME.KEY lines. It is read behind Config.
+	// Properties is text in the server.properties format, which may have topic.NAME.KEY lines. It is applied after
+	// Config.
 	Properties string
 }
 
-// Manager is one or more log directories that are open. All its methods may be called from any goroutine at any time,
-// also at once with Close.
+// Manager is a set of open log directories. It is safe for concurrent use, including Close.
 type Manager struct {
 	c       C.klog_manager
 	handles handles
@@ -62,10 +62,10 @@ var checkABI = sync.OnceValue(func() error {
 	return newError(C.klog_abi_check(C.KLOG_ABI, C.KLOG_LAYOUT_HASH, &err), &err)
 })
 
-// Open opens log directories: it locks them, and loads and recovers every log in them. A log that cannot be loaded is told
-// of in Report, and the others are served. Without dirs they are those of log.dirs in the configuration.
+// Open locks the directories (default: log.dirs), then loads and recovers their logs. A log that fails to load is
+// listed by Report; the others are served.
 //
-// Recovery may take long, and is not interrupted: ctx is looked at before it begins.
+// Recovery can take long and cannot be interrupted: ctx is checked only before it starts.
 func Open(ctx context.Context, dirs []string, opts *Options) (*Manager, error) {
 	if opts == nil {
 		opts = &Options{}
@@ -124,9 +124,9 @@ func Open(ctx context.Context, dirs []string, opts *Options) (*Manager, error) {
 	return m, nil
 }
 
-// Close appends what appenders hold, closes every log in order, writes checkpoints and clean-shutdown files, and gives the directories back. Calls that
-// run finish first, those that wait end with ErrClosed; logs, cursors and events of this manager answer it from now on. An error says what could not be
-// stored; the next open recovers that. A second Close waits for the first, and answers the same.
+// Close shuts down cleanly: it drains appenders, flushes logs, writes checkpoints and unlocks the directories. Running
+// calls finish first; waiting and later calls return ErrClosed. After an error the next Open runs recovery. A second
+// Close waits for the first and returns the same result.
 func (m *Manager) Close() error {
 	return m.close(0)
 }
@@ -183,13 +183,13 @@ type LogEntry struct {
 	Dir string
 	// TopicID as Kafka writes it, empty without one.
 	TopicID string
-	// Unmanaged: the topic was given no configuration, so that retention and compaction leave its logs alone.
+	// Unmanaged: the topic has no configuration, so retention and compaction skip it.
 	Unmanaged bool
 	// Failed: it could not be loaded. Report says why.
 	Failed bool
 }
 
-// Logs are all logs, sorted.
+// Logs returns all logs, sorted.
 func (m *Manager) Logs() ([]LogEntry, error) {
 	told, err := text(func(buf *C.char, size C.size_t, needed *C.size_t, err *C.klog_error) C.klog_status {
 		return C.klog_manager_list(m.c, buf, size, needed, err)
@@ -208,7 +208,7 @@ func (m *Manager) Logs() ([]LogEntry, error) {
 	return all, nil
 }
 
-// Finding is something that an open found or did.
+// Finding is an entry of the load report.
 type Finding struct {
 	// Kind is recovered, repaired, ignored, config or failed.
 	Kind string
@@ -216,13 +216,13 @@ type Finding struct {
 	Dir string
 	// Log is topic-partition, empty if none is concerned.
 	Log string
-	// Status is the name of one, empty without.
+	// Status is the name of a status, or empty.
 	Status string
-	// Text is the sentence.
+	// Text describes the finding.
 	Text string
 }
 
-// Report is what the open found and did.
+// Report returns the load report: what Open found and repaired.
 func (m *Manager) Report() ([]Finding, error) {
 	told, err := text(func(buf *C.char, size C.size_t, needed *C.size_t, err *C.klog_error) C.klog_status {
 		return C.klog_manager_report(m.c, buf, size, needed, err)
@@ -238,7 +238,7 @@ func (m *Manager) Report() ([]Finding, error) {
 	return all, nil
 }
 
-// Info is a manager at a glance.
+// Info holds a manager's statistics.
 type Info struct {
 	Logs                    uint64
 	SegmentsRecovered       uint64
@@ -249,7 +249,7 @@ type Info struct {
 	PinnedBytes             uint64 // that each Fetch of this manager's logs holds
 }
 
-// Info gives counts, and what the open did.
+// Info returns the manager's statistics, including the work done by recovery.
 func (m *Manager) Info() (Info, error) {
 	c := C.klog_manager_info{struct_size: C.sizeof_klog_manager_info}
 	err := cError()
@@ -262,13 +262,13 @@ func (m *Manager) Info() (Info, error) {
 	}, newError(status, &err)
 }
 
-// Dir is a log directory. Offline is nil while it works, else what took it out of use.
+// Dir is a log directory. Offline is nil, or the error that took it offline.
 type Dir struct {
 	Path    string
 	Offline error
 }
 
-// Dirs are the log directories; their index is their number for Log.Move and Resolve.
+// Dirs returns the log directories. Log.Move and Resolve take an index into this list.
 func (m *Manager) Dirs() ([]Dir, error) {
 	var dirs []Dir
 	for {
@@ -290,14 +290,13 @@ func (m *Manager) Dirs() ([]Dir, error) {
 	}
 }
 
-// Refresh takes in what the owner of the directories did since the last look, with Options.ReadOnly. Logs that were
-// deleted answer ErrUnknownTopicOrPartition from now on.
+// Refresh updates a read-only manager with the owner's changes. Deleted logs then return ErrUnknownTopicOrPartition.
 func (m *Manager) Refresh() error {
 	err := cError()
 	return newError(C.klog_manager_refresh(m.c, C.klog_log{}, &err), &err)
 }
 
-// SetConfig changes broker keys while logs are open: all of them, or none if one cannot be changed.
+// SetConfig atomically changes dynamic broker keys.
 func (m *Manager) SetConfig(changes Config) error {
 	config, failed := cConfig(C.KLOG_CONFIG_BROKER, changes)
 	if failed != nil {
@@ -308,7 +307,7 @@ func (m *Manager) SetConfig(changes Config) error {
 	return newError(C.klog_manager_set_config(m.c, config, &err), &err)
 }
 
-// Flush makes every log durable.
+// Flush syncs every log to disk.
 func (m *Manager) Flush() error {
 	err := cError()
 	return newError(C.klog_flush_all(m.c, 0, &err), &err)
@@ -320,8 +319,8 @@ func (m *Manager) Checkpoint() error {
 	return newError(C.klog_checkpoint(m.c, C.KLOG_CHECKPOINT_RECOVERY_POINT|C.KLOG_CHECKPOINT_LOG_START, &err), &err)
 }
 
-// Tick runs what is due: retention, compaction, flushes by time, checkpoints, removal of files. With Options.Clock it sets
-// the clock to now first; without it now is not used. It answers when the next task is due.
+// Tick runs the background tasks that are due (retention, compaction, flushes, checkpoints, file removal) and returns
+// when the next is due. With Options.Clock it first sets the clock to now; otherwise now is ignored.
 func (m *Manager) Tick(now time.Time) (next time.Time, failed error) {
 	result := C.klog_tick_result{struct_size: C.sizeof_klog_tick_result}
 	err := cError()
@@ -335,7 +334,7 @@ func (m *Manager) Tick(now time.Time) (next time.Time, failed error) {
 	return time.UnixMilli(int64(result.next_due_ms)), nil
 }
 
-// Retry loads a log again that failed to load: its cause was mended.
+// Retry reloads a log that failed to load, after the cause has been fixed.
 func (m *Manager) Retry(id LogID) error {
 	at, size := chars(id.Topic)
 	err := cError()
@@ -349,17 +348,17 @@ func (m *Manager) Resolve(id LogID, dropDir int) error {
 	return newError(C.klog_manager_resolve(m.c, at, size, C.int32_t(id.Partition), C.uint32_t(dropDir), &err), &err)
 }
 
-// Promote lets a copy that was on its way to another directory be the partition's log, where there is none. It may lack
-// what was appended last.
+// Promote promotes the future log of an unfinished move whose source is lost. It may lack the most recent records.
 func (m *Manager) Promote(id LogID) error {
 	at, size := chars(id.Topic)
 	err := cError()
 	return newError(C.klog_log_promote(m.c, at, size, C.int32_t(id.Partition), &err), &err)
 }
 
-// WriteMeta says whose a directory is, by its number in Dirs: it writes the directory's meta.properties, so that a broker of
-// that cluster takes it for its own. Nothing else writes that file. Without a directoryID it gets a random one. A file that
-// says the same stays; ErrInvalidArgument if it says something else, or another directory is of another cluster or node.
+// WriteMeta writes meta.properties for the directory at an index of Dirs, so that a broker of that cluster accepts it.
+// The library never writes this file otherwise. directoryID defaults to a random id. A matching file is left
+// unchanged. It returns ErrInvalidArgument if the file differs, or another directory belongs to a different cluster or
+// node.
 func (m *Manager) WriteMeta(dir int, clusterID string, nodeID int32, directoryID *[16]byte) error {
 	at, size := chars(clusterID)
 	if at == nil {

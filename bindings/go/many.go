@@ -14,24 +14,23 @@ import (
 type AppendItem struct {
 	// Log is where to append.
 	Log *Log
-	// Records become one batch; or those of Batch do, if that is not nil.
+	// Records are appended as one batch. Batch, if not nil, is used instead.
 	Records []Record
 	Batch   *Batch
 
-	// FirstOffset and LastOffset are what was assigned, -1 if nothing was appended.
+	// FirstOffset and LastOffset are the assigned offsets, or -1.
 	FirstOffset, LastOffset int64
-	// LogAppendTime is NoTimestamp unless the topic's timestamps are that.
+	// LogAppendTime is NoTimestamp unless the topic uses LogAppendTime.
 	LogAppendTime time.Time
-	// Err is nil, or why this one was not appended.
+	// Err is the error of this append, or nil.
 	Err error
 }
 
-// AppendMany appends to many logs in one call: each item is a batch of its own, as Append would append it, and gets its own
-// answer. Items are appended in order, several of one log too; one that fails does not keep the others from being appended.
-// With Durability Fsync each log is synced once, after all items.
+// AppendMany appends one batch per item, in order, and stores each result in its item. A failure does not stop the
+// rest. With Durability Fsync each log is synced once, at the end.
 //
-// The error is the first item's that failed. If it is that of no item, an argument of the call is wrong, and nothing was
-// appended. ExpectedLogEnd is for one log, and not for this.
+// It returns the first failed item's error. If the call's own arguments are invalid, nothing is appended.
+// ExpectedLogEnd is not allowed.
 func (m *Manager) AppendMany(items []AppendItem, opts *AppendOptions) error {
 	if len(items) == 0 {
 		return nil

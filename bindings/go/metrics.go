@@ -8,7 +8,7 @@ import (
 	"sync"
 )
 
-// MetricType is how a metric moves.
+// MetricType is the type of a metric.
 type MetricType uint32
 
 const (
@@ -16,9 +16,9 @@ const (
 	Gauge MetricType = C.KLOG_METRIC_GAUGE
 	// Counter only rises: Kafka's meter.
 	Counter MetricType = C.KLOG_METRIC_COUNTER
-	// TimerCount is how often, of Kafka's timer.
+	// TimerCount is the number of samples of a timer.
 	TimerCount MetricType = C.KLOG_METRIC_TIMER_COUNT
-	// TimerSum is how long all of them took together, of Kafka's timer.
+	// TimerSum is the total duration of a timer's samples.
 	TimerSum MetricType = C.KLOG_METRIC_TIMER_SUM
 )
 
@@ -42,13 +42,12 @@ var described = sync.OnceValue(func() []Metric {
 	}
 })
 
-// Metrics are those of the whole manager.
+// Metrics returns the metrics of the whole manager.
 func (m *Manager) Metrics() ([]Metric, error) {
 	return metrics(m, C.klog_log{})
 }
 
-// Metrics are those of this log, of its topic, of its directory, or of the manager, whichever is the narrowest that there
-// is.
+// Metrics returns each metric at its narrowest scope: this log, its topic, its directory or the manager.
 func (l *Log) Metrics() ([]Metric, error) {
 	defer runtime.KeepAlive(l)
 	all, err := metrics(l.manager, l.c)
@@ -70,7 +69,7 @@ func metrics(m *Manager, only C.klog_log) ([]Metric, error) {
 	return all, nil
 }
 
-// MetricsText are all metrics for a scraper, as OpenMetrics text.
+// MetricsText returns all metrics in the OpenMetrics text format.
 func (m *Manager) MetricsText() (string, error) {
 	return text(func(buf *C.char, size C.size_t, needed *C.size_t, err *C.klog_error) C.klog_status {
 		return C.klog_metrics_text(m.c, C.KLOG_METRICS_OPENMETRICS, buf, size, needed, err)

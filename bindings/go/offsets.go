@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// TimeOffset is a record found by its time.
+// TimeOffset is the result of a lookup by timestamp.
 type TimeOffset struct {
 	// Offset of the record, -1 if none qualifies.
 	Offset int64
@@ -18,7 +18,7 @@ type TimeOffset struct {
 	LeaderEpoch int32
 }
 
-// Times that OffsetForTime takes beside real ones.
+// Special timestamps for OffsetForTime.
 var (
 	// Latest is the log end.
 	Latest = time.UnixMilli(-1)
@@ -40,8 +40,8 @@ func (l *Log) OffsetForTime(t time.Time) (TimeOffset, error) {
 	return TimeOffset{int64(c.offset), time.UnixMilli(int64(c.timestamp_ms)), int32(c.leader_epoch)}, nil
 }
 
-// OffsetForEpoch is where a leader epoch ends: the highest epoch of the log at or below it, and the offset behind that
-// epoch's last record; -1 for both if the log cannot know the epoch.
+// OffsetForEpoch returns the log's highest epoch at or below the given one, and the offset after its last record. Both
+// are -1 if the epoch is unknown.
 func (l *Log) OffsetForEpoch(epoch int32) (found int32, end int64, failed error) {
 	defer runtime.KeepAlive(l)
 	c := C.klog_epoch_offset{struct_size: C.sizeof_klog_epoch_offset}
@@ -52,15 +52,15 @@ func (l *Log) OffsetForEpoch(epoch int32) (found int32, end int64, failed error)
 	return int32(c.leader_epoch), int64(c.end_offset), nil
 }
 
-// AssignEpoch notes, durably, that a leader epoch begins at an offset.
+// AssignEpoch durably records that a leader epoch starts at an offset.
 func (l *Log) AssignEpoch(epoch int32, start int64) error {
 	defer runtime.KeepAlive(l)
 	err := cError()
 	return l.failed(C.klog_epoch_assign(l.c, C.int32_t(epoch), C.int64_t(start), &err), &err)
 }
 
-// SetHighWatermark moves the high watermark to an offset, or to the nearest that it can be, and answers what it is. It is
-// the caller's to move with LogOptions.ManualHighWatermark or Options.HighWatermarkFromCheckpoint.
+// SetHighWatermark sets the high watermark, clamped to the valid range, and returns it. It requires
+// LogOptions.ManualHighWatermark or Options.HighWatermarkFromCheckpoint.
 func (l *Log) SetHighWatermark(offset int64) (int64, error) {
 	defer runtime.KeepAlive(l)
 	var now C.int64_t
@@ -77,8 +77,8 @@ type AbortedTransaction struct {
 	LastStableOffset int64
 }
 
-// AbortedTransactions are those that a reader of batches leaves out: those with a marker at or above from that began below
-// upto.
+// AbortedTransactions returns the transactions that a read_committed reader of raw batches must skip: those that start
+// below upto and whose marker is at or above from.
 func (l *Log) AbortedTransactions(from, upto int64) ([]AbortedTransaction, error) {
 	defer runtime.KeepAlive(l)
 	buf := make([]C.klog_aborted_txn, 16)
@@ -103,7 +103,7 @@ func (l *Log) AbortedTransactions(from, upto int64) ([]AbortedTransaction, error
 	}
 }
 
-// Producers tells, in lines of text, every producer that the log knows and the batches that are remembered of it:
+// Producers lists the log's producers and their most recent batches, as text:
 //
 //	producer ID epoch=E last_seq=S last_offset=O offset_delta=D ts=T coordinator_epoch=C txn_first=F
 //	pbatch ID seq=A..B offset=A..B ts=T

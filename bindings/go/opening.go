@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// OpenProgress is how far the opening of a log directory is.
+// OpenProgress is the progress of loading a log directory.
 type OpenProgress struct {
 	Logs         uint64 // that were found; 0 until it was looked at
 	LogsLeft     uint64 // that are not loaded yet
@@ -27,8 +27,8 @@ type LoadingLog struct {
 	BytesDone    uint64
 }
 
-// Opening tells how far the opening of a directory is, for another goroutine while Open runs, which may take minutes. The
-// directory is named as it was there. It is false while no Open of this process has it: before Open owns it, and once it is done.
+// Opening returns the progress of an Open running in another goroutine. Pass the path as it was passed to Open. It
+// reports false if this process is not loading the directory.
 func Opening(dir string) (progress OpenProgress, is bool, failed error) {
 	at, size := chars(dir)
 	if at == nil {

@@ -11,43 +11,43 @@ import (
 	"time"
 )
 
-// Isolation is how far a reader sees.
+// Isolation limits how far a reader can read.
 type Isolation uint32
 
 const (
-	// LogEnd: everything that is in the log.
+	// LogEnd reads up to the log end offset.
 	LogEnd Isolation = C.KLOG_ISOLATION_LOG_END
-	// HighWatermark: what is below the high watermark.
+	// HighWatermark reads up to the high watermark.
 	HighWatermark Isolation = C.KLOG_ISOLATION_HIGH_WATERMARK
-	// Committed: what is below the last stable offset; a Cursor leaves out aborted transactions too.
+	// Committed reads up to the last stable offset. A Cursor also skips aborted transactions.
 	Committed Isolation = C.KLOG_ISOLATION_TXN_COMMITTED
 )
 
-// ReadOptions say how to read. The zero value, and nil, are the defaults.
+// ReadOptions configure a read. nil and the zero value select the defaults.
 type ReadOptions struct {
 	Isolation Isolation
-	// MaxBytes is at most so many bytes; for a Cursor how much it reads at a time. 0 is what the buffer holds.
+	// MaxBytes limits the size of each read. The default is the buffer size.
 	MaxBytes uint64
-	// MaxRecords is at most so many records each time that a Cursor fetches; 0 is no limit.
+	// MaxRecords limits the records that a Cursor fetches at a time. The default is no limit.
 	MaxRecords uint32
-	// NoMinOne: ReadRaw gives the first batch only if it fits MaxBytes.
+	// NoMinOne makes ReadRaw return the first batch only if it fits in MaxBytes.
 	NoMinOne bool
-	// Slice: ReadRaw and Fetch give exactly the bytes that Kafka's log gives: MaxBytes counts as it is, also 0, and cuts even
-	// inside a batch.
+	// Slice makes ReadRaw and Fetch return exactly the bytes that Kafka's log would. MaxBytes is taken literally, even
+	// 0, so the last batch may be partial.
 	Slice bool
-	// Control gives control records too; for a Cursor.
+	// Control makes a Cursor return control records too.
 	Control bool
-	// BatchInfo lets a Cursor tell of the batches that its records are in, with Cursor.Batch.
+	// BatchInfo enables Cursor.Batch.
 	BatchInfo bool
-	// LeaderEpoch, if not nil, is what the reader takes for the log's latest: ErrFencedLeaderEpoch if the log has a newer one,
-	// ErrUnknownLeaderEpoch if it does not know that one yet.
+	// LeaderEpoch, if not nil, is checked against the log's latest epoch. An older one returns ErrFencedLeaderEpoch, a
+	// newer one ErrUnknownLeaderEpoch.
 	LeaderEpoch *int32
-	// Follow waits at the end of what may be read until there is more, instead of answering that there is nothing.
+	// Follow waits for new records at the end of the readable data.
 	Follow bool
-	// MinBytes: with Follow, how many bytes of batches are to be there before the wait ends; 0 is any.
+	// MinBytes is the number of bytes that Follow waits for. The default is any data.
 	MinBytes uint64
-	// MaxWait: with Follow, after how long less than MinBytes is given; if that is nothing the answer is ErrTimedOut. 0 is
-	// no limit, but for the context's.
+	// MaxWait limits the wait for MinBytes. With no data by then, the read returns ErrTimedOut. By default only the
+	// context limits it.
 	MaxWait time.Duration
 }
 
@@ -98,7 +98,7 @@ func (o *ReadOptions) c() C.klog_read_options {
 	return c
 }
 
-// ReadResult is what a read gave.
+// ReadResult is the result of a read.
 type ReadResult struct {
 	Bytes            int
 	BytesNeeded      int // with ErrBufferTooSmall
@@ -114,10 +114,11 @@ type ReadResult struct {
 	firstIncomplete bool
 }
 
-// ReadRaw reads whole record batches into dst, as a broker sends them, from the one that holds the offset on: as many as
-// fit. Nothing to read is no error. ErrBufferTooSmall with BytesNeeded says that not even the first batch fits.
+// ReadRaw reads as many complete batches as fit into dst, starting with the one that contains the offset. At the log
+// end it returns no bytes and no error. If the first batch does not fit, it returns ErrBufferTooSmall and sets
+// BytesNeeded.
 //
-// Only with ReadOptions.Follow it waits for records, as long as ctx lets it.
+// With ReadOptions.Follow it waits for records until ctx is done.
 func (l *Log) ReadRaw(ctx context.Context, from int64, dst []byte, opts *ReadOptions) (ReadResult, error) {
 	if ctx.Err() != nil {
 		return ReadResult{}, l.named(cancelled(ctx))
@@ -183,7 +184,7 @@ func (b RawBatch) LastOffset() int64 {
 	return b.BaseOffset() + int64(int32(binary.BigEndian.Uint32(b[23:])))
 }
 
-// Records is how many records the batch says it has.
+// Records returns the record count in the batch header.
 func (b RawBatch) Records() int {
 	if b.Magic() < 2 {
 		return 1
@@ -191,7 +192,7 @@ func (b RawBatch) Records() int {
 	return int(int32(binary.BigEndian.Uint32(b[57:])))
 }
 
-// NextBatch takes the first batch off what ReadRaw gave. Of an end that is no whole batch it gives nil.
+// NextBatch splits the first batch off the result of ReadRaw. It returns nil if no complete batch is left.
 func NextBatch(raw []byte) (batch RawBatch, rest []byte) {
 	const head, leastBatch = 12, 17
 	if len(raw) < leastBatch {
@@ -204,8 +205,8 @@ func NextBatch(raw []byte) (batch RawBatch, rest []byte) {
 	return RawBatch(raw[:size:size]), raw[size:]
 }
 
-// Batches gives the log's record batches from the one that holds the offset on, up to the log end, or with
-// ReadOptions.Follow until ctx is done. A batch is valid until the next one is asked for. An error ends it.
+// Batches yields batches from the one that contains the offset to the log end or, with ReadOptions.Follow, until ctx
+// is done. A batch is valid until the next iteration. An error ends the iteration.
 func (l *Log) Batches(ctx context.Context, from int64, opts *ReadOptions) iter.Seq2[RawBatch, error] {
 	return func(yield func(RawBatch, error) bool) {
 		buf := make([]byte, bufferAtFirst)

@@ -5,18 +5,18 @@ import (
 	"time"
 )
 
-// Record is a record. A nil Key is no key, and a nil Value a tombstone; slices of no bytes that are not nil are empty.
+// Record is a Kafka record. A nil Key means no key, and a nil Value is a tombstone. Empty slices differ from nil.
 type Record struct {
-	// Offset is its place in the log. Appends assign it.
+	// Offset is the record's offset. Appends assign it.
 	Offset int64
-	// Timestamp is its time, in milliseconds. Appends take the time it is for the zero Time. NoTimestamp is none.
+	// Timestamp has millisecond precision, or is NoTimestamp. Appends replace the zero Time with the current time.
 	Timestamp time.Time
 	Key       []byte
 	Value     []byte
 	Headers   []Header
 	// LeaderEpoch is that of its batch, -1 for none. Appends ignore it.
 	LeaderEpoch int32
-	// Sequence is its producer's number of it, -1 for none. Appends ignore it.
+	// Sequence is the producer's sequence number, or -1. Appends ignore it.
 	Sequence int32
 	// Attrs are set by reads.
 	Attrs Attrs
@@ -28,11 +28,12 @@ type Header struct {
 	Value []byte
 }
 
-// Attrs are what a record has from its batch.
+// Attrs are the attributes of a record's batch.
 type Attrs uint8
 
 const (
-	// Control: a record that ends a transaction, or Kafka's own. Reads leave it out unless ReadOptions.Control.
+	// Control marks a control record, such as a transaction marker. Reads skip these unless ReadOptions.Control is
+	// set.
 	Control Attrs = 1 << 2
 	// Transactional: belongs to a transaction.
 	Transactional Attrs = 1 << 3
@@ -43,7 +44,7 @@ const (
 // NoTimestamp is the timestamp of a record that has none.
 var NoTimestamp = time.UnixMilli(-1)
 
-// Clone gives a record that shares no memory with this one. Records that were read point into a buffer that is used again.
+// Clone returns a deep copy. Records that were read point into a reused buffer.
 func (r *Record) Clone() Record {
 	clone := *r
 	clone.Key, clone.Value = bytes.Clone(r.Key), bytes.Clone(r.Value)

@@ -5,8 +5,7 @@ import "C"
 
 import "strings"
 
-// Status says why a call failed. Its values are errors: errors.Is(err, klog.ErrOffsetOutOfRange) asks for one, whatever
-// else the error tells.
+// Status is the kind of an error. Its values are errors, for use as in errors.Is(err, klog.ErrOffsetOutOfRange).
 type Status int32
 
 // The statuses, under Kafka's names where Kafka has one.
@@ -78,7 +77,7 @@ func (s Status) String() string {
 // Error is the status's name.
 func (s Status) Error() string { return "klog: " + s.String() }
 
-// KafkaCode is an error code of Kafka's protocol: what a broker answers a client for the same failure. 0 is none.
+// KafkaCode is an error code of the Kafka protocol; 0 means none.
 type KafkaCode int32
 
 // String is Kafka's name for the code.

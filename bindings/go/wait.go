@@ -12,27 +12,26 @@ import (
 	"time"
 )
 
-// WaitKind is which end of a log is waited for.
+// WaitKind selects the log offset to wait for.
 type WaitKind uint32
 
 const (
-	// WaitLogEnd: something was appended.
+	// WaitLogEnd waits for the log end offset.
 	WaitLogEnd WaitKind = C.KLOG_WAIT_LOG_END
-	// WaitHighWatermark: readers of committed data get on.
+	// WaitHighWatermark waits for the high watermark.
 	WaitHighWatermark WaitKind = C.KLOG_WAIT_HIGH_WATERMARK
-	// WaitLastStable: readers of committed transactions get on.
+	// WaitLastStable waits for the last stable offset.
 	WaitLastStable WaitKind = C.KLOG_WAIT_LAST_STABLE
-	// WaitDurable: the recovery point; records below survive a power cut.
+	// WaitDurable waits for the recovery point. Records below it survive power loss.
 	WaitDurable WaitKind = C.KLOG_WAIT_DURABLE
 )
 
-// Wait waits until the end that kind names lies above an offset: until the record at it is there. It answers where that end
-// is then. A reader waits for the offset that it would read next; one far ahead is fine too.
+// Wait blocks until the offset selected by kind is greater than the given one, and returns it. A reader passes the
+// next offset that it wants; an offset beyond the log end is allowed too.
 //
-// The goroutine that waits holds no thread, however many there are. It ends when ctx is done; with ErrClosed when the log or
-// its manager is closed; with ErrUnknownTopicOrPartition when the log is deleted, ErrOffsetOutOfRange when it is cut below
-// the offset, and ErrDirOffline when its directory goes out of use. With Options.ReadOnly it is Refresh that lets what the
-// owner did count.
+// It holds no thread while waiting. It fails when ctx is done, the log or manager is closed (ErrClosed), the log is
+// deleted (ErrUnknownTopicOrPartition) or truncated below the offset (ErrOffsetOutOfRange), or its directory goes
+// offline (ErrDirOffline). A read-only log sees new data only after Refresh.
 func (l *Log) Wait(ctx context.Context, kind WaitKind, offset int64) (int64, error) {
 	return l.wait(ctx, wanted{kind: kind, offset: offset}, nil)
 }

@@ -47,9 +47,9 @@ public final class AbortedTransaction {
     }
 
     /**
-     * Whose it was.
+     * The producer id.
      *
-     * @return whose it was
+     * @return the producer id
      */
     public long producerId() {
         return producerId;

@@ -8,10 +8,10 @@ public final class AppendItem {
     final RecordBatchBuilder batch;
 
     /**
-     * An append.
+     * Creates an item.
      *
-     * @param log where to
-     * @param batch the records of one batch; none is no error
+     * @param log the target log
+     * @param batch the records of one batch; may be empty
      */
     public AppendItem(KlogLog log, RecordBatchBuilder batch) {
         this.log = Objects.requireNonNull(log, "log");

@@ -2,7 +2,7 @@ package io.klog;
 
 import java.util.Objects;
 
-/** How to append. May be used for many appends, also at once as long as it is not changed. */
+/** Append options. An instance can be reused, and shared between threads if it is not modified. */
 public final class AppendOptions {
     /** All defaults. */
     static final AppendOptions DEFAULT = new AppendOptions();
@@ -18,14 +18,14 @@ public final class AppendOptions {
     private int baseSequence;
     private long expectedLogEnd;
 
-    /** All defaults: as a client, compressed as the topic says, durable as Kafka's. */
+    /** Creates the defaults: client origin, the topic's compression, page cache durability. */
     public AppendOptions() {
     }
 
     /**
-     * Who appends.
+     * The origin of an append, which determines how it is validated.
      *
-     * @param origin a client unless set
+     * @param origin the origin; the default is a client
      * @return this
      */
     public AppendOptions origin(Origin origin) {
@@ -34,9 +34,9 @@ public final class AppendOptions {
     }
 
     /**
-     * How records are compressed; ready batches keep their own.
+     * Sets the compression codec. It is not used for encoded batches.
      *
-     * @param compression as the topic says unless set
+     * @param compression the codec; the default is the topic's
      * @return this
      */
     public AppendOptions compression(Compression compression) {
@@ -44,7 +44,7 @@ public final class AppendOptions {
     }
 
     /**
-     * How records are compressed; ready batches keep their own.
+     * Sets the compression codec. It is not used for encoded batches.
      *
      * @param compression the codec
      * @param level its level as in Kafka; 0 is the default
@@ -57,9 +57,9 @@ public final class AppendOptions {
     }
 
     /**
-     * What the append has reached when it returns.
+     * The guarantee that an append provides when it returns.
      *
-     * @param durability the page cache unless set
+     * @param durability the guarantee; the default is the page cache
      * @return this
      */
     public AppendOptions durability(Durability durability) {
@@ -68,7 +68,7 @@ public final class AppendOptions {
     }
 
     /**
-     * The leader epoch of the batch, or of a follower the one it fetched with. Without it that is the log's latest.
+     * Sets the batch's leader epoch or, for a follower, the epoch of its fetch. The default is the log's latest.
      *
      * @param epoch an epoch below the log's latest is refused
      * @return this
@@ -80,7 +80,7 @@ public final class AppendOptions {
     }
 
     /**
-     * Takes a leader epoch below the log's latest too; later ones are forgotten, as Kafka's log does it.
+     * Accepts a leader epoch below the log's latest and drops the later epochs, as Kafka does.
      *
      * @return this
      */
@@ -90,7 +90,7 @@ public final class AppendOptions {
     }
 
     /**
-     * Makes the batch that of an idempotent producer: a repeated one is answered with its first offsets.
+     * Makes the batch idempotent: a duplicate returns the original offsets.
      *
      * @param id the producer's id
      * @param epoch its epoch
@@ -116,7 +116,7 @@ public final class AppendOptions {
     }
 
     /**
-     * Says that markers among ready batches are of transaction version 2, whose epochs rise with each transaction.
+     * Declares that markers in encoded batches use transaction version 2, which bumps the epoch with each transaction.
      *
      * @return this
      */
@@ -126,7 +126,7 @@ public final class AppendOptions {
     }
 
     /**
-     * Appends only if the log ends there; else {@link io.klog.errors.LogEndMismatchException}.
+     * Makes the append throw {@link io.klog.errors.LogEndMismatchException} unless the log ends at this offset.
      *
      * @param offset the next offset to be assigned
      * @return this

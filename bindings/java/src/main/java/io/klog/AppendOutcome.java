@@ -1,6 +1,6 @@
 package io.klog;
 
-/** What became of one of the appends of {@link KlogManager#appendAll}. */
+/** The result of one append of {@link KlogManager#appendAll}. */
 public final class AppendOutcome {
     private final long firstOffset;
     private final long lastOffset;
@@ -33,7 +33,7 @@ public final class AppendOutcome {
     }
 
     /**
-     * The time of the append, if the topic's timestamps are that.
+     * The append time, if the topic uses LogAppendTime.
      *
      * @return in ms since 1970, else -1
      */
@@ -42,9 +42,9 @@ public final class AppendOutcome {
     }
 
     /**
-     * Why it was not appended.
+     * The error of this append.
      *
-     * @return null if it was
+     * @return null on success
      */
     public KlogException failure() {
         return failure;

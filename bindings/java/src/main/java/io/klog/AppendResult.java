@@ -1,6 +1,6 @@
 package io.klog;
 
-/** What an append did. */
+/** The result of an append. */
 public final class AppendResult {
     private final long firstOffset;
     private final long lastOffset;
@@ -62,9 +62,9 @@ public final class AppendResult {
     }
 
     /**
-     * The time of the append in ms if the topic's timestamps are that, else -1.
+     * The append time in ms if the topic uses LogAppendTime; otherwise -1.
      *
-     * @return the time of the append in ms if the topic's timestamps are that, else -1
+     * @return the append time in ms if the topic uses LogAppendTime
      */
     public long logAppendTime() {
         return logAppendTime;
@@ -80,18 +80,18 @@ public final class AppendResult {
     }
 
     /**
-     * Bytes that were written; 0 for a batch that its producer sent before.
+     * Bytes written; 0 for a duplicate batch.
      *
-     * @return bytes that were written
+     * @return bytes written
      */
     public long bytesAppended() {
         return bytesAppended;
     }
 
     /**
-     * How many records.
+     * Number of records.
      *
-     * @return how many records
+     * @return number of records
      */
     public int records() {
         return records;

@@ -6,14 +6,14 @@ import java.util.concurrent.locks.ReadWriteLock;
 import java.util.concurrent.locks.ReentrantReadWriteLock;
 
 /**
- * Gathers the small appends of many threads to one log, and appends them in few batches; durable ones are synced together.
- * What is added is in the log in the order of its tickets.
+ * Combines small appends from many threads into larger batches, which share one fsync (group commit). Records reach
+ * the log in ticket order.
  *
- * <p>Who waits for a ticket appends what is there, for all others too. With {@link #append} that is a thread of this appender,
- * which is begun by the first of these calls. Otherwise what nobody waits for stays where it is until the queue is full, a
- * {@link #flush()} or the close, unless the manager works in the background.
+ * <p>A caller that waits for a ticket appends all pending records. For {@link #append} the appender's own thread,
+ * started on first use, does so. Other records stay queued until the queue is full, {@link #flush()} is called or the
+ * appender is closed, unless the manager has background threads.
  *
- * <p>For any thread. Closing its manager closes it before.
+ * <p>Thread-safe. Closing the manager closes its appenders first.
  */
 public final class Appender implements AutoCloseable {
     private final KlogManager manager;
@@ -43,9 +43,9 @@ public final class Appender implements AutoCloseable {
      * Adds records, which are copied, to be appended together and in this order.
      *
      * @param batch the records; it may be cleared and filled again at once
-     * @param wait how long to wait for room in the queue; null is no limit
+     * @param wait how long to wait for space in the queue; null for no limit
      * @return their ticket, for {@link #await}; 0 for none
-     * @throws io.klog.errors.KlogTimeoutException if there was no room
+     * @throws io.klog.errors.KlogTimeoutException if the queue stayed full
      */
     public long add(RecordBatchBuilder batch, Duration wait) {
         DirectBuffer packed = batch.packed();
@@ -62,24 +62,24 @@ public final class Appender implements AutoCloseable {
     }
 
     /**
-     * Waits until the records of a ticket are appended, and durable if that was asked for. It appends them itself, unless
-     * another thread does already; that is not interrupted.
+     * Waits until a ticket's records are appended and, if requested, synced. The calling thread appends them unless
+     * another is doing so; an append in progress is not interrupted.
      *
      * @param ticket of one of the last 16000 adds
      * @param timeout how long to wait for another thread; null is no limit
-     * @return the offsets that the records got
-     * @throws io.klog.errors.KlogTimeoutException if they are still on their way
+     * @return the assigned offsets
+     * @throws io.klog.errors.KlogTimeoutException if the records are still queued
      */
     public AppendResult await(long ticket, Duration timeout) {
         return Tickets.await(id, ticket, Deadline.in(timeout).leftMs());
     }
 
     /**
-     * Adds records as {@link #add(RecordBatchBuilder)}, and tells when they are appended, and durable if that was asked for.
-     * What follows in the same thread holds up this appender; the future's Async methods are for what takes long.
+     * Like {@link #add(RecordBatchBuilder)}, but returns a future. Its dependent actions run in the appender's thread
+     * and block it, so use the Async methods for slow ones.
      *
      * @param batch the records; it may be cleared and filled again at once
-     * @return completed with the offsets that the records got, or with why they were refused
+     * @return a future of the assigned offsets, completed once the records are appended and, if requested, synced
      */
     public CompletableFuture<AppendResult> append(RecordBatchBuilder batch) {
         tickets.reserve();
@@ -99,25 +99,22 @@ public final class Appender implements AutoCloseable {
         }
     }
 
-    /** Waits until everything is appended that was added before; throws the first failure since the last flush. */
+    /** Waits until all records added so far are appended. Throws the first error since the last flush. */
     public void flush() {
         flush(null);
     }
 
     /**
-     * Waits until everything is appended that was added before; throws the first failure since the last flush, also that of
-     * records that nobody waited for.
+     * Waits until all records added so far are appended. Throws the first error since the last flush, including errors
+     * of tickets that nobody waited for.
      *
-     * @param timeout how long; null is no limit
+     * @param timeout the maximum wait; null for no limit
      */
     public void flush(Duration timeout) {
         Call.run((calls, frame) -> calls.appenderFlush(id, Deadline.in(timeout).leftMs(), frame.error()));
     }
 
-    /**
-     * Appends what was added, and ends the appender. Throws what {@link #flush()} would; the appender is closed then too. The
-     * second time it does nothing.
-     */
+    /** Flushes and closes the appender. It is closed even if {@link #flush()} throws. Closing twice does nothing. */
     @Override
     public void close() {
         if (shut()) {
@@ -126,7 +123,7 @@ public final class Appender implements AutoCloseable {
         }
     }
 
-    /** Ends the appender and drops what is not being appended yet: its futures and tickets tell that it is closed. */
+    /** Closes the appender and drops the queued records. Their futures and tickets fail as closed. */
     public void discard() {
         if (shut()) {
             try {

@@ -2,7 +2,7 @@ package io.klog;
 
 import java.time.Duration;
 
-/** How an {@link Appender} works. */
+/** Options of an {@link Appender}. */
 public final class AppenderOptions {
     /** All defaults. */
     static final AppenderOptions DEFAULT = new AppenderOptions();
@@ -17,8 +17,8 @@ public final class AppenderOptions {
     }
 
     /**
-     * How its batches are appended: as a client, wherever the log ends. With a producer the sequence numbers go on from batch
-     * to batch.
+     * Sets the options for each batch. The origin must be a client, with no expected log end. A producer's sequence
+     * numbers continue across batches.
      *
      * @param options null for all defaults
      * @return this
@@ -29,7 +29,7 @@ public final class AppenderOptions {
     }
 
     /**
-     * How large a batch grows, uncompressed. {@code max.message.bytes} of the topic bounds it too.
+     * Sets the uncompressed batch size, which {@code max.message.bytes} also limits.
      *
      * @param bytes 0 is 65536
      * @return this
@@ -40,7 +40,7 @@ public final class AppenderOptions {
     }
 
     /**
-     * How much may be added that is not appended yet, before who adds has to append it.
+     * Sets the number of pending bytes at which adding blocks.
      *
      * @param bytes 0 is 16777216
      * @return this
@@ -51,8 +51,7 @@ public final class AppenderOptions {
     }
 
     /**
-     * How long a batch that is not full and that nobody waits for is kept for more records, by a manager that works in the
-     * background.
+     * Sets how long a background thread lets a partial batch wait for more records.
      *
      * @param time zero unless set
      * @return this

@@ -1,13 +1,13 @@
 package io.klog;
 
 /**
- * Ends long calls from another thread: those that were given it answer {@link io.klog.errors.KlogCancelledException} soon
- * after {@link #cancel()}, and at once if it came before. What they had done by then stays.
+ * Cancels calls from another thread. After {@link #cancel()}, running and later calls that use the token throw {@link
+ * io.klog.errors.KlogCancelledException}. Completed work is kept.
  */
 public final class CancelToken implements AutoCloseable {
     private final Handle handle;
 
-    /** Makes a token that no call carries yet. */
+    /** Creates a token. */
     public CancelToken() {
         Frame frame = Frame.take();
         try {
@@ -18,12 +18,12 @@ public final class CancelToken implements AutoCloseable {
         }
     }
 
-    /** Ends the calls that carry the token, those that run and those to come. Any thread may. */
+    /** Cancels current and future calls that use the token. Thread-safe. */
     public void cancel() {
         Frame.checkPlain(Library.calls().cancelFire(handle.id));
     }
 
-    /** Gives the token up. Calls that carry it go on. */
+    /** Releases the token. Calls that use it continue. */
     @Override
     public void close() {
         handle.close();

@@ -1,9 +1,9 @@
 package io.klog;
 
-/** What a checkpoint holds. */
+/** The kind of a checkpoint file. */
 public enum CheckpointType {
-    /** Up to where logs were flushed. */
+    /** Recovery points. */
     RECOVERY_POINT,
-    /** Where logs start. */
+    /** Log start offsets. */
     LOG_START
 }

@@ -1,6 +1,6 @@
 package io.klog;
 
-/** How logs are compacted. All defaults are as the configuration says. */
+/** Compaction options. The defaults come from the configuration. */
 public final class CleanOptions {
     /** All defaults. */
     static final CleanOptions DEFAULT = new CleanOptions();
@@ -14,14 +14,14 @@ public final class CleanOptions {
     private long firstDirtyOffset;
     private CancelToken cancel;
 
-    /** All as the configuration says. */
+    /** Creates the defaults. */
     public CleanOptions() {
     }
 
     /**
-     * Counts what would go; nothing is changed.
+     * Reports what would be removed, and changes nothing.
      *
-     * @param on whether to
+     * @param on true to enable
      * @return this
      */
     public CleanOptions dryRun(boolean on) {
@@ -30,9 +30,9 @@ public final class CleanOptions {
     }
 
     /**
-     * Begins a new active segment first, so that everything can be cleaned. Needs a log.
+     * Rolls first, so that the records of the active segment are compacted too. Requires a log.
      *
-     * @param on whether to
+     * @param on true to enable
      * @return this
      */
     public CleanOptions roll(boolean on) {
@@ -41,7 +41,7 @@ public final class CleanOptions {
     }
 
     /**
-     * Where the dirty part begins, instead of where the cleaner's checkpoint says. Needs a log.
+     * Sets the start of the dirty section, instead of the cleaner checkpoint. Requires a log.
      *
      * @param offset the first dirty offset
      * @return this
@@ -53,7 +53,7 @@ public final class CleanOptions {
     }
 
     /**
-     * Of all logs: only those of which a larger share is dirty.
+     * When compacting all logs, selects only those above this dirty ratio.
      *
      * @param ratio 0 is each log's {@code min.cleanable.dirty.ratio}
      * @return this
@@ -64,7 +64,7 @@ public final class CleanOptions {
     }
 
     /**
-     * Memory of the map from key to offset, 24 bytes a slot.
+     * Sets the size of the offset map, at 24 bytes per slot.
      *
      * @param bytes 0 is {@code log.cleaner.dedupe.buffer.size} / {@code log.cleaner.threads}
      * @return this
@@ -75,7 +75,7 @@ public final class CleanOptions {
     }
 
     /**
-     * Bytes a second that are read and written at most.
+     * Limits read and write throughput.
      *
      * @param bytes 0 is {@code log.cleaner.io.max.bytes.per.second}
      * @return this
@@ -86,9 +86,9 @@ public final class CleanOptions {
     }
 
     /**
-     * Of all logs: passes at most.
+     * When compacting all logs, limits the number of passes.
      *
-     * @param logs 0 is as many as there is something to clean
+     * @param logs the limit; 0 for none
      * @return this
      */
     public CleanOptions maxLogs(int logs) {
@@ -97,9 +97,9 @@ public final class CleanOptions {
     }
 
     /**
-     * How long it may take.
+     * Sets a time limit.
      *
-     * @param ms in ms; 0 is as long as it takes
+     * @param ms the limit in ms; 0 for none
      * @return this
      */
     public CleanOptions timeoutMs(long ms) {
@@ -108,7 +108,7 @@ public final class CleanOptions {
     }
 
     /**
-     * Ends it when the token is fired.
+     * Sets a cancellation token.
      *
      * @param token the token; null for none
      * @return this

@@ -1,14 +1,14 @@
 package io.klog;
 
-/** What a pass of the cleaner does. */
+/** The phase of a cleaner pass. */
 public enum CleanPhase {
-    /** None runs. */
+    /** No pass is running. */
     IDLE(0),
-    /** It reads the dirty part to learn the last offset of each key. */
+    /** Building the offset map from the dirty section. */
     MAP(1),
-    /** It writes segments anew. */
+    /** Rewriting segments. */
     COPY(2),
-    /** New segments take the place of the old ones. */
+    /** Swapping in the new segments. */
     SWAP(3);
 
     private final int code;

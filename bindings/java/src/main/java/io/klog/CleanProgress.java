@@ -1,6 +1,6 @@
 package io.klog;
 
-/** How far a pass of the cleaner is. */
+/** The progress of a cleaner pass. */
 public final class CleanProgress {
     private final CleanPhase phase;
     private final long bytesDone;
@@ -20,9 +20,9 @@ public final class CleanProgress {
     }
 
     /**
-     * What it does; {@link CleanPhase#IDLE} if none runs.
+     * The current phase; {@link CleanPhase#IDLE} if no pass is running.
      *
-     * @return what it does
+     * @return the current phase
      */
     public CleanPhase phase() {
         return phase;
@@ -47,18 +47,18 @@ public final class CleanProgress {
     }
 
     /**
-     * Where the dirty part began; -1 if no pass runs.
+     * Start of the dirty section; -1 if no pass is running.
      *
-     * @return where the dirty part began
+     * @return start of the dirty section
      */
     public long firstDirtyOffset() {
         return firstDirtyOffset;
     }
 
     /**
-     * Up to where the log is cleaned; -1 if no pass runs.
+     * End of the range being compacted; -1 if no pass is running.
      *
-     * @return up to where the log is cleaned
+     * @return end of the range being compacted
      */
     public long endOffset() {
         return endOffset;

@@ -1,6 +1,6 @@
 package io.klog;
 
-/** What compaction did, or would do: the sums over all passes. */
+/** The result of compaction, summed over all passes. */
 public final class CleanResult {
     private final long logsCleaned;
     private final long bytesRead;
@@ -38,63 +38,63 @@ public final class CleanResult {
     }
 
     /**
-     * Passes that were made.
+     * Number of passes.
      *
-     * @return passes that were made
+     * @return number of passes
      */
     public long logsCleaned() {
         return logsCleaned;
     }
 
     /**
-     * Bytes of all batches that were looked at.
+     * Bytes read.
      *
-     * @return bytes of all batches that were looked at
+     * @return bytes read
      */
     public long bytesRead() {
         return bytesRead;
     }
 
     /**
-     * Bytes of the batches in their place.
+     * Bytes written to the new segments.
      *
-     * @return bytes of the batches in their place
+     * @return bytes written to the new segments
      */
     public long bytesWritten() {
         return bytesWritten;
     }
 
     /**
-     * Records that were looked at.
+     * Records read.
      *
-     * @return records that were looked at
+     * @return records read
      */
     public long recordsRead() {
         return recordsRead;
     }
 
     /**
-     * Records that stay.
+     * Records retained.
      *
-     * @return records that stay
+     * @return records retained
      */
     public long recordsKept() {
         return recordsKept;
     }
 
     /**
-     * Records whose key has a later one.
+     * Records superseded by a later record with the same key.
      *
-     * @return records whose key has a later one
+     * @return records superseded by a later record with the same key
      */
     public long droppedSuperseded() {
         return droppedSuperseded;
     }
 
     /**
-     * Tombstones past their time.
+     * Expired tombstones.
      *
-     * @return tombstones past their time
+     * @return expired tombstones
      */
     public long droppedTombstones() {
         return droppedTombstones;
@@ -119,54 +119,54 @@ public final class CleanResult {
     }
 
     /**
-     * Markers of transactions of which nothing is left.
+     * Markers of transactions with no remaining records.
      *
-     * @return markers of transactions of which nothing is left
+     * @return markers of transactions with no remaining records
      */
     public long droppedMarkers() {
         return droppedMarkers;
     }
 
     /**
-     * Slots of the largest map from key to offset.
+     * Capacity of the largest offset map.
      *
-     * @return slots of the largest map from key to offset
+     * @return capacity of the largest offset map
      */
     public long mapSlots() {
         return mapSlots;
     }
 
     /**
-     * Slots that were taken in it.
+     * Slots used in that map.
      *
-     * @return slots that were taken in it
+     * @return slots used in that map
      */
     public long mapSlotsUsed() {
         return mapSlotsUsed;
     }
 
     /**
-     * How long it took, in ms.
+     * Elapsed time in ms.
      *
-     * @return how long it took, in ms
+     * @return elapsed time in ms
      */
     public long elapsedMs() {
         return elapsedMs;
     }
 
     /**
-     * How much of that it was held up to keep below a rate, in ms.
+     * Time spent throttled, in ms.
      *
-     * @return how much of that it was held up to keep below a rate, in ms
+     * @return time spent throttled, in ms
      */
     public long throttledMs() {
         return throttledMs;
     }
 
     /**
-     * Where the dirty part begins now; -1 without a log, or if there was nothing to clean.
+     * The new first dirty offset; -1 if no log was given or there was nothing to compact.
      *
-     * @return where the dirty part begins now
+     * @return the new first dirty offset
      */
     public long firstDirtyOffset() {
         return firstDirtyOffset;

@@ -1,10 +1,10 @@
 package io.klog;
 
-/** How a batch is compressed. */
+/** A batch compression codec. */
 public enum Compression {
     /** The topic's {@code compression.type}; "producer" there means none. */
     CONFIG(0),
-    /** Not at all. */
+    /** No compression. */
     NONE(1),
     /** gzip. */
     GZIP(2),

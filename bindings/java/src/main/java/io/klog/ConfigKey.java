@@ -32,7 +32,7 @@ public final class ConfigKey {
     }
 
     /**
-     * Whether it is one of topics; else it is one of brokers. Some names are both.
+     * Whether this is a topic key rather than a broker key. Some names exist as both.
      *
      * @return false for {@link KlogConfig#broker()}
      */
@@ -50,7 +50,7 @@ public final class ConfigKey {
     }
 
     /**
-     * What counts where it is not set.
+     * The default value.
      *
      * @return as Kafka writes it; null if there is none
      */
@@ -59,16 +59,16 @@ public final class ConfigKey {
     }
 
     /**
-     * The values that it takes.
+     * The valid values.
      *
-     * @return empty if its type says it
+     * @return empty if every value of the type is valid
      */
     public String range() {
         return field("range");
     }
 
     /**
-     * What it is for, in klog.
+     * The key's description.
      *
      * @return a sentence
      */

@@ -8,11 +8,11 @@ import java.util.NoSuchElementException;
 import java.util.concurrent.atomic.AtomicBoolean;
 
 /**
- * Reads a log record by record, from any offset on: {@link #next()} until it gives null, and again later, when there may be
- * more. Checks the checksum of every batch. A batch that cannot be decoded throws once, and the next call goes on behind it.
+ * Reads the records of a log in order. {@link #next()} returns null at the log end, and newer records on later calls.
+ * Checksums are verified. Corruption throws once, and the next call resumes after it.
  *
- * <p>One thread at a time: a call while another one reads throws {@link ConcurrentModificationException}. Only
- * {@link #close()} may come from any thread at any time.
+ * <p>Not thread-safe: a concurrent call throws {@link ConcurrentModificationException}. Any thread may call {@link
+ * #close()}.
  */
 public final class Cursor implements Iterable<RecordView>, AutoCloseable {
     /** It begins small, for the cursor that reads one record, and grows for the one that reads on. */
@@ -77,10 +77,10 @@ public final class Cursor implements Iterable<RecordView>, AutoCloseable {
     }
 
     /**
-     * The next record; at the end of the log waits for one. The handle that this cursor was opened with has to be open still.
+     * Returns the next record, waiting at the log end. The log handle that opened the cursor must still be open.
      *
-     * @param wait how long; null is no limit
-     * @return as {@link #next()}; null if the time passed
+     * @param wait the maximum wait; null for no limit
+     * @return the same as {@link #next()}; null on timeout
      * @throws InterruptedException if the thread was interrupted while it waited; the cursor keeps its place
      */
     public RecordView next(Duration wait) throws InterruptedException {
@@ -161,9 +161,9 @@ public final class Cursor implements Iterable<RecordView>, AutoCloseable {
     }
 
     /**
-     * Goes on from another offset. Whether it can be read shows at the next call.
+     * Moves the cursor. The next read checks the offset.
      *
-     * @param offset where to go on
+     * @param offset the new position
      */
     public void seek(long offset) {
         enter();
@@ -180,18 +180,18 @@ public final class Cursor implements Iterable<RecordView>, AutoCloseable {
     }
 
     /**
-     * Where the next record is looked for.
+     * The cursor's position.
      *
-     * @return an offset; records may be missing from there on
+     * @return an offset; the next record's may be higher
      */
     public long position() {
         return position;
     }
 
     /**
-     * The records from here to the end of the log as it is when it is reached. Always the same view.
+     * Iterates up to the log end. Every element is the same reused view.
      *
-     * @return goes on where this cursor is
+     * @return an iterator that advances this cursor
      */
     @Override
     public Iterator<RecordView> iterator() {
@@ -218,7 +218,7 @@ public final class Cursor implements Iterable<RecordView>, AutoCloseable {
         };
     }
 
-    /** Ends the cursor, and a wait for its next record. Views that it gave lose their meaning. */
+    /** Closes the cursor, wakes a waiting read and invalidates its record views. */
     @Override
     public void close() {
         if (handle.close()) {

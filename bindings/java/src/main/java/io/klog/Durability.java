@@ -1,10 +1,10 @@
 package io.klog;
 
-/** What an append has reached when it returns. */
+/** The guarantee that an append provides when it returns. */
 public enum Durability {
-    /** The operating system, as in Kafka: it survives a crash of the process. */
+    /** Written to the page cache, as in Kafka. Survives a process crash. */
     PAGE_CACHE(0),
-    /** The disk: it survives a power cut. */
+    /** Synced to disk. Survives power loss. */
     FSYNC(1);
 
     private final int code;

@@ -12,18 +12,18 @@ public final class EpochEndOffset {
     }
 
     /**
-     * The epoch that the answer is for: the highest at or below the one asked for; -1 if the log cannot know it.
+     * The log's highest epoch at or below the requested one; -1 if the epoch is unknown.
      *
-     * @return the epoch that the answer is for: the highest at or below the one asked for
+     * @return the log's highest epoch at or below the requested one
      */
     public int leaderEpoch() {
         return leaderEpoch;
     }
 
     /**
-     * The offset behind its last record; -1 if the log cannot know it.
+     * The offset after the epoch's last record; -1 if the epoch is unknown.
      *
-     * @return the offset behind its last record
+     * @return the offset after the epoch's last record
      */
     public long endOffset() {
         return endOffset;

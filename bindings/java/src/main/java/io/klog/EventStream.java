@@ -4,7 +4,7 @@ import java.nio.charset.StandardCharsets;
 import java.util.ArrayList;
 import java.util.List;
 
-/** What happens in a manager, in order, from its opening on. Any thread may poll. */
+/** A manager's event stream, which starts with the load report. Thread-safe. */
 public final class EventStream implements AutoCloseable {
     private static final int BUFFER_BYTES = 16 << 10;
 
@@ -15,9 +15,9 @@ public final class EventStream implements AutoCloseable {
     }
 
     /**
-     * Takes events out of the stream, the oldest first, without waiting.
+     * Returns the queued events, oldest first, without waiting.
      *
-     * @return those that there are; none if nothing happened
+     * @return the events; may be empty
      */
     public List<KlogEvent> poll() {
         Frame frame = Frame.take();
@@ -57,7 +57,7 @@ public final class EventStream implements AutoCloseable {
         return events;
     }
 
-    /** Ends the stream. */
+    /** Closes the stream. */
     @Override
     public void close() {
         handle.close();

@@ -1,36 +1,36 @@
 package io.klog;
 
-/** What an event tells of. */
+/** The kind of an event. */
 public enum EventType {
-    /** The stream was full, count events are missing here. Comes whatever the mask is. */
+    /** The stream was full and dropped count events here. Always delivered. */
     LOST(1),
-    /** Bytes not known to be good were read again by the open; some may have been cut off. */
+    /** A log was recovered at startup and may have been truncated. */
     RECOVERED(2),
-    /** A derived file was missing or wrong and was made anew, or a small file was replaced. */
+    /** A missing or corrupt index, checkpoint or metadata file was rebuilt. */
     REPAIRED(4),
-    /** Something that is not Kafka's was found and left alone. */
+    /** An unknown file or directory was found and left unchanged. */
     IGNORED(8),
-    /** A configuration key was not used, or not as it was written. */
+    /** A configuration warning, such as an ignored or adjusted key. */
     CONFIG(16),
     /** A log could not be opened. */
     LOAD_FAILED(32),
-    /** A log directory went out of use, with its logs. */
+    /** A log directory and its logs went offline. */
     DIR_OFFLINE(64),
-    /** A log was made. */
+    /** A log was created. */
     LOG_CREATED(128),
     /** A log was deleted. */
     LOG_DELETED(256),
     /** A segment began at offset. */
     ROLLED(512),
-    /** Retention took count segments with bytes; the log starts at offset. */
+    /** Retention deleted count segments of size bytes; offset is the new log start offset. */
     SEGMENTS_DELETED(1024),
-    /** A log was cut, and ends at offset. */
+    /** A log was truncated to offset. */
     TRUNCATED(2048),
-    /** A log was cleaned. */
+    /** A log was compacted. */
     CLEANED(4096),
     /** A log was moved to another directory. */
     MOVED(8192),
-    /** A task of a tick, or of the thread in the background, failed; the text begins with its name. */
+    /** A background task failed. The text starts with the task's name. */
     TASK_FAILED(16384);
 
     private final int code;

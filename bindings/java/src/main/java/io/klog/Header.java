@@ -9,7 +9,7 @@ public final class Header {
     private final byte[] value;
 
     /**
-     * Makes a header.
+     * Creates a header.
      *
      * @param key its name
      * @param value its value; may be null

@@ -1,12 +1,12 @@
 package io.klog;
 
-/** Up to where a read sees the log. */
+/** Limits how far a reader can read. */
 public enum Isolation {
-    /** Everything that is in the log. */
+    /** Up to the log end offset. */
     LOG_END(0),
-    /** What is below the high watermark. */
+    /** Up to the high watermark. */
     READ_UNCOMMITTED(1),
-    /** What is below the last stable offset, without aborted records. */
+    /** Up to the last stable offset, without aborted records. */
     READ_COMMITTED(2);
 
     private final int code;

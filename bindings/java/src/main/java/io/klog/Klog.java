@@ -2,7 +2,7 @@ package io.klog;
 
 import java.util.EnumSet;
 
-/** The native library: which one is loaded, and how it is called. Loading it, where it was not used yet. */
+/** Information about the native library, which is loaded on first use. */
 public final class Klog {
     private Klog() {
     }
@@ -41,8 +41,8 @@ public final class Klog {
     }
 
     /**
-     * How many managers, logs, cursors, views, tokens and event streams the garbage collector found without a close. The first
-     * one is logged; with {@code -Dklog.debug=true} it is told where it was opened.
+     * The number of managers, logs, cursors, views, tokens and event streams that were garbage collected while open.
+     * The first is logged; {@code -Dklog.debug=true} adds where it was opened.
      *
      * @return 0 in a program that closes what it opens
      */

@@ -10,7 +10,7 @@ import java.util.Objects;
  * Configuration, under Kafka's names: broker keys for a manager ({@link #broker()}), topic keys for a log ({@link #topic()}).
  * A key or value that Kafka or klog refuses throws at once, and changes nothing.
  *
- * <p>Holds no native memory, and is copied where it is used. One thread at a time.
+ * <p>Holds no native memory, and is copied where it is used. Not thread-safe.
  */
 public final class KlogConfig {
     private final int kind;
@@ -34,7 +34,7 @@ public final class KlogConfig {
     }
 
     /**
-     * Makes an empty configuration of a manager: {@code log.segment.bytes}, {@code log.retention.ms} and so on.
+     * Creates an empty broker configuration, for keys such as {@code log.segment.bytes}.
      *
      * @return all defaults
      */
@@ -43,7 +43,7 @@ public final class KlogConfig {
     }
 
     /**
-     * Makes an empty configuration of a topic: {@code segment.bytes}, {@code cleanup.policy} and so on.
+     * Creates an empty topic configuration, for keys such as {@code cleanup.policy}.
      *
      * @return all defaults
      */
@@ -54,7 +54,7 @@ public final class KlogConfig {
     /**
      * Every key that klog knows, of brokers and of topics.
      *
-     * @return what is known of each
+     * @return their descriptions
      */
     public static List<ConfigKey> keys() {
         List<ConfigKey> keys = new ArrayList<>();
@@ -113,7 +113,7 @@ public final class KlogConfig {
     }
 
     /**
-     * Has a topic managed with the defaults: retention and compaction go by them. In a broker's configuration.
+     * In a broker configuration, makes a topic managed: the default retention and compaction settings apply to it.
      *
      * @param topic the topic
      * @return this
@@ -123,8 +123,8 @@ public final class KlogConfig {
     }
 
     /**
-     * Takes in the text of a server.properties; lines {@code topic.NAME.KEY} are keys of a topic. Unknown keys are lines of
-     * {@link KlogManager#report()}.
+     * Parses text in the server.properties format; {@code topic.NAME.KEY} lines set topic overrides. {@link
+     * KlogManager#report()} lists unknown keys.
      *
      * @param properties the text
      * @return this
@@ -134,7 +134,7 @@ public final class KlogConfig {
     }
 
     /**
-     * The value of a key as it is in effect: set, or the default.
+     * Returns a key's value, or its default.
      *
      * @param key Kafka's name of it
      * @return the value; empty if it has none

@@ -1,6 +1,6 @@
 package io.klog;
 
-/** Something that happened in a manager. What a kind does not have is empty, null or -1. */
+/** An event of a manager. Fields that do not apply are empty, null or -1. */
 public final class KlogEvent {
     private final EventType type;
     private final long timestamp;
@@ -26,18 +26,18 @@ public final class KlogEvent {
     }
 
     /**
-     * What happened.
+     * The event type.
      *
-     * @return what happened
+     * @return the event type
      */
     public EventType type() {
         return type;
     }
 
     /**
-     * When, in ms since 1970.
+     * The time, in ms since 1970.
      *
-     * @return when, in ms since 1970
+     * @return the time, in ms since 1970
      */
     public long timestamp() {
         return timestamp;
@@ -71,36 +71,36 @@ public final class KlogEvent {
     }
 
     /**
-     * An offset, as the kind says.
+     * An offset; its meaning depends on the type.
      *
-     * @return an offset, as the kind says
+     * @return an offset
      */
     public long offset() {
         return offset;
     }
 
     /**
-     * A count, as the kind says.
+     * A count; its meaning depends on the type.
      *
-     * @return a count, as the kind says
+     * @return a count
      */
     public long count() {
         return count;
     }
 
     /**
-     * Bytes, as the kind says.
+     * A size in bytes; its meaning depends on the type.
      *
-     * @return bytes, as the kind says
+     * @return a size in bytes
      */
     public long bytes() {
         return bytes;
     }
 
     /**
-     * What it was, in words.
+     * The description.
      *
-     * @return what it was, in words
+     * @return the description
      */
     public String text() {
         return text;

@@ -4,13 +4,13 @@ import java.util.Collections;
 import java.util.List;
 
 /**
- * What went wrong in klog. {@link #status()} decides; the package {@link io.klog.errors} has a class for each kind. A call
- * that failed changed nothing, unless it says otherwise.
+ * The base class of klog's errors. {@link #status()} identifies the error, and {@link io.klog.errors} has a subclass
+ * for each kind. A failed call changes nothing, unless documented otherwise.
  */
 public class KlogException extends RuntimeException {
     private static final long serialVersionUID = 1L;
 
-    /** What is known of a failure; klog fills it in. */
+    /** The details of an error, filled in by klog. */
     public static final class Details {
         Status status = Status.UNKNOWN;
         String statusName = "";
@@ -40,9 +40,9 @@ public class KlogException extends RuntimeException {
     private final Status status;
 
     /**
-     * Made by klog.
+     * Creates the exception; called by klog.
      *
-     * @param details what is known of the failure
+     * @param details the details of the error
      */
     protected KlogException(Details details) {
         super(details.text());
@@ -65,7 +65,7 @@ public class KlogException extends RuntimeException {
     }
 
     /**
-     * What Kafka answers a client for the same failure.
+     * Kafka's error code for the same failure.
      *
      * @return the code of Kafka's protocol; 0 where it has none
      */
@@ -128,7 +128,7 @@ public class KlogException extends RuntimeException {
     }
 
     /**
-     * The record concerned, of those that were given, or the line of a text.
+     * The index of the input record concerned, or a line number.
      *
      * @return its index; -1 if none
      */
@@ -137,7 +137,7 @@ public class KlogException extends RuntimeException {
     }
 
     /**
-     * The records that an append was refused for, as far as they are known.
+     * The errors of the rejected records of an append, where known.
      *
      * @return by rising index
      */
@@ -157,7 +157,7 @@ public class KlogException extends RuntimeException {
     /**
      * Whether the manager must be closed.
      *
-     * @return true if nothing else helps
+     * @return true if it must
      */
     public boolean fatal() {
         return (details().flags & Layout.ERRF_FATAL) != 0;

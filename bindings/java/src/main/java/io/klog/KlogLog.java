@@ -10,7 +10,7 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Executor;
 
 /**
- * A partition's log. Any thread may use it, also at once with a close of it or of its manager; from then on every call throws
+ * The log of one partition. Thread-safe, even against a concurrent close of the log or its manager. Later calls throw
  * {@link io.klog.errors.KlogClosedException}.
  */
 public final class KlogLog implements AutoCloseable {
@@ -38,7 +38,7 @@ public final class KlogLog implements AutoCloseable {
     }
 
     /**
-     * Which log it is.
+     * The log's name.
      *
      * @return its topic and partition
      */
@@ -47,21 +47,21 @@ public final class KlogLog implements AutoCloseable {
     }
 
     /**
-     * Appends records as one batch, all or nothing.
+     * Appends records atomically as one batch.
      *
-     * @param batch the records; none is no error
-     * @return the offsets that they got
+     * @param batch the records; may be empty
+     * @return the assigned offsets
      */
     public AppendResult append(RecordBatchBuilder batch) {
         return append(batch, null);
     }
 
     /**
-     * Appends records as one batch, all or nothing.
+     * Appends records atomically as one batch.
      *
-     * @param batch the records; none is no error
-     * @param options how; null for all defaults
-     * @return the offsets that they got
+     * @param batch the records; may be empty
+     * @param options the options; null for the defaults
+     * @return the assigned offsets
      */
     public AppendResult append(RecordBatchBuilder batch, AppendOptions options) {
         DirectBuffer packed = batch.packed();
@@ -78,12 +78,12 @@ public final class KlogLog implements AutoCloseable {
     }
 
     /**
-     * Appends ready record batches: of a client one, of a follower as many as there are. Bytes behind the last whole batch
-     * are dropped.
+     * Appends encoded batches: one from a client, or any number as a follower. Bytes after the last complete batch are
+     * ignored.
      *
-     * @param batches its remaining bytes; it is left as it is
-     * @param options how; null for all defaults
-     * @return the offsets that they got
+     * @param batches the buffer whose remaining bytes are appended; it is not modified
+     * @param options the options; null for the defaults
+     * @return the assigned offsets
      */
     public AppendResult appendRaw(ByteBuffer batches, AppendOptions options) {
         Frame frame = Frame.take();
@@ -143,10 +143,10 @@ public final class KlogLog implements AutoCloseable {
     }
 
     /**
-     * Opens an appender, which gathers small appends.
+     * Opens an appender, which batches small appends.
      *
-     * @param options how it works; null for all defaults
-     * @return for the caller to close
+     * @param options the options; null for the defaults
+     * @return the new object, which the caller must close
      */
     public Appender appender(AppenderOptions options) {
         return manager.keep(new Appender(manager, Call.number((calls, frame) ->
@@ -154,7 +154,7 @@ public final class KlogLog implements AutoCloseable {
     }
 
     /**
-     * Ends the transaction of a producer, as its coordinator does.
+     * Appends the marker that commits or aborts a producer's transaction.
      *
      * @param producerId the producer
      * @param producerEpoch its epoch
@@ -174,13 +174,13 @@ public final class KlogLog implements AutoCloseable {
     }
 
     /**
-     * Fetches whole record batches of one segment, as a broker sends them, from the one that holds the offset on. They are
-     * put behind the buffer's position, which moves with them. Nothing to read is no error.
+     * Reads complete batches from one segment, starting with the one that contains the offset. They are written at the
+     * buffer's position, which advances. At the log end the result is empty.
      *
-     * @param offset where to begin; go on at {@link ReadResult#nextOffset()}
-     * @param to what it has room for; direct buffers take no copy
-     * @param options how; null for all defaults
-     * @return what was given
+     * @param offset the start offset; continue at {@link ReadResult#nextOffset()}
+     * @param to the destination; a direct buffer avoids a copy
+     * @param options the options; null for the defaults
+     * @return the size and offsets of the data
      */
     public ReadResult read(long offset, ByteBuffer to, ReadOptions options) {
         if (to.isReadOnly()) {
@@ -216,23 +216,23 @@ public final class KlogLog implements AutoCloseable {
     /**
      * Fetches with all defaults.
      *
-     * @param offset where to begin
-     * @param to what it has room for
-     * @return what was given
+     * @param offset the start offset
+     * @param to the destination
+     * @return the size and offsets of the data
      */
     public ReadResult read(long offset, ByteBuffer to) {
         return read(offset, to, null);
     }
 
     /**
-     * Fetches, and waits for something to fetch: for {@link ReadOptions#minBytes}, a record at least. When the time is up it
-     * gives what there is, which may be nothing.
+     * Waits for {@link ReadOptions#minBytes}, or at least one record, then reads. On timeout it returns the available
+     * data, which may be empty.
      *
-     * @param offset where to begin
-     * @param to what it has room for
-     * @param options how; null for all defaults
-     * @param wait how long; null is no limit
-     * @return what was given
+     * @param offset the start offset
+     * @param to the destination
+     * @param options the options; null for the defaults
+     * @param wait the maximum wait; null for no limit
+     * @return the size and offsets of the data
      * @throws InterruptedException if the thread was interrupted while it waited; nothing was read
      */
     public ReadResult read(long offset, ByteBuffer to, ReadOptions options, Duration wait) throws InterruptedException {
@@ -242,13 +242,12 @@ public final class KlogLog implements AutoCloseable {
     }
 
     /**
-     * Holds stored record batches of one segment without a copy, from the one that holds the offset on, up to
-     * {@link ReadOptions#maxBytes} or the segment's end: what {@link #read(long, ByteBuffer, ReadOptions)} would give. Needs
-     * Java 22 or later.
+     * Opens a zero-copy view of the batches that {@link #read(long, ByteBuffer, ReadOptions)} would return, up to
+     * {@link ReadOptions#maxBytes} or the end of the segment. Requires Java 22 or later.
      *
-     * @param offset where to begin
-     * @param options how; null for all defaults
-     * @return for the same thread to close
+     * @param offset the start offset
+     * @param options the options; null for the defaults
+     * @return the view, which the same thread must close
      * @throws UnsupportedOperationException over JNI
      */
     public View view(long offset, ReadOptions options) {
@@ -256,15 +255,15 @@ public final class KlogLog implements AutoCloseable {
     }
 
     /**
-     * Waits until an end of the log lies above an offset: the record at the offset is there then. A thread that waits costs
-     * nothing but itself, and a virtual one not even a thread.
+     * Waits until the selected log offset is greater than the given one. A waiting virtual thread does not pin its
+     * carrier.
      *
-     * @param kind which end
-     * @param offset also one that the log need not have yet
-     * @param timeout how long; null is no limit
-     * @return where the end is then; it may have moved on
-     * @throws io.klog.errors.KlogTimeoutException if it did not come
-     * @throws io.klog.errors.OffsetOutOfRangeException if the log is cut below the offset
+     * @param kind the log offset to watch
+     * @param offset the offset to wait for; may be beyond the log end
+     * @param timeout the maximum wait; null for no limit
+     * @return the value of the watched offset
+     * @throws io.klog.errors.KlogTimeoutException on timeout
+     * @throws io.klog.errors.OffsetOutOfRangeException if the log is truncated below the offset
      * @throws InterruptedException if the thread was interrupted
      */
     public long await(OffsetKind kind, long offset, Duration timeout) throws InterruptedException {
@@ -276,12 +275,12 @@ public final class KlogLog implements AutoCloseable {
     }
 
     /**
-     * Tells when an end of the log lies above an offset. What follows in the same thread holds up all others who wait: it has
-     * to be short and may not wait; the future's Async methods are for the rest. What cannot be waited for is thrown at once.
+     * The asynchronous form of {@link #await}. Dependent actions run in the thread that serves all waits and must not
+     * block; use the Async methods for those that do. A wait that cannot start throws immediately.
      *
-     * @param kind which end
-     * @param offset also one that the log need not have yet
-     * @return completed with where the end is then, or with what {@link #await} would throw; may be cancelled
+     * @param kind the log offset to watch
+     * @param offset the offset to wait for; may be beyond the log end
+     * @return a cancellable future of the watched offset
      */
     public CompletableFuture<Long> whenReached(OffsetKind kind, long offset) {
         Wait wait = new Wait(id, kind, offset, 0, Deadline.in(null));
@@ -290,21 +289,21 @@ public final class KlogLog implements AutoCloseable {
     }
 
     /**
-     * Reads records from an offset on.
+     * Opens a cursor at an offset.
      *
-     * @param offset where to begin; whether it can be read shows at the first record
-     * @return for the caller to close
+     * @param offset the start offset, which the first read checks
+     * @return the new object, which the caller must close
      */
     public Cursor cursor(long offset) {
         return cursor(offset, null);
     }
 
     /**
-     * Reads records from an offset on.
+     * Opens a cursor at an offset.
      *
-     * @param offset where to begin; whether it can be read shows at the first record
-     * @param options how; null for all defaults
-     * @return for the caller to close
+     * @param offset the start offset, which the first read checks
+     * @param options the options; null for the defaults
+     * @return the new object, which the caller must close
      */
     public Cursor cursor(long offset, ReadOptions options) {
         Frame frame = Frame.take();
@@ -319,7 +318,7 @@ public final class KlogLog implements AutoCloseable {
     }
 
     /**
-     * The next offset to be assigned: the cheapest call.
+     * The log end offset: the next offset to be assigned.
      *
      * @return the log end
      */
@@ -334,7 +333,7 @@ public final class KlogLog implements AutoCloseable {
     }
 
     /**
-     * Offsets, epochs and sizes, all of one moment.
+     * Returns a consistent snapshot of the log's offsets, epoch and sizes.
      *
      * @return a snapshot
      */
@@ -349,7 +348,7 @@ public final class KlogLog implements AutoCloseable {
     }
 
     /**
-     * The offset for a time: of the first record at or after it, in the first segment that reaches it.
+     * Finds the first record at or after a timestamp, in the first segment whose largest timestamp reaches it.
      *
      * @param timestamp in ms since 1970, or {@link #LATEST}, {@link #EARLIEST}, {@link #MAX_TIMESTAMP}
      * @return empty if no record is that late
@@ -367,7 +366,7 @@ public final class KlogLog implements AutoCloseable {
     }
 
     /**
-     * Where a leader epoch ends, as a broker answers OffsetsForLeaderEpoch.
+     * Returns the end of a leader epoch, like OffsetsForLeaderEpoch.
      *
      * @param epoch the epoch
      * @return the end of the highest epoch at or below it
@@ -383,7 +382,7 @@ public final class KlogLog implements AutoCloseable {
     }
 
     /**
-     * Notes durably that a leader epoch begins.
+     * Durably records the start of a leader epoch.
      *
      * @param epoch the epoch
      * @param startOffset where it begins
@@ -393,10 +392,10 @@ public final class KlogLog implements AutoCloseable {
     }
 
     /**
-     * Moves the high watermark, where it is the caller's.
+     * Sets the high watermark, if the caller manages it.
      *
-     * @param offset where to; also down
-     * @return what it is now: the nearest that it can be
+     * @param offset the new value; may be lower than the current one
+     * @return the value after clamping to the valid range
      */
     public long setHighWatermark(long offset) {
         return Call.number((calls, frame) -> calls.highWatermarkSet(id, offset, frame.number(), frame.error()));
@@ -410,7 +409,7 @@ public final class KlogLog implements AutoCloseable {
     /**
      * Makes a part of the log durable. A failure takes the log's directory offline.
      *
-     * @param uptoOffset what lies below; -1 is all
+     * @param uptoOffset sync the records below this offset; -1 for all
      */
     public void flush(long uptoOffset) {
         Call.run((calls, frame) -> calls.flush(id, uptoOffset, 0, frame.error()));
@@ -419,15 +418,15 @@ public final class KlogLog implements AutoCloseable {
     /**
      * Makes all of the log durable, in another thread.
      *
-     * @param executor whose
-     * @return completed when it is, or with the failure
+     * @param executor the executor that runs the call
+     * @return a future that completes when the log is synced
      */
     public CompletableFuture<Void> flushAsync(Executor executor) {
         return CompletableFuture.runAsync(this::flush, executor);
     }
 
     /**
-     * Begins a new segment.
+     * Starts a new segment.
      *
      * @return its base offset
      */
@@ -436,10 +435,10 @@ public final class KlogLog implements AutoCloseable {
     }
 
     /**
-     * Cuts the log, durably. The whole batch that holds the offset goes.
+     * Durably truncates the log. The whole batch that contains the offset is removed.
      *
-     * @param offset the next one to be assigned then
-     * @return whether anything was cut
+     * @param offset the next offset to assign
+     * @return whether anything was removed
      */
     public boolean truncateTo(long offset) {
         return Call.number((calls, frame) -> calls.truncateTo(id, offset, frame.number(), frame.error())) != 0;
@@ -448,45 +447,45 @@ public final class KlogLog implements AutoCloseable {
     /**
      * Drops all records, durably.
      *
-     * @param newOffset where the log goes on
+     * @param newOffset the offset at which the log restarts
      */
     public void truncateFully(long newOffset) {
         Call.run((calls, frame) -> calls.truncateFully(id, newOffset, -1, frame.error()));
     }
 
     /**
-     * Deletes records for readers, durably. Their bytes go when retention takes their segments.
+     * Durably advances the log start offset. Retention frees the space later.
      *
-     * @param beforeOffset those below; -1 is the high watermark
-     * @return where the log starts now
+     * @param beforeOffset delete the records below this offset; -1 for the high watermark
+     * @return the new log start offset
      */
     public long deleteRecords(long beforeOffset) {
         return Call.number((calls, frame) -> calls.deleteRecords(id, beforeOffset, frame.number(), frame.error()));
     }
 
     /**
-     * One pass of retention over this log.
+     * Applies retention to this log.
      *
-     * @return what went
+     * @return what was deleted
      */
     public RetainResult retain() {
         return manager.retain(this, false);
     }
 
     /**
-     * Compacts this log in one pass, whatever share of it is dirty.
+     * Compacts this log in one pass, whatever its dirty ratio.
      *
-     * @return what it did
+     * @return the compaction statistics
      */
     public CleanResult clean() {
         return manager.clean(this, null);
     }
 
     /**
-     * Compacts this log in one pass, whatever share of it is dirty.
+     * Compacts this log in one pass, whatever its dirty ratio.
      *
-     * @param options how; null for all defaults
-     * @return what it did
+     * @param options the options; null for the defaults
+     * @return the compaction statistics
      */
     public CleanResult clean(CleanOptions options) {
         return manager.clean(this, options);
@@ -495,18 +494,18 @@ public final class KlogLog implements AutoCloseable {
     /**
      * Compacts this log in one pass, in another thread; {@link CleanOptions#cancel} ends it.
      *
-     * @param options how; null for all defaults
-     * @param executor whose
-     * @return what it did, or the failure
+     * @param options the options; null for the defaults
+     * @param executor the executor that runs the call
+     * @return a future of the compaction statistics
      */
     public CompletableFuture<CleanResult> cleanAsync(CleanOptions options, Executor executor) {
         return CompletableFuture.supplyAsync(() -> clean(options), executor);
     }
 
     /**
-     * How far the pass of the cleaner is that runs on this log, in whatever thread.
+     * Returns the progress of the cleaner pass on this log.
      *
-     * @return of phase {@link CleanPhase#IDLE} if none does
+     * @return the progress; its phase is {@link CleanPhase#IDLE} if no pass is running
      */
     public CleanProgress cleanProgress() {
         Frame frame = Frame.take();
@@ -518,18 +517,18 @@ public final class KlogLog implements AutoCloseable {
         }
     }
 
-    /** Lets no pass of the cleaner run on this log until {@link #resumeCleaning()}; one that runs is ended. Pauses count. */
+    /** Pauses compaction of this log and aborts a running pass. Each call needs a {@link #resumeCleaning()}. */
     public void pauseCleaning() {
         Call.run((calls, frame) -> calls.cleanPause(id, frame.error()));
     }
 
-    /** Takes back one {@link #pauseCleaning()}. */
+    /** Undoes one {@link #pauseCleaning()}. */
     public void resumeCleaning() {
         Call.run((calls, frame) -> calls.cleanResume(id, frame.error()));
     }
 
     /**
-     * Whether the cleaner has come to an offset.
+     * Whether the log is compacted up to an offset.
      *
      * @param offset the offset
      * @return true if the log's cleaner checkpoint is at or above it
@@ -549,23 +548,23 @@ public final class KlogLog implements AutoCloseable {
     }
 
     /**
-     * Moves the log to another directory of its manager. Appends and reads go on, and all handles stay good.
+     * Moves the log to another directory of its manager. Appends and reads continue, and handles stay valid.
      *
      * @param dir its number in {@link KlogManager#dirs()}
-     * @param timeoutMs what was copied by then stays, and the next call goes on; -1 is no limit
+     * @param timeoutMs the time limit, or -1 for none; the next call resumes a partial copy
      * @param cancel ends it as the timeout does; null for none
      */
     public void moveTo(int dir, long timeoutMs, CancelToken cancel) {
         Call.run((calls, frame) -> calls.logMove(id, dir, timeoutMs, CancelToken.id(cancel), frame.error()));
     }
 
-    /** Deletes the log: it is gone for every call when this returns. Its files are removed later. */
+    /** Deletes the log immediately. Its files are removed later. */
     public void delete() {
         Call.run((calls, frame) -> calls.logDelete(id, 0, frame.error()));
     }
 
     /**
-     * Gives the log's topic these overrides, instead of those that it had.
+     * Replaces all overrides of the log's topic.
      *
      * @param overrides a configuration from {@link KlogConfig#topic()}
      */
@@ -578,13 +577,13 @@ public final class KlogLog implements AutoCloseable {
         }
     }
 
-    /** Takes in what the owner of a read-only directory did with this log since the last look. */
+    /** Refreshes a read-only log with the changes made by the directory's owner. */
     public void refresh() {
         manager.refresh(this);
     }
 
     /**
-     * Every producer that the log knows, and the batches that are remembered of it, a line each.
+     * Lists the log's producers and their most recent batches, one per line.
      *
      * @return as klog.h describes it
      */
@@ -599,7 +598,7 @@ public final class KlogLog implements AutoCloseable {
     }
 
     /**
-     * The aborted transactions that a reader of batches leaves out.
+     * Returns the aborted transactions that a read_committed reader of raw batches must skip.
      *
      * @param from the offset that was read from
      * @param upto {@link ReadResult#abortedUpto()}
@@ -610,7 +609,7 @@ public final class KlogLog implements AutoCloseable {
     }
 
     /**
-     * Metrics of this log, of its topic, of its directory or of the manager, whichever is the narrowest that there is.
+     * Returns each metric at its narrowest scope: this log, its topic, its directory or the manager.
      *
      * @return all of them
      */
@@ -618,7 +617,7 @@ public final class KlogLog implements AutoCloseable {
         return manager.metrics(this);
     }
 
-    /** Ends this handle. The log stays open in its manager. */
+    /** Closes this handle. The log stays open in its manager. */
     @Override
     public void close() {
         handle.close();

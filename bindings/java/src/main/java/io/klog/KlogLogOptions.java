@@ -4,9 +4,9 @@ import java.nio.ByteBuffer;
 import java.nio.file.Path;
 import java.util.UUID;
 
-/** How to open a log. */
+/** Options for opening a log. */
 public final class KlogLogOptions {
-    /** The log must be there, and keeps its configuration. */
+    /** Creates the defaults: the log must exist, and keeps its configuration. */
     static final KlogLogOptions DEFAULT = new KlogLogOptions();
 
     int flags;
@@ -14,14 +14,14 @@ public final class KlogLogOptions {
     KlogConfig config;
     String dir;
 
-    /** The log must be there, and keeps its configuration. */
+    /** Creates the defaults: the log must exist, and keeps its configuration. */
     public KlogLogOptions() {
     }
 
     /**
-     * Makes the log if there is none.
+     * Creates the log if it does not exist.
      *
-     * @param on whether to
+     * @param on true to enable
      * @return this
      */
     public KlogLogOptions create(boolean on) {
@@ -42,7 +42,7 @@ public final class KlogLogOptions {
     }
 
     /**
-     * Overrides of the topic, instead of those that it has.
+     * Replaces the topic's overrides.
      *
      * @param config a configuration from {@link KlogConfig#topic()}
      * @return this
@@ -53,7 +53,7 @@ public final class KlogLogOptions {
     }
 
     /**
-     * The directory to make the log in. Without it that is the one with the fewest logs.
+     * Sets the directory in which to create the log. The default is the one with the fewest logs.
      *
      * @param dir one of the manager's directories
      * @return this
@@ -64,9 +64,10 @@ public final class KlogLogOptions {
     }
 
     /**
-     * Leaves the high watermark to {@link KlogLog#setHighWatermark}. Without it, it follows the log end.
+     * Lets the caller move the high watermark with {@link KlogLog#setHighWatermark}. By default it follows the log
+     * end.
      *
-     * @param on whether to
+     * @param on true to enable
      * @return this
      */
     public KlogLogOptions manualHighWatermark(boolean on) {

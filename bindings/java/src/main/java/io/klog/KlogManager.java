@@ -12,8 +12,8 @@ import java.util.concurrent.Executor;
 import java.util.concurrent.atomic.AtomicBoolean;
 
 /**
- * Log directories that are open: this process owns them until {@link #close()}, unless they were opened read-only. Any thread
- * may use it, also at once with its close; from then on every call throws {@link io.klog.errors.KlogClosedException}.
+ * A set of open log directories, locked until {@link #close()} unless they are read-only. Thread-safe, even against a
+ * concurrent close. Later calls throw {@link io.klog.errors.KlogClosedException}.
  */
 public final class KlogManager implements AutoCloseable {
     private final long id;
@@ -37,8 +37,8 @@ public final class KlogManager implements AutoCloseable {
      * Opens log directories: locks them, and loads and recovers every log in them. A log that cannot be opened is a line of
      * {@link #report()}; the others are served.
      *
-     * @param options which, and how
-     * @return for the caller to close
+     * @param options the directories and options
+     * @return the new object, which the caller must close
      */
     public static KlogManager open(KlogManagerOptions options) {
         long config = KlogConfig.open(options.config);
@@ -67,31 +67,31 @@ public final class KlogManager implements AutoCloseable {
     }
 
     /**
-     * Opens log directories in another thread: recovery may take minutes, {@link #openProgress} tells how far it is.
+     * Opens log directories in another thread. Recovery can take minutes; see {@link #openProgress}.
      *
-     * @param options which, and how
-     * @param executor whose
-     * @return for the caller to close, or the failure
+     * @param options the directories and options
+     * @param executor the executor that runs the call
+     * @return a future of the manager, which the caller must close
      */
     public static CompletableFuture<KlogManager> openAsync(KlogManagerOptions options, Executor executor) {
         return CompletableFuture.supplyAsync(() -> open(options), executor);
     }
 
     /**
-     * Opens directories with all defaults; they are made if they do not exist.
+     * Opens directories with the default options, creating them if necessary.
      *
      * @param dirs log directories
-     * @return for the caller to close
+     * @return the new object, which the caller must close
      */
     public static KlogManager open(Path... dirs) {
         return open(new KlogManagerOptions(dirs).createDirs(true));
     }
 
     /**
-     * How far the opening of a directory is, for another thread while {@link #open} runs.
+     * Returns the progress of an {@link #open} that is running in another thread.
      *
-     * @param dir as it was given there
-     * @return null while no opening has that directory: before it owns it, and once it is done
+     * @param dir the path as it was passed to that call
+     * @return null if this process is not loading the directory
      */
     public static OpenProgress openProgress(Path dir) {
         Frame frame = Frame.take();
@@ -110,21 +110,21 @@ public final class KlogManager implements AutoCloseable {
     }
 
     /**
-     * Opens a log; it must be there.
+     * Opens an existing log.
      *
-     * @param topicPartition which
-     * @return for the caller to close
+     * @param topicPartition the partition
+     * @return the new object, which the caller must close
      */
     public KlogLog log(TopicPartition topicPartition) {
         return log(topicPartition, null);
     }
 
     /**
-     * Opens a log, and makes it if there is none.
+     * Opens a log, creating it if necessary.
      *
      * @param topic its topic
      * @param partition its number
-     * @return for the caller to close
+     * @return the new object, which the caller must close
      */
     public KlogLog logOrCreate(String topic, int partition) {
         return log(new TopicPartition(topic, partition), new KlogLogOptions().create(true));
@@ -133,9 +133,9 @@ public final class KlogManager implements AutoCloseable {
     /**
      * Opens a log.
      *
-     * @param topicPartition which
-     * @param options how; null for all defaults
-     * @return for the caller to close
+     * @param topicPartition the partition
+     * @param options the options; null for the defaults
+     * @return the new object, which the caller must close
      */
     public KlogLog log(TopicPartition topicPartition, KlogLogOptions options) {
         KlogLogOptions o = options == null ? KlogLogOptions.DEFAULT : options;
@@ -172,11 +172,11 @@ public final class KlogManager implements AutoCloseable {
     }
 
     /**
-     * Appends to many logs in one call, in order. One that fails does not keep the others from being appended.
+     * Appends to many logs in one call, in order. A failure does not stop the rest.
      *
      * @param items each a batch of its own, as {@link KlogLog#append(RecordBatchBuilder, AppendOptions)} would append it
-     * @param options how, for all of them; null for all defaults
-     * @return what became of each
+     * @param options the options for all items; null for the defaults
+     * @return the result of each item
      */
     public List<AppendOutcome> appendAll(List<AppendItem> items, AppendOptions options) {
         return PackedItems.append(id, items, options);
@@ -197,7 +197,7 @@ public final class KlogManager implements AutoCloseable {
     }
 
     /**
-     * Every log, also those that could not be opened.
+     * Lists all logs, including those that failed to load.
      *
      * @return sorted
      */
@@ -210,7 +210,7 @@ public final class KlogManager implements AutoCloseable {
     }
 
     /**
-     * What the opening found and did.
+     * Returns the load report: what startup found and repaired.
      *
      * @return sorted by directory and log
      */
@@ -225,7 +225,7 @@ public final class KlogManager implements AutoCloseable {
     /**
      * The directories.
      *
-     * @return by their numbers
+     * @return the directories, by index
      */
     public List<LogDir> dirs() {
         List<LogDir> dirs = new ArrayList<>();
@@ -254,7 +254,7 @@ public final class KlogManager implements AutoCloseable {
     }
 
     /**
-     * Counts, and what the opening did.
+     * Returns the manager's statistics, including the work done by recovery.
      *
      * @return a snapshot
      */
@@ -268,7 +268,7 @@ public final class KlogManager implements AutoCloseable {
         }
     }
 
-    /** Takes in what the owner of read-only directories did since the last look. Of own directories: does nothing. */
+    /** Refreshes a read-only manager with the owner's changes. Does nothing on a writable manager. */
     public void refresh() {
         refresh(null);
     }
@@ -278,11 +278,11 @@ public final class KlogManager implements AutoCloseable {
     }
 
     /**
-     * One pass of retention.
+     * Applies retention now.
      *
      * @param only this log; null for all that are managed and not compacted
-     * @param dryRun counts what would go; nothing goes
-     * @return what went
+     * @param dryRun true to only report what would be deleted
+     * @return what was deleted
      */
     public RetainResult retain(KlogLog only, boolean dryRun) {
         Frame frame = Frame.take();
@@ -298,10 +298,9 @@ public final class KlogManager implements AutoCloseable {
     /**
      * Compacts now.
      *
-     * @param only this log, in one pass; null for all that are managed and compacted, the filthiest first, as long as one is
-     *     dirty enough
-     * @param options how; null for all defaults
-     * @return what it did
+     * @param only the log to compact in one pass; null for all managed logs that are dirty enough, dirtiest first
+     * @param options the options; null for the defaults
+     * @return the compaction statistics
      */
     public CleanResult clean(KlogLog only, CleanOptions options) {
         Frame frame = Frame.take();
@@ -315,7 +314,7 @@ public final class KlogManager implements AutoCloseable {
         }
     }
 
-    /** Makes every log durable. */
+    /** Syncs every log to disk. */
     public void flushAll() {
         Call.run((calls, frame) -> calls.flushAll(id, 0, frame.error()));
     }
@@ -323,7 +322,7 @@ public final class KlogManager implements AutoCloseable {
     /**
      * Writes checkpoints of all directories now.
      *
-     * @param which what they hold
+     * @param which the checkpoint files to write
      */
     public void checkpoint(EnumSet<CheckpointType> which) {
         int bits = (which.contains(CheckpointType.RECOVERY_POINT) ? Layout.CHECKPOINT_RECOVERY_POINT : 0)
@@ -332,7 +331,7 @@ public final class KlogManager implements AutoCloseable {
     }
 
     /**
-     * Runs what is due: retention, compaction, flushes by time, checkpoints, removal of files.
+     * Runs the background tasks that are due: retention, compaction, flushes, checkpoints and file removal.
      *
      * @return what was done, and when to call again
      */
@@ -341,7 +340,7 @@ public final class KlogManager implements AutoCloseable {
     }
 
     /**
-     * Sets a clock that stands still ({@link KlogManagerOptions#manualClock}), and runs what is due.
+     * Sets the manual clock ({@link KlogManagerOptions#manualClock}) and runs the tasks that are due.
      *
      * @param nowMs the time, in ms since 1970; -1 leaves it
      * @return what was done, and when to call again
@@ -396,12 +395,11 @@ public final class KlogManager implements AutoCloseable {
     }
 
     /**
-     * Opens a stream of what happens; it begins with what the opening found. When it is full the newest events are lost and
-     * counted.
+     * Opens an event stream, which starts with the load report. When full, it drops and counts new events.
      *
-     * @param kinds of what to tell
+     * @param kinds the event types to deliver
      * @param capacity how many events it holds; 0 for 1024
-     * @return for the caller to close
+     * @return the new object, which the caller must close
      */
     public EventStream events(EnumSet<EventType> kinds, int capacity) {
         long mask = 0;
@@ -418,7 +416,7 @@ public final class KlogManager implements AutoCloseable {
     }
 
     /**
-     * Changes broker keys while logs are open: all of them or none.
+     * Atomically changes dynamic broker keys.
      *
      * @param changes a configuration from {@link KlogConfig#broker()} with nothing but the keys to change
      */
@@ -432,9 +430,9 @@ public final class KlogManager implements AutoCloseable {
     }
 
     /**
-     * Loads a log again that failed to load.
+     * Reloads a log that failed to load.
      *
-     * @param topicPartition which
+     * @param topicPartition the partition
      */
     public void retry(TopicPartition topicPartition) {
         Call.run((calls, frame) -> {
@@ -446,8 +444,8 @@ public final class KlogManager implements AutoCloseable {
     /**
      * Drops one of the copies of a partition that was found in several directories.
      *
-     * @param topicPartition which
-     * @param dropDir the number of the directory whose copy goes
+     * @param topicPartition the partition
+     * @param dropDir the index of the directory whose copy is deleted
      */
     public void resolve(TopicPartition topicPartition, int dropDir) {
         Call.run((calls, frame) -> {
@@ -457,9 +455,9 @@ public final class KlogManager implements AutoCloseable {
     }
 
     /**
-     * Lets a copy that was on its way to another directory be the partition's log, where there is none.
+     * Promotes the future log of an unfinished move whose source is lost.
      *
-     * @param topicPartition which
+     * @param topicPartition the partition
      */
     public void promote(TopicPartition topicPartition) {
         Call.run((calls, frame) -> {
@@ -469,7 +467,7 @@ public final class KlogManager implements AutoCloseable {
     }
 
     /**
-     * Says whose a directory is: writes its meta.properties, so that a broker of that cluster takes it for its own.
+     * Writes a directory's meta.properties, so that a broker of that cluster accepts it.
      *
      * @param dir the directory's number
      * @param clusterId the cluster
@@ -483,10 +481,9 @@ public final class KlogManager implements AutoCloseable {
     }
 
     /**
-     * Appends what appenders hold, closes every log in order, writes checkpoints and clean-shutdown files, and gives the
-     * directories back. Calls that run are waited for; who waits for a log is told that it is closed. Logs, cursors and event
-     * streams that are open end with it. If something could not be stored it throws; this is closed then too. The second time
-     * it does nothing.
+     * Shuts down cleanly: drains appenders, flushes logs, writes checkpoints and unlocks the directories. Running
+     * calls finish first, and waiting calls fail. Open logs, cursors and event streams are closed. The manager is
+     * closed even if this throws. Closing twice does nothing.
      */
     @Override
     public void close() {
@@ -494,11 +491,11 @@ public final class KlogManager implements AutoCloseable {
     }
 
     /**
-     * As {@link #close()}, but waits for calls that run, and for the disk, only so long; what appenders hold is appended
-     * first. If it is not done by then it goes on, and this, or {@link #close()}, may be called again to wait for it.
+     * Like {@link #close()}, with a timeout that starts after the appenders are drained. On timeout the shutdown
+     * continues; call either method again to wait for it.
      *
      * @param timeout how long to wait
-     * @return whether all is closed
+     * @return whether the shutdown is complete
      */
     public boolean close(Duration timeout) {
         return close(Math.max(0, timeout.toMillis()));
@@ -524,7 +521,10 @@ public final class KlogManager implements AutoCloseable {
         return isDone;
     }
 
-    /** Closes without writing anything, as a crash would: the next opening recovers. What appenders hold is dropped. */
+    /**
+     * Closes without writing anything, like a crash; the next open runs recovery. Queued records of appenders are
+     * dropped.
+     */
     public void abandon() {
         if (handle.close()) {
             for (Appender appender : appenders) {

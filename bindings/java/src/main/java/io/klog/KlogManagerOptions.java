@@ -5,7 +5,7 @@ import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.List;
 
-/** How to open log directories. Everything but the directories has a default. */
+/** Options for opening log directories. */
 public final class KlogManagerOptions {
     final List<String> dirs = new ArrayList<>();
     KlogConfig config;
@@ -43,9 +43,9 @@ public final class KlogManagerOptions {
     }
 
     /**
-     * Makes directories that do not exist. Without it they are an error.
+     * Creates missing directories. By default they are an error.
      *
-     * @param on whether to
+     * @param on true to enable
      * @return this
      */
     public KlogManagerOptions createDirs(boolean on) {
@@ -53,10 +53,10 @@ public final class KlogManagerOptions {
     }
 
     /**
-     * Only looks: takes no lock, changes nothing; the directories may be a live broker's.
-     * {@link KlogManager#refresh()} takes in what their owner did since.
+     * Takes no lock and writes nothing, so a running broker may own the directories. Call {@link
+     * KlogManager#refresh()} to see its changes.
      *
-     * @param on whether to
+     * @param on true to enable
      * @return this
      */
     public KlogManagerOptions readOnly(boolean on) {
@@ -64,10 +64,10 @@ public final class KlogManagerOptions {
     }
 
     /**
-     * Takes high watermarks from the directories' checkpoints; {@link KlogLog#setHighWatermark} moves them. Without it they
-     * follow the log ends.
+     * Loads high watermarks from the checkpoints; {@link KlogLog#setHighWatermark} moves them. By default they follow
+     * the log end.
      *
-     * @param on whether to
+     * @param on true to enable
      * @return this
      */
     public KlogManagerOptions highWatermarksFromCheckpoint(boolean on) {
@@ -75,10 +75,9 @@ public final class KlogManagerOptions {
     }
 
     /**
-     * Lets a thread of the library do what {@link KlogManager#tick} does, until the manager is closed. Without it the program
-     * calls that.
+     * Runs background tasks in library threads. Otherwise the caller must call {@link KlogManager#tick}.
      *
-     * @param on whether to
+     * @param on true to enable
      * @return this
      */
     public KlogManagerOptions background(boolean on) {
@@ -98,7 +97,7 @@ public final class KlogManagerOptions {
     }
 
     /**
-     * Has the clock stand still, until {@link KlogManager#tick(long)} moves it.
+     * Uses a manual clock that only {@link KlogManager#tick(long)} advances.
      *
      * @param nowMs the time, in ms since 1970
      * @return this

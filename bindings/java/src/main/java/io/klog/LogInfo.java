@@ -1,6 +1,6 @@
 package io.klog;
 
-/** A log at one moment. */
+/** A snapshot of a log's offsets and sizes. */
 public final class LogInfo {
     private final int latestEpoch;
     private final long logStartOffset;
@@ -55,9 +55,9 @@ public final class LogInfo {
     }
 
     /**
-     * Readers of committed transactions stop here.
+     * The last stable offset.
      *
-     * @return readers of committed transactions stop here
+     * @return the last stable offset
      */
     public long lastStableOffset() {
         return lastStableOffset;
@@ -73,27 +73,27 @@ public final class LogInfo {
     }
 
     /**
-     * Below this everything was flushed.
+     * The recovery point; all records below it have been flushed.
      *
-     * @return below this everything was flushed
+     * @return the recovery point
      */
     public long recoveryPoint() {
         return recoveryPoint;
     }
 
     /**
-     * Where compaction goes on; -1 if it never came.
+     * The first offset not yet compacted; -1 if the log was never compacted.
      *
-     * @return where compaction goes on
+     * @return the first offset not yet compacted
      */
     public long firstDirtyOffset() {
         return firstDirtyOffset;
     }
 
     /**
-     * How many segments.
+     * Number of segments.
      *
-     * @return how many segments
+     * @return number of segments
      */
     public long segments() {
         return segments;
@@ -109,9 +109,9 @@ public final class LogInfo {
     }
 
     /**
-     * How many producers are known.
+     * Number of known producers.
      *
-     * @return how many producers are known
+     * @return number of known producers
      */
     public long producers() {
         return producers;

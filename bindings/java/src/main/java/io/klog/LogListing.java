@@ -18,9 +18,9 @@ public final class LogListing {
     }
 
     /**
-     * What it is.
+     * The log's name.
      *
-     * @return what it is
+     * @return the log's name
      */
     public TopicPartition topicPartition() {
         return topicPartition;
@@ -45,9 +45,9 @@ public final class LogListing {
     }
 
     /**
-     * Whether retention and compaction take care of it.
+     * Whether retention and compaction apply to it.
      *
-     * @return whether retention and compaction take care of it
+     * @return whether retention and compaction apply to it
      */
     public boolean managed() {
         return managed;

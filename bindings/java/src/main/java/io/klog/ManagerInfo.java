@@ -1,6 +1,6 @@
 package io.klog;
 
-/** A manager at one moment, and what its opening did. */
+/** A manager's statistics, including the work done by recovery. */
 public final class ManagerInfo {
     private final long logs;
     private final long segmentsRecovered;
@@ -33,45 +33,45 @@ public final class ManagerInfo {
     }
 
     /**
-     * Segments that were recovered by the opening.
+     * Segments recovered at startup.
      *
-     * @return segments that were recovered by the opening
+     * @return segments recovered at startup
      */
     public long segmentsRecovered() {
         return segmentsRecovered;
     }
 
     /**
-     * Bytes that recovery cut off.
+     * Bytes truncated by recovery.
      *
-     * @return bytes that recovery cut off
+     * @return bytes truncated by recovery
      */
     public long bytesTruncated() {
         return bytesTruncated;
     }
 
     /**
-     * Segments whose indexes were made anew.
+     * Segments whose indexes were rebuilt.
      *
-     * @return segments whose indexes were made anew
+     * @return segments whose indexes were rebuilt
      */
     public long indexesRebuilt() {
         return indexesRebuilt;
     }
 
     /**
-     * Directories that work.
+     * Number of online directories.
      *
-     * @return directories that work
+     * @return number of online directories
      */
     public int dirsOnline() {
         return dirsOnline;
     }
 
     /**
-     * Directories that do not.
+     * Number of offline directories.
      *
-     * @return directories that do not
+     * @return number of offline directories
      */
     public int dirsOffline() {
         return dirsOffline;

@@ -18,9 +18,9 @@ public final class Metric {
     }
 
     /**
-     * Kafka's name: that of the MBean, without its tags.
+     * Kafka's MBean name, without tags.
      *
-     * @return kafka's name: that of the MBean, without its tags
+     * @return Kafka's MBean name, without tags
      */
     public String name() {
         return name;
@@ -36,18 +36,18 @@ public final class Metric {
     }
 
     /**
-     * What it says, in a sentence.
+     * A one-sentence description.
      *
-     * @return what it says, in a sentence
+     * @return a one-sentence description
      */
     public String help() {
         return help;
     }
 
     /**
-     * What kind of number it is.
+     * The metric's type.
      *
-     * @return what kind of number it is
+     * @return the metric's type
      */
     public MetricType type() {
         return type;

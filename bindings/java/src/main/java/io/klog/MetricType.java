@@ -1,13 +1,13 @@
 package io.klog;
 
-/** What kind of number a metric is. */
+/** The type of a metric. */
 public enum MetricType {
     /** It rises and falls. */
     GAUGE,
     /** It only rises: Kafka's meter. */
     COUNTER,
-    /** How often, of Kafka's timer; it only rises. */
+    /** The number of samples of a timer. */
     TIMER_COUNT,
-    /** How long all of them took together, of Kafka's timer; it only rises. */
+    /** The total duration of a timer's samples. */
     TIMER_SUM
 }

@@ -1,6 +1,6 @@
 package io.klog;
 
-/** A record found by its time. */
+/** The result of a lookup by timestamp. */
 public final class OffsetAndTimestamp {
     private final long offset;
     private final long timestamp;

@@ -1,14 +1,14 @@
 package io.klog;
 
-/** An end of a log that can be waited for. */
+/** A log offset that can be waited for. */
 public enum OffsetKind {
-    /** The log end; something was appended. */
+    /** The log end offset. */
     LOG_END(0),
-    /** The high watermark; readers of committed data get on. */
+    /** The high watermark. */
     HIGH_WATERMARK(1),
-    /** The last stable offset; readers of committed transactions get on. */
+    /** The last stable offset. */
     LAST_STABLE(2),
-    /** The recovery point; records below survive a power cut. */
+    /** The recovery point. Records below it survive power loss. */
     DURABLE(3);
 
     private final int code;

@@ -1,6 +1,6 @@
 package io.klog;
 
-/** How far the opening of a log directory is. */
+/** The progress of loading a log directory. */
 public final class OpenProgress {
     private final long logsTotal;
     private final long logsLeft;
@@ -18,45 +18,45 @@ public final class OpenProgress {
     }
 
     /**
-     * Logs that were found in it; 0 until it was looked at.
+     * Logs found; 0 until the directory has been listed.
      *
-     * @return logs that were found in it
+     * @return logs found
      */
     public long logsTotal() {
         return logsTotal;
     }
 
     /**
-     * Those that are not loaded yet.
+     * Logs not loaded yet.
      *
-     * @return those that are not loaded yet
+     * @return logs not loaded yet
      */
     public long logsLeft() {
         return logsLeft;
     }
 
     /**
-     * Segments to be read again of the logs that are being loaded.
+     * Segments left to recover in the logs being loaded.
      *
-     * @return segments to be read again of the logs that are being loaded
+     * @return segments left to recover in the logs being loaded
      */
     public long segmentsLeft() {
         return segmentsLeft;
     }
 
     /**
-     * Bytes to be read again of all logs that were looked at so far.
+     * Bytes to recover in the logs examined so far.
      *
-     * @return bytes to be read again of all logs that were looked at so far
+     * @return bytes to recover in the logs examined so far
      */
     public long bytesTotal() {
         return bytesTotal;
     }
 
     /**
-     * Those that were read.
+     * Bytes recovered.
      *
-     * @return those that were read
+     * @return bytes recovered
      */
     public long bytesDone() {
         return bytesDone;

@@ -1,6 +1,6 @@
 package io.klog;
 
-/** Who appends. */
+/** The origin of an append, which determines how it is validated. */
 public enum Origin {
     /** A client: offsets are assigned. */
     CLIENT(0),

@@ -2,7 +2,7 @@ package io.klog;
 
 import java.util.Objects;
 
-/** How to read. May be used for many reads, also at once as long as it is not changed. */
+/** Read options. An instance can be reused, and shared between threads if it is not modified. */
 public final class ReadOptions {
     /** All defaults. */
     static final ReadOptions DEFAULT = new ReadOptions();
@@ -24,7 +24,7 @@ public final class ReadOptions {
     }
 
     /**
-     * Up to where the log is seen.
+     * Sets the isolation level.
      *
      * @param isolation the log end unless set
      * @return this
@@ -35,7 +35,7 @@ public final class ReadOptions {
     }
 
     /**
-     * At most so many bytes; the first batch comes also if it is larger.
+     * Limits the size of a read. The first batch is returned even if it is larger.
      *
      * @param bytes 0 is what the buffer holds
      * @return this
@@ -46,7 +46,7 @@ public final class ReadOptions {
     }
 
     /**
-     * Of a cursor: at most so many records a call into the library.
+     * Limits the records that a cursor fetches per native call.
      *
      * @param records 0 is no limit
      * @return this
@@ -57,7 +57,7 @@ public final class ReadOptions {
     }
 
     /**
-     * Of a fetch that waits: so many bytes of stored batches have to be there.
+     * Sets the number of bytes that a waiting read waits for.
      *
      * @param bytes 0 is any
      * @return this
@@ -68,8 +68,7 @@ public final class ReadOptions {
     }
 
     /**
-     * What the reader takes for the log's latest leader epoch: a read is refused if the log has a newer one, or does not know
-     * that one yet.
+     * Sets the reader's current leader epoch. A read fails if it differs from the log's latest.
      *
      * @param epoch the epoch
      * @return this
@@ -80,9 +79,9 @@ public final class ReadOptions {
     }
 
     /**
-     * Of a cursor: gives control records too.
+     * Makes a cursor return control records too.
      *
-     * @param on whether to
+     * @param on true to enable
      * @return this
      */
     public ReadOptions controlRecords(boolean on) {
@@ -90,9 +89,9 @@ public final class ReadOptions {
     }
 
     /**
-     * Of a fetch: leaves the first batch out if it is larger than {@link #maxBytes}.
+     * Makes a read omit the first batch if it is larger than {@link #maxBytes}.
      *
-     * @param on whether to
+     * @param on true to enable
      * @return this
      */
     public ReadOptions strictMaxBytes(boolean on) {
@@ -100,9 +99,10 @@ public final class ReadOptions {
     }
 
     /**
-     * Of a fetch: exactly the bytes that Kafka's log gives, cut at {@link #maxBytes} even inside a batch.
+     * Makes a read return exactly the bytes that Kafka's log would, up to {@link #maxBytes}; the last batch may be
+     * partial.
      *
-     * @param on whether to
+     * @param on true to enable
      * @return this
      */
     public ReadOptions slice(boolean on) {

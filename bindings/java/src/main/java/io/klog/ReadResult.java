@@ -1,6 +1,6 @@
 package io.klog;
 
-/** What a fetch gave. */
+/** The result of a read. */
 public final class ReadResult {
     private final int batches;
     private final long bytes;
@@ -32,9 +32,9 @@ public final class ReadResult {
     }
 
     /**
-     * How many batches.
+     * Number of batches.
      *
-     * @return how many batches
+     * @return number of batches
      */
     public int batches() {
         return batches;
@@ -50,18 +50,18 @@ public final class ReadResult {
     }
 
     /**
-     * First offset of what was given; it may lie below the one asked for.
+     * The first offset returned; it may be below the requested one.
      *
-     * @return first offset of what was given
+     * @return the first offset returned
      */
     public long firstOffset() {
         return firstOffset;
     }
 
     /**
-     * Where the next fetch goes on.
+     * The offset at which to continue reading.
      *
-     * @return where the next fetch goes on
+     * @return the offset at which to continue reading
      */
     public long nextOffset() {
         return nextOffset;
@@ -104,18 +104,18 @@ public final class ReadResult {
     }
 
     /**
-     * Base offset of the segment that the first byte lies in; -1 without bytes.
+     * Base offset of the segment that was read; -1 if no data was returned.
      *
-     * @return base offset of the segment that the first byte lies in
+     * @return base offset of the segment that was read
      */
     public long segmentBaseOffset() {
         return segmentBaseOffset;
     }
 
     /**
-     * Where the first byte lies in its segment.
+     * Byte position of the data in its segment.
      *
-     * @return where the first byte lies in its segment
+     * @return byte position of the data in its segment
      */
     public long position() {
         return position;
@@ -131,9 +131,9 @@ public final class ReadResult {
     }
 
     /**
-     * Up to where to ask {@link KlogLog#abortedTransactions}; -1 if there is no need.
+     * The upper bound for {@link KlogLog#abortedTransactions}; -1 if that call is not needed.
      *
-     * @return up to where to ask {@link KlogLog#abortedTransactions}
+     * @return the upper bound for {@link KlogLog#abortedTransactions}
      */
     public long abortedUpto() {
         return abortedUpto;

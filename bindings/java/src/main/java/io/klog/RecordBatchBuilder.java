@@ -5,10 +5,7 @@ import java.nio.charset.StandardCharsets;
 import java.util.Collections;
 import java.util.List;
 
-/**
- * Records that are appended together, as one batch. Holds them outside of the heap, in the form that the library reads;
- * {@link #clear()} keeps the memory for the next batch. One thread at a time.
- */
+/** Collects the records of one batch off-heap. {@link #clear()} keeps the memory for reuse. Not thread-safe. */
 public final class RecordBatchBuilder {
     /** As a record's timestamp: none. */
     public static final long TIMESTAMP_NONE = -1;
@@ -19,13 +16,13 @@ public final class RecordBatchBuilder {
     private int end;
     private int count;
 
-    /** Has room for 16 KiB, and grows. */
+    /** Creates a builder with an initial capacity of 16 KiB. */
     public RecordBatchBuilder() {
         this(16 << 10);
     }
 
     /**
-     * Has room for so many bytes, and grows.
+     * Creates a builder with the given initial capacity.
      *
      * @param capacity in bytes
      */
@@ -35,7 +32,7 @@ public final class RecordBatchBuilder {
     }
 
     /**
-     * Forgets the records, and keeps the memory.
+     * Removes the records and keeps the memory.
      *
      * @return this
      */

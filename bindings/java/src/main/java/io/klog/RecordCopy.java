@@ -3,7 +3,7 @@ package io.klog;
 import java.util.Collections;
 import java.util.List;
 
-/** A record of its own, independent of the cursor that it came from. Its arrays are not copied. */
+/** A copy of a record, independent of its cursor. The accessors return its arrays without copying. */
 public final class RecordCopy {
     private final long offset;
     private final long timestamp;
@@ -20,7 +20,7 @@ public final class RecordCopy {
     }
 
     /**
-     * Its place in the log.
+     * The record's offset.
      *
      * @return the offset
      */
@@ -29,7 +29,7 @@ public final class RecordCopy {
     }
 
     /**
-     * Its time.
+     * The record's timestamp.
      *
      * @return in ms since 1970; -1 for none
      */

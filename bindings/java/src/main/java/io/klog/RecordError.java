@@ -1,6 +1,6 @@
 package io.klog;
 
-/** Why one record of an append was refused. */
+/** The error for one rejected record of an append. */
 public final class RecordError {
     private final int recordIndex;
     private final int kafkaCode;
@@ -11,7 +11,7 @@ public final class RecordError {
     }
 
     /**
-     * Its place among those that were to be appended.
+     * The record's index in the input.
      *
      * @return the index, from 0 on
      */

@@ -7,8 +7,8 @@ import java.util.Collections;
 import java.util.List;
 
 /**
- * A record in the memory of its {@link Cursor}: valid until the next call on that cursor, which may give the same view again
- * for the next record. {@link #copy()} makes one that stays. Reading it allocates nothing, unless it says so.
+ * A record in its {@link Cursor}'s buffer, valid until the next call on the cursor, which reuses the view. Use {@link
+ * #copy()} to keep it. Accessors do not allocate unless they return a copy.
  */
 public final class RecordView {
     private ByteBuffer memory;
@@ -38,7 +38,7 @@ public final class RecordView {
     }
 
     /**
-     * Its place in the log.
+     * The record's offset.
      *
      * @return the offset
      */
@@ -47,7 +47,7 @@ public final class RecordView {
     }
 
     /**
-     * Its time.
+     * The record's timestamp.
      *
      * @return in ms since 1970; -1 for none
      */
@@ -220,7 +220,7 @@ public final class RecordView {
     }
 
     /**
-     * A record that stays as it is.
+     * Copies the record, so that it outlives the next call on the cursor.
      *
      * @return a copy of everything
      */

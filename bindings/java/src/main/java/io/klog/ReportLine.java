@@ -1,6 +1,6 @@
 package io.klog;
 
-/** What the opening of a manager found and did. */
+/** An entry of the load report. */
 public final class ReportLine {
     private final String kind;
     private final String dir;
@@ -36,7 +36,7 @@ public final class ReportLine {
     }
 
     /**
-     * The log; null if it is none.
+     * The log; null if none is concerned.
      *
      * @return the log
      */
@@ -54,9 +54,9 @@ public final class ReportLine {
     }
 
     /**
-     * What it was.
+     * The description.
      *
-     * @return what it was
+     * @return the description
      */
     public String text() {
         return text;

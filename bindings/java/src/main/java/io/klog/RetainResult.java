@@ -1,6 +1,6 @@
 package io.klog;
 
-/** What retention took, or would take. */
+/** The result of a retention pass. */
 public final class RetainResult {
     private final long segmentsDeleted;
     private final long bytesDeleted;
@@ -14,18 +14,18 @@ public final class RetainResult {
     }
 
     /**
-     * Segments that are gone.
+     * Number of segments deleted.
      *
-     * @return segments that are gone
+     * @return number of segments deleted
      */
     public long segmentsDeleted() {
         return segmentsDeleted;
     }
 
     /**
-     * Bytes of their records.
+     * Bytes deleted.
      *
-     * @return bytes of their records
+     * @return bytes deleted
      */
     public long bytesDeleted() {
         return bytesDeleted;
@@ -34,7 +34,7 @@ public final class RetainResult {
     /**
      * Where the log starts now; -1 for a pass over all logs.
      *
-     * @return where the log starts now
+     * @return the new log start offset
      */
     public long logStartOffset() {
         return logStartOffset;

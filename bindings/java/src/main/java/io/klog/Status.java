@@ -1,18 +1,18 @@
 package io.klog;
 
-/** What klog answers: {@code KLOG_OK} and the {@code KLOG_ERR_} constants of klog.h, under their names. */
+/** The status codes of klog.h: {@code KLOG_OK} and the {@code KLOG_ERR_} constants. */
 public enum Status {
-    /** Done. */
+    /** Success. */
     OK(0),
     /** A required pointer argument of the C ABI was null. */
     NULL_ARGUMENT(1),
-    /** An argument is outside what the operation accepts. */
+    /** An argument is invalid or out of range. */
     INVALID_ARGUMENT(2),
     /** The {@code struct_size} of a C struct does not fit this library. */
     STRUCT_SIZE(3),
-    /** The header the caller was compiled with does not fit this library. */
+    /** The caller's header is incompatible with this library. */
     ABI(4),
-    /** Known, but not supported here. */
+    /** A Kafka feature that klog does not support. */
     UNSUPPORTED(5),
     /** A C handle is null. */
     NULL_HANDLE(10),
@@ -24,27 +24,27 @@ public enum Status {
     FORKED(13),
     /** The object or its parent is closed or closing. */
     CLOSED(14),
-    /** A second call ran at the same time on a handle that takes one at a time. */
+    /** Another call is using a handle that is not thread-safe, or the log is being moved or compacted. */
     BUSY(15),
     /** Called from inside a callback of the same handle. */
     REENTRANT(16),
-    /** The manager was opened for looking only. */
+    /** The manager is read-only. */
     READ_ONLY(17),
-    /** The timeout passed. */
+    /** The timeout expired. */
     TIMED_OUT(20),
     /** The caller's cancel token fired. */
     CANCELLED(21),
-    /** Nothing to do without waiting. */
+    /** The call cannot complete without blocking. */
     WOULD_BLOCK(22),
     /** A bounded queue is full. */
     QUEUE_FULL(23),
-    /** Nothing left; not a failure. */
+    /** The end of the data or list was reached; not a failure. */
     END(24),
     /** The caller's buffer is too small; not a failure. */
     BUFFER_TOO_SMALL(25),
     /** Below the log start offset or above the log end offset. */
     OFFSET_OUT_OF_RANGE(30),
-    /** A checksum, size or magic byte is wrong. */
+    /** A batch is corrupt: its checksum, size or magic byte is invalid. */
     CORRUPT_MESSAGE(31),
     /** A record or batch breaks a rule of its format or of the log. */
     INVALID_RECORD(32),
@@ -110,11 +110,11 @@ public enum Status {
     DIR_OFFLINE(62),
     /** Another process or manager owns the directory. */
     DIR_LOCKED(63),
-    /** A log directory that was named does not exist or is not one. */
+    /** A log directory does not exist or is not a directory. */
     LOG_DIR_NOT_FOUND(64),
     /** The process or system has no file descriptor left. */
     NO_FILES(65),
-    /** An index is damaged and could not be rebuilt. */
+    /** An index is corrupt and could not be rebuilt. */
     CORRUPT_INDEX(66),
     /** A checkpoint, snapshot or metadata file is malformed. */
     CORRUPT_STATE(67),
@@ -122,15 +122,15 @@ public enum Status {
     CLEAN_ABORTED(70),
     /** Cleaning of the log is paused. */
     CLEAN_PAUSED(71),
-    /** Memory could not be reserved. */
+    /** Out of memory. */
     NO_MEMORY(80),
     /** A limit on pins, handles or queues was reached. */
     LIMIT(81),
-    /** A defect of klog: a panic was caught. */
+    /** A bug in klog: a panic was caught. */
     PANIC(90),
     /** An earlier panic poisoned the manager. */
     POISONED(91),
-    /** A defect of klog. */
+    /** A bug in klog: an internal invariant was violated. */
     BUG(92),
     /** A status that a later version of the library has. */
     UNKNOWN(-1);

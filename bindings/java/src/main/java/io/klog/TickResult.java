@@ -1,6 +1,6 @@
 package io.klog;
 
-/** What a tick did. */
+/** The result of a tick. */
 public final class TickResult {
     private final int tasksRun;
     private final long nextDueMs;
@@ -12,18 +12,18 @@ public final class TickResult {
     }
 
     /**
-     * How many tasks were run.
+     * Number of tasks run.
      *
-     * @return how many tasks were run
+     * @return number of tasks run
      */
     public int tasksRun() {
         return tasksRun;
     }
 
     /**
-     * When the next one is due, in ms since 1970.
+     * When the next task is due, in ms since 1970.
      *
-     * @return when the next one is due, in ms since 1970
+     * @return when the next task is due, in ms since 1970
      */
     public long nextDueMs() {
         return nextDueMs;

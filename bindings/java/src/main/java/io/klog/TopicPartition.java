@@ -2,7 +2,7 @@ package io.klog;
 
 import java.util.Objects;
 
-/** A topic's name and a partition of it: what a log is known by. */
+/** The name of a log: a topic and a partition number. */
 public final class TopicPartition implements Comparable<TopicPartition> {
     private final String topic;
     private final int partition;

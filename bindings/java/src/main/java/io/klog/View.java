@@ -3,11 +3,11 @@ package io.klog;
 import java.nio.ByteBuffer;
 
 /**
- * Stored record batches without a copy: memory of the segment file, which stays as it is until {@link #close()}, also if the
- * log is cut, cleaned or deleted, or its manager closed. Each view keeps a file open.
+ * A zero-copy view of stored batches. It is valid until {@link #close()}, even if the log is truncated, compacted or
+ * deleted, or its manager is closed. Each view holds a file descriptor.
  *
- * <p>Belongs to the thread that opened it: looking at its bytes or closing it in another one throws, and so does looking at
- * them after the close. Needs Java 22 or later, and java.lang.foreign: over JNI such a look would end the process.
+ * <p>Confined to the thread that opened it: access from another thread, or after closing, throws. Requires Java 22 or
+ * later, because JNI cannot make such an access safe.
  */
 public final class View implements AutoCloseable {
     private final Pinned pinned;
@@ -57,14 +57,14 @@ public final class View implements AutoCloseable {
     /**
      * First offset of the first batch.
      *
-     * @return may be below the one asked for; that one if there is no whole batch
+     * @return an offset that may be below the requested one; the requested offset if there is no complete batch
      */
     public long firstOffset() {
         return firstOffset;
     }
 
     /**
-     * Where the next read goes on.
+     * The offset at which to continue reading.
      *
      * @return an offset
      */
@@ -73,7 +73,7 @@ public final class View implements AutoCloseable {
     }
 
     /**
-     * Base offset of the segment that the bytes lie in.
+     * Base offset of the segment that contains the bytes.
      *
      * @return -1 if there was nothing to read
      */
@@ -90,7 +90,7 @@ public final class View implements AutoCloseable {
         return position;
     }
 
-    /** Gives the memory and the file back. The second time it does nothing. */
+    /** Releases the mapping and the file. Closing twice does nothing. */
     @Override
     public void close() {
         if (!handle.isClosed()) {

@@ -5,13 +5,13 @@
  * records, {@link io.klog.RecordBatchBuilder} gathers what is appended together. All failures are
  * {@link io.klog.KlogException}s.
  *
- * <p>Managers, logs and cancel tokens may be used by any thread, also at once with their close; a cursor and a builder by one
- * thread at a time. Using what is closed throws {@link io.klog.errors.KlogClosedException}, and closing twice does nothing.
+ * <p>Managers, logs and cancel tokens are thread-safe, even against a concurrent close. Cursors and builders are not.
+ * Using a closed object throws {@link io.klog.errors.KlogClosedException}, and closing twice does nothing.
  *
- * <p>Calls run in the native library, over JNI below Java 22 and over java.lang.foreign from there on; {@link io.klog.Klog}
- * tells which. System properties: {@code klog.backend} ({@code jni}, {@code ffm}, {@code auto}), {@code klog.library} (the
- * native library as a file), {@code klog.library.system=true} (the one on java.library.path), {@code klog.cache.dir} (where
- * the jar's library is put as a file), {@code klog.debug=true} (a cursor spoils what it lent before it goes on, so that tests
- * find uses of it).
+ * <p>Native calls use JNI before Java 22 and java.lang.foreign from then on; see {@link io.klog.Klog}. System
+ * properties: {@code klog.backend} ({@code jni}, {@code ffm}, {@code auto}), {@code klog.library} (path of the native
+ * library), {@code klog.library.system=true} (load it from java.library.path), {@code klog.cache.dir} (where the
+ * bundled library is extracted), {@code klog.debug=true} (overwrite invalidated records, so that tests notice a late
+ * use).
  */
 package io.klog;

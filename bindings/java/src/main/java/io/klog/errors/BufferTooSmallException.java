@@ -2,14 +2,14 @@ package io.klog.errors;
 
 import io.klog.KlogException;
 
-/** The buffer does not hold the first batch; {@link #bytesNeeded()} says what does. */
+/** The first batch does not fit in the buffer; see {@link #bytesNeeded()}. */
 public class BufferTooSmallException extends KlogException {
     private static final long serialVersionUID = 1L;
 
     /**
-     * Made by klog.
+     * Creates the exception; called by klog.
      *
-     * @param details what is known of the failure
+     * @param details the details of the error
      */
     public BufferTooSmallException(Details details) {
         super(details);

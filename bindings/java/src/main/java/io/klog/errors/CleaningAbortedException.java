@@ -2,14 +2,14 @@ package io.klog.errors;
 
 import io.klog.KlogException;
 
-/** A pass of the cleaner was ended, or may not begin. */
+/** A cleaner pass was aborted, or compaction is paused. */
 public class CleaningAbortedException extends KlogException {
     private static final long serialVersionUID = 1L;
 
     /**
-     * Made by klog.
+     * Creates the exception; called by klog.
      *
-     * @param details what is known of the failure
+     * @param details the details of the error
      */
     public CleaningAbortedException(Details details) {
         super(details);

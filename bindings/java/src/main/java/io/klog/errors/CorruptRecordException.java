@@ -2,14 +2,14 @@ package io.klog.errors;
 
 import io.klog.KlogException;
 
-/** What was given, or read from a file, is damaged: a checksum, size or magic byte is wrong. */
+/** An appended or stored batch is corrupt: its checksum, size or magic byte is invalid. */
 public class CorruptRecordException extends KlogException {
     private static final long serialVersionUID = 1L;
 
     /**
-     * Made by klog.
+     * Creates the exception; called by klog.
      *
-     * @param details what is known of the failure
+     * @param details the details of the error
      */
     public CorruptRecordException(Details details) {
         super(details);

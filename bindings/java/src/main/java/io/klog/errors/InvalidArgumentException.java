@@ -2,14 +2,14 @@ package io.klog.errors;
 
 import io.klog.KlogException;
 
-/** An argument is outside what the operation accepts. */
+/** An argument is invalid or out of range. */
 public class InvalidArgumentException extends KlogException {
     private static final long serialVersionUID = 1L;
 
     /**
-     * Made by klog.
+     * Creates the exception; called by klog.
      *
-     * @param details what is known of the failure
+     * @param details the details of the error
      */
     public InvalidArgumentException(Details details) {
         super(details);

@@ -2,14 +2,14 @@ package io.klog.errors;
 
 import io.klog.KlogException;
 
-/** Records break a rule of their format or of the log; {@link #recordErrors()} tells which. */
+/** Records are invalid; {@link #recordErrors()} lists them. */
 public class InvalidRecordException extends KlogException {
     private static final long serialVersionUID = 1L;
 
     /**
-     * Made by klog.
+     * Creates the exception; called by klog.
      *
-     * @param details what is known of the failure
+     * @param details the details of the error
      */
     public InvalidRecordException(Details details) {
         super(details);

@@ -2,14 +2,14 @@ package io.klog.errors;
 
 import io.klog.KlogException;
 
-/** A topic name, partition or topic id cannot be, or contradicts what is there. */
+/** A topic name, partition or topic id is invalid or conflicts with an existing log. */
 public class InvalidTopicException extends KlogException {
     private static final long serialVersionUID = 1L;
 
     /**
-     * Made by klog.
+     * Creates the exception; called by klog.
      *
-     * @param details what is known of the failure
+     * @param details the details of the error
      */
     public InvalidTopicException(Details details) {
         super(details);

@@ -2,14 +2,14 @@ package io.klog.errors;
 
 import io.klog.KlogException;
 
-/** Reading or writing failed; {@link #errno()} and {@link #path()} tell of it. */
+/** An I/O error; see {@link #errno()} and {@link #path()}. */
 public class KafkaStorageException extends KlogException {
     private static final long serialVersionUID = 1L;
 
     /**
-     * Made by klog.
+     * Creates the exception; called by klog.
      *
-     * @param details what is known of the failure
+     * @param details the details of the error
      */
     public KafkaStorageException(Details details) {
         super(details);

@@ -2,14 +2,14 @@ package io.klog.errors;
 
 import io.klog.KlogException;
 
-/** A defect of klog: close the manager; the next open recovers. */
+/** A bug in klog. Close the manager; the next open runs recovery. */
 public class KlogDefectException extends KlogException {
     private static final long serialVersionUID = 1L;
 
     /**
-     * Made by klog.
+     * Creates the exception; called by klog.
      *
-     * @param details what is known of the failure
+     * @param details the details of the error
      */
     public KlogDefectException(Details details) {
         super(details);

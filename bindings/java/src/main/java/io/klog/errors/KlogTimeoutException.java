@@ -2,14 +2,14 @@ package io.klog.errors;
 
 import io.klog.KlogException;
 
-/** The time passed before it was done. */
+/** The timeout expired. */
 public class KlogTimeoutException extends KlogException {
     private static final long serialVersionUID = 1L;
 
     /**
-     * Made by klog.
+     * Creates the exception; called by klog.
      *
-     * @param details what is known of the failure
+     * @param details the details of the error
      */
     public KlogTimeoutException(Details details) {
         super(details);

@@ -2,14 +2,14 @@ package io.klog.errors;
 
 import io.klog.KlogException;
 
-/** The log end is not the expected one; {@link #offset()} is what it is. */
+/** The log end offset is not the expected one; {@link #offset()} is the actual value. */
 public class LogEndMismatchException extends KlogException {
     private static final long serialVersionUID = 1L;
 
     /**
-     * Made by klog.
+     * Creates the exception; called by klog.
      *
-     * @param details what is known of the failure
+     * @param details the details of the error
      */
     public LogEndMismatchException(Details details) {
         super(details);

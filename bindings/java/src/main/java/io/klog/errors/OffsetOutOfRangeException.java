@@ -2,14 +2,14 @@ package io.klog.errors;
 
 import io.klog.KlogException;
 
-/** An offset lies below the log start or above the log end. */
+/** An offset is below the log start offset or beyond the log end offset. */
 public class OffsetOutOfRangeException extends KlogException {
     private static final long serialVersionUID = 1L;
 
     /**
-     * Made by klog.
+     * Creates the exception; called by klog.
      *
-     * @param details what is known of the failure
+     * @param details the details of the error
      */
     public OffsetOutOfRangeException(Details details) {
         super(details);

@@ -2,14 +2,14 @@ package io.klog.errors;
 
 import io.klog.KlogException;
 
-/** Memory could not be had, or a limit was reached. */
+/** Out of memory, or a resource limit was reached. */
 public class ResourceLimitException extends KlogException {
     private static final long serialVersionUID = 1L;
 
     /**
-     * Made by klog.
+     * Creates the exception; called by klog.
      *
-     * @param details what is known of the failure
+     * @param details the details of the error
      */
     public ResourceLimitException(Details details) {
         super(details);

@@ -7,9 +7,9 @@ public class UnsupportedCompressionTypeException extends KlogException {
     private static final long serialVersionUID = 1L;
 
     /**
-     * Made by klog.
+     * Creates the exception; called by klog.
      *
-     * @param details what is known of the failure
+     * @param details the details of the error
      */
     public UnsupportedCompressionTypeException(Details details) {
         super(details);

@@ -7,9 +7,9 @@ public class UnsupportedForMessageFormatException extends KlogException {
     private static final long serialVersionUID = 1L;
 
     /**
-     * Made by klog.
+     * Creates the exception; called by klog.
      *
-     * @param details what is known of the failure
+     * @param details the details of the error
      */
     public UnsupportedForMessageFormatException(Details details) {
         super(details);

@@ -1,2 +1,2 @@
-/** What can go wrong, a class each, named as in Kafka where Kafka has it. All are {@link io.klog.KlogException}s. */
+/** The subclasses of {@link io.klog.KlogException}, with Kafka's names where Kafka has them. */
 package io.klog.errors;
