@@ -29,7 +29,7 @@ pub(crate) fn adopt(
         eprintln!("klog: {partition}: handed over all the same");
     }
     writeln!(
-        std::io::stdout(),
+        crate::terminal::stdout(),
         "adopted {partition} start={} end={}",
         adopted.log_start,
         adopted.log_end

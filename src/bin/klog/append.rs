@@ -50,7 +50,7 @@ pub(crate) fn append(args: &AppendArgs) -> std::result::Result<ExitCode, Failure
     let closed = manager.close();
     let done = done?;
     closed?;
-    writeln!(std::io::stdout(), "{}", done.line()).map_err(|e| output_error(&e))?;
+    writeln!(crate::terminal::stdout(), "{}", done.line()).map_err(|e| output_error(&e))?;
     Ok(ExitCode::SUCCESS)
 }
 

@@ -42,7 +42,7 @@ pub(crate) fn clean(
     let (done, told) = run.on_manager("cleaning", |manager, notes| {
         apply(&run, manager, &options, notes)
     })?;
-    let mut out = std::io::stdout().lock();
+    let mut out = crate::terminal::stdout();
     let mut any_failed = false;
     for log in &done {
         let line = match &log.outcome {

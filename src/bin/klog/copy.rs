@@ -15,7 +15,7 @@ pub(crate) fn copy(args: &CopyArgs) -> std::result::Result<ExitCode, Failure> {
     let (done, findings) = progress::show("copying", || {
         copy_logs(&fs, &args.source, &args.target, &args.partitions, &config)
     })?;
-    let mut out = std::io::stdout().lock();
+    let mut out = crate::terminal::stdout();
     for copied in done {
         writeln!(
             out,

@@ -3,6 +3,10 @@
 //! Parsing and printing only; the work is the library's. Standard output carries the stated lines and nothing else,
 //! everything for a person goes to standard error. Exit status: 0 done, 1 an error, 2 wrong usage.
 
+// First, so that its `eprintln!` applies to the other modules.
+#[macro_use]
+mod terminal;
+
 mod adopt;
 mod append;
 mod args;
@@ -46,7 +50,14 @@ fn main() -> ExitCode {
         return dump_log::run(typed, || args::print_help_of("dump-log"));
     }
     // clap answers --help and --version with 0, and wrong usage with 2.
-    let args = Args::parse();
+    let args = Args::try_parse().unwrap_or_else(|error| {
+        // A usage error quotes the argument, which may be a file name from a shell pattern.
+        if error.use_stderr() {
+            eprintln!("{}", error.to_string().trim_end());
+            std::process::exit(error.exit_code());
+        }
+        error.exit()
+    });
     let (dirs, only) = args.command.loads();
     memory::allow_logs(&dirs, only);
     match run(&args.command) {
@@ -122,7 +133,7 @@ fn run(command: &Command) -> std::result::Result<ExitCode, Failure> {
 fn completions(shell: clap_complete::Shell) -> std::result::Result<ExitCode, Failure> {
     let mut text = Vec::new();
     clap_complete::generate(shell, &mut Args::command(), "klog", &mut text);
-    std::io::stdout()
+    terminal::stdout()
         .write_all(&text)
         .map_err(|e| output_error(&e))?;
     Ok(ExitCode::SUCCESS)
@@ -132,7 +143,7 @@ fn ls(args: &DirArgs) -> std::result::Result<ExitCode, Failure> {
     let config = config_args::resolve(&args.config, None)?;
     let fs = memory::files();
     let (lines, findings) = progress::show("reading", || list_logs(&fs, &args.dir, &config))?;
-    let mut out = std::io::stdout().lock();
+    let mut out = terminal::stdout();
     for line in lines {
         writeln!(out, "{line}").map_err(|e| output_error(&e))?;
     }
@@ -150,7 +161,7 @@ fn dump_dir(
         config,
         now: TimestampMs(0),
     };
-    let mut out = std::io::BufWriter::new(std::io::stdout().lock());
+    let mut out = std::io::BufWriter::new(terminal::stdout());
     let findings = dump(&fs, &args.dir, &options, &mut out)?;
     out.flush().map_err(|e| output_error(&e))?;
     // A log that cannot be loaded is a line of the text.
@@ -165,7 +176,7 @@ fn ask(
 ) -> std::result::Result<ExitCode, Failure> {
     let config = config_args::resolve_for_lookup(&args.dir.config, Some(&args.partition))?;
     let fs = memory::files();
-    let mut out = std::io::stdout().lock();
+    let mut out = terminal::stdout();
     let mut print = |text: &mut String| {
         let written = out.write_all(text.as_bytes());
         text.clear();

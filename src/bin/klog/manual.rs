@@ -163,9 +163,7 @@ pub(crate) fn man(
     let wanted = command.map_or_else(|| "klog.1".to_owned(), |name| format!("klog-{name}.1"));
     let page = pages().find(|(name, _)| *name == wanted).ok_or_else(|| {
         let name = command.unwrap_or_default();
-        Failure::Usage(Error::invalid_argument(format!(
-            "{name}: no such command"
-        )))
+        Failure::Usage(Error::invalid_argument(format!("{name}: no such command")))
     })?;
     let mut out = std::io::stdout().lock();
     out.write_all(&page.1)

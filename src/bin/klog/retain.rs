@@ -33,7 +33,7 @@ pub(crate) fn retain(
     }
     let ((done, has_failed), loaded) =
         run.on_manager("deleting", |manager, notes| apply(&run, manager, notes))?;
-    let mut out = std::io::stdout().lock();
+    let mut out = crate::terminal::stdout();
     for log in &done {
         writeln!(
             out,

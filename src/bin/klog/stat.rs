@@ -19,7 +19,7 @@ pub(crate) fn stat(args: &StatArgs) -> std::result::Result<ExitCode, Failure> {
     let (stats, findings) = progress::show("reading", || {
         look(&fs, &args.dir.dir, args.partition.as_ref(), &config, now)
     })?;
-    let mut out = std::io::BufWriter::new(std::io::stdout().lock());
+    let mut out = std::io::BufWriter::new(crate::terminal::stdout());
     let written = if args.json {
         let logs: Vec<Value> = stats.iter().map(to_json).collect();
         writeln!(out, "{}", json!({ "logs": logs }))

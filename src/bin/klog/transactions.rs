@@ -32,7 +32,7 @@ pub(crate) fn transactions(args: &TransactionsArgs) -> std::result::Result<ExitC
         }
         print_open(log, now, older_ms, print)
     };
-    let out = RefCell::new(std::io::BufWriter::new(std::io::stdout().lock()));
+    let out = RefCell::new(std::io::BufWriter::new(crate::terminal::stdout()));
     let findings = if let Some(partition) = &args.partition {
         let ask = |log: &Log| {
             print_of(log, &mut |text| {

@@ -18,7 +18,7 @@ pub(crate) fn verify(args: &VerifyArgs) -> std::result::Result<ExitCode, Failure
     let verdict = progress::show("verifying", || {
         look(&RealFs, &args.dir, args.partition.as_ref())
     })?;
-    let mut out = std::io::BufWriter::new(std::io::stdout().lock());
+    let mut out = std::io::BufWriter::new(crate::terminal::stdout());
     let looked = verdict.looked;
     let written = if args.json {
         let text = json!({
@@ -107,7 +107,7 @@ pub(crate) fn repair(args: &RepairArgs) -> std::result::Result<ExitCode, Failure
         Some(path) => path.clone(),
         None => beside(&*fs, dir)?,
     };
-    let mut out = std::io::stdout().lock();
+    let mut out = crate::terminal::stdout();
     if !args.apply {
         let plan = progress::show("planning", || repair::plan(&fs, dir, &config))?;
         write_plan(&mut out, &plan).map_err(|e| output_error(&e))?;

@@ -19,18 +19,23 @@ pub(super) fn write(out: &mut dyn Write, bytes: Option<&[u8]>, also: &[u8]) -> s
         let mut plain = chunk.valid().as_bytes();
         while let Some(at) = plain
             .iter()
-            .position(|b| *b < 0x20 || matches!(b, b'\\' | 0x7f) || also.contains(b))
+            .position(|b| *b < 0x20 || matches!(b, b'\\' | 0x7f | 0xc2) || also.contains(b))
         {
-            out.write_all(plain.get(..at).unwrap_or_default())?;
-            match plain.get(at) {
-                Some(b'\t') => out.write_all(b"\\t")?,
-                Some(b'\n') => out.write_all(b"\\n")?,
-                Some(b'\r') => out.write_all(b"\\r")?,
-                Some(b'\\') => out.write_all(b"\\\\")?,
-                Some(byte) => write!(out, "\\x{byte:02x}")?,
-                None => {}
+            out.write_all(&plain[..at])?;
+            // A character is escaped whole: a stray continuation byte can be a C1 control.
+            let len = plain[at].leading_ones().max(1) as usize;
+            let (character, rest) = plain[at..].split_at(len);
+            match character {
+                b"\t" => out.write_all(b"\\t")?,
+                b"\n" => out.write_all(b"\\n")?,
+                b"\r" => out.write_all(b"\\r")?,
+                b"\\" => out.write_all(b"\\\\")?,
+                [0xc2, 0xa0..=0xff] if !also.contains(&0xc2) => out.write_all(character)?,
+                _ => character
+                    .iter()
+                    .try_for_each(|byte| write!(out, "\\x{byte:02x}"))?,
             }
-            plain = plain.get(at + 1..).unwrap_or_default();
+            plain = rest;
         }
         out.write_all(plain)?;
         for byte in chunk.invalid() {

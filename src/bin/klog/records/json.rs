@@ -12,6 +12,7 @@ use klog::types::LeaderEpoch;
 use serde_json::{Map, Value};
 
 use super::Incoming;
+use crate::terminal::Escaping;
 
 pub(super) fn write(
     out: &mut dyn Write,
@@ -57,7 +58,7 @@ fn write_bytes(out: &mut dyn Write, name: &str, bytes: Option<&[u8]>) -> std::io
         None => write!(out, r#""{name}":null"#),
         Some(Ok(text)) => {
             write!(out, r#""{name}":"#)?;
-            serde_json::to_writer(out, text).map_err(std::io::Error::from)
+            serde_json::to_writer(Escaping(out), text).map_err(std::io::Error::from)
         }
         Some(Err(_)) => {
             let encoded = STANDARD.encode(bytes.unwrap_or_default());

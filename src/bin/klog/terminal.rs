@@ -1,0 +1,54 @@
+//! Keeps file names and record text from sending control sequences to a terminal.
+//!
+//! Control characters other than tab and line feed are printed as `\u00NN`, which keeps JSON output valid and unchanged in
+//! meaning.
+
+use std::io::{Result, StdoutLock, Write};
+
+/// Replaces the standard macro throughout the command.
+macro_rules! eprintln {
+    ($($argument:tt)*) => {
+        $crate::terminal::print_error(format_args!($($argument)*))
+    };
+}
+
+/// Prints a line to standard error, escaped.
+pub(crate) fn print_error(text: std::fmt::Arguments<'_>) {
+    let _ = writeln!(Escaping(std::io::stderr().lock()), "{text}");
+}
+
+/// Standard output, escaped.
+pub(crate) fn stdout() -> Escaping<StdoutLock<'static>> {
+    Escaping(std::io::stdout().lock())
+}
+
+/// A writer that escapes control characters. Each write must consist of whole UTF-8 characters.
+pub(crate) struct Escaping<W>(pub(crate) W);
+
+impl<W: Write> Write for Escaping<W> {
+    fn write(&mut self, text: &[u8]) -> Result<usize> {
+        let mut rest = text;
+        while let Some(at) = rest
+            .iter()
+            .position(|byte| matches!(byte, 0..=8 | 0x0b..=0x1f | 0x7f | 0xc2))
+        {
+            self.0.write_all(&rest[..at])?;
+            rest = match &rest[at..] {
+                [0xc2, code @ 0x80..=0x9f, after @ ..] | [code @ 0..=0x7f, after @ ..] => {
+                    write!(self.0, "\\u{code:04x}")?;
+                    after
+                }
+                other => {
+                    self.0.write_all(&other[..1])?;
+                    &other[1..]
+                }
+            };
+        }
+        self.0.write_all(rest)?;
+        Ok(text.len())
+    }
+
+    fn flush(&mut self) -> Result<()> {
+        self.0.flush()
+    }
+}
