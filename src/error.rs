@@ -243,6 +243,19 @@ impl fmt::Display for ErrorKind {
     }
 }
 
+/// Error numbers with which a working file system rejects one operation on one name.
+const REFUSALS: [i32; 9] = [
+    libc::EACCES,
+    libc::EAGAIN,
+    libc::EBUSY,
+    libc::EMLINK,
+    libc::ENAMETOOLONG,
+    libc::ENOTEMPTY,
+    libc::EPERM,
+    libc::ETXTBSY,
+    libc::EXDEV,
+];
+
 /// What went wrong, with everything that is known about where.
 #[derive(Clone)]
 pub struct Error(Box<Context>);
@@ -262,6 +275,7 @@ struct Context {
     flaws: RecordFlaws,
     dir_offline: bool,
     cut_meanwhile: bool,
+    is_disk_failure: bool,
 }
 
 /// What is wrong with one record of an append that was refused for its records.
@@ -306,6 +320,7 @@ impl Error {
             flaws: RecordFlaws::default(),
             dir_offline: false,
             cut_meanwhile: false,
+            is_disk_failure: false,
         }))
     }
 
@@ -323,6 +338,9 @@ impl Error {
         let mut made =
             Self::new(kind, format!("cannot {action} {}: {error}", path.display())).in_file(path);
         made.0.os_errno = errno;
+        made.0.is_disk_failure = kind == ErrorKind::KafkaStorage
+            && action != "read"
+            && errno.is_some_and(|errno| !REFUSALS.contains(&errno));
         made
     }
 
@@ -333,6 +351,7 @@ impl Error {
         let text = format!("cannot sync {}: {error}", path.display());
         let mut made = Self::new(ErrorKind::KafkaStorage, text).in_file(path);
         made.0.os_errno = error.raw_os_error();
+        made.0.is_disk_failure = made.is_io();
         made
     }
 
@@ -521,6 +540,16 @@ impl Error {
     #[must_use]
     pub fn is_io(&self) -> bool {
         self.0.os_errno.is_some()
+    }
+
+    /// Whether written data may have been lost. A failed read and a rejected operation lose nothing.
+    pub(crate) fn is_disk_failure(&self) -> bool {
+        self.0.is_disk_failure
+    }
+
+    /// Whether the file system or the quota has no free block or inode.
+    pub(crate) fn is_no_space(&self) -> bool {
+        self.0.kind == ErrorKind::NoSpace
     }
 
     /// Whether recovery takes this for the end of the log: bytes that were read and found wrong (records.md 2.16).

@@ -36,7 +36,7 @@ impl Throttle {
             clock: Arc::clone(clock),
             bytes_per_second,
             period: Mutex::new(Period {
-                since: clock.now(),
+                since: clock.monotonic(),
                 bytes: 0.0,
                 waited: Duration::ZERO,
             }),
@@ -57,7 +57,7 @@ impl Throttle {
     pub fn passed(&self, bytes: u64) {
         let mut period = self.period.lock();
         period.bytes += bytes as f64;
-        let elapsed_ms = self.clock.now().0.saturating_sub(period.since.0);
+        let elapsed_ms = self.clock.monotonic().0.saturating_sub(period.since.0);
         // A clock that was set back begins a new period.
         if (0..=CHECK_INTERVAL_MS).contains(&elapsed_ms) {
             return;
@@ -68,7 +68,7 @@ impl Throttle {
             Condvar::new().wait_for(&mut Mutex::new(()).lock(), pause);
             period.waited += pause;
         }
-        period.since = self.clock.now();
+        period.since = self.clock.monotonic();
         period.bytes = 0.0;
     }
 }

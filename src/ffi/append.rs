@@ -20,6 +20,7 @@ use crate::format::builder::BatchBuilder;
 use crate::format::codec::Codec;
 use crate::format::packed::PackedReader;
 use crate::format::record::Header;
+use crate::io::fork::PerProcess;
 use crate::log::{
     AppendOptions, AppendResult, LeaderEpochRule, Origin, ProducerStamp, TxnMarker, WriteDurability,
 };
@@ -33,7 +34,7 @@ pub(super) const TIMESTAMP_NOW: i64 = i64::MIN;
     clippy::vec_box,
     reason = "each call takes one out and puts it back: moving it was a fifth of a small append"
 )]
-static BUILDERS: Mutex<Vec<Box<BatchBuilder>>> = Mutex::new(Vec::new());
+static BUILDERS: PerProcess<Mutex<Vec<Box<BatchBuilder>>>> = PerProcess::new();
 const BUILDERS_MAX: usize = 16;
 /// A builder with more memory than this is given up.
 const KEPT_BYTES: usize = 4 * 1024 * 1024;

@@ -53,7 +53,7 @@ pub extern "C" fn klog_clean(
                 Ok(Arc::clone(&open.log))
             })?),
         };
-        let started = SystemClock.now();
+        let started = SystemClock.monotonic();
         let in_time = go_on(options.cancel, options.timeout_ms)?;
         let passes = handles::with_manager(call, manager, Access::Change, |open| {
             run(&open.manager, named.as_ref(), &options, &in_time)
@@ -95,7 +95,7 @@ fn check_options(options: &klog_clean_options, is_named: bool) -> Result<()> {
 /// What a call asks between its steps whether to go on. `timeout_ms` is above 0, or there is no limit.
 fn go_on(cancel: klog_cancel, timeout_ms: i64) -> Result<impl Fn() -> Result<()> + Sync> {
     let token = super::cancel::token(cancel)?;
-    let started = SystemClock.now();
+    let started = SystemClock.monotonic();
     Ok(move || {
         if let Some(token) = &token {
             token.token().check()?;
@@ -106,7 +106,7 @@ fn go_on(cancel: klog_cancel, timeout_ms: i64) -> Result<impl Fn() -> Result<()>
 
 /// 0 is without end.
 fn ensure_in_time(started: TimestampMs, timeout_ms: i64) -> Result<()> {
-    if timeout_ms > 0 && SystemClock.now().0.saturating_sub(started.0) >= timeout_ms {
+    if timeout_ms > 0 && SystemClock.monotonic().0.saturating_sub(started.0) >= timeout_ms {
         return Err(Error::new(
             ErrorKind::TimedOut,
             format!("{timeout_ms} ms were not enough"),
@@ -170,7 +170,7 @@ fn result_of(passes: &[CleanedLog], is_named: bool, started: TimestampMs) -> klo
     let stats = total(passes);
     let done = passes.iter().filter_map(|pass| pass.outcome.as_ref().ok());
     let end = done.clone().next_back().filter(|_| is_named);
-    let elapsed_ms = SystemClock.now().0.saturating_sub(started.0);
+    let elapsed_ms = SystemClock.monotonic().0.saturating_sub(started.0);
     klog_clean_result {
         struct_size: 0,
         flags: 0,

@@ -5,10 +5,11 @@
 //! and has its id written in it.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
 use arc_swap::ArcSwapOption;
-use once_cell::sync::{Lazy, OnceCell};
+use once_cell::race::OnceBox;
+use once_cell::sync::OnceCell;
 use parking_lot::Mutex;
 
 use super::appender::Appending;
@@ -19,6 +20,7 @@ use super::types::{
 };
 use crate::config::ConfigSet;
 use crate::error::{Error, ErrorKind, Result};
+use crate::io::fork::{PerProcess, forks};
 use crate::log::{Cursor, Log, View};
 use crate::manager::Manager;
 use crate::service::{Appender, Ending, EventStream, Waiter};
@@ -122,81 +124,50 @@ struct Slot {
 
 #[derive(Default)]
 struct Allocation {
-    /// Slots given out so far.
-    used: u32,
     /// Slots that are free again, with the generation they had.
     free: Vec<(u32, u64)>,
     open: u64,
 }
 
-struct Table {
-    blocks: Box<[OnceCell<Box<[Slot]>>]>,
-    allocation: Mutex<Allocation>,
-}
+static TABLE: [OnceBox<Vec<Slot>>; BLOCKS] = [const { OnceBox::new() }; BLOCKS];
 
-static TABLE: Lazy<Table> = Lazy::new(|| Table {
-    blocks: (0..BLOCKS).map(|_| OnceCell::new()).collect(),
-    allocation: Mutex::new(Allocation::default()),
-});
+/// Slots given out so far, including those of inherited handles. Changed under the lock of [`ALLOCATION`].
+static USED: AtomicU32 = AtomicU32::new(0);
 
-/// How often this process, or one above it, has forked since the first handle.
-static FORKS: AtomicU64 = AtomicU64::new(0);
-
-static WATCH_FORKS: std::sync::Once = std::sync::Once::new();
-
-extern "C" fn forked() {
-    FORKS.fetch_add(1, Ordering::SeqCst);
-}
-
-/// How often this process, or one above it, has forked.
-pub(crate) fn forks() -> u64 {
-    FORKS.load(Ordering::SeqCst)
-}
-
-pub(crate) fn watch_forks() {
-    WATCH_FORKS.call_once(|| {
-        // SAFETY: the handler touches one atomic and nothing else, which is allowed in a forked child. The library is
-        // linked so that it is never unloaded.
-        unsafe { libc::pthread_atfork(None, None, Some(forked)) };
-    });
-}
+static ALLOCATION: PerProcess<Mutex<Allocation>> = PerProcess::new();
 
 fn slot_of(index: u64) -> Option<&'static Slot> {
     let index = usize::try_from(index).ok()?;
-    let block = TABLE.blocks.get(index / BLOCK_SLOTS)?.get()?;
+    let block = TABLE.get(index / BLOCK_SLOTS)?.get()?;
     block.get(index % BLOCK_SLOTS)
 }
 
 /// How many handles are open.
 pub(crate) fn open_count() -> u64 {
-    TABLE.allocation.lock().open + super::tokens::open_count()
+    ALLOCATION.lock().open + super::tokens::open_count()
 }
 
 fn add(kind: Kind, object: Object) -> Result<u64> {
-    watch_forks();
-    let mut allocation = TABLE.allocation.lock();
+    let mut allocation = ALLOCATION.lock();
     let (index, generation) = if let Some((index, generation)) = allocation.free.pop() {
         (index, generation + 1)
     } else {
-        let index = allocation.used;
-        let block = TABLE
-            .blocks
-            .get(index as usize / BLOCK_SLOTS)
-            .ok_or_else(|| {
-                Error::new(
-                    ErrorKind::Limit,
-                    format!("{index} handles are open or used up; close some"),
-                )
-            })?;
-        block.get_or_init(|| (0..BLOCK_SLOTS).map(|_| Slot::default()).collect());
-        allocation.used += 1;
+        let index = USED.load(Ordering::SeqCst);
+        let block = TABLE.get(index as usize / BLOCK_SLOTS).ok_or_else(|| {
+            Error::new(
+                ErrorKind::Limit,
+                format!("{index} handles are open or used up; close some"),
+            )
+        })?;
+        block.get_or_init(|| Box::new((0..BLOCK_SLOTS).map(|_| Slot::default()).collect()));
+        USED.store(index + 1, Ordering::SeqCst);
         (index, 1)
     };
     allocation.open += 1;
     let id = ((kind as u64) << 56) | (generation << 32) | u64::from(index);
     let entry = Arc::new(Entry {
         id,
-        forks: FORKS.load(Ordering::SeqCst),
+        forks: forks(),
         object,
     });
     if let Some(slot) = slot_of(u64::from(index)) {
@@ -217,7 +188,7 @@ fn find(kind: Kind, id: u64) -> Result<Arc<Entry>> {
             format!("the {kind:?} handle {id:#x} was closed, or never opened"),
         )
     })?;
-    if entry.forks != FORKS.load(Ordering::SeqCst) {
+    if entry.forks != forks() {
         return Err(Error::new(
             ErrorKind::Forked,
             "the handle was opened before this process was forked; only its close can be called here",
@@ -246,7 +217,7 @@ pub(crate) fn check_kind(kind: Kind, id: u64) -> Result<()> {
 pub(crate) enum Removed {
     /// Of this process.
     Own(Taken),
-    /// Inherited by a fork: the memory is freed, nothing else may be touched.
+    /// Inherited by a fork: it must not be touched.
     Inherited,
 }
 
@@ -293,11 +264,14 @@ pub(crate) fn remove(kind: Kind, id: u64) -> Result<Removed> {
         return Err(stale());
     }
     drop(before);
-    if entry.forks != FORKS.load(Ordering::SeqCst) {
-        // The allocation's lock may have been held by a thread that is not in this process.
+    if entry.forks != forks() {
+        // The destructors of other objects take locks and join threads of the parent.
+        if !matches!(kind, Kind::Config | Kind::View) {
+            std::mem::forget(entry);
+        }
         return Ok(Removed::Inherited);
     }
-    let mut allocation = TABLE.allocation.lock();
+    let mut allocation = ALLOCATION.lock();
     allocation.open -= 1;
     let generation = (id >> 32) & GENERATION_MAX;
     if generation < GENERATION_MAX

@@ -15,6 +15,7 @@ use super::types::{
     klog_error, klog_log, klog_manager, klog_metric, klog_open_progress, klog_status,
 };
 use crate::error::{Error, ErrorKind};
+use crate::io::fork::PerProcess;
 use crate::log::{Log, escape};
 use crate::manager::{DirOpening, LogOpening, OpenProgress};
 use crate::service::metrics::{self, METRICS, MetricKind};
@@ -113,7 +114,7 @@ pub extern "C" fn klog_metrics_text(
 }
 
 /// The openings that run in this process. The manager's handle is not there yet, so a directory names its opening.
-static OPENINGS: Mutex<Vec<Arc<OpenProgress>>> = Mutex::new(Vec::new());
+static OPENINGS: PerProcess<Mutex<Vec<Arc<OpenProgress>>>> = PerProcess::new();
 
 /// An opening that can be looked at, until this is dropped.
 pub(crate) struct Opening(Arc<OpenProgress>);

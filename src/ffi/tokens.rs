@@ -9,9 +9,10 @@ use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::SeqCst};
 
 use once_cell::sync::Lazy;
 
-use super::handles::{Kind, check_kind, forks, watch_forks};
+use super::handles::{Kind, check_kind};
 use super::types::klog_cancel;
 use crate::error::{Error, ErrorKind, Result};
+use crate::io::fork::{forks, watch_forks};
 use crate::service::CancelToken;
 
 /// Of a cell's state: the handle is open.

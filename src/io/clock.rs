@@ -4,12 +4,30 @@ use std::fmt::Debug;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
+use once_cell::race::OnceBox;
+
 use crate::types::TimestampMs;
 
 /// Tells the wall time.
 pub trait Clock: Send + Sync + Debug {
     /// Milliseconds since 1970-01-01 UTC.
     fn now(&self) -> TimestampMs;
+
+    /// Milliseconds since an arbitrary origin, unaffected by steps of the wall clock. Schedules and timeouts use it.
+    /// Defaults to [`Self::now`], so that a manual clock drives both.
+    fn monotonic(&self) -> TimestampMs {
+        self.now()
+    }
+}
+
+/// How far the wall time of `clock` is ahead of its monotonic time, in milliseconds.
+pub(crate) fn wall_offset_ms(clock: &dyn Clock) -> i64 {
+    clock.now().0.saturating_sub(clock.monotonic().0)
+}
+
+/// Converts a monotonic time to wall time, for a caller.
+pub(crate) fn wall_time(clock: &dyn Clock, monotonic: TimestampMs) -> TimestampMs {
+    TimestampMs(monotonic.0.saturating_add(wall_offset_ms(clock)))
 }
 
 /// The system's clock.
@@ -22,6 +40,12 @@ impl Clock for SystemClock {
         let since = SystemTime::now()
             .duration_since(UNIX_EPOCH)
             .unwrap_or_default();
+        TimestampMs(i64::try_from(since.as_millis()).unwrap_or(i64::MAX))
+    }
+
+    fn monotonic(&self) -> TimestampMs {
+        static ORIGIN: OnceBox<Instant> = OnceBox::new();
+        let since = ORIGIN.get_or_init(|| Box::new(Instant::now())).elapsed();
         TimestampMs(i64::try_from(since.as_millis()).unwrap_or(i64::MAX))
     }
 }

@@ -1,8 +1,8 @@
 //! A descriptor that is readable while something waits: what programs put into their epoll or poll loop.
 
-use std::os::fd::{AsRawFd, FromRawFd, OwnedFd, RawFd};
+use std::os::fd::{AsRawFd, OwnedFd, RawFd};
 
-use crate::error::{Error, ErrorKind, Result};
+use crate::error::Result;
 
 /// An `eventfd`, not readable until [`EventFd::set`]. Close-on-exec and never blocking; closed when dropped.
 #[derive(Debug)]
@@ -13,16 +13,7 @@ impl EventFd {
     pub fn new() -> Result<Self> {
         // SAFETY: the call takes no pointer.
         let fd = unsafe { libc::eventfd(0, libc::EFD_CLOEXEC | libc::EFD_NONBLOCK) };
-        if fd < 0 {
-            let error = std::io::Error::last_os_error();
-            let kind = match error.raw_os_error() {
-                Some(libc::EMFILE | libc::ENFILE) => ErrorKind::NoFiles,
-                _ => ErrorKind::Limit,
-            };
-            return Err(Error::new(kind, format!("cannot make an eventfd: {error}")));
-        }
-        // SAFETY: the descriptor is new and nobody else's.
-        Ok(Self(unsafe { OwnedFd::from_raw_fd(fd) }))
+        super::wait_fd::owned("an eventfd", fd).map(Self)
     }
 
     /// Its number. It stays open as long as this object.

@@ -5,6 +5,29 @@
 
 use std::ops::Deref;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
+
+/// The most index files that a process maps: a sixteenth of the default `vm.max_map_count`. Others are read page by page.
+const MAPPINGS_MAX: usize = 4096;
+
+static MAPPINGS: AtomicUsize = AtomicUsize::new(0);
+
+/// The right to one of the [`MAPPINGS_MAX`] mappings.
+#[derive(Debug)]
+pub(super) struct Permit(());
+
+impl Permit {
+    pub(super) fn take() -> Option<Self> {
+        let permit = Self(());
+        (MAPPINGS.fetch_add(1, SeqCst) < MAPPINGS_MAX).then_some(permit)
+    }
+}
+
+impl Drop for Permit {
+    fn drop(&mut self) {
+        MAPPINGS.fetch_sub(1, SeqCst);
+    }
+}
 
 /// Read-only memory that holds the first bytes of a file.
 #[derive(Clone, Debug)]
@@ -12,7 +35,7 @@ pub struct Mapping(Inner);
 
 #[derive(Clone, Debug)]
 enum Inner {
-    Mapped(Arc<memmap2::Mmap>),
+    Mapped(Arc<(memmap2::Mmap, Permit)>),
     Heap(Arc<[u8]>),
 }
 
@@ -23,8 +46,8 @@ impl Mapping {
         Self(Inner::Heap(bytes.into()))
     }
 
-    pub(super) fn from_mmap(map: memmap2::Mmap) -> Self {
-        Self(Inner::Mapped(Arc::new(map)))
+    pub(super) fn from_mmap(map: memmap2::Mmap, permit: Permit) -> Self {
+        Self(Inner::Mapped(Arc::new((map, permit))))
     }
 }
 
@@ -33,7 +56,7 @@ impl Deref for Mapping {
 
     fn deref(&self) -> &[u8] {
         match &self.0 {
-            Inner::Mapped(map) => map,
+            Inner::Mapped(map) => &map.0,
             Inner::Heap(bytes) => bytes,
         }
     }

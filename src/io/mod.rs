@@ -15,9 +15,12 @@ mod bell;
 mod ceiling;
 mod clock;
 mod deadline;
+mod descriptor;
 mod eventfd;
+pub(crate) mod fork;
 mod mapping;
 mod overlay;
+mod owner;
 mod pin;
 mod pool;
 mod read_only;
@@ -41,6 +44,7 @@ use crate::types::TimestampMs;
 pub use bell::{Bell, Heard};
 pub use ceiling::{Ceiling, LastWords};
 pub use clock::{Clock, ManualClock, Stopwatch, SystemClock};
+pub(crate) use clock::{wall_offset_ms, wall_time};
 pub use deadline::Deadline;
 pub use eventfd::EventFd;
 pub use mapping::Mapping;
@@ -143,6 +147,11 @@ pub trait File: Send + Sync + Debug {
     fn set_len(&self, len: u64) -> Result<()>;
     /// Makes content and length durable. After a failure the content must be taken for lost (hard-cases.md HC41).
     fn sync(&self) -> Result<()>;
+    /// Syncs the file and discards its cached pages, so that later reads return what the disk holds. After a failed write-back
+    /// Linux keeps the unwritten pages in the cache and marks them clean.
+    fn drop_cache(&self) -> Result<()> {
+        Ok(())
+    }
     /// The first `len` bytes as memory, for reading. The file must be that long at least. `None` where files are not mapped.
     fn map(&self, _len: u64) -> Result<Option<Mapping>> {
         Ok(None)
@@ -292,10 +301,18 @@ pub fn remove_file_if_exists(fs: &dyn FileSystem, path: &Path) -> Result<bool> {
     }
 }
 
-/// Makes the name of an existing file or directory durable in its parent, where that may be opened.
+/// Makes the name of an existing file or directory durable in its parent, where that may be opened. A parent on a
+/// read-only file system such as squashfs cannot be synced and needs no sync.
 pub fn sync_name(fs: &dyn FileSystem, path: &Path) -> Result<()> {
     match parent_of(path).map(|parent| fs.sync_dir(parent)) {
-        Some(Err(e)) if !matches!(e.os_errno(), Some(libc::EACCES | libc::EPERM)) => Err(e),
+        Some(Err(e))
+            if !matches!(
+                e.os_errno(),
+                Some(libc::EACCES | libc::EPERM | libc::EINVAL | libc::EROFS)
+            ) =>
+        {
+            Err(e)
+        }
         _ => Ok(()),
     }
 }
@@ -347,7 +364,12 @@ fn replace_file_by(
     tmp.push(".tmp");
     let tmp = PathBuf::from(tmp);
     let file = fs.open(&tmp, OpenMode::Truncate)?;
-    file.write_at(content, 0)?;
+    if let Err(error) = file.write_at(content, 0) {
+        // On a full disk the partial file would keep the last free blocks.
+        drop(file);
+        let _ = fs.remove_file(&tmp);
+        return Err(error);
+    }
     sync(&*file)?;
     drop(file);
     fs.rename(&tmp, path)

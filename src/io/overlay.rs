@@ -431,6 +431,15 @@ impl File for OverlayFile {
         Ok(self.content.read().len)
     }
 
+    fn written_from(&self, position: u64) -> Result<Option<u64>> {
+        let content = self.content.read();
+        let found = match &self.base {
+            Some(base) if content.pages.is_empty() => base.written_from(position)?,
+            _ => Some(position),
+        };
+        Ok(found.filter(|at| *at < content.len))
+    }
+
     fn identity(&self) -> Result<FileIdentity> {
         match &self.base {
             Some(base) => base.identity(),

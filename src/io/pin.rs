@@ -9,9 +9,9 @@ use std::fmt;
 use std::ops::{Deref, Range};
 use std::os::fd::{AsRawFd, OwnedFd, RawFd};
 
-use once_cell::sync::Lazy;
 use parking_lot::Mutex;
 
+use super::fork::PerProcess;
 use super::{File, FileIdentity};
 use crate::error::{Error, ErrorKind, Result};
 use crate::types::to_usize;
@@ -142,7 +142,7 @@ pub(super) fn cut_by_another(end: u64) -> Error {
 /// Where the pinned stretches of a file end, with how many end there.
 type Ends = BTreeMap<u64, usize>;
 
-static PINS: Lazy<Mutex<BTreeMap<(u64, u64), Ends>>> = Lazy::new(Mutex::default);
+static PINS: PerProcess<Mutex<BTreeMap<(u64, u64), Ends>>> = PerProcess::new();
 
 fn key(identity: FileIdentity) -> (u64, u64) {
     (identity.device, identity.inode)

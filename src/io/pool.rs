@@ -4,6 +4,8 @@
 //! open, and a later sync must not be told that all is well. A file that is renamed is known by its new name. One whose name
 //! goes keeps its descriptor: it could not be opened again.
 
+mod evict;
+
 use std::collections::{BTreeMap, VecDeque};
 use std::ffi::{OsStr, OsString};
 use std::ops::Range;
@@ -13,7 +15,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 
 use arc_swap::{ArcSwap, ArcSwapOption};
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 
 use super::{
     DirEntry, File, FileIdentity, FileLock, FileSystem, Mapping, OpenMode, PinMemory, PinnedBytes,
@@ -52,6 +54,10 @@ struct Pool {
 struct State {
     /// Files that are open and may be closed, those looked at last at the end.
     ring: VecDeque<Weak<Slot>>,
+    /// Open files that were dirty when the ring reached them, the latest at the end.
+    dirty: VecDeque<Weak<Slot>>,
+    evictions: u64,
+    warning: Option<evict::Warning>,
     open: usize,
     /// Every file that is in use, by its name as bytes: paths would be compared part by part.
     in_use: BTreeMap<OsString, Vec<Weak<Slot>>>,
@@ -72,7 +78,9 @@ struct Slot {
     closed_as: Mutex<Option<FileIdentity>>,
     /// Whether it must stay open.
     is_pinned: AtomicBool,
-    /// That it could not be synced when it was to be closed.
+    /// Whether its log was deleted, so that it must not be opened again.
+    is_revoked: AtomicBool,
+    /// The first failed sync. Locked during every sync: Linux reports a failure to only one of two concurrent callers.
     failed_sync: Mutex<Option<Error>>,
 }
 
@@ -100,6 +108,26 @@ impl PooledFs {
         self.pool.state.lock().open
     }
 
+    /// Calls `warn` the first time that a file has to be synced to free its descriptor.
+    pub(crate) fn warn_of_limit(&self, warn: impl FnOnce() + Send + 'static) {
+        self.pool.state.lock().warning = Some(evict::Warning(Box::new(warn)));
+    }
+
+    /// Closes the files of a deleted log for good, so that removing them takes no descriptors and frees their space.
+    pub(crate) fn revoke_below(&self, dir: &Path) {
+        let mut state = self.pool.state.lock();
+        let slots = state
+            .take_below(dir)
+            .into_iter()
+            .flat_map(|(_, slots)| slots);
+        for slot in slots.filter_map(|slot| slot.upgrade()) {
+            slot.is_revoked.store(true, Ordering::SeqCst);
+            if !slot.is_pinned.load(Ordering::SeqCst) && slot.handle.swap(None).is_some() {
+                state.open = state.open.saturating_sub(1);
+            }
+        }
+    }
+
     /// Lets the files of these names stay open: their names go.
     fn pin(&self, path: &Path) -> Result<()> {
         let Some(found) = self.pool.state.lock().in_use.remove(path.as_os_str()) else {
@@ -116,18 +144,34 @@ impl PooledFs {
 }
 
 impl Slot {
-    /// Gives its descriptor back, what was written synced before. Under the pool's lock.
-    fn close(&self) {
-        if let Some(handle) = self.handle.load_full()
-            && self.is_dirty.swap(false, Ordering::SeqCst)
-            && let Err(error) = handle.file.sync()
-        {
-            self.failed_sync.lock().get_or_insert(error);
+    /// Runs a sync. After one has failed, every later one returns the same error.
+    fn sync_by(&self, sync: impl FnOnce() -> Result<()>) -> Result<()> {
+        let mut failed = self.failed_sync.lock();
+        self.is_dirty.store(false, Ordering::SeqCst);
+        if let Some(error) = &*failed {
+            return Err(error.clone());
         }
-        if let Some(handle) = self.handle.swap(None) {
-            // Once known, it was found to be the same at each opening since.
-            let mut closed_as = self.closed_as.lock();
-            *closed_as = closed_as.or_else(|| handle.file.identity().ok());
+        sync().inspect_err(|error| *failed = Some(error.clone()))
+    }
+
+    /// Closes the descriptor unless it is dirty or in use, under the pool's lock. Returns whether it did.
+    fn try_close(&self) -> bool {
+        let Some(handle) = self.handle.swap(None) else {
+            return false;
+        };
+        // A writer sets the flag before it releases the handle.
+        match Arc::try_unwrap(handle) {
+            Ok(handle) if !self.is_dirty.load(Ordering::SeqCst) => {
+                // Once known, it was found to be the same at each opening since.
+                let mut closed_as = self.closed_as.lock();
+                *closed_as = closed_as.or_else(|| handle.file.identity().ok());
+                true
+            }
+            kept => {
+                self.handle
+                    .store(Some(kept.map_or_else(|shared| shared, Arc::new)));
+                false
+            }
         }
     }
 
@@ -152,11 +196,27 @@ impl Pool {
             slot.is_touched.store(true, Ordering::Relaxed);
             return Ok(handle);
         }
-        let mut state = self.state.lock();
+        self.retrying(|| self.reopen(&mut self.state.lock(), slot, fs))
+    }
+
+    fn reopen(
+        &self,
+        state: &mut MutexGuard<'_, State>,
+        slot: &Arc<Slot>,
+        fs: &dyn FileSystem,
+    ) -> Result<Arc<Handle>> {
+        if slot.handle.load().is_none() {
+            evict::make_room(state, self.max_open);
+        }
         if let Some(handle) = slot.handle.load_full() {
             return Ok(handle);
         }
-        let file = self.open(&mut state, fs, &slot.path.load(), slot.mode)?;
+        let path = slot.path.load();
+        if slot.is_revoked.load(Ordering::SeqCst) {
+            let message = format!("cannot read {}: its log was deleted", path.display());
+            return Err(Error::new(ErrorKind::UnknownTopicOrPartition, message).in_file(&path));
+        }
+        let file = fs.open(&path, slot.mode)?;
         slot.check_same(&*file)?;
         let handle = Arc::new(Handle { file });
         slot.handle.store(Some(Arc::clone(&handle)));
@@ -168,7 +228,7 @@ impl Pool {
     /// Makes room for a file that is about to be opened, and lets it be known by its name.
     fn reserve(&self, slot: &Arc<Slot>) {
         let mut state = self.state.lock();
-        make_room(&mut state, self.max_open);
+        evict::make_room(&mut state, self.max_open);
         state.open += 1;
         let slots = state
             .in_use
@@ -199,10 +259,17 @@ impl Pool {
         }
         // Opened a moment ago, it stands at the end.
         let is_it = |weak: &Weak<Slot>| std::ptr::eq(weak.as_ptr(), Arc::as_ptr(slot));
-        if let Some(at) = state.ring.iter().rposition(is_it) {
-            state.ring.remove(at);
-            slot.close();
-            state.open = state.open.saturating_sub(1);
+        let State {
+            ring, dirty, open, ..
+        } = &mut *state;
+        for queue in [ring, dirty] {
+            if let Some(at) = queue.iter().rposition(is_it) {
+                if slot.try_close() {
+                    queue.remove(at);
+                    *open = open.saturating_sub(1);
+                }
+                return;
+            }
         }
     }
 
@@ -219,44 +286,29 @@ impl Pool {
         let is_worth_it = state.open > LEAST_OPEN;
         if is_worth_it {
             let half = state.open.div_ceil(2);
-            make_room(&mut state, half);
+            evict::make_room(&mut state, half);
         }
         is_worth_it
     }
 
-    /// Opens a file where there is room for it. If the process is out of descriptors half of what is open is closed.
-    fn open(
-        &self,
-        state: &mut State,
-        fs: &dyn FileSystem,
-        path: &Path,
-        mode: OpenMode,
-    ) -> Result<Arc<dyn File>> {
-        make_room(state, self.max_open);
-        match fs.open(path, mode) {
-            Err(e) if e.kind() == ErrorKind::NoFiles && state.open > LEAST_OPEN => {
-                make_room(state, state.open.div_ceil(2));
-                fs.open(path, mode)
-            }
+    /// Runs an operation that needs a descriptor. If the process has none, closes half of the pool and tries again.
+    fn retrying<T>(&self, operation: impl Fn() -> Result<T>) -> Result<T> {
+        match operation() {
+            Err(e) if e.kind() == ErrorKind::NoFiles && self.close_half() => operation(),
             other => other,
         }
     }
 
     /// Lets a file stay open.
-    fn pin(&self, slot: &Slot, fs: &dyn FileSystem) -> Result<()> {
-        let mut state = self.state.lock();
-        if slot.is_pinned.load(Ordering::SeqCst) {
-            return Ok(());
-        }
-        if slot.handle.load().is_some() {
-            state.open = state.open.saturating_sub(1);
-        } else {
-            let file = self.open(&mut state, fs, &slot.path.load(), slot.mode)?;
-            slot.check_same(&*file)?;
-            slot.handle.store(Some(Arc::new(Handle { file })));
-        }
-        slot.is_pinned.store(true, Ordering::SeqCst);
-        Ok(())
+    fn pin(&self, slot: &Arc<Slot>, fs: &dyn FileSystem) -> Result<()> {
+        self.retrying(|| {
+            let mut state = self.state.lock();
+            self.reopen(&mut state, slot, fs)?;
+            if !slot.is_pinned.swap(true, Ordering::SeqCst) {
+                state.open = state.open.saturating_sub(1);
+            }
+            Ok(())
+        })
     }
 }
 
@@ -308,27 +360,6 @@ impl State {
     }
 }
 
-/// Closes files until one more may be open, as far as there are any that may be closed.
-fn make_room(state: &mut State, max_open: usize) {
-    let mut looks = 2 * state.ring.len();
-    while state.open >= max_open && looks > 0 {
-        looks -= 1;
-        let Some(weak) = state.ring.pop_front() else {
-            return;
-        };
-        let Some(slot) = weak.upgrade() else { continue };
-        if slot.is_pinned.load(Ordering::SeqCst) {
-            continue;
-        }
-        if slot.is_touched.swap(false, Ordering::Relaxed) {
-            state.ring.push_back(weak);
-            continue;
-        }
-        slot.close();
-        state.open -= 1;
-    }
-}
-
 /// A file of the pool.
 #[derive(Debug)]
 struct PooledFile {
@@ -352,8 +383,10 @@ impl Drop for PooledFile {
         }
         state.forget_name(&self.slot);
         // Small files come and go; what is left of them must not pile up.
-        if state.ring.len() > 2 * state.open + LEAST_OPEN {
-            state.ring.retain(|weak| weak.strong_count() > 0);
+        if state.ring.len() + state.dirty.len() > 2 * state.open + LEAST_OPEN {
+            let is_evictable = |weak: &Weak<Slot>| evict::evictable(weak).is_some();
+            state.ring.retain(is_evictable);
+            state.dirty.retain(is_evictable);
         }
     }
 }
@@ -371,13 +404,17 @@ impl File for PooledFile {
         let handle = self.handle()?;
         self.slot.is_dirty.store(true, Ordering::SeqCst);
         let written = handle.file.write_at(buf, position);
-        // Closed meanwhile, it may have been synced before this was written.
+        // A concurrent sync may have cleared the flag without covering this write.
         self.slot.is_dirty.store(true, Ordering::SeqCst);
         written
     }
 
     fn len(&self) -> Result<u64> {
         self.handle()?.file.len()
+    }
+
+    fn written_from(&self, position: u64) -> Result<Option<u64>> {
+        self.handle()?.file.written_from(position)
     }
 
     fn identity(&self) -> Result<FileIdentity> {
@@ -398,11 +435,12 @@ impl File for PooledFile {
 
     fn sync(&self) -> Result<()> {
         let handle = self.handle()?;
-        if let Some(error) = &*self.slot.failed_sync.lock() {
-            return Err(error.clone());
-        }
-        self.slot.is_dirty.store(false, Ordering::SeqCst);
-        handle.file.sync()
+        self.slot.sync_by(|| handle.file.sync())
+    }
+
+    fn drop_cache(&self) -> Result<()> {
+        let handle = self.handle()?;
+        self.slot.sync_by(|| handle.file.drop_cache())
     }
 
     fn map(&self, len: u64) -> Result<Option<Mapping>> {
@@ -441,17 +479,12 @@ impl FileSystem for PooledFs {
             is_dirty: AtomicBool::new(false),
             closed_as: Mutex::new(None),
             is_pinned: AtomicBool::new(false),
+            is_revoked: AtomicBool::new(false),
             failed_sync: Mutex::new(None),
         });
         self.pool.reserve(&slot);
         // Without the lock: others open theirs meanwhile.
-        let opened = match self.inner.open(path, mode) {
-            Err(e) if e.kind() == ErrorKind::NoFiles && self.pool.close_half() => {
-                self.inner.open(path, mode)
-            }
-            other => other,
-        };
-        match opened {
+        match self.pool.retrying(|| self.inner.open(path, mode)) {
             Ok(file) => {
                 self.pool.fill(&slot, file);
                 Ok(Arc::new(PooledFile {
@@ -472,7 +505,7 @@ impl FileSystem for PooledFs {
     }
 
     fn list(&self, dir: &Path) -> Result<Vec<DirEntry>> {
-        self.inner.list(dir)
+        self.pool.retrying(|| self.inner.list(dir))
     }
 
     fn stat(&self, path: &Path) -> Result<Stat> {
@@ -519,7 +552,7 @@ impl FileSystem for PooledFs {
     }
 
     fn sync_dir(&self, dir: &Path) -> Result<()> {
-        self.inner.sync_dir(dir)
+        self.pool.retrying(|| self.inner.sync_dir(dir))
     }
 
     fn set_modified(&self, path: &Path, time: TimestampMs) -> Result<()> {

@@ -5,14 +5,17 @@ use std::fs;
 use std::ops::Range;
 use std::os::fd::{AsRawFd, OwnedFd, RawFd};
 use std::os::unix::ffi::OsStrExt;
-use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
+use super::fork::ParentOnlyFile;
+use super::mapping::Permit;
 use super::pin::{self, Pin, PinMemory, PinnedBytes};
 use super::{
     DirEntry, EntryKind, File, FileIdentity, FileLock, FileSystem, Mapping, OpenMode, Stat,
+    descriptor, owner,
 };
 use crate::error::{Error, Result};
 use crate::types::{TimestampMs, to_usize};
@@ -130,10 +133,35 @@ impl File for RealFile {
             .map_err(|e| Error::from_sync(&self.path, &e))
     }
 
+    fn drop_cache(&self) -> Result<()> {
+        if self.is_pinned_behind(0)? {
+            // The kernel keeps pages that a view has mapped. Writing them again makes the disk match them instead.
+            let mut chunk = vec![0; 1 << 16];
+            for position in (0..self.len()?).step_by(chunk.len()) {
+                let read = self.read_at(&mut chunk, position)?;
+                self.write_at(&chunk[..read], position)?;
+            }
+        }
+        self.sync()?;
+        // SAFETY: the descriptor is open, and the call takes no pointer.
+        match unsafe { libc::posix_fadvise(self.file.as_raw_fd(), 0, 0, libc::POSIX_FADV_DONTNEED) }
+        {
+            0 | libc::ENOSYS => Ok(()),
+            errno => Err(Error::from_io(
+                "drop the cached pages of",
+                &self.path,
+                &std::io::Error::from_raw_os_error(errno),
+            )),
+        }
+    }
+
     fn map(&self, len: u64) -> Result<Option<Mapping>> {
         if len == 0 {
             return Ok(Some(Mapping::from_bytes(Vec::new())));
         }
+        let Some(permit) = Permit::take() else {
+            return Ok(None);
+        };
         // SAFETY: the mapping is read-only and not longer than the file, which `map` requires of its caller. klog
         // itself never cuts a file that is mapped; readers check the length before they touch a mapping of a file that
         // another process may cut (HC42). The bytes are only ever read as plain bytes, so a concurrent change can give
@@ -143,7 +171,7 @@ impl File for RealFile {
                 .len(to_usize(len))
                 .map(&self.file)
         };
-        map.map(|map| Some(Mapping::from_mmap(map)))
+        map.map(|map| Some(Mapping::from_mmap(map, permit)))
             .map_err(|e| Error::from_io("map", &self.path, &e))
     }
 
@@ -190,24 +218,13 @@ impl File for RealFile {
 
 impl FileSystem for RealFs {
     fn open(&self, path: &Path, mode: OpenMode) -> Result<Arc<dyn File>> {
-        let mut options = fs::OpenOptions::new();
-        // A pipe in place of a file must not be waited for; files themselves know nothing of it.
-        options.read(true).custom_flags(libc::O_NONBLOCK);
-        match mode {
-            OpenMode::Read => {}
-            OpenMode::ReadWrite => {
-                options.write(true);
-            }
-            OpenMode::Create => {
-                options.write(true).create(true);
-            }
-            OpenMode::Truncate => {
-                options.write(true).create(true).truncate(true);
-            }
+        let file = match mode {
+            OpenMode::Read => descriptor::open(None, path, libc::O_RDONLY),
+            OpenMode::ReadWrite => owner::open_writable(path, 0),
+            OpenMode::Create => owner::open_writable(path, libc::O_CREAT),
+            OpenMode::Truncate => owner::open_writable(path, libc::O_CREAT | libc::O_TRUNC),
         }
-        let file = options
-            .open(path)
-            .map_err(|e| Error::from_io("open", path, &e))?;
+        .map_err(|e| Error::from_io("open", path, &e))?;
         Ok(Arc::new(RealFile {
             file,
             path: path.into(),
@@ -215,7 +232,7 @@ impl FileSystem for RealFs {
     }
 
     fn create_dir(&self, path: &Path) -> Result<()> {
-        match fs::create_dir(path) {
+        match owner::create_dir(path) {
             Err(e) if e.kind() == std::io::ErrorKind::AlreadyExists && path.is_dir() => Ok(()),
             other => other.map_err(|e| Error::from_io("create directory", path, &e)),
         }
@@ -306,19 +323,14 @@ impl FileSystem for RealFs {
 
     fn set_modified(&self, path: &Path, time: TimestampMs) -> Result<()> {
         let fail = |e: std::io::Error| Error::from_io("set the time of", path, &e);
-        let file = fs::File::open(path).map_err(fail)?;
+        let file = descriptor::open(None, path, libc::O_RDONLY).map_err(fail)?;
         let time = UNIX_EPOCH + Duration::from_millis(u64::try_from(time.0).unwrap_or(0));
         file.set_modified(time).map_err(fail)
     }
 
     fn lock(&self, path: &Path) -> Result<Option<Box<dyn FileLock>>> {
         loop {
-            let file = fs::OpenOptions::new()
-                .read(true)
-                .write(true)
-                .create(true)
-                .truncate(false)
-                .open(path)
+            let file = ParentOnlyFile::open(|| owner::open_writable(path, libc::O_CREAT))
                 .map_err(|e| Error::from_io("open lock file", path, &e))?;
             if !try_lock_whole_file(&file).map_err(|e| Error::from_io("lock", path, &e))? {
                 return Ok(None);
@@ -349,9 +361,9 @@ impl FileSystem for RealFs {
 /// does not vanish when something else in this process closes the file.
 #[derive(Debug)]
 struct OfdLock {
-    _file: fs::File,
+    _file: ParentOnlyFile,
     path: PathBuf,
-    /// The process that took it: a forked child shares the lock and may not end it.
+    /// The process that took it: a forked child must not remove the file.
     owner: u32,
 }
 

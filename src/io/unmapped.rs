@@ -60,6 +60,10 @@ impl File for UnmappedFile {
         self.0.sync()
     }
 
+    fn drop_cache(&self) -> Result<()> {
+        self.0.drop_cache()
+    }
+
     fn pin(&self, range: Range<u64>, _memory: PinMemory) -> Result<PinnedBytes> {
         self.0.pin(range, PinMemory::Copied)
     }

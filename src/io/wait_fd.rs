@@ -97,12 +97,14 @@ impl WaitFd {
     }
 }
 
-fn owned(what: &str, fd: RawFd) -> Result<OwnedFd> {
+pub(super) fn owned(what: &str, fd: RawFd) -> Result<OwnedFd> {
     if fd < 0 {
         return Err(last_error(&format!("make {what}")));
     }
     // SAFETY: the descriptor is new and nobody else's.
-    Ok(unsafe { OwnedFd::from_raw_fd(fd) })
+    let fd = unsafe { OwnedFd::from_raw_fd(fd) };
+    super::descriptor::above_standard(fd)
+        .map_err(|e| Error::new(ErrorKind::NoFiles, format!("cannot make {what}: {e}")))
 }
 
 fn last_error(what: &str) -> Error {

@@ -159,6 +159,11 @@ impl File for WatchedFile {
         self.base.sync()
     }
 
+    fn drop_cache(&self) -> Result<()> {
+        self.tell(FileOperation::Sync)?;
+        self.base.drop_cache()
+    }
+
     fn map(&self, len: u64) -> Result<Option<Mapping>> {
         self.tell(FileOperation::Map)?;
         self.base.map(len)

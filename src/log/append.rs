@@ -548,8 +548,10 @@ impl Log {
     pub(super) fn check_writable(&self, writer: &Writer) -> Result<()> {
         self.check_open()?;
         self.check_owned()?;
-        self.health().check()?;
+        let health = self.health();
+        health.check()?;
         match &writer.broken {
+            None if health.has_postponed() || self.has_deferred_files() => self.write_deferred(),
             None => Ok(()),
             Some(cause) => Err(Error::new(
                 ErrorKind::KafkaStorage,

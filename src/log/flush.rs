@@ -56,7 +56,7 @@ impl Log {
         self.check_open()?;
         self.check_owned()?;
         let last = self.last_flush.load(Ordering::SeqCst);
-        if self.clock.now().0.saturating_sub(last) < self.config().flush_ms {
+        if self.clock.monotonic().0.saturating_sub(last) < self.config().flush_ms {
             return Ok(());
         }
         self.flush()
@@ -165,7 +165,8 @@ impl Log {
 
     fn raise_recovery_point(&self, to: Offset) {
         if self.recovery_point.fetch_max(to.0, Ordering::SeqCst) < to.0 {
-            self.last_flush.store(self.clock.now().0, Ordering::SeqCst);
+            self.last_flush
+                .store(self.clock.monotonic().0, Ordering::SeqCst);
             self.waits.notify(self);
         }
     }

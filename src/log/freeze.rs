@@ -87,6 +87,7 @@ impl Frozen<'_> {
         // Readers that look meanwhile look again.
         log.cuts.fetch_add(1, Ordering::SeqCst);
         log.segments.store(copy.segments.load_full());
+        log.discard_deferred();
         log.home.store(copy.home.load_full());
         log.recovery_point
             .store(copy.recovery_point.load(Ordering::SeqCst), Ordering::SeqCst);
@@ -94,7 +95,8 @@ impl Frozen<'_> {
             copy.recovered_below.load(Ordering::SeqCst),
             Ordering::SeqCst,
         );
-        log.last_flush.store(log.clock.now().0, Ordering::SeqCst);
+        log.last_flush
+            .store(log.clock.monotonic().0, Ordering::SeqCst);
         // They lie in the old directory, and go with it.
         *log.retired.lock() = Retired::default();
         let mut next = copy.writer.into_inner();
@@ -115,6 +117,7 @@ impl Frozen<'_> {
     /// Lets every call answer that the log is gone: its directory has another name, and nothing of it is touched from here on.
     pub fn mark_deleted(&self) {
         let _writer = self.log.writer.lock();
+        self.log.discard_deferred();
         self.log.state.store(DELETED, Ordering::SeqCst);
         self.log.waits.wake_all();
     }

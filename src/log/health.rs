@@ -7,11 +7,16 @@ use std::sync::{Arc, Weak};
 
 use parking_lot::{Mutex, RwLock};
 
+use super::checkpoint_files::CheckpointFiles;
 use super::events::{Event, EventKind};
 use super::monitor::Monitor;
 use super::waits::WaitList;
 use crate::error::{Error, ErrorKind, Result};
 use crate::io::FileSystem;
+use crate::types::TimestampMs;
+
+/// How long a directory counts as full after a lack of space: two default retention check intervals.
+const FULL_FOR_MS: i64 = 600_000;
 
 /// The state of one log directory, shared by everything that lives in it.
 #[derive(Debug)]
@@ -23,6 +28,9 @@ pub struct DirHealth {
     /// Who waits for logs in it.
     waits: Mutex<Vec<Weak<WaitList>>>,
     names: NewNames,
+    /// When an operation last failed for lack of space, in monotonic time.
+    full_at: Mutex<Option<TimestampMs>>,
+    pub(super) checkpoints: CheckpointFiles,
 }
 
 /// The place of a log's name among those that were made in its directory and were not synced at once.
@@ -51,6 +59,8 @@ impl DirHealth {
             monitor,
             waits: Mutex::default(),
             names: NewNames::default(),
+            full_at: Mutex::default(),
+            checkpoints: CheckpointFiles::default(),
         }
     }
 
@@ -90,6 +100,13 @@ impl DirHealth {
     #[must_use]
     pub fn failure(&self) -> Option<Error> {
         self.failure.read().clone()
+    }
+
+    /// Whether an operation has recently failed for lack of space.
+    pub(crate) fn is_full(&self) -> bool {
+        self.full_at
+            .lock()
+            .is_some_and(|at| self.monitor.monotonic().0.saturating_sub(at.0) <= FULL_FOR_MS)
     }
 
     /// DIR_OFFLINE if it does not work any more.
@@ -143,11 +160,14 @@ impl DirHealth {
         waits.push(list);
     }
 
-    /// As [`Self::fail`] for failures that may have lost data: I/O errors, and any failed sync. A full disk and a lack of
-    /// descriptors lose nothing: they are for the one call only (deviations.md D19, D37).
+    /// As [`Self::fail`] for failures that may have lost data: I/O errors, and any failed sync. A failed read, a rejected
+    /// operation, a full disk and a lack of descriptors lose nothing and fail only the one call.
     #[must_use]
     pub fn judge(&self, error: Error) -> Error {
-        if error.kind() == ErrorKind::KafkaStorage && error.is_io() {
+        if error.is_no_space() {
+            *self.full_at.lock() = Some(self.monitor.monotonic());
+        }
+        if error.is_disk_failure() {
             self.fail(error)
         } else {
             error

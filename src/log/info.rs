@@ -111,6 +111,11 @@ impl Log {
         Ok(writer.producers.expire(now))
     }
 
+    /// As [`Self::expire_producers`], for a read-only log.
+    pub(crate) fn expire_followed_producers(&self) {
+        self.lock_writer().producers.expire(self.clock.now());
+    }
+
     /// The segments, rising.
     #[must_use]
     pub fn segment_list(&self) -> Vec<Arc<Segment>> {

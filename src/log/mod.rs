@@ -12,11 +12,13 @@
 
 mod append;
 mod catch_up;
+mod checkpoint_files;
 mod close;
 mod committed;
 mod copy;
 mod counters;
 mod cursor;
+mod deferred;
 mod end;
 mod epoch_file;
 mod events;
@@ -24,6 +26,7 @@ mod flush;
 mod flush_group;
 mod follow;
 mod freeze;
+mod full_disk;
 mod health;
 mod info;
 mod leader_epochs;
@@ -68,8 +71,10 @@ pub use append::{
     AppendOptions, AppendResult, LeaderEpochRule, ProducerStamp, TxnMarker, WriteDurability,
 };
 pub use catch_up::CopyStep;
+pub(crate) use checkpoint_files::Urgency;
 pub use counters::LogCounts;
 pub use cursor::{ControlRecords, Cursor, CursorOptions, RecordSlice};
+pub(crate) use deferred::has_deferred;
 pub use end::{LogEnd, Watermarks};
 pub(crate) use events::EventListener;
 pub use events::{Event, EventKind};
@@ -139,7 +144,11 @@ pub struct Log {
     recovery_point: AtomicI64,
     /// What a recovery made durable: the recovery point that is stored may be so high (deviations.md D90).
     recovered_below: AtomicI64,
-    /// When the recovery point last rose, or the log was opened.
+    /// The same object as `fs`; `None` for a read-only log.
+    deferring_fs: Option<Arc<deferred::DeferringFs>>,
+    /// The highest recovery point that may be stored while files are deferred.
+    deferred_from: AtomicI64,
+    /// When the recovery point last rose, or the log was opened, in monotonic time.
     last_flush: AtomicI64,
     state: AtomicU8,
     topic_id: Mutex<Option<Uuid>>,
@@ -221,16 +230,23 @@ const DELETED: u8 = 2;
 
 impl Log {
     /// Opens the log of a directory, which exists, with everything that loading has to put in order.
-    pub fn open(place: LogPlace, options: &LoadOptions) -> Result<(Self, LoadNotes)> {
+    pub fn open(mut place: LogPlace, options: &LoadOptions) -> Result<(Self, LoadNotes)> {
         let dir: Arc<Path> = place.dir.as_path().into();
-        let mut loaded = load::load(&place.fs, &*place.clock, &dir, options)?;
+        let fs = place.defer_files();
+        let load = || load::load(&place.fs, &*place.clock, &dir, options);
+        let mut loaded = match options.new_name {
+            Some(_) => load(),
+            None => deferred::allow(load).inspect_err(|_| fs.deferred.discard(&dir)),
+        }?;
         let notes = std::mem::take(&mut loaded.notes);
-        Ok((Self::of_loaded(place, options, loaded), notes))
+        let mut log = Self::of_loaded(place, options, loaded);
+        log.deferring_fs = Some(fs);
+        Ok((log, notes))
     }
 
     /// A log as loading left it.
     fn of_loaded(place: LogPlace, options: &LoadOptions, loaded: Loaded) -> Self {
-        let opened_at = place.clock.now().0;
+        let opened_at = place.clock.monotonic().0;
         let (start, recovery_point) = (loaded.log_start, loaded.recovery_point);
         let recovered_below = loaded.recovered_below;
         let topic_id = loaded.topic_id;
@@ -256,6 +272,8 @@ impl Log {
             start: AtomicI64::new(start.0),
             recovery_point: AtomicI64::new(recovery_point.0),
             recovered_below: AtomicI64::new(recovered_below.0),
+            deferring_fs: None,
+            deferred_from: AtomicI64::new(options.recovery_point.0),
             last_flush: AtomicI64::new(opened_at),
             state: AtomicU8::new(OPEN),
             topic_id: Mutex::new(topic_id),
@@ -370,7 +388,11 @@ impl Log {
     #[must_use]
     pub fn stored_recovery_point(&self) -> Offset {
         let recovered_below = self.recovered_below.load(Ordering::SeqCst);
-        self.recovery_point().max(Offset(recovered_below))
+        let point = self.recovery_point().max(Offset(recovered_below));
+        if self.has_deferred_files() {
+            return point.min(Offset(self.deferred_from.load(Ordering::SeqCst)));
+        }
+        point
     }
 
     /// Its topic id.

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use super::deferred::DeferredFiles;
 use super::events::EventHub;
 use crate::io::{Clock, Stopwatch, SystemClock};
 use crate::types::TimestampMs;
@@ -14,6 +15,8 @@ pub(crate) struct Monitor {
     clock: Arc<dyn Clock>,
     since: TimestampMs,
     events: EventHub,
+    /// Shared by all directories, because a log can move between them.
+    pub(super) deferred: Arc<DeferredFiles>,
     flush_count: AtomicU64,
     flush_ns: AtomicU64,
     /// Shared with the views, which outlive everything else.
@@ -44,6 +47,7 @@ impl Monitor {
             since: clock.now(),
             clock,
             events: EventHub::default(),
+            deferred: Arc::default(),
             flush_count: AtomicU64::new(0),
             flush_ns: AtomicU64::new(0),
             pinned_bytes: Arc::default(),
@@ -58,6 +62,11 @@ impl Monitor {
     /// The wall time.
     pub(crate) fn now(&self) -> TimestampMs {
         self.clock.now()
+    }
+
+    /// The monotonic time.
+    pub(super) fn monotonic(&self) -> TimestampMs {
+        self.clock.monotonic()
     }
 
     /// Where events are published.

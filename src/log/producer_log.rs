@@ -162,7 +162,7 @@ impl ProducerLog {
         self.unsynced.get_or_insert(file);
     }
 
-    fn remove(&mut self, offset: Offset) -> Result<()> {
+    pub(super) fn remove(&mut self, offset: Offset) -> Result<()> {
         remove_file_if_exists(&*self.fs, &self.path(offset))?;
         self.snapshots.remove(&offset);
         Ok(())
@@ -445,7 +445,9 @@ pub(super) fn write_snapshot(
     let file = fs.open(path, OpenMode::Truncate)?;
     snapshot::write_pieces(|| producers.stored(), &mut |piece, at| {
         file.write_at(piece, at)
-    })?;
+    })
+    // Otherwise every roll that fails on a full disk would leave a corrupt snapshot.
+    .inspect_err(|_| drop(fs.remove_file(path)))?;
     Ok(file)
 }
 

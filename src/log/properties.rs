@@ -68,8 +68,11 @@ impl Log {
     pub(super) fn sync_properties(&self) -> Result<()> {
         let mut unsynced = self.unsynced_properties.lock();
         if let Some(file) = unsynced.as_ref().filter(|_| !self.is_deleted()) {
-            self.write_properties(file)
-                .map_err(|e| self.health().judge(e))?;
+            match self.write_properties(file) {
+                // Retention must not wait for the space that it is about to free.
+                Err(e) if e.is_no_space() && super::deferred::is_allowed() => return Ok(()),
+                written => written.map_err(|e| self.health().judge(e))?,
+            }
             *unsynced = None;
         }
         Ok(())

@@ -145,7 +145,7 @@ impl Log {
                     .get(i + 1)
                     .map_or(end.offset, |next| next.base_offset()),
                 size_bytes: segment.size_bytes(),
-                largest_timestamp: segment.largest_timestamp()?,
+                largest_timestamp: TimestampMs::NONE,
             });
         }
         let input = RetentionInput::of(
@@ -154,10 +154,23 @@ impl Log {
             watermarks.high_watermark,
             self.clock.now(),
         );
-        let count = match config.forbids_deletion() {
-            Some(_) => 0,
-            None => expired_segments(&ages, &input),
+        // A timestamp costs opening the segment's indexes, so only those that decide something are read.
+        let by_size = RetentionInput {
+            age_max_ms: None,
+            ..input
         };
+        let mut count = expired_segments(&ages, &by_size);
+        if config.forbids_deletion().is_some() {
+            count = 0;
+        } else if let Some(age_max_ms) = input.age_max_ms {
+            for (age, segment) in ages.iter_mut().zip(&segments).skip(count) {
+                age.largest_timestamp = segment.largest_timestamp()?;
+                if input.now.0.wrapping_sub(age.largest_timestamp.0) <= age_max_ms {
+                    break;
+                }
+            }
+            count = expired_segments(&ages, &input);
+        }
         let gone = ages.get(..count).unwrap_or_default();
         Ok(Expired {
             segments: count,
@@ -186,7 +199,8 @@ impl Log {
             // What is appended meanwhile lies behind it and stays.
             self.roll()?;
         }
-        self.raise_start(expired.log_start)?;
+        // The leader epoch file follows in the second step, once the new start is stored.
+        self.raise_start(expired.log_start, |_| Ok(()))?;
         Ok(true)
     }
 
@@ -211,8 +225,7 @@ impl Log {
         gone.iter()
             .try_for_each(|segment| segment.detach())
             .map_err(|e| self.health().judge(e))?;
-        self.segments
-            .store(Arc::new(super::SegmentList::new(kept.iter().cloned())));
+        self.trim_epochs(&mut writer, start)?;
         let retired = gone
             .iter()
             .try_for_each(|segment| self.retire_segment(&mut writer, segment));
@@ -223,17 +236,25 @@ impl Log {
                     .judge(e)
                     .context(format_args!("retention of {}", self.partition))
             })?;
+        // Last: while the segments are listed, checkpoints keep the log start offset and the next pass retries a failure.
+        self.segments
+            .store(Arc::new(super::SegmentList::new(kept.iter().cloned())));
+        Ok(self.report_deleted(&gone))
+    }
+
+    /// Publishes the event for deleted segments and returns their totals.
+    pub(super) fn report_deleted(&self, gone: &[Arc<Segment>]) -> Deleted {
         let deleted = Deleted {
             segments: gone.len(),
             bytes: gone.iter().map(|segment| segment.size_bytes()).sum(),
         };
         self.tell(EventKind::SegmentsDeleted, |event| Event {
-            offset: Some(start),
+            offset: Some(self.start_offset()),
             count: Some(deleted.segments as u64),
             bytes: Some(deleted.bytes),
             ..event
         });
-        Ok(deleted)
+        deleted
     }
 
     /// Notes how large a pass of retention left the log (manager.md 14, RetentionSizeInPercent).

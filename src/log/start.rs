@@ -2,7 +2,7 @@
 
 use std::sync::atomic::Ordering;
 
-use super::Log;
+use super::{Log, Writer};
 use crate::error::{Error, ErrorKind, Result};
 use crate::types::Offset;
 
@@ -24,12 +24,16 @@ impl Log {
             .in_partition(self.partition.partition)
             .at_offset(before));
         }
-        self.raise_start(before)?;
+        self.raise_start(before, |writer| self.trim_epochs(writer, before))?;
         Ok(self.start_offset())
     }
 
-    /// Lets the log start at `start`, if it starts below. Whether it moved.
-    pub(super) fn raise_start(&self, start: Offset) -> Result<bool> {
+    /// Lets the log start at `start`, if it starts below. `prepare` runs first; if it fails, nothing changes.
+    pub(super) fn raise_start(
+        &self,
+        start: Offset,
+        prepare: impl FnOnce(&mut Writer) -> Result<()>,
+    ) -> Result<()> {
         // What a checkpoint says of a log that a power cut took would be believed of the next one of its name.
         self.ensure_named()?;
         let mut writer = self.lock_writer();
@@ -45,10 +49,16 @@ impl Log {
             .in_partition(self.partition.partition)
             .at_offset(start));
         }
-        if start <= self.start_offset() {
-            return Ok(false);
+        if start > self.start_offset() {
+            prepare(&mut writer)?;
+            self.publish_start(&mut writer, start);
         }
-        // The file first: when it cannot be written nothing has changed.
+        Ok(())
+    }
+
+    /// Removes the leader epochs below `start`, durably. The log start offset must be stored first, or a crash would leave
+    /// records without an epoch.
+    pub(super) fn trim_epochs(&self, writer: &mut Writer, start: Offset) -> Result<()> {
         let mut epochs = writer.epochs.cache().clone();
         if epochs.truncate_from_start(start).is_change()
             && let Err(error) = writer.epochs.store_as(epochs)
@@ -60,10 +70,15 @@ impl Log {
             }
             return Err(error);
         }
-        self.start.store(start.0, Ordering::SeqCst);
-        self.recovery_point.fetch_max(start.0, Ordering::SeqCst);
-        writer.producers.raise_start(start);
-        self.publish(&writer);
-        Ok(true)
+        Ok(())
+    }
+
+    /// Hides the records below `start` from readers.
+    pub(super) fn publish_start(&self, writer: &mut Writer, start: Offset) {
+        if self.start.fetch_max(start.0, Ordering::SeqCst) < start.0 {
+            self.recovery_point.fetch_max(start.0, Ordering::SeqCst);
+            writer.producers.raise_start(start);
+            self.publish(writer);
+        }
     }
 }

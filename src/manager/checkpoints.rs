@@ -7,8 +7,8 @@ use crate::error::Result;
 use crate::format::checkpoint::{
     self, HIGH_WATERMARK_FILE, LOG_START_FILE, Offsets, RECOVERY_POINT_FILE,
 };
-use crate::io::{FileSystem, SMALL_FILE_BYTES_MAX, read_parsed, replace_file};
-use crate::log::Log;
+use crate::io::{FileSystem, SMALL_FILE_BYTES_MAX, read_parsed};
+use crate::log::{DirHealth, Log, Urgency};
 use crate::types::{Offset, TopicPartition};
 
 /// What the files said at opening, as far as it is still needed.
@@ -104,11 +104,12 @@ impl Checkpoints {
     pub(super) fn write(
         &self,
         fs: &dyn FileSystem,
-        dir: &Path,
+        dir: &DirHealth,
         served: Served,
         failed: &[TopicPartition],
+        urgency: impl Fn(&str) -> Urgency,
     ) -> Result<()> {
-        for (name, kept, offsets) in [
+        let mut files = [
             (
                 RECOVERY_POINT_FILE,
                 &self.recovery_points,
@@ -120,11 +121,14 @@ impl Checkpoints {
                 &self.high_watermarks,
                 served.high_watermarks,
             ),
-        ] {
+        ];
+        // A file that can wait must not take the last free block.
+        files.sort_by_key(|(name, ..)| urgency(name) == Urgency::BeforeAppend);
+        for (name, kept, offsets) in files {
             let mut all = kept.clone();
             all.retain(|partition, _| failed.contains(partition));
             all.extend(offsets);
-            replace_file(fs, &dir.join(name), &checkpoint::write(&all))?;
+            dir.write_checkpoint(fs, name, checkpoint::write(&all), urgency(name))?;
         }
         Ok(())
     }

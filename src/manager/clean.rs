@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use super::cleaning::Work;
 use super::dirs::LogDir;
-use super::{Manager, Pass};
+use super::{Manager, Pass, Task};
 use crate::cleaner::choose::filthiest;
 use crate::cleaner::examine::{Active, Examined, examine};
 use crate::cleaner::pass::{self, PassOptions, Purpose, READ_BYTES_MIN, Surroundings};
@@ -177,7 +177,7 @@ impl Manager {
         }
         self.cleaning
             .last_runs
-            .note_choice(max_dirty_ratio, self.clock.now());
+            .note_choice(max_dirty_ratio, self.clock.monotonic());
         loop {
             let cleanables: Vec<_> = found.iter().map(|(_, e)| e.cleanable).collect();
             let Some(at) = filthiest(&cleanables) else {
@@ -313,14 +313,23 @@ impl Manager {
             cancel,
             ..CleanOptions::default()
         };
-        let cleaned = self.clean_filthiest(&options, &BTreeSet::new())?;
-        match cleaned {
-            Some(CleanedLog {
-                outcome: Err(e), ..
-            }) if !was_stopped(&e) => Ok(false),
-            cleaned => {
-                self.retain_compacted()?;
-                Ok(cleaned.is_some())
+        // A log that keeps failing must not keep the cleaner from the others.
+        let mut failed = BTreeSet::new();
+        loop {
+            match self.clean_filthiest(&options, &failed)? {
+                Some(CleanedLog {
+                    partition,
+                    outcome: Err(e),
+                }) if !was_stopped(&e) => {
+                    if e.is_io() {
+                        self.tell_failed(Task::Cleaner, &e);
+                    }
+                    failed.insert(partition);
+                }
+                cleaned => {
+                    self.retain_compacted()?;
+                    return Ok(cleaned.is_some());
+                }
             }
         }
     }
@@ -328,25 +337,18 @@ impl Manager {
     /// Retention of the managed logs that are compacted (cleaner.md 2.8): what lies below the log start goes, and with
     /// `delete` in the policy what is too much or too old.
     fn retain_compacted(&self) -> Result<()> {
-        for log in self.logs() {
-            let partition = log.partition();
-            if !log.config().cleanup_policy.compact
-                || !self.is_managed(&log)
-                || self.is_uncleanable(partition)
+        self.for_online_logs(|log| {
+            if log.config().cleanup_policy.compact
+                && self.is_managed(log)
+                && !self.is_uncleanable(log.partition())
+                && let Some(work) = self.begin_work(log.partition())?
             {
-                continue;
-            }
-            if let Some(work) = self.begin_work(partition)? {
-                let retained = self.retain_now(&log, Pass::Apply);
+                let retained = self.retain_now(log, Pass::Apply);
                 work.end()?;
-                match retained {
-                    // It went meanwhile.
-                    Err(e) if e.kind() == ErrorKind::UnknownTopicOrPartition => {}
-                    other => drop(other?),
-                }
+                retained?;
             }
-        }
-        Ok(())
+            Ok(())
+        })
     }
 
     /// Waits until a log is clean up to an offset: its checkpoint is at or above it. `go_on` is asked meanwhile; its error is

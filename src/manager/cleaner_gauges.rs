@@ -126,7 +126,7 @@ impl Manager {
             dead_threads: remembered.dead_threads,
             max_dirty_percent,
             time_since_last_run_ms: remembered.last_choice.map_or(0, |last| {
-                u64::try_from(self.clock.now().0.saturating_sub(last.0)).unwrap_or(0)
+                u64::try_from(self.clock.monotonic().0.saturating_sub(last.0)).unwrap_or(0)
             }),
             dirs,
         }

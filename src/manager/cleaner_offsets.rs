@@ -8,8 +8,8 @@ use super::dirs::LogDir;
 use super::{Access, Manager};
 use crate::error::Result;
 use crate::format::checkpoint::{self, CLEANER_FILE, Offsets};
-use crate::io::{SMALL_FILE_BYTES_MAX, read_parsed, replace_file};
-use crate::log::Log;
+use crate::io::{SMALL_FILE_BYTES_MAX, read_parsed, remove_file_if_exists};
+use crate::log::{Log, Urgency};
 use crate::types::{Offset, TopicPartition};
 
 impl Manager {
@@ -122,10 +122,23 @@ impl Manager {
         };
         offsets.retain(|partition, _| is_known(partition));
         let content = checkpoint::write(&offsets);
-        let written = replace_file(&*self.fs, &dir.path.join(CLEANER_FILE), &content)
-            .map_err(|e| dir.health.judge(e));
+        let write = |urgency| {
+            dir.health
+                .write_checkpoint(&*self.fs, CLEANER_FILE, content.clone(), urgency)
+        };
+        let written = match write(Urgency::Now) {
+            // Deleting a log must work on a full disk. Without the file, a crash only makes the other logs dirty again.
+            Err(e) if e.is_no_space() && !offsets.contains_key(own) => {
+                remove_file_if_exists(&*self.fs, &dir.path.join(CLEANER_FILE))
+                    .and_then(|_| self.fs.sync_dir(&dir.path))
+                    .map_err(|e| dir.health.judge(e))
+                    .and_then(|()| write(Urgency::BeforeAppend))
+            }
+            written => written,
+        };
         match written {
             Ok(()) => drop(known.insert(dir.path.clone(), offsets)),
+            Err(ref e) if e.is_no_space() => {}
             // Which of both the file has is not known.
             Err(_) => drop(known.remove(&dir.path)),
         }

@@ -13,7 +13,7 @@ use super::{Access, Manager};
 use crate::error::Result;
 use crate::format::marker;
 use crate::io::{OpenMode, thread};
-use crate::log::Log;
+use crate::log::{Log, Urgency};
 use crate::types::TopicPartition;
 
 impl Manager {
@@ -108,7 +108,8 @@ impl Manager {
         if let Some(failure) = dir.health.failure() {
             return Err(failure);
         }
-        self.write_checkpoints(dir, logs)?;
+        self.write_checkpoints(dir, logs, Urgency::Now)?;
+        dir.health.write_postponed(&*self.fs)?;
         // What was not loaded was not closed either.
         if !self.failed_in(dir).is_empty() {
             return Ok(());
@@ -129,7 +130,12 @@ impl Manager {
     }
 
     /// Writes recovery points, log starts and high watermarks of the logs in a directory (manager.md 7.3, 7.4, 7.7).
-    pub(super) fn write_checkpoints(&self, dir: &LogDir, logs: &[&Arc<Log>]) -> Result<()> {
+    pub(super) fn write_checkpoints(
+        &self,
+        dir: &LogDir,
+        logs: &[&Arc<Log>],
+        urgency: Urgency,
+    ) -> Result<()> {
         let _one_at_a_time = dir.checkpointing.lock();
         let mut served = Served::default();
         // Asked again, now that nobody writes: one that was deleted or moved since would vouch for another one's records.
@@ -141,8 +147,9 @@ impl Manager {
         }
         self.add_futures(dir, &mut served);
         dir.checkpoints
-            .write(&*self.fs, &dir.path, served, &self.failed_in(dir))
-            .map_err(|e| dir.health.judge(e))
+            .write(&*self.fs, &dir.health, served, &self.failed_in(dir), |_| {
+                urgency
+            })
     }
 
     /// Adds the copies in a directory: a partition and its copy are never in the same one.
@@ -161,27 +168,28 @@ impl Manager {
         here.map(|failed| failed.partition.clone()).collect()
     }
 
-    /// Writes the checkpoints of every directory now.
+    /// Writes the checkpoints of every directory now. Returns the first failure after trying all directories.
     pub fn checkpoint(&self) -> Result<()> {
-        self.check_open()?;
-        self.check_owned()?;
-        self.dirs
-            .iter()
-            .filter(|dir| dir.is_online())
-            .try_for_each(|dir| self.checkpoint_dir(dir))
+        self.checkpoint_all(Urgency::Now)
     }
 
-    /// Writes the checkpoints of the directory that a log lies in.
-    pub(super) fn checkpoint_dir_of(&self, log: &Log) -> Result<()> {
-        match self.dir_of(log) {
-            Some(dir) => self.checkpoint_dir(dir),
-            None => Ok(()),
+    pub(super) fn checkpoint_all(&self, urgency: Urgency) -> Result<()> {
+        self.check_open()?;
+        self.check_owned()?;
+        let mut outcome = Ok(());
+        for dir in self.dirs.iter().filter(|dir| dir.is_online()) {
+            outcome = outcome.and(self.checkpoint_with(dir, urgency));
         }
+        outcome
     }
 
     pub(super) fn checkpoint_dir(&self, dir: &LogDir) -> Result<()> {
+        self.checkpoint_with(dir, Urgency::Now)
+    }
+
+    pub(super) fn checkpoint_with(&self, dir: &LogDir, urgency: Urgency) -> Result<()> {
         let logs = self.logs();
         let here: Vec<&Arc<Log>> = logs.iter().filter(|log| dir.holds(log)).collect();
-        self.write_checkpoints(dir, &here)
+        self.write_checkpoints(dir, &here, urgency)
     }
 }

@@ -236,6 +236,7 @@ impl Manager {
         topic_id: Option<Uuid>,
         load: LoadOptions,
     ) -> Result<(LogPlace, LoadOptions)> {
+        dir.health.write_postponed(&*self.fs)?;
         self.fs.create_dir(path)?;
         let is_empty = self.fs.list(path)?.is_empty();
         let new_name = is_empty.then(|| dir.health.name_made());

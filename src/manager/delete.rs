@@ -1,39 +1,42 @@
 //! Deleting logs: out of sight at once, off the disk later. Implements manager.md 8.
 
-use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
-use super::Manager;
 use super::dirs::LogDir;
+use super::{FailedLog, Manager, Role};
 use crate::error::{Error, ErrorKind, Result};
-use crate::format::names::marked_dir_name;
+use crate::format::names::{SegmentFileKind, marked_dir_name};
 use crate::format::uuid::Uuid;
-use crate::io::FileSystem;
-use crate::log::{DirHealth, EventKind, Log};
+use crate::io::{FileSystem, wall_time};
+use crate::log::{DirHealth, EventKind, Log, Urgency};
 use crate::types::{TimestampMs, TopicPartition};
 
 /// The suffix of a directory that waits for its removal.
 pub(super) const DELETE: &str = "delete";
 
-/// Directories that wait for their removal, the oldest first.
+/// Directories that wait for their removal.
 #[derive(Debug, Default)]
-pub(super) struct Deletions(VecDeque<Deletion>);
+pub(super) struct Deletions(Vec<Deletion>);
 
 #[derive(Debug)]
 struct Deletion {
     path: PathBuf,
+    /// In monotonic time.
     since: TimestampMs,
     health: Arc<DirHealth>,
+    /// The deleted log, to which the program may still hold a handle.
+    log: Weak<Log>,
 }
 
 impl Deletions {
     /// A directory that has its `-delete` name.
     pub(super) fn push(&mut self, path: PathBuf, since: TimestampMs, dir: &LogDir) {
-        self.0.push_back(Deletion {
+        self.0.push(Deletion {
             path,
             since,
             health: Arc::clone(&dir.health),
+            log: Weak::new(),
         });
     }
 }
@@ -41,7 +44,7 @@ impl Deletions {
 impl Manager {
     /// Deletes a log: it is gone for every call when this returns, and another one may be made under its name. Handles of it
     /// answer UNKNOWN_TOPIC_OR_PARTITION; reads that run go on. Its files are removed by [`Manager::remove_deleted`] after
-    /// the default `file.delete.delay.ms`, or by the manager that opens the directory next.
+    /// the default `file.delete.delay.ms`, or by the manager that opens the directory next; on a full disk, at once.
     pub fn delete_log(&self, partition: &TopicPartition) -> Result<()> {
         self.check_open()?;
         self.check_owned()?;
@@ -65,7 +68,13 @@ impl Manager {
         if let Some(future) = future {
             self.drop_future(&future)?;
         }
-        self.checkpoint_dir(dir)
+        match self.checkpoint_dir(dir) {
+            Err(e) if e.is_no_space() => {
+                self.remove_waiting_files(dir);
+                self.checkpoint_with(dir, Urgency::BeforeAppend)
+            }
+            outcome => outcome,
+        }
     }
 
     /// Deletes a log that is not cleaned meanwhile.
@@ -89,49 +98,98 @@ impl Manager {
                     .context(format_args!("delete {partition}"))
             };
             // If it keeps its name it is still the partition's log.
-            self.fs.rename(&log.dir(), &path).map_err(judge)?;
+            let is_renamed = match self.fs.rename(&log.dir(), &path) {
+                Ok(()) => true,
+                // The longer name may need a block, and overlayfs cannot rename a directory of its lower layer.
+                Err(e) if e.is_no_space() || e.os_errno() == Some(libc::EXDEV) => false,
+                Err(e) => return Err(judge(e)),
+            };
             frozen.mark_deleted();
             drop(frozen);
             logs.remove(partition);
             self.stats.departs(log, &logs);
             self.forget_config(partition);
-            self.fs.sync_dir(&dir.path).map_err(judge)?;
-            self.deletions.lock().push(path, self.clock.now(), dir);
+            if is_renamed {
+                self.fs.sync_dir(&dir.path).map_err(judge)?;
+                self.deletions.lock().0.push(Deletion {
+                    path,
+                    since: self.clock.monotonic(),
+                    health: Arc::clone(&dir.health),
+                    log: Arc::downgrade(log),
+                });
+            } else if let Err(error) = self.remove_in_place(log, dir).map_err(judge) {
+                // A new log of this name must not inherit the remaining segments.
+                self.failed.write().push(FailedLog {
+                    partition: partition.clone(),
+                    role: Role::Current,
+                    dir: log.dir().to_path_buf(),
+                    error: error.clone(),
+                });
+                return Err(error);
+            }
         }
         Ok(())
     }
 
-    /// Removes the directories whose time has come: the task `kafka-delete-logs`. When the next one is due. What cannot be
-    /// removed is left to the next opening; the first such failure is answered, the others go.
+    /// Removes a log under its own name, the oldest segment first, so that a crash leaves a log without gaps.
+    fn remove_in_place(&self, log: &Log, dir: &LogDir) -> Result<()> {
+        let path = log.dir();
+        self.pool.revoke_below(&path);
+        for segment in log.segments().iter() {
+            self.fs.remove_file(&segment.path(SegmentFileKind::Log))?;
+            self.fs.sync_dir(&path)?;
+        }
+        log.release_segments();
+        remove_tree(&*self.fs, &path)?;
+        self.fs.sync_dir(&dir.path)
+    }
+
+    /// Removes the directories of deleted logs whose delay has passed: the task `kafka-delete-logs`. Returns when the next one
+    /// is due, or the first failure after trying all. The next call retries a failed removal.
     pub fn remove_deleted(&self) -> Result<Option<TimestampMs>> {
+        let next = self.remove_deleted_due()?;
+        Ok(next.map(|due| wall_time(&*self.clock, due)))
+    }
+
+    /// As [`Self::remove_deleted`], in monotonic time.
+    pub(super) fn remove_deleted_due(&self) -> Result<Option<TimestampMs>> {
         self.check_open()?;
         self.check_owned()?;
         let delay_ms = self.config().default_log_config().file_delete_delay_ms;
-        let now = self.clock.now();
-        let mut first = Ok(());
-        loop {
-            let deletion = {
-                let mut deletions = self.deletions.lock();
-                let due = |d: &Deletion| TimestampMs(d.since.0.saturating_add(delay_ms));
-                match deletions.0.front() {
-                    None => return first.map(|()| None),
-                    Some(oldest) if due(oldest) > now => {
-                        let due = due(oldest);
-                        return first.map(|()| Some(due));
-                    }
-                    Some(_) => deletions.0.pop_front(),
-                }
-            };
-            let Some(deletion) = deletion else { continue };
-            let removed = deletion
-                .health
-                .check()
-                .and_then(|()| remove_tree(&*self.fs, &deletion.path))
-                .map_err(|e| deletion.health.judge(e));
-            if first.is_ok() {
-                first = removed;
+        let due = |deletion: &Deletion| TimestampMs(deletion.since.0.saturating_add(delay_ms));
+        let now = self.clock.monotonic();
+        self.remove_deleted_if(|deletion| due(deletion) <= now)?;
+        Ok(self.deletions.lock().0.iter().map(due).min())
+    }
+
+    /// Removes the deleted logs of one log directory without waiting for their delay.
+    pub(super) fn remove_deleted_in(&self, dir: &LogDir) -> Result<()> {
+        self.remove_deleted_if(|deletion| Arc::ptr_eq(&deletion.health, &dir.health))
+    }
+
+    fn remove_deleted_if(&self, is_due: impl Fn(&Deletion) -> bool) -> Result<()> {
+        let due: Vec<_> = self
+            .deletions
+            .lock()
+            .0
+            .extract_if(.., |deletion| is_due(deletion))
+            .collect();
+        let mut outcome = Ok(());
+        // An offline directory is left to the next startup.
+        for deletion in due
+            .into_iter()
+            .filter(|deletion| deletion.health.check().is_ok())
+        {
+            if let Some(log) = deletion.log.upgrade() {
+                self.pool.revoke_below(&deletion.path);
+                log.release_segments();
+            }
+            if let Err(error) = remove_tree(&*self.fs, &deletion.path) {
+                outcome = outcome.and(Err(error));
+                self.deletions.lock().0.push(deletion);
             }
         }
+        outcome
     }
 }
 

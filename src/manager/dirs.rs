@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use super::ManagerOptions;
 use super::checkpoints::Checkpoints;
+use super::full_disk::lock_dir;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::checkpoint::{LOG_START_FILE, RECOVERY_POINT_FILE};
 use crate::format::meta_properties::{self, MetaProperties};
@@ -124,7 +125,7 @@ pub(super) fn open_dirs(
     }
     ensure_any_online(&dirs)?;
     for dir in dirs.iter().filter(|dir| dir.is_online()) {
-        match fs.lock(&dir.path.join(LOCK_FILE)) {
+        match lock_dir(fs, &dir.path) {
             Ok(Some(lock)) => *dir.lock.lock() = Some(lock),
             Ok(None) => {
                 return Err(Error::new(
@@ -151,7 +152,10 @@ pub(super) fn open_dirs(
         let made = [RECOVERY_POINT_FILE, LOG_START_FILE]
             .iter()
             .try_for_each(|name| fs.open(&dir.path.join(name), OpenMode::Create).map(|_| ()));
-        if let Err(e) = made {
+        // A missing checkpoint file is read as an empty one.
+        if let Err(e) = made
+            && !e.is_no_space()
+        {
             dir.fail(e, report);
         }
     }

@@ -32,7 +32,11 @@ pub enum Access {
 
 /// What a read-only manager knows of its directories, one by one.
 #[derive(Debug)]
-pub(super) struct Following(Vec<Mutex<Known>>);
+pub(super) struct Following {
+    dirs: Vec<Mutex<Known>>,
+    /// The wall time at which producers were last expired.
+    expired_at: Mutex<TimestampMs>,
+}
 
 /// A directory's checkpoints as they were read last.
 #[derive(Debug, Default)]
@@ -43,8 +47,11 @@ struct Known {
 }
 
 impl Following {
-    pub(super) fn new(dirs: &[LogDir]) -> Self {
-        Self(dirs.iter().map(|_| Mutex::default()).collect())
+    pub(super) fn new(dirs: &[LogDir], now: TimestampMs) -> Self {
+        Self {
+            dirs: dirs.iter().map(|_| Mutex::default()).collect(),
+            expired_at: Mutex::new(now),
+        }
     }
 }
 
@@ -126,6 +133,7 @@ impl Manager {
         if self.following.is_none() {
             return Ok(());
         }
+        self.expire_followed_producers();
         // Closing waits.
         let _one_at_a_time = self.retrying.lock();
         self.check_open()?;
@@ -152,6 +160,29 @@ impl Manager {
             }
         }
         first.0
+    }
+
+    /// Expires the producers of a read-only manager, which has no background thread. Expiry depends on the wall clock, so it
+    /// runs whenever that has moved by the check interval in either direction.
+    pub(super) fn expire_followed_producers(&self) {
+        let Some(mut last) = self
+            .following
+            .as_ref()
+            .and_then(|f| f.expired_at.try_lock())
+        else {
+            return;
+        };
+        let now = self.clock.now();
+        let interval_ms = self
+            .config()
+            .broker
+            .producer_id_expiration_check_interval_ms;
+        if now.0.abs_diff(last.0) >= interval_ms.unsigned_abs() {
+            *last = now;
+            for log in self.logs() {
+                log.expire_followed_producers();
+            }
+        }
     }
 
     /// Brings the logs of a directory up to date. Those that are there and not served.
@@ -183,6 +214,7 @@ impl Manager {
         if self.following.is_none() {
             return Ok(());
         }
+        self.expire_followed_producers();
         let own = self.logs.read().get(log.partition()).cloned();
         let mut dirs = self.dirs.iter().enumerate();
         let Some((index, dir)) = dirs
@@ -213,7 +245,7 @@ impl Manager {
     }
 
     fn checkpoints_of(&self, index: usize, dir: &LogDir) -> Result<Arc<Checkpoints>> {
-        match self.following.as_ref().and_then(|f| f.0.get(index)) {
+        match self.following.as_ref().and_then(|f| f.dirs.get(index)) {
             Some(known) => known.lock().look(&*self.fs, &dir.path),
             None => Ok(Arc::default()),
         }

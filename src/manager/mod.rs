@@ -23,6 +23,7 @@ mod create;
 mod delete;
 mod dirs;
 mod follow;
+mod full_disk;
 mod loading;
 mod meta;
 mod metadata_log;
@@ -53,7 +54,7 @@ use parking_lot::{Mutex, RwLock};
 use crate::config::Resolved;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::meta_properties::MetaProperties;
-use crate::io::{Clock, FileSystem, RealFs, SystemClock};
+use crate::io::{Clock, FileSystem, PooledFs, RealFs, SystemClock};
 use crate::log::{DirHealth, Finding, Log};
 use crate::types::TopicPartition;
 
@@ -135,6 +136,8 @@ impl ManagerOptions {
 #[derive(Debug)]
 pub struct Manager {
     fs: Arc<dyn FileSystem>,
+    /// The descriptor pool beneath `fs`.
+    pool: Arc<PooledFs>,
     /// If it only reads.
     following: Option<Following>,
     clock: Arc<dyn Clock>,

@@ -307,7 +307,9 @@ impl Manager {
     ) -> Result<()> {
         let judge = |e| from.health.judge(e);
         let removed = intent.put_away(&*self.fs, partition).map_err(judge)?;
-        self.deletions.lock().push(removed, self.clock.now(), from);
+        self.deletions
+            .lock()
+            .push(removed, self.clock.monotonic(), from);
         intent.clear(&*self.fs).map_err(judge)?;
         self.checkpoint_dir(from)
     }
@@ -370,7 +372,9 @@ impl Manager {
             .map_err(|e| dir.health.judge(e))?;
         // Nobody reads it, and it may be what fills the disk.
         if remove_tree(&*self.fs, &removed).is_err() {
-            self.deletions.lock().push(removed, self.clock.now(), dir);
+            self.deletions
+                .lock()
+                .push(removed, self.clock.monotonic(), dir);
         }
         Ok(())
     }

@@ -19,7 +19,9 @@ use super::tasks::Schedule;
 use super::{FailedLog, Manager, ManagerOptions, OpenCounts, Role};
 use crate::error::Result;
 use crate::io::{OverlayFs, PooledFs, ReadOnlyFs, default_max_open, exists, thread};
-use crate::log::{Finding, FindingKind, LoadNotes, Log, LogPlace, Monitor};
+use crate::log::{
+    Event, EventKind, Finding, FindingKind, LoadNotes, Log, LogPlace, Monitor, Urgency,
+};
 use crate::types::TopicPartition;
 
 type Outcome = (Job, Result<(Log, LoadNotes)>);
@@ -31,9 +33,9 @@ impl Manager {
     /// recovered. A log or directory that cannot be opened is reported and left alone; the rest is served. With
     /// [`Access::ReadOnly`] all that is seen by this manager alone.
     pub fn open(mut options: ManagerOptions) -> Result<Self> {
-        let max_open = options.config.broker.max_open_files;
-        let max_open = max_open.map_or_else(default_max_open, |files| files as usize);
-        options.fs = Arc::new(PooledFs::new(options.fs, max_open));
+        let monitor = Arc::new(Monitor::new(Arc::clone(&options.clock)));
+        let pool = descriptor_pool(&options, &monitor);
+        options.fs = pool.clone();
         let is_owner = options.access == Access::Own;
         if !is_owner {
             options.fs = Arc::new(ReadOnlyFs::new(options.fs));
@@ -45,7 +47,6 @@ impl Manager {
             options.fs = Arc::new(OverlayFs::new(Arc::clone(&files)));
         }
         let mut report = config_findings(&options);
-        let monitor = Arc::new(Monitor::new(Arc::clone(&options.clock)));
         let opening = options.progress.take().unwrap_or_default();
         let mut dirs = open_dirs(&options, &monitor, &mut report)?;
         opening.begin(dirs.iter().map(|dir| dir.path.clone()));
@@ -100,12 +101,13 @@ impl Manager {
             );
             dir.checkpoints.keep_only(&unserved);
         }
-        let schedule = Schedule::new(&options.config.broker, options.clock.now());
+        let schedule = Schedule::new(&options.config.broker, options.clock.monotonic());
         report.sort_by(|a, b| (&a.dir, &a.partition).cmp(&(&b.dir, &b.partition)));
         let cleaning = Cleaning::new(&options.config.broker, &options.clock);
         let mut opened = Self {
-            following: (!is_owner).then(|| Following::new(&dirs)),
+            following: (!is_owner).then(|| Following::new(&dirs, options.clock.now())),
             fs: options.fs,
+            pool,
             clock: options.clock,
             config_at_open: Arc::clone(&options.config),
             config: ArcSwap::new(options.config),
@@ -145,10 +147,31 @@ impl Manager {
         let dirs = self.dirs.iter().zip(says_too_much);
         for (dir, _) in dirs.filter(|(dir, says_too_much)| **says_too_much && dir.is_online()) {
             let here: Vec<_> = logs.iter().filter(|log| dir.holds(log)).collect();
-            self.write_checkpoints(dir, &here)?;
+            self.write_checkpoints(dir, &here, Urgency::BeforeAppend)?;
         }
         Ok(())
     }
+}
+
+/// Creates the descriptor pool, which warns once if its limit slows appends down.
+fn descriptor_pool(options: &ManagerOptions, monitor: &Arc<Monitor>) -> Arc<PooledFs> {
+    let (limit, remedy) = match options.config.broker.max_open_files {
+        Some(limit) => (limit as usize, "raise klog.max.open.files"),
+        None => (
+            default_max_open(),
+            "raise RLIMIT_NOFILE (ulimit -n), from which klog.max.open.files takes its default",
+        ),
+    };
+    let pool = PooledFs::new(Arc::clone(&options.fs), limit);
+    let monitor = Arc::clone(monitor);
+    pool.warn_of_limit(move || {
+        monitor.events().publish_standing(Event {
+            count: Some(limit as u64),
+            text: format!("the limit of {limit} open files is reached, so appends may wait while another file is synced and closed; {remedy}"),
+            ..Event::new(EventKind::Config, monitor.now())
+        });
+    });
+    Arc::new(pool)
 }
 
 /// Whether the checkpoints of a directory speak of a partition that is not in it: a power cut took a log that was new, or came

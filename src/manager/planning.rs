@@ -84,7 +84,7 @@ pub(super) fn plan_dir(
                 );
             }
             DirKind::Delete => {
-                deletions.push(dir.path.join(&entry.name), options.clock.now(), dir);
+                deletions.push(dir.path.join(&entry.name), options.clock.monotonic(), dir);
             }
             DirKind::Stray | DirKind::ClusterMetadata | DirKind::Other => {}
         }
@@ -201,7 +201,7 @@ fn settle_moves_from(
                 ),
             });
             let removed = intent.put_away(fs, &old.partition)?;
-            deletions.push(removed, options.clock.now(), dir);
+            deletions.push(removed, options.clock.monotonic(), dir);
             jobs.retain(|job| job.path != intent.from);
         }
         intent.clear(fs)?;

@@ -10,7 +10,7 @@ use super::opening::LogCounters;
 use crate::error::Result;
 use crate::format::checkpoint::{self, Offsets, RECOVERY_POINT_FILE};
 use crate::io::{FileSystem, replace_file};
-use crate::log::RecoveryProgress;
+use crate::log::{RecoveryProgress, has_deferred};
 use crate::types::{Offset, TopicPartition};
 
 /// The recovery points of a directory while its logs are loaded.
@@ -43,9 +43,16 @@ pub(super) struct LogProgress {
 
 impl RecoveryProgress for LogProgress {
     fn recovered_below(&self, offset: Offset) -> Result<()> {
+        if has_deferred() {
+            return Ok(());
+        }
         let mut points = self.dir.recovery_points.lock();
         points.insert(self.partition.clone(), offset);
-        replace_file(&*self.dir.fs, &self.dir.path, &checkpoint::write(&points))
+        match replace_file(&*self.dir.fs, &self.dir.path, &checkpoint::write(&points)) {
+            // An interrupted recovery then repeats some work.
+            Err(e) if e.is_no_space() => Ok(()),
+            outcome => outcome,
+        }
     }
 
     fn begins(&self) {

@@ -57,7 +57,9 @@ impl Manager {
             .and_then(|()| self.fs.sync_dir(&home.path))
             .map_err(|e| home.health.judge(e))?;
         self.failed.write().retain(|failed| failed.dir != **dropped);
-        self.deletions.lock().push(removed, self.clock.now(), home);
+        self.deletions
+            .lock()
+            .push(removed, self.clock.monotonic(), home);
         Ok(())
     }
 

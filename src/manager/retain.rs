@@ -39,21 +39,22 @@ impl Manager {
     }
 
     /// One pass of retention: the task `kafka-log-retention`. Logs that are compacted are left to the cleaner, unmanaged ones
-    /// left alone. The first failure ends the pass.
+    /// left alone. Offline directories are skipped. Returns the first failure after trying all logs.
     pub fn retain_all(&self, pass: Pass) -> Result<Vec<Retained>> {
         self.check_open()?;
         if pass == Pass::Apply {
             self.check_owned()?;
         }
         let mut done = Vec::new();
-        for log in self.logs() {
-            if self.is_managed(&log) && !log.config().cleanup_policy.compact {
+        self.for_online_logs(|log| {
+            if self.is_managed(log) && !log.config().cleanup_policy.compact {
                 // The policy may change meanwhile: then the cleaner waits.
                 let retained =
-                    self.if_not_cleaned(log.partition(), || self.retain_now(&log, pass))?;
+                    self.if_not_cleaned(log.partition(), || self.retain_now(log, pass))?;
                 done.extend(retained);
             }
-        }
+            Ok(())
+        })?;
         Ok(done)
     }
 
@@ -91,14 +92,5 @@ impl Manager {
         let deleted = self.delete_expired(log, config);
         log.end_retention();
         Ok(retained(deleted?, log.start_offset()))
-    }
-
-    fn delete_expired(&self, log: &Arc<Log>, config: &LogConfig) -> Result<Deleted> {
-        if !log.begin_retention_under(config)? {
-            return Ok(Deleted::default());
-        }
-        // The log start is on disk before a segment goes: after a power cut a name may be back, and its records with it.
-        self.checkpoint_dir_of(log)?;
-        log.delete_below_start()
     }
 }

@@ -6,7 +6,7 @@ use super::loading::load_options;
 use super::{Access, FailedLog, Manager, Role, health_of};
 use crate::error::{Error, ErrorKind, Result};
 use crate::io::exists;
-use crate::log::{LoadOptions, Log, LogPlace, Shutdown};
+use crate::log::{LoadOptions, Log, LogPlace, Shutdown, Urgency};
 use crate::types::TopicPartition;
 
 impl Manager {
@@ -135,7 +135,7 @@ impl Manager {
         if let Some(dir) = self.dir_of(&log).filter(|_| self.access() == Access::Own) {
             let mut here: Vec<&Arc<Log>> = logs.values().filter(|log| dir.holds(log)).collect();
             here.push(&log);
-            if let Err(e) = self.write_checkpoints(dir, &here) {
+            if let Err(e) = self.write_checkpoints(dir, &here, Urgency::BeforeAppend) {
                 *self.failed.write() = before;
                 return Err(e);
             }

@@ -1,11 +1,16 @@
 //! What is to be done from time to time, under Kafka's names. Implements manager.md 4.
 //!
-//! Nothing runs by itself: [`Manager::tick`] does what is due, in the thread that calls it, by the manager's clock. Each task
+//! Nothing runs by itself: [`Manager::tick`] does what is due, in the thread that calls it, in monotonic time. Each task
 //! can be run by its own call as well.
 
+use std::sync::Arc;
+
+use super::dirs::LogDir;
 use super::{Access, Manager, Pass};
 use crate::config::BrokerConfig;
 use crate::error::Result;
+use crate::io::wall_time;
+use crate::log::{Log, Urgency};
 use crate::types::TimestampMs;
 
 /// Something that is done from time to time.
@@ -171,13 +176,14 @@ pub struct TickResult {
 
 impl Manager {
     /// Runs what is due by now, in this thread. A task that fails is due again in its time; the first failure is answered
-    /// after all were run. A manager that only reads has nothing to do, ever.
+    /// after all were run. A manager that only reads just expires producers.
     pub fn tick(&self) -> Result<TickResult> {
         self.check_open()?;
         if self.access() == Access::ReadOnly {
+            self.expire_followed_producers();
             return Ok(TickResult::default());
         }
-        let now = self.clock.now();
+        let now = self.clock.monotonic();
         let mut done = TickResult::default();
         let mut first = Ok(());
         loop {
@@ -189,8 +195,15 @@ impl Manager {
                 first = ran;
             }
         }
-        done.next_due = self.schedule.lock().next_due();
+        let next_due = self.schedule.lock().next_due();
+        done.next_due = next_due.map(|due| wall_time(&*self.clock, due));
         first.map(|()| done)
+    }
+
+    /// Milliseconds until the next task is due.
+    pub(crate) fn next_task_in_ms(&self) -> Option<i64> {
+        let due = self.schedule.lock().next_due()?;
+        Some(due.0.saturating_sub(self.clock.monotonic().0))
     }
 
     /// Leaves cleaning to threads that call [`Self::clean_turn`]: [`Self::tick`] does not clean from now on.
@@ -205,37 +218,36 @@ impl Manager {
         }
         match task {
             Task::Retention => self.retain_all(Pass::Apply).map(|_| ()),
-            Task::Flusher => self.flush_due(),
-            Task::Checkpoint | Task::HighWatermarks => self.checkpoint(),
+            Task::Flusher => self.for_online_logs(|log| log.flush_if_due()),
+            Task::Checkpoint | Task::HighWatermarks => {
+                let written = self.for_online_logs(|log| log.try_write_deferred());
+                written.and(self.checkpoint_all(Urgency::IfChanged))
+            }
             Task::DeleteLogs => {
-                let next = self.remove_deleted()?;
-                let idle_ms = self
-                    .config()
-                    .default_log_config()
-                    .file_delete_delay_ms
-                    .max(1);
-                let next = next.unwrap_or_else(|| later(self.clock.now(), idle_ms));
+                let removed = self.remove_deleted_due();
+                let idle_ms = self.config().default_log_config().file_delete_delay_ms;
+                let next = match removed {
+                    Ok(Some(due)) => due,
+                    Ok(None) => later(self.clock.monotonic(), idle_ms.max(1)),
+                    Err(_) => later(self.clock.monotonic(), DELETE_FILES_IDLE_MS),
+                };
                 self.schedule.lock().set(task, next);
-                Ok(())
+                removed.map(drop)
             }
             Task::DeleteFiles => {
-                let mut next: Option<TimestampMs> = None;
-                for log in self.logs() {
-                    let due = log.remove_retired()?;
-                    next = [next, due].into_iter().flatten().min();
+                for dir in self.dirs.iter().filter(|dir| dir.health.is_full()) {
+                    self.remove_waiting_files(dir);
                 }
-                let idle = later(self.clock.now(), DELETE_FILES_IDLE_MS);
-                self.schedule
-                    .lock()
-                    .set(task, next.unwrap_or(idle).min(idle));
-                Ok(())
+                let now = self.clock.monotonic();
+                let mut next = later(now, DELETE_FILES_IDLE_MS);
+                let removed = self.for_online_logs(|log| {
+                    next = log.remove_due(now)?.map_or(next, |due| due.min(next));
+                    Ok(())
+                });
+                self.schedule.lock().set(task, next);
+                removed
             }
-            Task::ProducerExpiry => {
-                for log in self.logs() {
-                    log.expire_producers()?;
-                }
-                Ok(())
-            }
+            Task::ProducerExpiry => self.for_online_logs(|log| log.expire_producers().map(drop)),
             Task::Cleaner => {
                 while self.clean_turn(None)? {}
                 Ok(())
@@ -243,21 +255,26 @@ impl Manager {
         }
     }
 
-    /// Flushes the logs whose last flush is `flush.ms` ago (manager.md 6.1). The first failure is answered; the others are
-    /// flushed all the same.
-    fn flush_due(&self) -> Result<()> {
+    /// Runs `work` on every log in an online directory and returns the first failure. A log that is deleted in the meantime
+    /// is not a failure.
+    pub(super) fn for_online_logs(
+        &self,
+        mut work: impl FnMut(&Arc<Log>) -> Result<()>,
+    ) -> Result<()> {
         let mut first = Ok(());
         for log in self.logs() {
-            let flushed = log.flush_if_due();
-            if first.is_ok() {
-                first = flushed;
+            if self.dir_of(&log).is_some_and(LogDir::is_online)
+                && let Err(error) = work(&log)
+                && !log.is_deleted()
+            {
+                first = first.and(Err(error));
             }
         }
         first
     }
 }
 
-/// How long files may wait beyond their time when none was waiting at the last look.
+/// How long files may wait beyond their time when none was waiting at the last look, or after a failed removal.
 const DELETE_FILES_IDLE_MS: i64 = 1000;
 
 #[cfg(test)]

@@ -9,7 +9,8 @@ use std::sync::Arc;
 use super::Manager;
 use super::checkpoints::{Limit, Served};
 use crate::error::{Error, ErrorKind, Result};
-use crate::log::Log;
+use crate::format::checkpoint::LOG_START_FILE;
+use crate::log::{Log, Urgency};
 use crate::types::Offset;
 
 impl Manager {
@@ -60,11 +61,13 @@ impl Manager {
         if target <= start || target > high_watermark {
             return log.delete_records(before);
         }
-        // What is stored must not outlive the log.
-        log.ensure_named()?;
-        // On disk first: what was deleted for a reader must not come back.
-        self.change(log, Limit::StartAtLeast(target), || {
-            log.delete_records(target)
+        self.delete_records_freeing(log, target, || {
+            // What is stored must not outlive the log.
+            log.ensure_named()?;
+            // On disk first: what was deleted for a reader must not come back.
+            self.change(log, Limit::StartAtLeast(target), || {
+                log.delete_records(target)
+            })
         })
     }
 
@@ -128,13 +131,26 @@ impl Manager {
                 // A copy on its way here.
                 served.add(log, limit);
             }
-            dir.checkpoints
-                .write(&*self.fs, &dir.path, served, &self.failed_in(dir))
+            let urgency = |name: &str| match limit {
+                Limit::NoneAbove(_) => Urgency::Now,
+                Limit::StartAtLeast(_) if name == LOG_START_FILE => Urgency::Now,
+                Limit::StartAtLeast(_) | Limit::None => Urgency::BeforeAppend,
+            };
+            dir.checkpoints.write(
+                &*self.fs,
+                &dir.health,
+                served,
+                &self.failed_in(dir),
+                urgency,
+            )
         };
         let outcome = write(limit)
             .map_err(|e| dir.health.judge(e))
             .and_then(|()| change());
-        if outcome.is_err() && matches!(limit, Limit::StartAtLeast(_)) && dir.health.check().is_ok()
+        // A start offset that did not fit on the disk needs no undoing.
+        if outcome.as_ref().is_err_and(|e| !e.is_no_space())
+            && matches!(limit, Limit::StartAtLeast(_))
+            && dir.health.check().is_ok()
         {
             // What failed has deleted nothing. If that cannot be written either, the next checkpoint says it.
             let _ = write(Limit::None).map_err(|e| dir.health.judge(e));

@@ -70,6 +70,8 @@ impl Segment {
         &self,
         mut tell: impl FnMut(&BatchHeader, Option<&Batch<'_>>) -> Result<()>,
     ) -> Result<Verified> {
+        // After a failed sync the page cache may hold batches that the disk lacks.
+        self.file.drop_cache()?;
         let indexes = self.empty_indexes();
         let Indexes::Growing(growing) = &indexes else {
             return Err(Error::new(ErrorKind::Bug, "new indexes do not grow"));

@@ -6,10 +6,10 @@ use std::sync::{Arc, Weak};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use parking_lot::{Condvar, Mutex};
+use parking_lot::Mutex;
 
 use crate::error::{Error, ErrorKind, Result};
-use crate::io::thread;
+use crate::io::{Bell, Deadline, thread};
 use crate::manager::Manager;
 
 /// The longest that the thread sleeps: the clock may be set, and keys may change.
@@ -25,8 +25,9 @@ pub struct Background {
 
 #[derive(Debug, Default)]
 struct Shared {
-    is_stopped: Mutex<bool>,
-    wake: Condvar,
+    is_stopped: AtomicBool,
+    /// Not a condition variable: parking_lot lists sleeping threads in a global table, which a forked child inherits.
+    wake: Bell,
     /// The failure of the last tick that failed.
     failure: Mutex<Option<Error>>,
     has_panicked: Arc<AtomicBool>,
@@ -74,8 +75,8 @@ impl Background {
 
 impl Drop for Background {
     fn drop(&mut self) {
-        *self.shared.is_stopped.lock() = true;
-        self.shared.wake.notify_all();
+        self.shared.is_stopped.store(true, Ordering::SeqCst);
+        self.shared.wake.ring();
         if let Some(thread) = self.thread.take() {
             let _ = thread.join();
         }
@@ -114,12 +115,12 @@ impl Shared {
 
     /// Waits, unless it is all over. Whether it is.
     fn is_over_after(&self, wait_ms: u64) -> bool {
-        let mut is_stopped = self.is_stopped.lock();
-        if !*is_stopped {
+        let heard = self.wake.listen();
+        if !self.is_stopped.load(Ordering::SeqCst) {
             self.wake
-                .wait_for(&mut is_stopped, Duration::from_millis(wait_ms));
+                .sleep(heard, Deadline::within(Duration::from_millis(wait_ms)));
         }
-        *is_stopped
+        self.is_stopped.load(Ordering::SeqCst)
     }
 
     fn fail(&self, error: Error) {
@@ -138,7 +139,7 @@ impl Shared {
 /// A thread of the cleaner: turn after turn, with a pause when there is nothing to clean.
 fn clean(manager: &Weak<Manager>, shared: &Shared, number: usize) {
     let cancel = || {
-        if *shared.is_stopped.lock() {
+        if shared.is_stopped.load(Ordering::SeqCst) {
             return Err(Error::new(
                 ErrorKind::Cancelled,
                 "the thread of the cleaner was asked to end",
@@ -189,15 +190,11 @@ fn run(manager: &Weak<Manager>, shared: &Arc<Shared>) {
                 return shared.note_panic();
             };
             match ticked {
-                Ok(done) => done.next_due.map_or(LONGEST_WAIT_MS, |due| {
-                    due.0.saturating_sub(manager.clock().now().0)
-                }),
+                Ok(_) => {}
                 Err(e) if e.kind() == ErrorKind::Closed => return,
-                Err(e) => {
-                    shared.fail(e);
-                    LONGEST_WAIT_MS
-                }
+                Err(e) => shared.fail(e),
             }
+            manager.next_task_in_ms().unwrap_or(LONGEST_WAIT_MS)
         };
         let wait_ms = u64::try_from(wait_ms.clamp(1, LONGEST_WAIT_MS)).unwrap_or(1);
         if shared.is_over_after(wait_ms) {

@@ -201,6 +201,14 @@ fn is_half_cut(found: Option<&Content>, before: Option<&Content>, after: Option<
     }
 }
 
+/// Whether a sync of one of the partition's segments has failed.
+fn has_lost_writes(disk: &SimFs, n: i32) -> bool {
+    disk.failed_syncs().iter().any(|path| {
+        path.extension().is_some_and(|e| e == "log")
+            && path.parent().unwrap().ends_with(partition(n).to_string())
+    })
+}
+
 impl World {
     fn new() -> Self {
         let disk = SimFs::new();
@@ -383,8 +391,16 @@ impl World {
                             .or
                             .iter()
                             .any(|or| is_half_cut(found.as_ref(), or.as_ref(), after.as_ref())));
+                let lost_unsynced = call == Open
+                    && has_lost_writes(&self.disk, n)
+                    && found
+                        .as_ref()
+                        .zip(after.as_ref())
+                        .is_some_and(|(found, after)| {
+                            found.end >= model.durable && after.records.starts_with(&found.records)
+                        });
                 assert!(
-                    found == after || is_retained(&found) || settled,
+                    found == after || is_retained(&found) || settled || lost_unsynced,
                     "{call:?}: t-{n} is {found:?}, not {after:?}"
                 );
                 // A call that had nothing to do says nothing.
@@ -489,11 +505,14 @@ fn the_script_covers_what_it_should() {
 
 #[test]
 fn every_operation_of_the_script_fails_once() {
+    // The call to which each operation belongs.
+    let mut calls = Vec::new();
     let operations = {
         let mut world = World::new();
         world.disk.start_trace();
         for call in SCRIPT {
             world.step(call).unwrap();
+            calls.resize(world.disk.trace().len(), call);
         }
         world.disk.trace()
     };
@@ -535,8 +554,18 @@ fn every_operation_of_the_script_fails_once() {
             let name = op.path.file_name().unwrap_or_default().to_string_lossy();
             let is_minor =
                 op.kind == OpKind::Remove && (name == ".lock" || name.ends_with("-delete"));
+            let works_when_full = errno == libc::ENOSPC
+                && !matches!(op.kind, OpKind::Sync | OpKind::SyncDir)
+                && matches!(
+                    calls[n],
+                    Open | Retain(_)
+                        | DeleteRecords(_)
+                        | Delete(_)
+                        | Move(..)
+                        | Run(Task::Retention)
+                );
             assert!(
-                has_surfaced || is_minor || !op.kind.is_change(),
+                has_surfaced || works_when_full || is_minor || !op.kind.is_change(),
                 "{at}: it did not surface"
             );
             world.manager = None;

@@ -54,6 +54,8 @@ pub(super) struct Disk {
     pub(super) nodes: BTreeMap<Ino, Node>,
     next_ino: Ino,
     locks: BTreeSet<PathBuf>,
+    /// Files whose cached content has bytes that a failed sync never wrote.
+    pub(super) diverged: BTreeSet<Ino>,
     /// Modification times come from this, one more with each change: deterministic and rising.
     ticks: i64,
 }
@@ -69,6 +71,7 @@ impl Disk {
             nodes: BTreeMap::from([(ROOT, root)]),
             next_ino: ROOT + 1,
             locks: BTreeSet::new(),
+            diverged: BTreeSet::new(),
             ticks: 0,
         }
     }
@@ -295,8 +298,35 @@ impl Disk {
             ..
         }) = self.nodes.get_mut(&ino)
         {
-            *durable = Arc::clone(content);
+            if self.diverged.contains(&ino) {
+                let durable = Arc::make_mut(durable);
+                for change in &*pending {
+                    change.apply(durable);
+                }
+                durable.resize(content.len(), 0);
+            } else {
+                *durable = Arc::clone(content);
+            }
             pending.clear();
+        }
+    }
+
+    /// Marks the unsynced writes of a file clean without storing them, as Linux does when write-back fails.
+    pub(super) fn fail_sync(&mut self, ino: Ino) {
+        if let Some(Node::File { pending, .. }) = self.nodes.get_mut(&ino) {
+            pending.retain(|change| matches!(change, FileChange::SetLen(_)));
+            self.diverged.insert(ino);
+        }
+    }
+
+    /// Replaces the cached content of a synced file with what the disk holds.
+    pub(super) fn drop_cache(&mut self, ino: Ino) {
+        if let Some(Node::File {
+            content, durable, ..
+        }) = self.nodes.get_mut(&ino)
+        {
+            *content = Arc::clone(durable);
+            self.diverged.remove(&ino);
         }
     }
 
@@ -317,40 +347,27 @@ impl Disk {
     }
 
     pub(super) fn sync_all(&mut self) {
-        for node in self.nodes.values_mut() {
-            match node {
-                Node::File {
-                    content,
-                    durable,
-                    pending,
-                    ..
-                } => {
-                    *durable = Arc::clone(content);
-                    pending.clear();
-                }
-                Node::Dir {
-                    names,
-                    durable,
-                    pending,
-                } => {
-                    durable.clone_from(names);
-                    pending.clear();
-                }
+        for ino in self.nodes.keys().copied().collect::<Vec<_>>() {
+            self.sync_file(ino);
+            if let Some(Node::Dir {
+                names,
+                durable,
+                pending,
+            }) = self.nodes.get_mut(&ino)
+            {
+                durable.clone_from(names);
+                pending.clear();
             }
         }
     }
 
-    /// Bytes of all files that have a name; those of removed ones are free.
-    pub(super) fn bytes_used(&self) -> u64 {
+    /// The files and directories that have a name.
+    pub(super) fn named(&self) -> BTreeSet<Ino> {
         let names = self.nodes.values().filter_map(|node| match node {
             Node::Dir { names, .. } => Some(names.values()),
             Node::File { .. } => None,
         });
-        let named: BTreeSet<Ino> = names.flatten().copied().collect();
-        named
-            .into_iter()
-            .map(|ino| self.content(ino).len() as u64)
-            .sum()
+        names.flatten().copied().collect()
     }
 
     pub(super) fn take_lock(&mut self, path: &Path) -> bool {

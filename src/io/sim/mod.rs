@@ -7,10 +7,14 @@
 //! The model of a power cut is deliberately harsher than one file system's: unsynced writes of a file survive or not one
 //! by one, in units of a sector; unsynced changes of a directory survive or not one by one, a rename as a whole. A sync
 //! of a file makes its content and length durable, not its name. Implements design.md 3 and 5.
+//!
+//! As on Linux, the writes that a failed sync covered stay readable but never reach the disk, even if a later sync succeeds;
+//! and a removed file occupies its space until it is closed.
 
 mod disk;
 mod power;
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::os::fd::RawFd;
 use std::path::{Path, PathBuf};
@@ -133,6 +137,10 @@ struct Shared {
     counts: Counts,
     faults: Vec<Fault>,
     capacity_bytes: u64,
+    capacity_inodes: usize,
+    /// How often each file is open.
+    open: BTreeMap<Ino, usize>,
+    failed_syncs: Vec<PathBuf>,
     powered: bool,
     trace: Option<Vec<Op>>,
     snapshots: Option<Vec<Disk>>,
@@ -164,6 +172,9 @@ impl SimFs {
             counts: Counts::default(),
             faults: Vec::new(),
             capacity_bytes: u64::MAX,
+            capacity_inodes: usize::MAX,
+            open: BTreeMap::new(),
+            failed_syncs: Vec::new(),
             powered: true,
             trace: None,
             snapshots: None,
@@ -227,6 +238,18 @@ impl SimFs {
         self.shared.lock().capacity_bytes = bytes;
     }
 
+    /// Leaves space for `count` more files or directories; creating another fails with ENOSPC.
+    pub fn set_free_inodes(&self, count: usize) {
+        let mut shared = self.shared.lock();
+        shared.capacity_inodes = shared.allocated().len().saturating_add(count);
+    }
+
+    /// The files whose sync has failed. They have lost the writes that were not synced before, even without a power cut.
+    #[must_use]
+    pub fn failed_syncs(&self) -> Vec<PathBuf> {
+        self.shared.lock().failed_syncs.clone()
+    }
+
     /// What was done so far.
     #[must_use]
     pub fn counts(&self) -> Counts {
@@ -252,6 +275,25 @@ impl SimFs {
 }
 
 impl Shared {
+    /// The inodes that have a name or are open.
+    fn allocated(&self) -> BTreeSet<Ino> {
+        let mut inodes = self.disk.named();
+        inodes.extend(self.open.keys());
+        inodes
+    }
+
+    fn bytes_used(&self) -> u64 {
+        let len = |ino| self.disk.content(ino).len() as u64;
+        self.allocated().into_iter().map(len).sum()
+    }
+
+    fn check_free_inode(&self, path: &Path) -> Result<()> {
+        if self.capacity_inodes < usize::MAX && self.allocated().len() >= self.capacity_inodes {
+            return Err(os_error("create", path, libc::ENOSPC));
+        }
+        Ok(())
+    }
+
     /// Counts an operation and lets it fail if it is due to; a failing write says how many bytes it stores first.
     fn before(
         &mut self,
@@ -311,6 +353,7 @@ impl Shared {
                 OpKind::Sync | OpKind::SyncDir if !opens => {
                     Error::from_sync(path, &std::io::Error::from_raw_os_error(fault.errno))
                 }
+                OpKind::Read => os_error("read", path, fault.errno),
                 _ => os_error("use", path, fault.errno),
             };
             return Err((error, fault.stored_bytes.min(bytes)));
@@ -338,6 +381,9 @@ impl FileSystem for SimFs {
             _ => OpKind::Open,
         };
         shared.check(changes, path)?;
+        if existing.is_none() && changes == OpKind::Create {
+            shared.check_free_inode(path)?;
+        }
         let ino = match existing {
             Some(ino) if shared.disk.is_dir(ino) => {
                 return Err(os_error("open", path, libc::EISDIR));
@@ -354,6 +400,7 @@ impl FileSystem for SimFs {
                 .map_err(|errno| os_error("create", path, errno))?,
             None => return Err(os_error("open", path, libc::ENOENT)),
         };
+        *shared.open.entry(ino).or_default() += 1;
         Ok(Arc::new(SimFile {
             fs: self.clone(),
             ino,
@@ -371,6 +418,7 @@ impl FileSystem for SimFs {
             return Ok(());
         }
         shared.check(OpKind::CreateDir, path)?;
+        shared.check_free_inode(path)?;
         shared
             .disk
             .create_dir(path)
@@ -485,6 +533,15 @@ struct SimFile {
     path: PathBuf,
 }
 
+impl Drop for SimFile {
+    fn drop(&mut self) {
+        let open = &mut self.fs.shared.lock().open;
+        if let Some(count @ 2..) = open.remove(&self.ino) {
+            open.insert(self.ino, count - 1);
+        }
+    }
+}
+
 impl File for SimFile {
     fn read_at(&self, buf: &mut [u8], position: u64) -> Result<usize> {
         let mut shared = self.fs.shared.lock();
@@ -508,7 +565,7 @@ impl File for SimFile {
         let grows = end.saturating_sub(shared.disk.content(self.ino).len() as u64);
         let room = match shared.capacity_bytes {
             u64::MAX => u64::MAX,
-            capacity => capacity.saturating_sub(shared.disk.bytes_used()),
+            capacity => capacity.saturating_sub(shared.bytes_used()),
         };
         if grows > room {
             let stored = buf.len() - to_usize((grows - room).min(buf.len() as u64));
@@ -536,8 +593,17 @@ impl File for SimFile {
 
     fn sync(&self) -> Result<()> {
         let mut shared = self.fs.shared.lock();
-        shared.check(OpKind::Sync, &self.path)?;
+        shared.check(OpKind::Sync, &self.path).inspect_err(|_| {
+            shared.disk.fail_sync(self.ino);
+            shared.failed_syncs.push(self.path.clone());
+        })?;
         shared.disk.sync_file(self.ino);
+        Ok(())
+    }
+
+    fn drop_cache(&self) -> Result<()> {
+        self.sync()?;
+        self.fs.shared.lock().disk.drop_cache(self.ino);
         Ok(())
     }
 

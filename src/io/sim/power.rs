@@ -58,6 +58,7 @@ pub(super) fn cut(disk: &Disk, seed: u64) -> Disk {
     let common = random.fate();
     let alike = random.below(2) == 0;
     let mut after = disk.without_locks();
+    after.diverged.clear();
     for node in after.nodes.values_mut() {
         let fate = if alike { common } else { random.fate() };
         match node {

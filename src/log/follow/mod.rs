@@ -248,7 +248,7 @@ impl Log {
             .listed
             .is_some_and(|listed| listed.is_current(dir.modified));
         if !is_current {
-            let now = SystemClock.now();
+            let now = SystemClock.monotonic();
             self.look_at_topic_id()?;
             let Some(listing) = Listing::settled(&*self.fs, &self.dir())? else {
                 return Ok(Look::Again);

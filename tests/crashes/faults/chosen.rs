@@ -220,16 +220,22 @@ fn hc22_an_error_in_recovery_fails_the_one_log_and_changes_none() {
                 append_one(&mut world, i).unwrap();
             }
             world.act(&Step::Create("b", None)).unwrap();
+            // A failed sync loses what is only in the page cache.
+            world.disk.sync_all();
             let disk = world.disk.after_kill();
             let before = crash::files(&disk);
             disk.inject(Fault::once(kind, path, errno));
             let manager = crash::open(&disk, &world.clock, &world.config).unwrap();
             let failed = manager.failed_logs();
-            assert_eq!(failed.len(), 1, "{kind:?} {path} {errno}");
-            assert_eq!(
-                (&*failed[0].partition.topic, failed[0].error.os_errno()),
-                ("a", Some(errno))
-            );
+            let failed: Vec<_> = failed
+                .iter()
+                .map(|log| (&*log.partition.topic, log.error.os_errno()))
+                .collect();
+            if errno == libc::ENOSPC && path.ends_with(".snapshot") {
+                assert_eq!(failed, [], "a snapshot waits for free space");
+            } else {
+                assert_eq!(failed, [("a", Some(errno))], "{kind:?} {path}");
+            }
             assert!(manager.log(&crash::partition("b")).is_ok());
             let is_log = |file: &&(std::path::PathBuf, Vec<u8>)| {
                 file.0.extension().is_some_and(|e| e == "log")

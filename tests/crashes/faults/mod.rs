@@ -19,7 +19,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use crash::Random;
-use crash::model::{After, Expected, Model};
+use crash::change::Change;
+use crash::model::{After, Doubt, Expected, Model};
 use crash::run::Seeds;
 use klog::config::Resolved;
 use klog::io::sim::{Fault, Op, OpKind};
@@ -62,14 +63,24 @@ fn run_with(
     counts: &Counts,
 ) -> Checked {
     let errno = fault.errno;
-    let mut surfaced = false;
+    let failing = usize::try_from(fault.skip).unwrap();
+    let (mut surfaced, mut absorbed) = (false, false);
     let mut world = World::new(config);
     world.disk.inject(fault);
+    if errno == libc::ENOSPC {
+        world.disk.start_trace();
+    }
     count(&counts.runs);
     for (i, step) in steps.iter().enumerate() {
         let was_open = world.manager.is_some();
         let ends: Vec<i64> = world.models.iter().map(|model| model.end).collect();
+        let ops_before = world.disk.trace().len();
         let Err(error) = world.act(step) else {
+            // Opening and deleting work on a full disk.
+            absorbed |= errno == libc::ENOSPC
+                && !matches!(op.kind, OpKind::Sync | OpKind::SyncDir)
+                && matches!(step, Step::Open | Step::Change(_, Change::DeleteRecords(_)))
+                && (ops_before..world.disk.trace().len()).contains(&failing);
             continue;
         };
         let at = |problem: String| format!("step {i} {step:?} failed ({error:?}), then: {problem}");
@@ -120,7 +131,7 @@ fn run_with(
         }
     }
     let is_lock = op.kind == OpKind::Remove && op.path.ends_with(".lock");
-    if !surfaced && !is_lock {
+    if !surfaced && !absorbed && !is_lock {
         return Err("the failure did not surface".to_owned());
     }
     world
@@ -224,7 +235,11 @@ fn run_until_death(steps: &[Step], config: &Arc<Resolved>, last_op: u64) -> Chec
             Step::Create(..) => ErrorKind::KafkaStorage,
             _ => ErrorKind::DirOffline,
         };
-        if error.os_errno() != Some(libc::EIO) && error.kind() != offline {
+        // A read that fails during a truncation stops only that log.
+        let is_stopped = error
+            .message()
+            .contains("takes no appends until it is opened again: cannot read");
+        if !is_stopped && error.os_errno() != Some(libc::EIO) && error.kind() != offline {
             return Err(format!("{step:?} failed with {error:?}"));
         }
         match step {
@@ -235,11 +250,7 @@ fn run_until_death(steps: &[Step], config: &Arc<Resolved>, last_op: u64) -> Chec
         }
     }
     world.manager = None;
-    let in_doubt = |world: &World, after: After| -> Vec<Expected> {
-        let all = world.models.iter();
-        all.map(|model| Expected::in_doubt(model, after)).collect()
-    };
-    let mut expected = in_doubt(&world, After::Kill);
+    let mut expected = world.expected(After::Kill);
     if let Some((topic, id)) = created {
         expected.push(Expected::between(
             None,
@@ -251,7 +262,7 @@ fn run_until_death(steps: &[Step], config: &Arc<Resolved>, last_op: u64) -> Chec
     world
         .check_what_is_there(&killed, &expected)
         .map_err(|e| format!("after a kill: {e}"))?;
-    for (expected, durable) in expected.iter_mut().zip(in_doubt(&world, After::PowerCut)) {
+    for (expected, durable) in expected.iter_mut().zip(world.expected(After::PowerCut)) {
         *expected = durable;
     }
     let cut = world.disk.after_power_cut(last_op);
@@ -321,6 +332,16 @@ fn run_on_full_disk(
             world.act(step).map_err(|e| at(format!("again: {e:?}")))?;
             limit(&world, random.below(500));
             continue;
+        }
+        if let Step::Change(log, Change::DeleteRecords(_)) = step {
+            // Whole segments below the requested offset may have been deleted to make space for the checkpoint.
+            let (i, log) = world.log(*log);
+            let first = log.segments().first().unwrap().base_offset().0;
+            let model = &mut world.models[i];
+            if matches!(&model.doubt, Some(Doubt::Changed(wanted)) if first <= wanted.start) {
+                model.start = model.start.max(first);
+                model.max_start = model.max_start.max(first);
+            }
         }
         world.settle(step);
         // Reading and looking work without a free byte.

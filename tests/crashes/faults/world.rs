@@ -108,6 +108,20 @@ pub(crate) fn config(random: &mut Random) -> Arc<Resolved> {
     crash::config(&keys)
 }
 
+/// What must be in a log. A failed sync of one of its segments loses the unsynced batches, as a power cut does.
+fn expected_on(disk: &SimFs, model: &Model, after: After) -> Expected {
+    let mut expected = Expected::in_doubt(model, after);
+    let dir = format!("{}/{}-0", crash::DIR, model.topic);
+    if disk
+        .failed_syncs()
+        .iter()
+        .any(|path| path.starts_with(&dir) && path.extension().is_some_and(|e| e == "log"))
+    {
+        expected.at_least = Expected::in_doubt(model, After::PowerCut).at_least;
+    }
+    expected
+}
+
 impl World {
     pub(crate) fn new(config: &Arc<Resolved>) -> Self {
         Self {
@@ -214,7 +228,7 @@ impl World {
     pub(crate) fn expected(&self, after: After) -> Vec<Expected> {
         self.models
             .iter()
-            .map(|model| Expected::in_doubt(model, after))
+            .map(|model| expected_on(&self.disk, model, after))
             .collect()
     }
 
@@ -223,7 +237,7 @@ impl World {
         let manager = self.manager.as_ref().unwrap();
         for model in &mut self.models {
             let log = manager.log(&crash::partition(model.topic)).unwrap();
-            let expected = Expected::in_doubt(model, After::Kill);
+            let expected = expected_on(&self.disk, model, After::Kill);
             let after = Model {
                 batches: expected.batches,
                 ..Model::default()
@@ -247,7 +261,7 @@ impl World {
 
     fn adopt_from(&mut self, manager: &Manager) -> Checked {
         for model in &mut self.models {
-            let expected = Expected::in_doubt(model, After::Kill);
+            let expected = expected_on(&self.disk, model, After::Kill);
             let found = check_log(manager, &expected, &mut self.random)?.ok_or("a log is gone")?;
             model.batches = expected.batches[..found.batches].to_vec();
             model.durable = found.batches;
@@ -281,7 +295,7 @@ impl World {
         let expected: Vec<Expected> = self
             .models
             .iter()
-            .map(|model| Expected::in_doubt(model, After::Kill))
+            .map(|model| expected_on(&self.disk, model, After::Kill))
             .collect();
         let (_, log) = self.log(i);
         let is_cut = (log.start_offset().0, log.end_offset().0) != (model.start, model.end);

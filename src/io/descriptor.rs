@@ -1,0 +1,77 @@
+//! Opens files without ever keeping descriptor 0, 1 or 2.
+//!
+//! A program that was started with its standard streams closed still prints to them, which would overwrite a segment.
+
+use std::ffi::CString;
+use std::fs::File;
+use std::io;
+use std::os::fd::{AsRawFd, FromRawFd, OwnedFd};
+use std::os::unix::ffi::OsStrExt;
+use std::path::Path;
+
+use parking_lot::Mutex;
+
+use super::fork::PerProcess;
+
+/// Held while placeholders occupy the standard descriptors.
+static PLACEHOLDERS: PerProcess<Mutex<()>> = PerProcess::new();
+
+/// Opens `path` close-on-exec, relative to `dir` if one is given. Does not wait for the other end of a pipe.
+pub(super) fn open(dir: Option<&File>, path: &Path, flags: libc::c_int) -> io::Result<File> {
+    let open = || match open_at(dir, path, flags | libc::O_NONBLOCK) {
+        // Another process, such as a file server, holds a lease. The kernel limits the wait.
+        Err(e) if e.kind() == io::ErrorKind::WouldBlock => open_at(dir, path, flags),
+        opened => opened,
+    };
+    let opened = if flags & libc::O_RDWR != 0 && is_standard_closed() {
+        // Moving the descriptor afterwards would leave a moment in which another thread can print to the file.
+        let _exclusive = PLACEHOLDERS.lock();
+        let _placeholders = [(); 3].map(|()| open_at(None, Path::new("/"), libc::O_PATH));
+        open()
+    } else {
+        open()
+    };
+    above_standard(opened?).map(File::from)
+}
+
+/// Moves a descriptor below 3 to a higher number.
+pub(super) fn above_standard(fd: OwnedFd) -> io::Result<OwnedFd> {
+    if fd.as_raw_fd() > libc::STDERR_FILENO {
+        return Ok(fd);
+    }
+    // The standard library duplicates to 3 or above.
+    fd.try_clone()
+}
+
+/// An `O_PATH` placeholder counts as closed: poll and write reject it.
+fn is_standard_closed() -> bool {
+    let mut streams = [0, 1, 2].map(|fd| libc::pollfd {
+        fd,
+        events: 0,
+        revents: 0,
+    });
+    // SAFETY: the array has three entries and outlives the call.
+    let failed = unsafe { libc::poll(streams.as_mut_ptr(), 3, 0) } < 0;
+    failed
+        || streams
+            .iter()
+            .any(|stream| stream.revents & libc::POLLNVAL != 0)
+}
+
+fn open_at(dir: Option<&File>, path: &Path, flags: libc::c_int) -> io::Result<OwnedFd> {
+    let name = CString::new(path.as_os_str().as_bytes())?;
+    let dir = dir.map_or(libc::AT_FDCWD, AsRawFd::as_raw_fd);
+    let flags = flags | libc::O_CLOEXEC | libc::O_LARGEFILE;
+    loop {
+        // SAFETY: `name` is NUL-terminated, and both it and `dir` outlive the call.
+        let fd = unsafe { libc::openat(dir, name.as_ptr(), flags, 0o666) };
+        if fd >= 0 {
+            // SAFETY: the descriptor is new and has no other owner.
+            return Ok(unsafe { OwnedFd::from_raw_fd(fd) });
+        }
+        let error = io::Error::last_os_error();
+        if error.kind() != io::ErrorKind::Interrupted {
+            return Err(error);
+        }
+    }
+}

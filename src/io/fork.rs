@@ -1,0 +1,139 @@
+//! Process-wide state that stays usable in a forked child.
+//!
+//! A child has only the thread that forked, so a lock that another thread held stays locked for ever. A child also shares
+//! its parent's open file descriptions, and with them the directory locks.
+
+use std::cell::RefCell;
+use std::fs;
+use std::marker::PhantomData;
+use std::mem::ManuallyDrop;
+use std::ops::Deref;
+use std::os::fd::{AsRawFd, RawFd};
+use std::sync::atomic::{AtomicPtr, AtomicU64, Ordering::SeqCst};
+use std::sync::{Mutex, MutexGuard, Once, PoisonError};
+
+static FORKS: AtomicU64 = AtomicU64::new(0);
+
+/// The descriptors of all [`ParentOnlyFile`]s. Unlocking the standard mutex involves no other lock, so a child can do it.
+static PARENT_ONLY: Mutex<Vec<RawFd>> = Mutex::new(Vec::new());
+
+thread_local! {
+    /// Keeps [`PARENT_ONLY`] locked across a fork by this thread.
+    static FORKING: RefCell<Option<MutexGuard<'static, Vec<RawFd>>>> = const { RefCell::new(None) };
+}
+
+fn parent_only() -> MutexGuard<'static, Vec<RawFd>> {
+    PARENT_ONLY.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+extern "C" fn before_fork() {
+    let _ = FORKING.try_with(|guard| guard.replace(Some(parent_only())));
+}
+
+extern "C" fn in_parent() {
+    let _ = FORKING.try_with(RefCell::take);
+}
+
+extern "C" fn in_child() {
+    FORKS.fetch_add(1, SeqCst);
+    if let Ok(Some(mut descriptors)) = FORKING.try_with(RefCell::take) {
+        for fd in descriptors.drain(..) {
+            // SAFETY: the descriptor is open, and its `ParentOnlyFile` does not close it in a child.
+            unsafe { libc::close(fd) };
+        }
+    }
+}
+
+/// The number of forks between the first call of [`watch_forks`] and this process.
+pub(crate) fn forks() -> u64 {
+    FORKS.load(SeqCst)
+}
+
+/// Installs the fork handlers, once.
+pub(crate) fn watch_forks() {
+    static ONCE: Once = Once::new();
+    ONCE.call_once(|| {
+        // SAFETY: the child's handler uses only atomics, a futex and close. The library is linked never to be unloaded.
+        unsafe { libc::pthread_atfork(Some(before_fork), Some(in_parent), Some(in_child)) };
+    });
+}
+
+/// A static whose value starts from its default in every forked child. The inherited value is leaked.
+pub(crate) struct PerProcess<T>(AtomicPtr<(u64, T)>, PhantomData<T>);
+
+impl<T> PerProcess<T> {
+    pub(crate) const fn new() -> Self {
+        Self(AtomicPtr::new(std::ptr::null_mut()), PhantomData)
+    }
+}
+
+impl<T: Default> PerProcess<T> {
+    #[cold]
+    fn replace(&self, stale: *mut (u64, T)) {
+        watch_forks();
+        let fresh = Box::into_raw(Box::new((forks(), T::default())));
+        if self
+            .0
+            .compare_exchange(stale, fresh, SeqCst, SeqCst)
+            .is_err()
+        {
+            // SAFETY: another thread was first, so this box was never shared.
+            drop(unsafe { Box::from_raw(fresh) });
+        }
+    }
+}
+
+impl<T: Default> Deref for PerProcess<T> {
+    type Target = T;
+
+    fn deref(&self) -> &T {
+        loop {
+            let current = self.0.load(SeqCst);
+            // SAFETY: the pointer is null or comes from a box that is never freed.
+            match unsafe { current.as_ref() } {
+                Some((created_at, value)) if *created_at == forks() => return value,
+                _ => self.replace(current),
+            }
+        }
+    }
+}
+
+/// A file that is closed in every forked child, so that a lock on it ends with the process that took it.
+#[derive(Debug)]
+pub(super) struct ParentOnlyFile {
+    file: ManuallyDrop<fs::File>,
+    forks: u64,
+}
+
+impl ParentOnlyFile {
+    /// Runs `open` while no thread can fork.
+    pub(super) fn open(open: impl FnOnce() -> std::io::Result<fs::File>) -> std::io::Result<Self> {
+        watch_forks();
+        let mut descriptors = parent_only();
+        let file = ManuallyDrop::new(open()?);
+        descriptors.push(file.as_raw_fd());
+        Ok(Self {
+            file,
+            forks: forks(),
+        })
+    }
+}
+
+impl Deref for ParentOnlyFile {
+    type Target = fs::File;
+
+    fn deref(&self) -> &fs::File {
+        &self.file
+    }
+}
+
+impl Drop for ParentOnlyFile {
+    fn drop(&mut self) {
+        if self.forks == forks() {
+            let mut descriptors = parent_only();
+            descriptors.retain(|fd| *fd != self.file.as_raw_fd());
+            // SAFETY: the file is not used after this.
+            unsafe { ManuallyDrop::drop(&mut self.file) };
+        }
+    }
+}

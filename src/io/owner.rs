@@ -1,0 +1,124 @@
+//! Gives what root creates in another user's directory to that user, so that a broker running as that user can open it.
+//!
+//! That user controls the names in the directory. Ownership is therefore changed only through a descriptor, and root writes
+//! through a symbolic link only to a file that the user owns.
+
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::{MetadataExt, fchown};
+use std::path::Path;
+
+use libc::{O_CREAT, O_DIRECTORY, O_EXCL, O_NOFOLLOW, O_PATH, O_RDWR, O_TRUNC};
+
+use super::descriptor;
+
+/// Opens a file for reading and writing. `flags` may contain `O_CREAT` and `O_TRUNC`.
+pub(super) fn open_writable(path: &Path, flags: libc::c_int) -> io::Result<File> {
+    if flags == 0 {
+        // Reopening a segment is frequent, and the owner matters only for a link.
+        match descriptor::open(None, path, O_RDWR | O_NOFOLLOW) {
+            Err(e) if e.raw_os_error() == Some(libc::ELOOP) => {}
+            opened => return opened,
+        }
+    }
+    let Some(entry) = ForeignEntry::of(path)? else {
+        return descriptor::open(None, path, O_RDWR | flags);
+    };
+    if flags & O_CREAT != 0 {
+        match entry.open(O_RDWR | O_CREAT | O_EXCL) {
+            Ok(file) => {
+                entry
+                    .give(&file)
+                    .inspect_err(|_| drop(fs::remove_file(path)))?;
+                return Ok(file);
+            }
+            Err(e) if e.kind() == io::ErrorKind::AlreadyExists => {}
+            Err(e) => return Err(e),
+        }
+    }
+    let file = entry.open_existing()?;
+    if flags & O_TRUNC != 0 {
+        file.set_len(0)?;
+    }
+    // A killed process may have left this file between creating it and changing its owner.
+    let found = file.metadata()?;
+    if found.is_file() && (found.uid(), found.len(), found.nlink()) == (0, 0, 1) {
+        entry.give(&file)?;
+    }
+    Ok(file)
+}
+
+/// Creates one directory.
+pub(super) fn create_dir(path: &Path) -> io::Result<()> {
+    let entry = ForeignEntry::of(path)?;
+    fs::create_dir(path)?;
+    let Some(entry) = entry else { return Ok(()) };
+    entry
+        .open(O_DIRECTORY | O_NOFOLLOW)
+        .and_then(|created| entry.give(&created))
+        .inspect_err(|_| drop(fs::remove_dir(path)))
+}
+
+/// A name in a directory of another user, as seen by root.
+struct ForeignEntry<'p> {
+    dir: File,
+    name: &'p Path,
+    uid: u32,
+    gid: u32,
+}
+
+impl<'p> ForeignEntry<'p> {
+    /// Returns `None` if this process is not root, or if root owns the directory.
+    fn of(path: &'p Path) -> io::Result<Option<Self>> {
+        // SAFETY: the call has no arguments and cannot fail.
+        let is_root = unsafe { libc::geteuid() } == 0;
+        let (true, Some(parent), Some(name)) = (is_root, path.parent(), path.file_name()) else {
+            return Ok(None);
+        };
+        let parent = Path::new(".").join(parent);
+        if fs::metadata(&parent)?.uid() == 0 {
+            return Ok(None);
+        }
+        let dir = descriptor::open(None, &parent, O_PATH | O_DIRECTORY)?;
+        let owner = dir.metadata()?;
+        Ok(Some(Self {
+            dir,
+            name: name.as_ref(),
+            uid: owner.uid(),
+            gid: owner.gid(),
+        }))
+    }
+
+    fn open(&self, flags: libc::c_int) -> io::Result<File> {
+        descriptor::open(Some(&self.dir), self.name, flags)
+    }
+
+    fn open_existing(&self) -> io::Result<File> {
+        match self.open(O_RDWR | O_NOFOLLOW) {
+            Err(e) if e.raw_os_error() == Some(libc::ELOOP) => {}
+            opened => return opened,
+        }
+        let target = self.open(O_RDWR)?;
+        if target.metadata()?.uid() == self.uid {
+            return Ok(target);
+        }
+        Err(io::Error::other(format!(
+            "it is a symbolic link to a file that the directory's owner (uid {}) does not own; remove the link or run as that user",
+            self.uid
+        )))
+    }
+
+    fn give(&self, file: &File) -> io::Result<()> {
+        match fchown(file, Some(self.uid), Some(self.gid)) {
+            // Some file systems reject the call and assign the right owner themselves.
+            Err(_) if file.metadata()?.uid() == self.uid => Ok(()),
+            Err(e) if matches!(e.raw_os_error(), Some(libc::EPERM | libc::EINVAL)) => {
+                Err(io::Error::other(format!(
+                    "cannot give it to the directory's owner (uid {}): {e}; run as that user",
+                    self.uid
+                )))
+            }
+            outcome => outcome,
+        }
+    }
+}

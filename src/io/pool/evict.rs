@@ -1,0 +1,90 @@
+//! Chooses which descriptor the pool closes.
+//!
+//! Clean files are closed first, the least recently used one first. A dirty file costs a sync. Among those the most recently
+//! opened one is chosen: when appends cycle through more partitions than there are descriptors, most files then stay open,
+//! whereas closing the oldest would cost a sync for every append.
+
+use std::fmt;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
+
+use parking_lot::MutexGuard;
+
+use super::{Slot, State};
+
+/// One eviction in this many considers the oldest dirty file, so that idle partitions give up their descriptors.
+const AGING_PERIOD: u64 = 4;
+/// After this many files turned out to be in use, the pool exceeds its limit until the next eviction.
+const BUSY_MAX: usize = 8;
+
+/// Reports that the limit forces syncs.
+pub(super) struct Warning(pub(super) Box<dyn FnOnce() + Send>);
+
+impl fmt::Debug for Warning {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Warning")
+    }
+}
+
+/// Closes files until one more may be open. Releases the pool's lock while it syncs.
+pub(super) fn make_room(state: &mut MutexGuard<'_, State>, max_open: usize) {
+    let mut busy = Vec::new();
+    while state.open >= max_open && busy.len() < BUSY_MAX {
+        let Some(slot) = choose(state) else { break };
+        if slot.is_dirty.load(Ordering::SeqCst)
+            && let Some(handle) = slot.handle.load_full()
+        {
+            let warning = state.warning.take();
+            MutexGuard::unlocked(state, || {
+                if let Some(Warning(warn)) = warning {
+                    warn();
+                }
+                // The slot keeps a failure for the next flush.
+                let _ = slot.sync_by(|| handle.file.sync());
+            });
+        }
+        if !slot.is_pinned.load(Ordering::SeqCst) && slot.try_close() {
+            state.open = state.open.saturating_sub(1);
+        } else {
+            busy.push(Arc::downgrade(&slot));
+        }
+    }
+    state.ring.extend(busy);
+}
+
+/// Returns the slot if it still has a descriptor that may be closed.
+pub(super) fn evictable(weak: &Weak<Slot>) -> Option<Arc<Slot>> {
+    weak.upgrade()
+        .filter(|slot| !slot.is_pinned.load(Ordering::SeqCst) && slot.handle.load().is_some())
+}
+
+/// Takes the next file to close out of its queue.
+fn choose(state: &mut State) -> Option<Arc<Slot>> {
+    // Relaxed, pairs with nothing: the flag is only a hint.
+    let was_used = |slot: &Slot| slot.is_touched.swap(false, Ordering::Relaxed);
+    state.evictions += 1;
+    if state.evictions.is_multiple_of(AGING_PERIOD)
+        && let Some(oldest) = state.dirty.pop_front()
+        && let Some(slot) = evictable(&oldest)
+    {
+        if !was_used(&slot) {
+            return Some(slot);
+        }
+        state.dirty.push_back(oldest);
+    }
+    let mut second_chances = state.ring.len();
+    while let Some(weak) = state.ring.pop_front() {
+        let Some(slot) = evictable(&weak) else {
+            continue;
+        };
+        if slot.is_dirty.load(Ordering::SeqCst) {
+            state.dirty.push_back(weak);
+        } else if was_used(&slot) && second_chances > 0 {
+            second_chances -= 1;
+            state.ring.push_back(weak);
+        } else {
+            return Some(slot);
+        }
+    }
+    std::iter::from_fn(|| state.dirty.pop_back()).find_map(|weak| evictable(&weak))
+}

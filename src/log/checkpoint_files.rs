@@ -1,0 +1,96 @@
+//! Writes the checkpoint files of a log directory, skipping unchanged ones and postponing those that do not fit on the disk.
+//!
+//! A stale checkpoint is harmless until records are appended or a log is created, which it would then describe wrongly. So
+//! both write the postponed files first.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use parking_lot::Mutex;
+
+use super::DirHealth;
+use crate::error::Result;
+use crate::io::{FileSystem, read_file, replace_file};
+
+/// When a checkpoint file is written.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Urgency {
+    /// Now.
+    Now,
+    /// Now, unless the file already has this content.
+    IfChanged,
+    /// Now or, on a full disk, before the next change of a log in the directory.
+    BeforeAppend,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct CheckpointFiles {
+    state: Mutex<State>,
+    has_postponed: AtomicBool,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    /// The durable content by file name; `None` if the file is missing or its last write failed.
+    stored: BTreeMap<&'static str, Option<Vec<u8>>>,
+    postponed: BTreeMap<&'static str, Vec<u8>>,
+}
+
+impl DirHealth {
+    /// Replaces the checkpoint file `name` durably.
+    pub(crate) fn write_checkpoint(
+        &self,
+        fs: &dyn FileSystem,
+        name: &'static str,
+        content: Vec<u8>,
+        urgency: Urgency,
+    ) -> Result<()> {
+        let mut state = self.checkpoints.state.lock();
+        if urgency == Urgency::IfChanged {
+            // An unreadable file is replaced.
+            let read = || read_file(fs, &self.path().join(name)).unwrap_or_default();
+            if state.stored.entry(name).or_insert_with(read).as_ref() == Some(&content) {
+                return Ok(());
+            }
+        }
+        match self.replace(fs, &mut state, name, &content) {
+            Err(e) if e.is_no_space() && urgency == Urgency::BeforeAppend => {
+                state.postponed.insert(name, content);
+                self.checkpoints.has_postponed.store(true, Ordering::SeqCst);
+                Ok(())
+            }
+            outcome => outcome,
+        }
+    }
+
+    /// Whether a checkpoint file is waiting for free space.
+    pub(crate) fn has_postponed(&self) -> bool {
+        self.checkpoints.has_postponed.load(Ordering::SeqCst)
+    }
+
+    /// Writes the checkpoint files that are waiting for free space.
+    pub(crate) fn write_postponed(&self, fs: &dyn FileSystem) -> Result<()> {
+        let mut state = self.checkpoints.state.lock();
+        for (name, content) in state.postponed.clone() {
+            self.replace(fs, &mut state, name, &content)?;
+        }
+        Ok(())
+    }
+
+    fn replace(
+        &self,
+        fs: &dyn FileSystem,
+        state: &mut State,
+        name: &'static str,
+        content: &[u8],
+    ) -> Result<()> {
+        state.stored.insert(name, None);
+        replace_file(fs, &self.path().join(name), content).map_err(|e| self.judge(e))?;
+        state.stored.insert(name, Some(content.to_vec()));
+        state.postponed.remove(name);
+        self.checkpoints
+            .has_postponed
+            .store(!state.postponed.is_empty(), Ordering::SeqCst);
+        Ok(())
+    }
+}
