@@ -1,0 +1,107 @@
+#!/usr/bin/env bash
+# Runs one case on real file systems: cases.sh NAME [ARG...], in an empty directory. real.rs calls it.
+#
+# $KLOG is the command and $SYSTEM is tests/c/system.c, compiled. Mounts are made in a private namespace, on images and tmpfs
+# of the case's own. Exit status 77 means that the user may not mount, or that a tool is missing.
+set -eu
+if [ -z "${OWN_MOUNTS:-}" ]; then
+    for flags in -m -rm; do
+        if unshare $flags true 2>/dev/null; then OWN_MOUNTS=1 exec unshare $flags bash "$0" "$@"; fi
+    done
+fi
+PATH=$PATH:/usr/sbin:/sbin
+
+skip() { echo "needs $1" && exit 77; }
+try_mount() { [ -n "${OWN_MOUNTS:-}" ] && mkdir -p "${!#}" && mount "$@"; }
+mounted() { try_mount "$@" || skip "the right to mount"; }
+ext4() { truncate -s "$1" image && mkfs.ext4 -q -m0 -b4096 image && try_mount -o loop image m; }
+c() { timeout 120 "$SYSTEM" "$@"; }
+log() { mkdir -p "$1" && seq "$2" | "$KLOG" append "$1" t-0 --create --template %v --config segment.bytes=1048576; }
+give_away() { chown -hR 4242:4243 "$1" || skip root; }
+fill_blocks() { cat /dev/zero >>m/filler || true; }
+fill_inodes() { for ((n = 0; ; n++)); do true >"m/filler$n" || break; done; }
+
+full_disk() { mounted -t tmpfs -o size=8m none m && c full_disk m; }
+full_ext4() { ext4 16M || skip "a loop device"; c full_disk m; }
+delete_on_full_disk() { mounted -t tmpfs -o size=8m none m && c delete_on_full_disk m; }
+
+# The directory is as a killed broker leaves it: no marker, no recovery point, preallocated indexes.
+retain_after_crash() { # retain_after_crash FILL
+    mounted -t tmpfs -o size=8m,nr_inodes=100 none m
+    log m/d 300000
+    rm m/d/.kafka_cleanshutdown m/d/*-checkpoint m/d/t-0/*.snapshot
+    truncate -s 0 m/d/t-0/*index
+    truncate -s 10485720 m/d/t-0/*index
+    "$1"
+    "$KLOG" retain m/d --config t:retention.bytes=1500000
+    [ ! -e m/d/t-0/00000000000000000000.log ]
+    "$KLOG" verify m/d
+    [ "$("$KLOG" cat m/d t-0 --template %v | tail -n 1)" = 300000 ]
+}
+retain_without_blocks() { retain_after_crash fill_blocks; }
+retain_without_inodes() { retain_after_crash fill_inodes; }
+
+# A thinly provisioned volume whose pool runs out for a moment makes the kernel's write-back fail.
+reopen_after_failed_sync() {
+    mounted -t tmpfs -o size=302m none pool
+    truncate -s 300M pool/image
+    mkfs.xfs -q pool/image || skip mkfs.xfs
+    fallocate -l 300M pool/image
+    mounted -o loop pool/image m
+    fstrim m
+    # shellcheck disable=SC2016 # expanded by the script that is written
+    echo 'if [ $1 = break ]; then sync -f .; ! cat /dev/zero 2>&- >../pool/fill; else rm ../pool/fill; fi' >device
+    c reopen_after_failed_sync m "sh ../device"
+}
+
+data_below_squashfs() {
+    mkdir -p root/data
+    mksquashfs root image -quiet -no-progress || skip mksquashfs
+    mounted -o loop image m
+    mounted -t tmpfs none m/data
+    log m/data 100
+}
+
+delete_on_overlay() {
+    mounted -t tmpfs none layers
+    log layers/lower/a 100
+    mkdir layers/upper layers/work
+    mounted -t overlay -o lowerdir=layers/lower,upperdir=layers/upper,workdir=layers/work,redirect_dir=off none m
+    c delete_on_overlay m
+}
+
+delete_on_fuse() {
+    mkdir below m
+    { [ -n "${OWN_MOUNTS:-}" ] && bindfs below m; } || skip bindfs
+    trap 'umount -l m' EXIT
+    c delete_on_fuse m
+}
+
+root_keeps_the_owner() {
+    log home/a 100
+    rm home/a/t-0/*.index
+    give_away home
+    "$KLOG" repair home/a --apply
+    "$KLOG" retain home/a --config t:retention.bytes=0
+    echo x | "$KLOG" append home/a new-0 --create --template %v
+    [ -z "$(find home ! -uid 4242 -o ! -gid 4243)" ]
+}
+
+root_does_not_follow_links() {
+    log a 100
+    echo unchanged >outside
+    for target in outside missing; do
+        ln -sf ../$target a/recovery-point-offset-checkpoint.tmp
+        give_away a
+        if "$KLOG" recover a; then return 1; fi
+    done
+    [ "$(cat outside) $(stat -c %u outside)" = "unchanged 0" ] && [ ! -e missing ]
+}
+
+soak() { # soak COMMAND...
+    ext4 64M || mounted -t tmpfs -o size=64m none m
+    findmnt -no FSTYPE m
+    KLOG_SOAK_DISK=$PWD/m "$@"
+}
+
+if declare -F "$1" >/dev/null; then "$@"; else c "$1" .; fi

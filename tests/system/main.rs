@@ -1,0 +1,21 @@
+//! klog and the machine that it runs on: full and failing disks, clock steps, other owners, the host process.
+#![allow(
+    clippy::unwrap_used,
+    clippy::panic,
+    clippy::disallowed_methods,
+    reason = "a failure fails the test"
+)]
+
+#[path = "../support/native.rs"]
+#[allow(dead_code, reason = "only the C compiler is needed")]
+mod native;
+#[path = "../support/mod.rs"]
+mod support;
+
+mod failures;
+mod host;
+mod machine;
+mod real;
+mod soak;
+mod space;
+mod terminal;
