@@ -1,64 +1,45 @@
 //! klog: Apache Kafka's log as an embeddable library.
 //!
-//! Opens real Kafka log directories in process, without a JVM and without a broker: reads them, repairs them, appends to
-//! them, and leaves them so that a stock Kafka 4.4.0 broker takes them over. Programs in other languages use the C ABI
-//! (`include/klog.h`, made from [`ffi`]); this is the engine below it.
+//! It opens Kafka log directories in process, without a JVM or a broker. A stock Kafka 4.4.0 broker can load what it writes.
 //!
 //! ```
-//! use std::sync::Arc;
+//! use klog::{Manager, TopicPartition};
 //!
-//! use klog::config::ConfigSet;
-//! use klog::format::builder::BatchBuilder;
-//! use klog::format::record::Header;
-//! use klog::log::{AppendOptions, CursorOptions};
-//! use klog::manager::{CreateOptions, Manager, ManagerOptions};
-//! use klog::types::{Offset, TimestampMs, TopicPartition};
+//! # let temporary = tempfile::tempdir().unwrap();
+//! # let dir = temporary.path().join("data");
+//! let manager = Manager::open_dir(dir)?;
+//! let log = manager.get_or_create_log(&TopicPartition::new("orders", 0), &Default::default())?;
+//! let offset = log.append_one(Some(b"order-7"), Some(b"paid"))?;
 //!
-//! # fn main() -> klog::Result<()> {
-//! # let temporary = tempfile::tempdir().expect("a temporary directory");
-//! # let data_dir = temporary.path().to_path_buf();
-//! let config = Arc::new(ConfigSet::broker().resolve()?);
-//! let manager = Manager::open(ManagerOptions::new(vec![data_dir], config))?;
-//! let log = manager.get_or_create_log(&TopicPartition::new("orders", 0), &CreateOptions::default())?;
-//!
-//! let mut batch = BatchBuilder::new();
-//! let header = Header { key: b"trace", value: Some(b"1f") };
-//! batch.push(TimestampMs(1_700_000_000_000), Some(b"key"), Some(b"value"), [header].into_iter())?;
-//! let appended = log.append(&mut batch, &AppendOptions::default())?;
-//! assert_eq!(appended.first_offset, Offset(0));
-//!
-//! let mut cursor = log.cursor(Offset::ZERO, CursorOptions::default());
+//! let mut cursor = log.cursor(offset, Default::default());
 //! let records = cursor.next_records(100)?;
-//! assert_eq!(records.get(0).and_then(|record| record.value), Some(&b"value"[..]));
-//!
-//! manager.close()
-//! # }
+//! assert_eq!(records.get(0).unwrap().value, Some(&b"paid"[..]));
+//! manager.close()?;
+//! # Ok::<(), klog::Error>(())
 //! ```
 //!
-//! # Layers
+//! # Where to start
 //!
-//! Each imports only from those below it (`tests/project/architecture.rs`); docs/design.md has the picture.
-//!
-//! | module | owns |
+//! | Task | API |
 //! |---|---|
-//! | [`ffi`] | the C ABI: argument checks, handles, panics to statuses |
-//! | [`inspect`], [`service`] | looking without writing; what programs want on top of a manager |
-//! | [`manager`] | directories, locks, checkpoints, all logs |
-//! | [`cleaner`] | compaction |
-//! | [`log`] | one partition: append, read, look up, roll, flush, load |
-//! | [`segment`] | one segment: the `.log` and its indexes |
-//! | [`state`] | producers, transactions, leader epochs: pure state machines |
-//! | [`mod@format`] | bytes to values and back, one file a format |
-//! | [`io`] | the file system and the clock: real, overlay, simulated |
-//! | [`config`] | Kafka's keys |
-//! | [`error`], [`types`] | the error with its statuses; offsets, epochs, timestamps |
+//! | Configure | [`ConfigSet`], [`ManagerOptions`], [`Manager::open`] |
+//! | Append with high throughput | [`BatchBuilder`] and [`Log::append`]; [`Appender`] for many threads |
+//! | Read | [`Cursor`] for records, [`Log::read`] for batches, [`Log::view`] for zero-copy access |
+//! | Survive power loss | [`Log::flush`], [`WriteDurability`] |
+//! | Remove records | [`Manager::retain`], [`Manager::clean`], [`Manager::delete_records`], [`Manager::truncate_to`] |
+//! | Run background tasks (off by default) | [`Background`], or [`Manager::tick`] |
+//! | Monitor | [`Manager::report`], [`EventStream`], [`metrics`] |
+//!
+//! [`Manager`] and [`Log`] are thread-safe. docs/guide.md explains each task.
+//!
+//! The items documented here are the supported API. Hidden modules and methods remain public for compatibility, but some of
+//! them skip steps that crash safety depends on.
 //!
 //! # Features
 //!
-//! - `cli` (default): the `klog` command. Library-only builds turn it off and need none of its crates.
-//! - `header`: renders `klog.h` while building; `make header` puts it in its place.
-//! - `sim`: the simulated file system that cuts the power, fails and fills up, for tests of programs on top of klog too.
-//! - `test-hooks`: exports `klog_testing_` functions; only klog's own tests want it.
+//! - `cli` (default): the `klog` command. Disable it to build only the library.
+//! - `sim`: a simulated file system with power loss, I/O errors and a size limit, for crash tests.
+//! - `header`, `test-hooks`: generate `klog.h` and export fault injection, for klog's own development.
 #![warn(rustdoc::all)]
 #![cfg_attr(
     test,
@@ -70,18 +51,65 @@
     )
 )]
 
+#[doc(hidden)]
 pub mod cleaner;
+#[doc(hidden)]
 pub mod config;
+#[doc(hidden)]
 pub mod error;
+#[doc(hidden)]
 pub mod ffi;
+#[doc(hidden)]
 pub mod format;
+#[doc(hidden)]
 pub mod inspect;
+#[doc(hidden)]
 pub mod io;
+#[doc(hidden)]
 pub mod log;
+#[doc(hidden)]
 pub mod manager;
+#[doc(hidden)]
 pub mod segment;
+#[doc(hidden)]
 pub mod service;
+#[doc(hidden)]
 pub mod state;
+#[doc(hidden)]
 pub mod types;
 
-pub use error::{Error, ErrorKind, RecordError, Result};
+#[doc(inline)]
+pub use {
+    cleaner::stats::{Cleaned, Stats as CleanStats},
+    config::{
+        ConfigEntry, ConfigSet, ConfigSource, ConfigWarning, LogConfig, Resolved, TopicOverrides,
+    },
+    error::{Error, ErrorKind, RecordError, Result},
+    format::{
+        builder::BatchBuilder,
+        codec::Codec,
+        record::{Header, Record},
+        uuid::Uuid,
+    },
+    io::{Clock, Deadline, FileSystem, ManualClock, RealFs, SystemClock},
+    log::{
+        AppendOptions, AppendResult, Condition, ControlRecords, Cursor, CursorOptions, Event,
+        EventKind, Finding, FindingKind, FirstBatch, HighWatermark, Isolation, LeaderEpochRule,
+        Log, LogInfo, Origin, ProducerStamp, ReadCut, ReadOptions, ReadResult, RecordSlice,
+        TimeTarget, TxnMarker, View, WaitKind, WriteDurability,
+    },
+    manager::{
+        Access, CleanOptions, CleanedLog, CreateOptions, HighWatermarks, Manager, ManagerOptions,
+        MissingDir, OpenProgress, Pass, Retained, Roll, Task, TickResult,
+    },
+    service::{
+        Appender, AppenderOptions, AppenderThread, Background, CancelToken, Descriptor,
+        EventOptions, EventStream, Leftover, Patience, Ready, Tag, Take, Ticket, Waiter, metrics,
+        next_records_waiting, read_waiting, view_waiting, wait,
+    },
+    types::{LeaderEpoch, Offset, ProducerId, TimestampMs, TopicPartition},
+};
+
+#[cfg(feature = "sim")]
+#[doc(inline)]
+pub use io::SimFs;

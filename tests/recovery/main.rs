@@ -16,5 +16,6 @@ mod foreign_files;
 mod interrupted_swaps;
 mod parallel_recovery;
 mod queries;
+mod released;
 mod small_files;
 mod torn_logs;
