@@ -11,21 +11,21 @@ VERSION := $(shell sed -n '/^version = /{s/.*"\(.*\)"/\1/p;q}' Cargo.toml)
 FIXTURE := tests/fixtures/kafka-4.4.0-broker.tar.gz
 
 .DEFAULT_GOAL := help
-.PHONY: help quickstart install go-lib go-bench check test gates test-long header bench bench-long growth peers interop java java-install java-bench tools clean
+.PHONY: help quickstart install go-lib go-bench check test gates test-long header config-docs bench bench-long growth peers interop java java-install java-bench tools clean
 
 help: ## List these commands.
 	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/  make \1\t\2/p' Makefile | expand -t 20
 
 quickstart: ## Build the library, and run the C example on a directory that a Kafka broker wrote.
 	$(CARGO) rustc --profile quick --lib --crate-type cdylib --no-default-features
-	rm -rf $(SHOW)
-	mkdir -p $(SHOW)/lib $(SHOW)/data
-	cp $(QUICK)/libklog.so $(SHOW)/lib/libklog.so.0
-	ln -s libklog.so.0 $(SHOW)/lib/libklog.so
-	gzip -dc $(FIXTURE) | tar -xf - -C $(SHOW)/data
-	$(CC) $(STRICT) $(CFLAGS) -Iinclude examples/quickstart.c -o $(SHOW)/quickstart \
+	@rm -rf $(SHOW)
+	@mkdir -p $(SHOW)/lib $(SHOW)/data
+	@cp $(QUICK)/libklog.so $(SHOW)/lib/libklog.so.0
+	@ln -s libklog.so.0 $(SHOW)/lib/libklog.so
+	@gzip -dc $(FIXTURE) | tar -xf - -C $(SHOW)/data
+	@$(CC) $(STRICT) $(CFLAGS) -Iinclude examples/quickstart.c -o $(SHOW)/quickstart \
 		-L$(SHOW)/lib -lklog -Wl,-rpath,'$$ORIGIN/lib'
-	$(SHOW)/quickstart $(SHOW)/data/kafka-4.4.0-broker
+	@$(SHOW)/quickstart $(SHOW)/data/kafka-4.4.0-broker
 
 # The command first: what it leaves as the library was not optimised as a whole.
 install: ## Build and install libraries, headers, pkg-config and CMake files, command and its manual: PREFIX=, DESTDIR=.
@@ -54,6 +54,9 @@ header: ## Render include/klog.h from src/ffi, and the list of exported function
 	cp "$$(ls -t $(TARGET)/debug/build/klog-*/out/klog.h | head -1)" include/klog.h
 	awk -f packaging/map.awk packaging/klog.map include/klog.h > $(TARGET)/klog.map
 	mv $(TARGET)/klog.map packaging/klog.map
+
+config-docs: ## Generate docs/configuration.md from the key table.
+	KLOG_WRITE_DOCS=1 $(CARGO) test --quiet --features sim,test-hooks,header --test project configuration::
 
 # Without the command, which the benchmarks do not need and which takes long to link.
 BENCH := $(CARGO) bench --no-default-features

@@ -1,6 +1,5 @@
 /*
- * klog in one program: opens a Kafka data directory, lists its logs, appends 10,000 records, reads them back, looks an
- * offset up by time, closes, opens again, and finds everything as it was.
+ * A tour of klog: opens a Kafka log directory, then shows append, fetch, retention, compaction and a restart.
  *
  * Usage: quickstart DIR    (a copy of a broker's log directory: the program writes into it)
  */
@@ -66,10 +65,11 @@ static uint64_t count_records(klog_log log, int64_t from, uint64_t *bytes) {
     return count;
 }
 
-/* A line for each log of the directory. */
+/* Reads every log of the directory, and prints the totals. */
 static void list_logs(klog_manager manager) {
     size_t size = 0;
     char *list;
+    uint64_t logs = 0, count = 0;
     klog_status status = klog_manager_list(manager, NULL, 0, &size, &err);
     require(status == KLOG_ERR_BUFFER_TOO_SMALL, "the list has a size");
     list = malloc(size);
@@ -79,17 +79,17 @@ static void list_logs(klog_manager manager) {
         char *dash;
         klog_log log;
         klog_log_info info = KLOG_INIT(klog_log_info);
-        uint64_t bytes = 0, count;
+        uint64_t bytes = 0;
         *strchr(line, '\t') = '\0';
         dash = strrchr(line, '-');
         must(klog_log_open(manager, line, (size_t)(dash - line), atoi(dash + 1), NULL, &log, &err), line);
         must(klog_log_get_info(log, &info, &err), line);
-        count = count_records(log, info.log_start_offset, &bytes);
-        printf("%s offsets=%" PRId64 "..%" PRId64 " records=%" PRIu64 "\n", line, info.log_start_offset,
-               info.log_end_offset, count);
+        count += count_records(log, info.log_start_offset, &bytes);
+        logs++;
         klog_log_close(log);
     }
     free(list);
+    printf("open        read %" PRIu64 " records in %" PRIu64 " existing partitions\n", count, logs);
 }
 
 /* Appends RECORDS keyed records with headers, every codec in turn. */
@@ -139,6 +139,66 @@ static uint64_t read_batches(klog_log log, int64_t from) {
     }
 }
 
+static void print_records(klog_log log, int64_t from) {
+    klog_record records[3];
+    klog_read_result result = KLOG_INIT(klog_read_result);
+    klog_cursor cursor;
+    must(klog_cursor_open(log, from, NULL, &cursor, &err), "cursor");
+    must(klog_cursor_next(cursor, records, 3, &result, &err), "next");
+    for (const klog_record *r = records; r < records + result.records; r++) {
+        printf("              %" PRId64 "  %.*s  %.*s\n", r->offset, (int)r->key_len, (const char *)r->key, (int)r->value_len,
+               (const char *)r->value);
+    }
+    klog_cursor_close(cursor);
+}
+
+static klog_log create_topic(klog_manager manager, const char *topic, const char *properties) {
+    klog_log_options options = KLOG_INIT(klog_log_options);
+    klog_log log;
+    options.flags = KLOG_LOG_CREATE;
+    must(klog_config_create(KLOG_CONFIG_TOPIC, &options.config, &err), "config");
+    must(klog_config_load(options.config, properties, KLOG_NTS, &err), properties);
+    must(klog_log_open(manager, topic, KLOG_NTS, 0, &options, &log, &err), topic);
+    klog_config_close(options.config);
+    return log;
+}
+
+/* Retention deletes the segments whose records have all expired. */
+static void show_retention(klog_manager manager) {
+    klog_log log = create_topic(manager, "quickstart-events", "retention.ms=3600000");
+    klog_retain_result result = KLOG_INIT(klog_retain_result);
+    for (int n = 0; n < 3; n++) {
+        must(klog_append_one(log, "door", 4, "opened in 2023", 14, BASE_TIME, NULL, &err), "append");
+        must(klog_roll(log, NULL, &err), "roll");
+    }
+    must(klog_append_one(log, "door", 4, "closed just now", 15, KLOG_TIMESTAMP_NOW, NULL, &err), "append");
+    must(klog_retain(manager, log, 0, &result, &err), "retain");
+    require(result.segments_deleted == 3, "retention deletes the old segments");
+    printf("retention   retention.ms=3600000 deleted %" PRIu64 " expired segments, leaving:\n", result.segments_deleted);
+    print_records(log, result.log_start_offset);
+    klog_log_close(log);
+}
+
+/* Compaction keeps the latest record of each key, at its original offset. */
+static void show_compaction(klog_manager manager) {
+    static const char *const keys[] = {"tea", "jam", "oil"};
+    klog_log log = create_topic(manager, "quickstart-prices", "cleanup.policy=compact");
+    klog_clean_options options = KLOG_INIT(klog_clean_options);
+    klog_clean_result result = KLOG_INIT(klog_clean_result);
+    for (int n = 0; n < 300; n++) {
+        char price[24];
+        int len = snprintf(price, sizeof price, "%d cents", 100 + n);
+        must(klog_append_one(log, keys[n % 3], 3, price, (size_t)len, KLOG_TIMESTAMP_NOW, NULL, &err), "append");
+    }
+    options.flags = KLOG_CLEAN_ROLL;
+    must(klog_clean(manager, log, &options, &result, &err), "clean");
+    require(result.records_kept == 3, "compaction keeps one record per key");
+    printf("compaction  kept %" PRIu64 " of %" PRIu64 " records, the latest of each key:\n", result.records_kept,
+           result.records_read);
+    print_records(log, 0);
+    klog_log_close(log);
+}
+
 int main(int argc, char **argv) {
     klog_manager manager;
     klog_log log;
@@ -168,8 +228,12 @@ int main(int argc, char **argv) {
     must(klog_offset_for_timestamp(log, BASE_TIME + 1234, &found, &err), "offset for a time");
     require(found.offset == first + 1234, "the time leads to its record");
     must(klog_log_get_info(log, &info, &err), "info");
-    printf("appended %d records, %" PRIu64 " bytes in %" PRIu64 " segment(s); %" PRIu64 " bytes of batches from the middle on\n",
-           RECORDS, info.bytes, info.segments, raw);
+    printf("append      %d records in all 5 codecs, %" PRIu64 " bytes, flushed to disk\n", RECORDS, info.bytes);
+    printf("fetch       %" PRIu64 " bytes of batches from offset %" PRId64 ", starting with:\n", raw, middle);
+    print_records(log, middle);
+    printf("lookup      timestamp %" PRId64 " is at offset %" PRId64 "\n", found.timestamp_ms, found.offset);
+    show_retention(manager);
+    show_compaction(manager);
     must(klog_manager_close(manager, 0, -1, &err), "close");
     require(klog_log_end_offset(log, &first) == KLOG_ERR_CLOSED, "a log of a closed manager says so");
     klog_log_close(log);
@@ -180,6 +244,6 @@ int main(int argc, char **argv) {
     require(read_batches(log, middle) == raw, "the same batches again");
     klog_log_close(log);
     must(klog_manager_close(manager, 0, -1, &err), "close again");
-    puts("closed, opened again, read the same");
+    puts("restart     closed, opened again, read the same");
     return 0;
 }

@@ -16,7 +16,7 @@ use support::command::{binary, klog};
 use support::tree;
 
 /// The commands that `klog --help` lists.
-fn commands() -> Vec<String> {
+pub(crate) fn commands() -> Vec<String> {
     let help = klog(["--help"]).stdout;
     let names: Vec<String> = help
         .lines()

@@ -20,7 +20,7 @@ fn compile(scratch: &Path, source: &str, name: &str, linking: Linking, extra: &[
 
 /// The C program of the README.
 fn readme_program(scratch: &Path) -> PathBuf {
-    let readme = std::fs::read_to_string(format!("{ROOT}/README.md")).unwrap();
+    let readme = std::fs::read_to_string(format!("{ROOT}/bindings/c/README.md")).unwrap();
     let (_, behind) = readme.split_once("```c\n").unwrap();
     let (program, _) = behind.split_once("```").unwrap();
     let source = scratch.join("readme.c");

@@ -181,8 +181,13 @@ fn scenarios_are_clean_under_the_address_and_undefined_sanitizers() {
 /// The C++ program of the README.
 #[test]
 fn the_readmes_program_does_what_it_says() {
+    run_example_of("README.md");
+    run_example_of("bindings/cpp/README.md");
+}
+
+fn run_example_of(page: &str) {
     let scratch = scratch();
-    let readme = std::fs::read_to_string(format!("{ROOT}/README.md")).unwrap();
+    let readme = std::fs::read_to_string(format!("{ROOT}/{page}")).unwrap();
     let (_, behind) = readme.split_once("```cpp\n").unwrap();
     let source = scratch.path().join("readme.cpp");
     std::fs::write(&source, behind.split_once("```").unwrap().0).unwrap();
@@ -191,8 +196,10 @@ fn the_readmes_program_does_what_it_says() {
     cxx.arg(&source).arg("-o").arg(&program);
     Linking::Shared.add_to(&mut cxx, scratch.path());
     run(&mut cxx);
-    let data = scratch.path().join("data");
     for expected in ["0 paid\n", "0 paid\n1 paid\n"] {
-        assert_eq!(printed(Command::new(&program).arg(&data)), expected);
+        assert_eq!(
+            printed(Command::new(&program).current_dir(scratch.path())),
+            expected
+        );
     }
 }

@@ -15,4 +15,5 @@ mod c_matrix;
 mod c_programs;
 mod c_samples;
 mod cpp_programs;
+mod guide;
 mod packaging;

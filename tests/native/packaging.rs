@@ -1,5 +1,5 @@
 //! What `make install` installs, moved to another prefix, as programs find it: pkg-config, CMake, the dynamic loader, static
-//! linking, a second Rust library in the same program. Implements c-abi.md 5.2.
+//! linking, a second Rust library in the same program. Implements c-abi.md.
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, clippy::panic)]
 
 use crate::{native, skip};

@@ -103,7 +103,7 @@ func TestTheReadmesProgramDoesWhatItSays(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	readme, err := os.ReadFile(filepath.Join(root, "README.md"))
+	readme, err := os.ReadFile(filepath.Join(root, "bindings/go/README.md"))
 	if err != nil {
 		t.Fatal(err)
 	}

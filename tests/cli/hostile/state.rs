@@ -117,7 +117,7 @@ fn producers_cost_what_is_said() {
     const BASE_KIB: u64 = 8 * 1024;
     let docs = docs_of_cli();
     for (what, cost, said) in [
-        ("in order", 50, "50 bytes a producer of a snapshot"),
+        ("in order", 50, "50 bytes per producer in a snapshot"),
         (
             "in any order, with transactions, and a log that goes on",
             150,

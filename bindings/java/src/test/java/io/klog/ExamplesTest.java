@@ -94,7 +94,7 @@ class ExamplesTest {
     }
 
     @ParameterizedTest
-    @ValueSource(strings = {"README.md", "bindings/java/README.md"})
+    @ValueSource(strings = "bindings/java/README.md")
     void theReadmesExampleRuns(String page) throws IOException {
         String text = Files.readString(Here.root().resolve(page));
         int from = text.indexOf("```java\n");

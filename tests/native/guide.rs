@@ -1,0 +1,68 @@
+//! The program in docs/guide.md, and a program compiled with the released header.
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+use crate::native::{Linking, ROOT, compile_c, printed, run, scratch};
+
+#[test]
+fn the_guide_builds_a_bounded_buffer_that_survives_restarts() {
+    let guide = fs::read_to_string(format!("{ROOT}/docs/guide.md")).unwrap();
+    let blocks: Vec<&str> = guide
+        .split("```c\n")
+        .skip(1)
+        .map(|rest| rest.split_once("```").unwrap().0)
+        .collect();
+    let scratch = scratch();
+    let source = scratch.path().join("guide.c");
+    fs::write(
+        &source,
+        format!(
+            "{}int main(void) {{\n{}}}\n",
+            blocks[0],
+            blocks[1..].concat()
+        ),
+    )
+    .unwrap();
+    let program = compile_c(scratch.path(), &source, "guide", Linking::Shared, &[]);
+    for restart in 0..3 {
+        let output = printed(Command::new(&program).current_dir(scratch.path()));
+        let read: u32 = output
+            .lines()
+            .filter_map(|line| {
+                line.strip_prefix("read ")?
+                    .split(' ')
+                    .next()?
+                    .parse::<u32>()
+                    .ok()
+            })
+            .sum();
+        // 4 MiB hold a little over 400 of the records.
+        assert!(
+            if restart == 0 { read == 1 } else { read > 400 },
+            "{output}"
+        );
+        assert!(output.ends_with("kept 1\n"), "{output}");
+        let files = fs::read_dir(scratch.path().join("data/orders-0")).unwrap();
+        let bytes: u64 = files
+            .map(|file| file.unwrap().metadata().unwrap().len())
+            .sum();
+        assert!((4 << 20..=6 << 20).contains(&bytes), "{bytes} bytes");
+    }
+}
+
+#[test]
+fn a_program_compiled_with_the_released_header_runs() {
+    let scratch = scratch();
+    let source = Path::new(ROOT).join("tests/fixtures/write_release.c");
+    let released = format!("-iquote{ROOT}/tests/gates/released");
+    let program = compile_c(
+        scratch.path(),
+        &source,
+        "released",
+        Linking::Shared,
+        &[&released],
+    );
+    run(Command::new(program).arg(scratch.path().join("data")));
+}
