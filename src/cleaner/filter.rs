@@ -1,5 +1,5 @@
 //! What becomes of a batch and of each of its records: the tables of cleaner.md 6.2-6.6 as functions of values, with
-//! deviations.md D82.
+//! compatibility.md D82.
 
 use crate::format::batch::BatchHeader;
 use crate::types::{Offset, TimestampMs};

@@ -1,4 +1,4 @@
-//! From a key to the last offset that has it, for as many keys as a given memory holds. Implements cleaner.md 7, deviations.md
+//! From a key to the last offset that has it, for as many keys as a given memory holds. Implements cleaner.md 7, compatibility.md
 //! D80.
 //!
 //! A key is known by a keyed hash of 128 bits, whose key is drawn anew for each map and stored nowhere: whoever chooses the

@@ -1,5 +1,5 @@
 //! The segments that a group becomes: `.cleaned` files until they take the place of the old ones. Implements cleaner.md 4.5,
-//! 4.8, 4.9, 4.11, deviations.md D83, D86.
+//! 4.8, 4.9, 4.11, compatibility.md D83, D86.
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
 //! A batch through the filter: what is kept of it, and the bytes in its place. Implements cleaner.md 6.5-6.9, 6.13,
-//! deviations.md D82.
+//! compatibility.md D82.
 //!
 //! The records are walked once to learn what stays. Most batches then go whole, or stay whole: only one that loses some, or
 //! gets a horizon or another format, is decoded again and written anew.

@@ -1,4 +1,4 @@
-//! What a pass did, in numbers. Implements cleaner.md 11.1, c-abi.md 3.2.14.
+//! What a pass did, in numbers. Implements cleaner.md 11.1, klog.h.
 
 use std::ops::AddAssign;
 

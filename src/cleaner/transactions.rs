@@ -1,5 +1,5 @@
 //! What is known of transactions while the batches of a round pass by, in the order of their offsets. Implements cleaner.md
-//! 9, deviations.md D89.
+//! 9, compatibility.md D89.
 //!
 //! One instance lives as long as a round, over all its segments and groups: data may lie in one segment and its marker in
 //! another (KAFKA-5196, 8351). Pure: it is told of each batch once.

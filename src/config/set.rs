@@ -3,7 +3,7 @@
 //! A call that fails changes nothing. Everything that a caller should hear about without it being an error is kept as a
 //! warning.
 //!
-//! Implements config.md 1.5-1.7, 7 and 8, and c-abi.md 3.2.9.
+//! Implements config.md 1.5-1.7, 7 and 8, and klog.h.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::fmt;

@@ -1,6 +1,6 @@
 //! Names of topics, and how a line of a properties text names a topic and one of its keys.
 //!
-//! Implements c-abi.md 3.2.9 and the names of manager.md 3.6.
+//! Implements klog.h and the names of manager.md 3.6.
 
 use super::key::Scope;
 use super::other_keys::{OldKey, old_keys};

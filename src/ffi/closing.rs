@@ -1,5 +1,5 @@
 //! Closing a manager, at once or within a time: then a thread closes, the caller waits for it as long as it wants, and may come
-//! again. Implements c-abi.md 1.2.9.
+//! again. Implements c-abi.md.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;

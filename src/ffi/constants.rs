@@ -1,4 +1,4 @@
-//! The constants of klog.h. Plain literals: cbindgen copies them as they stand (c-abi.md 5.1.3).
+//! The constants of klog.h. Plain literals: cbindgen copies them as they stand.
 
 /// The ABI version. A header and a library with different ABI versions are incompatible.
 pub const KLOG_ABI: u32 = 0;

@@ -1,5 +1,5 @@
 //! Around every exported function: panics become a status, failures are described, the caller's error struct is checked
-//! first. Implements c-abi.md 1.10.
+//! first. Implements klog.h.
 
 use std::cell::{Cell, RefCell};
 use std::panic::{AssertUnwindSafe, catch_unwind};

@@ -1,4 +1,4 @@
-//! Sizes and offsets of every struct, and the hash over them that a header carries (c-abi.md 2.5).
+//! Sizes and offsets of every struct, and the hash over them that a header carries (c-abi.md).
 
 use std::mem::{offset_of, size_of};
 

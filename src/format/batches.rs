@@ -1,4 +1,4 @@
-//! Batches that follow each other in memory: what a read gave, or a broker sent. Implements c-abi.md 3.2.8.
+//! Batches that follow each other in memory: what a read gave, or a broker sent. Implements klog.h.
 
 use super::batch::{Batch, BatchHeader, Next, PREFIX_AND_MAGIC_BYTES, next_in_file};
 use crate::error::{Error, Result};

@@ -1,5 +1,5 @@
 //! Threads of the library: named, small, and with every signal blocked, so that the signals of the program that loads klog
-//! reach its own threads only. Implements c-abi.md 1.12.1.
+//! reach its own threads only. Implements c-abi.md.
 
 use std::thread::{Builder, JoinHandle};
 

@@ -30,11 +30,13 @@ pub enum CopyStep {
 impl Log {
     /// How often the log was cut short, or went on elsewhere: what a copy knows of it counts only until that changes.
     #[must_use]
+    #[doc(hidden)]
     pub fn cut_count(&self) -> u64 {
         self.cuts.load(std::sync::atomic::Ordering::SeqCst)
     }
 
     /// Appends what `source` has next to this log, its copy. `buffer` is kept for the next step.
+    #[doc(hidden)]
     pub fn copy_from(&self, source: &Log, buffer: &mut Vec<u8>) -> Result<CopyStep> {
         let (own_end, start) = (self.end_offset(), source.start_offset());
         let max_bytes = CHUNK_BYTES.min(self.config().segment_bytes as usize);
@@ -69,6 +71,7 @@ impl Log {
 
     /// Up to where this log, an older copy of `source`, has the same batches, if it has others behind: they are not of the
     /// source. `None` if all that it has is.
+    #[doc(hidden)]
     pub fn first_difference(&self, source: &Log) -> Result<Option<Offset>> {
         let from = self.start_offset().max(source.start_offset());
         if from >= self.end_offset() {

@@ -10,6 +10,7 @@ impl Log {
     /// Brings everything into the files that a load reads, and makes it durable: the indexes of the active segment, the
     /// log, a producer snapshot at its end; nothing is left that a load would remove. Later calls answer CLOSED. When this
     /// fails the log is closed all the same, and its next load recovers. Of a log that another process owns nothing is written.
+    #[doc(hidden)]
     pub fn close(&self) -> Result<()> {
         if self.follower.is_some() {
             self.abandon();
@@ -53,6 +54,7 @@ impl Log {
     }
 
     /// Closes without writing anything: what a crash of the process would leave.
+    #[doc(hidden)]
     pub fn abandon(&self) {
         self.state.store(CLOSED, Ordering::SeqCst);
         self.waits.wake_all();

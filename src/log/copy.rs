@@ -22,6 +22,7 @@ const CHUNK_BYTES: usize = 1 << 20;
 impl Log {
     /// Closes the log and copies it into `dir`, an empty directory of `fs`. `latest` is the owner's leader epoch.
     /// INVALID_TXN_STATE if a transaction is open: nobody could end it in the copy. On any other error the log is closed.
+    #[doc(hidden)]
     pub fn close_and_copy(
         &self,
         fs: &dyn FileSystem,

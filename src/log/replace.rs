@@ -57,6 +57,7 @@ impl LastOfProducers {
 impl Log {
     /// The segments, with what tells later whether the log was cut in the meantime.
     #[must_use]
+    #[doc(hidden)]
     pub fn segments_and_shape(&self) -> (Arc<SegmentList>, Shape) {
         let _writer = self.lock_writer();
         (self.segments(), Shape(self.cuts.load(Ordering::SeqCst)))
@@ -64,6 +65,7 @@ impl Log {
 
     /// What is known last of each producer, at this moment.
     #[must_use]
+    #[doc(hidden)]
     pub fn last_of_producers(&self) -> LastOfProducers {
         let writer = self.lock_writer();
         let producers = writer.producers.producers();
@@ -76,6 +78,7 @@ impl Log {
     }
 
     /// Makes a segment that is to replace others ([`Self::replace_segments`]); a load removes it before that.
+    #[doc(hidden)]
     pub fn create_cleaned(&self, base: Offset) -> Result<SegmentWriter> {
         self.check_open()?;
         self.health().check()?;
@@ -93,6 +96,7 @@ impl Log {
     }
 
     /// Removes the files of a segment that was made to replace others and is not wanted any more, as far as that can be done.
+    #[doc(hidden)]
     pub fn discard_cleaned(&self, base: Offset) {
         let _ = remove_files(&*self.fs, &self.dir(), base, FileState::Cleaned);
     }
@@ -100,6 +104,7 @@ impl Log {
     /// Puts `new` segments, which are complete and synced, in the place of `old` ones. CLEAN_ABORTED, with nothing changed, if the
     /// log was cut since `shape`, or an old segment went otherwise. A failure half way leaves a log that takes no changes until
     /// it is opened again, which finishes the replacement.
+    #[doc(hidden)]
     pub fn replace_segments(
         &self,
         new: &[Arc<Segment>],

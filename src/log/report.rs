@@ -1,4 +1,4 @@
-//! What loading found and did: one finding a line (c-abi.md 3.2.10).
+//! What loading found and did: one finding a line (klog.h).
 
 use std::fmt;
 use std::path::PathBuf;

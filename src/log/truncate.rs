@@ -26,6 +26,7 @@ impl Log {
     /// Cuts the log at `target`: it is the next offset to be assigned then. The whole batch that holds it goes, so that
     /// offsets below may be missing. The high watermark, and the log start, come down with it if they lie above. Whether
     /// anything was cut. [`crate::manager::Manager::truncate_to`] is what programs call.
+    #[doc(hidden)]
     pub fn truncate_to(&self, target: Offset) -> Result<bool> {
         if target.0 < 0 {
             return Err(Error::invalid_argument(format!(
@@ -81,6 +82,7 @@ impl Log {
 
     /// Drops all records; the log goes on at `target`, and starts at `start`, or there. The recovery point never rises by
     /// this. [`crate::manager::Manager::truncate_fully`] is what programs call.
+    #[doc(hidden)]
     pub fn truncate_fully(&self, target: Offset, start: Option<Offset>) -> Result<()> {
         let start = start.unwrap_or(target);
         if target.0 < 0 || start.0 < 0 {

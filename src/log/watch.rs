@@ -1,5 +1,5 @@
 //! What is waited for in a log, and whether it is there: an offset passed by one of the ends, with so many bytes stored
-//! from there on. Implements log.md 1.1 as far as ends go, and c-abi.md 3.1 (klog_wait_options).
+//! from there on. Implements log.md 1.1 as far as ends go, and klog.h (klog_wait_options).
 //!
 //! Whoever waits looks; nothing here sleeps.
 

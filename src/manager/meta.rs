@@ -1,4 +1,4 @@
-//! Writing a directory's `meta.properties`, which nothing does unless it is asked to. Implements manager.md 1.6, c-abi.md 3.2.12.
+//! Writing a directory's `meta.properties`, which nothing does unless it is asked to. Implements manager.md 1.6, klog.h.
 
 use std::path::Path;
 

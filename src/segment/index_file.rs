@@ -2,7 +2,7 @@
 //!
 //! A small one is read, a large one mapped. Where there are no mappings (a look, a follower, `KLOG_OPEN_NO_MMAP`) only every
 //! 256th entry is held, and a search reads the one page between two of those: the memory of who reads a terabyte is not that
-//! of its indexes. Implements c-abi.md 1.11.3, 1.11.4.
+//! of its indexes. Implements c-abi.md.
 
 use std::sync::Arc;
 

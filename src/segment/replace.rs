@@ -1,5 +1,5 @@
 //! Cutting a segment whose bytes somebody holds: its file is not cut but replaced, under its name, by one that has the bytes
-//! that are left. Implements c-abi.md 1.11.3.
+//! that are left. Implements c-abi.md.
 //!
 //! The new file is a `.cleaned` one until it is durable, which every load, Kafka's too, removes; then it takes the name, and
 //! the directory is synced. A crash leaves the whole segment or what the cut leaves of it.

@@ -1,4 +1,4 @@
-//! Batches to records and back without a log (c-abi.md 3.2.8).
+//! Batches to records and back without a log (klog.h).
 
 use std::ptr::{null, null_mut};
 

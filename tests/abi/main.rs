@@ -1,5 +1,5 @@
 //! The C ABI under good and bad input: every misuse answers a status and a message that names what and where, creates
-//! nothing and loses nothing (c-abi.md 1; hard-cases.md HC44 (a), (b), (d)).
+//! nothing and loses nothing (c-abi.md; hard-cases.md HC44 (a), (b), (d)).
 #![allow(
     clippy::unwrap_used,
     clippy::panic,

@@ -104,7 +104,7 @@ fn expected_text(case: &Case) -> String {
             pass.after
         );
     }
-    // The indexes of the active segment are in memory until it is closed (deviations.md D92).
+    // The indexes of the active segment are in memory until it is closed (compatibility.md D92).
     let active = case.text.iter().rev().find_map(|line| {
         let base = line.strip_prefix("seg ")?.split(' ').next()?;
         base.parse::<i64>().ok()

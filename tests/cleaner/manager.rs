@@ -53,7 +53,7 @@ fn hc10_a_pass_from_any_checkpoint_ends() {
         ("t 0 9\n", 0, None, "t 0 9\n"),
         ("t 0 10\n", 0, Some(6), "t 0 6\n"),
         ("t 0 2\n", 3, Some(6), "t 0 6\n"),
-        // deviations.md D84: a file that cannot be read counts as empty.
+        // compatibility.md D84: a file that cannot be read counts as empty.
         ("what is this\n", 0, Some(6), "t 0 6\n"),
     ] {
         let home = home();

@@ -1,5 +1,5 @@
 //! Cuts of segments that views hold, on a simulated disk: the file is replaced, and wherever the process is killed, the power cut
-//! or an operation fails meanwhile, what is found is the log as it was, down to where it was cut. c-abi.md 1.11.3.
+//! or an operation fails meanwhile, what is found is the log as it was, down to where it was cut. c-abi.md.
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
 use crate::crash;

@@ -1,5 +1,5 @@
 //! A file system that is really full: a tmpfs of half a megabyte. One call fails, nothing is torn, no signal comes, and with
-//! room again all goes on. design.md 5.8, hard-cases.md HC22, HC42 (d).
+//! room again all goes on. durability.md, hard-cases.md HC22, HC42 (d).
 //!
 //! To mount it takes the right to have mounts of one's own (`unshare`); where the system does not give that the test says so
 //! and looks at nothing. `tests/crashes/full_files.rs` needs no right.

@@ -1,5 +1,5 @@
 //! A process killed at any moment, again and again, on a real file system: what was acknowledged is there, what was deleted
-//! stays away, and nothing else is. design.md 5.
+//! stays away, and nothing else is. durability.md.
 //!
 //! The child says what it is about to do before a call that takes something away, and what is so after each call. The
 //! directory that a kill leaves must agree with both. Each life opens what the one before left, so a kill may find a

@@ -1,6 +1,6 @@
 //! One script of every kind of call, over two directories: each of its operations fails once, and the power is cut, or the
 //! process killed, at each of its moments. The error surfaces, nothing is torn, and the next opening agrees with a model.
-//! design.md 5, hard-cases.md HC22, HC41.
+//! durability.md, hard-cases.md HC22, HC41.
 #![allow(
     clippy::unwrap_used,
     clippy::panic,

@@ -1,5 +1,5 @@
 //! Random damage to logs of real brokers, of the kinds that Kafka recovers from soundly: klog makes the same of it.
-//! Where deviations.md wants another answer nothing is generated, or it is told here what is let pass.
+//! Where compatibility.md wants another answer nothing is generated, or it is told here what is let pass.
 
 use std::fs;
 use std::path::{Path, PathBuf};

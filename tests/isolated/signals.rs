@@ -1,5 +1,5 @@
 //! Firing a token in a signal handler: no memory is allocated or freed, also in a thread that never called the library, and
-//! the call that carries the token ends. c-abi.md 1.6 (T3), 1.8.
+//! the call that carries the token ends. klog.h.
 #![allow(
     clippy::unwrap_used,
     clippy::disallowed_methods,

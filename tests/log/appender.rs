@@ -1,5 +1,5 @@
 //! Group commit: what many threads add gets into the log in few batches, in the order of the tickets, with the offsets told,
-//! whoever does the work. c-abi.md 3.2.
+//! whoever does the work. klog.h.
 #![allow(
     clippy::unwrap_used,
     clippy::panic,

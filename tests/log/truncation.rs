@@ -427,7 +427,7 @@ fn a_log_that_starts_below_its_first_segment_is_not_read_there() {
     }
 }
 
-/// design.md 5.2: what was deleted, and acknowledged, does not come back.
+/// durability.md: what was deleted, and acknowledged, does not come back.
 #[test]
 fn deleted_records_do_not_come_back_after_a_crash() {
     let home = Home::new();

@@ -1,4 +1,4 @@
-//! Views: what a read would give, in place; and it stays, whatever becomes of the log. c-abi.md 1.3.1, 1.11.3, 3.2.5.
+//! Views: what a read would give, in place; and it stays, whatever becomes of the log. c-abi.md.
 #![allow(
     clippy::unwrap_used,
     clippy::panic,

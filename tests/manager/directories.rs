@@ -1,5 +1,5 @@
 //! Several log directories in one manager: each fails for itself, nothing in a failed one is touched, and what a directory
-//! says of itself is true after the next open. manager.md 1-3, 10, deviations.md 5.
+//! says of itself is true after the next open. manager.md 1-3, 10, compatibility.md.
 #![allow(
     clippy::unwrap_used,
     clippy::panic,

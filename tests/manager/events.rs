@@ -1,5 +1,5 @@
 //! What happens in a manager, as a stream: each kind of event, what opening found, a stream that is full, and the end.
-//! c-abi.md 3.2, manager.md 11.2.
+//! klog.h, manager.md 11.2.
 #![allow(
     clippy::unwrap_used,
     clippy::panic,

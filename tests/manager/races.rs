@@ -1,5 +1,5 @@
 //! Deleting, rolling, flushing, cutting and reading at the same time: no directory goes offline for it, and nobody sees what is
-//! not there. hard-cases.md HC43, deviations.md D28.
+//! not there. hard-cases.md HC43, compatibility.md D28.
 #![allow(clippy::unwrap_used, reason = "a failure fails the test")]
 
 use crate::support;

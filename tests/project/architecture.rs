@@ -1,5 +1,5 @@
 //! The shape of the sources: imports point downwards only, `unsafe` stays in its rooms, bytes and state machines do no I/O,
-//! every file says what it is for (design.md 2; style.md 2).
+//! every file says what it is for (design.md).
 #![allow(clippy::unwrap_used, clippy::disallowed_methods)]
 
 use std::fs;

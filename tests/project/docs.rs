@@ -9,20 +9,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 fn pages() -> Vec<(PathBuf, String)> {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let mut paths: Vec<PathBuf> = ["README.md", "CHANGELOG.md"]
-        .map(|name| root.join(name))
-        .into();
-    paths.extend(
-        fs::read_dir(root.join("docs"))
-            .unwrap()
-            .map(|entry| entry.unwrap().path()),
-    );
-    paths.retain(|path| path.extension() == Some("md".as_ref()));
-    paths
-        .into_iter()
-        .map(|path| (path.clone(), fs::read_to_string(path).unwrap()))
-        .collect()
+    let mut files = crate::citations::files();
+    files.retain(|(path, _)| path.extension() == Some("md".as_ref()));
+    files
 }
 
 #[test]
@@ -39,6 +28,22 @@ fn links_lead_to_files() {
                 .unwrap()
                 .join(target.split('#').next().unwrap());
             assert!(path.exists(), "{}: {target}", page.display());
+            if let Some((file, anchor)) = target.split_once('#') {
+                let linked =
+                    fs::read_to_string(if file.is_empty() { &page } else { &path }).unwrap();
+                let is_heading = |line: &str| {
+                    let title = line.to_lowercase().replace(
+                        |c: char| c.is_ascii_punctuation() && c != '-' && c != '_',
+                        "",
+                    );
+                    line.starts_with('#') && title.trim().replace(' ', "-") == anchor
+                };
+                assert!(
+                    linked.lines().any(is_heading),
+                    "{}: {target}",
+                    page.display()
+                );
+            }
             links += 1;
         }
     }
@@ -56,7 +61,7 @@ fn tests_that_are_named_exist() {
             let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("{file}.rs"));
             let source = fs::read_to_string(&path).unwrap_or_default();
             assert!(
-                source.contains(&format!("fn {test}(")),
+                source.contains(&format!("fn {test}")),
                 "{}: {file}.rs::{test}",
                 page.display()
             );

@@ -7,4 +7,6 @@
 )]
 
 mod architecture;
+mod citations;
+mod configuration;
 mod docs;

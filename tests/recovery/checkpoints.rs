@@ -1,4 +1,4 @@
-//! Checkpoint files of a directory that say something else than they should. hard-cases.md HC20, manager.md 2.5, deviations.md
+//! Checkpoint files of a directory that say something else than they should. hard-cases.md HC20, manager.md 2.5, compatibility.md
 //! D59.
 #![allow(
     clippy::unwrap_used,

@@ -1,5 +1,5 @@
 //! The partitions of the torn fixtures for which klog wants another answer than Kafka 4.4.0 (fixtures/README.md 5.5):
-//! each listed one is held to its rule of deviations.md.
+//! each listed one is held to its rule of compatibility.md.
 //!
 //! What is expected does not come from klog. It is assembled from the bytes of the fixture, read by [`support::raw`], with
 //! the state that [`support::model`] tells from the batches; and from Kafka's own text, of the other archive with the same

@@ -1,5 +1,5 @@
 //! What is not Kafka's is left alone and told, and what is Kafka's but of no use goes. hard-cases.md HC21, log.md 8.1, 8.4,
-//! 14.7, deviations.md D38, D56.
+//! 14.7, compatibility.md D38, D56.
 #![allow(
     clippy::unwrap_used,
     clippy::panic,

@@ -68,7 +68,7 @@ pub(crate) struct Deviating {
     pub(crate) archive: String,
     /// The name without `t-` and `-0`; `*` stands for anything.
     pub(crate) pattern: String,
-    /// Rows of deviations.md.
+    /// Rows of compatibility.md.
     pub(crate) rules: Vec<String>,
 }
 

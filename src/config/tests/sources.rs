@@ -219,7 +219,7 @@ fn keys_of_a_cluster_pass_without_a_word() {
     }
 }
 
-/// config.md 1.6, 1.7, c-abi.md 3.2.9.
+/// config.md 1.6, 1.7, klog.h.
 #[test]
 fn a_text_sets_broker_keys_and_overrides_and_warns_of_unknown_keys() {
     let mut config = ConfigSet::broker();

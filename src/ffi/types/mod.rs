@@ -1,4 +1,4 @@
-//! The structs of klog.h. Layouts are fixed (c-abi.md 1.5, 3.1): fields are added only in place of `reserved` or at the
+//! The structs of klog.h. Layouts are fixed (c-abi.md): fields are added only in place of `reserved` or at the
 //! end, and never to structs that travel in arrays.
 
 mod append;

@@ -1,9 +1,9 @@
-//! Who watches the load of a log. Implements deviations.md D90, manager.md 14 (remainingSegmentsToRecover).
+//! Who watches the load of a log. Implements compatibility.md D90, manager.md 14 (remainingSegmentsToRecover).
 
 use crate::error::Result;
 use crate::types::Offset;
 
-/// Hears how far a recovery has come, so that one that is interrupted need not begin again (deviations.md D90).
+/// Hears how far a recovery has come, so that one that is interrupted need not begin again (compatibility.md D90).
 pub trait RecoveryProgress: std::fmt::Debug + Send + Sync {
     /// Everything of the log below `offset` was recovered and is durable, with the state beside it. An error ends the load.
     fn recovered_below(&self, offset: Offset) -> Result<()>;

@@ -1,4 +1,4 @@
-//! The durability contract (design.md 5) at every moment of random histories: the power is cut, or the process killed,
+//! The durability contract (durability.md) at every moment of random histories: the power is cut, or the process killed,
 //! before each change of the simulated disk, and the directory opened again.
 //!
 //! After a cut everything is there that a flush or a synced append covered, and nothing but a prefix of what was

@@ -197,7 +197,7 @@ impl<'c> Pair<'c> {
         self.log.roll().unwrap();
     }
 
-    /// To where a batch begins, or the end: elsewhere Kafka moves it (deviations.md D23).
+    /// To where a batch begins, or the end: elsewhere Kafka moves it (compatibility.md D23).
     fn high_watermark(&mut self, random: &mut Random) {
         let end = *self.bases.last().unwrap();
         let near = self.bases.len() - 1 - random.below(self.bases.len().min(12));
@@ -438,7 +438,7 @@ fn open_kafka(dir: &Path, settings: &Settings, now: i64, recovery_point: i64) ->
 }
 
 /// What is not the cleaner's: the log line with its topic id, the files of the active segment's indexes and of snapshots, and
-/// a last stable offset as Kafka tells it (deviations.md D23, D92).
+/// a last stable offset as Kafka tells it (compatibility.md D23, D92).
 fn is_left_out(line: &str, active: Offset) -> bool {
     let is_index = [".index", ".timeindex"].map(|end| format!("file {:020}{end}", active.0));
     line.starts_with("log ")

@@ -95,7 +95,7 @@ const REQUIRED: &[&str] = &[
     "epoch found",
     "epoch not found",
     "aborted found",
-    // What deviations.md allows.
+    // What compatibility.md allows.
     "tolerated D1",
     "tolerated D3",
     "tolerated D4",

@@ -1,6 +1,6 @@
 //! Random streams of operations on Kafka's log and on klog's, from the same bytes: after each step both have given the same
 //! answer and are in the same state, and what they close has the same files. Each goes on in the other's directory, too.
-//! What deviations.md allows is tolerated by its id.
+//! What compatibility.md allows is tolerated by its id.
 //!
 //! `KLOG_SEED=N` runs one stream, `KLOG_SEEDS=N` another number of them. A stream that fails is made short and printed.
 

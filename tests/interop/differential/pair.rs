@@ -458,7 +458,7 @@ impl<'a> Pair<'a> {
 /// Whether the two errors are the same.
 fn is_same_error(kafka: &Refusal, other: &Refusal) -> bool {
     let is_named_alike = match (kafka.class.as_str(), other.name.as_str()) {
-        // Kafka has no name for it (c-abi.md 4, status 2).
+        // Kafka has no name for it (c-abi.md, status 2).
         ("IllegalArgumentException", "INVALID_ARGUMENT") => true,
         _ => kafka.name == other.name && kafka.class_if_unnamed() == other.class_if_unnamed(),
     };

@@ -1,4 +1,4 @@
-//! Waiting for what comes into logs: each end, bytes, many logs at once, cuts, closes, tokens. c-abi.md 1.8, 3.1, 3.2.
+//! Waiting for what comes into logs: each end, bytes, many logs at once, cuts, closes, tokens. klog.h.
 #![allow(
     clippy::unwrap_used,
     clippy::panic,

@@ -1,4 +1,4 @@
-//! Read-only managers: what they see of a directory that another one owns, and that they leave it as it is (c-abi.md 3.2.2).
+//! Read-only managers: what they see of a directory that another one owns, and that they leave it as it is (klog.h).
 #![allow(
     clippy::unwrap_used,
     clippy::panic,
