@@ -16,7 +16,7 @@ mod header {
     use std::path::PathBuf;
 
     /// The files of the header, in the order of reading.
-    const SOURCES: [&str; 26] = [
+    const SOURCES: [&str; 27] = [
         "constants.rs",
         "types/basics.rs",
         "types/manager.rs",
@@ -35,6 +35,7 @@ mod header {
         "view.rs",
         "codec.rs",
         "offsets.rs",
+        "topic_config.rs",
         "truncate.rs",
         "maintain.rs",
         "clean.rs",

@@ -2380,7 +2380,7 @@ klog_status klog_manager_report(klog_manager manager,
 
 /**
  * Lists all logs, sorted: topic-partition TAB directory TAB topic id or "-" TAB flags LF. flags is "-", "unmanaged"
- * (the topic has no configuration) or "failed" (the log failed to load).
+ * (background retention and compaction skip it) or "failed" (the log failed to load).
  *
  * Thread class T0 (thread-safe), cost class C1 (no I/O). buf may be null with cap 0; needed and err are nullable.
  */
@@ -2508,10 +2508,11 @@ klog_status klog_log_retry(klog_manager manager,
 
 /**
  * Replaces all overrides of the log's topic with the given topic config. They apply to every partition of the topic,
- * which becomes managed.
+ * which becomes managed, and are durable on KLOG_OK. If they omit cleanup.policy=compact or a longer retention, no
+ * inherited limit starts deleting (docs/topic-configuration.md). klog_log_alter_config changes single keys.
  *
- * Thread class T0 (thread-safe), cost class C1 (no I/O). err is nullable. KLOG_ERR_INVALID_CONFIG if they contradict
- * each other.
+ * Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). err is nullable. KLOG_ERR_INVALID_CONFIG if
+ * they contradict each other.
  */
 KLOG_NODISCARD
 klog_status klog_log_set_config(klog_log log,
@@ -3097,6 +3098,38 @@ klog_status klog_aborted_txns(klog_log log,
                               size_t cap,
                               size_t *needed,
                               klog_error *err);
+
+/**
+ * Sets and deletes single overrides of the log's topic and keeps the others, like Kafka's incremental alter. set is a
+ * topic config, possibly empty. delete_keys is a comma-separated list; a deleted key takes its inherited value.
+ * delete_keys_len may be KLOG_NTS. On KLOG_OK the changes are durable and apply to all partitions; on failure none is
+ * made. Returns KLOG_ERR_UNKNOWN_CONFIG for an unknown key, and KLOG_ERR_INVALID_CONFIG if the result is contradictory
+ * or the topic is in a broker's metadata.
+ *
+ * Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). delete_keys is required unless its length is
+ * 0; err is nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_log_alter_config(klog_log log,
+                                  klog_config set,
+                                  const char *delete_keys,
+                                  size_t delete_keys_len,
+                                  klog_error *err);
+
+/**
+ * Writes the log's effective configuration, one topic key a line: key TAB value TAB source TAB suspension LF.
+ * The source is DYNAMIC_TOPIC_CONFIG, INTERNAL_TOPIC_CONFIG, DYNAMIC_BROKER_CONFIG, DYNAMIC_DEFAULT_BROKER_CONFIG,
+ * STATIC_BROKER_CONFIG or DEFAULT_CONFIG. The suspension is "-", or says why background work does not apply a cleanup
+ * policy or a retention limit: not-stated, protected, unmanaged, no-metadata, unreadable or tiered.
+ *
+ * Thread class T0 (thread-safe), cost class C1 (no I/O). buf may be null with cap 0; needed and err are nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_log_describe_config(klog_log log,
+                                     char *buf,
+                                     size_t cap,
+                                     size_t *needed,
+                                     klog_error *err);
 
 /**
  * Durably truncates the log, so that offset is the next one assigned. The whole batch that contains offset is removed,

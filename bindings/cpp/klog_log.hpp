@@ -346,6 +346,18 @@ public:
     Result<void> set_config(const Config &overrides) {
         return detail::call([&](klog_error *err) { return klog_log_set_config(raw(), overrides.raw(), err); });
     }
+    /** Sets single overrides, deletes the comma-separated `delete_keys`, and keeps the others. */
+    Result<void> alter_config(const Config &set, std::string_view delete_keys = {}) {
+        return detail::call([&](klog_error *err) {
+            return klog_log_alter_config(raw(), set.raw(), delete_keys.data(), delete_keys.size(), err);
+        });
+    }
+    /** The effective configuration with sources, one key a line: see klog_log_describe_config. */
+    Result<std::string> describe_config() const {
+        return detail::call_for_text([&](char *buf, std::size_t cap, std::size_t *needed, klog_error *err) {
+            return klog_log_describe_config(raw(), buf, cap, needed, err);
+        });
+    }
     Result<void> move_to(std::uint32_t dir, std::chrono::milliseconds timeout = std::chrono::milliseconds(-1),
                          const Cancel *cancel = nullptr) {
         return detail::call([&](klog_error *err) {

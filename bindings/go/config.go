@@ -17,8 +17,8 @@ type Config map[string]string
 
 // TopicConfig is a typed form of the most common topic keys. A zero field leaves its key unset.
 type TopicConfig struct {
-	// Compact keeps the last record of each key (cleanup.policy=compact); with a Retention or RetentionBytes beside it old
-	// segments are deleted as well.
+	// Compact keeps the last record of each key (cleanup.policy=compact); with a positive Retention or RetentionBytes, old
+	// segments are also deleted, under those limits only.
 	Compact bool
 	// Retention is how long records are kept; below 0 without limit (retention.ms).
 	Retention time.Duration
@@ -55,8 +55,9 @@ func (t TopicConfig) Config() Config {
 	}
 	if t.Compact {
 		config["cleanup.policy"] = "compact"
-		if t.Retention != 0 || t.RetentionBytes != 0 {
+		if t.Retention > 0 || t.RetentionBytes > 0 {
 			config["cleanup.policy"] = "compact,delete"
+			config["retention.ms"], config["retention.bytes"] = "-1", "-1"
 		}
 	}
 	age("retention.ms", t.Retention)

@@ -161,7 +161,7 @@ func (l *Log) Info() (LogInfo, error) {
 	return info, nil
 }
 
-// SetConfig replaces all overrides of the log's topic, for every partition.
+// SetConfig replaces all overrides of the log's topic, for every partition, and stores them. See also AlterConfig.
 func (l *Log) SetConfig(overrides Config) error {
 	defer runtime.KeepAlive(l)
 	config, failed := cConfig(C.KLOG_CONFIG_TOPIC, overrides)

@@ -82,7 +82,7 @@ pub struct CleanerConfig {
     pub io_max_bytes_per_second: f64,
     /// `log.cleaner.backoff.ms`.
     pub backoff_ms: i64,
-    /// `message.max.bytes`: how far an I/O buffer may grow.
+    /// `message.max.bytes`. The cleaner does not use it: its buffers grow to the size of a stored batch.
     pub max_message_bytes: u32,
 }
 

@@ -30,7 +30,8 @@ keys! {
     RECOVERY_THREADS: i32 = Key::int("num.recovery.threads.per.data.dir", 2,
         "Threads per directory that load logs at open and close them at shutdown.").at_least(1).dynamic();
     BACKGROUND_THREADS: i32 = Key::int("background.threads", 10,
-        "Threads that run periodic and delayed tasks.").at_least(1).dynamic();
+        "Threads of a broker's scheduler. klog runs its periodic tasks in one thread, or in the caller's ticks.")
+        .at_least(1).dynamic().stored();
     INITIAL_TASK_DELAY_MS: i64 = Key::long("log.initial.task.delay.ms", 30_000,
         "Milliseconds from open to the first run of each periodic task.").at_least(0).internal();
     RETENTION_CHECK_INTERVAL_MS: i64 = Key::long("log.retention.check.interval.ms", 300_000,
@@ -41,7 +42,8 @@ keys! {
         "Milliseconds between two writes of the recovery point checkpoint; 0 writes it once.").at_least(0);
     FLUSH_START_OFFSET_CHECKPOINT_INTERVAL_MS: i32 = Key::int(
         "log.flush.start.offset.checkpoint.interval.ms", 60_000,
-        "Milliseconds between two writes of the log start offset checkpoint; 0 writes it once.").at_least(0);
+        "Milliseconds between two writes of the log start offset checkpoint; 0 writes it once. klog writes all offset \
+         checkpoints together, at the shortest of their intervals.").at_least(0);
     HIGH_WATERMARK_CHECKPOINT_INTERVAL_MS: i64 = Key::long(
         "replica.high.watermark.checkpoint.interval.ms", 5_000,
         "Milliseconds between two writes of the high watermark checkpoint.");
@@ -87,7 +89,7 @@ keys! {
         "How old records go: by retention, by compaction, by both, or (empty) not at all.")
         .rule(Rule::ItemsOf(CleanupPolicy::NAMES)).dynamic();
     MESSAGE_MAX_BYTES: i32 = Key::int("message.max.bytes", 1_048_588,
-        "Most bytes of a record batch as stored; also how far the cleaner's buffers may grow.")
+        "Most bytes of a record batch as stored.")
         .at_least(0).dynamic();
     MAX_DECOMPRESSED_MESSAGE_BYTES: i32 = Key::int("max.decompressed.message.bytes", MAX_DECOMPRESSED,
         "Most bytes of a batch's records once decompressed.").between(1, MAX_DECOMPRESSED).dynamic();
@@ -143,7 +145,7 @@ keys! {
         "producer.id.expiration.check.interval.ms", 600_000,
         "Milliseconds between two searches of a log for silent producers.").at_least(1).internal();
     TRANSACTION_MAX_TIMEOUT_MS: i32 = Key::int("transaction.max.timeout.ms", 900_000,
-        "Longest timeout of a transaction in milliseconds; one open for longer counts as late.").at_least(1);
+        "Longest timeout of a transaction in milliseconds. klog has no coordinator to enforce it.").at_least(1).stored();
     TRANSACTION_PARTITION_VERIFICATION_ENABLE: bool = Key::boolean(
         "transaction.partition.verification.enable", true,
         "Whether a broker asks the coordinator about a transaction before its first write; klog has none to ask.")

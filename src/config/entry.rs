@@ -97,7 +97,7 @@ impl fmt::Display for Suspension {
             }
             Self::NoMetadata => "no intact broker metadata describes the log",
             Self::NoProperties => "the broker's static configuration is unknown; pass --properties",
-            Self::NotStated => "it was not stated for this topic",
+            Self::NotStated => "not stated for this topic; a program that passes a topic config does apply it",
             Self::Unmanaged => "the log is unmanaged",
         })
     }
@@ -211,7 +211,7 @@ impl LogConfig {
         (is_applied && limit < u64::from(segment)).then(|| {
             format!(
                 "retention.bytes={limit} is less than segment.bytes={segment}: retention deletes whole segments, so a log \
-                 grows to the sum of both; lower segment.bytes"
+                 exceeds the limit by up to two of them; lower segment.bytes"
             )
         })
     }

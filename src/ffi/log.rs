@@ -136,7 +136,7 @@ fn open_log(
                 "opts.dir",
             )?)?)
         };
-        manager.get_or_create_log(
+        manager.get_or_create_with(
             partition,
             &CreateOptions {
                 topic_id,
@@ -144,6 +144,7 @@ fn open_log(
                 directory_id: None,
                 is_watermark_manual: is_manual,
             },
+            overrides.as_ref(),
         )?
     };
     if let Some(overrides) = overrides {
@@ -153,10 +154,11 @@ fn open_log(
 }
 
 /// Replaces all overrides of the log's topic with the given topic config. They apply to every partition of the topic,
-/// which becomes managed.
+/// which becomes managed, and are durable on KLOG_OK. If they omit cleanup.policy=compact or a longer retention, no
+/// inherited limit starts deleting (docs/topic-configuration.md). klog_log_alter_config changes single keys.
 ///
-/// Thread class T0 (thread-safe), cost class C1 (no I/O). err is nullable. KLOG_ERR_INVALID_CONFIG if they contradict
-/// each other.
+/// Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). err is nullable. KLOG_ERR_INVALID_CONFIG if
+/// they contradict each other.
 #[unsafe(no_mangle)]
 #[must_use]
 pub extern "C" fn klog_log_set_config(

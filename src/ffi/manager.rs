@@ -241,7 +241,7 @@ pub extern "C" fn klog_manager_report(
 }
 
 /// Lists all logs, sorted: topic-partition TAB directory TAB topic id or "-" TAB flags LF. flags is "-", "unmanaged"
-/// (the topic has no configuration) or "failed" (the log failed to load).
+/// (background retention and compaction skip it) or "failed" (the log failed to load).
 ///
 /// Thread class T0 (thread-safe), cost class C1 (no I/O). buf may be null with cap 0; needed and err are nullable.
 #[unsafe(no_mangle)]

@@ -39,6 +39,7 @@ pub mod read;
 #[cfg(feature = "test-hooks")]
 pub mod testing;
 pub(crate) mod tokens;
+pub mod topic_config;
 pub mod truncate;
 pub mod types;
 pub mod version;

@@ -338,6 +338,7 @@ impl Log {
             .txn_version
             .map(TxnVersion::from_number)
             .transpose()?;
+        let mut may_have_rolled = false;
         let (result, unflushed) = loop {
             let appended = {
                 let mut writer = self.lock_writer();
@@ -347,13 +348,19 @@ impl Log {
             };
             match appended {
                 Ok(Some(done)) => break done,
-                Ok(None) => self.flush_for_append()?,
+                Ok(None) => {
+                    may_have_rolled = true;
+                    self.flush_for_append()?;
+                }
                 Err(error) => return Err(self.sync_cut(error)),
             }
         };
         let is_due = result.bytes_appended > 0 && unflushed >= config.flush_messages;
         if options.durability == WriteDurability::Synced || is_due {
             self.flush_appended(result.last_offset.next())?;
+        }
+        if may_have_rolled {
+            self.after_roll();
         }
         // That of a duplicate is its own.
         if result.log_append_time.is_some() {

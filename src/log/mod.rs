@@ -92,6 +92,7 @@ pub use read::{FirstBatch, Isolation, ReadCut, ReadOptions, ReadResult};
 pub use replace::{LastOfProducer, LastOfProducers, Shape};
 pub use report::{Finding, FindingKind, LoadNotes, escape};
 pub use retention::{Deleted, Expired, RetentionInput, SegmentAge, expired_segments};
+pub(crate) use roll::RollListener;
 pub use roll::{RollInput, RollReason, should_roll};
 pub use segments::SegmentList;
 pub use validation::Origin;
@@ -156,6 +157,7 @@ pub struct Log {
     unsynced_properties: Mutex<Option<PropertiesFile>>,
     /// The start offset in the checkpoint, and the local one, when the log was loaded.
     starts_at_load: (Offset, Offset),
+    roll_listener: Mutex<Option<Arc<dyn RollListener>>>,
     writer: Mutex<Writer>,
     /// Whether whoever would change the log has to wait. Changed under the append lock only.
     is_frozen: AtomicBool,
@@ -278,6 +280,7 @@ impl Log {
             state: AtomicU8::new(OPEN),
             topic_id: Mutex::new(topic_id),
             unsynced_properties: Mutex::default(),
+            roll_listener: Mutex::default(),
             starts_at_load: (options.log_start, start),
             writer: Mutex::new(writer),
             is_frozen: AtomicBool::new(false),

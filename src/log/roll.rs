@@ -116,7 +116,24 @@ pub(super) fn draw_jitter_ms(config: &LogConfig) -> i64 {
     config.segment_jitter(random.cast_signed())
 }
 
+/// Is called after a roll, by the thread that asked for it, with no lock of the log held.
+pub(crate) trait RollListener: Send + Sync + std::fmt::Debug {
+    fn rolled(&self, log: &Log);
+}
+
 impl Log {
+    pub(crate) fn listen_to_rolls(&self, listener: Arc<dyn RollListener>) {
+        *self.roll_listener.lock() = Some(listener);
+    }
+
+    #[cold]
+    pub(super) fn after_roll(&self) {
+        let listener = self.roll_listener.lock().clone();
+        if let Some(listener) = listener {
+            listener.rolled(self);
+        }
+    }
+
     /// Begins a new segment at the log end. Its base offset.
     pub fn roll(&self) -> Result<Offset> {
         loop {
@@ -125,6 +142,8 @@ impl Log {
                 self.check_writable(&writer)?;
                 let base = writer.end;
                 if self.roll_at(&mut writer, base)? == Rolled::Done {
+                    drop(writer);
+                    self.after_roll();
                     return Ok(base);
                 }
             }

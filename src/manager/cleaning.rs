@@ -54,6 +54,24 @@ impl Cleaning {
         self.throttle.store(throttle.map(Arc::new));
     }
 
+    /// Runs `change` unless the log is being cleaned or is paused. A pause or a close waits for its end.
+    pub(super) fn if_free<T>(
+        &self,
+        partition: &TopicPartition,
+        change: impl FnOnce() -> T,
+    ) -> Option<T> {
+        struct Running<'a>(&'a Cleaning, &'a TopicPartition);
+        impl Drop for Running<'_> {
+            fn drop(&mut self) {
+                let _ = self.0.states.lock().end(self.1);
+                self.0.changed.notify_all();
+            }
+        }
+        self.states.lock().begin(partition)?;
+        let _running = Running(self, partition);
+        Some(change())
+    }
+
     pub(super) fn throttle(&self) -> Option<Arc<Throttle>> {
         self.throttle.load_full()
     }

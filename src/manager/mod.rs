@@ -29,6 +29,7 @@ mod meta;
 mod metadata_log;
 mod move_intent;
 mod moving;
+mod on_roll;
 mod open;
 mod opening;
 mod placement;
@@ -172,7 +173,8 @@ pub struct Manager {
     warned: Mutex<BTreeSet<(String, String)>>,
     deletions: Mutex<Deletions>,
     schedule: Mutex<Schedule>,
-    cleaning: Cleaning,
+    cleaning: Arc<Cleaning>,
+    on_roll: Arc<on_roll::OnRoll>,
     /// What is counted and told of all this.
     stats: Stats,
 }

@@ -13,6 +13,7 @@ use super::configure::read_topics;
 use super::delete::Deletions;
 use super::dirs::{LogDir, MissingDir, ensure_any_online, open_dirs};
 use super::follow::{Access, Following};
+use super::on_roll::OnRoll;
 use super::planning::{Job, Plan, plan_dir, settle_moves, without_duplicates};
 use super::stats::Stats;
 use super::tasks::Schedule;
@@ -103,7 +104,8 @@ impl Manager {
         }
         let schedule = Schedule::new(&options.config.broker, options.clock.monotonic());
         report.sort_by(|a, b| (&a.dir, &a.partition).cmp(&(&b.dir, &b.partition)));
-        let cleaning = Cleaning::new(&options.config.broker, &options.clock);
+        let cleaning = Arc::new(Cleaning::new(&options.config.broker, &options.clock));
+        let on_roll = OnRoll::new(options.config.broker.retention_on_roll, &cleaning, &monitor);
         let mut opened = Self {
             following: (!is_owner).then(|| Following::new(&dirs, options.clock.now())),
             fs: options.fs,
@@ -131,6 +133,7 @@ impl Manager {
             deletions: Mutex::new(deletions),
             schedule: Mutex::new(schedule),
             cleaning,
+            on_roll,
             stats: Stats::new(monitor, opening.own()),
         };
         if is_owner {

@@ -89,6 +89,7 @@ impl Manager {
             };
             return Ok(retained(deleted, expired.log_start));
         }
+        self.on_roll.note_upkeep();
         let deleted = self.delete_expired(log, config);
         log.end_retention();
         Ok(retained(deleted?, log.start_offset()))

@@ -184,6 +184,7 @@ impl Manager {
             return Ok(TickResult::default());
         }
         let now = self.clock.monotonic();
+        self.on_roll.note_upkeep();
         let mut done = TickResult::default();
         let mut first = Ok(());
         loop {

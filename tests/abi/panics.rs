@@ -19,6 +19,7 @@ use klog::ffi::metrics::*;
 use klog::ffi::moving::*;
 use klog::ffi::offsets::*;
 use klog::ffi::read::*;
+use klog::ffi::topic_config::*;
 use klog::ffi::truncate::*;
 use klog::ffi::types::*;
 use klog::ffi::view::*;
@@ -188,6 +189,8 @@ fn call_by_name(name: &str, owner: klog_manager, t: klog_log) -> (klog_status, S
         "klog_log_promote" => klog_log_promote(owner, null(), 0, 0, e),
         "klog_manager_set_config" => klog_manager_set_config(owner, c, e),
         "klog_log_set_config" => klog_log_set_config(t, c, e),
+        "klog_log_alter_config" => klog_log_alter_config(t, c, null(), 0, e),
+        "klog_log_describe_config" => klog_log_describe_config(t, null_mut(), 0, null_mut(), e),
         "klog_cancel_close" => klog_cancel_close(klog_cancel { id: 0 }),
         "klog_cancel_create" => klog_cancel_create(null_mut(), e),
         "klog_tick" => klog_tick(owner, -1, 0, null_mut(), e),

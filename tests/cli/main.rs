@@ -20,4 +20,5 @@ mod manual;
 mod report;
 mod signals;
 mod stat;
+mod topic_config;
 mod verify;

@@ -194,6 +194,12 @@ void maintenance(klog::Manager &manager, klog::Log &log) {
     klog::Config topic = MUST(klog::Config::topic());
     MUST(topic.load("retention.ms=7\n"));
     MUST(log.set_config(topic));
+    klog::Config single = MUST(klog::Config::topic());
+    MUST(single.set("flush.ms", "9"));
+    MUST(log.alter_config(single));
+    CHECK(MUST(log.describe_config()).find("\nretention.ms\t7\tDYNAMIC_TOPIC_CONFIG\t-\n") != std::string::npos);
+    MUST(log.alter_config(single, "retention.ms, segment.ms"));
+    CHECK(MUST(log.describe_config()).find("\nretention.ms\t5000\tDYNAMIC_BROKER_CONFIG\t-\n") != std::string::npos);
     klog::Cancel cancel = MUST(klog::Cancel::create());
     cancel.fire();
     CHECK(!log.move_to(7, std::chrono::milliseconds(1), &cancel));

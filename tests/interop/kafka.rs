@@ -66,13 +66,13 @@ pub(crate) fn ensure_same_dump(dir: &Path) -> Text {
     klog_text
 }
 
-/// The partitions of a directory with all their files, and nothing beside them. What waits for its removal does not count.
+/// The partitions of a directory with all of Kafka's files, and nothing beside them. What waits for its removal does not count.
 pub(crate) fn partition_files(dir: &Path) -> Content {
     let counts =
         |path: &Path| path.components().count() > 1 && path.extension() != Some("deleted".as_ref());
     tree::content(dir)
         .into_iter()
-        .filter(|(path, _)| counts(path))
+        .filter(|(path, _)| counts(path) && !path.to_string_lossy().contains("klog.properties"))
         .collect()
 }
 

@@ -38,4 +38,6 @@ mod recovered;
 mod repaired;
 mod retention;
 mod same_bytes;
+mod schemas;
+mod topic_config;
 mod written;

@@ -423,6 +423,7 @@ fn manager_md_12_2_defaults_change_below_what_a_topic_was_given() {
     // Managed stays who was given something, unmanaged who was not.
     assert!(manager.is_managed(&t));
     manager.close().unwrap();
+    std::fs::remove_file(home.dir.join("u-0/klog.properties")).unwrap();
     let manager = home.open();
     assert!(!manager.is_managed(&engine::log(&manager, "u-0")));
     manager.set_config(&changes).unwrap();

@@ -19,3 +19,4 @@ mod races;
 mod read_only;
 mod resting_files;
 mod retention;
+mod topic_config;

@@ -251,6 +251,9 @@ fn a_directory_without_configurations_is_left_as_it_is() {
         fill(&log, 1);
     }
     manager.close().unwrap();
+    for partition in ["compacted-0", "forever-0", "short-0"] {
+        std::fs::remove_file(home.dir.join(partition).join("klog.properties")).unwrap();
+    }
     let files = |home: &Home| {
         let content = tree::content(&home.dir);
         content

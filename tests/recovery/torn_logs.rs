@@ -206,6 +206,7 @@ fn hc14_damage_above_the_recovery_point_ends_the_log() {
             "0.log",
             "0.timeindex",
             "1.snapshot",
+            "klog.properties",
             "leader-epoch-checkpoint"
         ],
         "the snapshots of what went are gone"

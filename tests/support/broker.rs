@@ -213,7 +213,8 @@ impl Broker {
         self.lines(fields).iter().map(record).collect()
     }
 
-    fn lines(&mut self, fields: &[&str]) -> Vec<String> {
+    /// Sends any request and returns the lines of its answer.
+    pub(crate) fn lines(&mut self, fields: &[&str]) -> Vec<String> {
         let answer = self
             .jvm
             .exchange(fields)

@@ -32,9 +32,19 @@ pub(crate) fn folder() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures")
 }
 
+/// A file in `tests/data`, or else in the folder of the archives.
+pub(crate) fn path(name: &str) -> PathBuf {
+    let data = folder().with_file_name("data").join(name);
+    if data.is_file() {
+        data
+    } else {
+        folder().join(name)
+    }
+}
+
 pub(crate) fn extract(name: &str) -> Fixture {
     let root = tree::scratch();
-    let archive = fs::File::open(folder().join(format!("{name}.tar.gz"))).unwrap();
+    let archive = fs::File::open(path(&format!("{name}.tar.gz"))).unwrap();
     tar::Archive::new(GzDecoder::new(archive))
         .unpack(root.path())
         .unwrap();
@@ -51,7 +61,7 @@ pub(crate) fn expected(name: &str) -> String {
 
 /// A text of the folder, plain or packed.
 pub(crate) fn text(name: &str) -> String {
-    let plain = folder().join(name);
+    let plain = path(name);
     if plain.is_file() {
         return fs::read_to_string(plain).unwrap();
     }

@@ -25,7 +25,8 @@ public final class Retention {
 
     /** Its argument is a directory. */
     public static void main(String[] args) {
-        KlogConfig config = KlogConfig.broker()
+        // Also apply retention at open and at each roll, so that it needs no tick.
+        KlogConfig config = KlogConfig.broker().set("klog.retention.on.roll", "true")
                 .setTopic("orders", "retention.ms", 10 * SECOND).setTopic("orders", "segment.ms", 2 * SECOND);
         KlogManagerOptions options =
                 new KlogManagerOptions(Paths.get(args[0])).createDirs(true).manualClock(START).config(config);

@@ -77,7 +77,15 @@ pub(crate) enum Command {
     /// Print the state of each producer (read-only).
     #[command(after_long_help = manual::PRODUCERS)]
     Producers(LogArgs),
+    /// Print the effective configuration of topics (read-only), or change it with --set and --delete.
+    ///
+    /// Values come from a broker's metadata or from the overrides that klog stored. Only topic keys are printed.
+    #[command(after_long_help = crate::config::MANUAL)]
+    Config(crate::config::TopicConfigArgs),
     /// Delete the segments that exceed a topic's retention limits.
+    ///
+    /// With --properties and intact metadata, deletes what the broker would. Otherwise only stated limits apply, with
+    /// --config on top of the topic's overrides. Without either option nothing is deleted.
     #[command(after_long_help = manual::RETAIN)]
     Retain {
         /// Where and how.
@@ -194,6 +202,7 @@ impl Command {
             | Self::Retain { dir, .. }
             | Self::Clean { dir, .. }
             | Self::Repair(RepairArgs { dir, .. }) => (vec![&dir.dir], &[]),
+            Self::Config(args) => (vec![&args.dir.dir], &[]),
             Self::Append(args) => (vec![&args.log.dir.dir], &[]),
             Self::Dump { dir, partition }
             | Self::Transactions(TransactionsArgs { dir, partition, .. })

@@ -48,6 +48,14 @@ pub(crate) fn resolve_for_stat(
     Ok(config)
 }
 
+/// The same for a command that only describes the configuration.
+pub(crate) fn resolve_for_report(
+    args: &ConfigArgs,
+    named: Option<&TopicPartition>,
+) -> Result<Arc<Resolved>, Failure> {
+    resolve_in(ConfigSet::broker_for(Purpose::Report), args, named)
+}
+
 fn resolve_in(
     mut set: ConfigSet,
     args: &ConfigArgs,

@@ -12,6 +12,7 @@ mod append;
 mod args;
 mod cat;
 mod clean;
+mod config;
 mod config_args;
 mod copy;
 mod dump_log;
@@ -117,6 +118,7 @@ fn run(command: &Command) -> std::result::Result<ExitCode, Failure> {
         }),
         Command::Transactions(args) => transactions::transactions(args),
         Command::Copy(args) => copy::copy(args),
+        Command::Config(args) => config::config(args),
         Command::Stat(args) => stat::stat(args),
         Command::Report(args) => report::report(args),
         Command::Completions { shell } => completions(*shell),

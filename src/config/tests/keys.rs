@@ -415,9 +415,11 @@ fn only_keys_of_a_cluster_are_without_effect() {
         .map(|key| (key.scope, key.key))
         .collect();
     let expect = [
+        (Scope::Broker, "background.threads"),
         (Scope::Broker, "log.dir.failure.timeout.ms"),
         (Scope::Broker, "min.insync.replicas"),
         (Scope::Broker, "unclean.leader.election.enable"),
+        (Scope::Broker, "transaction.max.timeout.ms"),
         (Scope::Broker, "transaction.partition.verification.enable"),
         (Scope::Broker, "remote.log.storage.system.enable"),
         (Scope::Topic, "errors.deadletterqueue.group.enable"),

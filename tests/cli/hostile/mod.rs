@@ -42,7 +42,7 @@ const PEAK_KIB: u64 = 64 * 1024;
 const SEGMENT: &str = "00000000000000000000";
 
 /// Commands as `Q` for a quarantine and `T` for a target that are not there, `D` for the directory, `L` for the files of the log.
-const COMMANDS: [&str; 20] = [
+const COMMANDS: [&str; 21] = [
     "ls D",
     "dump D",
     "offsets D t-0 --timestamp=5 --timestamp=1700000000001 --timestamp=-3",
@@ -53,6 +53,7 @@ const COMMANDS: [&str; 20] = [
     "verify D",
     "stat D",
     "report D -o T",
+    "config D",
     "retain D --dry-run",
     "clean D --dry-run --config log.cleanup.policy=compact --config log.cleaner.min.cleanable.ratio=0 --map-bytes=1048576",
     "clean D t-0 --roll --config log.cleanup.policy=compact --config log.cleaner.min.cleanable.ratio=0 --map-bytes=1048576",

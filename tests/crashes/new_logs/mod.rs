@@ -155,7 +155,13 @@ fn the_first_flush_syncs_the_names_before_the_bytes() {
     let log_file = format!("{DIR}/a-0/00000000000000000000.log");
     assert_eq!(
         synced,
-        [epochs, format!("{DIR}/a-0"), DIR.to_owned(), log_file]
+        [
+            format!("{DIR}/a-0/klog.properties.new"),
+            epochs,
+            format!("{DIR}/a-0"),
+            DIR.to_owned(),
+            log_file
+        ]
     );
     // Once.
     disk.start_trace();

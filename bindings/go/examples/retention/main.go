@@ -27,6 +27,7 @@ func run(ctx context.Context, dir string) (failed error) {
 	manager, err := klog.Open(ctx, []string{dir}, &klog.Options{
 		CreateDirs: true,
 		Clock:      start,
+		Config:     klog.Config{"klog.retention.on.roll": "true"}, // retention at open and at each roll, without a tick
 		Topics:     map[string]klog.Config{"orders": klog.TopicConfig{Retention: 10 * time.Second, SegmentAge: 2 * time.Second}.Config()},
 	})
 	if err != nil {

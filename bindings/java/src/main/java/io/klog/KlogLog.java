@@ -5,7 +5,9 @@ import java.nio.ByteBuffer;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
+import java.util.Map;
 import java.util.Optional;
+import java.util.TreeMap;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Executor;
 
@@ -564,7 +566,45 @@ public final class KlogLog implements AutoCloseable {
     }
 
     /**
-     * Replaces all overrides of the log's topic.
+     * Sets and deletes single overrides of the log's topic and keeps the others. The changes are durable when this returns,
+     * and apply to all partitions; after an exception none is made.
+     *
+     * @param set a configuration from {@link KlogConfig#topic()}, or null
+     * @param deleteKeys keys that take their inherited value again
+     */
+    public void alterConfig(KlogConfig set, String... deleteKeys) {
+        long config = (set == null ? KlogConfig.topic() : set).open();
+        try {
+            Call.run((calls, frame) -> {
+                long keys = frame.put(String.join(",", deleteKeys));
+                return calls.logAlterConfig(id, config, keys, frame.length(), frame.error());
+            });
+        } finally {
+            KlogConfig.close(config);
+        }
+    }
+
+    /**
+     * Returns the log's effective configuration.
+     *
+     * @return the value and source of each topic key, sorted by key
+     */
+    public Map<String, ConfigEntry> describeConfig() {
+        Frame frame = Frame.take();
+        try {
+            Map<String, ConfigEntry> entries = new TreeMap<>();
+            for (String[] line : Lines.of(frame.read((buffer, capacity, needed) ->
+                    Library.calls().logDescribeConfig(id, buffer, capacity, needed, frame.error())))) {
+                entries.put(line[0], new ConfigEntry(line[1], line[2], line[3]));
+            }
+            return entries;
+        } finally {
+            frame.give();
+        }
+    }
+
+    /**
+     * Replaces all overrides of the log's topic, and stores them.
      *
      * @param overrides a configuration from {@link KlogConfig#topic()}
      */

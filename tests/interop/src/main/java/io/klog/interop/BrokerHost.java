@@ -71,6 +71,7 @@ public final class BrokerHost {
             .add(new Command("cleaned", "TOPIC-PARTITION OFFSET", this::awaitCleaned))
             .add(new Command("stop", "", this::stop));
         clients.commands().forEach(server::add);
+        new ConfigAdmin(clients).commands().forEach(server::add);
         return server;
     }
 

@@ -1,0 +1,62 @@
+package io.klog.interop;
+
+import java.util.ArrayList;
+import java.util.List;
+import java.util.Map;
+import java.util.TreeSet;
+import org.apache.kafka.clients.admin.Admin;
+import org.apache.kafka.clients.admin.AlterConfigOp;
+import org.apache.kafka.clients.admin.ConfigEntry;
+import org.apache.kafka.common.config.ConfigResource;
+
+/** Changes and describes configurations with the requests that kafka-configs sends. */
+final class ConfigAdmin {
+    private final Clients clients;
+
+    ConfigAdmin(Clients clients) {
+        this.clients = clients;
+    }
+
+    List<Command> commands() {
+        return List.of(
+            new Command("alter", "TOPIC|BROKER NAME|default KEY [VALUE]", this::alter),
+            new Command("delete", "TOPIC", this::delete),
+            new Command("configs", "", this::describe));
+    }
+
+    /** Sets a key, or deletes it if no value is given. */
+    private String alter(Arguments arguments) throws Exception {
+        ConfigResource.Type type = ConfigResource.Type.valueOf(arguments.text("TOPIC|BROKER"));
+        String name = arguments.text("NAME|default");
+        ConfigEntry entry = new ConfigEntry(arguments.text("KEY"), arguments.more() ? arguments.text("VALUE") : null);
+        arguments.end();
+        var change = new AlterConfigOp(entry, entry.value() == null ? AlterConfigOp.OpType.DELETE : AlterConfigOp.OpType.SET);
+        var resource = new ConfigResource(type, "default".equals(name) ? "" : name);
+        try (Admin admin = clients.admin()) {
+            admin.incrementalAlterConfigs(Map.of(resource, List.of(change))).all().get();
+        }
+        return "";
+    }
+
+    private String delete(Arguments arguments) throws Exception {
+        String topic = arguments.text("TOPIC");
+        arguments.end();
+        try (Admin admin = clients.admin()) {
+            admin.deleteTopics(List.of(topic)).all().get();
+        }
+        return "";
+    }
+
+    /** A sorted line {@code TOPIC KEY=VALUE SOURCE} for each key of each topic. */
+    private String describe(Arguments arguments) throws Exception {
+        arguments.end();
+        try (Admin admin = clients.admin()) {
+            List<ConfigResource> topics = new ArrayList<>();
+            admin.listTopics().names().get().forEach(name -> topics.add(new ConfigResource(ConfigResource.Type.TOPIC, name)));
+            TreeSet<String> lines = new TreeSet<>();
+            admin.describeConfigs(topics).all().get().forEach((topic, config) -> config.entries().forEach(entry ->
+                lines.add(topic.name() + " " + entry.name() + "=" + entry.value() + " " + entry.source() + "\n")));
+            return String.join("", lines);
+        }
+    }
+}

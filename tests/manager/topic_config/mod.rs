@@ -1,0 +1,131 @@
+//! A topic keeps its configuration, and nothing is deleted under a rule that nobody chose.
+
+mod model;
+mod rules;
+mod size_limit;
+mod stored;
+
+use std::path::Path;
+use std::sync::Arc;
+
+use klog::config::{ConfigSet, TopicOverrides};
+use klog::io::{Clock, FileSystem, ManualClock, SimFs, read_file, replace_file};
+use klog::log::{EventKind, Log};
+use klog::manager::{Manager, ManagerOptions, MissingDir};
+use klog::service::{EventOptions, EventStream};
+use klog::types::TimestampMs;
+
+use crate::support::engine::{NOW, append, log, rec};
+
+const DAY: i64 = 86_400_000;
+
+/// A simulated disk with the log directories `/a` and `/b`, and a clock.
+struct Machine {
+    disk: SimFs,
+    clock: Arc<ManualClock>,
+}
+
+impl Machine {
+    fn new() -> Self {
+        Self::on(SimFs::new())
+    }
+
+    fn on(disk: SimFs) -> Self {
+        Self {
+            disk,
+            clock: Arc::new(ManualClock::new(TimestampMs(NOW))),
+        }
+    }
+
+    /// Opens a manager with properties that are separated by blanks.
+    fn open(&self, properties: &str) -> Manager {
+        let mut set = ConfigSet::broker();
+        assert_eq!(
+            set.load_properties(properties.replace(' ', "\n").as_bytes())
+                .unwrap(),
+            []
+        );
+        Manager::open(ManagerOptions {
+            fs: Arc::new(self.disk.clone()),
+            clock: self.clock.clone(),
+            missing_dir: MissingDir::Create,
+            recovery_threads: Some(1),
+            ..ManagerOptions::new(
+                vec!["/a".into(), "/b".into()],
+                Arc::new(set.resolve().unwrap()),
+            )
+        })
+        .unwrap()
+    }
+
+    /// A machine whose closed log `/a/t-0` has 1,000 keys.
+    fn with_topic(properties: &str) -> Self {
+        let machine = Self::new();
+        let manager = machine.open(properties);
+        machine.add_segment(&log(&manager, "t-0"), 1000);
+        manager.close().unwrap();
+        machine
+    }
+
+    fn add_segment(&self, log: &Log, records: i64) {
+        let (from, now) = (log.end_offset().0, self.clock.now().0);
+        let batch: Vec<_> = (from..from + records)
+            .map(|i| rec(now, &format!("{i:06}"), "v"))
+            .collect();
+        append(log, &batch);
+        log.roll().unwrap();
+    }
+
+    fn advance(&self, days: i64) {
+        self.clock.set(TimestampMs(self.clock.now().0 + days * DAY));
+    }
+
+    /// Runs the background work 8 days later. Returns how many records `t-0` has left.
+    fn left_after_8_days(&self, manager: &Manager) -> i64 {
+        self.advance(8);
+        manager.tick().unwrap();
+        left(&log(manager, "t-0"))
+    }
+
+    fn read(&self, path: &str) -> Vec<u8> {
+        read_file(&self.disk, Path::new(path)).unwrap().unwrap()
+    }
+
+    fn write(&self, path: &str, content: &[u8]) {
+        replace_file(&self.disk, Path::new(path), content).unwrap();
+    }
+
+    fn remove(&self, path: &str) {
+        self.disk.remove_file(Path::new(path)).unwrap();
+    }
+}
+
+fn left(log: &Log) -> i64 {
+    log.end_offset() - log.start_offset()
+}
+
+fn overrides(pairs: &str) -> TopicOverrides {
+    let mut set = ConfigSet::topic();
+    assert_eq!(
+        set.load_properties(pairs.replace(' ', "\n").as_bytes())
+            .unwrap(),
+        []
+    );
+    set.topic_overrides().unwrap()
+}
+
+/// How many configuration warnings contain `text`, those of the load report included.
+fn warnings(manager: &Manager, text: &str) -> usize {
+    let options = EventOptions {
+        kinds: EventKind::Config.bit(),
+        ..EventOptions::default()
+    };
+    let events = EventStream::open(manager, options).unwrap();
+    let events = events
+        .poll(1000, Some(std::time::Duration::ZERO))
+        .unwrap_or_default();
+    events
+        .iter()
+        .filter(|event| event.text.contains(text))
+        .count()
+}
