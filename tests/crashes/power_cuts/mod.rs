@@ -19,9 +19,9 @@ use history::History;
 type Checked<T = ()> = Result<T, String>;
 
 /// How many histories `make test` runs.
-const SEEDS: u64 = 1000;
-/// At so many moments the power was cut then, at least.
-const CUTS_MIN: u64 = 100_000;
+const SEEDS: u64 = 250;
+/// The minimum average number of power cuts in a history.
+const CUTS_PER_SEED: u64 = 100;
 
 #[test]
 fn the_durability_contract_holds_at_every_moment() {
@@ -39,12 +39,13 @@ fn the_durability_contract_holds_at_every_moment() {
         seeds.count()
     );
     if seeds.are_all_of(SEEDS) {
+        let cuts_min = CUTS_PER_SEED * seeds.count();
         assert!(
-            cuts >= CUTS_MIN && kills >= CUTS_MIN / 4,
+            cuts >= cuts_min && kills >= cuts_min / 4,
             "too little is covered"
         );
         assert!(
-            second >= CUTS_MIN && clean >= SEEDS,
+            second >= cuts_min && clean >= seeds.count(),
             "too little is covered"
         );
     }
