@@ -3,7 +3,7 @@
 
 fn main() {
     println!("cargo:rerun-if-changed=build.rs");
-    // The soname is the ABI number, not the version (c-abi.md 2.2). Thread-locals of Rust do not survive an unload.
+    // The soname is the ABI number, not the version (c-abi.md). Thread-locals of Rust do not survive an unload.
     println!("cargo:rustc-cdylib-link-arg=-Wl,-soname,libklog.so.0");
     println!("cargo:rustc-cdylib-link-arg=-Wl,-z,nodelete");
     println!("cargo:rustc-cdylib-link-arg=-Wl,-z,relro,-z,now");

@@ -86,7 +86,7 @@ impl OffsetMap {
         getrandom::fill(&mut key).map_err(|e| {
             Error::new(
                 ErrorKind::KafkaStorage,
-                format!("the system gives no random bytes: {e}"),
+                format!("cannot get random bytes: {e}"),
             )
         })?;
         Self::with_key(memory_bytes, load_factor, &key)

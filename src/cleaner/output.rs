@@ -73,7 +73,7 @@ impl<'l> Files<'l> {
                 self.writer = Some(self.log.create_cleaned(header.base_offset)?);
             } else if header.last_offset - base > i64::from(MAX_RELATIVE_OFFSET) {
                 return Err(Error::corrupt(format!(
-                    "the offset {} lies too far from {base}, the base of its segment",
+                    "the offset {} is too far from its segment's base offset {base}",
                     header.last_offset
                 ))
                 .at_offset(header.last_offset));

@@ -219,7 +219,7 @@ impl Rewriter {
                     && builder.uncompressed_bytes() > max
                 {
                     let what =
-                        format!("what is kept of a batch has more bytes than the limit of {max}");
+                        format!("the retained records of a batch exceed the limit of {max} bytes");
                     return Err(Error::new(ErrorKind::TooLarge, what));
                 }
             }
@@ -247,7 +247,7 @@ fn push(builder: &mut BatchBuilder, base: &mut Option<Offset>, record: &Record<'
         Error::new(
             ErrorKind::InvalidRecord,
             format!(
-                "the record at offset {} lies too far from {base}, the first of its batch",
+                "the record at offset {} is too far from its batch's base offset {base}",
                 record.offset
             ),
         )
@@ -304,7 +304,7 @@ fn check_producer(header: &BatchHeader) -> Result<()> {
         return Ok(());
     };
     Err(Error::invalid_record(format!(
-        "the batch at offset {} {problem}: it cannot be written again",
+        "the batch at offset {} {problem}: it cannot be rewritten",
         header.base_offset
     ))
     .at_offset(header.base_offset))

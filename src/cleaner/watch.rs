@@ -178,7 +178,7 @@ impl<'a> Steps<'a> {
         if self.watch.is_aborted() {
             return Err(Error::new(
                 ErrorKind::CleanAborted,
-                "the cleaning was aborted for another change of the log",
+                "compaction was aborted by another change to the log",
             ));
         }
         self.cancel.map_or(Ok(()), |cancel| cancel())

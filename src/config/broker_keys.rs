@@ -8,7 +8,7 @@ pub(super) const MAX_DECOMPRESSED: i32 = 2_147_483_639;
 /// Smallest segment that Kafka's public keys allow.
 pub(super) const MIN_SEGMENT: i32 = 1_048_576;
 pub(super) const SEGMENT_HINT: &str =
-    "; smaller segments, as tests want them, take the topic key internal.segment.bytes";
+    "; for smaller segments in tests, use the topic key internal.segment.bytes";
 /// Smallest index that can hold an entry of a time index (config.md 5.2).
 pub(super) const MIN_INDEX: i32 = 12;
 pub(super) const INDEX_HINT: &str = ", the size of one time index entry";
@@ -21,9 +21,9 @@ keys! {
 
     // 2.1 Directories and tasks
     LOG_DIRS: Option<Vec<String>> = Key::list_or_null("log.dirs",
-        "The directories that hold the partitions. Wins over log.dir.").rule(Rule::SomeItems);
+        "The log directories. Overrides log.dir.").rule(Rule::SomeItems);
     LOG_DIR: Vec<String> = Key::list("log.dir", &["/tmp/kafka-logs"],
-        "The directories if log.dirs is not set; one as a rule.").rule(Rule::SomeItems);
+        "The log directory, if log.dirs is not set.").rule(Rule::SomeItems);
     CORDONED_LOG_DIRS: Vec<String> = Key::list("cordoned.log.dirs", &[],
         "Directories that get no new partitions: some of the configured ones, or * for all.")
         .rule(Rule::Items).dynamic();
@@ -60,16 +60,16 @@ keys! {
     LOG_ROLL_HOURS: i32 = Key::int("log.roll.hours", 168,
         "Hours after which a segment is rolled, if log.roll.ms is not set.").at_least(1);
     LOG_ROLL_JITTER_MS: Option<i64> = Key::long_or_null("log.roll.jitter.ms",
-        "Most milliseconds by which a roll by age comes earlier, at random.").dynamic();
+        "Maximum random jitter subtracted from the roll time, in milliseconds.").dynamic();
     LOG_ROLL_JITTER_HOURS: i32 = Key::int("log.roll.jitter.hours", 0,
-        "Most hours by which a roll by age comes earlier, if log.roll.jitter.ms is not set.").at_least(0);
+        "Maximum roll jitter in hours, if log.roll.jitter.ms is not set.").at_least(0);
     LOG_INDEX_SIZE_MAX_BYTES: i32 = Key::int("log.index.size.max.bytes", 10_485_760,
-        "Most bytes of an offset or time index; a full one rolls the segment.")
+        "Maximum size of an offset or time index; a full index rolls the segment.")
         .at_least(MIN_INDEX).hint(INDEX_HINT).dynamic();
     LOG_INDEX_INTERVAL_BYTES: i32 = Key::int("log.index.interval.bytes", 4_096,
         "Bytes of log between two entries of the offset index.").at_least(0).dynamic();
     LOG_PREALLOCATE: bool = Key::boolean("log.preallocate", false,
-        "Whether the file of a new segment gets its full size at once.").dynamic();
+        "Whether new segment files are preallocated.").dynamic();
     LOG_SEGMENT_DELETE_DELAY_MS: i64 = Key::long("log.segment.delete.delay.ms", 60_000,
         "Milliseconds for which files marked as deleted stay on disk.").at_least(0).dynamic();
     LOG_FLUSH_INTERVAL_MESSAGES: i64 = Key::long("log.flush.interval.messages", i64::MAX,
@@ -78,30 +78,30 @@ keys! {
         "Milliseconds after which a log with unflushed records is flushed; else the scheduler's interval.")
         .dynamic();
     LOG_RETENTION_MS: Option<i64> = Key::long_or_null("log.retention.ms",
-        "Milliseconds for which records are kept; negative for ever.").dynamic();
+        "Milliseconds for which records are kept; negative for no limit.").dynamic();
     LOG_RETENTION_MINUTES: Option<i32> = Key::int_or_null("log.retention.minutes",
-        "Minutes for which records are kept, if log.retention.ms is not set; negative for ever.");
+        "Minutes for which records are kept, if log.retention.ms is not set; negative for no limit.");
     LOG_RETENTION_HOURS: i32 = Key::int("log.retention.hours", 168,
-        "Hours for which records are kept, if neither the milliseconds nor the minutes are set; negative for ever.");
+        "Hours for which records are kept, if neither the milliseconds nor the minutes are set; negative for no limit.");
     LOG_RETENTION_BYTES: i64 = Key::long("log.retention.bytes", -1,
-        "Bytes of a partition above which its oldest segments go; negative for no limit.").dynamic();
+        "Partition size above which the oldest segments are deleted; negative for no limit.").dynamic();
     LOG_CLEANUP_POLICY: Vec<String> = Key::list("log.cleanup.policy", &["delete"],
-        "How old records go: by retention, by compaction, by both, or (empty) not at all.")
+        "How old records are removed: by retention, by compaction, by both, or (empty) never.")
         .rule(Rule::ItemsOf(CleanupPolicy::NAMES)).dynamic();
     MESSAGE_MAX_BYTES: i32 = Key::int("message.max.bytes", 1_048_588,
-        "Most bytes of a record batch as stored.")
+        "Maximum stored size of a record batch.")
         .at_least(0).dynamic();
     MAX_DECOMPRESSED_MESSAGE_BYTES: i32 = Key::int("max.decompressed.message.bytes", MAX_DECOMPRESSED,
-        "Most bytes of a batch's records once decompressed.").between(1, MAX_DECOMPRESSED).dynamic();
+        "Maximum decompressed size of a batch's records.").between(1, MAX_DECOMPRESSED).dynamic();
     LOG_MESSAGE_TIMESTAMP_TYPE: String = Key::string("log.message.timestamp.type", "CreateTime",
-        "Whether records keep the time their producer gave or get the time of the append.")
+        "Whether records keep the producer's timestamp or get the time of the append.")
         .rule(Rule::OneOf(TimestampType::NAMES)).dynamic();
     LOG_MESSAGE_TIMESTAMP_BEFORE_MAX_MS: i64 = Key::long("log.message.timestamp.before.max.ms", i64::MAX,
-        "Most milliseconds that a record's timestamp may lie before the time of the append.").at_least(0).dynamic();
+        "Maximum milliseconds by which a record's timestamp may precede the append.").at_least(0).dynamic();
     LOG_MESSAGE_TIMESTAMP_AFTER_MAX_MS: i64 = Key::long("log.message.timestamp.after.max.ms", 3_600_000,
-        "Most milliseconds that a record's timestamp may lie after the time of the append.").at_least(0).dynamic();
+        "Maximum milliseconds by which a record's timestamp may be ahead of the append.").at_least(0).dynamic();
     COMPRESSION_TYPE: String = Key::string("compression.type", "producer",
-        "The codec that stored batches have; producer keeps each batch's own.")
+        "The codec of stored batches; producer keeps each batch's own.")
         .rule(Rule::OneOf(Compression::NAMES)).dynamic();
     COMPRESSION_GZIP_LEVEL: i32 = Key::int("compression.gzip.level", -1,
         "Level where compression.type is gzip; -1 is the codec's default.").rule(Rule::GzipLevel).dynamic();
@@ -110,15 +110,15 @@ keys! {
     COMPRESSION_ZSTD_LEVEL: i32 = Key::int("compression.zstd.level", 3,
         "Level where compression.type is zstd.").between(-131_072, 22).dynamic();
     MIN_INSYNC_REPLICAS: i32 = Key::int("min.insync.replicas", 1,
-        "Replicas that an acknowledged write needs; a matter of a cluster.").at_least(1).dynamic().stored();
+        "Replicas that an acknowledged write needs; applies only to a cluster.").at_least(1).dynamic().stored();
     UNCLEAN_LEADER_ELECTION_ENABLE: bool = Key::boolean("unclean.leader.election.enable", false,
-        "Whether a replica that lags may become leader; a matter of a cluster.").dynamic().stored();
+        "Whether a lagging replica may become leader; applies only to a cluster.").dynamic().stored();
 
     // 2.3 Cleaner
     CLEANER_ENABLE: bool = Key::boolean("log.cleaner.enable", true,
-        "Whether logs with compaction are cleaned at all; if not, they have no retention either.");
+        "Whether the cleaner runs; if not, compacted logs get no retention either.");
     CLEANER_THREADS: i32 = Key::int("log.cleaner.threads", 1,
-        "Threads that compact; 0 only where the cleaner is off.").at_least(0).dynamic();
+        "Number of cleaner threads; 0 is allowed only if the cleaner is disabled.").at_least(0).dynamic();
     CLEANER_DEDUPE_BUFFER_SIZE: i64 = Key::long("log.cleaner.dedupe.buffer.size", 134_217_728,
         "Bytes of memory for the offset maps of all cleaner threads; over 1 MiB for each.").dynamic();
     CLEANER_IO_BUFFER_LOAD_FACTOR: f64 = Key::double("log.cleaner.io.buffer.load.factor", 0.9,
@@ -126,7 +126,7 @@ keys! {
     CLEANER_IO_BUFFER_SIZE: i32 = Key::int("log.cleaner.io.buffer.size", 524_288,
         "Bytes of memory for the read and write buffers of all cleaner threads.").at_least(0).dynamic();
     CLEANER_IO_MAX_BYTES_PER_SECOND: f64 = Key::double("log.cleaner.io.max.bytes.per.second", f64::MAX,
-        "Most bytes per second that all cleaner threads read and write together.").dynamic();
+        "Maximum combined read and write throughput of all cleaner threads.").dynamic();
     CLEANER_BACKOFF_MS: i64 = Key::long("log.cleaner.backoff.ms", 15_000,
         "Milliseconds that a cleaner thread sleeps when nothing is to be cleaned.").at_least(0).dynamic();
     CLEANER_MIN_CLEANABLE_RATIO: f64 = Key::double("log.cleaner.min.cleanable.ratio", 0.5,
@@ -140,20 +140,20 @@ keys! {
 
     // 2.4 Producers and transactions
     PRODUCER_ID_EXPIRATION_MS: i32 = Key::int("producer.id.expiration.ms", 86_400_000,
-        "Milliseconds after which a silent producer is forgotten.").at_least(1).dynamic();
+        "Milliseconds after which an idle producer expires.").at_least(1).dynamic();
     PRODUCER_ID_EXPIRATION_CHECK_INTERVAL_MS: i32 = Key::int(
         "producer.id.expiration.check.interval.ms", 600_000,
-        "Milliseconds between two searches of a log for silent producers.").at_least(1).internal();
+        "Milliseconds between two checks for expired producers.").at_least(1).internal();
     TRANSACTION_MAX_TIMEOUT_MS: i32 = Key::int("transaction.max.timeout.ms", 900_000,
         "Longest timeout of a transaction in milliseconds. klog has no coordinator to enforce it.").at_least(1).stored();
     TRANSACTION_PARTITION_VERIFICATION_ENABLE: bool = Key::boolean(
         "transaction.partition.verification.enable", true,
-        "Whether a broker asks the coordinator about a transaction before its first write; klog has none to ask.")
+        "Whether a broker verifies a transaction with its coordinator before the first write; klog has no coordinator.")
         .dynamic().stored();
 
     // 2.5 Tiered storage: not supported, but checked
     REMOTE_LOG_STORAGE_SYSTEM_ENABLE: bool = Key::boolean("remote.log.storage.system.enable", false,
-        "Switch of tiered storage, which klog does not have.").rule(Rule::NeverTrue(NO_TIERED_STORAGE)).stored();
+        "Enables tiered storage, which klog does not support.").rule(Rule::NeverTrue(NO_TIERED_STORAGE)).stored();
     LOG_LOCAL_RETENTION_MS: i64 = Key::long("log.local.retention.ms", -2, TIERED).at_least(-2).dynamic().stored();
     LOG_LOCAL_RETENTION_BYTES: i64 = Key::long("log.local.retention.bytes", -2, TIERED)
         .at_least(-2).dynamic().stored();
@@ -220,12 +220,12 @@ keys! {
 
     // 9 Keys of klog itself
     MAX_OPEN_FILES: i32 = Key::int("klog.max.open.files", 0,
-        "Most segment and index files open at once; 0 takes it from the process's limit of descriptors.").at_least(0);
+        "Maximum number of open segment and index files; 0 derives it from the process's descriptor limit.").at_least(0);
     UNMANAGED_TOPICS: String = Key::string("klog.unmanaged.topics", "ignore",
         "What retention and the cleaner do with topics found on disk and given no configuration: leave them alone, \
          or manage them with the topic defaults.").rule(Rule::OneOf(UnmanagedTopics::NAMES));
     VERIFY_ON_OPEN: bool = Key::boolean("klog.verify.on.open", false,
-        "Whether the checksum of every batch is checked after loading; damage is reported, nothing is cut.");
+        "Whether every batch's checksum is verified after loading; corruption is reported, and nothing is truncated.");
     ON_CORRUPTION: String = Key::string("klog.on.corruption", "truncate",
         "What loading does at a corrupt batch: truncate the log there and save the intact batches that this removes, \
          fail the partition unchanged, or salvage every intact batch.").rule(Rule::OneOf(OnCorruption::NAMES));

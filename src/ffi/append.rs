@@ -240,7 +240,7 @@ pub extern "C" fn klog_append_marker(
 pub(super) fn producer_epoch_of(epoch: i32, name: &str) -> Result<i16> {
     i16::try_from(epoch).map_err(|_| {
         Error::invalid_argument(format!(
-            "{name} {epoch} is no producer epoch (at most 32767)"
+            "invalid {name} {epoch}: a producer epoch must not exceed 32767"
         ))
     })
 }
@@ -317,7 +317,7 @@ pub(super) fn codec_of(compression: i32) -> Result<Option<Codec>> {
         KLOG_COMPRESSION_LZ4 => Ok(Some(Codec::Lz4)),
         KLOG_COMPRESSION_ZSTD => Ok(Some(Codec::Zstd)),
         other => Err(Error::invalid_argument(format!(
-            "compression {other} is none of the KLOG_COMPRESSION_ constants"
+            "compression {other} is not a KLOG_COMPRESSION_ constant"
         ))),
     }
 }
@@ -338,7 +338,7 @@ pub(crate) fn append_options(options: &klog_append_options) -> Result<AppendOpti
         KLOG_ORIGIN_RAFT_LEADER => Origin::RaftLeader,
         other => {
             return Err(Error::invalid_argument(format!(
-                "origin {other} is none of the KLOG_ORIGIN_ constants"
+                "origin {other} is not a KLOG_ORIGIN_ constant"
             )));
         }
     };
@@ -348,7 +348,7 @@ pub(crate) fn append_options(options: &klog_append_options) -> Result<AppendOpti
         KLOG_DURABILITY_FSYNC => WriteDurability::Synced,
         other => {
             return Err(Error::invalid_argument(format!(
-                "durability {other} is none of the KLOG_DURABILITY_ constants"
+                "durability {other} is not a KLOG_DURABILITY_ constant"
             )));
         }
     };

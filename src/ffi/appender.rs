@@ -122,7 +122,7 @@ fn options(given: &klog_appender_options) -> Result<AppenderOptions> {
     check_reserved(&given.reserved, "opts")?;
     let linger_us = u64::try_from(given.linger_us).map_err(|_| {
         Error::invalid_argument(format!(
-            "opts.linger_us is {}; it may be 0 or more",
+            "opts.linger_us is {}; it must not be negative",
             given.linger_us
         ))
     })?;

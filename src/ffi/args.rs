@@ -221,7 +221,7 @@ fn check_len(len: usize, name: &str) -> Result<()> {
 fn beyond_memory(len: usize, name: &str) -> Error {
     Error::new(
         ErrorKind::TooLarge,
-        format!("{name} has a length of {len} bytes, more than memory"),
+        format!("{name} has a length of {len} bytes, which exceeds the address space"),
     )
 }
 
@@ -290,7 +290,7 @@ pub(crate) fn give_text(
     if cap < with_nul {
         return Err(Error::new(
             ErrorKind::BufferTooSmall,
-            format!("the text needs {with_nul} bytes, {cap} are given"),
+            format!("the text needs {with_nul} bytes, but the buffer has {cap}"),
         )
         .at_position(with_nul as u64));
     }
@@ -318,7 +318,7 @@ pub(crate) fn give_array<T: Copy>(
     if cap < items.len() {
         return Err(Error::new(
             ErrorKind::BufferTooSmall,
-            format!("there are {}, buf holds {cap}", items.len()),
+            format!("there are {} entries, but buf holds {cap}", items.len()),
         )
         .at_position(items.len() as u64));
     }
@@ -341,7 +341,7 @@ pub(crate) fn size(value: u64, name: &str) -> Result<usize> {
 fn too_large(value: u64, name: &str) -> Error {
     Error::new(
         ErrorKind::TooLarge,
-        format!("{name} is {value}, more than memory"),
+        format!("{name} is {value}, which exceeds the address space"),
     )
 }
 
@@ -370,7 +370,7 @@ pub(crate) fn isolation(isolation: u32) -> Result<Isolation> {
         KLOG_ISOLATION_HIGH_WATERMARK => Ok(Isolation::HighWatermark),
         KLOG_ISOLATION_TXN_COMMITTED => Ok(Isolation::TxnCommitted),
         other => Err(Error::invalid_argument(format!(
-            "isolation {other} is none of the KLOG_ISOLATION_ constants"
+            "isolation {other} is not a KLOG_ISOLATION_ constant"
         ))),
     }
 }

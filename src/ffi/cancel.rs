@@ -57,7 +57,7 @@ pub(crate) fn go_on(cancel: klog_cancel, timeout_ms: i64) -> Result<impl FnMut()
         if deadline.has_passed() {
             return Err(Error::new(
                 ErrorKind::TimedOut,
-                format!("not done within {timeout_ms} ms; what was done stays"),
+                format!("timed out after {timeout_ms} ms; completed work is kept"),
             ));
         }
         Ok(())

@@ -80,13 +80,13 @@ fn check_options(options: &klog_clean_options, is_named: bool) -> Result<()> {
     }
     if !(0.0..=1.0).contains(&options.min_dirty_ratio) {
         return Err(Error::invalid_argument(format!(
-            "opts.min_dirty_ratio is {}, a share from 0 to 1 was expected",
+            "opts.min_dirty_ratio is {}; expected a ratio from 0 to 1",
             options.min_dirty_ratio
         )));
     }
     if options.timeout_ms < 0 {
         return Err(Error::invalid_argument(
-            "opts.timeout_ms is negative; 0 is as long as it takes",
+            "opts.timeout_ms is negative; use 0 for no limit",
         ));
     }
     Ok(())
@@ -109,7 +109,7 @@ fn ensure_in_time(started: TimestampMs, timeout_ms: i64) -> Result<()> {
     if timeout_ms > 0 && SystemClock.monotonic().0.saturating_sub(started.0) >= timeout_ms {
         return Err(Error::new(
             ErrorKind::TimedOut,
-            format!("{timeout_ms} ms were not enough"),
+            format!("timed out after {timeout_ms} ms"),
         ));
     }
     Ok(())
@@ -278,7 +278,7 @@ pub extern "C" fn klog_clean_await(
     guard("klog_clean_await", err, |call| {
         if timeout_ms < -1 {
             return Err(Error::invalid_argument(format!(
-                "timeout_ms is {timeout_ms}; 0 only looks, -1 waits without end"
+                "timeout_ms is {timeout_ms}; use 0 to not wait, or -1 for no limit"
             )));
         }
         let in_time = go_on(cancel, timeout_ms)?;

@@ -37,7 +37,7 @@ impl Closing {
             if deadline.has_passed() {
                 return Err(Error::new(
                     ErrorKind::TimedOut,
-                    "the manager is still closing: calls that were inside have not ended; close it again to wait for it",
+                    "the manager is still closing: running calls have not returned; close it again to wait for it",
                 ));
             }
             self.ended.sleep(heard, deadline);
@@ -94,7 +94,7 @@ fn begin(held: &handles::Taken, flags: u32) -> Result<Arc<Closing>> {
             own.end(closed.unwrap_or_else(|_| {
                 Err(Error::new(
                     ErrorKind::Panic,
-                    "a defect of klog in a close; the next open recovers",
+                    "internal error in klog while closing; the next open recovers",
                 ))
             }));
         })?;

@@ -400,7 +400,7 @@ fn encode_options(opts: *const klog_append_options, base_offset: i64) -> Result<
     ];
     if let Some((_, name)) = unused.iter().find(|(is_set, _)| *is_set) {
         return Err(Error::invalid_argument(format!(
-            "opts.{name} must be 0: a batch that goes into no log has none"
+            "opts.{name} must be 0: it does not apply to encoding"
         )));
     }
     if base_offset < 0 {
@@ -443,7 +443,7 @@ fn give_batch(
         0 => &[],
         count if i64::from(count) > i64::MAX - options.base_offset.0 => {
             return Err(Error::invalid_argument(format!(
-                "{count} records do not fit behind offset {}",
+                "{count} records do not fit after offset {}",
                 options.base_offset
             )));
         }
@@ -461,7 +461,7 @@ fn give_batch(
         None => Err(Error::new(
             ErrorKind::BufferTooSmall,
             format!(
-                "the batch needs {} bytes, {} are given",
+                "the batch needs {} bytes, but the buffer has {}",
                 batch.len(),
                 room.len()
             ),

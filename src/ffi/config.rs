@@ -27,7 +27,7 @@ pub extern "C" fn klog_config_create(
             KLOG_CONFIG_BROKER => Ok(ConfigSet::broker()),
             KLOG_CONFIG_TOPIC => Ok(ConfigSet::topic()),
             other => Err(Error::invalid_argument(format!(
-                "kind {other} is none of the KLOG_CONFIG_ constants"
+                "kind {other} is not a KLOG_CONFIG_ constant"
             ))),
         };
         put_handle(

@@ -170,7 +170,7 @@ pub extern "C" fn klog_cursor_next_packed(
                 copy_growable(out, answer);
                 return Err(Error::new(
                     ErrorKind::BufferTooSmall,
-                    format!("the next record needs a buffer of {needed} bytes, {cap} are given"),
+                    format!("the next record needs a buffer of {needed} bytes, but it has {cap}"),
                 )
                 .at_position(needed as u64));
             }

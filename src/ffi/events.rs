@@ -94,7 +94,10 @@ pub extern "C" fn klog_events_poll(
         if taken == 0 {
             return Err(Error::new(
                 ErrorKind::BufferTooSmall,
-                format!("the event needs {} bytes, {cap} are given", lines.needed),
+                format!(
+                    "the event needs {} bytes, but the buffer has {cap}",
+                    lines.needed
+                ),
             )
             .at_position(lines.needed as u64));
         }

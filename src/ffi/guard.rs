@@ -87,7 +87,7 @@ pub(crate) fn guard(
                 err,
                 &Error::new(
                     ErrorKind::Panic,
-                    format!("a defect of klog in {name}: {text}; close the manager"),
+                    format!("internal error in {name}: {text}; close the manager"),
                 ),
             );
             KLOG_ERR_PANIC

@@ -125,7 +125,7 @@ pub extern "C" fn klog_tick(
                 (Some(clock), now_ms) => clock.set(TimestampMs(now_ms)),
                 (None, _) => {
                     return Err(Error::invalid_argument(
-                        "now_ms must be -1: the manager goes by the machine's clock",
+                        "now_ms must be -1: the manager uses the system clock",
                     ));
                 }
             }

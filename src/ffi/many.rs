@@ -149,7 +149,7 @@ pub(crate) fn shared_options(given: &klog_append_options) -> Result<AppendOption
     }
     if options.expected_log_end.is_some() {
         return Err(Error::invalid_argument(
-            "KLOG_APPEND_IF_LOG_END compares the end of one log at one append; leave it away here",
+            "KLOG_APPEND_IF_LOG_END applies only to a single append; remove the flag",
         ));
     }
     Ok(options)
@@ -205,7 +205,7 @@ fn check_manager(open: &OpenLog, manager: &Arc<Manager>) -> Result<()> {
         return Ok(());
     }
     Err(Error::invalid_argument(format!(
-        "the log {} is of another manager",
+        "the log {} belongs to another manager",
         open.log.partition()
     )))
 }

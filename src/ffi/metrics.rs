@@ -103,7 +103,7 @@ pub extern "C" fn klog_metrics_text(
     guard("klog_metrics_text", err, |call| {
         if format != KLOG_METRICS_OPENMETRICS {
             return Err(Error::invalid_argument(format!(
-                "format {format} is none of the KLOG_METRICS_ constants"
+                "format {format} is not a KLOG_METRICS_ constant"
             )));
         }
         let text = handles::with_manager(call, manager, Access::Look, |open| {

@@ -160,7 +160,7 @@ pub(crate) fn carry(cancel: klog_cancel) -> Result<Held> {
     if held.cell.forks.load(SeqCst) != forks() {
         return Err(Error::new(
             ErrorKind::Forked,
-            "the token was made before this process was forked; only its close can be called here",
+            "the token was created before this process was forked; it can only be closed",
         ));
     }
     Ok(held)

@@ -86,8 +86,8 @@ pub extern "C" fn klog_abi_check(
         Err(Error::new(
             ErrorKind::Abi,
             format!(
-                "the header is of ABI {abi} with layout {layout_hash_of_header:#x}, this library ({}) of ABI {KLOG_ABI} \
-                 with layout {:#x}; compile with the header that came with the library",
+                "the header has ABI {abi} and layout {layout_hash_of_header:#x}, but this library ({}) has ABI {KLOG_ABI} and \
+                 layout {:#x}; upgrade the library, or compile with the header that came with it",
                 env!("CARGO_PKG_VERSION"),
                 layout_hash()
             ),

@@ -72,7 +72,7 @@ fn condition(options: &klog_wait_options) -> Result<Condition> {
             KLOG_WAIT_DURABLE => WaitKind::Durable,
             other => {
                 return Err(Error::invalid_argument(format!(
-                    "opts.kind {other} is none of the KLOG_WAIT_ constants"
+                    "opts.kind {other} is not a KLOG_WAIT_ constant"
                 )));
             }
         },
@@ -145,7 +145,7 @@ pub extern "C" fn klog_waiter_arm(
         let deadline = Deadline::after(options.timeout_ms)?;
         if options.cancel.id != 0 {
             return Err(Error::invalid_argument(
-                "opts.cancel is not null: what is armed waits for nobody, and is not cancelled",
+                "opts.cancel must be null: a waiter entry cannot be cancelled",
             ));
         }
         handles::with_waiter(call, waiter, |waiter| {

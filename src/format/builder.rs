@@ -347,12 +347,12 @@ impl BatchBuilder {
             Error::new(
                 ErrorKind::InvalidTimestamp,
                 format!(
-                    "record {index} has the negative timestamp {timestamp}; -1 is the only one, for none"
+                    "record {index} has the negative timestamp {timestamp}; only -1 (no timestamp) is allowed"
                 ),
             )
         } else {
             Error::invalid_argument(format!(
-                "record {index} has the offset delta {offset_delta}, not above {} of the one before",
+                "record {index} has the offset delta {offset_delta}, not above the previous one, {}",
                 self.last_offset_delta
             ))
         };
@@ -509,7 +509,7 @@ fn length(len: usize, index: usize) -> Result<i32> {
 fn too_large(index: usize, bytes: usize) -> Error {
     Error::new(
         ErrorKind::TooLarge,
-        format!("record {index} makes {bytes} bytes; a record and a batch have at most 2147483647"),
+        format!("record {index} brings the size to {bytes} bytes; the maximum for a record or batch is 2147483647"),
     )
     .at_record(index)
 }

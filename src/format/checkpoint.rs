@@ -93,7 +93,7 @@ pub(super) fn parse_lines(
     } else {
         Err(corrupt(
             2,
-            format_args!("{expected} entries are announced, {found} are there"),
+            format_args!("expected {expected} entries, found {found}"),
         ))
     }
 }
@@ -117,13 +117,13 @@ fn java_lines(text: &str) -> impl Iterator<Item = &str> {
 /// A decimal number with an optional sign, as Java's `parseInt` and `parseLong` read it.
 pub(super) fn parse_int<T: std::str::FromStr>(text: &str, line: usize) -> Result<T> {
     text.parse()
-        .map_err(|_| corrupt(line, format_args!("{text:?} is no number")))
+        .map_err(|_| corrupt(line, format_args!("{text:?} is not a number")))
 }
 
 pub(super) fn malformed(line: usize) -> Error {
     corrupt(
         line,
-        format_args!("the line does not have the fields that it should"),
+        format_args!("the line does not have the expected fields"),
     )
 }
 

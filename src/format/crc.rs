@@ -84,7 +84,7 @@ pub(super) fn check(header: &BatchHeader, computed: u32) -> Result<()> {
         return Ok(());
     }
     Err(Error::corrupt(format!(
-        "the checksum of the batch at offset {} is {computed:08x}, stored is {:08x}",
+        "the checksum of the batch at offset {} is {computed:08x}, but {:08x} is stored",
         header.base_offset, header.crc
     ))
     .at_offset(header.base_offset))

@@ -405,7 +405,7 @@ impl RecordDecoder {
         let count = batch.header().record_count;
         Err(invalid(
             batch.header(),
-            format_args!("has bytes left behind its {count} records"),
+            format_args!("has bytes left after its {count} records"),
         ))
     }
 

@@ -124,7 +124,7 @@ impl InnerMessage {
             return Ok(());
         }
         Err(Error::corrupt(format!(
-            "the checksum of an inner message is {computed:08x}, stored is {:08x}",
+            "the checksum of an inner message is {computed:08x}, but {:08x} is stored",
             self.crc
         ))
         .with_flaws(RecordFlaws {

@@ -117,7 +117,7 @@ impl<'a> PackedReader<'a> {
                 0,
                 0,
                 format!(
-                    "a packed buffer has a head of 32 bytes, here are {}",
+                    "a packed buffer needs a header of 32 bytes, but has {}",
                     buffer.len()
                 ),
             )
@@ -184,13 +184,14 @@ impl<'a> PackedReader<'a> {
             )
         };
         let rest = self.bytes.get(self.at..).unwrap_or_default();
-        let entry_len = u32_at(rest, 0).ok_or_else(|| fail("begins behind its end"))? as usize;
+        let entry_len =
+            u32_at(rest, 0).ok_or_else(|| fail("starts beyond the end of the buffer"))? as usize;
         if entry_len < ENTRY_HEAD_BYTES || !entry_len.is_multiple_of(ALIGNMENT) {
-            return Err(fail("has a length that is no multiple of 8 from 48 up"));
+            return Err(fail("has a length that is below 48 or not a multiple of 8"));
         }
         let entry = rest
             .get(..entry_len)
-            .ok_or_else(|| fail("leaves the buffer"))?;
+            .ok_or_else(|| fail("extends beyond the buffer"))?;
         let record = read_entry(entry).map_err(fail)?;
         self.at += entry_len;
         self.index += 1;
@@ -237,11 +238,11 @@ fn read_entry(entry: &[u8]) -> std::result::Result<PackedRecord<'_>, &'static st
     let mut unread = headers;
     for _ in 0..count {
         unread = take_header(unread)
-            .ok_or("has a header that leaves its area")?
+            .ok_or("has a header that extends beyond the header area")?
             .1;
     }
     if !unread.is_empty() {
-        return Err("has bytes behind its last header");
+        return Err("has bytes after its last header");
     }
     Ok(PackedRecord {
         timestamp: TimestampMs(timestamp),

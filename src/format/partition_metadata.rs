@@ -14,7 +14,7 @@ pub fn parse(content: &[u8]) -> Result<Uuid> {
     let mut lines = text.lines();
     let version: i32 = value_of(lines.next())?
         .parse()
-        .map_err(|_| malformed("the version is no number"))?;
+        .map_err(|_| malformed("the version is not a number"))?;
     if version < 0 {
         return Err(malformed("the version is negative"));
     }

@@ -271,7 +271,7 @@ pub(super) fn check_headers(rest: &[u8], header_count: i32) -> Result<u32> {
         return Ok(header_count);
     }
     Err(Error::invalid_record(format!(
-        "a record has {} bytes behind its last field: its size is wrong",
+        "a record has {} bytes after its last field: its size is wrong",
         left.len()
     )))
 }

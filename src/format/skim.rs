@@ -112,7 +112,7 @@ fn overrun(len: i32, left: usize) -> Error {
 
 #[cold]
 fn left_over(bytes: usize) -> Error {
-    Error::invalid_record(format!("a batch has {bytes} bytes behind its last record"))
+    Error::invalid_record(format!("a batch has {bytes} bytes after its last record"))
 }
 
 #[cfg(test)]

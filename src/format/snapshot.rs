@@ -165,14 +165,18 @@ fn check(len: u64, read: &mut ReadAt<'_>) -> Result<Result<u32>> {
     }
     if crc != computed {
         return Ok(Err(corrupt(format_args!(
-            "its checksum is {computed:08x}, stored is {crc:08x}"
+            "its checksum is {computed:08x}, but {crc:08x} is stored"
         ))));
     }
     let whole = at.saturating_sub(HEADER_BYTES as u64) / ENTRY_BYTES as u64;
     let count = u32::try_from(count)
         .ok()
         .filter(|&n| u64::from(n) <= whole && n <= MAX_ENTRIES);
-    Ok(count.ok_or_else(|| corrupt(format_args!("its number of entries is not what follows"))))
+    Ok(count.ok_or_else(|| {
+        corrupt(format_args!(
+            "its number of entries does not match its size"
+        ))
+    }))
 }
 
 /// Reads until the bytes are full or there are no more.

@@ -30,7 +30,7 @@ impl Uuid {
         let wrong = || {
             Error::new(
                 ErrorKind::CorruptState,
-                format!("{text:?} is no id of 22 base64 characters"),
+                format!("{text:?} is not a valid id of 22 base64 characters"),
             )
         };
         if text.len() > MAX_TEXT_CHARS {

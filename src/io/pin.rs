@@ -133,7 +133,7 @@ pub(super) fn read_range(file: &(impl File + ?Sized), range: Range<u64>) -> Resu
 /// A file is shorter than what was published of it.
 pub(super) fn cut_by_another(end: u64) -> Error {
     Error::corrupt(format!(
-        "the file ends before the position {end}: another process cut it"
+        "the file ends before position {end}: another process truncated it"
     ))
     .at_position(end)
     .as_cut_meanwhile()

@@ -91,7 +91,7 @@ impl File for RealFile {
             // A pipe has no length, and neither a position to read at.
             let error = std::io::Error::from_raw_os_error(libc::ESPIPE);
             return Err(Error::from_io("measure", &self.path, &error)
-                .context("a pipe, a socket or a device where a file has to be"));
+                .context("expected a regular file, found a pipe, a socket or a device"));
         }
         Ok(metadata.len())
     }

@@ -175,7 +175,7 @@ impl Log {
         self.check_owned()?;
         if options.origin != Origin::Client {
             return Err(Error::invalid_argument(
-                "another origin than a client brings ready batches, not records",
+                "an origin other than a client must append encoded batches, not records",
             ));
         }
         self.check_expected_end(self.end_offset(), options)?;
@@ -299,13 +299,13 @@ impl Log {
         )
     }
 
-    /// Whether the log ends where the caller means it to (c-abi.md 3.2.3).
+    /// Whether the log ends where the caller means it to (klog.h).
     fn check_expected_end(&self, end: Offset, options: &AppendOptions) -> Result<()> {
         match options.expected_log_end {
             Some(expected) if expected != end => Err(Error::new(
                 ErrorKind::LogEndMismatch,
                 format!(
-                    "the log {} ends at {end}, not at {expected}: somebody appended meanwhile",
+                    "the log {} ends at {end}, not at {expected}: another writer changed it",
                     self.partition
                 ),
             )
@@ -597,7 +597,7 @@ fn check_kept(headers: &[BatchHeader], end: Offset) -> Result<()> {
             return Err(Error::new(
                 ErrorKind::OffsetsOutOfOrder,
                 format!(
-                    "a batch of a follower has the offsets {}..{}, expected was {expected} or more",
+                    "a follower's batch has the offsets {}..{}; expected {expected} or more",
                     header.base_offset, header.last_offset
                 ),
             )
@@ -640,7 +640,7 @@ fn check_range(stamped: &Stamped<'_>, end: Offset) -> Result<()> {
     }
     Err(Error::new(
         ErrorKind::SegmentOverflow,
-        format!("an append of the offsets {first}..{last} fits no segment"),
+        format!("an append of the offsets {first}..{last} does not fit in one segment"),
     )
     .at_offset(last))
 }
@@ -661,7 +661,7 @@ fn check_stamp(producer: &ProducerStamp) -> Result<()> {
     )))
 }
 
-/// The epoch to stamp (c-abi.md 3.2.4).
+/// The epoch to stamp (klog.h).
 fn leader_epoch(writer: &Writer, options: &AppendOptions) -> Result<LeaderEpoch> {
     let latest = writer.epochs.cache().latest();
     let Some(epoch) = options.leader_epoch else {

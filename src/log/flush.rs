@@ -52,6 +52,7 @@ impl Log {
     }
 
     /// Makes everything durable if the last flush that found something was `flush.ms` ago: the task `kafka-log-flusher`.
+    #[doc(hidden)]
     pub fn flush_if_due(&self) -> Result<()> {
         self.check_open()?;
         self.check_owned()?;
@@ -64,6 +65,7 @@ impl Log {
 
     /// Makes durable what was appended below `upto`, and what others appended meanwhile; also when the log was closed
     /// since.
+    #[doc(hidden)]
     pub fn flush_appended(&self, upto: Offset) -> Result<()> {
         self.flush_below(upto, Reach::AtLeast)
     }

@@ -27,6 +27,7 @@ pub struct Frozen<'l> {
 
 impl Log {
     /// Lets nothing change in the log until the answer is dropped. Flushes that run end first; appends wait.
+    #[doc(hidden)]
     pub fn freeze(&self) -> Result<Frozen<'_>> {
         let flush = self.flush.lock();
         let _writer = self.writer.lock();
@@ -39,6 +40,7 @@ impl Log {
     }
 
     /// Lets every call answer that the log is gone; what runs under its locks ends first.
+    #[doc(hidden)]
     pub fn mark_deleted(&self) {
         if let Ok(frozen) = self.freeze() {
             frozen.mark_deleted();

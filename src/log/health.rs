@@ -1,5 +1,5 @@
 //! Whether a log directory still works. An I/O error that may have lost data takes the whole directory offline, and it
-//! stays so until it is opened again (manager.md 11, design.md 5.6).
+//! stays so until it is opened again (manager.md 11, durability.md).
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -116,7 +116,7 @@ impl DirHealth {
             Some(failure) => Err(Error::new(
                 ErrorKind::DirOffline,
                 format!(
-                    "the log directory {} is offline since an earlier failure ({failure}); close and reopen the manager",
+                    "the log directory {} is offline after an earlier failure ({failure}); close and reopen the manager",
                     self.path.display()
                 ),
             )

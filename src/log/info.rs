@@ -70,6 +70,7 @@ impl Log {
     /// How large it was after the last pass of retention, in percent of `retention.bytes`; 0 before the first one, and where
     /// that limits nothing.
     #[must_use]
+    #[doc(hidden)]
     pub fn retention_size_percent(&self) -> u64 {
         self.counters.retention_percent()
     }
@@ -103,6 +104,7 @@ impl Log {
 
     /// Forgets producers that wrote nothing for `producer.id.expiration.ms` and have no open transaction (state.md 4.11).
     /// How many.
+    #[doc(hidden)]
     pub fn expire_producers(&self) -> Result<usize> {
         let mut writer = self.lock_writer();
         self.check_open()?;
@@ -118,6 +120,7 @@ impl Log {
 
     /// The segments, rising.
     #[must_use]
+    #[doc(hidden)]
     pub fn segment_list(&self) -> Vec<Arc<Segment>> {
         self.segments().iter().cloned().collect()
     }

@@ -144,7 +144,7 @@ impl Log {
         Err(Error::new(
             ErrorKind::CleanAborted,
             format!(
-                "segments of the log {} went while they were being replaced",
+                "segments of the log {} were deleted while they were being replaced",
                 self.partition
             ),
         )

@@ -102,8 +102,9 @@ impl LoadNotes {
         if kind != FindingKind::Ignored || self.ignored <= IGNORED_TOLD_MAX {
             self.notes.push((kind, text.into()));
         } else if self.ignored == IGNORED_TOLD_MAX + 1 {
-            let more =
-                format!("more than these {IGNORED_TOLD_MAX} was left alone, and is not told");
+            let more = format!(
+                "more than {IGNORED_TOLD_MAX} entries were ignored; the rest are not listed"
+            );
             self.notes.push((kind, more));
         }
     }

@@ -1,6 +1,6 @@
 //! Which segments retention takes, and taking them. Implements log.md 10.3-10.5, manager.md 5.
 //!
-//! In two steps, so that what is stored about the log can be made to say it first (deviations.md D32): the log starts later,
+//! In two steps, so that what is stored about the log can be made to say it first (compatibility.md D32): the log starts later,
 //! then the segments that lie below its start go.
 
 use std::sync::Arc;
@@ -127,6 +127,7 @@ pub struct Deleted {
 
 impl Log {
     /// What retention would take now. Nothing changes.
+    #[doc(hidden)]
     pub fn expired(&self) -> Result<Expired> {
         self.expired_under(&self.config())
     }
@@ -183,6 +184,7 @@ impl Log {
     }
 
     /// The first step of taking what has expired: the log starts behind it. Whether there is anything to take.
+    #[doc(hidden)]
     pub fn begin_retention(&self) -> Result<bool> {
         self.begin_retention_under(&self.config())
     }
@@ -206,6 +208,7 @@ impl Log {
 
     /// The second step: segments that lie wholly below the log start are put out of use. Who reads them goes on; their files
     /// are removed by [`Log::remove_retired`] after `file.delete.delay.ms`.
+    #[doc(hidden)]
     pub fn delete_below_start(&self) -> Result<Deleted> {
         let mut writer = self.lock_writer();
         self.check_writable(&writer)?;
@@ -258,6 +261,7 @@ impl Log {
     }
 
     /// Notes how large a pass of retention left the log (manager.md 14, RetentionSizeInPercent).
+    #[doc(hidden)]
     pub fn end_retention(&self) {
         let percent = retention_percent(self.size_bytes(), self.config().retention_bytes);
         self.counters.set_retention_percent(percent);

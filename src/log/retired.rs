@@ -49,12 +49,14 @@ impl Log {
     }
 
     /// Removes the files of segments whose time has come: the task `delete-file`. When the next ones are due.
+    #[doc(hidden)]
     pub fn remove_retired(&self) -> Result<Option<TimestampMs>> {
         let next = self.remove_due(self.clock.monotonic())?;
         Ok(next.map(|due| wall_time(&*self.clock, due)))
     }
 
     /// As [`Self::remove_retired`], as if it were `now`.
+    #[doc(hidden)]
     pub fn remove_retired_by(&self, now: TimestampMs) -> Result<Option<TimestampMs>> {
         let next = self.remove_due(TimestampMs(
             now.0.saturating_sub(wall_offset_ms(&*self.clock)),

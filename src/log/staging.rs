@@ -58,7 +58,7 @@ pub(super) fn check<'h>(
                 continue;
             }
             return Err(Error::invalid_record(format!(
-                "a control batch of a producer has {} bytes, at most {} are taken: markers have less than a hundred",
+                "a control batch of a producer has {} bytes; the maximum is {}",
                 header.size_bytes,
                 control::MARKER_BYTES_MAX
             ))

@@ -10,6 +10,7 @@ impl Log {
     /// Deletes the records below `before` for readers, as DeleteRecords does; -1 is the high watermark. Their bytes stay
     /// until retention takes their segments. Where the log starts now: it never moves back. OFFSET_OUT_OF_RANGE above the
     /// high watermark and below -1; POLICY_VIOLATION is not asked for here, a compacted log may be cut too.
+    #[doc(hidden)]
     pub fn delete_records(&self, before: Offset) -> Result<Offset> {
         let before = if before == Offset::NONE {
             self.high_watermark()

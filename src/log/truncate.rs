@@ -30,7 +30,7 @@ impl Log {
     pub fn truncate_to(&self, target: Offset) -> Result<bool> {
         if target.0 < 0 {
             return Err(Error::invalid_argument(format!(
-                "a log cannot be cut at the offset {target}"
+                "a log cannot be truncated to the offset {target}"
             )));
         }
         let _flush = Locked::new(Level::Flush, || self.flush.lock());

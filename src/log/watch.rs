@@ -181,7 +181,7 @@ impl Log {
                 return Err(Error::new(
                     ErrorKind::OffsetOutOfRange,
                     format!(
-                        "the log {} was cut: it ends at {}, below the offset {} that is waited for",
+                        "the log {} was truncated: it ends at {}, below the awaited offset {}",
                         self.partition, end.offset, watch.condition.offset
                     ),
                 )

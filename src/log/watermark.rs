@@ -98,7 +98,7 @@ impl Log {
         self.move_high_watermark(|log, writer, _| {
             if to > writer.end {
                 return Err(Error::invalid_argument(format!(
-                    "the high watermark {to} lies above the end {} of the log {}",
+                    "the high watermark {to} is beyond the end {} of the log {}",
                     writer.end, log.partition
                 )));
             }
@@ -117,7 +117,7 @@ impl Log {
             return Err(Error::new(
                 ErrorKind::InvalidArgument,
                 format!(
-                    "the high watermark of {} follows the log end; open the log with the high watermark left to the caller to move it",
+                    "the high watermark of {} follows the log end; to set it, open the log with a manual high watermark",
                     self.partition
                 ),
             ));

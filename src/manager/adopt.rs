@@ -57,11 +57,11 @@ impl Manager {
         };
         if old.end_offset() > Offset::ZERO {
             return Err(refuse(
-                "it has had records, whose offsets would be given out again",
+                "it has had records, whose offsets would be assigned again",
             ));
         }
         let Some(dir) = self.dir_of(&old) else {
-            return Err(refuse("it lies in no directory of its manager"));
+            return Err(refuse("it is not in a directory of its manager"));
         };
         dir.health.check()?;
         let source = from.log(partition)?;

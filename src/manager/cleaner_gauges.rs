@@ -98,6 +98,7 @@ fn percent(part: u64, whole: u64) -> u64 {
 
 impl Manager {
     /// A thread that cleans has ended by a defect.
+    #[doc(hidden)]
     pub fn note_dead_cleaner(&self) {
         self.cleaning.last_runs.0.lock().dead_threads += 1;
     }

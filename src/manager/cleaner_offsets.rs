@@ -1,4 +1,4 @@
-//! The first dirty offsets that are stored for each directory. Implements cleaner.md 1.7-1.12, deviations.md D84, D85.
+//! The first dirty offsets that are stored for each directory. Implements cleaner.md 1.7-1.12, compatibility.md D84, D85.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;

@@ -203,7 +203,7 @@ impl Manager {
         let (kind, what) = if self.cleaning.states.lock().is_paused(partition) {
             (ErrorKind::CleanPaused, "paused; resume it first")
         } else {
-            (ErrorKind::Busy, "under way already")
+            (ErrorKind::Busy, "already running")
         };
         Error::new(kind, format!("the cleaning of {partition} is {what}"))
             .in_partition(partition.partition)

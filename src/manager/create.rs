@@ -222,7 +222,7 @@ impl Manager {
                 // Left behind it would be a second log of the partition.
                 let _ = dir
                     .health
-                    .fail(e.context("what is left of a log that could not be made"));
+                    .fail(e.context("the remains of a log that could not be created"));
             }
         }
         made

@@ -111,7 +111,7 @@ pub(super) fn open_dirs(
                     .find(|other| canonical.starts_with(other) || other.starts_with(&canonical))
                 {
                     return Err(Error::invalid_argument(format!(
-                        "the log directories {} and {} lie one in the other; take two that lie side by side",
+                        "the log directories {} and {} are nested; use separate directories",
                         other.display(),
                         canonical.display()
                     ))
@@ -196,7 +196,7 @@ fn validate(fs: &dyn FileSystem, path: &Path, missing: MissingDir) -> Result<Pat
             return Err(Error::new(
                 ErrorKind::LogDirNotFound,
                 format!(
-                    "the log directory {} does not exist; make it first, or ask for it to be made",
+                    "the log directory {} does not exist; create it first, or set the option that creates directories",
                     path.display()
                 ),
             )

@@ -1,4 +1,4 @@
-//! Directories that another process owns: opened read-only, brought up to date when asked. Implements c-abi.md 3.2.2.
+//! Directories that another process owns: opened read-only, brought up to date when asked. Implements klog.h.
 //!
 //! No lock is taken and nothing is written; what is beneath a read-only manager refuses every change. What its logs would be
 //! after a load is held in memory ([`Log::follow`]).
@@ -221,7 +221,7 @@ impl Manager {
             .find(|(_, dir)| dir.holds(log))
             .filter(|_| own.is_some_and(|own| Arc::ptr_eq(&own, log)))
         else {
-            let message = format!("the log {} is not of this manager", log.partition());
+            let message = format!("the log {} belongs to another manager", log.partition());
             return Err(self.unknown(log.partition(), message));
         };
         let checkpoints = self.checkpoints_of(index, dir)?;

@@ -26,12 +26,12 @@ impl Manager {
         self.check_owned()?;
         if node_id < 0 || cluster_id.is_empty() {
             return Err(Error::invalid_argument(format!(
-                "cluster.id {cluster_id:?} and node.id {node_id}: a cluster has a name, a node a number of at least 0"
+                "cluster.id {cluster_id:?} and node.id {node_id}: cluster.id must not be empty, and node.id must not be negative"
             )));
         }
         if let Some(id) = directory_id.filter(|id| id.is_reserved()) {
             return Err(Error::invalid_argument(format!(
-                "the directory.id {id} is one that Kafka keeps for itself"
+                "the directory.id {id} is reserved by Kafka"
             )));
         }
         let dir = self.dir_named(dir)?;
@@ -52,7 +52,7 @@ impl Manager {
                 return Ok(());
             }
             return refuse(format!(
-                "{} says something else, and is not touched; remove it first",
+                "{} has different content and was left unchanged; remove it first",
                 path.display()
             ));
         }

@@ -1,4 +1,4 @@
-//! Moving a log to another directory while it is appended to and read. Implements manager.md 9, c-abi.md 3.2.
+//! Moving a log to another directory while it is appended to and read. Implements manager.md 9, klog.h.
 //!
 //! A copy grows in a directory marked `-future`; when it has caught up the log stands still for as long as it takes to make
 //! the copy durable and to give it the log's name; then the log goes on from the files of the copy, and its old directory is
@@ -184,7 +184,7 @@ impl Manager {
         let Some(from) = self.dir_of(log) else {
             return Err(Error::new(
                 ErrorKind::Bug,
-                format!("{} lies in no directory of its manager", log.partition()),
+                format!("{} is not in a directory of its manager", log.partition()),
             ));
         };
         from.health.check()?;

@@ -1,4 +1,4 @@
-//! How far the recovery of each log has come, on disk: a recovery that is interrupted goes on from there (deviations.md D90).
+//! How far the recovery of each log has come, on disk: a recovery that is interrupted goes on from there (compatibility.md D90).
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

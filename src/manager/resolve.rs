@@ -1,4 +1,4 @@
-//! Deciding by hand which copy of a partition counts. Implements manager.md 9.5, 9.6, deviations.md D58, D72.
+//! Deciding by hand which copy of a partition counts. Implements manager.md 9.5, 9.6, compatibility.md D58, D72.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -36,7 +36,7 @@ impl Manager {
         let [dropped] = here.as_slice() else {
             let found = copies.len();
             return Err(Error::invalid_argument(format!(
-                "{partition} was found {} times in {}, and in {found} directories as a partition with several; name one that has it once",
+                "{partition} was found {} times in {}, and is duplicated across {found} directories; name a directory that has exactly one copy",
                 here.len(),
                 home.path.display()
             ))
@@ -80,12 +80,12 @@ impl Manager {
             return refuse("there is none");
         };
         match self.log(partition) {
-            Ok(_) => return refuse("the log is there"),
+            Ok(_) => return refuse("the log still exists"),
             Err(e) if e.kind() == ErrorKind::UnknownTopicOrPartition => {}
             Err(e) => return Err(e),
         }
         let Some(home) = self.dir_of(&future) else {
-            return refuse("its directory is not of this manager");
+            return refuse("its directory does not belong to this manager");
         };
         home.health.check()?;
         future.close()?;

@@ -1,4 +1,4 @@
-//! Loading again what could not be loaded at opening. Implements c-abi.md 3.2.11, manager.md 2.8, 2.9, deviations.md D57, D58.
+//! Loading again what could not be loaded at opening. Implements klog.h, manager.md 2.8, 2.9, compatibility.md D57, D58.
 
 use std::sync::Arc;
 

@@ -185,7 +185,7 @@ impl Manager {
         monitor.events().publish(kind, || Event {
             partition: Some(partition.clone()),
             text: format!(
-                "the cleaner leaves {partition} alone until it is asked for by name: {error}"
+                "the cleaner skips {partition} until it is compacted explicitly: {error}"
             ),
             ..Event::new(kind, monitor.now()).with_error(error)
         });

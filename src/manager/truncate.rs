@@ -109,7 +109,7 @@ impl Manager {
         let Some(dir) = self.dir_of(log) else {
             return Err(Error::new(
                 ErrorKind::UnknownTopicOrPartition,
-                format!("the log {} is not of this manager", log.partition()),
+                format!("the log {} belongs to another manager", log.partition()),
             ));
         };
         dir.health.check()?;

@@ -131,7 +131,7 @@ impl Shared {
         self.has_panicked.store(true, Ordering::SeqCst);
         self.fail(Error::new(
             ErrorKind::Panic,
-            "a task in the background failed by a defect",
+            "a background task failed with an internal error",
         ));
     }
 }

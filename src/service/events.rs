@@ -145,7 +145,7 @@ impl Queue {
         if waiting.is_closed {
             return Err(Error::new(
                 ErrorKind::Closed,
-                "the stream of events, or its manager, is closed",
+                "the event stream or its manager is closed",
             ));
         }
         let event = waiting.pop();
@@ -268,7 +268,7 @@ impl EventStream {
     fn wait(&self, patience: &Patience<'_>) -> Result<Arc<Event>> {
         wait_for(
             patience,
-            "no event came",
+            "no event arrived",
             |bell| self.queue.readers.enlist(Arc::clone(bell) as _),
             || {
                 let event = self.queue.take(&mut self.queue.waiting.lock())?;

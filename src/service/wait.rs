@@ -48,7 +48,7 @@ pub fn wait(log: &Log, condition: Condition, patience: &Patience<'_>) -> Result<
     let watched = watch.clone();
     wait_for(
         patience,
-        "the log did not get there",
+        "the log did not reach the offset",
         |bell| log.enlist(&watched, Arc::clone(bell) as _),
         || {
             let found = log.look_for(&mut watch)?;
@@ -99,7 +99,7 @@ enum Waited {
 fn nothing_came(start: Offset) -> Error {
     Error::new(
         ErrorKind::TimedOut,
-        format!("nothing came at offset {start} within the timeout"),
+        format!("no data arrived at offset {start} within the timeout"),
     )
     .at_offset(start)
 }

@@ -368,7 +368,7 @@ impl<T: Tag> Waiter<T> {
     pub fn poll(&self, max: usize, patience: &Patience<'_>) -> Result<Vec<Ready<T>>> {
         wait_for(
             patience,
-            "no log got ready",
+            "no log became ready",
             |bell| self.shared.pollers.enlist(Arc::clone(bell) as _),
             || self.shared.poll(max),
         )
@@ -407,7 +407,7 @@ fn timed_out(log: &Log) -> Error {
     Error::new(
         ErrorKind::TimedOut,
         format!(
-            "the log {} did not get there within the timeout",
+            "the log {} did not reach the offset within the timeout",
             log.partition()
         ),
     )

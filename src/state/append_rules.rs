@@ -105,7 +105,7 @@ fn check_sequence(staged: &StagedProducer, header: &BatchHeader) -> Result<()> {
     Err(Error::new(
         ErrorKind::OutOfOrderSequenceNumber,
         format!(
-            "producer {}, epoch {}: sequence {first} does not follow, expected is {expected}",
+            "producer {}, epoch {}: sequence {first} is out of order, expected {expected}",
             header.producer_id, header.producer_epoch
         ),
     )

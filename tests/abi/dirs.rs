@@ -178,10 +178,12 @@ fn whose_a_directory_is_is_written_on_request_only() {
         )
     };
     assert!(!file.exists());
-    refused(KLOG_ERR_INVALID_ARGUMENT, "a cluster has a name", |e| {
-        create("", 1, null(), e)
-    });
-    refused(KLOG_ERR_INVALID_ARGUMENT, "keeps for itself", |e| {
+    refused(
+        KLOG_ERR_INVALID_ARGUMENT,
+        "cluster.id must not be empty",
+        |e| create("", 1, null(), e),
+    );
+    refused(KLOG_ERR_INVALID_ARGUMENT, "reserved by Kafka", |e| {
         create("c", 1, [0; 16].as_ptr(), e)
     });
     assert!(!file.exists());
@@ -190,7 +192,7 @@ fn whose_a_directory_is_is_written_on_request_only() {
     ok(|e| create("c", 1, null(), e));
     ok(|e| create("c", 1, [7; 16].as_ptr(), e));
     for (cluster, node, id) in [("d", 1, 7), ("c", 2, 7), ("c", 1, 8)] {
-        refused(KLOG_ERR_INVALID_ARGUMENT, "says something else", |e| {
+        refused(KLOG_ERR_INVALID_ARGUMENT, "has different content", |e| {
             create(cluster, node, [id; 16].as_ptr(), e)
         });
     }

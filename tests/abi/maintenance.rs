@@ -95,7 +95,7 @@ fn expired_segments_go_when_they_are_asked_to_or_by_ticks() {
     });
     close(owner);
     let owner = manager(root.path());
-    refused(KLOG_ERR_INVALID_ARGUMENT, "machine's clock", |e| {
+    refused(KLOG_ERR_INVALID_ARGUMENT, "system clock", |e| {
         klog_tick(owner, 5, 0, null_mut(), e)
     });
     ok(|e| klog_tick(owner, -1, 0, null_mut(), e));

@@ -276,7 +276,7 @@ fn what_an_owner_does_is_seen_after_a_refresh_by_all_who_look() {
     // A log of another manager is not this one's.
     refused(
         KLOG_ERR_UNKNOWN_TOPIC_OR_PARTITION,
-        "not of this manager",
+        "belongs to another manager",
         |e| klog_manager_refresh(followers[0], seen[1], e),
     );
     // The owner has nothing to look for.

@@ -370,7 +370,7 @@ fn plots_show_when_records_came_where_segments_lie_and_what_will_go() {
         "{why}"
     );
     assert!(
-        why.contains("The oldest segment that stays goes by age at 2025-12-29 "),
+        why.contains("The oldest remaining segment expires at 2025-12-29 "),
         "{why}"
     );
 }
@@ -490,12 +490,12 @@ fn the_page_goes_where_it_is_meant_to_and_never_among_logs() {
     let link = out.path().join("link");
     symlink(&home.dir, &link).unwrap();
     for (file, said) in [
-        (home.dir.join("page.html"), "directory of logs"),
-        (home.dir.join("t-0/page.html"), "directory of logs"),
-        (home.path("0.log"), "directory of logs"),
-        (link.join("page.html"), "directory of logs"),
-        (link.join("t-0/../page.html"), "directory of logs"),
-        (other.dir.join("t-0/page.html"), "directory of logs"),
+        (home.dir.join("page.html"), "inside the log directory"),
+        (home.dir.join("t-0/page.html"), "inside the log directory"),
+        (home.path("0.log"), "inside the log directory"),
+        (link.join("page.html"), "inside the log directory"),
+        (link.join("t-0/../page.html"), "inside the log directory"),
+        (other.dir.join("t-0/page.html"), "inside the log directory"),
         (out.path().to_path_buf(), "is a directory"),
         (out.path().join("missing/page.html"), "does not exist"),
     ] {
@@ -613,7 +613,7 @@ fn damage_is_listed_when_it_is_asked_for() {
         "{problems}"
     );
     let quiet = page_of(&fixture.dir, &[]);
-    assert!(quiet.contains("Damage was not looked for"));
+    assert!(quiet.contains("Not checked for corruption"));
 }
 
 /// A log with one record in it, as cheaply as can be.

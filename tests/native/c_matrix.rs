@@ -1,6 +1,6 @@
 //! Every function of klog.h, called from C: with success; with each pointer null; with each struct of a wrong size, of an older
 //! and a newer header; with each handle null, closed, of another kind and made up; on what was left of a closed manager; and in
-//! a forked child (c-abi.md 6.4). The calls are made of the header's own text: a function that is added is tested, and one
+//! a forked child. The calls are made of the header's own text: a function that is added is tested, and one
 //! whose comment does not say which pointers may be null is told.
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, clippy::panic)]
 
@@ -531,7 +531,7 @@ fn every_function_keeps_its_contract_with_good_and_bad_arguments() {
     assert!(checks > 800, "{said}");
 }
 
-/// C's sizes and offsets are those that the library has, and a handle by value is passed as its number (c-abi.md 1.2.4).
+/// C's sizes and offsets are those that the library has, and a handle by value is passed as its number (c-abi.md).
 #[test]
 fn structs_lie_in_c_as_they_lie_in_the_library() {
     let mut lines = String::new();

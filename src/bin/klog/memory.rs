@@ -29,9 +29,9 @@ static CEILING: Ceiling = Ceiling::new(|f, max_bytes| {
     let mib = max_bytes >> 20;
     write!(
         f,
-        "klog: KLOG_ERR_NO_MEMORY: stopped, as these files take more than {mib} MiB: they tell of that many producers, transactions \
-         or epochs, have batches that large, or a segment that has to be split. Nothing is lost. `klog verify` checks them; \
-         to allow more, run the command again with {VARIABLE}={} or higher",
+        "klog: KLOG_ERR_NO_MEMORY: stopped, because these files need more than {mib} MiB: they have very many \
+         producers, transactions or epochs, very large batches, or a segment that must be split. Nothing is lost. Check \
+         them with `klog verify`, or run the command again with {VARIABLE}={} or higher",
         mib.saturating_mul(8)
     )
 });

@@ -185,7 +185,7 @@ impl<'d, 'r, 'i> Reader<'d, 'r, 'i> {
             self.end_member()?;
         } else if produced == 0 {
             // All input was there and there was room for output.
-            return Err(corrupt(Codec::Gzip, "the deflated data is cut off"));
+            return Err(corrupt(Codec::Gzip, "the deflated data is truncated"));
         }
         Ok(produced)
     }
@@ -193,7 +193,7 @@ impl<'d, 'r, 'i> Reader<'d, 'r, 'i> {
     /// Checks the trailer of the member that was read, and begins the next one if there is any.
     fn end_member(&mut self) -> Result<()> {
         let (Some(crc), Some(length)) = (take_array(self.input), take_array(self.input)) else {
-            return Err(corrupt(Codec::Gzip, "a trailer is cut off"));
+            return Err(corrupt(Codec::Gzip, "a trailer is truncated"));
         };
         let (crc, length) = (u32::from_le_bytes(crc), u32::from_le_bytes(length));
         let found = std::mem::take(&mut self.state.crc).finalize();
@@ -223,7 +223,7 @@ impl<'d, 'r, 'i> Reader<'d, 'r, 'i> {
 
 /// What follows the header of a member, or what is wrong with it. Reserved flags are not looked at.
 fn after_header(member: &[u8]) -> std::result::Result<&[u8], &'static str> {
-    const CUT: &str = "a member's header is cut off";
+    const CUT: &str = "a member's header is truncated";
     let mut rest = member;
     if take_array(&mut rest).ok_or(CUT)? != MAGIC {
         return Err("a member does not begin with 1f 8b");

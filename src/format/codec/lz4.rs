@@ -144,7 +144,7 @@ impl State {
     /// Reads the frame header.
     pub(super) fn begin(header: Lz4Header, input: &mut &[u8]) -> Result<Self> {
         let mut rest = *input;
-        let cut = || corrupt(Codec::Lz4, "the frame header is cut off");
+        let cut = || corrupt(Codec::Lz4, "the frame header is truncated");
         let magic: [u8; 4] = take_array(&mut rest).ok_or_else(cut)?;
         if magic != MAGIC {
             let [a, b, c, d] = magic;
@@ -274,7 +274,7 @@ impl<'d, 'r, 'i> Reader<'d, 'r, 'i> {
     /// The content checksum has to be there, but Kafka never compared it. What follows is not looked at.
     fn end_frame(&mut self) -> Result<()> {
         if self.state.content_checksum && take(self.input, 4).is_none() {
-            return Err(corrupt(Codec::Lz4, "the content checksum is cut off"));
+            return Err(corrupt(Codec::Lz4, "the content checksum is truncated"));
         }
         self.state.ended = true;
         Ok(())
@@ -284,7 +284,7 @@ impl<'d, 'r, 'i> Reader<'d, 'r, 'i> {
 /// Takes the checksum of a block off the input and compares it.
 fn check_block(bytes: &[u8], rest: &mut &[u8]) -> Result<()> {
     let Some(checksum) = take_array(rest).map(u32::from_le_bytes) else {
-        return Err(corrupt(Codec::Lz4, "a block checksum is cut off"));
+        return Err(corrupt(Codec::Lz4, "a block checksum is truncated"));
     };
     let found = XxHash32::oneshot(0, bytes);
     if checksum != found {

@@ -235,7 +235,7 @@ impl<'d, 'r, 'i> Reader<'d, 'r, 'i> {
             }
             _ => Err(corrupt(
                 Codec::Snappy,
-                "a header between chunks is cut off or not of version 1 or later",
+                "a header between chunks is truncated or has a version below 1",
             )),
         }
     }

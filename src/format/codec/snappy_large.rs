@@ -93,16 +93,16 @@ impl LargeBlock {
         let (mut made, mut reach) = (0_usize, 0);
         while !rest.is_empty() {
             let element =
-                take_element(&mut rest).ok_or_else(|| wrong("an element that is cut off", made))?;
+                take_element(&mut rest).ok_or_else(|| wrong("a truncated element", made))?;
             match element {
                 Element::Literal { len } => {
                     rest = rest
                         .get(len..)
-                        .ok_or_else(|| wrong("a literal that is cut off", made))?;
+                        .ok_or_else(|| wrong("a truncated literal", made))?;
                 }
                 Element::Copy { back, .. } => {
                     if back == 0 || back > made {
-                        return Err(wrong("a copy of what was not written", made));
+                        return Err(wrong("an invalid back-reference", made));
                     }
                     reach = reach.max(back);
                 }

@@ -184,7 +184,7 @@ impl<'d, 'r, 'i> Reader<'d, 'r, 'i> {
         // A window costs memory as far as it is filled: small batches ask for large ones too.
         if self.state.produced > limit && self.context.sizeof() / 2 > limit {
             return Err(too_large(format_args!(
-                "a frame of zstd has a window above the limit of {limit} bytes, and more than that is in it"
+                "a zstd frame has both a window and content above the limit of {limit} bytes"
             )));
         }
         if limit < usize::MAX && self.state.produced >= SHARE_STEP_BYTES {
@@ -201,7 +201,7 @@ impl<'d, 'r, 'i> Reader<'d, 'r, 'i> {
             }
             // There was room, so nothing is held back: a frame that is not at its end lacks input.
             if self.input.is_empty() && !self.state.between_frames {
-                return Err(corrupt(Codec::Zstd, "a frame is cut off"));
+                return Err(corrupt(Codec::Zstd, "a frame is truncated"));
             }
         }
         Ok(0)

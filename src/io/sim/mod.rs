@@ -6,7 +6,7 @@
 //!
 //! The model of a power cut is deliberately harsher than one file system's: unsynced writes of a file survive or not one
 //! by one, in units of a sector; unsynced changes of a directory survive or not one by one, a rename as a whole. A sync
-//! of a file makes its content and length durable, not its name. Implements design.md 3 and 5.
+//! of a file makes its content and length durable, not its name. Implements design.md and durability.md.
 //!
 //! As on Linux, the writes that a failed sync covered stay readable but never reach the disk, even if a later sync succeeds;
 //! and a removed file occupies its space until it is closed.

@@ -68,7 +68,7 @@ pub(in crate::log) fn validate_leader(
     let is_single = first.is_v2() || analysis.source_codec != Codec::None;
     if is_single && analysis.batches.len() > 1 {
         return Err(Error::invalid_record(format!(
-            "an append has one batch if it is compressed or of magic 2, here are {}",
+            "an append must have one batch if it is compressed or of magic 2, but has {}",
             analysis.batches.len()
         )));
     }
@@ -136,7 +136,7 @@ fn way(analysis: &Analysis, origin: Origin, config: &LogConfig) -> Way {
 fn check_batch(first: &BatchHeader, header: &BatchHeader, origin: Origin) -> Result<()> {
     if header.magic != first.magic {
         return Err(Error::invalid_record(format!(
-            "a batch of magic {} stands in an append of magic {}",
+            "a batch of magic {} is part of an append of magic {}",
             header.magic, first.magic
         ))
         .with_flaws(RecordFlaws {

@@ -100,7 +100,7 @@ fn check_producer(first: &BatchHeader) -> Result<()> {
         return Ok(());
     };
     Err(Error::invalid_record(format!(
-        "a batch that has to be made anew {what}"
+        "a batch that must be rebuilt {what}"
     )))
 }
 
@@ -139,8 +139,8 @@ fn negative(index: usize, timestamp: TimestampMs) -> Error {
     Error::new(
         ErrorKind::InvalidTimestamp,
         format!(
-            "record {index} of a batch that has to be made anew has the negative timestamp {timestamp}; -1 is the \
-             only one, for none"
+            "record {index} of a batch that must be rebuilt has the negative timestamp {timestamp}; only -1 (no timestamp) \
+             is allowed"
         ),
     )
     .at_record(index)

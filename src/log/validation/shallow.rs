@@ -194,7 +194,7 @@ fn out_of_order(header: &BatchHeader, previous: Offset) -> Error {
     Error::new(
         ErrorKind::OffsetsOutOfOrder,
         format!(
-            "a batch with the last offset {} comes behind one with {previous}",
+            "a batch with the last offset {} follows one with {previous}",
             header.last_offset
         ),
     )

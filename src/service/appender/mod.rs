@@ -154,12 +154,12 @@ impl Appender {
         log.check_owned()?;
         if options.append.expected_log_end.is_some() {
             return Err(Error::invalid_argument(
-                "an appender cannot compare the log end: it appends when it is time to",
+                "an appender does not support an expected log end",
             ));
         }
         if options.append.origin != Origin::Client {
             return Err(Error::invalid_argument(
-                "another origin than a client brings ready batches, not records",
+                "an origin other than a client must append encoded batches, not records",
             ));
         }
         let core = Arc::new_cyclic(|own| Core {
@@ -187,7 +187,7 @@ impl Appender {
     ) -> Result<Ticket> {
         let added = wait_for(
             patience,
-            "the queue did not get room",
+            "no space became free in the queue",
             |bell| self.core.adders.enlist(Arc::clone(bell) as _),
             || self.core.try_add(&mut fill),
         );
@@ -195,7 +195,7 @@ impl Appender {
             ErrorKind::TimedOut if patience.is_none() => Error::new(
                 ErrorKind::QueueFull,
                 format!(
-                    "{} bytes and more wait to be appended to {}",
+                    "at least {} bytes are queued for {}",
                     self.core.options.queue_bytes,
                     self.core.log.partition()
                 ),
@@ -489,7 +489,7 @@ impl Drop for Work<'_> {
         let defect = || {
             Err(Error::new(
                 ErrorKind::Panic,
-                "an append failed by a defect of klog; close the manager",
+                "an append failed with an internal error; close the manager",
             ))
         };
         let taken: Vec<_> = std::mem::take(&mut self.taken)

@@ -199,7 +199,7 @@ impl Queue {
     pub(super) fn batch_of(&self, ticket: u64) -> Result<Arc<Batch>> {
         let wrong = |what: &str| Error::invalid_argument(format!("the ticket {ticket} {what}"));
         if ticket == 0 || ticket > self.tickets {
-            return Err(wrong("was not given out by this appender"));
+            return Err(wrong("was not issued by this appender"));
         }
         let mut pending: Vec<_> = self.pending().collect();
         let at = pending.partition_point(|batch| batch.first_ticket <= ticket);
@@ -212,7 +212,7 @@ impl Queue {
         at.checked_sub(1)
             .and_then(|at| self.done.get(at))
             .cloned()
-            .ok_or_else(|| wrong("is so old that its result is not kept any more"))
+            .ok_or_else(|| wrong("has expired: its result is no longer kept"))
     }
 }
 

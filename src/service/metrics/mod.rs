@@ -136,7 +136,7 @@ pub fn read(manager: &Manager, only: Option<&Arc<Log>>) -> Result<Vec<u64>> {
     if let Some(log) = only {
         log.check_open()?;
         if !manager.serves(log) {
-            let message = format!("the log {} is not of this manager", log.partition());
+            let message = format!("the log {} belongs to another manager", log.partition());
             return Err(manager.unknown(log.partition(), message));
         }
     }

@@ -301,7 +301,7 @@ fn hc42_d_a_presized_index_on_a_full_disk_is_an_error_and_no_signal() {
     world.check_unchanged().unwrap();
 }
 
-/// deviations.md D67: an opening that failed before anything was changed leaves the marker, and the next one believes it.
+/// compatibility.md D67: an opening that failed before anything was changed leaves the marker, and the next one believes it.
 #[test]
 fn d67_a_marker_that_was_taken_is_put_back_if_the_opening_fails() {
     let mut world = filled(3);

@@ -122,7 +122,7 @@ fn hex(digits: Option<&[u8]>) -> Option<u8> {
 fn bad(text: &[u8], at: usize) -> Error {
     let shown = text.get(at..(at + 4).min(text.len())).unwrap_or_default();
     Error::invalid_argument(format!(
-        "{:?} is no escape: \\t \\n \\r \\\\ \\xNN are, and \\N alone for null",
+        "invalid escape {:?}: use \\t \\n \\r \\\\ \\xNN, or \\N alone for null",
         String::from_utf8_lossy(shown)
     ))
 }

@@ -109,7 +109,7 @@ pub(super) fn read(line: &[u8]) -> Result<Incoming> {
         leader_epoch: match epoch {
             None => LeaderEpoch::NONE,
             Some(Ok(epoch)) => LeaderEpoch(epoch),
-            Some(Err(_)) => return Err(wrong("leader_epoch", "a number of 32 bits")),
+            Some(Err(_)) => return Err(wrong("leader_epoch", "a 32-bit integer")),
         },
     })
 }
@@ -120,7 +120,7 @@ fn number(fields: &Map<String, Value>, name: &str) -> Result<Option<i64>> {
         Some(value) => value
             .as_i64()
             .map(Some)
-            .ok_or_else(|| wrong(name, "a whole number of 64 bits")),
+            .ok_or_else(|| wrong(name, "a 64-bit integer")),
     }
 }
 
@@ -133,7 +133,7 @@ fn bytes(fields: &Map<String, Value>, name: &str) -> Result<Option<Vec<u8>>> {
             .decode(text)
             .map(Some)
             .map_err(|e| wrong(&encoded_name, &format!("base64 ({e})"))),
-        (Some(_), Some(_)) => Err(wrong(name, &format!("alone, not beside {encoded_name}"))),
+        (Some(_), Some(_)) => Err(wrong(name, &format!("used without {encoded_name}"))),
         (Some(_), None) => Err(wrong(name, "text or null")),
         (None, Some(_)) => Err(wrong(&encoded_name, "text")),
     }

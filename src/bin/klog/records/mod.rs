@@ -97,7 +97,7 @@ impl Format {
             Self::Text => text::read(line),
             Self::Json => json::read(line),
             Self::Template(template) => template.read(line),
-            Self::Raw => Err(Error::invalid_argument("raw batches are no lines")),
+            Self::Raw => Err(Error::invalid_argument("raw batches are not line-based")),
         }
     }
 }
@@ -108,7 +108,7 @@ fn number(what: &str, text: &[u8]) -> Result<i64> {
         .and_then(|text| text.parse().ok())
         .ok_or_else(|| {
             Error::invalid_argument(format!(
-                "the {what} {:?} is no number",
+                "the {what} {:?} is not a number",
                 String::from_utf8_lossy(text)
             ))
         })

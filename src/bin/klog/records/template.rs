@@ -119,16 +119,16 @@ impl Template {
                 Part::Field {
                     field: Field::RawKey | Field::RawValue,
                     ..
-                } => return refuse("%K and %V are not escaped; take %k and %v"),
+                } => return refuse("%K and %V are not escaped; use %k and %v"),
                 Part::Field { behind, .. } => match behind.first() {
                     Some(b'\\' | b'-' | b'=' | b',') => {
-                        return refuse(r"behind a field neither `\` nor `-`, `=`, `,` can stand");
+                        return refuse(r"a field must not be followed by `\`, `-`, `=` or `,`");
                     }
                     Some(byte) if byte.is_ascii_alphanumeric() => {
-                        return refuse("behind a field neither a letter nor a digit can stand");
+                        return refuse("a field must not be followed by a letter or digit");
                     }
                     None if i + 1 < self.0.len() => {
-                        return refuse("two fields need something between them");
+                        return refuse("two fields need a separator between them");
                     }
                     _ => {}
                 },
@@ -173,7 +173,7 @@ impl Template {
             Ok(record)
         } else {
             Err(Error::invalid_argument(format!(
-                "{} bytes are left behind what the template says",
+                "{} bytes are left after the end of the template",
                 rest.len()
             )))
         }
@@ -192,6 +192,6 @@ impl Part {
 fn unknown(pattern: &str, lead: char, got: Option<char>) -> Error {
     let got = got.map(String::from).unwrap_or_default();
     Error::invalid_argument(format!(
-        r"the template {pattern:?} has {lead}{got}: known are %k %v (escaped), %K %V (as they are), %o %T %h %% and \t \n \r \0 \\"
+        r"the template {pattern:?} has {lead}{got}: expected %k %v (escaped), %K %V (unescaped), %o %T %h %% or \t \n \r \0 \\"
     ))
 }

@@ -178,9 +178,9 @@ fn share_text(share: &Share) -> String {
 /// When bytes go by age.
 pub(crate) fn due(due: &Timeline) -> Option<Plot> {
     let mut plot = over_time("What retention.ms will delete, and when", What::Bytes, due)?;
-    "bytes that go".clone_into(&mut plot.y.title);
+    "bytes to be deleted".clone_into(&mut plot.y.title);
     plot.note
-        .push_str(" If nothing is appended; what would go now is left out.");
+        .push_str(" Assumes no further appends, and excludes segments that have already expired.");
     for bar in &mut plot.bars {
         bar.class = "goes";
     }
@@ -208,7 +208,7 @@ pub(crate) fn batch_sizes(sizes: &BTreeMap<u32, Share>) -> Option<Plot> {
         })
         .collect();
     Some(Plot {
-        title: "How large batches are".to_owned(),
+        title: "Batch sizes".to_owned(),
         note: "Sizes double from bar to bar.".to_owned(),
         x: Axis {
             title: "size of a batch as stored".to_owned(),
@@ -306,9 +306,7 @@ pub(crate) fn segment_times(stat: &LogStat) -> Option<Plot> {
         .collect();
     Some(Plot {
         title: "Segments by time".to_owned(),
-        note:
-            "From the first to the last timestamp, and from the first to the last offset of each."
-                .to_owned(),
+        note: "Each segment spans its range of timestamps and offsets.".to_owned(),
         x: Axis {
             title: time_title(first, end),
             from: first as f64,

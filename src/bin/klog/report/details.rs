@@ -16,13 +16,13 @@ pub(crate) fn all(gathered: &Gathered, now: TimestampMs) -> String {
     let title = if gathered.logs == 1 {
         "The log"
     } else {
-        "The largest logs, one by one"
+        "The largest logs"
     };
     let mut out = format!("<section id=\"details\"><h2>{title}</h2>\n");
     if shown < gathered.logs {
         let _ = writeln!(
             out,
-            "<p>{} of {}; <code>klog report DIR TOPIC-PARTITION</code> makes a page of any one.</p>",
+            "<p>{} of {}; <code>klog report DIR TOPIC-PARTITION</code> writes a page for any log.</p>",
             units::count(shown),
             units::counted(gathered.logs, "log", "logs")
         );
@@ -128,7 +128,7 @@ fn facts(stat: &LogStat) -> Vec<(&'static str, String)> {
     facts.push((
         "Keys",
         format!(
-            "about {} (within {:.1} % mostly), {} without a key",
+            "about {} (typical error {:.1} %), {} without a key",
             units::count(stat.keys),
             KEYS_ERROR * 200.0,
             units::counted(stat.null_keys, "record", "records")
@@ -148,7 +148,7 @@ fn facts(stat: &LogStat) -> Vec<(&'static str, String)> {
         ),
     ));
     facts.push((
-        "A clean would save now",
+        "Compaction would save now",
         stat.clean_saves
             .map_or_else(|| "nothing".to_owned(), units::bytes),
     ));
@@ -165,7 +165,7 @@ fn facts(stat: &LogStat) -> Vec<(&'static str, String)> {
 fn due_text(stat: &LogStat, now: TimestampMs) -> String {
     match stat.next_due {
         Some(due) if due > now => format!(
-            ". The oldest segment that stays goes by age at {}, in {}.",
+            ". The oldest remaining segment expires at {}, in {}.",
             units::time(due.0),
             units::duration(due.0.abs_diff(now.0))
         ),

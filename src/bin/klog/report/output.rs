@@ -57,7 +57,7 @@ impl Target {
                     .any(|name| fs.stat(&above.join(name)).is_ok());
             if is_of_logs {
                 return Err(usage(format!(
-                    "--output {shown}: lies inside of {}, a directory of logs, where a broker would meet it; name a file elsewhere",
+                    "--output {shown}: is inside the log directory {}, where it could stop a broker; choose another path",
                     above.display()
                 )));
             }

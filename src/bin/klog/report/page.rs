@@ -86,7 +86,7 @@ fn glance(content: &Content, findings: &[Finding]) -> String {
         tile(
             units::bytes(sum.allocated_bytes),
             format!(
-                "taken on the disk by {}",
+                "used on disk by {}",
                 units::counted(sum.files, "file", "files")
             ),
         );
@@ -127,9 +127,9 @@ fn glance(content: &Content, findings: &[Finding]) -> String {
     tile(
         units::bytes(gathered.clean_saves),
         if gathered.is_clean_partial {
-            "at least would be saved by the cleaner now".to_owned()
+            "or more would be saved by compaction now".to_owned()
         } else {
-            "would be saved by a pass of the cleaner now".to_owned()
+            "would be saved by compaction now".to_owned()
         },
     );
     let mut out =
@@ -157,7 +157,7 @@ fn verdicts(content: &Content, findings: &[Finding]) -> Vec<(&'static str, Strin
         let logs = units::counted(failed, "log", "logs");
         said.push((
             "bad",
-            format!("{logs} could not be read, and are in no number here: see <a href=\"#problems\">Problems</a>."),
+            format!("{logs} could not be read and are excluded from all figures: see <a href=\"#problems\">Problems</a>."),
         ));
     }
     if gathered.unread_batches > 0 {
@@ -165,18 +165,18 @@ fn verdicts(content: &Content, findings: &[Finding]) -> Vec<(&'static str, Strin
         said.push((
             "bad",
             format!(
-                "{batches} not read: damaged, or larger than 16 MiB. <code>klog verify DIR</code> tells where."
+                "{batches} not read: corrupt, or larger than 16 MiB. <code>klog verify DIR</code> locates them."
             ),
         ));
     }
     match &content.verdict {
         Some(verdict) if verdict.is_damaged() => {
-            said.push(("bad", "Files are damaged: see <a href=\"#problems\">Problems</a>.".to_owned()));
+            said.push(("bad", "Files are corrupt: see <a href=\"#problems\">Problems</a>.".to_owned()));
         }
-        Some(_) => said.push(("good", "<code>klog verify</code> finds no damage.".to_owned())),
+        Some(_) => said.push(("good", "<code>klog verify</code> finds no corruption.".to_owned())),
         None => said.push((
             "info",
-            "Damage was not looked for: <code>klog verify DIR</code> does that, and <code>klog report --verify</code> puts what it finds here."
+            "Not checked for corruption: run <code>klog verify DIR</code>, or <code>klog report --verify</code> to list the findings here."
                 .to_owned(),
         )),
     }
@@ -209,6 +209,6 @@ fn over_time(gathered: &Gathered) -> String {
     .map(plot::figure)
     .collect();
     format!(
-        "<section id=\"time\"><h2>Over time</h2>\n<p>What is stored now, by the time of its records: a batch counts where its largest timestamp is.</p>\n<div class=\"plots\">\n{plots}</div></section>\n"
+        "<section id=\"time\"><h2>Over time</h2>\n<p>Stored data by record time. Each batch is counted at its largest timestamp.</p>\n<div class=\"plots\">\n{plots}</div></section>\n"
     )
 }

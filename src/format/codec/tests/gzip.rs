@@ -96,10 +96,10 @@ fn optional_header_fields_are_skipped() {
 
 #[test]
 fn the_first_header_has_to_be_right() {
-    refuses_to_begin(Codec::Gzip, b"", "cut off");
+    refuses_to_begin(Codec::Gzip, b"", "truncated");
     let good = member(0x1f, b"\0\0n\0c\0\0\0", TEXT);
     for length in 0..18 {
-        refuses_to_begin(Codec::Gzip, &good[..length], "header is cut off");
+        refuses_to_begin(Codec::Gzip, &good[..length], "header is truncated");
     }
     refuses_to_begin(Codec::Gzip, &good, "wrong CRC");
     refuses_to_begin(
@@ -115,7 +115,7 @@ fn the_first_header_has_to_be_right() {
     refuses_to_begin(
         Codec::Gzip,
         &member(0x08, &[b'n'; 50], b"")[..60],
-        "cut off",
+        "truncated",
     );
 }
 
@@ -150,7 +150,7 @@ fn what_follows_a_member_and_is_no_header_is_ignored() {
         refuses(
             Codec::Gzip,
             &concat(&[&good, &good[..length]]),
-            "is cut off",
+            "is truncated",
         );
     }
 }
@@ -175,10 +175,10 @@ fn crc_and_length_of_each_member_are_checked() {
 fn a_stream_that_is_cut_off_is_refused() {
     let good = plain(TEXT);
     for length in 10..good.len() - 8 {
-        refuses(Codec::Gzip, &good[..length], "deflated data is cut off");
+        refuses(Codec::Gzip, &good[..length], "deflated data is truncated");
     }
     for length in good.len() - 8..good.len() {
-        refuses(Codec::Gzip, &good[..length], "trailer is cut off");
+        refuses(Codec::Gzip, &good[..length], "trailer is truncated");
     }
 }
 

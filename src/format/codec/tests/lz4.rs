@@ -54,7 +54,7 @@ fn content_size_is_skipped() {
     }
     let header = header(0x68, 0x40, &[0; 8]);
     for length in 6..header.len() {
-        refuses_to_begin(Codec::Lz4, &header[..length], "header is cut off");
+        refuses_to_begin(Codec::Lz4, &header[..length], "header is truncated");
     }
 }
 
@@ -125,7 +125,7 @@ fn block_checksums_are_verified() {
             refuses(
                 Codec::Lz4,
                 &concat(&[&header, &field, &right[..length]]),
-                "block checksum is cut off",
+                "block checksum is truncated",
             );
         }
     }
@@ -145,7 +145,7 @@ fn a_content_checksum_is_required_but_not_verified() {
         refuses(
             Codec::Lz4,
             &concat(&[&before, &[1, 2, 3][..length.min(3)]]),
-            "content checksum is cut off",
+            "content checksum is truncated",
         );
     }
 }
@@ -299,7 +299,7 @@ fn other_frames_are_refused() {
         "begins with",
     );
     for length in 0..7 {
-        refuses_to_begin(Codec::Lz4, &usual()[..length], "header is cut off");
+        refuses_to_begin(Codec::Lz4, &usual()[..length], "header is truncated");
     }
 }
 

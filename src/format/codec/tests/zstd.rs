@@ -139,14 +139,14 @@ fn memory_of_a_large_window_is_given_back() {
 fn a_stream_that_is_cut_off_is_refused() {
     let good = frame(TEXT, false, true);
     for length in 1..good.len() {
-        refuses(Codec::Zstd, &good[..length], "cut off");
-        refuses(Codec::Zstd, &concat(&[&good, &good[..length]]), "cut off");
+        refuses(Codec::Zstd, &good[..length], "truncated");
+        refuses(Codec::Zstd, &concat(&[&good, &good[..length]]), "truncated");
     }
     for length in 1..SKIPPABLE.len() {
         refuses(
             Codec::Zstd,
             &concat(&[&good, &SKIPPABLE[..length]]),
-            "cut off",
+            "truncated",
         );
     }
 }
