@@ -127,6 +127,8 @@ struct Allocation {
     /// Slots that are free again, with the generation they had.
     free: Vec<(u32, u64)>,
     open: u64,
+    /// Inherited objects that were closed. They are never dropped.
+    inherited: Vec<Arc<Entry>>,
 }
 
 static TABLE: [OnceBox<Vec<Slot>>; BLOCKS] = [const { OnceBox::new() }; BLOCKS];
@@ -267,7 +269,7 @@ pub(crate) fn remove(kind: Kind, id: u64) -> Result<Removed> {
     if entry.forks != forks() {
         // The destructors of other objects take locks and join threads of the parent.
         if !matches!(kind, Kind::Config | Kind::View) {
-            std::mem::forget(entry);
+            ALLOCATION.lock().inherited.push(entry);
         }
         return Ok(Removed::Inherited);
     }

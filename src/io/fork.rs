@@ -58,8 +58,15 @@ pub(crate) fn watch_forks() {
     });
 }
 
-/// A static whose value starts from its default in every forked child. The inherited value is leaked.
-pub(crate) struct PerProcess<T>(AtomicPtr<(u64, T)>, PhantomData<T>);
+/// A static whose value starts from its default in every forked child. The inherited value is never dropped.
+pub(crate) struct PerProcess<T>(AtomicPtr<Instance<T>>, PhantomData<T>);
+
+struct Instance<T> {
+    forks: u64,
+    value: T,
+    /// Keeps the inherited value reachable for leak checkers.
+    _inherited: *mut Self,
+}
 
 impl<T> PerProcess<T> {
     pub(crate) const fn new() -> Self {
@@ -69,9 +76,13 @@ impl<T> PerProcess<T> {
 
 impl<T: Default> PerProcess<T> {
     #[cold]
-    fn replace(&self, stale: *mut (u64, T)) {
+    fn replace(&self, stale: *mut Instance<T>) {
         watch_forks();
-        let fresh = Box::into_raw(Box::new((forks(), T::default())));
+        let fresh = Box::into_raw(Box::new(Instance {
+            forks: forks(),
+            value: T::default(),
+            _inherited: stale,
+        }));
         if self
             .0
             .compare_exchange(stale, fresh, SeqCst, SeqCst)
@@ -91,7 +102,7 @@ impl<T: Default> Deref for PerProcess<T> {
             let current = self.0.load(SeqCst);
             // SAFETY: the pointer is null or comes from a box that is never freed.
             match unsafe { current.as_ref() } {
-                Some((created_at, value)) if *created_at == forks() => return value,
+                Some(own) if own.forks == forks() => return &own.value,
                 _ => self.replace(current),
             }
         }

@@ -57,6 +57,8 @@ struct State {
     /// Open files that were dirty when the ring reached them, the latest at the end.
     dirty: VecDeque<Weak<Slot>>,
     evictions: u64,
+    /// Failed eviction syncs of files that were dropped since. An index is written through one handle and synced through another.
+    unreported: BTreeMap<PathBuf, Error>,
     warning: Option<evict::Warning>,
     open: usize,
     /// Every file that is in use, by its name as bytes: paths would be compared part by part.
@@ -80,6 +82,8 @@ struct Slot {
     is_pinned: AtomicBool,
     /// Whether its log was deleted, so that it must not be opened again.
     is_revoked: AtomicBool,
+    /// Whether `failed_sync` comes from an eviction, so that no caller has seen it.
+    failed_in_eviction: AtomicBool,
     /// The first failed sync. Locked during every sync: Linux reports a failure to only one of two concurrent callers.
     failed_sync: Mutex<Option<Error>>,
 }
@@ -152,6 +156,16 @@ impl Slot {
             return Err(error.clone());
         }
         sync().inspect_err(|error| *failed = Some(error.clone()))
+    }
+
+    /// Syncs a file that is about to be closed, and keeps a failure for its next sync.
+    fn sync_for_eviction(&self, handle: &Handle) {
+        let mut failed = self.failed_sync.lock();
+        if self.is_dirty.swap(false, Ordering::SeqCst) && failed.is_none() {
+            *failed = handle.file.sync().err();
+            self.failed_in_eviction
+                .store(failed.is_some(), Ordering::SeqCst);
+        }
     }
 
     /// Closes the descriptor unless it is dirty or in use, under the pool's lock. Returns whether it did.
@@ -376,7 +390,16 @@ impl PooledFile {
 
 impl Drop for PooledFile {
     fn drop(&mut self) {
+        // Waits for an eviction sync that is running, and prevents a later one.
+        let failed = self.slot.sync_by(|| Ok(()));
         let mut state = self.pool.state.lock();
+        if let Err(error) = failed
+            && self.slot.failed_in_eviction.load(Ordering::SeqCst)
+        {
+            state
+                .unreported
+                .insert(PathBuf::clone(&self.slot.path.load()), error);
+        }
         let is_open = self.slot.handle.swap(None).is_some();
         if is_open && !self.slot.is_pinned.load(Ordering::SeqCst) {
             state.open = state.open.saturating_sub(1);
@@ -480,7 +503,8 @@ impl FileSystem for PooledFs {
             closed_as: Mutex::new(None),
             is_pinned: AtomicBool::new(false),
             is_revoked: AtomicBool::new(false),
-            failed_sync: Mutex::new(None),
+            failed_in_eviction: AtomicBool::new(false),
+            failed_sync: Mutex::new(self.pool.state.lock().unreported.get(path).cloned()),
         });
         self.pool.reserve(&slot);
         // Without the lock: others open theirs meanwhile.

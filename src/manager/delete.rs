@@ -8,7 +8,7 @@ use super::{FailedLog, Manager, Role};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::names::{SegmentFileKind, marked_dir_name};
 use crate::format::uuid::Uuid;
-use crate::io::{FileSystem, wall_time};
+use crate::io::{FileSystem, remove_file_if_exists, wall_time};
 use crate::log::{DirHealth, EventKind, Log, Urgency};
 use crate::types::{TimestampMs, TopicPartition};
 
@@ -136,7 +136,7 @@ impl Manager {
         let path = log.dir();
         self.pool.revoke_below(&path);
         for segment in log.segments().iter() {
-            self.fs.remove_file(&segment.path(SegmentFileKind::Log))?;
+            remove_file_if_exists(&*self.fs, &segment.path(SegmentFileKind::Log))?;
             self.fs.sync_dir(&path)?;
         }
         log.release_segments();

@@ -1,7 +1,9 @@
 //! An I/O failure affects only what it hit, and the work is retried.
 
+use std::sync::Arc;
+
 use klog::io::sim::{Fault, OpKind};
-use klog::io::{FileSystem, OpenMode, SimFs};
+use klog::io::{FileSystem, OpenMode, PooledFs, SimFs};
 use klog::manager::{Pass, Task};
 
 use crate::machine::{HOUR, count_files, fill_segments, home, open, put};
@@ -110,4 +112,20 @@ fn a_deleted_log_is_removed_with_its_quarantine_despite_a_failure() {
         assert_eq!(count_files(&disk, "t-0"), 0);
         put(&t0(&manager));
     }
+}
+
+#[test]
+fn a_failed_eviction_sync_is_reported_through_a_later_handle() {
+    let disk = SimFs::new();
+    let pool = PooledFs::new(Arc::new(disk.clone()), 1);
+    let open = |name: &str| pool.open(name.as_ref(), OpenMode::Create).unwrap();
+    let index = open("/index");
+    index.write_at(b"entry", 0).unwrap();
+    disk.inject(Fault::once(OpKind::Sync, "/index", libc::EIO));
+    open("/other").sync().unwrap();
+    drop(index);
+    assert_eq!(
+        open("/index").sync().unwrap_err().os_errno(),
+        Some(libc::EIO)
+    );
 }

@@ -70,7 +70,16 @@ impl Run<'_> {
                     }
                     Ok(done)
                 });
-                let closed = manager.close();
+                let closed = match manager.close() {
+                    // The deletions are durable without a clean shutdown.
+                    Err(e) if e.kind() == klog::ErrorKind::NoSpace => {
+                        eprintln!(
+                            "klog: the disk is still full; the next startup will recover: {e}"
+                        );
+                        Ok(())
+                    }
+                    closed => closed,
+                };
                 Ok((done?, closed.map(|()| manager.report().to_vec())?))
             })?
         };

@@ -39,8 +39,7 @@ pub(super) fn make_room(state: &mut MutexGuard<'_, State>, max_open: usize) {
                 if let Some(Warning(warn)) = warning {
                     warn();
                 }
-                // The slot keeps a failure for the next flush.
-                let _ = slot.sync_by(|| handle.file.sync());
+                slot.sync_for_eviction(&handle);
             });
         }
         if !slot.is_pinned.load(Ordering::SeqCst) && slot.try_close() {
