@@ -127,7 +127,12 @@ impl Log {
             for state in [FileState::Live, FileState::Deleted] {
                 remove_files(&*self.fs, &dir, oldest.base_offset(), state)?;
             }
-            writer.producers.remove(oldest.base_offset())
+            writer.producers.remove(oldest.base_offset())?;
+            if next.size_bytes() == 0 {
+                // No load uses a snapshot at the log start offset, and its inode may be the only one that is gained.
+                writer.producers.remove(next.base_offset())?;
+            }
+            Ok(())
         };
         remove().map_err(|e| self.health().judge(e))?;
         self.trim_epochs(&mut writer, next.base_offset())?;

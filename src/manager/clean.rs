@@ -327,7 +327,11 @@ impl Manager {
                     failed.insert(partition);
                 }
                 cleaned => {
-                    self.retain_compacted()?;
+                    match self.retain_compacted() {
+                        // An error would end the caller's loop while other logs are still dirty.
+                        Err(e) if cleaned.is_some() => self.tell_failed(Task::Cleaner, &e),
+                        retained => retained?,
+                    }
                     return Ok(cleaned.is_some());
                 }
             }
@@ -337,7 +341,7 @@ impl Manager {
     /// Retention of the managed logs that are compacted (cleaner.md 2.8): what lies below the log start goes, and with
     /// `delete` in the policy what is too much or too old.
     fn retain_compacted(&self) -> Result<()> {
-        self.for_online_logs(|log| {
+        self.for_each_log(|log| {
             if log.config().cleanup_policy.compact
                 && self.is_managed(log)
                 && !self.is_uncleanable(log.partition())

@@ -155,9 +155,13 @@ impl Manager {
 /// Removes the oldest segment if it ends at or below `limit`, rolling first if it is the active one.
 fn remove_oldest(log: &Log, limit: Offset) -> Result<Option<Deleted>> {
     if log.segments().len() == 1 && log.size_bytes() > 0 && limit >= log.end_offset() {
-        match log.roll() {
-            Err(e) if !e.is_no_space() => return Err(e),
-            _ => {}
+        for _ in 0..BORROWED_MAX {
+            match log.roll() {
+                Err(e) if !e.is_no_space() => return Err(e),
+                // The new segment needs an inode.
+                Err(_) if log.borrow_space()? => {}
+                _ => break,
+            }
         }
     }
     log.remove_oldest(limit)

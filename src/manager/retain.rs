@@ -39,14 +39,14 @@ impl Manager {
     }
 
     /// One pass of retention: the task `kafka-log-retention`. Logs that are compacted are left to the cleaner, unmanaged ones
-    /// left alone. Offline directories are skipped. Returns the first failure after trying all logs.
+    /// left alone. Returns the first failure after trying all logs.
     pub fn retain_all(&self, pass: Pass) -> Result<Vec<Retained>> {
         self.check_open()?;
         if pass == Pass::Apply {
             self.check_owned()?;
         }
         let mut done = Vec::new();
-        self.for_online_logs(|log| {
+        self.for_each_log(|log| {
             if self.is_managed(log) && !log.config().cleanup_policy.compact {
                 // The policy may change meanwhile: then the cleaner waits.
                 let retained =

@@ -5,7 +5,6 @@
 
 use std::sync::Arc;
 
-use super::dirs::LogDir;
 use super::{Access, Manager, Pass};
 use crate::config::BrokerConfig;
 use crate::error::Result;
@@ -219,9 +218,9 @@ impl Manager {
         }
         match task {
             Task::Retention => self.retain_all(Pass::Apply).map(|_| ()),
-            Task::Flusher => self.for_online_logs(|log| log.flush_if_due()),
+            Task::Flusher => self.for_each_log(|log| log.flush_if_due()),
             Task::Checkpoint | Task::HighWatermarks => {
-                let written = self.for_online_logs(|log| log.try_write_deferred());
+                let written = self.for_each_log(|log| log.try_write_deferred());
                 written.and(self.checkpoint_all(Urgency::IfChanged))
             }
             Task::DeleteLogs => {
@@ -241,14 +240,14 @@ impl Manager {
                 }
                 let now = self.clock.monotonic();
                 let mut next = later(now, DELETE_FILES_IDLE_MS);
-                let removed = self.for_online_logs(|log| {
+                let removed = self.for_each_log(|log| {
                     next = log.remove_due(now)?.map_or(next, |due| due.min(next));
                     Ok(())
                 });
                 self.schedule.lock().set(task, next);
                 removed
             }
-            Task::ProducerExpiry => self.for_online_logs(|log| log.expire_producers().map(drop)),
+            Task::ProducerExpiry => self.for_each_log(|log| log.expire_producers().map(drop)),
             Task::Cleaner => {
                 while self.clean_turn(None)? {}
                 Ok(())
@@ -256,16 +255,11 @@ impl Manager {
         }
     }
 
-    /// Runs `work` on every log in an online directory and returns the first failure. A log that is deleted in the meantime
-    /// is not a failure.
-    pub(super) fn for_online_logs(
-        &self,
-        mut work: impl FnMut(&Arc<Log>) -> Result<()>,
-    ) -> Result<()> {
+    /// Runs `work` on every log and returns the first failure. A log that is deleted in the meantime is not a failure.
+    pub(super) fn for_each_log(&self, mut work: impl FnMut(&Arc<Log>) -> Result<()>) -> Result<()> {
         let mut first = Ok(());
         for log in self.logs() {
-            if self.dir_of(&log).is_some_and(LogDir::is_online)
-                && let Err(error) = work(&log)
+            if let Err(error) = work(&log)
                 && !log.is_deleted()
             {
                 first = first.and(Err(error));
