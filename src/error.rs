@@ -270,6 +270,7 @@ struct Context {
     partition: Option<i32>,
     offset: Option<i64>,
     position: Option<u64>,
+    resume_offset: Option<i64>,
     record_index: Option<usize>,
     record_errors: Vec<RecordError>,
     flaws: RecordFlaws,
@@ -315,6 +316,7 @@ impl Error {
             partition: None,
             offset: None,
             position: None,
+            resume_offset: None,
             record_index: None,
             record_errors: Vec::new(),
             flaws: RecordFlaws::default(),
@@ -449,6 +451,18 @@ impl Error {
     pub fn context(mut self, what: impl fmt::Display) -> Self {
         self.0.message = format!("{what}: {}", self.0.message);
         self
+    }
+
+    /// Sets the offset at which a reader can resume.
+    pub(crate) fn resuming_at(mut self, offset: Option<i64>) -> Self {
+        self.0.resume_offset = offset;
+        self
+    }
+
+    /// Returns the offset at which reading can resume after a corrupt range. The range starts at [`Self::offset`].
+    #[must_use]
+    pub fn resume_offset(&self) -> Option<i64> {
+        self.0.resume_offset
     }
 
     /// What kind of failure this is.

@@ -26,7 +26,7 @@ use crate::error::Result;
 use crate::format::decoder::{InnerRule, RecordDecoder};
 use crate::format::txn_index::AbortedTxn;
 use crate::format::{offset_index, time_index};
-use crate::log::{LastOfProducers, Log, LogEnd, SegmentList, Shape};
+use crate::log::{LastOfProducers, Log, LogEnd, SegmentList, Shape, with_limits};
 use crate::segment::Segment;
 use crate::types::{MAX_RELATIVE_OFFSET, Offset, TimestampMs, to_usize};
 
@@ -166,8 +166,22 @@ struct Pass<'a> {
 
 impl Pass<'_> {
     fn run(&mut self) -> Result<Offset> {
-        for segment in self.segments.iter() {
-            let aborted = segment.aborted_txns()?;
+        // An aborted record that passed for committed would replace the last committed value of its key.
+        let unindexed = self
+            .log
+            .unindexed_aborts(&self.segments, Offset::ZERO..self.dirty.first_uncleanable)?;
+        for (segment, limit) in with_limits(self.segments.as_slice(), Offset::MAX) {
+            let mut aborted = segment.aborted_txns()?;
+            for txn in unindexed
+                .iter()
+                .filter(|txn| (segment.base_offset()..limit).contains(&txn.last_offset))
+            {
+                let all = Arc::make_mut(&mut aborted);
+                match all.binary_search_by_key(&txn.last_offset, |entry| entry.last_offset) {
+                    Ok(at) => all[at] = *txn,
+                    Err(at) => all.insert(at, *txn),
+                }
+            }
             if !aborted.is_empty() {
                 self.aborted.push((segment.base_offset(), aborted));
             }
@@ -311,9 +325,8 @@ impl Pass<'_> {
         while let Some(scanned) = source.next()? {
             let header = scanned.header;
             let batch = source
-                .scan
+                .reader
                 .bytes_of(&scanned)
-                .and_then(|batch| batch.ensure_valid().map(|()| batch))
                 .map_err(|e| source.name.put_on(e, &scanned))?;
             self.stats.mapped_bytes += u64::from(header.size_bytes);
             let mapped = map_batch(&batch, start, &mut self.map, mapping, &mut self.stats)
@@ -386,9 +399,8 @@ impl Pass<'_> {
         while let Some(scanned) = source.next()? {
             let header = scanned.header;
             let batch = source
-                .scan
+                .reader
                 .bytes_of(&scanned)
-                .and_then(|batch| batch.ensure_valid().map(|()| batch))
                 .map_err(|e| source.name.put_on(e, &scanned))?;
             let is_control = header.attributes.is_control();
             let marker = if is_control {

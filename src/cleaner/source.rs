@@ -8,17 +8,13 @@ use std::sync::Arc;
 use super::pass::PassOptions;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::names::SegmentFileKind;
-use crate::segment::{BatchScan, Scanned, Segment};
+use crate::segment::{BatchReader, BatchScan, Consumer, Scanned, Segment, Step};
 use crate::types::Offset;
 
 /// The batches of a segment, which must be whole.
 pub(super) struct Source {
-    pub(super) scan: BatchScan,
+    pub(super) reader: BatchReader<'static>,
     pub(super) name: SourceName,
-    /// The next batch has no offset below.
-    expected: Offset,
-    /// Nor one from here on.
-    upper: Offset,
     held_bytes_max: Option<usize>,
 }
 
@@ -46,53 +42,28 @@ impl Source {
         upper: Offset,
         options: &PassOptions,
     ) -> Self {
+        let scan = BatchScan::reading(Arc::clone(segment.file()), positions, options.read_bytes);
         Self {
-            expected: segment.base_offset(),
-            upper,
-            scan: BatchScan::reading(Arc::clone(segment.file()), positions, options.read_bytes),
+            reader: BatchReader::new(scan, segment.base_offset()..upper, Consumer::Cleaner),
             held_bytes_max: options.held_bytes_max,
             name: SourceName(segment.path(SegmentFileKind::Log)),
         }
     }
 
-    /// The next batch. A segment that does not end with one is CORRUPT_MESSAGE, as are a magic that nobody knows and offsets
-    /// that do not rise: they lie outside of the checksum, and a batch that claims later ones would replace good records.
+    /// The next batch. Any defect is CORRUPT_MESSAGE: a batch that claims later offsets would replace good records.
     pub(super) fn next(&mut self) -> Result<Option<Scanned>> {
-        let at = self.scan.position();
-        let place = |error: Error| {
-            error
-                .in_file(&self.name.0)
-                .context(format_args!("{} at position {at}", self.name.0.display()))
+        let scanned = match self.reader.step().map_err(|e| e.in_file(&self.name.0))? {
+            Step::Batch(scanned) => scanned,
+            Step::Corrupt(lost) => return Err(lost.error(&self.name.0)),
+            Step::End => return Ok(None),
         };
-        let scanned = self.scan.next_batch().map_err(place)?;
-        let Some(scanned) = scanned else {
-            return match self.scan.trailing() {
-                None => Ok(None),
-                Some(what) => Err(place(Error::corrupt(what).at_position(at))),
-            };
-        };
-        if !(0..=2).contains(&scanned.header.magic) {
-            let what = format!("unknown magic {} of a batch", scanned.header.magic);
-            return Err(place(Error::corrupt(what).at_position(at)));
+        let size = scanned.header.size_bytes;
+        if let Some(max) = self.held_bytes_max.filter(|max| size as usize > *max) {
+            let what = format!("a batch of {size} bytes, above the limit of {max}");
+            return Err(self
+                .name
+                .put_on(Error::new(ErrorKind::TooLarge, what), &scanned));
         }
-        let header = &scanned.header;
-        if let Some(max) = self.held_bytes_max
-            && header.size_bytes as usize > max
-        {
-            let what = format!(
-                "a batch of {} bytes, above the limit of {max}",
-                header.size_bytes
-            );
-            return Err(place(Error::new(ErrorKind::TooLarge, what).at_position(at)));
-        }
-        if !header.follows(self.expected) || header.last_offset >= self.upper {
-            let what = format!(
-                "a batch has the offsets {}..{}, expected were some from {} on and below {}",
-                header.base_offset, header.last_offset, self.expected, self.upper
-            );
-            return Err(place(Error::corrupt(what).at_position(at)));
-        }
-        self.expected = header.last_offset.next();
         Ok(Some(scanned))
     }
 }

@@ -28,7 +28,9 @@ use crate::types::{LeaderEpoch, Offset, to_usize};
 ///
 /// Errors: KLOG_ERR_OFFSET_OUT_OF_RANGE; KLOG_ERR_FENCED_LEADER_EPOCH and KLOG_ERR_UNKNOWN_LEADER_EPOCH with
 /// KLOG_READ_HAS_EPOCH; KLOG_ERR_BUFFER_TOO_SMALL, with out->bytes_needed, if the first batch exceeds cap. Unlike a
-/// cursor, this call does not verify checksums. The contents of buf are unspecified beyond out->bytes and after an
+/// cursor, this call does not verify checksums. If start_offset is in a batch whose length or offsets are corrupt, it
+/// returns KLOG_ERR_CORRUPT_MESSAGE and sets out->next_offset to the offset to resume at.
+/// The contents of buf are unspecified beyond out->bytes and after an
 /// error.
 ///
 /// Thread class T0 (thread-safe), cost class C2 (page cache I/O) or, with opts->timeout_ms, C4 (may wait). buf may be
@@ -97,7 +99,13 @@ pub extern "C" fn klog_read(
                     copy_growable(out, answer);
                     Err(e)
                 }
-                Err(e) => Err(e),
+                Err(e) => {
+                    if let Some(resume) = e.resume_offset() {
+                        answer.next_offset = resume;
+                        copy_growable(out, answer);
+                    }
+                    Err(e)
+                }
             }
         })
     })

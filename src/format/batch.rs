@@ -21,7 +21,8 @@ pub const HEADER_BYTES: usize = 61;
 /// The smallest value of the size field that is not corrupt.
 pub const MIN_SIZE_FIELD: i32 = 14;
 
-const SIZE_AT: usize = 8;
+/// Where every batch has its size field.
+pub(crate) const SIZE_AT: usize = 8;
 /// Where a batch of magic 2 has its leader epoch, which its checksum leaves out.
 pub(crate) const LEADER_EPOCH_AT: usize = 12;
 /// Where every batch has its magic.

@@ -94,6 +94,15 @@ pub fn is_marker(header: &BatchHeader) -> bool {
         && header.size_bytes <= MARKER_BYTES_MAX
 }
 
+/// The size of a COMMIT or ABORT batch: 78 bytes, or a few more once compaction has set a delete horizon.
+pub(crate) const END_MARKER_BYTES: std::ops::RangeInclusive<u32> = 78..=87;
+
+/// Returns whether a header is that of a control batch, or would be with one bit changed.
+pub(crate) fn resembles_marker(header: &BatchHeader) -> bool {
+    header.attributes.is_control()
+        || (header.attributes.is_transactional() && header.base_sequence == -1)
+}
+
 /// A decoder for markers: what a small batch is decompressed to is not held if it is far more.
 #[must_use]
 pub fn marker_decoder() -> RecordDecoder {

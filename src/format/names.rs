@@ -18,6 +18,9 @@ pub const CLUSTER_METADATA_TOPIC: &str = "__cluster_metadata";
 /// A directory of tiered storage, which no log manager touches.
 pub const REMOTE_INDEX_CACHE: &str = "remote-log-index-cache";
 
+/// The subdirectory of a partition in which klog saves the bytes that recovery removes.
+pub(crate) const QUARANTINE_DIR: &str = "klog-quarantine";
+
 /// What a file of a segment holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum SegmentFileKind {

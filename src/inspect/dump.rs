@@ -15,7 +15,7 @@ use crate::format::checkpoint::{
 use crate::format::decoder::RecordDecoder;
 use crate::format::marker;
 use crate::format::meta_properties;
-use crate::format::names::{DirKind, classify_dir};
+use crate::format::names::{DirKind, QUARANTINE_DIR, classify_dir};
 use crate::io::{
     Clock, EntryKind, FileSystem, ManualClock, SMALL_FILE_BYTES_MAX, exists, read_file, read_parsed,
 };
@@ -290,7 +290,7 @@ fn write_files(text: &mut String, fs: &dyn FileSystem, dir: &Path) -> Result<()>
     for name in names
         .iter()
         .map(|name| name.display().to_string())
-        .filter(|name| !name.ends_with(".deleted"))
+        .filter(|name| !name.ends_with(".deleted") && name != QUARANTINE_DIR)
     {
         let _ = writeln!(text, "file {name}");
     }

@@ -8,7 +8,6 @@ pub mod copy;
 mod disk_use;
 mod dump;
 mod list;
-mod mend;
 mod preview;
 pub mod repair;
 pub mod stat;
@@ -28,15 +27,17 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 
-use crate::config::Resolved;
+use crate::config::{OnCorruption, Resolved};
 use crate::error::{Error, ErrorKind, Result};
+use crate::format::checkpoint::{self, Offsets};
 use crate::format::names::{DirKind, classify_dir};
 use crate::io::{
-    Clock, EntryKind, FileSystem, ManualClock, OverlayFs, PooledFs, ReadOnlyFs, default_max_open,
+    Clock, EntryKind, FileLock, FileSystem, ManualClock, OverlayFs, PooledFs, ReadOnlyFs,
+    SMALL_FILE_BYTES_MAX, default_max_open, read_parsed,
 };
-use crate::log::{Finding, FindingKind, Log};
+use crate::log::{Custody, Finding, FindingKind, Log};
 use crate::manager::{
-    CleanOptions, CleanedLog, FailedLog, Manager, ManagerOptions, Pass, Retained,
+    Access, CleanOptions, CleanedLog, FailedLog, Manager, ManagerOptions, Pass, Retained,
 };
 use crate::types::{TimestampMs, TopicPartition};
 
@@ -85,7 +86,7 @@ impl Look {
             ..ManagerOptions::new(vec![dir.to_path_buf()], Arc::clone(config))
         };
         Ok(Self {
-            manager: Manager::open(options)?,
+            manager: Manager::open_with(options, Custody::DryRun(Arc::clone(&fs)))?,
             fs,
         })
     }
@@ -145,6 +146,22 @@ pub fn narrowed(
         Arc::clone(base),
         others.collect(),
     )))
+}
+
+/// Opens logs of `dir` read-only, or all if none is named. They continue after corrupt ranges, which reads report.
+pub fn open_for_reading(
+    base: &Arc<dyn FileSystem>,
+    dir: &Path,
+    only: &[TopicPartition],
+    config: &Resolved,
+) -> Result<Manager> {
+    let mut config = config.clone();
+    config.broker.on_corruption = OnCorruption::Salvage;
+    Manager::open(ManagerOptions {
+        fs: narrowed(base, dir, only)?,
+        access: Access::ReadOnly,
+        ..ManagerOptions::new(vec![dir.to_path_buf()], Arc::new(config))
+    })
 }
 
 /// What goes beneath an overlay: that keeps every file that it has seen, which may be more than a process has descriptors.
@@ -257,4 +274,23 @@ fn ensure_is_dir(fs: &dyn FileSystem, dir: &Path) -> Result<()> {
         format!("the log directory {} {what}", dir.display()),
     )
     .in_file(dir))
+}
+
+fn lock(fs: &dyn FileSystem, dir: &Path) -> Result<Box<dyn FileLock>> {
+    fs.lock(&dir.join(".lock"))?.ok_or_else(|| {
+        Error::new(
+            ErrorKind::DirLocked,
+            format!(
+                "{} is in use by another process: stop the broker first",
+                dir.display()
+            ),
+        )
+        .in_file(dir)
+    })
+}
+
+/// Reads an offset checkpoint. A missing or malformed file counts as empty.
+fn read_offsets(fs: &dyn FileSystem, path: &Path) -> Result<Offsets> {
+    let read = read_parsed(fs, path, SMALL_FILE_BYTES_MAX, checkpoint::parse)?;
+    Ok(read.and_then(Result::ok).unwrap_or_default())
 }

@@ -107,6 +107,23 @@ impl OverlayFs {
         }
         let base = self.base.open(path, OpenMode::Read)?;
         let modified = self.base.stat(path)?.modified;
+        self.add_over(names, path, base, modified)
+    }
+
+    /// Creates `path` with the content of `content`, which is read on demand and not copied.
+    pub(crate) fn substitute(&self, path: &Path, content: Arc<dyn File>) -> Result<()> {
+        let file = self.add_over(&mut self.names.lock(), path, content, self.clock.now())?;
+        file.content.write().changed = true;
+        Ok(())
+    }
+
+    fn add_over(
+        &self,
+        names: &mut BTreeMap<PathBuf, Node>,
+        path: &Path,
+        base: Arc<dyn File>,
+        modified: TimestampMs,
+    ) -> Result<Arc<OverlayFile>> {
         let len = base.len()?;
         let file = Arc::new(OverlayFile {
             path: path.into(),

@@ -125,6 +125,8 @@ impl Log {
             .in_partition(self.partition.partition)
             .at_offset(from));
         }
-        overlapping(&segments, from, upto)
+        let mut txns = overlapping(&segments, from, upto)?;
+        txns.extend(self.unindexed_aborts(&segments, from..upto)?);
+        Ok(txns)
     }
 }

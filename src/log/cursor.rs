@@ -11,7 +11,9 @@ use super::read::{FirstBatch, Isolation, ReadOptions};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::batch::{Batch, BatchHeader};
 use crate::format::decoder::RecordDecoder;
+use crate::format::names::SegmentFileKind;
 use crate::format::record::{BatchFacts, Record, RecordParts};
+use crate::segment::path_of;
 use crate::types::{Offset, to_usize};
 
 /// How much is read first when nothing else is asked for: many want a few records and no more.
@@ -72,7 +74,11 @@ pub struct Cursor {
     /// From here on it is given again by the next call.
     given_again: usize,
     /// What the next call answers: the last one had good records before it.
-    pending: Option<Error>,
+    pending: Option<(Error, Offset)>,
+    /// The segment and the position that `buffer` was read from.
+    origin: (Offset, u64),
+    /// Whether the corruption at which a read-only log ends has been reported.
+    has_reported_end: bool,
 }
 
 #[derive(Clone, Copy)]
@@ -210,6 +216,8 @@ impl Log {
             groups: Vec::new(),
             given_again: 0,
             pending: None,
+            origin: (Offset::NONE, 0),
+            has_reported_end: false,
         }
     }
 }
@@ -218,9 +226,11 @@ impl Cursor {
     /// Where the next call goes on: behind the last record given, or behind what was passed over after it.
     #[must_use]
     pub fn position(&self) -> Offset {
+        // The position passes a corrupt range only once the caller has seen its error.
+        let next = self.pending.as_ref().map_or(self.next, |(_, at)| *at);
         self.given
             .get(self.given_again)
-            .map_or(self.next, |again| again.parts.offset)
+            .map_or(next, |again| again.parts.offset)
     }
 
     /// The log that it reads.
@@ -254,6 +264,7 @@ impl Cursor {
         self.batch_at = 0;
         self.current = None;
         self.pending = None;
+        self.has_reported_end = false;
         self.given.clear();
         self.given_again = 0;
     }
@@ -275,8 +286,8 @@ impl Cursor {
         }
     }
 
-    /// Up to `max` records from the cursor's place on; none at the log end. They are lent until the next call. A batch
-    /// that cannot be decoded gives its error once, after the records before it, and the next call goes on behind it.
+    /// Up to `max` records from the cursor's place on; none at the log end. They are lent until the next call. A corrupt
+    /// range fails one call, after the records before it. The next call resumes at [`Error::resume_offset`].
     pub fn next_records(&mut self, max: usize) -> Result<RecordSlice<'_>> {
         if self.given_again < self.given.len() {
             self.given.drain(..self.given_again);
@@ -292,7 +303,7 @@ impl Cursor {
         self.given.clear();
         self.groups.clear();
         self.decoder.discard_consumed();
-        if let Some(error) = self.pending.take() {
+        if let Some((error, _)) = self.pending.take() {
             return Err(error);
         }
         while self.given.len() < max && self.decoder.inflated().len() < INFLATED_BYTES_MAX {
@@ -305,7 +316,11 @@ impl Cursor {
                 if self.given.is_empty() {
                     return Err(error);
                 }
-                self.pending = Some(error);
+                let at = self
+                    .given
+                    .last()
+                    .map_or(self.next, |last| last.parts.offset.saturating_next());
+                self.pending = Some((error, at.max(self.wanted_from).min(self.next)));
                 break;
             }
         }
@@ -344,6 +359,12 @@ impl Cursor {
                     if needed <= self.buffer.len() {
                         return Err(e);
                     }
+                    if needed > INFLATED_BYTES_MAX {
+                        // The length may be corrupt.
+                        self.log
+                            .check_batch_at(from)
+                            .map_err(|e| self.resume_after(e))?;
+                    }
                     let limit = self.options.batch_bytes_max;
                     if limit > 0 && needed > limit {
                         return Err(Error::new(
@@ -354,18 +375,59 @@ impl Cursor {
                     }
                     self.grow_buffer(needed)?;
                 }
-                other => break other?,
+                Err(e)
+                    if e.is_corrupt_data()
+                        && e.resume_offset().is_none()
+                        && self.log.check_not_blocked().is_err() =>
+                {
+                    let is_known = std::mem::replace(&mut self.has_reported_end, true);
+                    return if is_known { Ok(false) } else { Err(e) };
+                }
+                other => break other.map_err(|e| self.resume_after(e))?,
             }
         };
         if self.options.isolation == Isolation::TxnCommitted {
             self.aborted = Aborted::new(aborted);
         }
+        self.origin = (read.segment_base_offset, read.position);
+        self.has_reported_end = false;
         self.filled = read.bytes;
         self.batch_at = 0;
         if read.bytes == 0 {
             self.next = self.next.max(read.next_offset);
         }
         Ok(read.bytes > 0)
+    }
+
+    /// Moves past the corrupt range that `error` reports, if it reports one.
+    #[cold]
+    fn resume_after(&mut self, error: Error) -> Error {
+        if let Some(offset) = error.resume_offset() {
+            self.next = self.next.max(Offset(offset));
+        }
+        // A lost marker outdates the list of aborted transactions, so the next call reads again.
+        self.batch_at = self.filled;
+        error
+    }
+
+    /// Adds the file, the position and the offset to resume at to the error of the batch at `start` of the buffer.
+    #[cold]
+    fn locate(&self, error: Error, start: usize) -> Error {
+        if !error.is_corrupt_data() && error.kind() != ErrorKind::UnsupportedCompressionType {
+            return error;
+        }
+        let path = path_of(&self.log.dir(), self.origin.0, SegmentFileKind::Log);
+        let position = self.origin.1 + start as u64;
+        let place = format!(
+            "{} at position {position} (resume at offset {})",
+            path.display(),
+            self.next
+        );
+        error
+            .context(place)
+            .in_file(&path)
+            .at_position(position)
+            .resuming_at(Some(self.next.0))
     }
 
     fn grow_buffer(&mut self, bytes: usize) -> Result<()> {
@@ -424,7 +486,11 @@ impl Cursor {
                 });
                 return Ok(());
             }
-            let Some(parts) = self.decoder.next_parts(&batch)? else {
+            let Some(parts) = self
+                .decoder
+                .next_parts(&batch)
+                .map_err(|e| self.locate(e, current.start))?
+            else {
                 // Batches without a record that is wanted may come by the million before one that has some.
                 if self.given.last().is_none_or(|last| last.group != group) {
                     self.groups.pop();
@@ -452,6 +518,18 @@ impl Cursor {
         let header = *batch.header();
         let next_offset = header.last_offset.saturating_next();
         self.wanted_from = self.wanted_from.max(self.next);
+        // Before anything in the header is used: one flipped bit can make data look like a marker.
+        if header.magic > 2 || batch.compute_crc() != header.crc {
+            // If the file is fine now, the next call reads the batch again.
+            let range = self.log.check_batch_at(self.next).err();
+            let error = range.unwrap_or_else(|| {
+                self.locate(
+                    Error::corrupt("the batch was corrupt when it was read"),
+                    start,
+                )
+            });
+            return Err(self.resume_after(error));
+        }
         self.next = self.next.max(next_offset);
         let is_hidden =
             header.attributes.is_control() && self.options.control_records == ControlRecords::Hide;
@@ -459,17 +537,9 @@ impl Cursor {
         if is_hidden || is_aborted || header.last_offset < self.wanted_from {
             return Ok(None);
         }
-        batch.ensure_valid()?;
-        if header.magic > 2 {
-            return Err(Error::invalid_record(format!(
-                "the batch at offset {} has the unknown magic {}",
-                header.base_offset, header.magic
-            ))
-            .at_offset(header.base_offset));
-        }
         self.decoder
             .begin_behind(&batch)
-            .map_err(|e| e.at_offset(header.base_offset))?;
+            .map_err(|e| self.locate(e.at_offset(header.base_offset), start))?;
         Ok(Some(Current {
             start,
             end,

@@ -1,7 +1,7 @@
 //! Offsets for times. Implements log.md 6.
 
 use super::Log;
-use super::read::readable_bytes;
+use super::read::{extent_of, readable_bytes};
 use crate::error::{Error, ErrorKind, Result};
 use crate::segment::RecordTime;
 use crate::types::{LeaderEpoch, Offset, TimestampMs, to_usize};
@@ -71,8 +71,12 @@ impl Log {
         let Some(segment) = segments.first_reaching(target)? else {
             return Ok(None);
         };
-        let readable = readable_bytes(segment, end);
-        segment.find_by_timestamp(target, self.start_offset(), readable, self.max_body_bytes())
+        let extent = extent_of(
+            segment,
+            segments.from_floor(segment.base_offset()).get(1),
+            end,
+        );
+        segment.find_time_within(target, self.start_offset(), extent, self.max_body_bytes())
     }
 
     fn find_max_timestamp(&self) -> Result<Option<RecordTime>> {

@@ -38,14 +38,17 @@ mod producer_log;
 mod properties;
 mod read;
 mod replace;
+mod replay;
 mod report;
 mod retention;
 mod retired;
 mod roll;
+mod salvage;
 mod segments;
 mod staging;
 mod start;
 mod truncate;
+mod txn_audit;
 mod validation;
 mod view;
 mod waits;
@@ -82,6 +85,7 @@ pub use follow::{Refreshed, Stored};
 pub use freeze::Frozen;
 pub use health::{DirHealth, NewName};
 pub use info::LogInfo;
+pub(crate) use load::{CorruptionRules, Custody, check_link, open_all};
 pub use load::{LoadOptions, RecoveryProgress, SpareThreads};
 pub use lookup::TimeTarget;
 pub use monitor::FlushStats;
@@ -90,11 +94,14 @@ pub use producer_log::Shutdown;
 pub(crate) use properties::PropertiesFile;
 pub use read::{FirstBatch, Isolation, ReadCut, ReadOptions, ReadResult};
 pub use replace::{LastOfProducer, LastOfProducers, Shape};
+pub(crate) use replay::TxnReplay;
 pub use report::{Finding, FindingKind, LoadNotes, escape};
 pub use retention::{Deleted, Expired, RetentionInput, SegmentAge, expired_segments};
 pub(crate) use roll::RollListener;
 pub use roll::{RollInput, RollReason, should_roll};
+pub(crate) use salvage::{Salvage, is_filler};
 pub use segments::SegmentList;
+pub(crate) use segments::with_limits;
 pub use validation::Origin;
 pub use view::View;
 pub(crate) use waits::{Enlisted, Wake};
@@ -167,6 +174,7 @@ pub struct Log {
     flush_group: FlushGroup,
     retired: Mutex<Retired>,
     counters: LogCounters,
+    txn_audit: Mutex<txn_audit::TxnAudit>,
     waits: Arc<WaitList>,
     /// If another process owns it.
     follower: Option<Box<Follower>>,
@@ -235,7 +243,8 @@ impl Log {
     pub fn open(mut place: LogPlace, options: &LoadOptions) -> Result<(Self, LoadNotes)> {
         let dir: Arc<Path> = place.dir.as_path().into();
         let fs = place.defer_files();
-        let load = || load::load(&place.fs, &*place.clock, &dir, options);
+        let rules = &place.health.monitor().corruption;
+        let load = || load::load(&place.fs, &*place.clock, &dir, options, rules);
         let mut loaded = match options.new_name {
             Some(_) => load(),
             None => deferred::allow(load).inspect_err(|_| fs.deferred.discard(&dir)),
@@ -289,6 +298,7 @@ impl Log {
             flush_group: FlushGroup::default(),
             retired: Mutex::new(Retired::default()),
             counters: LogCounters::default(),
+            txn_audit: Mutex::new(txn_audit::TxnAudit::below(end.offset)),
             waits: Arc::default(),
             follower: None,
         }

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use super::CorruptionRules;
 use super::deferred::DeferredFiles;
 use super::events::EventHub;
 use crate::io::{Clock, Stopwatch, SystemClock};
@@ -17,6 +18,8 @@ pub(crate) struct Monitor {
     events: EventHub,
     /// Shared by all directories, because a log can move between them.
     pub(super) deferred: Arc<DeferredFiles>,
+    /// How the logs treat corruption when they load.
+    pub(crate) corruption: CorruptionRules,
     flush_count: AtomicU64,
     flush_ns: AtomicU64,
     /// Shared with the views, which outlive everything else.
@@ -48,6 +51,7 @@ impl Monitor {
             clock,
             events: EventHub::default(),
             deferred: Arc::default(),
+            corruption: CorruptionRules::default(),
             flush_count: AtomicU64::new(0),
             flush_ns: AtomicU64::new(0),
             pinned_bytes: Arc::default(),

@@ -3,25 +3,24 @@
 //! A snapshot is named after the offset up to which it holds the state. It is written under its final name and synced
 //! before anything relies on it; one that is damaged is removed, and an older one or the log itself has the state.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::BTreeSet;
 use std::ops::Bound;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use super::replay::{self, Replay};
 use super::report::{FindingKind, LoadNotes};
 use super::segments;
 use crate::error::Result;
 use crate::format::batch::{Batch, BatchHeader};
-use crate::format::control::{self, ControlBatch};
-use crate::format::decoder::RecordDecoder;
 use crate::format::names::{FileState, SegmentFile, SegmentFileKind};
 use crate::format::snapshot;
+use crate::format::txn_index::AbortedTxn;
 use crate::io::{EntryKind, File, FileSystem, OpenMode, open_bounded, remove_file_if_exists};
-use crate::segment::{BatchScan, Segment};
-use crate::state::producer::{Oddity, StagedProducer};
+use crate::segment::{BatchScan, Consumer, Segment, Step};
+use crate::state::epochs::EpochCache;
 use crate::state::producers::Producers;
-use crate::state::transactions::CompletedTxn;
-use crate::types::{Offset, ProducerId, TimestampMs};
+use crate::types::{Offset, TimestampMs};
 
 /// Whether a file is durable when the call returns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -347,21 +346,14 @@ impl ProducerLog {
                 self.take_snapshot(Durability::Synced)?;
             }
             let mut replay = Replay::default();
-            match self.replay_segment(
+            self.replay_segment(
                 segment,
                 start,
                 holds_end == Some(base),
                 range.end,
                 &mut replay,
                 notes,
-            ) {
-                // Flushed data that cannot be read is no reason not to open a log: what lies before it is known.
-                Err(e) if e.is_corrupt_data() => notes.note(
-                    FindingKind::Ignored,
-                    format!("segment {base} tells of producers only as far as it can be read: {e}"),
-                ),
-                other => other?,
-            }
+            )?;
             replay.merge_into(&mut self.producers);
         }
         Ok(())
@@ -378,60 +370,53 @@ impl ProducerLog {
         replay: &mut Replay,
         notes: &mut LoadNotes,
     ) -> Result<()> {
-        let mut until = segment.size_bytes();
-        if holds_end {
-            match segment.position_of(end, until) {
-                Ok(Some(position)) => until = position,
-                Ok(None) => {}
-                // The walk below meets the same place, with what lies before it.
-                Err(e) if e.is_corrupt_data() => {}
-                Err(e) => return Err(e),
+        let scan = BatchScan::headers(Arc::clone(segment.file()), 0..segment.size_bytes());
+        let mut reader = segment.reader_near(scan, start, Offset::MAX, Consumer::Lookup)?;
+        loop {
+            match reader.step_to(start)? {
+                Step::Batch(scanned) if holds_end && scanned.header.last_offset >= end => {
+                    return Ok(());
+                }
+                Step::Batch(scanned) if scanned.header.has_producer_id() => {
+                    replay.batch(
+                        &self.producers,
+                        &scanned.header,
+                        reader.marker_of(&scanned)?.as_ref(),
+                        notes,
+                    );
+                }
+                Step::Batch(_) => {}
+                // Corruption in flushed data is for readers to report; it does not keep the log from opening.
+                Step::Corrupt(lost) => notes.note(
+                    FindingKind::Ignored,
+                    format!(
+                        "the producer state omits a part of segment {}: {lost}",
+                        segment.base_offset()
+                    ),
+                ),
+                Step::End => return Ok(()),
             }
         }
-        let Some(first) = segment.position_of(start, until)? else {
-            return Ok(());
-        };
-        let mut scan = BatchScan::headers(Arc::clone(segment.file()), first..until);
-        while let Some(scanned) = scan.next_batch()? {
-            if scanned.header.has_producer_id() {
-                let control = if control::is_marker(&scanned.header) {
-                    Some(scan.bytes_of(&scanned)?)
-                } else {
-                    None
-                };
-                replay.batch(&self.producers, &scanned.header, control.as_ref(), notes);
-            }
-        }
-        Ok(())
     }
 
-    /// Takes in one batch that lies in the log, at once; an aborted transaction that ends with it comes back with the
-    /// last stable offset that the index stores.
+    /// Replays one stored batch into the producers and `epochs`. Returns the index entry of a transaction that it aborts.
     pub(super) fn apply(
         &mut self,
+        epochs: &mut EpochCache,
         header: &BatchHeader,
-        control: Option<&Batch<'_>>,
+        marker: Option<&Batch<'_>>,
         notes: &mut LoadNotes,
-    ) -> Option<(CompletedTxn, Offset)> {
-        let mut replay = Replay::default();
-        let completed = if header.has_producer_id() {
-            replay.batch(&self.producers, header, control, notes)
-        } else {
-            None
-        };
-        for change in replay.staged.into_values() {
-            self.producers.merge(change);
-        }
+    ) -> Option<AbortedTxn> {
         if header.is_v2() {
+            let _ = epochs.assign_recovered(header.leader_epoch, header.base_offset);
             self.map_end = header.last_offset.next();
         }
-        let completed = completed?;
-        let last_stable_offset = self
-            .producers
-            .transactions
-            .last_stable_offset_at(&completed);
-        self.producers.transactions.complete(&completed);
-        Some((completed, last_stable_offset))
+        replay::apply(&mut self.producers, header, marker, notes)
+    }
+
+    /// Hides the snapshots above `offset`, which a rebuild would delete. The caller removes them.
+    pub(super) fn set_aside_above(&mut self, offset: Offset) -> BTreeSet<Offset> {
+        self.snapshots.split_off(&offset.saturating_next())
     }
 }
 
@@ -458,90 +443,4 @@ pub enum Shutdown {
     Clean,
     /// It was not.
     Unclean,
-}
-
-/// Changes of producers by the batches of one stretch of the log, merged at its end.
-#[derive(Default)]
-struct Replay {
-    staged: HashMap<ProducerId, StagedProducer>,
-    completed: Vec<CompletedTxn>,
-    decoder: Option<RecordDecoder>,
-}
-
-impl Replay {
-    fn of(&mut self, producers: &Producers, producer_id: ProducerId) -> &mut StagedProducer {
-        self.staged
-            .entry(producer_id)
-            .or_insert_with(|| producers.stage(producer_id))
-    }
-
-    fn batch(
-        &mut self,
-        producers: &Producers,
-        header: &BatchHeader,
-        control: Option<&Batch<'_>>,
-        notes: &mut LoadNotes,
-    ) -> Option<CompletedTxn> {
-        if header.attributes.is_control() && !control::is_marker(header) {
-            notes.note(
-                FindingKind::Ignored,
-                format!(
-                    "the control batch at offset {} ends no transaction: it has {} bytes",
-                    header.base_offset, header.size_bytes
-                ),
-            );
-            return None;
-        }
-        let Some(batch) = control else {
-            if let Some(Oddity::NotTransactional) =
-                self.of(producers, header.producer_id).replay_data(header)
-            {
-                notes.note(
-                    FindingKind::Ignored,
-                    format!(
-                        "the batch at offset {} of producer {} is not transactional although a transaction is open",
-                        header.base_offset, header.producer_id
-                    ),
-                );
-            }
-            return None;
-        };
-        match control::read_control_batch(
-            batch,
-            self.decoder.get_or_insert_with(control::marker_decoder),
-        ) {
-            // Its producer is known from now on, all the same.
-            Ok(ControlBatch::Empty) => {
-                self.of(producers, header.producer_id);
-                None
-            }
-            Ok(ControlBatch::EndTxn(marker, timestamp)) => {
-                let completed = self
-                    .of(producers, header.producer_id)
-                    .replay_marker(header, marker, timestamp);
-                self.completed.extend(completed);
-                completed
-            }
-            Err(e) => {
-                // A good checksum around something that is no marker: kept, without effect (records.md 3.6, D51).
-                notes.note(
-                    FindingKind::Ignored,
-                    format!(
-                        "the control batch at offset {} ends no transaction: {e}",
-                        header.base_offset
-                    ),
-                );
-                None
-            }
-        }
-    }
-
-    fn merge_into(self, producers: &mut Producers) {
-        for change in self.staged.into_values() {
-            producers.merge(change);
-        }
-        for completed in &self.completed {
-            producers.transactions.complete(completed);
-        }
-    }
 }

@@ -7,9 +7,8 @@ use super::end::LogEnd;
 use super::segments::SegmentList;
 use super::{Log, committed};
 use crate::error::{Error, ErrorKind, Result};
-use crate::format::batch::{BatchHeader, Next, PREFIX_AND_MAGIC_BYTES, next_in_file};
 use crate::format::txn_index::AbortedTxn;
-use crate::segment::{BatchPosition, Segment};
+use crate::segment::{BatchPosition, BatchScan, Consumer, Extent, Run, Segment, Step};
 use crate::types::{Offset, to_usize};
 
 /// How much is read of a batch before it is known to be the one that is wanted, at most.
@@ -120,7 +119,8 @@ impl ReadResult {
 impl Log {
     /// Reads whole batches of one segment into `buffer`, from the one that holds `start` on. No data is no error.
     /// OFFSET_OUT_OF_RANGE below the log start and above the log end; BUFFER_TOO_SMALL, with the bytes needed as its
-    /// position, if the first batch does not fit.
+    /// position, if the first batch does not fit. CRCs are left to the decoder, but the batches end before one whose length or
+    /// offsets are corrupt. A read that starts there fails with CORRUPT_MESSAGE and [`Error::resume_offset`].
     pub fn read(
         &self,
         start: Offset,
@@ -158,7 +158,7 @@ impl Log {
             let cuts = self.cuts.load(Ordering::SeqCst);
             let list = self.segments();
             let seen = look();
-            let has_vanished = matches!(&seen, Err(e) if e.is_not_found())
+            let has_vanished = matches!(&seen, Err(e) if e.is_not_found() || e.is_corrupt_data())
                 && !Arc::ptr_eq(&list, &self.segments());
             let is_whole = cuts.is_multiple_of(2) && self.cuts.load(Ordering::SeqCst) == cuts;
             if is_whole && !has_vanished {
@@ -182,16 +182,42 @@ impl Log {
         let Some(place) = place else {
             return Ok(nothing);
         };
-        let mut found = read_segment(&place, buffer, options, &nothing)?;
+        let (mut found, has_txns) = read_segment(&place, buffer, options, &nothing)?;
         if options.isolation == Isolation::TxnCommitted {
             let behind = found.position + found.bytes as u64;
             let Place { segments, end, .. } = &place;
             found.aborted_upto = committed::upper_bound(segments, &place.segment, behind, *end)?;
             if let Some(aborted) = aborted {
                 *aborted = committed::overlapping(segments, start, found.aborted_upto)?;
+                if has_txns {
+                    aborted.extend(self.unindexed_aborts(segments, start..found.next_offset)?);
+                }
             }
         }
         Ok(found)
+    }
+
+    /// Fails with the corrupt range that holds `offset`, if any. Unlike a read, this checks CRCs.
+    pub fn check_batch_at(&self, offset: Offset) -> Result<()> {
+        self.between_cuts(|| {
+            let (
+                _,
+                Some(Place {
+                    segment, extent, ..
+                }),
+            ) = self.locate(offset, &ReadOptions::default())?
+            else {
+                return Ok(());
+            };
+            let scan = BatchScan::headers(Arc::clone(segment.file()), 0..extent.bytes);
+            let step = segment
+                .reader_near(scan, offset, extent.limit, Consumer::Cursor)?
+                .step_to(offset)?;
+            match step {
+                Step::Corrupt(lost) => Err(segment.error_of(&lost)),
+                _ => Ok(()),
+            }
+        })
     }
 
     /// Finds where a read begins; without a place the answer, which has no bytes, is complete.
@@ -249,17 +275,20 @@ impl Log {
             is_first_larger: false,
         };
         if start >= upper {
+            self.check_not_blocked()?;
             let answer = nothing_at(start, nothing, end, &segments, options.cut)?;
             return Ok((answer, None));
         }
         let ahead = buffer.len().min(AHEAD_BYTES_MAX);
         let ahead = buffer.get_mut(..ahead).unwrap_or_default();
-        for segment in segments.from_floor(start) {
+        let from_floor = segments.from_floor(start);
+        for (i, segment) in from_floor.iter().enumerate() {
             let is_above = segment.base_offset() >= upper;
             if is_above && options.cut == ReadCut::BehindBatch {
                 break;
             }
-            let complete = readable_bytes(segment, end);
+            let extent = extent_of(segment, from_floor.get(i + 1), end);
+            let complete = extent.bytes;
             let readable = if is_above {
                 0
             } else if upper == end.offset {
@@ -272,7 +301,9 @@ impl Log {
                 ReadCut::AtMaxBytes => complete,
                 ReadCut::BehindBatch => readable,
             };
-            let found = segment.translate_reading(start, searched, ahead)?;
+            let found = segment
+                .locate(start, extent, ahead)?
+                .filter(|(first, _)| first.position < searched);
             let Some((first, held_bytes)) = found else {
                 continue;
             };
@@ -281,6 +312,7 @@ impl Log {
                 first,
                 held_bytes,
                 readable,
+                extent,
                 segments: Arc::clone(&segments),
                 end,
             };
@@ -305,11 +337,37 @@ pub(super) struct Place {
     held_bytes: usize,
     /// How many bytes of the segment may be read.
     pub(super) readable: u64,
+    extent: Extent,
     segments: Arc<SegmentList>,
     end: LogEnd,
 }
 
 impl Place {
+    /// Returns the valid batches among the first `len` bytes, and completes `found` with them.
+    #[inline]
+    pub(super) fn take_run(
+        &self,
+        len: usize,
+        held: Option<&[u8]>,
+        cut: ReadCut,
+        found: &mut ReadResult,
+    ) -> Result<Run> {
+        let first = &self.first;
+        let run = self
+            .segment
+            .run_from(first, first.position + len as u64, self.extent, held)?;
+        found.bytes = match cut {
+            ReadCut::AtMaxBytes if !run.is_blocked => len,
+            _ => to_usize(run.end - first.position),
+        };
+        if run.batches > 0 {
+            found.batches = run.batches;
+            found.first_offset = first.base_offset;
+            found.next_offset = run.next_offset;
+        }
+        Ok(run)
+    }
+
     /// Whether the first batch is too large to be given.
     pub(super) fn is_first_left_out(&self, options: &ReadOptions) -> bool {
         options.max_bytes < self.first.size_bytes as usize
@@ -392,39 +450,48 @@ pub(super) fn readable_bytes(segment: &Segment, end: LogEnd) -> u64 {
     }
 }
 
-/// Reads from a batch on.
+/// Returns the bytes and offsets of a segment that are below a published end.
+#[inline]
+pub(super) fn extent_of(segment: &Segment, next: Option<&Arc<Segment>>, end: LogEnd) -> Extent {
+    Extent {
+        bytes: readable_bytes(segment, end),
+        limit: next.map_or(end.offset, |next| next.base_offset()),
+    }
+}
+
+/// Reads from a batch on. Also returns whether any batch is transactional.
 fn read_segment(
     place: &Place,
     buffer: &mut [u8],
     options: &ReadOptions,
     nothing: &ReadResult,
-) -> Result<ReadResult> {
+) -> Result<(ReadResult, bool)> {
     let Place { segment, first, .. } = place;
-    let first_bytes = first.size_bytes as usize;
-    let found = place.answer(options, nothing);
-    if options.cut == ReadCut::AtMaxBytes {
-        return read_slice(place, buffer, options, found);
-    }
-    if place.is_first_left_out(options) {
-        return Ok(found);
-    }
-    if buffer.len() < first_bytes {
+    let mut found = place.answer(options, nothing);
+    let wanted = place.wanted_bytes(options);
+    let needed = match options.cut {
+        // Exactly the bytes that Kafka's log gives, which may end inside a batch.
+        ReadCut::AtMaxBytes => wanted,
+        ReadCut::BehindBatch if place.is_first_left_out(options) => return Ok((found, false)),
+        ReadCut::BehindBatch => first.size_bytes as usize,
+    };
+    if buffer.len() < needed {
         return Err(Error::new(
             ErrorKind::BufferTooSmall,
             format!(
-                "the batch at offset {} has {first_bytes} bytes, the buffer {}",
+                "the read at offset {} needs {needed} bytes, the buffer has {}",
                 first.base_offset,
                 buffer.len()
             ),
         )
         .at_offset(first.base_offset)
-        .at_position(u64::from(first.size_bytes)));
+        .at_position(needed as u64));
     }
-    let wanted = place.wanted_bytes(options).min(buffer.len());
+    let wanted = wanted.max(needed).min(buffer.len());
     let buffer = buffer.get_mut(..wanted).unwrap_or_default();
     let read = fill(place, buffer)?;
-    let whole = whole_batches(buffer.get(..read).unwrap_or_default())?;
-    if whole.batches == 0 {
+    let run = place.take_run(read, buffer.get(..read), options.cut, &mut found)?;
+    if run.batches == 0 && options.cut == ReadCut::BehindBatch {
         // The file is shorter than what was published: someone else cut it.
         return Err(Error::corrupt(format!(
             "segment {} ends inside the batch at position {}, {read} of {wanted} bytes could be read",
@@ -434,90 +501,5 @@ fn read_segment(
         .at_offset(first.base_offset)
         .at_position(first.position));
     }
-    Ok(ReadResult {
-        bytes: whole.bytes,
-        batches: whole.batches,
-        first_offset: first.base_offset,
-        next_offset: whole.next_offset,
-        ..found
-    })
-}
-
-/// Reads exactly the bytes that Kafka's log gives, which may end inside a batch.
-fn read_slice(
-    place: &Place,
-    buffer: &mut [u8],
-    options: &ReadOptions,
-    found: ReadResult,
-) -> Result<ReadResult> {
-    let first = &place.first;
-    let wanted = place.wanted_bytes(options);
-    if buffer.len() < wanted {
-        return Err(Error::new(
-            ErrorKind::BufferTooSmall,
-            format!("the slice has {wanted} bytes, the buffer {}", buffer.len()),
-        )
-        .at_offset(first.base_offset)
-        .at_position(wanted as u64));
-    }
-    let buffer = buffer.get_mut(..wanted).unwrap_or_default();
-    let read = fill(place, buffer)?;
-    // Its end may be no batch; what is damaged is found by who decodes it.
-    let whole = whole_batches(buffer.get(..read).unwrap_or_default()).unwrap_or(Whole {
-        bytes: 0,
-        batches: 0,
-        next_offset: Offset::ZERO,
-    });
-    let has_batch = whole.batches > 0;
-    Ok(ReadResult {
-        bytes: read,
-        batches: whole.batches,
-        first_offset: if has_batch {
-            first.base_offset
-        } else {
-            found.first_offset
-        },
-        next_offset: if has_batch {
-            whole.next_offset
-        } else {
-            found.next_offset
-        },
-        ..found
-    })
-}
-
-struct Whole {
-    bytes: usize,
-    batches: u32,
-    next_offset: Offset,
-}
-
-/// The whole batches at the front of `bytes`.
-fn whole_batches(bytes: &[u8]) -> Result<Whole> {
-    let mut whole = Whole {
-        bytes: 0,
-        batches: 0,
-        next_offset: Offset::ZERO,
-    };
-    loop {
-        let rest = bytes.get(whole.bytes..).unwrap_or_default();
-        let Some(prefix) = rest.first_chunk::<PREFIX_AND_MAGIC_BYTES>() else {
-            return Ok(whole);
-        };
-        match next_in_file(prefix, rest.len() as u64) {
-            Ok(Next::Batch(size)) => {
-                let Some(header) = rest.get(..size as usize).and_then(BatchHeader::parse) else {
-                    return Ok(whole);
-                };
-                whole.bytes += size as usize;
-                whole.batches += 1;
-                // In a damaged log offsets may fall; going on where they fell to would lead here again.
-                whole.next_offset = whole.next_offset.max(header.last_offset.saturating_next());
-            }
-            Ok(Next::End) => return Ok(whole),
-            // Bytes that are no batch end the answer; the next read from there meets them first and says so.
-            Err(_) if whole.batches > 0 => return Ok(whole),
-            Err(e) => return Err(e),
-        }
-    }
+    Ok((found, run.has_txns))
 }

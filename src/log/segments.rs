@@ -165,6 +165,15 @@ pub(super) fn range(segments: &[Arc<Segment>], from: Offset, to: Offset) -> &[Ar
         .unwrap_or_default()
 }
 
+/// Pairs each segment with the offset that bounds it: the base offset of the next one, or `end` for the last.
+pub(crate) fn with_limits(
+    segments: &[Arc<Segment>],
+    end: Offset,
+) -> impl Iterator<Item = (&Arc<Segment>, Offset)> {
+    let limits = segments.iter().skip(1).map(|next| next.base_offset());
+    segments.iter().zip(limits.chain([end]))
+}
+
 impl<'a> IntoIterator for &'a SegmentList {
     type Item = &'a Arc<Segment>;
     type IntoIter = std::slice::Iter<'a, Arc<Segment>>;

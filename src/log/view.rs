@@ -178,7 +178,7 @@ impl Log {
 }
 
 impl Place {
-    /// What a view from here holds, and where in the file it ends. Nothing of it is touched.
+    /// What a view from here holds, and where in the file it ends. Only batch headers are read.
     fn view_of(
         &self,
         options: &ReadOptions,
@@ -188,16 +188,7 @@ impl Place {
         if options.cut == ReadCut::BehindBatch && self.is_first_left_out(options) {
             return Ok((found, None));
         }
-        let limit = self.first.position + self.wanted_bytes(options) as u64;
-        let whole = self.segment.end_of_batches(&self.first, limit)?;
-        if let Some((_, next_offset)) = whole {
-            found.first_offset = self.first.base_offset;
-            found.next_offset = next_offset;
-        }
-        let end = match options.cut {
-            ReadCut::AtMaxBytes => Some(limit),
-            ReadCut::BehindBatch => whole.map(|(end, _)| end),
-        };
-        Ok((found, end))
+        self.take_run(self.wanted_bytes(options), None, options.cut, &mut found)?;
+        Ok((found, Some(found.position + found.bytes as u64)))
     }
 }

@@ -65,7 +65,6 @@ impl BrokerView {
 
     /// Whether the log in `partition_dir` is tiered: its topic's configuration says so or, where that is unknown, a log
     /// directory holds `remote-log-index-cache`. For an open log, see `LogConfig::tiered`.
-    #[allow(dead_code)]
     pub(crate) fn is_tiered(&self, fs: &dyn FileSystem, partition_dir: &Path, topic: &str) -> bool {
         match self.provenance(topic, self.topic_id(fs, partition_dir), false) {
             Provenance::Broker(overrides, _) => overrides

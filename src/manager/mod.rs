@@ -76,7 +76,6 @@ pub use stats::{DirStats, Snapshot};
 use tasks::Schedule;
 pub use tasks::{Task, TickResult};
 use topics::Topics;
-#[allow(unused_imports)]
 pub(crate) use {broker::BrokerView, topics::stored_log_id};
 
 /// How a manager is opened.

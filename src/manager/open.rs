@@ -1,7 +1,7 @@
 //! Opening: directories first, then every log in them, in parallel. Implements manager.md 2.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
@@ -18,10 +18,11 @@ use super::planning::{Job, Plan, plan_dir, settle_moves, without_duplicates};
 use super::stats::Stats;
 use super::tasks::Schedule;
 use super::{FailedLog, Manager, ManagerOptions, OpenCounts, Role};
-use crate::error::Result;
-use crate::io::{OverlayFs, PooledFs, ReadOnlyFs, default_max_open, exists, thread};
+use crate::error::{Error, Result};
+use crate::io::{FileSystem, OverlayFs, PooledFs, ReadOnlyFs, default_max_open, exists, thread};
 use crate::log::{
-    Event, EventKind, Finding, FindingKind, LoadNotes, Log, LogPlace, Monitor, Urgency,
+    CorruptionRules, Custody, Event, EventKind, Finding, FindingKind, LoadNotes, Log, LogPlace,
+    Monitor, Urgency, check_link,
 };
 use crate::types::TopicPartition;
 
@@ -33,8 +34,13 @@ impl Manager {
     /// Opens the directories and every log in them. Files that a crash left are put in order, what was not flushed is
     /// recovered. A log or directory that cannot be opened is reported and left alone; the rest is served. With
     /// [`Access::ReadOnly`] all that is seen by this manager alone.
-    pub fn open(mut options: ManagerOptions) -> Result<Self> {
-        let monitor = Arc::new(Monitor::new(Arc::clone(&options.clock)));
+    pub fn open(options: ManagerOptions) -> Result<Self> {
+        Self::open_with(options, Custody::Quarantine)
+    }
+
+    /// As [`Self::open`], with another keeper for the bytes that recovery removes.
+    pub(crate) fn open_with(mut options: ManagerOptions, custody: Custody) -> Result<Self> {
+        let monitor = monitor_of(&options, custody);
         let pool = descriptor_pool(&options, &monitor);
         options.fs = pool.clone();
         let is_owner = options.access == Access::Own;
@@ -86,7 +92,7 @@ impl Manager {
         let (logs, futures, counts) = sort_out(outcomes, &dirs, &mut failed, &mut report);
         if !is_owner {
             // One that its owner deleted meanwhile is none.
-            failed.retain(|log| exists(&*options.fs, &log.dir).unwrap_or(true));
+            failed.retain(|log| !is_gone(&*options.fs, &log.dir));
         }
         let mut says_too_much = Vec::new();
         for dir in &mut dirs {
@@ -265,6 +271,12 @@ fn load_all(
             Access::Own => Log::open(place, &job.options),
             Access::ReadOnly => Log::follow(place, &job.options),
         };
+        let outcome = outcome.map_err(|e| {
+            match e.is_not_found().then(|| dangling(&*options.fs, &job.path)) {
+                Some(Some(link)) => link,
+                _ => e,
+            }
+        });
         (job, outcome)
     };
     let all_threads = threads;
@@ -312,4 +324,29 @@ fn config_findings(options: &ManagerOptions) -> Vec<Finding> {
         text: warning.to_string(),
     };
     options.config.warnings.iter().map(of).collect()
+}
+
+fn monitor_of(options: &ManagerOptions, custody: Custody) -> Arc<Monitor> {
+    let mut monitor = Monitor::new(Arc::clone(&options.clock));
+    monitor.corruption = CorruptionRules {
+        policy: options.config.broker.on_corruption,
+        verifies: options.config.broker.verify_on_open,
+        custody,
+    };
+    Arc::new(monitor)
+}
+
+/// Returns the error for a partition directory that is a dangling symbolic link.
+fn dangling(fs: &dyn FileSystem, path: &Path) -> Option<Error> {
+    let dir = path.parent()?;
+    let entry = fs
+        .list(dir)
+        .ok()?
+        .into_iter()
+        .find(|entry| path.ends_with(&entry.name))?;
+    check_link(fs, dir, &entry).err()
+}
+
+fn is_gone(fs: &dyn FileSystem, path: &Path) -> bool {
+    !exists(fs, path).unwrap_or(true) && dangling(fs, path).is_none()
 }

@@ -15,8 +15,12 @@ use super::{FailedLog, HighWatermarks, ManagerOptions, OpenProgress, Role, healt
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::marker;
 use crate::format::names::{DirKind, classify_dir};
-use crate::io::{EntryKind, FileSystem, OpenMode, SMALL_FILE_BYTES_MAX, exists, read_parsed};
-use crate::log::{DirHealth, Finding, FindingKind, LoadOptions, Shutdown, SpareThreads};
+use crate::io::{
+    DirEntry, EntryKind, FileSystem, OpenMode, SMALL_FILE_BYTES_MAX, exists, read_parsed,
+};
+use crate::log::{
+    DirHealth, Finding, FindingKind, LoadOptions, Shutdown, SpareThreads, check_link,
+};
 use crate::types::TopicPartition;
 
 /// A log to be loaded.
@@ -65,7 +69,7 @@ pub(super) fn plan_dir(
     for entry in fs
         .list(&dir.path)?
         .into_iter()
-        .filter(|e| e.kind == EntryKind::Dir)
+        .filter(|e| is_dir(fs, &dir.path, e))
     {
         match classify_dir(&entry.name) {
             DirKind::Log(partition) => {
@@ -146,6 +150,13 @@ pub(super) fn plan_dir(
     let jobs = jobs.collect();
     dir.checkpoints = checkpoints;
     Ok(jobs)
+}
+
+/// A dangling link with the name of a partition counts too, so that the partition fails to load.
+fn is_dir(fs: &dyn FileSystem, dir: &Path, entry: &DirEntry) -> bool {
+    entry.kind == EntryKind::Dir
+        || (matches!(classify_dir(&entry.name), DirKind::Log(_))
+            && check_link(fs, dir, entry).is_err())
 }
 
 fn put_back(fs: &dyn FileSystem, marker: &Path, content: &[u8]) -> Result<()> {

@@ -19,7 +19,6 @@ use crate::log::PropertiesFile;
 use crate::types::TopicPartition;
 
 /// The random id of the log in `partition_dir`, or `None` if klog did not create the log.
-#[allow(dead_code)]
 pub(crate) fn stored_log_id(fs: &dyn FileSystem, partition_dir: &Path) -> Result<Option<Uuid>> {
     let Some(file) = PropertiesFile::read(fs, partition_dir)? else {
         return Ok(None);

@@ -153,9 +153,9 @@ impl GrowingIndexes {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct OffsetSurroundings {
     /// The last one at or below it.
-    floor: Option<OffsetEntry>,
+    pub(super) floor: Option<OffsetEntry>,
     /// The first one at or above it.
-    ceiling: Option<OffsetEntry>,
+    pub(super) ceiling: Option<OffsetEntry>,
     /// The one behind that.
     behind: Option<OffsetEntry>,
 }

@@ -3,11 +3,15 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use super::Segment;
 use super::index::{ClosedIndexes, IndexView, Indexes, OffsetSurroundings};
-use super::scan::{BatchScan, HEADERS_CHUNK_BYTES, Scanned, header_at};
-use crate::error::Result;
+use super::reader::DenseWalk;
+use super::scan::{BatchScan, HEADERS_CHUNK_BYTES, Scanned};
+use super::{BatchReader, Consumer, Corruption, Segment, Step};
+use crate::error::{Error, ErrorKind, Result};
 use crate::format::batch::{BatchHeader, HEADER_BYTES};
+use crate::format::check;
+use crate::format::names::SegmentFileKind;
+use crate::format::offset_index::OffsetEntry;
 use crate::types::{Offset, to_usize};
 
 /// Where a batch lies.
@@ -21,6 +25,46 @@ pub struct BatchPosition {
     pub position: u64,
     /// All of its bytes.
     pub size_bytes: u32,
+}
+
+/// The part of a segment that a reader may look at.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Extent {
+    /// The number of complete bytes.
+    pub(crate) bytes: u64,
+    /// The base offset of the next segment or the log end offset; [`Offset::MAX`] if unknown.
+    pub(crate) limit: Offset,
+}
+
+impl Extent {
+    pub(super) fn unlimited(bytes: u64) -> Self {
+        Self {
+            bytes,
+            limit: Offset::MAX,
+        }
+    }
+}
+
+/// Consecutive valid batches.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Run {
+    /// The position after the last batch.
+    pub(crate) end: u64,
+    pub(crate) batches: u32,
+    pub(crate) next_offset: Offset,
+    pub(crate) has_txns: bool,
+    /// Whether a corrupt range follows.
+    pub(crate) is_blocked: bool,
+}
+
+impl Run {
+    #[inline]
+    fn add(&mut self, header: &BatchHeader) {
+        self.end += u64::from(header.size_bytes);
+        self.batches += 1;
+        self.next_offset = header.last_offset.next();
+        self.has_txns |= header.attributes.is_transactional();
+    }
 }
 
 impl Segment {
@@ -59,17 +103,29 @@ impl Segment {
         end: u64,
         ahead: &mut [u8],
     ) -> Result<Option<(BatchPosition, usize)>> {
+        self.locate(target, Extent::unlimited(end), ahead)
+    }
+
+    /// As [`Self::translate_reading`]. Fails if `target` may be in a corrupt range.
+    pub(crate) fn locate(
+        &self,
+        target: Offset,
+        extent: Extent,
+        ahead: &mut [u8],
+    ) -> Result<Option<(BatchPosition, usize)>> {
         let around = self.with_indexes(|indexes| indexes.around_offset(target))?;
-        if let Some(above) = self.likely_stretch(&around, end)
-            && let Some(found) = self.read_holding(target, above, end, ahead)?
-        {
+        if let Some(found) = self.read_holding(&around, target, extent, ahead)? {
             return Ok(Some(found));
         }
-        let Some((mut scan, scanned)) = self.find_below(&around, target, end)? else {
-            return Ok(None);
+        let (mut scan, scanned) = match self.find_below(&around, target, extent, Consumer::Read)? {
+            (scan, Step::Batch(scanned)) => (scan, scanned),
+            (_, Step::Corrupt(lost)) => return Err(self.error_of(&lost)),
+            (_, Step::End) => return Ok(None),
         };
         let batch = BatchPosition {
-            base_offset: scan.base_offset_of(&scanned)?,
+            base_offset: scan
+                .base_offset_of(&scanned)
+                .map_err(|e| self.undecodable(e, &scanned))?,
             last_offset: scanned.header.last_offset,
             position: scanned.position,
             size_bytes: scanned.header.size_bytes,
@@ -82,15 +138,44 @@ impl Segment {
 
     /// Where the batch of [`Self::translate`] begins. It is not looked into: of a compressed one of an old format the first
     /// offset, which nobody asks for here, would cost reading all of it.
+    /// For an offset in a corrupt range, the start of that range.
     pub fn position_of(self: &Arc<Self>, target: Offset, end: u64) -> Result<Option<u64>> {
+        let extent = Extent::unlimited(end);
         let around = self.with_indexes(|indexes| indexes.around_offset(target))?;
-        if let Some(above) = self.likely_stretch(&around, end)
-            && let Some((batch, _)) = self.read_holding(target, above, end, &mut [])?
-        {
+        if let Some((batch, _)) = self.read_holding(&around, target, extent, &mut [])? {
             return Ok(Some(batch.position));
         }
-        let found = self.find_below(&around, target, end)?;
-        Ok(found.map(|(_, scanned)| scanned.position))
+        Ok(
+            match self
+                .find_below(&around, target, extent, Consumer::Lookup)?
+                .1
+            {
+                Step::Batch(scanned) => Some(scanned.position),
+                Step::Corrupt(lost) => Some(lost.bytes.start),
+                Step::End => None,
+            },
+        )
+    }
+
+    /// Returns the error that reports a corrupt range of this segment.
+    pub(crate) fn error_of(&self, lost: &Corruption) -> Error {
+        let kind = match lost.defect {
+            // As for any batch that has a valid CRC and cannot be decoded.
+            check::Defect::Magic(_) => ErrorKind::InvalidRecord,
+            _ => ErrorKind::CorruptMessage,
+        };
+        lost.error_of_kind(kind, &self.path(SegmentFileKind::Log))
+    }
+
+    #[cold]
+    fn undecodable(&self, error: Error, batch: &Scanned) -> Error {
+        let resume = error
+            .is_corrupt_data()
+            .then_some(batch.header.last_offset.next().0);
+        error
+            .in_file(&self.path(SegmentFileKind::Log))
+            .at_position(batch.position)
+            .resuming_at(resume)
     }
 
     /// The batch of [`Self::translate`], by a walk from the last index entry at or below `target` on.
@@ -98,25 +183,59 @@ impl Segment {
         &self,
         around: &OffsetSurroundings,
         target: Offset,
-        end: u64,
-    ) -> Result<Option<(BatchScan, Scanned)>> {
-        let mut scan = self.headers_below(around, end);
-        while let Some(scanned) = scan.next_batch()? {
+        extent: Extent,
+        consumer: Consumer,
+    ) -> Result<(BatchScan, Step)> {
+        let mut scan = self.headers_below(around, extent.bytes);
+        let mut dense = DenseWalk::new(self.base_offset..extent.limit, around.floor);
+        while let Some(scanned) = dense.next(&mut scan)? {
             if scanned.header.last_offset >= target {
-                return Ok(Some((scan, scanned)));
+                return Ok((scan, Step::Batch(scanned)));
             }
         }
-        Ok(None)
+        if dense.is_complete(&scan) {
+            return Ok((scan, Step::End));
+        }
+        let mut reader = self.reader_near(scan, target, extent.limit, consumer)?;
+        let step = reader.step_to(target)?;
+        Ok((reader.into_scan(), step))
+    }
+
+    /// Returns a reader that starts at or before `target`, at a batch that the offset index confirms.
+    pub(crate) fn reader_near(
+        &self,
+        mut scan: BatchScan,
+        target: Offset,
+        limit: Offset,
+        consumer: Consumer,
+    ) -> Result<BatchReader<'_>> {
+        let mut below = target;
+        let (position, first) = loop {
+            let Some(entry) = self.with_indexes(|indexes| indexes.floor_offset(below))? else {
+                break (0, self.base_offset);
+            };
+            // An entry by an older broker may name another offset of the same append. Its batch only serves to reach the next.
+            if let Some(Scanned { position, header }) = scan.intact_at(u64::from(entry.position))?
+                && header.follows(self.base_offset)
+                && (header.last_offset == entry.offset
+                    || (below < target && header.last_offset <= below))
+            {
+                break (position, header.base_offset);
+            }
+            below = entry.offset + -1;
+        };
+        scan.move_to(position);
+        Ok(BatchReader::new(scan, first..limit, consumer).with_index_of(self))
     }
 
     /// A walk that begins at or in front of the batch that holds `target`, or the next one. If the index tells that batch,
-    /// `wanted_of` says how many of its bytes are read at once.
+    /// `wanted_of` says how many of its bytes are read at once. Also returns the index entry at which the walk begins.
     pub(super) fn walk_to(
         self: &Arc<Self>,
         target: Offset,
         end: u64,
         wanted_of: impl Fn(u64) -> u64,
-    ) -> Result<BatchScan> {
+    ) -> Result<(BatchScan, Option<OffsetEntry>)> {
         let around = self.with_indexes(|indexes| indexes.around_offset(target))?;
         if let Some(above) = self.likely_stretch(&around, end) {
             let scan = BatchScan::headers(Arc::clone(&self.file), above.start..end);
@@ -125,15 +244,15 @@ impl Segment {
                 Ok(Some(first))
                     if is_plain(&first.header) && first.header.base_offset <= target =>
                 {
-                    scan.back_to(&first);
-                    return Ok(scan);
+                    scan.move_to(first.position);
+                    return Ok((scan, around.ceiling));
                 }
                 // What is wrong there is told by who comes there from below.
                 Err(e) if !e.is_corrupt_data() => return Err(e),
                 _ => {}
             }
         }
-        Ok(self.headers_below(&around, end))
+        Ok((self.headers_below(&around, end), around.floor))
     }
 
     /// The stretch of the first index entry at or above an offset, if its batch is likely to hold the offset.
@@ -164,14 +283,18 @@ impl Segment {
         scan.expecting(bytes)
     }
 
-    /// The batch at the begin of a stretch if it holds `target`, and how many bytes of it `ahead` got.
+    /// The batch of the next index entry if it holds `target`, and how many bytes of it `ahead` got.
     fn read_holding(
         &self,
+        around: &OffsetSurroundings,
         target: Offset,
-        stretch: Range<u64>,
-        end: u64,
+        Extent { bytes: end, limit }: Extent,
         ahead: &mut [u8],
     ) -> Result<Option<(BatchPosition, usize)>> {
+        let (Some(stretch), Some(entry)) = (self.likely_stretch(around, end), around.ceiling)
+        else {
+            return Ok(None);
+        };
         let rest = end - stretch.start;
         let room = to_usize(stretch.end - stretch.start).min(ahead.len());
         let mut head = [0; HEADER_BYTES];
@@ -184,10 +307,13 @@ impl Segment {
         let read = self.file.read_at(place, stretch.start)?;
         let read_bytes = place.get(..read).unwrap_or_default();
         // What is wrong there is told by who comes there from below.
-        let Ok(Some(header)) = header_at(read_bytes, stretch.start, rest) else {
+        let Ok(header) = check::frame(read_bytes, rest) else {
             return Ok(None);
         };
-        if !is_plain(&header) || target < header.base_offset || target > header.last_offset {
+        if header.last_offset != entry.offset
+            || target < header.base_offset
+            || !check::is_dense(&header, &(header.base_offset..limit))
+        {
             return Ok(None);
         }
         let batch = BatchPosition {
@@ -200,43 +326,77 @@ impl Segment {
     }
 
     /// Where the last whole batch ends that ends at or below `limit`, from `first` on, and the offset behind it; `None` if even
-    /// `first` ends above. Looks near `limit` only: what lies between is not looked at. Bytes that are no batch end the
-    /// stretch.
+    /// `first` ends above. A corrupt range ends the stretch.
     pub fn end_of_batches(
         &self,
         first: &BatchPosition,
         limit: u64,
     ) -> Result<Option<(u64, Offset)>> {
-        let first_end = first.position + u64::from(first.size_bytes);
-        if first_end > limit {
-            return Ok(None);
-        }
-        let mut limit = limit;
-        loop {
-            let below = limit.saturating_sub(1);
-            let entry = self.with_indexes(|indexes| indexes.floor_position(below))?;
-            let from = entry.map_or(0, |e| u64::from(e.position)).max(first_end);
-            let mut found = None;
-            let mut scan = BatchScan::headers(Arc::clone(&self.file), from..limit);
-            loop {
-                match scan.next_batch() {
-                    Ok(Some(scanned)) => {
-                        found = Some((scanned.end(), scanned.header.last_offset.saturating_next()));
+        let run = self.run_from(first, limit, Extent::unlimited(self.size_bytes()), None)?;
+        Ok((run.batches > 0).then_some((run.end, run.next_offset)))
+    }
+
+    /// Returns the valid batches from `first`, which [`Self::locate`] found, that end at or before `upto`. `held` has the
+    /// bytes in between if the caller has read them.
+    #[inline]
+    pub(crate) fn run_from(
+        &self,
+        first: &BatchPosition,
+        upto: u64,
+        extent: Extent,
+        held: Option<&[u8]>,
+    ) -> Result<Run> {
+        let mut run = Run {
+            end: first.position,
+            batches: 0,
+            next_offset: first.base_offset,
+            has_txns: false,
+            is_blocked: false,
+        };
+        let mut scan = None;
+        let mut before_last = run;
+        while run.end < upto {
+            let head = match held {
+                Some(held) => held
+                    .get(to_usize(run.end - first.position)..)
+                    .unwrap_or_default(),
+                None => scan
+                    .get_or_insert_with(|| {
+                        BatchScan::headers(Arc::clone(&self.file), run.end..upto)
+                    })
+                    .head_at(run.end)?,
+            };
+            match check::frame(head, extent.bytes - run.end) {
+                Ok(header) if check::is_dense(&header, &(run.next_offset..extent.limit)) => {
+                    if run.end + u64::from(header.size_bytes) > upto {
+                        break;
                     }
-                    Ok(None) => break,
-                    Err(e) if e.is_corrupt_data() => break,
-                    Err(e) => return Err(e),
+                    before_last = run;
+                    run.add(&header);
                 }
+                Err(_) if head.len() < HEADER_BYTES && upto < extent.bytes => break,
+                // The cause may be the length of the previous batch.
+                _ => return self.extend_run(before_last, upto, extent),
             }
-            if found.is_some() {
-                return Ok(found);
-            }
-            if from == first_end {
-                return Ok(Some((first_end, first.last_offset.saturating_next())));
-            }
-            // The batch of the entry ends above the limit: the one in front of it is the last.
-            limit = from;
         }
+        Ok(run)
+    }
+
+    /// Continues a run over gaps, old formats and compacted batches, up to a corrupt range.
+    fn extend_run(&self, mut run: Run, upto: u64, extent: Extent) -> Result<Run> {
+        let scan = BatchScan::headers(Arc::clone(&self.file), run.end..extent.bytes)
+            .expecting(upto - run.end + 8);
+        let mut reader = BatchReader::new(scan, run.next_offset..extent.limit, Consumer::Read)
+            .with_index_of(self);
+        while run.end < upto && !run.is_blocked {
+            match reader.step()? {
+                Step::Batch(scanned) if scanned.end() <= upto => run.add(&scanned.header),
+                Step::Corrupt(lost) if run.batches == 0 => return Err(self.error_of(&lost)),
+                Step::Corrupt(_) => run.is_blocked = true,
+                Step::Batch(_) | Step::End => break,
+            }
+        }
+        Ok(run)
     }
 
     /// The offset behind the last whole batch of the file, found from the last index entry on; the base offset if there

@@ -8,14 +8,18 @@
 //! mapped for writing, and an index is written by pwrite when its segment is closed. Implements log.md 2 and 12,
 //! records.md 6-8.
 
+mod corruption;
 mod entries;
 mod follow;
 mod index;
 mod index_file;
 mod lookup;
 mod open;
+mod policy;
+mod reader;
 mod recover;
 mod replace;
+mod resync;
 mod room;
 mod scan;
 mod time;
@@ -36,9 +40,13 @@ use crate::format::txn_index::AbortedTxn;
 use crate::io::{File, FileSystem, remove_file_if_exists};
 use crate::types::{Offset, TimestampMs};
 
+pub(crate) use corruption::Corruption;
 pub use index::{IndexCapacity, Indexes};
 pub use lookup::BatchPosition;
+pub(crate) use lookup::{Extent, Run};
 pub use open::IndexFiles;
+pub(crate) use policy::Consumer;
+pub(crate) use reader::{BatchReader, Step};
 pub use recover::{Recovery, RecoverySink, Verified};
 pub use scan::{BatchScan, Scanned, Tail};
 pub use time::{MaxTimestamp, RecordTime};

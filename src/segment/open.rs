@@ -17,7 +17,7 @@ use super::index_file::IndexFile;
 use super::scan::BatchScan;
 use super::time::MaxTimestamp;
 use super::write::{SegmentWriter, overwrite};
-use super::{IndexCapacity, Segment, SegmentOptions, path_of, remove_files};
+use super::{BatchReader, Consumer, IndexCapacity, Segment, SegmentOptions, path_of, remove_files};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::batch::BatchHeader;
 use crate::format::names::{FileState, SegmentFile, SegmentFileKind};
@@ -316,27 +316,15 @@ impl Segment {
         Ok(())
     }
 
-    /// The entries that recovery would write, from the headers alone: to the first place that is no batch, or where
-    /// offsets fall.
+    /// The entries that recovery would write, from the headers alone. Batches after a corrupt range count too: retention
+    /// relies on the largest timestamp.
     pub(super) fn derive_indexes(&self) -> Result<GrowingIndexes> {
         let capacity = IndexCapacity::of_bytes(self.options.index_bytes_max);
         let derived = GrowingIndexes::new(self.base_offset, capacity);
         let mut entries = EntriesDue::new(self.base_offset, self.options.index_interval_bytes);
-        let mut scan = BatchScan::headers(Arc::clone(&self.file), 0..self.size_bytes());
-        let mut expected = self.base_offset;
-        loop {
-            let scanned = match scan.next_batch() {
-                Ok(Some(scanned)) => scanned,
-                Ok(None) => break,
-                Err(e) if e.is_corrupt_data() => break,
-                Err(e) => return Err(e),
-            };
-            let header = &scanned.header;
-            if !header.follows(expected) {
-                break;
-            }
-            expected = header.last_offset.next();
-            entries.batch(&derived, header, scanned.position);
+        let mut reader = self.reader(Offset::MAX, Consumer::Lookup);
+        while let Some(scanned) = reader.next_intact()? {
+            entries.batch(&derived, &scanned.header, scanned.position);
         }
         entries.finish(&derived);
         Ok(derived)
@@ -362,10 +350,61 @@ impl Segment {
     /// Whether the end of the log is in order: from the last index entry on every batch has a good checksum, offsets
     /// rise, and the last batch ends at the end of the file (hard-cases.md HC12). The answer names what is wrong.
     pub fn check_tail(self: &Arc<Self>) -> Result<std::result::Result<(), String>> {
+        self.check_tail_against(Offset::NONE)
+    }
+
+    /// As [`Self::check_tail`], with the recovery point as evidence of where the log ends.
+    pub(crate) fn check_tail_against(
+        &self,
+        recovery_point: Offset,
+    ) -> Result<std::result::Result<(), String>> {
         let entry = self.with_indexes(|indexes| indexes.last_offset())?;
         let position = entry.map_or(0, |e| u64::from(e.position));
         let mut scan = BatchScan::new(Arc::clone(&self.file), position..self.size_bytes());
-        Ok(scan.end_of_valid(self.base_offset)?.map(|_| ()))
+        let first = match (entry, scan.frame_at(position)?) {
+            (Some(entry), Ok(first)) if first.header.is_v2() => {
+                entry.offset + -i64::from(first.header.last_offset_delta())
+            }
+            _ => self.base_offset,
+        };
+        let mut reader = BatchReader::new(scan, first..Offset::MAX, Consumer::Recovery)
+            .with_recovery_point(recovery_point);
+        Ok(reader
+            .next_corruption()?
+            .map_or(Ok(()), |lost| Err(lost.to_string())))
+    }
+
+    /// Returns the offset after the last batch according to the headers from the last index entry on. Checks nothing and
+    /// leaves the indexes closed.
+    pub(crate) fn estimate_next_offset(&self) -> Result<Offset> {
+        let mut stored = [0; offset_index::ENTRY_BYTES];
+        match self
+            .fs
+            .open(&self.path(SegmentFileKind::OffsetIndex), OpenMode::Read)
+        {
+            Ok(index) => {
+                _ = index.read_at(
+                    &mut stored,
+                    index
+                        .len()?
+                        .saturating_sub(offset_index::ENTRY_BYTES as u64),
+                )?;
+            }
+            Err(e) if e.is_not_found() => {}
+            Err(e) => return Err(e),
+        }
+        let entry = OffsetEntry::decode(&stored, 0, self.base_offset);
+        let mut scan = BatchScan::headers(Arc::clone(&self.file), 0..self.size_bytes())
+            .expecting(self.options.index_interval_bytes);
+        let mut position = entry.map_or(0, |e| u64::from(e.position));
+        if scan.frame_at(position)?.is_err() {
+            position = 0;
+        }
+        let mut next = self.base_offset;
+        while let Ok(scanned) = scan.frame_at(position)? {
+            (position, next) = (scanned.end(), scanned.header.last_offset.saturating_next());
+        }
+        Ok(next)
     }
 }
 

@@ -4,16 +4,15 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use super::Segment;
 use super::index::Indexes;
 use super::open::EntriesDue;
-use super::scan::BatchScan;
 use super::time::MaxTimestamp;
 use super::write::SegmentWriter;
+use super::{Consumer, Corruption, Segment, Step};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::batch::{Batch, BatchHeader};
-use crate::format::control;
 use crate::format::txn_index::AbortedTxn;
+use crate::types::Offset;
 
 /// How many entries of a transaction index are written at a time.
 const ABORTED_AT_ONCE: usize = 4096;
@@ -44,7 +43,8 @@ pub struct Verified {
     indexes: Indexes,
     max_timestamp: MaxTimestamp,
     valid_bytes: u64,
-    reason: Option<String>,
+    /// What ended the valid batches before the end of the file.
+    pub(crate) corruption: Option<Box<Corruption>>,
 }
 
 impl Segment {
@@ -68,6 +68,16 @@ impl Segment {
     /// control batch of a producer comes with its bytes. Can be done by any thread while nothing is appended.
     pub fn verify(
         &self,
+        tell: impl FnMut(&BatchHeader, Option<&Batch<'_>>) -> Result<()>,
+    ) -> Result<Verified> {
+        self.verify_within(Offset::MAX, Offset::NONE, tell)
+    }
+
+    /// As [`Self::verify`], with the base offset of the next segment and the recovery point as further evidence.
+    pub(crate) fn verify_within(
+        &self,
+        limit: Offset,
+        recovery_point: Offset,
         mut tell: impl FnMut(&BatchHeader, Option<&Batch<'_>>) -> Result<()>,
     ) -> Result<Verified> {
         // After a failed sync the page cache may hold batches that the disk lacks.
@@ -77,15 +87,15 @@ impl Segment {
             return Err(Error::new(ErrorKind::Bug, "new indexes do not grow"));
         };
         let mut entries = EntriesDue::new(self.base_offset, self.options.index_interval_bytes);
-        let mut scan = BatchScan::new(Arc::clone(&self.file), 0..self.size_bytes());
-        let mut expected = self.base_offset;
+        let mut reader = self
+            .reader(limit, Consumer::Recovery)
+            .with_recovery_point(recovery_point);
         let mut valid_bytes = 0;
-        let reason = loop {
-            let scanned = match scan.next_valid(expected) {
-                Ok(Some(scanned)) => scanned,
-                Ok(None) => break scan.trailing(),
-                Err(e) if e.is_corrupt_data() => break Some(e.to_string()),
-                Err(e) => return Err(e),
+        let corruption = loop {
+            let scanned = match reader.step()? {
+                Step::Batch(scanned) => scanned,
+                Step::Corrupt(lost) => break Some(lost),
+                Step::End => break None,
             };
             if scanned
                 .header
@@ -104,15 +114,7 @@ impl Segment {
                 .at_position(scanned.position));
             }
             entries.batch(growing, &scanned.header, scanned.position);
-            let header = &scanned.header;
-            let is_marker = control::is_marker(header);
-            let control = if is_marker {
-                Some(scan.bytes_of(&scanned)?)
-            } else {
-                None
-            };
-            tell(header, control.as_ref())?;
-            expected = scanned.header.last_offset.next();
+            tell(&scanned.header, reader.marker_of(&scanned)?.as_ref())?;
             valid_bytes = scanned.end();
         };
         let max_timestamp = entries.finish(growing);
@@ -120,7 +122,7 @@ impl Segment {
             indexes,
             max_timestamp,
             valid_bytes,
-            reason,
+            corruption,
         })
     }
 
@@ -143,7 +145,7 @@ impl Segment {
             SegmentWriter::new(self, false)?,
             Recovery {
                 truncated_bytes,
-                reason: verified.reason,
+                reason: verified.corruption.map(|lost| lost.to_string()),
             },
         ))
     }

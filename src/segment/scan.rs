@@ -7,11 +7,13 @@ use std::cell::Cell;
 use std::ops::Range;
 use std::sync::Arc;
 
+use super::policy::Consumer;
+use super::reader::{BatchReader, Step};
 use crate::error::{Error, ErrorKind, Result};
-use crate::format::batch::{
-    Batch, BatchHeader, HEADER_BYTES, Next, PREFIX_AND_MAGIC_BYTES, next_in_file,
-};
+use crate::format::batch::{Batch, BatchHeader, HEADER_BYTES};
+use crate::format::check::{self, Defect};
 use crate::format::codec::Decompressor;
+use crate::format::crc::BatchSum;
 use crate::format::legacy;
 use crate::io::File;
 use crate::types::{Offset, to_usize};
@@ -134,23 +136,81 @@ impl BatchScan {
     /// The next batch; `None` at the end or where less than a batch is left. A size field below 14 is CORRUPT_MESSAGE
     /// with its position; so is a batch too short for the format that its magic tells.
     pub fn next_batch(&mut self) -> Result<Option<Scanned>> {
-        // 17 bytes or fewer at the end are not even looked at (records.md 2.14).
-        if self.rest_bytes() <= PREFIX_AND_MAGIC_BYTES as u64 {
-            return Ok(None);
+        match self.frame_at(self.position)? {
+            Ok(scanned) => {
+                self.position = scanned.end();
+                Ok(Some(scanned))
+            }
+            Err(Defect::Torn(_)) => Ok(None),
+            Err(defect) => Err(Error::corrupt(defect.to_string()).at_position(self.position)),
         }
-        let position = self.position;
-        let rest = self.rest_bytes();
-        let head = self.bytes_at(position, to_usize(rest).min(HEADER_BYTES))?;
-        let Some(header) = header_at(head, position, rest)? else {
-            return Ok(None);
-        };
-        self.position += u64::from(header.size_bytes);
-        Ok(Some(Scanned { position, header }))
     }
 
-    /// Goes back to a batch that was given last.
-    pub(super) fn back_to(&mut self, scanned: &Scanned) {
-        self.position = scanned.position;
+    /// Parses the header at `position`, without moving there.
+    #[inline]
+    pub(crate) fn frame_at(
+        &mut self,
+        position: u64,
+    ) -> Result<std::result::Result<Scanned, Defect>> {
+        let rest = self.end.saturating_sub(position);
+        Ok(check::frame(self.head_at(position)?, rest).map(|header| Scanned { position, header }))
+    }
+
+    /// Returns the batch at `position` if its CRC matches.
+    pub(super) fn intact_at(&mut self, position: u64) -> Result<Option<Scanned>> {
+        match self.frame_at(position)? {
+            Ok(scanned) if self.has_valid_crc(&scanned)? => Ok(Some(scanned)),
+            _ => Ok(None),
+        }
+    }
+
+    /// Returns whether the CRC of a batch matches.
+    pub(crate) fn has_valid_crc(&mut self, scanned: &Scanned) -> Result<bool> {
+        Ok(self.sum_of(scanned)?.check().is_ok())
+    }
+
+    /// Returns the offset field of the batch at `position`, and keeps the buffer as it is.
+    pub(crate) fn offset_field_at(&self, position: u64) -> Result<Option<Offset>> {
+        let mut field = [0; 8];
+        if let Some(held) = self.held_from(position).first_chunk() {
+            field = *held;
+        } else if position + 8 > self.end || self.file.read_at(&mut field, position)? < 8 {
+            return Ok(None);
+        }
+        Ok(Some(Offset(i64::from_be_bytes(field))))
+    }
+
+    #[inline]
+    pub(super) fn head_at(&mut self, position: u64) -> Result<&[u8]> {
+        self.window_at(position, HEADER_BYTES)
+    }
+
+    /// Returns `len` bytes at `position`, or those up to the end of the walk.
+    #[inline]
+    pub(super) fn window_at(&mut self, position: u64, len: usize) -> Result<&[u8]> {
+        let len = to_usize(self.end.saturating_sub(position)).min(len);
+        let bytes = self.bytes_at(position, len)?;
+        if bytes.len() < len {
+            return Err(shortened(position));
+        }
+        Ok(bytes)
+    }
+
+    /// Returns another walk over the rest, with its own buffer.
+    pub(super) fn probe(&self) -> Self {
+        Self::headers(Arc::clone(&self.file), self.position..self.end)
+    }
+
+    pub(super) fn move_to(&mut self, position: u64) {
+        self.position = position;
+    }
+
+    pub(super) fn end(&self) -> u64 {
+        self.end
+    }
+
+    pub(super) fn file(&self) -> &dyn File {
+        &*self.file
     }
 
     /// All bytes of a batch that [`Self::next_batch`] gave last.
@@ -165,44 +225,41 @@ impl BatchScan {
 
     /// Checks the checksum of a batch that [`Self::next_batch`] gave last, without holding more of it than a chunk.
     pub fn ensure_valid(&mut self, scanned: &Scanned) -> Result<()> {
-        let size = scanned.header.size_bytes as usize;
-        if size <= self.chunk_bytes.max(CHUNK_BYTES) {
-            return self
-                .bytes_of(scanned)?
-                .ensure_valid()
-                .map_err(|e| e.at_position(scanned.position));
+        self.sum_of(scanned)?
+            .check()
+            .map_err(|e| e.at_position(scanned.position))
+    }
+
+    fn sum_of(&mut self, scanned: &Scanned) -> Result<BatchSum> {
+        let mut sum = BatchSum::new(&scanned.header);
+        let piece_bytes = self.chunk_bytes.max(CHUNK_BYTES);
+        let mut at = scanned.position;
+        while at < scanned.end() {
+            let len = to_usize(scanned.end() - at).min(piece_bytes);
+            sum.update(self.window_at(at, len)?);
+            at += len as u64;
         }
-        let mut sum = crate::format::crc::BatchSum::new(&scanned.header);
-        let mut at = 0;
-        while at < size {
-            let n = (size - at).min(CHUNK_BYTES);
-            let piece = self.bytes_at(scanned.position + at as u64, n)?;
-            if piece.len() < n {
-                return Err(
-                    Error::corrupt("the file ends inside a batch").at_position(scanned.position)
-                );
-            }
-            sum.update(piece);
-            at += n;
-        }
-        sum.check().map_err(|e| e.at_position(scanned.position))
+        Ok(sum)
     }
 
     /// The next batch, which must have a good checksum and offsets from `expected` on; else CORRUPT_MESSAGE.
     pub fn next_valid(&mut self, expected: Offset) -> Result<Option<Scanned>> {
-        let Some(scanned) = self.next_batch()? else {
-            return Ok(None);
-        };
-        self.ensure_valid(&scanned)?;
-        let header = &scanned.header;
-        if !header.follows(expected) {
-            return Err(Error::corrupt(format!(
-                "the batch at position {} has the offsets {}..{}, expected was {expected} or more",
-                scanned.position, header.base_offset, header.last_offset
-            ))
-            .at_position(scanned.position));
+        let placeholder = self.probe();
+        let scan = std::mem::replace(self, placeholder);
+        let mut reader = BatchReader::new(scan, expected..Offset::MAX, Consumer::Recovery);
+        let step = reader.step();
+        *self = reader.into_scan();
+        match step? {
+            Step::Batch(scanned) => Ok(Some(scanned)),
+            Step::End => Ok(None),
+            Step::Corrupt(lost) if matches!(lost.defect, Defect::Torn(_)) => {
+                self.position = lost.bytes.start;
+                Ok(None)
+            }
+            Step::Corrupt(lost) => {
+                Err(Error::corrupt(lost.to_string()).at_position(lost.bytes.start))
+            }
         }
-        Ok(Some(scanned))
     }
 
     /// Walks to the end over batches with good checksums and offsets that rise from `expected` on. The offset behind the
@@ -235,7 +292,7 @@ impl BatchScan {
         let rest = self.rest_bytes();
         (rest > 0).then(|| {
             format!(
-                "{rest} bytes behind the last whole batch, at position {}",
+                "{rest} bytes after the last whole batch, at position {}",
                 self.position()
             )
         })
@@ -317,26 +374,8 @@ impl Drop for BatchScan {
     }
 }
 
-/// The header of the batch that begins with `head`, at `position` with `rest` bytes to the end; `None` if it ends behind that.
-#[inline]
-pub(super) fn header_at(head: &[u8], position: u64, rest: u64) -> Result<Option<BatchHeader>> {
-    let Some(prefix) = head.first_chunk::<PREFIX_AND_MAGIC_BYTES>() else {
-        return Err(
-            Error::corrupt("the file ends inside the header of a batch").at_position(position)
-        );
-    };
-    let size = match next_in_file(prefix, rest).map_err(|e| e.at_position(position))? {
-        Next::Batch(size) => size,
-        Next::End => return Ok(None),
-    };
-    let fixed = head
-        .get(..head.len().min(size as usize))
-        .unwrap_or_default();
-    let header = BatchHeader::parse(fixed).ok_or_else(|| {
-        Error::corrupt(format!(
-            "the batch at position {position} has {size} bytes, too few for its format"
-        ))
+#[cold]
+fn shortened(position: u64) -> Error {
+    Error::corrupt("the file ends inside a batch: it was truncated while it was open")
         .at_position(position)
-    })?;
-    Ok(Some(header))
 }

@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
-use super::Segment;
 use super::entries::Around;
+use super::reader::DenseWalk;
 use super::scan::BatchScan;
+use super::{Consumer, Extent, Segment, Step};
 use crate::error::Result;
 use crate::format::batch::{Batch, BatchHeader, HEADER_BYTES};
 use crate::format::decoder::RecordDecoder;
@@ -74,6 +75,17 @@ impl Segment {
         end: u64,
         max_body_bytes: usize,
     ) -> Result<Option<RecordTime>> {
+        self.find_time_within(target, start, Extent::unlimited(end), max_body_bytes)
+    }
+
+    /// As [`Self::find_by_timestamp`]. Fails if the record may be in a corrupt range.
+    pub(crate) fn find_time_within(
+        self: &Arc<Self>,
+        target: TimestampMs,
+        start: Offset,
+        Extent { bytes: end, limit }: Extent,
+        max_body_bytes: usize,
+    ) -> Result<Option<RecordTime>> {
         let around =
             self.with_indexes(|indexes| indexes.search_times(|e| e.timestamp <= target))?;
         let from = around.before.map_or(self.base_offset, |e| {
@@ -84,10 +96,11 @@ impl Segment {
                 e.offset
             }
         });
-        let mut scan = self.walk_to(from.max(start), end, |bytes| {
-            likely_bytes(&around, target, bytes)
-        })?;
-        while let Some(scanned) = scan.next_batch()? {
+        let from = from.max(start);
+        let (mut scan, entry) =
+            self.walk_to(from, end, |bytes| likely_bytes(&around, target, bytes))?;
+        let mut dense = DenseWalk::new(self.base_offset..limit, entry);
+        while let Some(scanned) = dense.next(&mut scan)? {
             if scanned.header.max_timestamp < target {
                 continue;
             }
@@ -110,7 +123,24 @@ impl Segment {
                 return Ok(Some(found(&scanned.header, timestamp, offset)));
             }
         }
-        Ok(None)
+        if dense.is_complete(&scan) {
+            return Ok(None);
+        }
+        let mut reader = self.reader_near(scan, from, limit, Consumer::Read)?;
+        loop {
+            match reader.step_to(from)? {
+                Step::Batch(scanned) if scanned.header.max_timestamp < target => {}
+                Step::Batch(scanned) => {
+                    let hit =
+                        first_reaching(&reader.bytes_of(&scanned)?, target, start, max_body_bytes)?;
+                    if let Some((timestamp, offset)) = hit {
+                        return Ok(Some(found(&scanned.header, timestamp, offset)));
+                    }
+                }
+                Step::Corrupt(lost) => return Err(self.error_of(&lost)),
+                Step::End => return Ok(None),
+            }
+        }
     }
 
     /// The first record with the segment's largest timestamp, in the first batch that states it (log.md 6.2): the answer is
@@ -121,14 +151,18 @@ impl Segment {
         end: u64,
         max_body_bytes: usize,
     ) -> Result<Option<RecordTime>> {
-        let entry = self.with_indexes(|indexes| indexes.floor_offset(max.offset))?;
-        let position = entry.map_or(0, |e| u64::from(e.position));
-        let mut scan = BatchScan::headers(Arc::clone(&self.file), position..end);
+        let scan = BatchScan::headers(Arc::clone(&self.file), 0..end);
+        let mut reader = self.reader_near(scan, max.offset, Offset::MAX, Consumer::Read)?;
         let first = loop {
-            match scan.next_batch()? {
-                Some(scanned) if scanned.header.max_timestamp == max.timestamp => break scanned,
-                Some(_) => {}
-                None => return Ok(None),
+            match reader.step()? {
+                Step::Batch(scanned) if scanned.header.max_timestamp == max.timestamp => {
+                    break scanned;
+                }
+                Step::Corrupt(lost) if lost.offsets.end > max.offset => {
+                    return Err(self.error_of(&lost));
+                }
+                Step::Batch(_) | Step::Corrupt(_) => {}
+                Step::End => return Ok(None),
             }
         };
         if first.header.magic == 0 {
@@ -136,7 +170,7 @@ impl Segment {
         }
         let mut decoder = RecordDecoder::new();
         decoder.set_max_body_bytes(max_body_bytes);
-        let batch = scan.bytes_of(&first)?;
+        let batch = reader.bytes_of(&first)?;
         decoder.begin(&batch)?;
         while let Some(record) = decoder.next(&batch)? {
             if record.timestamp == max.timestamp {

@@ -124,6 +124,12 @@ impl SegmentWriter {
         self.segment.size_bytes.store(position, Ordering::SeqCst);
     }
 
+    /// Makes the corrupt bytes up to `position` part of the segment, so that readers meet and report them.
+    pub(crate) fn skip_to(&mut self, position: u64) {
+        self.bytes_since_entry += position - self.segment.size_bytes();
+        self.segment.size_bytes.store(position, Ordering::SeqCst);
+    }
+
     fn add_entries(&self, header: &BatchHeader, position: u64) {
         let (Some(growing), Ok(position)) = (self.indexes(), u32::try_from(position)) else {
             return;

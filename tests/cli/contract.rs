@@ -154,7 +154,7 @@ fn recover_prints_nothing_and_closes_the_directory_in_order() {
     let run = run("recover", &home.dir, &[]);
     assert_eq!((run.code, run.stdout.as_str()), (0, ""));
     assert!(
-        run.stderr.contains("t-0") && run.stderr.contains("cut off 30 bytes"),
+        run.stderr.contains("t-0") && run.stderr.contains("truncated 30 bytes"),
         "{}",
         run.stderr
     );

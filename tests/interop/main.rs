@@ -36,6 +36,7 @@ mod killed;
 mod reads;
 mod recovered;
 mod repaired;
+mod restored;
 mod retention;
 mod same_bytes;
 mod schemas;

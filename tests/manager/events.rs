@@ -140,7 +140,7 @@ fn who_comes_after_the_opening_hears_what_it_found() {
     assert!(told.iter().all(|event| event.time.0 == NOW));
     let recovered: Vec<&Arc<Event>> = told
         .iter()
-        .filter(|e| e.kind == EventKind::Recovered && e.text.contains("cut off 8 bytes"))
+        .filter(|e| e.kind == EventKind::Recovered && e.text.contains("truncated 8 bytes"))
         .collect();
     assert_eq!(recovered.len(), 1, "{told:#?}");
     assert_eq!(recovered[0].partition.as_ref().unwrap().to_string(), "t-0");

@@ -109,7 +109,7 @@ fn hc12_bytes_behind_the_last_batch_are_dropped_although_the_shutdown_was_clean(
         let recovered = report_of(&manager, FindingKind::Recovered);
         assert_eq!(recovered.len(), 1, "{recovered:?}");
         assert!(
-            recovered[0].contains(&format!("cut off {} bytes", tail.len())),
+            recovered[0].contains(&format!("truncated {} bytes", tail.len())),
             "{recovered:?}"
         );
         assert_eq!(manager.open_counts().bytes_truncated, tail.len() as u64);
@@ -206,6 +206,7 @@ fn hc14_damage_above_the_recovery_point_ends_the_log() {
             "0.log",
             "0.timeindex",
             "1.snapshot",
+            "klog-quarantine",
             "klog.properties",
             "leader-epoch-checkpoint"
         ],

@@ -10,7 +10,7 @@ use klog::manager::{Adopted, Manager, ManagerOptions};
 use klog::types::TopicPartition;
 
 use super::args::BrokerArgs;
-use super::{Failure, config_args, memory, output_error, progress, tell};
+use super::{Failure, config_args, memory, output_error, progress, tell_done};
 
 /// Hands a log over and prints a line about it.
 pub(crate) fn adopt(
@@ -24,7 +24,7 @@ pub(crate) fn adopt(
         apply(options(source), options(&broker.dir), partition)
     })?;
     // A log that does not load may be there in either; the one that was asked for was handed over.
-    tell(&findings);
+    tell_done(&findings);
     if findings.iter().any(|f| f.kind == FindingKind::Failed) {
         eprintln!("klog: {partition}: handed over all the same");
     }

@@ -14,7 +14,7 @@ use klog::types::{LeaderEpoch, Offset, TimestampMs};
 
 use super::args::AppendArgs;
 use super::records::{Format, Incoming};
-use super::{Failure, config_args, memory, output_error, tell};
+use super::{Failure, config_args, memory, output_error, tell_done};
 
 /// The longest line that is read.
 const LINE_BYTES_MAX: u64 = 16 << 20;
@@ -29,7 +29,7 @@ pub(crate) fn append(args: &AppendArgs) -> std::result::Result<ExitCode, Failure
     let manager = Manager::open(memory::manager_options(&args.log.dir.dir, config))?;
     let mut findings = manager.report().to_vec();
     findings.retain(|f| f.partition.as_ref() == Some(&args.log.partition));
-    tell(&findings);
+    tell_done(&findings);
     let done = log_of(&manager, args).and_then(|log| {
         if let Some(warning) = log.config().size_limit_warning() {
             eprintln!("klog: warning: {warning}");

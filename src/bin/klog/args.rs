@@ -145,20 +145,22 @@ pub(crate) enum Command {
     /// Append records from standard input, in any format that `cat` prints.
     #[command(after_long_help = manual::APPEND)]
     Append(AppendArgs),
-    /// Look for damage in every file: what, where, what it costs, what would mend it. Changes nothing; 1 if there is any.
+    /// Check every file for corruption. Read-only.
     ///
-    /// Files are looked at as they lie; each finding has its file and its position. A note is odd and loses nothing.
+    /// Each finding has a file, a position, a consequence and a remedy. A `damage` finding makes the exit status 1; a `note` does
+    /// not. In a broker's directory, the metadata log and entries that stop the broker are checked too.
     #[command(after_long_help = manual::VERIFY)]
     Verify(VerifyArgs),
-    /// Say what recovery would do about damage; --apply does it and keeps what it cuts.
+    /// Print a plan to repair corrupt logs; --apply carries it out.
     ///
-    /// Damaged logs are recovered from their first byte on: each is cut behind its last good batch, and what is made from the
-    /// log is made anew. All bytes that go are copied first into a folder outside of DIR.
+    /// A corrupt log is truncated at its first corrupt batch, unless --salvage is given, and its indexes are rebuilt. The plan
+    /// shows how many records each choice loses. Removed bytes are first saved in a quarantine directory outside DIR.
     #[command(after_long_help = manual::REPAIR)]
     Repair(RepairArgs),
-    /// Copy logs into another directory, also a live broker's: a prefix of each, verified, closed in order.
+    /// Copy a verified prefix of each log from SRC to DST. A broker may be running on SRC, but not on DST.
     ///
-    /// What DST holds already does not travel again: copy once more to bring it up to date.
+    /// Run it again to update the backup. Without partition names, a broker's metadata is copied too. The exit status is 1 if the
+    /// source is corrupt, or if a log in DST would lose records that retention or compaction did not delete.
     #[command(after_long_help = manual::COPY)]
     Copy(CopyArgs),
     /// Print log statistics, and what holds back retention or compaction (read-only).
@@ -340,6 +342,10 @@ pub(crate) struct CatArgs {
     /// Do not read batches, or decompressed records, larger than this.
     #[arg(long, value_name = "N", default_value_t = memory::BATCH_BYTES)]
     pub(crate) max_batch_bytes: usize,
+    /// Print every intact record and report each corrupt range on standard error. Without this flag, the first corrupt
+    /// batch ends the command with exit status 1.
+    #[arg(long)]
+    pub(crate) skip_corrupt: bool,
 }
 
 /// What is appended, and how.
@@ -403,6 +409,9 @@ pub(crate) struct CopyArgs {
     /// The configuration.
     #[command(flatten)]
     pub(crate) config: ConfigArgs,
+    /// Overwrite a log in DST that is a different log, or that holds records which SRC lacks.
+    #[arg(long)]
+    pub(crate) force: bool,
 }
 
 /// What is told of logs.
@@ -469,6 +478,9 @@ pub(crate) struct RepairArgs {
     /// The folder for what is cut; not inside of DIR. DIR.quarantine-TIME without it.
     #[arg(long, value_name = "PATH")]
     pub(crate) quarantine: Option<PathBuf>,
+    /// Drop only the corrupt batches and keep all others at their offsets. Use it when no replica has the records.
+    #[arg(long)]
+    pub(crate) salvage: bool,
 }
 
 /// How records are written or read.

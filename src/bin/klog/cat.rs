@@ -5,13 +5,11 @@ use std::process::ExitCode;
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
-use klog::config::Resolved;
 use klog::error::{Error, ErrorKind, Result};
 use klog::format::batches::Batches;
 use klog::format::record::Record;
-use klog::inspect::narrowed;
+use klog::inspect::open_for_reading;
 use klog::log::{CursorOptions, FirstBatch, Isolation, Log, ReadOptions, TimeTarget};
-use klog::manager::{Access, Manager, ManagerOptions};
 use klog::types::{Offset, TimestampMs};
 
 use super::args::{CatArgs, Place};
@@ -30,7 +28,8 @@ pub(crate) fn cat(args: &CatArgs) -> std::result::Result<ExitCode, Failure> {
     let format = args.format.resolve().map_err(Failure::Usage)?;
     let config = config_args::resolve(&args.log.dir.config, Some(&args.log.partition))?;
     memory::allow_batches(args.max_batch_bytes);
-    let manager = open(args, &config)?;
+    let only = std::slice::from_ref(&args.log.partition);
+    let manager = open_for_reading(&memory::files(), &args.log.dir.dir, only, &config)?;
     let log = manager.log(&args.log.partition)?;
     let mut findings = manager.report().to_vec();
     findings.retain(|f| f.partition.as_ref() == Some(&args.log.partition));
@@ -63,15 +62,6 @@ pub(crate) fn cat(args: &CatArgs) -> std::result::Result<ExitCode, Failure> {
     }
     printer.flush()?;
     Ok(ExitCode::SUCCESS)
-}
-
-fn open(args: &CatArgs, config: &Arc<Resolved>) -> Result<Manager> {
-    let only = std::slice::from_ref(&args.log.partition);
-    Manager::open(ManagerOptions {
-        fs: narrowed(&memory::files(), &args.log.dir.dir, only)?,
-        access: Access::ReadOnly,
-        ..memory::manager_options(&args.log.dir.dir, Arc::clone(config))
-    })
 }
 
 fn offset_of(log: &Log, place: Place) -> Result<Offset> {
@@ -242,6 +232,10 @@ impl<W: Write> Printer<W> {
                     if needed <= buffer.len() {
                         return Err(e);
                     }
+                    if let Err(e) = log.check_batch_at(next) {
+                        next = passed_over(&e, args, log, next)?;
+                        continue;
+                    }
                     if needed > args.max_batch_bytes {
                         let error = Error::new(
                             ErrorKind::TooLarge,
@@ -259,14 +253,21 @@ impl<W: Write> Printer<W> {
                 Ok(read) => read,
             };
             let mut batches = Batches::new(buffer.get(..read.bytes).unwrap_or_default());
-            while let Some(batch) = batches.next_batch()? {
-                batch.ensure_valid()?;
+            while let Ok(Some(batch)) = batches.next_batch() {
+                next = batch.header().last_offset.next();
                 if batch.header().is_v2() && batch.header().base_offset >= self.upto {
                     return Ok(());
                 }
                 self.out
                     .write_all(batch.bytes())
                     .map_err(|e| output_error(&e))?;
+            }
+            if let Err(e) = batches.next_batch() {
+                if next < self.upto {
+                    let located = log.check_batch_at(next).err().unwrap_or(e);
+                    next = passed_over(&located, args, log, next)?;
+                }
+                continue;
             }
             next = next.max(read.next_offset);
             if read.bytes == 0 {
@@ -300,8 +301,17 @@ impl Pause {
     }
 }
 
-/// Where a follower goes on if retention was faster than it; the error if that is another one.
+/// Returns where to continue after a corrupt range that may be skipped, or after retention overtook `--follow`.
 fn passed_over(error: &Error, args: &CatArgs, log: &Log, place: Offset) -> Result<Offset> {
+    if let Some(resume) = error.resume_offset() {
+        if !args.skip_corrupt {
+            return Err(error
+                .clone()
+                .context("stopped at corruption (--skip-corrupt prints the other records)"));
+        }
+        eprintln!("klog: skipped: {error}");
+        return Ok(Offset(resume));
+    }
     let start = log.start_offset();
     if args.follow && error.kind() == ErrorKind::OffsetOutOfRange && place < start {
         let partition = &args.log.partition;

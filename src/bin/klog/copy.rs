@@ -3,7 +3,7 @@
 use std::io::Write;
 use std::process::ExitCode;
 
-use klog::inspect::copy::copy as copy_logs;
+use klog::inspect::copy::{OnConflict, copy_with};
 
 use super::args::CopyArgs;
 use super::{Failure, config_args, memory, output_error, progress, tell};
@@ -12,8 +12,20 @@ use super::{Failure, config_args, memory, output_error, progress, tell};
 pub(crate) fn copy(args: &CopyArgs) -> std::result::Result<ExitCode, Failure> {
     let config = config_args::resolve(&args.config, None)?;
     let fs = memory::files();
+    let on_conflict = if args.force {
+        OnConflict::Overwrite
+    } else {
+        OnConflict::Refuse
+    };
     let (done, findings) = progress::show("copying", || {
-        copy_logs(&fs, &args.source, &args.target, &args.partitions, &config)
+        copy_with(
+            &fs,
+            &args.source,
+            &args.target,
+            &args.partitions,
+            &config,
+            on_conflict,
+        )
     })?;
     let mut out = crate::terminal::stdout();
     for copied in done {

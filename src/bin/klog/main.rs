@@ -16,8 +16,10 @@ mod config;
 mod config_args;
 mod copy;
 mod dump_log;
+mod findings;
 mod manual;
 mod memory;
+mod paths;
 mod progress;
 mod records;
 mod report;
@@ -88,6 +90,11 @@ impl From<Error> for Failure {
 }
 
 fn run(command: &Command) -> std::result::Result<ExitCode, Failure> {
+    command
+        .loads()
+        .0
+        .into_iter()
+        .try_for_each(paths::check_level)?;
     match command {
         Command::Ls(dir) => Ok(ls(dir)?),
         Command::Dump { dir, partition } => Ok(dump_dir(dir, partition.as_ref())?),
@@ -200,12 +207,23 @@ fn recover(args: &DirArgs) -> std::result::Result<ExitCode, Failure> {
         manager.close()?;
         Ok(findings)
     })?;
-    Ok(tell(&findings))
+    Ok(tell_done(&findings))
 }
 
 /// Prints what loading found for a person; a failure among it is the command's. What is odd about the configuration was
 /// said when it was read.
 fn tell(findings: &[Finding]) -> ExitCode {
+    print_findings(findings, findings::hypothetical)
+}
+
+/// As [`tell`], for a command that opened the directory for writing.
+fn tell_done(findings: &[Finding]) -> ExitCode {
+    print_findings(findings, |finding| {
+        (finding.kind.name(), finding.text.clone())
+    })
+}
+
+fn print_findings(findings: &[Finding], words: fn(&Finding) -> (&'static str, String)) -> ExitCode {
     for finding in findings
         .iter()
         .filter(|finding| finding.kind != FindingKind::Config)
@@ -214,7 +232,8 @@ fn tell(findings: &[Finding]) -> ExitCode {
             Some(partition) => partition.to_string(),
             None => finding.dir.display().to_string(),
         };
-        eprintln!("klog: {}: {place}: {}", finding.kind.name(), finding.text);
+        let (label, text) = words(finding);
+        eprintln!("klog: {label}: {place}: {text}");
     }
     if findings
         .iter()

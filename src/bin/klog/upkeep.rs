@@ -87,6 +87,7 @@ impl Run<'_> {
         for note in notes {
             eprintln!("klog: {note}");
         }
+        let tell = if self.dry_run { tell } else { super::tell_done };
         Ok((done, tell(&findings)))
     }
 

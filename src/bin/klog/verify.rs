@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use klog::error::{Error, Result};
-use klog::inspect::repair::{self, Fate, Plan};
+use klog::inspect::repair::{self, Cost, Fate, Method, Plan};
 use klog::inspect::verify::{Flaw, Verdict, verify as look};
 use klog::io::{Clock, FileSystem, RealFs, SystemClock};
 use serde_json::json;
@@ -108,19 +108,27 @@ pub(crate) fn repair(args: &RepairArgs) -> std::result::Result<ExitCode, Failure
         None => beside(&*fs, dir)?,
     };
     let mut out = crate::terminal::stdout();
+    let method = if args.salvage {
+        Method::Salvage
+    } else {
+        Method::Truncate
+    };
     if !args.apply {
-        let plan = progress::show("planning", || repair::plan(&fs, dir, &config))?;
-        write_plan(&mut out, &plan).map_err(|e| output_error(&e))?;
+        let (plan, costs) =
+            progress::show("planning", || repair::plan_with(&fs, dir, &config, method))?;
+        write_plan(&mut out, &plan, &costs, method).map_err(|e| output_error(&e))?;
         if plan.verdict.is_damaged() {
             let place = quarantine.display();
-            eprintln!("klog: nothing was changed; --apply does it, and keeps what goes in {place}");
+            eprintln!(
+                "klog: nothing was changed; --apply carries out this plan and saves the old bytes in {place}"
+            );
         }
         return Ok(ExitCode::SUCCESS);
     }
-    let done = progress::show("repairing", || {
-        repair::apply(&fs, dir, &config, &quarantine)
+    let (done, costs) = progress::show("repairing", || {
+        repair::apply_with(&fs, dir, &config, &quarantine, method)
     })?;
-    write_plan(&mut out, &done.plan)
+    write_plan(&mut out, &done.plan, &costs, method)
         .and_then(|()| match &done.quarantine {
             Some(path) => writeln!(out, "quarantine {}", path.display()),
             None => Ok(()),
@@ -143,7 +151,12 @@ fn beside(fs: &dyn FileSystem, dir: &Path) -> Result<PathBuf> {
     Ok(dir.with_file_name(name))
 }
 
-fn write_plan(out: &mut dyn Write, plan: &Plan) -> std::io::Result<()> {
+fn write_plan(
+    out: &mut dyn Write,
+    plan: &Plan,
+    costs: &[Cost],
+    method: Method,
+) -> std::io::Result<()> {
     write_flaws(out, &plan.verdict)?;
     for change in &plan.changes {
         let path = change.path.display();
@@ -155,6 +168,28 @@ fn write_plan(out: &mut dyn Write, plan: &Plan) -> std::io::Result<()> {
             Fate::Made => writeln!(out, "make {path} bytes={after}")?,
         }
     }
+    for cost in costs {
+        let Cost {
+            partition,
+            truncate_records,
+            salvage_records,
+            ..
+        } = cost;
+        writeln!(
+            out,
+            "cost {partition} truncate_records={truncate_records} salvage_records={salvage_records}"
+        )?;
+        for note in cost.notes.iter().filter(|_| method == Method::Salvage) {
+            writeln!(out, "salvage {partition}: {note}")?;
+        }
+    }
+    let failures: Vec<_> = plan
+        .findings
+        .iter()
+        .filter(|finding| finding.status.is_some())
+        .cloned()
+        .collect();
+    super::tell(&failures);
     if !plan.verdict.is_damaged() {
         writeln!(out, "nothing to repair")?;
     }

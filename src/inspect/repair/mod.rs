@@ -5,24 +5,26 @@
 //! interrupts that, the directory is one that was not closed in order, as after a crash.
 
 mod guard;
+mod mend;
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::mend::mend;
 use super::verify::{Severity, Verdict, verify};
+use super::{lock, read_offsets};
 use crate::config::Resolved;
 use crate::error::{Error, ErrorKind, Result};
-use crate::format::checkpoint::{self, RECOVERY_POINT_FILE};
+use crate::format::checkpoint::{self, Offsets, RECOVERY_POINT_FILE};
+use crate::format::names::{DirKind, classify_dir};
 use crate::format::{epoch_checkpoint, marker};
 use crate::io::{
-    File, FileLock, FileSystem, OpenMode, OverlayFs, SMALL_FILE_BYTES_MAX, absolute,
-    create_dir_all, exists, read_parsed, remove_file_if_exists, replace_file, sync_name,
+    File, FileSystem, OpenMode, OverlayFs, absolute, copy_to_file, create_dir_all, exists,
+    remove_file_if_exists, replace_file, sync_name,
 };
-use crate::log::Finding;
+use crate::log::{Custody, Finding, Salvage};
 use crate::manager::{Manager, ManagerOptions};
-use crate::types::{TopicPartition, to_usize};
+use crate::types::{Offset, TopicPartition, to_usize};
 
 /// Files are compared and copied in pieces of this size.
 const PIECE_BYTES: usize = 1 << 20;
@@ -100,17 +102,52 @@ pub struct Repaired {
     pub left: Verdict,
 }
 
-/// What repairing `dir` would do. Writes nothing.
-pub fn plan(base: &Arc<dyn FileSystem>, dir: &Path, config: &Arc<Resolved>) -> Result<Plan> {
-    Ok(dry_run(base, dir, config)?.0)
+/// How a repair treats a corrupt batch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Method {
+    /// Ends the log before it. A replica then fetches the rest from its leader.
+    Truncate,
+    /// Drops it and keeps all other batches at their offsets.
+    Salvage,
 }
 
-/// Returns the plan, and the files that the repair writes without changing them in the end.
+/// The records that each method loses of one log. An unreadable offset counts as one record.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Cost {
+    /// The log.
+    pub partition: TopicPartition,
+    /// The loss with [`Method::Truncate`].
+    pub truncate_records: u64,
+    /// The loss with [`Method::Salvage`], including transactions that it has to abort.
+    pub salvage_records: u64,
+    /// What salvage does about each corrupt range and each transaction that may have lost its marker.
+    pub notes: Vec<String>,
+}
+
+/// Returns what repairing `dir` by truncation would do. Writes nothing.
+pub fn plan(base: &Arc<dyn FileSystem>, dir: &Path, config: &Arc<Resolved>) -> Result<Plan> {
+    Ok(plan_with(base, dir, config, Method::Truncate)?.0)
+}
+
+/// As [`plan`] for either method, with the cost for each log that has corrupt batches.
+pub fn plan_with(
+    base: &Arc<dyn FileSystem>,
+    dir: &Path,
+    config: &Arc<Resolved>,
+    method: Method,
+) -> Result<(Plan, Vec<Cost>)> {
+    dry_run(base, dir, config, method).map(|(plan, costs, _)| (plan, costs))
+}
+
+/// Also returns the files that the repair writes without changing them in the end.
 fn dry_run(
     base: &Arc<dyn FileSystem>,
     dir: &Path,
     config: &Arc<Resolved>,
-) -> Result<(Plan, BTreeSet<PathBuf>)> {
+    method: Method,
+) -> Result<(Plan, Vec<Cost>, BTreeSet<PathBuf>)> {
     let mut plan = Plan {
         verdict: verify(&**base, dir, None)?,
         changes: Vec::new(),
@@ -118,14 +155,13 @@ fn dry_run(
     };
     let mut scratch = BTreeSet::new();
     if !plan.verdict.is_damaged() {
-        return Ok((plan, scratch));
+        return Ok((plan, Vec::new(), scratch));
     }
     // The overlay knows a file by its path, and the manager uses absolute paths.
     let dir = &absolute(dir)?;
     let overlay = Arc::new(OverlayFs::new(super::pooled(base)));
-    mend(&*overlay, dir, &plan.verdict)?;
-    forget(&*overlay, dir, &plan.verdict)?;
     let fs: Arc<dyn FileSystem> = Arc::clone(&overlay) as Arc<dyn FileSystem>;
+    let costs = prepare(&fs, dir, &plan.verdict, method, Some(&overlay))?;
     plan.findings = recover(&fs, dir, config)?;
     for path in overlay.changed_paths() {
         let Ok(inside) = path.strip_prefix(dir) else {
@@ -137,7 +173,7 @@ fn dry_run(
             scratch.insert(path);
         }
     }
-    Ok((plan, scratch))
+    Ok((plan, costs, scratch))
 }
 
 /// Repairs `dir`. What is cut goes into `quarantine`, which must not be there yet and lies outside of it.
@@ -147,21 +183,35 @@ pub fn apply(
     config: &Arc<Resolved>,
     quarantine: &Path,
 ) -> Result<Repaired> {
+    Ok(apply_with(fs, dir, config, quarantine, Method::Truncate)?.0)
+}
+
+/// As [`apply`] for either method, with the costs of [`plan_with`].
+pub fn apply_with(
+    fs: &Arc<dyn FileSystem>,
+    dir: &Path,
+    config: &Arc<Resolved>,
+    quarantine: &Path,
+    method: Method,
+) -> Result<(Repaired, Vec<Cost>)> {
     let lock = lock(&**fs, dir)?;
-    let (plan, scratch) = dry_run(fs, dir, config)?;
+    let (plan, costs, scratch) = dry_run(fs, dir, config, method)?;
     if !plan.verdict.is_damaged() {
-        return Ok(Repaired {
-            left: plan.verdict.clone(),
-            plan,
-            quarantine: None,
-        });
+        let left = plan.verdict.clone();
+        return Ok((
+            Repaired {
+                plan,
+                quarantine: None,
+                left,
+            },
+            costs,
+        ));
     }
     ensure_outside(&**fs, dir, quarantine)?;
     let kept = keep(&**fs, dir, quarantine, &plan)?;
     let root = &absolute(dir)?;
     let guarded = guard::guarded(fs, root, &plan.changes, scratch);
-    mend(&*guarded, root, &plan.verdict)?;
-    forget(&*guarded, root, &plan.verdict)?;
+    prepare(&super::pooled(&guarded), root, &plan.verdict, method, None)?;
     // The recovery takes it anew.
     drop(lock);
     let findings = recover(&guarded, root, config)?;
@@ -177,37 +227,93 @@ pub fn apply(
             return Err(Error::new(kind, finding.text));
         }
     }
-    Ok(Repaired {
-        left: verify(&**fs, dir, None)?,
-        plan,
-        quarantine: kept.then(|| quarantine.to_path_buf()),
-    })
+    let quarantine = kept.then(|| quarantine.to_path_buf());
+    let left = verify(&**fs, dir, None)?;
+    Ok((
+        Repaired {
+            plan,
+            quarantine,
+            left,
+        },
+        costs,
+    ))
 }
 
-fn lock(fs: &dyn FileSystem, dir: &Path) -> Result<Box<dyn FileLock>> {
-    fs.lock(&dir.join(".lock"))?.ok_or_else(|| {
-        Error::new(
-            ErrorKind::DirLocked,
-            format!(
-                "{} is in use by another process: stop the broker first",
-                dir.display()
-            ),
-        )
-        .in_file(dir)
-    })
+/// Does all that comes before the recovery. In a dry run `overlay` is `fs`.
+fn prepare(
+    fs: &Arc<dyn FileSystem>,
+    dir: &Path,
+    verdict: &Verdict,
+    method: Method,
+    overlay: Option<&OverlayFs>,
+) -> Result<Vec<Cost>> {
+    let mut points = read_offsets(&**fs, &dir.join(RECOVERY_POINT_FILE))?;
+    let mut costs = Vec::new();
+    for partition in damaged_logs(&**fs, dir, verdict)? {
+        let log = dir.join(partition.to_string());
+        let point = points.get(&partition).copied().unwrap_or(Offset::ZERO);
+        let salvage =
+            match mend::mend(fs, &log, point).and_then(|()| Salvage::plan(fs, &log, point)) {
+                Ok(salvage) => salvage,
+                // The log does not load either, and recovery reports why.
+                Err(e)
+                    if e.is_not_found()
+                        || matches!(e.kind(), ErrorKind::CorruptState | ErrorKind::TooLarge) =>
+                {
+                    continue;
+                }
+                Err(e) => return Err(e),
+            };
+        points.remove(&partition);
+        if !salvage.rewrites.is_empty() {
+            costs.push(Cost {
+                partition,
+                truncate_records: salvage.unreadable + salvage.rescued,
+                salvage_records: salvage.unreadable + salvage.aborted,
+                notes: salvage.notes,
+            });
+        }
+        if method == Method::Salvage {
+            salvage
+                .rewrites
+                .into_values()
+                .try_for_each(|rewrite| rewrite.install(&**fs, overlay))?;
+        }
+    }
+    forget(&**fs, dir, verdict, &points)?;
+    Ok(costs)
+}
+
+fn damaged_logs(
+    fs: &dyn FileSystem,
+    dir: &Path,
+    verdict: &Verdict,
+) -> Result<BTreeSet<TopicPartition>> {
+    if verdict.unlisted == 0 {
+        let damage = verdict
+            .flaws
+            .iter()
+            .filter(|flaw| flaw.severity == Severity::Damage);
+        return Ok(damage.filter_map(|flaw| flaw.partition.clone()).collect());
+    }
+    // Flaws beyond those that are listed may be of any log.
+    let dirs = fs
+        .list(dir)?
+        .into_iter()
+        .filter(|entry| entry.kind == crate::io::EntryKind::Dir);
+    Ok(dirs
+        .filter_map(|entry| match classify_dir(&entry.name) {
+            DirKind::Log(partition) => Some(partition),
+            _ => None,
+        })
+        .collect())
 }
 
 /// Lets the next load recover the damaged logs from their first byte on, and the others as after a crash.
-fn forget(fs: &dyn FileSystem, dir: &Path, verdict: &Verdict) -> Result<()> {
+fn forget(fs: &dyn FileSystem, dir: &Path, verdict: &Verdict, points: &Offsets) -> Result<()> {
     if remove_file_if_exists(fs, &dir.join(marker::FILE))? {
         fs.sync_dir(dir)?;
     }
-    let damaged: BTreeSet<&TopicPartition> = verdict
-        .flaws
-        .iter()
-        .filter(|flaw| flaw.severity == Severity::Damage)
-        .filter_map(|flaw| flaw.partition.as_ref())
-        .collect();
     // Recovery adds to what the file says; from none it takes what the batches say.
     for flaw in verdict
         .flaws
@@ -219,23 +325,19 @@ fn forget(fs: &dyn FileSystem, dir: &Path, verdict: &Verdict) -> Result<()> {
             remove_file_if_exists(fs, &file)?;
         }
     }
-    let path = dir.join(RECOVERY_POINT_FILE);
-    let known = read_parsed(fs, &path, SMALL_FILE_BYTES_MAX, checkpoint::parse)?
-        .and_then(Result::ok)
-        .unwrap_or_default();
-    let kept = known
-        .into_iter()
-        // Flaws beyond those that are listed may be of any log.
-        .filter(|(partition, _)| verdict.unlisted == 0 && !damaged.contains(partition))
-        .collect();
-    replace_file(fs, &path, &checkpoint::write(&kept))
+    replace_file(
+        fs,
+        &dir.join(RECOVERY_POINT_FILE),
+        &checkpoint::write(points),
+    )
 }
 
 fn recover(fs: &Arc<dyn FileSystem>, dir: &Path, config: &Arc<Resolved>) -> Result<Vec<Finding>> {
-    let manager = Manager::open(ManagerOptions {
+    let options = ManagerOptions {
         fs: Arc::clone(fs),
         ..ManagerOptions::new(vec![dir.to_path_buf()], Arc::clone(config))
-    })?;
+    };
+    let manager = Manager::open_with(options, Custody::Repair)?;
     let findings = manager.report().to_vec();
     manager.close()?;
     Ok(findings)
@@ -349,37 +451,9 @@ fn keep(fs: &dyn FileSystem, dir: &Path, quarantine: &Path, plan: &Plan) -> Resu
             create_dir_all(fs, parent)?;
         }
         let source = fs.open(&dir.join(&change.path), OpenMode::Read)?;
-        let target = fs.open(&to, OpenMode::Truncate)?;
-        let (mut piece, zeros) = (vec![0; PIECE_BYTES], vec![0; PIECE_BYTES]);
-        let mut at = range.start;
-        // A hole stays one: files of indexes may be all hole.
-        while let Some(written) = source.written_from(at)?.filter(|at| *at < range.end) {
-            at = written;
-            let n = to_usize(range.end - at).min(PIECE_BYTES);
-            let bytes = piece.get_mut(..n).unwrap_or_default();
-            let read = source.read_at(bytes, at)?;
-            if read < n {
-                return Err(shorter(&change.path));
-            }
-            if zeros.get(..n) != Some(&*bytes) {
-                target.write_at(bytes, at - range.start)?;
-            }
-            at += n as u64;
-        }
-        if source.len()? < range.end {
-            return Err(shorter(&change.path));
-        }
-        target.set_len(range.end - range.start)?;
-        target.sync()?;
+        copy_to_file(fs, &*source, range, &to).map_err(|e| e.context(change.path.display()))?;
         sync_name(fs, &to)?;
         any = true;
     }
     Ok(any)
-}
-
-fn shorter(path: &Path) -> Error {
-    Error::new(
-        ErrorKind::KafkaStorage,
-        format!("{} became shorter: somebody writes to it", path.display()),
-    )
 }

@@ -3,7 +3,8 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::{PREALLOCATED, REBUILT, Report, SPARSE};
+use super::Report;
+use super::words::{OLD_INDEX, PREALLOCATED, REBUILT, SPARSE};
 use crate::error::Result;
 use crate::format::batch::BatchHeader;
 use crate::format::offset_index::{self, OffsetEntry};
@@ -130,7 +131,7 @@ fn report_zeros(
         report.note(
             &entries.path,
             Some(position),
-            "zeros behind its entries: room that a writer made and did not take back",
+            "index has trailing zeros: preallocated space was not trimmed",
             PREALLOCATED,
         );
     } else {
@@ -193,7 +194,7 @@ impl OffsetCheck {
             .is_some_and(|last| last.offset >= entry.offset || last.position >= entry.position)
         {
             let what = format!(
-                "the entry ({}, {}) does not rise above the one before",
+                "the entry ({}, {}) is not greater than the previous one",
                 entry.offset, entry.position
             );
             report.damage(&entries.path, Some(position), what, REBUILT);
@@ -206,6 +207,7 @@ impl OffsetCheck {
     pub(super) fn batch(
         &mut self,
         at: u64,
+        first: Offset,
         header: &BatchHeader,
         report: &mut Report,
     ) -> Result<()> {
@@ -227,7 +229,11 @@ impl OffsetCheck {
             && header.last_offset >= entry.offset
         {
             self.open = None;
-            if header.last_offset > entry.offset {
+            if u64::from(entry.position) == at
+                && (first..header.last_offset).contains(&entry.offset)
+            {
+                note_old_style(self.entries.as_ref(), position, report);
+            } else if header.last_offset > entry.offset {
                 self.wrong(
                     position,
                     &entry,
@@ -235,6 +241,18 @@ impl OffsetCheck {
                     report,
                 );
             }
+        }
+        Ok(())
+    }
+
+    /// Passes the entries of a corrupt range that ends at `position`.
+    pub(super) fn skip_to(&mut self, position: u64, report: &mut Report) -> Result<()> {
+        self.open = None;
+        while self
+            .next
+            .is_some_and(|(_, entry)| u64::from(entry.position) < position)
+        {
+            self.step(report)?;
         }
         Ok(())
     }
@@ -267,7 +285,7 @@ impl OffsetCheck {
             return;
         };
         let what = format!(
-            "the entry ({}, {}) is false: {why}",
+            "the entry ({}, {}) is wrong: {why}",
             entry.offset, entry.position
         );
         report.damage(&entries.path, Some(position), what, REBUILT);
@@ -318,7 +336,7 @@ impl TimeCheck {
             .is_some_and(|last| last.timestamp >= entry.timestamp || last.offset > entry.offset)
         {
             let what = format!(
-                "the entry ({}, {}) does not rise above the one before",
+                "the entry ({}, {}) is not greater than the previous one",
                 entry.timestamp, entry.offset
             );
             report.damage(&entries.path, Some(position), what, REBUILT);
@@ -328,15 +346,21 @@ impl TimeCheck {
         Ok(())
     }
 
-    pub(super) fn batch(&mut self, header: &BatchHeader, report: &mut Report) -> Result<()> {
+    pub(super) fn batch(
+        &mut self,
+        first: Offset,
+        header: &BatchHeader,
+        report: &mut Report,
+    ) -> Result<()> {
         self.max = self.max.max(header.max_timestamp);
         while let Some((position, entry)) =
             self.next.filter(|(_, e)| e.offset <= header.last_offset)
         {
-            let is_there =
-                header.last_offset == entry.offset && header.max_timestamp == entry.timestamp;
+            let is_there = first <= entry.offset && header.max_timestamp == entry.timestamp;
             if !is_there || entry.timestamp != self.max {
                 self.wrong(position, &entry, report);
+            } else if entry.offset < header.last_offset {
+                note_old_style(self.entries.as_ref(), position, report);
             }
             self.step(report)?;
         }
@@ -365,15 +389,33 @@ impl TimeCheck {
         Ok(())
     }
 
+    /// Passes the entries of a corrupt range that ends before `offset`.
+    pub(super) fn skip_to(&mut self, offset: Offset, report: &mut Report) -> Result<()> {
+        while self.next.is_some_and(|(_, entry)| entry.offset < offset) {
+            self.step(report)?;
+        }
+        Ok(())
+    }
+
     fn wrong(&self, position: u64, entry: &TimeEntry, report: &mut Report) {
         let Some(entries) = &self.entries else {
             return;
         };
         let what = format!(
-            "the entry ({}, {}) is false: no batch that ends there has that timestamp, or one before has {}",
+            "the entry ({}, {}) is wrong: the largest timestamp up to that batch is {}",
             entry.timestamp, entry.offset, self.max
         );
         report.damage(&entries.path, Some(position), what, REBUILT);
+    }
+}
+
+/// Notes, once for each log, an entry that names a record inside its batch and not the last one.
+fn note_old_style(entries: Option<&Entries>, position: u64, report: &mut Report) {
+    if let Some(entries) = entries
+        && !std::mem::replace(&mut report.has_old_index, true)
+    {
+        let what = "index entries name offsets inside their batches, as older brokers write them";
+        report.note(&entries.path, Some(position), what, OLD_INDEX);
     }
 }
 

@@ -4,20 +4,27 @@
 //! Reports what recovery would lose or make anew ([`Severity::Damage`]) apart from what is only odd ([`Severity::Note`]).
 
 mod index;
+pub(super) mod kraft;
 mod partition;
 mod segment;
 mod small_files;
 mod txns;
+mod words;
 
+use std::cell::OnceCell;
 use std::fmt;
 use std::path::{Path, PathBuf};
 
 use super::ensure_is_dir;
-use crate::error::Result;
+use crate::config::BrokerConfig;
+use crate::error::{Error, ErrorKind, Result};
 use crate::format::checkpoint::Offsets;
+use crate::format::meta_properties;
 use crate::format::names::{DirKind, classify_dir};
-use crate::io::{EntryKind, FileSystem, exists};
+use crate::io::{DirEntry, EntryKind, FileSystem, exists};
+use crate::manager::BrokerView;
 use crate::types::TopicPartition;
+use words::{EPOCHS, FOREIGN, LEFTOVER, UNREADABLE, Words};
 
 /// How bad a finding is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -124,6 +131,8 @@ const FLAWS_MAX: usize = 20_000;
 /// What a log is checked against besides its own files.
 struct Known<'a> {
     is_clean: bool,
+    /// Whether the log in a partition directory, of this topic, starts in remote storage.
+    is_tiered: &'a dyn Fn(&Path, &str) -> bool,
     recovery_points: &'a Offsets,
     log_starts: &'a Offsets,
     cleaned_upto: &'a Offsets,
@@ -135,6 +144,10 @@ struct Report {
     partition: Option<TopicPartition>,
     last_path: PathBuf,
     of_last: u64,
+    /// Whether the directory is formatted for a broker.
+    is_brokers: bool,
+    /// Whether the current log has had its note about index entries in an older style.
+    has_old_index: bool,
 }
 
 impl Report {
@@ -177,139 +190,110 @@ impl Report {
         self.add(Severity::Damage, path, position, what.into(), words);
     }
 
+    /// Reports an entry that stops a broker: damage in a broker's directory, a note elsewhere.
+    fn foreign(&mut self, path: &Path, what: &str) {
+        let severity = if self.is_brokers {
+            Severity::Damage
+        } else {
+            Severity::Note
+        };
+        self.add(severity, path, None, what.to_owned(), FOREIGN);
+    }
+
     fn note(&mut self, path: &Path, position: Option<u64>, what: impl Into<String>, words: Words) {
         self.add(Severity::Note, path, position, what.into(), words);
     }
 }
 
-/// What a kind of flaw costs, and what mends it.
-#[derive(Clone, Copy)]
-struct Words {
-    cost: &'static str,
-    mend: &'static str,
-}
-
-const LOST_TAIL: Words = Words {
-    cost: "recovery cuts the log here: this batch and all behind it, later segments too, are lost to readers",
-    mend: "a replica's copy of the log; else `klog repair`, which keeps what it cuts",
-};
-const ODD_OFFSETS: Words = Words {
-    cost: "readers meet offsets twice or out of order",
-    mend: "`klog repair`, where a recovery cuts the log or a segment was replaced; else a replica's copy of the log",
-};
-const MAGIC: Words = Words {
-    cost: "clients refuse the batch: they read no further than here",
-    mend: "`klog repair`, which writes the magic that its checksum is of",
-};
-const MISSING: Words = Words {
-    cost: "the records with these offsets are gone",
-    mend: "a replica's copy of the log, or a backup of the segment; `klog repair` has nothing to fill the hole with",
-};
-const REBUILT: Words = Words {
-    cost: "look-ups go wrong or are slow until it is made anew from the log; no record is lost",
-    mend: "`klog repair`, or removing the file before the next start",
-};
-const ABORTED: Words = Words {
-    cost: "readers of committed data may see aborted records, or wait",
-    mend: "`klog repair`, which makes it anew from the log",
-};
-const STATE: Words = Words {
-    cost: "the state of producers is replayed from older files and the log: a slower start",
-    mend: "nothing to do, or `klog repair`",
-};
-const EPOCHS: Words = Words {
-    cost: "followers may be told the wrong end of an epoch and cut too much or too little",
-    mend: "`klog repair`, which takes the epochs from the batches, and sets one batch between others right; else a replica's copy of the log",
-};
-const NO_ID: Words = Words {
-    cost: "a broker of Kafka 4 takes the log for a stray one at its start and puts it aside; klog needs no id",
-    mend: "a partition.metadata with the topic's id, as `kafka-topics.sh --describe` tells it; or `klog adopt`",
-};
-const STARTUP: Words = Words {
-    cost: "Kafka takes the directory offline or does not start",
-    mend: "writing the file anew; `klog repair` does what a load can do",
-};
-const SMALL: Words = Words {
-    cost: "the file counts as empty: whole logs are read again at the next start",
-    mend: "nothing to do: it is written anew; or `klog repair`",
-};
-const IGNORED: Words = Words {
-    cost: "space only: Kafka does not look at it",
-    mend: "removing it, if nobody needs it",
-};
-const LEFTOVER: Words = Words {
-    cost: "nothing: the next start finishes or undoes what was interrupted",
-    mend: "the next start, or `klog repair`",
-};
-const GAP: Words = Words {
-    cost: "nothing, if compaction or a leader's cut made it; else the records in between are gone",
-    mend: "nothing to do, or a replica's copy of the log",
-};
-const SPARSE: Words = Words {
-    cost: "look-ups read the segment from its beginning; no record is lost",
-    mend: "nothing to do if index.interval.bytes is large; else removing the file before the next start",
-};
-const PREALLOCATED: Words = Words {
-    cost: "nothing: the next start makes the index anew",
-    mend: "the next start, or `klog repair`",
-};
-const UNSEEN: Words = Words {
-    cost: "its records were not looked at, its checksum was",
-    mend: "nothing to do",
-};
-
 /// Looks at every file of `dir`, or of one log in it.
 pub fn verify(fs: &dyn FileSystem, dir: &Path, only: Option<&TopicPartition>) -> Result<Verdict> {
     ensure_is_dir(fs, dir)?;
+    let mut entries = fs.list(dir)?;
+    entries.sort_by(|a, b| a.name.cmp(&b.name));
+    let has_metadata = entries
+        .iter()
+        .any(|entry| classify_dir(&entry.name) == DirKind::ClusterMetadata);
+    let is_wanted = |entry: &DirEntry| {
+        only.is_none_or(|only| {
+            entry.name == *only.to_string()
+                || classify_dir(&entry.name) == DirKind::Log(only.clone())
+        })
+    };
+    if let Some(only) = only.filter(|_| !entries.iter().any(is_wanted)) {
+        let text = format!(
+            "{} has no partition {only}; `klog ls` lists its partitions",
+            dir.display()
+        );
+        return Err(Error::new(ErrorKind::UnknownTopicOrPartition, text));
+    }
     let mut report = Report {
         verdict: Verdict::default(),
         partition: None,
         last_path: PathBuf::new(),
         of_last: 0,
+        is_brokers: has_metadata || exists(fs, &dir.join(meta_properties::FILE))?,
+        has_old_index: false,
     };
-    let is_clean = exists(fs, &dir.join(crate::format::marker::FILE))?;
     let checkpoints = small_files::checkpoints(fs, dir, &mut report)?;
+    small_files::meta(fs, dir, has_metadata, &mut report)?;
+    let broker = OnceCell::new();
+    let read_broker = || BrokerView::read(fs, &[dir.to_path_buf()], &BrokerConfig::default());
     let known = Known {
-        is_clean,
+        is_clean: exists(fs, &dir.join(crate::format::marker::FILE))?,
+        is_tiered: &|log, topic| broker.get_or_init(read_broker).is_tiered(fs, log, topic),
         recovery_points: &checkpoints.recovery_points,
         log_starts: &checkpoints.log_starts,
         cleaned_upto: &checkpoints.cleaned_upto,
     };
-    let mut entries = fs.list(dir)?;
-    entries.sort_by(|a, b| a.name.cmp(&b.name));
-    for entry in entries {
+    for entry in entries
+        .iter()
+        .filter(|entry| entry.kind == EntryKind::File || is_wanted(entry))
+    {
         let path = dir.join(&entry.name);
-        if entry.kind != EntryKind::Dir {
-            small_files::name_in_dir(&path, &entry, &mut report);
-            continue;
-        }
-        match classify_dir(&entry.name) {
-            DirKind::Log(partition) => {
-                if only.is_some_and(|only| *only != partition) {
-                    continue;
-                }
-                report.partition = Some(partition.clone());
-                partition::check(fs, &path, &partition, &known, &mut report)?;
-                report.partition = None;
-            }
-            DirKind::Unknown if only.is_none() => {
-                report.note(
-                    &path,
-                    None,
-                    "a directory whose name is none of Kafka's",
-                    IGNORED,
-                );
-            }
-            DirKind::Future(_) if only.is_none() => {
-                report.note(
-                    &path,
-                    None,
-                    "a copy of a log that is being moved here",
-                    LEFTOVER,
-                );
-            }
-            _ => {}
+        match check_entry(fs, dir, entry, &known, &mut report) {
+            Ok(()) => {}
+            // A running owner has deleted the partition.
+            Err(e) if e.is_not_found() && !exists(fs, &path)? => {}
+            Err(e) => report.damage(e.path().unwrap_or(&path), None, e.to_string(), UNREADABLE),
         }
     }
     Ok(report.verdict)
+}
+
+fn check_entry(
+    fs: &dyn FileSystem,
+    dir: &Path,
+    entry: &DirEntry,
+    known: &Known<'_>,
+    report: &mut Report,
+) -> Result<()> {
+    let path = dir.join(&entry.name);
+    let kind = classify_dir(&entry.name);
+    report.has_old_index = false;
+    report.partition = match &kind {
+        DirKind::Log(partition) if entry.kind != EntryKind::File => Some(partition.clone()),
+        _ => None,
+    };
+    if small_files::is_dangling(fs, dir, entry, report) {
+        return Ok(());
+    }
+    match kind {
+        _ if entry.name == kraft::BOOTSTRAP => kraft::snapshot(fs, &path, report),
+        _ if entry.kind != EntryKind::Dir => small_files::name_in_dir(&path, entry, report),
+        DirKind::Log(partition) => {
+            partition::check(fs, &path, fs.list(&path)?, &partition, known, report)?;
+        }
+        DirKind::ClusterMetadata => kraft::check(fs, &path, known, report)?,
+        DirKind::Unknown => {
+            report.foreign(&path, "the name of this directory is not TOPIC-PARTITION");
+        }
+        DirKind::Future(_) => report.note(
+            &path,
+            None,
+            "a copy of a log that is being moved here",
+            LEFTOVER,
+        ),
+        _ => {}
+    }
+    Ok(())
 }

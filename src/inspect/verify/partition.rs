@@ -4,12 +4,11 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use super::segment::{self, Rank, Walk};
-use super::{
-    EPOCHS, IGNORED, Known, LEFTOVER, MISSING, NO_ID, REBUILT, Report, SMALL, STATE, small_files,
-};
+use super::words::{EPOCHS, IGNORED, LEFTOVER, MISSING, NO_ID, QUARANTINE, REBUILT, SMALL, STATE};
+use super::{Known, Report, small_files};
 use crate::error::Result;
 use crate::format::epoch_checkpoint;
-use crate::format::names::{FileState, SegmentFile, SegmentFileKind};
+use crate::format::names::{FileState, QUARANTINE_DIR, SegmentFile, SegmentFileKind};
 use crate::format::partition_metadata;
 use crate::io::{DirEntry, EntryKind, FileSystem};
 use crate::segment::path_of;
@@ -29,13 +28,15 @@ const NAMES: [&str; 5] = [
 pub(super) fn check(
     fs: &dyn FileSystem,
     dir: &Path,
+    mut entries: Vec<DirEntry>,
     partition: &TopicPartition,
     known: &Known<'_>,
     report: &mut Report,
 ) -> Result<()> {
     report.verdict.looked.logs += 1;
-    let mut entries = fs.list(dir)?;
     entries.sort_by(|a, b| a.name.cmp(&b.name));
+    entries.retain(|entry| !small_files::is_dangling(fs, dir, entry, report));
+    small_files::properties(fs, dir, report)?;
     let files = sort(dir, &entries, report);
     let bases: Vec<Offset> = files
         .iter()
@@ -61,7 +62,9 @@ pub(super) fn check(
         .unwrap_or(Offset(-1));
     let start = known.log_starts.get(partition).copied();
     let first = bases.first().copied().unwrap_or(Offset::ZERO);
-    if let Some(start) = start.filter(|start| *start < first) {
+    if let Some(start) =
+        start.filter(|start| *start < first && !(known.is_tiered)(dir, &partition.topic))
+    {
         let what = format!("offsets {start}..{first} are missing: the log starts at {start}");
         let path = path_of(dir, first, SegmentFileKind::Log);
         report.damage(&path, None, what, MISSING);
@@ -73,6 +76,11 @@ pub(super) fn check(
     // Logs of old formats have none.
     let epochs = cache.clone().filter(|cache| !cache.is_empty());
     let mut walk = Walk::new(first, start.unwrap_or(first), epochs, cleaned_upto);
+    walk.recovery_point = known
+        .recovery_points
+        .get(partition)
+        .copied()
+        .unwrap_or_default();
     for (i, base) in bases.iter().enumerate() {
         let next = bases.get(i + 1).copied();
         let rank = match next {
@@ -91,13 +99,32 @@ pub(super) fn check(
     }
     let active = bases.last().copied().unwrap_or(Offset::ZERO);
     snapshots(dir, &files, active, end, walk.has_producers, report);
+    epochs_and_id(dir, cache.as_ref(), has_id, &walk, report);
+    points(dir, partition, end, known, report);
+    Ok(())
+}
+
+/// Checks that the log has the epoch checkpoint and the topic id that its batches call for.
+fn epochs_and_id(
+    dir: &Path,
+    cache: Option<&EpochCache>,
+    has_id: bool,
+    walk: &Walk,
+    report: &mut Report,
+) {
+    let end = walk.expected;
     let path = dir.join(epoch_checkpoint::FILE);
-    match &cache {
+    match cache {
         None if has_id && walk.has_epochs => {
             report.damage(&path, None, "the file is missing", EPOCHS);
         }
         Some(cache) if cache.is_empty() && walk.has_epochs => {
-            report.damage(&path, None, "it has no epoch, the batches have", EPOCHS);
+            report.damage(
+                &path,
+                None,
+                "the file is empty, but the batches have leader epochs",
+                EPOCHS,
+            );
         }
         Some(cache) => {
             if let Some(entry) = cache
@@ -106,7 +133,7 @@ pub(super) fn check(
                 .find(|entry| entry.start_offset > end)
             {
                 let what = format!(
-                    "epoch {} begins at {}, behind the log end {end}",
+                    "leader epoch {} starts at offset {}, beyond the log end offset {end}",
                     entry.epoch, entry.start_offset
                 );
                 report.damage(&path, None, what, EPOCHS);
@@ -123,8 +150,6 @@ pub(super) fn check(
             NO_ID,
         );
     }
-    points(dir, partition, end, known, report);
-    Ok(())
 }
 
 /// Snapshots of producers that are not where the log has them.
@@ -144,17 +169,23 @@ fn snapshots(
     {
         let path = path_of(dir, *offset, SegmentFileKind::Snapshot);
         if *offset > end {
-            let what = format!("it is of offset {offset}, behind the log end {end}");
+            let what =
+                format!("the snapshot is at offset {offset}, beyond the log end offset {end}");
             report.note(&path, None, what, STATE);
         } else if *offset < active && !has(offset, SegmentFileKind::Log) {
-            report.note(&path, None, "it is of an offset inside a segment", STATE);
+            report.note(
+                &path,
+                None,
+                "the snapshot is at an offset inside a segment",
+                STATE,
+            );
         } else {
             newest = Some(*offset);
         }
     }
     // A roll and a close write one each.
     if has_producers && active > Offset::ZERO && newest.is_none_or(|newest| newest < active) {
-        let what = format!("no snapshot of producers at {active} or above");
+        let what = format!("no producer snapshot at or after offset {active}");
         report.note(dir, None, what, STATE);
     }
 }
@@ -179,7 +210,7 @@ fn points(
             continue;
         };
         let path = dir.parent().unwrap_or(dir).join(name);
-        let what = format!("{partition} {offset} lies behind the log end {end}");
+        let what = format!("{partition} {offset} is beyond the log end offset {end}");
         let words = if name == crate::format::checkpoint::LOG_START_FILE {
             MISSING
         } else {
@@ -210,7 +241,7 @@ fn sort(
                     );
                 }
                 FileState::Deleted => {
-                    report.note(&path, None, "it waits for its removal", LEFTOVER);
+                    report.note(&path, None, "the file is scheduled for deletion", LEFTOVER);
                 }
             },
             Some(_) => report.damage(&path, None, "not a file", REBUILT),
@@ -219,11 +250,43 @@ fn sort(
                     .name
                     .to_str()
                     .is_some_and(|name| NAMES.contains(&name));
-                if !is_known {
-                    report.note(&path, None, "a name that is none of Kafka's", IGNORED);
+                if entry.name == QUARANTINE_DIR {
+                    report.note(
+                        &path,
+                        None,
+                        "bytes that recovery took out of the log",
+                        QUARANTINE,
+                    );
+                } else if stops_broker(entry) {
+                    report.foreign(
+                        &path,
+                        "the name has the suffix of a segment file but is not an offset",
+                    );
+                } else if !is_known {
+                    report.note(&path, None, "not a Kafka file", IGNORED);
                 }
             }
         }
     }
     files
+}
+
+/// Kafka parses the text before the first dot as an offset in every file name with one of its suffixes.
+fn stops_broker(entry: &DirEntry) -> bool {
+    let name = entry.name.to_string_lossy();
+    let suffixes = [
+        ".log",
+        ".index",
+        ".timeindex",
+        ".txnindex",
+        ".snapshot",
+        ".swap",
+        ".cleaned",
+    ];
+    entry.kind == EntryKind::File
+        && suffixes.iter().any(|suffix| name.ends_with(suffix))
+        && name
+            .split('.')
+            .next()
+            .is_some_and(|offset| offset.parse::<i64>().is_err())
 }

@@ -4,17 +4,19 @@ use std::path::{Path, PathBuf};
 
 use super::index::{OffsetCheck, TimeCheck, Zeros};
 use super::txns::{Transactions, TxnCheck};
-use super::{
-    EPOCHS, GAP, LOST_TAIL, MAGIC, MISSING, ODD_OFFSETS, REBUILT, Report, UNSEEN, index, txns,
+use super::words::{
+    EPOCHS, GAP, LOST_TAIL, MAGIC, MISSING, ODD_OFFSETS, REBUILT, UNDECODABLE, UNSEEN,
 };
+use super::{Report, index, txns};
 use crate::error::{ErrorKind, Result};
+use crate::format::check::Defect;
 use crate::format::codec::Decompressor;
 use crate::format::control::{self, ABORT, COMMIT};
 use crate::format::decoder::RecordDecoder;
 use crate::format::legacy;
 use crate::format::names::SegmentFileKind;
 use crate::io::{FileSystem, OpenMode, exists};
-use crate::segment::{BatchScan, Scanned, path_of};
+use crate::segment::{BatchReader, Consumer, Corruption, Scanned, Step, path_of};
 use crate::state::epochs::EpochCache;
 use crate::types::{MAX_RELATIVE_OFFSET, Offset};
 
@@ -30,6 +32,7 @@ const BODY_BYTES_MAX: usize = 16 << 20;
 pub(super) struct Walk {
     /// The next offset.
     pub(super) expected: Offset,
+    pub(super) recovery_point: Offset,
     pub(super) txns: Transactions,
     pub(super) epochs: Option<EpochCache>,
     /// Below this offset compaction has been.
@@ -62,7 +65,8 @@ impl Walk {
         decoder.bound_memory(BODY_BYTES_MAX);
         Self {
             expected: first,
-            txns: Transactions::new(first == Offset::ZERO),
+            recovery_point: Offset::ZERO,
+            txns: Transactions::new(first),
             epochs,
             cleaned_upto,
             log_start,
@@ -115,7 +119,7 @@ pub(super) fn check(
         } else if base > walk.cleaned_upto {
             report.damage(&path, None, what, MISSING);
         }
-        walk.txns.is_complete = false;
+        walk.txns.known_from = base;
     } else if base < walk.expected {
         let what = format!(
             "the segment begins at {base}, the one before ends at {}",
@@ -126,24 +130,22 @@ pub(super) fn check(
     walk.expected = base;
     walk.is_last_empty = len == 0;
     let mut checks = Checks::open(fs, dir, base, len, rank, walk, report)?;
-    let mut scan = BatchScan::new(file, 0..len);
-    let is_whole = loop {
-        let position = scan.position();
-        let scanned = match scan.next_batch() {
-            Ok(Some(scanned)) => scanned,
-            Ok(None) => break scan.rest_bytes() == 0,
-            Err(e) if e.is_corrupt_data() => {
-                report.damage(&path, Some(position), e.to_string(), LOST_TAIL);
-                checks.end(&path, false, walk, report)?;
-                return Ok(());
+    let room = base..next_base.unwrap_or(Offset::MAX);
+    let mut reader = BatchReader::of_file(&file, len, room, Consumer::Inspection)
+        .with_recovery_point(walk.recovery_point);
+    let mut is_whole = true;
+    loop {
+        match reader.step()? {
+            Step::Batch(scanned) => {
+                report.verdict.looked.batches += 1;
+                checks.batch(&path, base, &mut reader, &scanned, walk, report)?;
             }
-            Err(e) => return Err(e),
-        };
-        report.verdict.looked.batches += 1;
-        checks.batch(&path, base, next_base, &mut scan, &scanned, walk, report)?;
-    };
-    if let Some(what) = scan.trailing() {
-        report.damage(&path, Some(scan.position()), what, LOST_TAIL);
+            Step::Corrupt(lost) => {
+                is_whole = !lost.is_tail;
+                checks.corruption(&path, &lost, walk, report)?;
+            }
+            Step::End => break,
+        }
     }
     checks.end(&path, is_whole, walk, report)
 }
@@ -184,7 +186,7 @@ impl Checks {
         for entries in [&offsets, &times, &txns].into_iter().flatten() {
             let rest = entries.rest_bytes();
             if rest > 0 {
-                let what = format!("{rest} bytes behind the last whole entry");
+                let what = format!("{rest} bytes after the last whole entry");
                 report.damage(&entries.path, None, what, REBUILT);
             }
         }
@@ -202,34 +204,48 @@ impl Checks {
         Ok(checks)
     }
 
-    #[allow(clippy::too_many_arguments, reason = "one step of one walk")]
+    /// Reports a corrupt range once. Index entries that point into it are not findings of their own.
+    fn corruption(
+        &mut self,
+        path: &Path,
+        lost: &Corruption,
+        walk: &mut Walk,
+        report: &mut Report,
+    ) -> Result<()> {
+        let words = match lost.defect {
+            Defect::Torn(_) | Defect::Length(_) | Defect::Crc(_) => LOST_TAIL,
+            Defect::Magic(_) => MAGIC,
+            Defect::OffsetOrder(..) | Defect::Displaced(_) | Defect::OutsideSegment(_) => {
+                ODD_OFFSETS
+            }
+        };
+        report.damage(
+            path,
+            Some(lost.bytes.start),
+            format!("corrupt batch: {}; {}", lost.defect, lost.loss()),
+            words,
+        );
+        report.verdict.looked.batches += u64::from(lost.header.is_some());
+        walk.expected = match lost.offsets.end {
+            Offset::MAX => walk.expected.max(walk.recovery_point),
+            end => end,
+        };
+        walk.txns = Transactions::new(walk.expected);
+        self.offsets.skip_to(lost.bytes.end, report)?;
+        self.times.skip_to(walk.expected, report)?;
+        self.txns.skip_to(walk.expected, report)
+    }
+
     fn batch(
         &mut self,
         path: &Path,
         base: Offset,
-        next_base: Option<Offset>,
-        scan: &mut BatchScan,
+        scan: &mut BatchReader<'_>,
         scanned: &Scanned,
         walk: &mut Walk,
         report: &mut Report,
     ) -> Result<()> {
         let (at, header) = (scanned.position, &scanned.header);
-        self.offsets.batch(at, header, report)?;
-        self.times.batch(header, report)?;
-        let sum = scan.ensure_valid(scanned);
-        if header.magic > 2 || header.magic < 0 {
-            let what = format!("magic {}, known are 0 to 2", header.magic);
-            let words = if sum.is_ok() { MAGIC } else { LOST_TAIL };
-            report.damage(path, Some(at), what, words);
-        }
-        let is_valid = match sum {
-            Ok(()) => true,
-            Err(e) if e.is_corrupt_data() => {
-                report.damage(path, Some(at), e.to_string(), LOST_TAIL);
-                false
-            }
-            Err(e) => return Err(e),
-        };
         let is_small = header.size_bytes <= BATCH_BYTES_MAX;
         // What cannot be decoded is told below.
         let first = if header.is_v2() {
@@ -241,6 +257,10 @@ impl Checks {
         } else {
             None
         };
+        self.offsets
+            .batch(at, first.unwrap_or(header.base_offset), header, report)?;
+        self.times
+            .batch(first.unwrap_or(header.base_offset), header, report)?;
         let behind = header.last_offset.saturating_next();
         if let Some(first) = first {
             if first < walk.expected || header.last_offset < first {
@@ -255,7 +275,7 @@ impl Checks {
             }
         }
         let is_far = header.last_offset.relative_to(base).is_none();
-        if is_far || next_base.is_some_and(|next| header.last_offset >= next) {
+        if is_far {
             let what = format!(
                 "offset {} does not belong to this segment",
                 header.last_offset
@@ -288,16 +308,13 @@ impl Checks {
                 }
             }
         }
-        if is_valid {
-            self.records(path, scan, scanned, walk, report)?;
-        }
-        Ok(())
+        self.records(path, scan, scanned, walk, report)
     }
 
     fn records(
         &mut self,
         path: &Path,
-        scan: &mut BatchScan,
+        scan: &mut BatchReader<'_>,
         scanned: &Scanned,
         walk: &mut Walk,
         report: &mut Report,
@@ -333,11 +350,11 @@ impl Checks {
             Err(e) if e.kind() == ErrorKind::TooLarge => {
                 report.note(path, Some(at), e.to_string(), UNSEEN);
             }
-            Err(e) => report.damage(path, Some(at), e.to_string(), LOST_TAIL),
+            Err(e) => report.damage(path, Some(at), e.to_string(), UNDECODABLE),
             Ok(()) => {}
         }
         match marker {
-            Some(commit) => self.txns.marker(header, !commit, &mut walk.txns, report),
+            Some(commit) => self.txns.marker(&batch, !commit, &mut walk.txns, report),
             None => Ok(()),
         }
     }

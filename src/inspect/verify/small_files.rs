@@ -3,14 +3,16 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use super::{EPOCHS, IGNORED, Report, SMALL, STARTUP, STATE};
-use crate::error::Result;
+use super::Report;
+use super::words::{EPOCHS, IGNORED, PROPERTIES, SMALL, STARTUP, STATE, UNREADABLE};
+use crate::error::{ErrorKind, Result};
 use crate::format::checkpoint::{
     self, CLEANER_FILE, HIGH_WATERMARK_FILE, LOG_START_FILE, Offsets, RECOVERY_POINT_FILE,
 };
 use crate::format::epoch_checkpoint::{self, EpochEntry};
-use crate::format::{marker, meta_properties, partition_metadata, snapshot};
+use crate::format::{log_properties, marker, meta_properties, partition_metadata, snapshot};
 use crate::io::{DirEntry, File, FileSystem, OpenMode, SMALL_FILE_BYTES_MAX};
+use crate::log::check_link;
 use crate::types::to_usize;
 
 /// Names of a log directory that are Kafka's, or any system's.
@@ -65,7 +67,7 @@ fn open_upto(
         report.damage(
             path,
             None,
-            format!("{len} bytes, far more than such a file has"),
+            format!("{len} bytes, too large for this kind of file"),
             STARTUP,
         );
         return Ok(None);
@@ -73,7 +75,7 @@ fn open_upto(
     Ok(Some((file, len)))
 }
 
-/// Reads the checkpoints of a log directory and looks at its `meta.properties`.
+/// Reads the checkpoints of a log directory.
 pub(super) fn checkpoints(
     fs: &dyn FileSystem,
     dir: &Path,
@@ -106,13 +108,61 @@ pub(super) fn checkpoints(
         cleaned_upto: of(CLEANER_FILE)?,
     };
     of(HIGH_WATERMARK_FILE)?;
-    let path = dir.join(meta_properties::FILE);
-    if let Some(content) = read_small(fs, &path, report)?
-        && let Err(e) = meta_properties::parse(&content)
-    {
-        report.damage(&path, None, e.to_string(), STARTUP);
-    }
     Ok(checkpoints)
+}
+
+/// Checks `meta.properties`, which a directory with a metadata log must have.
+pub(super) fn meta(
+    fs: &dyn FileSystem,
+    dir: &Path,
+    is_required: bool,
+    report: &mut Report,
+) -> Result<()> {
+    let path = dir.join(meta_properties::FILE);
+    let problem = match read_small(fs, &path, report)?
+        .map(|content| meta_properties::parse(&content))
+    {
+        Some(Err(e)) => e.to_string(),
+        None if is_required => "the file is missing".to_owned(),
+        Some(Ok(meta)) if is_required && (meta.cluster_id.is_none() || meta.node_id.is_none()) => {
+            "cluster.id or node.id is missing".to_owned()
+        }
+        _ => return Ok(()),
+    };
+    report.damage(&path, None, problem, STARTUP);
+    Ok(())
+}
+
+/// Checks the stored configuration of a partition.
+pub(super) fn properties(fs: &dyn FileSystem, dir: &Path, report: &mut Report) -> Result<()> {
+    let path = dir.join(log_properties::FILE);
+    match read_small(fs, &path, report)?.map(|content| log_properties::parse(&content)) {
+        Some(Err(e)) if e.kind() == ErrorKind::Unsupported => {
+            report.note(&path, None, e.to_string(), PROPERTIES);
+        }
+        Some(Err(e)) => report.damage(&path, None, e.to_string(), PROPERTIES),
+        _ => {}
+    }
+    Ok(())
+}
+
+/// Reports an entry if it is a dangling symbolic link, and returns whether it is.
+pub(super) fn is_dangling(
+    fs: &dyn FileSystem,
+    dir: &Path,
+    entry: &DirEntry,
+    report: &mut Report,
+) -> bool {
+    let is_dangling = check_link(fs, dir, entry).is_err();
+    if is_dangling {
+        report.damage(
+            &dir.join(&entry.name),
+            None,
+            "a dangling symbolic link",
+            UNREADABLE,
+        );
+    }
+    is_dangling
 }
 
 /// Tells of a name in a log directory that is nobody's.
@@ -121,7 +171,7 @@ pub(super) fn name_in_dir(path: &Path, entry: &DirEntry, report: &mut Report) {
         NAMES.contains(&name) || Path::new(name).extension().is_some_and(|e| e == "tmp")
     });
     if !is_known && report.verdict.flaws.len() < super::FLAWS_MAX {
-        report.note(path, None, "a file whose name is none of Kafka's", IGNORED);
+        report.note(path, None, "not a Kafka file", IGNORED);
     }
 }
 
@@ -146,7 +196,7 @@ pub(super) fn epochs(
                 pairs.find(|(a, b)| a.epoch >= b.epoch || a.start_offset >= b.start_offset)
             {
                 let what = format!(
-                    "epoch {} from {} is followed by epoch {} from {}: both have to rise",
+                    "epoch {} from {} is followed by epoch {} from {}: both must increase",
                     a.epoch, a.start_offset, b.epoch, b.start_offset
                 );
                 report.damage(&path, None, what, EPOCHS);

@@ -1,48 +1,37 @@
 //! Transactions of a log as its batches tell them, and the transaction index of each segment beside it.
 
-use std::collections::HashMap;
-
+use super::Report;
 use super::index::Entries;
-use super::{ABORTED, Report};
+use super::words::{ABORTED, STARTUP};
 use crate::error::Result;
-use crate::format::batch::BatchHeader;
+use crate::format::batch::{Batch, BatchHeader};
 use crate::format::txn_index::{self, AbortedTxn};
-use crate::types::{Offset, ProducerId};
+use crate::log::TxnReplay;
+use crate::types::Offset;
 
 /// Beyond so many open transactions none is followed any more: a hostile log opens one a batch.
-const OPEN_MAX: usize = 200_000;
+const OPEN_MAX: usize = 50_000;
 
 /// The open transactions while a log is walked.
 pub(super) struct Transactions {
-    open: HashMap<ProducerId, Offset>,
-    /// Whether all that is open is known: the log was read from its first offset on and lost no batches.
-    pub(super) is_complete: bool,
+    replay: TxnReplay,
+    /// Transactions may have started unseen below this offset.
+    pub(super) known_from: Offset,
 }
 
 impl Transactions {
-    pub(super) fn new(is_complete: bool) -> Self {
+    pub(super) fn new(known_from: Offset) -> Self {
         Self {
-            open: HashMap::new(),
-            is_complete,
+            replay: TxnReplay::default(),
+            known_from,
         }
     }
 
     pub(super) fn data(&mut self, header: &BatchHeader) {
-        if self.open.len() >= OPEN_MAX {
-            self.is_complete = false;
-            self.open.clear();
+        if self.replay.producers() >= OPEN_MAX {
+            *self = Self::new(header.base_offset);
         }
-        self.open
-            .entry(header.producer_id)
-            .or_insert(header.base_offset);
-    }
-
-    fn end(&mut self, producer: ProducerId) -> Option<Offset> {
-        self.open.remove(&producer)
-    }
-
-    fn first_open(&self) -> Option<Offset> {
-        self.open.values().min().copied()
+        self.replay.batch(header, None);
     }
 }
 
@@ -84,7 +73,7 @@ impl TxnCheck {
             let txn = match txn_index::parse(bytes) {
                 Ok(parsed) => parsed.first().copied(),
                 Err(e) => {
-                    report.damage(&self.path, Some(position), e.to_string(), super::STARTUP);
+                    report.damage(&self.path, Some(position), e.to_string(), STARTUP);
                     self.entries = None;
                     return Ok(());
                 }
@@ -95,7 +84,7 @@ impl TxnCheck {
             if let Some(before) = self.last.filter(|before| *before >= txn.last_offset) {
                 // As whoever loads it: what is behind counts no more, be it gigabytes of zeros.
                 let what = format!(
-                    "a transaction aborted at {} behind one aborted at {before}: they have to rise",
+                    "a transaction aborted at {} follows one aborted at {before}: the offsets must increase",
                     txn.last_offset
                 );
                 report.damage(&self.path, Some(position), what, ABORTED);
@@ -119,12 +108,16 @@ impl TxnCheck {
     /// A marker in the log.
     pub(super) fn marker(
         &mut self,
-        header: &BatchHeader,
+        batch: &Batch<'_>,
         is_abort: bool,
         txns: &mut Transactions,
         report: &mut Report,
     ) -> Result<()> {
-        let first = txns.end(header.producer_id);
+        let header = batch.header();
+        let first = txns
+            .replay
+            .batch(header, Some(batch))
+            .map(|txn| txn.first_offset);
         let at = header.last_offset;
         self.pass_below(at, report)?;
         let entry = self.next.filter(|(_, txn)| txn.last_offset == at);
@@ -147,14 +140,18 @@ impl TxnCheck {
                 }
             }
             (Some((position, txn)), true) => {
-                let stable = txns.first_open().unwrap_or(at.saturating_next());
+                let stable = txns.replay.first_open().unwrap_or(at.saturating_next());
                 let is_first_wrong = first.is_some_and(|first| {
-                    first != txn.first_offset && !(self.is_compacted && txn.first_offset < first)
+                    let may_be_unseen = self.is_compacted
+                        || (Offset::ZERO..txns.known_from).contains(&txn.first_offset);
+                    first != txn.first_offset && !(may_be_unseen && txn.first_offset < first)
                 });
                 let is_wrong = txn.producer_id != header.producer_id
                     || is_first_wrong
                     || txn.last_stable_offset.0 < 0
-                    || (txns.is_complete && !self.is_compacted && txn.last_stable_offset != stable);
+                    || (txns.known_from == Offset::ZERO
+                        && !self.is_compacted
+                        && txn.last_stable_offset != stable);
                 if is_wrong {
                     let what = format!(
                         "the entry says producer {} {}..{} stable {}, the log producer {} {}..{at} stable {stable}",
@@ -169,6 +166,14 @@ impl TxnCheck {
                 }
                 self.step(report)?;
             }
+        }
+        Ok(())
+    }
+
+    /// Passes the entries of a corrupt range that ends before `offset`.
+    pub(super) fn skip_to(&mut self, offset: Offset, report: &mut Report) -> Result<()> {
+        while self.next.is_some_and(|(_, txn)| txn.last_offset < offset) {
+            self.step(report)?;
         }
         Ok(())
     }
@@ -192,7 +197,7 @@ impl TxnCheck {
         self.pass_below(next, report)?;
         while let Some((position, txn)) = self.next {
             let what = format!(
-                "a transaction aborted at {}, behind the end of the segment",
+                "a transaction aborted at {}, beyond the end of the segment",
                 txn.last_offset
             );
             report.damage(&self.path, Some(position), what, ABORTED);

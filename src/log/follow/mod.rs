@@ -8,6 +8,7 @@
 //! Readers take no lock here either. What they hold stays as it was: a file whose name is gone is read on while it is open,
 //! and one that was closed meanwhile is never mistaken for another of that name; then the reader looks again.
 
+mod corruption;
 mod listing;
 mod reload;
 mod take_in;
@@ -68,6 +69,8 @@ pub(super) struct Follower {
     producer_expiration_ms: i64,
     /// Held while the log is looked at; the append lock comes after it.
     view: Mutex<View>,
+    /// The corruption at which the log ends early.
+    blocked: Mutex<Option<Error>>,
 }
 
 /// What was seen at the last look.
@@ -133,7 +136,13 @@ impl Log {
             ..options.clone()
         };
         let identity = fs.stat(&dir)?.identity;
-        let (mut loaded, listing) = reload::load(&fs, &*place.clock, &dir, &options)?;
+        let (mut loaded, listing) = reload::load(
+            &fs,
+            &*place.clock,
+            &dir,
+            &options,
+            &place.health.monitor().corruption,
+        )?;
         let notes = std::mem::take(&mut loaded.notes);
         let last = loaded.writer.segment().last_batch()?;
         let view = View {
@@ -155,6 +164,7 @@ impl Log {
         log.follower = Some(Box::new(Follower {
             producer_expiration_ms: options.producer_expiration_ms,
             view: Mutex::new(view),
+            blocked: Mutex::default(),
         }));
         // What the owner did while it was loaded.
         match log.refresh(None)? {
@@ -263,7 +273,7 @@ impl Log {
         if self.was_cut(view.last.as_ref())? {
             return Ok(Look::Reload(Offset::ZERO));
         }
-        let progress = self.take_in(&view.listing, &mut view.last)?;
+        let progress = self.take_in(view)?;
         if is_listed_anew {
             self.look_at_epochs(view.stored.log_start)?;
         }

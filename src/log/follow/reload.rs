@@ -8,7 +8,7 @@ use super::listing::Listing;
 use super::{Follower, LOOKS_MAX, View, gone, overlay};
 use crate::error::Result;
 use crate::io::{Clock, FileSystem, exists};
-use crate::log::load::{self, LoadOptions, Loaded};
+use crate::log::load::{self, CorruptionRules, Custody, LoadOptions, Loaded};
 use crate::log::{HighWatermark, Log, Shutdown};
 use crate::types::Offset;
 
@@ -18,11 +18,16 @@ pub(super) fn load(
     clock: &dyn Clock,
     dir: &Arc<Path>,
     options: &LoadOptions,
+    rules: &CorruptionRules,
 ) -> Result<(Loaded, Listing)> {
+    let rules = &CorruptionRules {
+        custody: Custody::ReadOnly,
+        ..rules.clone()
+    };
     let mut loads = 0;
     loop {
         loads += 1;
-        match load_once(fs, clock, dir, options) {
+        match load_once(fs, clock, dir, options, rules) {
             Err(e) if e.is_changed_meanwhile() => {
                 if !exists(&**fs, dir)? {
                     return Err(gone(dir));
@@ -41,10 +46,11 @@ fn load_once(
     clock: &dyn Clock,
     dir: &Arc<Path>,
     options: &LoadOptions,
+    rules: &CorruptionRules,
 ) -> Result<(Loaded, Listing)> {
     // Before the load: what is replaced while it runs shows as changed at the next look.
     let listing = Listing::settled(&**fs, dir)?.unwrap_or_default();
-    let loaded = load::load(&overlay(fs), clock, dir, options)?;
+    let loaded = load::load(&overlay(fs), clock, dir, options, rules)?;
     for segment in &loaded.segments {
         // Now: it may be replaced together with its segment.
         segment.aborted_txns()?;
@@ -77,7 +83,13 @@ impl Log {
             spare_threads: Arc::default(),
             new_name: None,
         };
-        let (loaded, listing) = load(&self.fs, &*self.clock, &self.dir(), &options)?;
+        let (loaded, listing) = load(
+            &self.fs,
+            &*self.clock,
+            &self.dir(),
+            &options,
+            &CorruptionRules::default(),
+        )?;
         view.last = loaded.writer.segment().last_batch()?;
         view.listing = listing;
         view.is_new = true;

@@ -3,18 +3,13 @@
 
 use std::sync::Arc;
 
-use super::listing::Listing;
-use super::overlay;
+use super::{View, overlay};
 use crate::error::Result;
-use crate::format::batch::{
-    Batch, BatchHeader, HEADER_BYTES, Next, PREFIX_AND_MAGIC_BYTES, next_in_file,
-};
-use crate::format::control;
+use crate::format::batch::{Batch, BatchHeader, HEADER_BYTES};
 use crate::format::names::SegmentFileKind;
-use crate::format::txn_index::AbortedTxn;
 use crate::log::load::segment_options;
-use crate::log::{LoadNotes, Log, SegmentList};
-use crate::segment::{BatchScan, Scanned, Segment, path_of};
+use crate::log::{LoadNotes, Log, SegmentList, Writer};
+use crate::segment::{BatchReader, BatchScan, Consumer, Scanned, Segment, Step, path_of};
 use crate::types::Offset;
 
 /// How many batches are taken in at a time: others wait for the append lock meanwhile.
@@ -50,24 +45,27 @@ struct Found {
 
 impl Log {
     /// Takes in what the active segment has behind the known end, then the segments above it that
-    /// `listing` has.
-    pub(super) fn take_in(
-        &self,
-        listing: &Listing,
-        last: &mut Option<Scanned>,
-    ) -> Result<Progress> {
+    /// the listing has.
+    pub(super) fn take_in(&self, view: &mut View) -> Result<Progress> {
         let mut has_rolled = false;
         loop {
             let active = Arc::clone(self.lock_writer().active.segment());
-            let behind = self.take_in_segment(&active, last)?;
+            let behind = self.take_in_segment(&active, view)?;
+            if let Some(follower) = self
+                .follower
+                .as_ref()
+                .filter(|_| behind != Behind::Unfinished)
+            {
+                *follower.blocked.lock() = None;
+            }
             if behind == Behind::Overflow {
                 return Ok(Progress::Odd);
             }
-            match listing.base_above(active.base_offset()) {
+            match view.listing.base_above(active.base_offset()) {
                 Some(_) if behind == Behind::Unfinished => break,
                 Some(base) if base >= self.end_offset() => {
                     self.go_on_in(base)?;
-                    *last = None;
+                    view.last = None;
                     has_rolled = true;
                 }
                 Some(base) => {
@@ -89,66 +87,64 @@ impl Log {
         })
     }
 
-    fn take_in_segment(
-        &self,
-        segment: &Arc<Segment>,
-        last: &mut Option<Scanned>,
-    ) -> Result<Behind> {
+    fn take_in_segment(&self, segment: &Arc<Segment>, view: &mut View) -> Result<Behind> {
         let position = segment.size_bytes();
         let len = segment.file().take_in_growth()?;
         if len <= position {
             return Ok(Behind::Nothing);
         }
-        if !begins_batch(segment, position, len)? {
+        let base = segment.base_offset();
+        let next_base = view.listing.base_above(base);
+        let written = next_base.unwrap_or(view.stored.recovery_point);
+        let expected = self.end_offset();
+        // A preallocated file is not searched to its end at every refresh.
+        if !view.is_new && written <= expected && is_unwritten(segment, position)? {
             return Ok(Behind::Unfinished);
         }
-        let mut scan = BatchScan::new(Arc::clone(segment.file()), position..len);
-        let mut expected = self.end_offset();
+        let scan = BatchScan::new(Arc::clone(segment.file()), position..len);
+        let room = expected..next_base.unwrap_or(Offset::MAX);
+        let mut reader =
+            BatchReader::new(scan, room, Consumer::Recovery).with_recovery_point(written);
+        let mut found = Vec::new();
         loop {
-            let mut found = Vec::new();
-            let mut ends_with = None;
-            while ends_with.is_none() && found.len() < BATCHES_MAX {
-                match next_found(&mut scan, expected, segment.base_offset())? {
-                    Ok(batch) => {
-                        expected = batch.scanned.header.last_offset.next();
-                        found.push(batch);
-                    }
-                    Err(behind) => ends_with = Some(behind),
+            let step = reader.step()?;
+            let fits = matches!(&step, Step::Batch(batch) if batch.header.last_offset.relative_to(base).is_some());
+            if let Some(Found { scanned, .. }) =
+                found.last().filter(|_| !fits || found.len() == BATCHES_MAX)
+            {
+                view.last = Some(*scanned);
+                self.let_count(&found)?;
+                found.clear();
+            }
+            match step {
+                Step::Batch(scanned) if fits => {
+                    let control = reader
+                        .marker_of(&scanned)?
+                        .map(|marker| marker.bytes().to_vec());
+                    found.push(Found { scanned, control });
                 }
-            }
-            if let Some(batch) = found.last() {
-                *last = Some(batch.scanned);
-                self.let_count(segment, &found)?;
-            }
-            if let Some(behind) = ends_with {
-                return Ok(behind);
+                Step::Batch(_) => return Ok(Behind::Overflow),
+                Step::Corrupt(lost) => {
+                    if !self.pass_corruption(segment, *lost, written)? {
+                        return Ok(Behind::Unfinished);
+                    }
+                }
+                Step::End => return Ok(Behind::Nothing),
             }
         }
     }
 
     /// Lets batches count that lie behind the end: for producers, epochs, indexes, and then for readers.
-    fn let_count(&self, segment: &Segment, found: &[Found]) -> Result<()> {
+    fn let_count(&self, found: &[Found]) -> Result<()> {
         // What recovery would find odd in them it finds at the next load.
         let mut notes = LoadNotes::default();
         let mut writer = self.lock_writer();
         for Found { scanned, control } in found {
-            let header = &scanned.header;
-            let epochs = writer.epochs.cache_mut();
-            if header.is_v2() {
-                let _ = epochs.assign_recovered(header.leader_epoch, header.base_offset);
-            } else {
-                let _ = epochs.clear();
-            }
             let control = control.as_deref().map(Batch::new).transpose()?;
-            let ended = writer.producers.apply(header, control.as_ref(), &mut notes);
-            if let Some((txn, last_stable_offset)) = ended.filter(|(txn, _)| txn.is_aborted) {
-                segment.note_aborted(AbortedTxn {
-                    producer_id: txn.producer_id,
-                    first_offset: txn.first_offset,
-                    last_offset: txn.last_offset,
-                    last_stable_offset,
-                });
-            }
+            writer.replay(&scanned.header, control.as_ref(), &mut notes);
+        }
+        if let Some(follower) = &self.follower {
+            *follower.blocked.lock() = None;
         }
         let headers: Vec<BatchHeader> = found.iter().map(|found| found.scanned.header).collect();
         writer.active.commit(&headers);
@@ -187,44 +183,29 @@ impl Log {
     }
 }
 
-/// The next batch that can follow what ends at `expected`; else what is there.
-fn next_found(
-    scan: &mut BatchScan,
-    expected: Offset,
-    segment_base: Offset,
-) -> Result<std::result::Result<Found, Behind>> {
-    let scanned = match scan.next_valid(expected) {
-        Ok(Some(scanned)) => scanned,
-        Ok(None) if scan.rest_bytes() == 0 => return Ok(Err(Behind::Nothing)),
-        Ok(None) => return Ok(Err(Behind::Unfinished)),
-        // Also what its owner has not written to the end yet.
-        Err(e) if e.is_corrupt_data() => return Ok(Err(Behind::Unfinished)),
-        Err(e) => return Err(e),
-    };
-    let header = &scanned.header;
-    if header.last_offset.relative_to(segment_base).is_none() {
-        return Ok(Err(Behind::Overflow));
+impl Writer {
+    /// Replays a batch that the owner appended.
+    pub(super) fn replay(
+        &mut self,
+        header: &BatchHeader,
+        marker: Option<&Batch<'_>>,
+        notes: &mut LoadNotes,
+    ) {
+        let epochs = self.epochs.cache_mut();
+        if !header.is_v2() {
+            let _ = epochs.clear();
+        }
+        if let Some(txn) = self.producers.apply(epochs, header, marker, notes) {
+            self.active.segment().note_aborted(txn);
+        }
     }
-    let is_marker = control::is_marker(header);
-    let control = if is_marker {
-        Some(scan.bytes_of(&scanned)?.bytes().to_vec())
-    } else {
-        None
-    };
-    Ok(Ok(Found { scanned, control }))
 }
 
-/// Whether a whole batch may lie at `position`, by the size that it tells: a file that was made at its full size is not read
-/// to its end each time.
-fn begins_batch(segment: &Segment, position: u64, len: u64) -> Result<bool> {
-    let mut prefix = [0; PREFIX_AND_MAGIC_BYTES];
-    if segment.file().read_at(&mut prefix, position)? < prefix.len() {
-        return Ok(false);
-    }
-    Ok(matches!(
-        next_in_file(&prefix, len - position),
-        Ok(Next::Batch(_))
-    ))
+/// Returns whether there are only zeros where the next header would be.
+fn is_unwritten(segment: &Segment, position: u64) -> Result<bool> {
+    let mut head = [0; HEADER_BYTES];
+    segment.file().read_at(&mut head, position)?;
+    Ok(head == [0; HEADER_BYTES])
 }
 
 /// The header of the batch that lies where one is known.

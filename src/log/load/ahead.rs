@@ -14,7 +14,8 @@ use super::threads::SpareThreads;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::batch::{Batch, BatchHeader, HEADER_BYTES};
 use crate::io::thread;
-use crate::segment::{Recovery, RecoverySink, Segment, SegmentWriter, Verified};
+use crate::log::segments::with_limits;
+use crate::segment::{Segment, Verified};
 use crate::types::{LeaderEpoch, Offset, to_usize};
 
 /// How many batches may wait for the recovery. One takes about 150 bytes, a control batch its own bytes too.
@@ -34,20 +35,19 @@ enum Told {
 pub(super) struct Ahead(Receiver<Told>);
 
 impl Ahead {
-    /// As [`Segment::recover`].
-    pub(super) fn recover(
+    /// As [`Segment::verify`].
+    pub(super) fn verify(
         self,
-        segment: Arc<Segment>,
-        sink: &mut dyn RecoverySink,
-    ) -> Result<(SegmentWriter, Recovery)> {
-        let mut aborted = Vec::new();
+        segment: &Segment,
+        mut tell: impl FnMut(&BatchHeader, Option<&Batch<'_>>) -> Result<()>,
+    ) -> Result<Verified> {
         loop {
             match self.0.recv() {
                 Ok(Told::Batch(header, control)) => {
                     let control = control.as_deref().map(Batch::new).transpose()?;
-                    aborted.extend(sink.batch(&header, control.as_ref())?);
+                    tell(&header, control.as_ref())?;
                 }
-                Ok(Told::Done(verified)) => return segment.accept(verified?, &aborted),
+                Ok(Told::Done(verified)) => return verified,
                 Err(_) => {
                     return Err(Error::new(
                         ErrorKind::Bug,
@@ -100,7 +100,7 @@ impl<'scope, 'env> ReadAhead<'scope, 'env> {
 
     /// Lets the threads that are free look at the next of these segments.
     pub(super) fn look_at(&mut self, next: &[Arc<Segment>]) {
-        for segment in next {
+        for (segment, limit) in with_limits(next, Offset::MAX) {
             if self.ahead.contains_key(&segment.base_offset()) {
                 continue;
             }
@@ -116,7 +116,7 @@ impl<'scope, 'env> ReadAhead<'scope, 'env> {
             let progress = self.progress;
             let (own, is_over) = (Arc::clone(segment), Arc::clone(&self.is_over));
             let work = move || {
-                look(&own, &tell, &is_over, progress);
+                look(&own, limit, &tell, &is_over, progress);
                 drop(spare);
             };
             let worker = thread::builder("klog-recovery-ahead");
@@ -132,6 +132,7 @@ impl<'scope, 'env> ReadAhead<'scope, 'env> {
 /// Looks at a segment and tells what counts. Ends early if nobody wants to know any more.
 fn look(
     segment: &Segment,
+    limit: Offset,
     tell: &SyncSender<Told>,
     is_over: &AtomicBool,
     progress: Option<&dyn RecoveryProgress>,
@@ -139,7 +140,7 @@ fn look(
     let gone = || Error::new(ErrorKind::Cancelled, "the recovery went another way");
     let mut epoch: Option<LeaderEpoch> = None;
     let mut last = None;
-    let verified = segment.verify(|header, control| {
+    let verified = segment.verify_within(limit, Offset::NONE, |header, control| {
         if is_over.load(Ordering::SeqCst) {
             return Err(gone());
         }
@@ -171,7 +172,7 @@ mod tests {
     use super::*;
     use crate::format::builder::{BatchBuilder, BatchOptions};
     use crate::io::{FileSystem, SimFs};
-    use crate::segment::SegmentOptions;
+    use crate::segment::{RecoverySink, SegmentOptions};
     use crate::types::TimestampMs;
     use std::path::Path;
 
@@ -231,7 +232,12 @@ mod tests {
                 };
                 let base = segment.base_offset();
                 let mut sink = Bases(Vec::new());
-                let (writer, recovery) = looked_at.recover(Arc::clone(segment), &mut sink).unwrap();
+                let verified = looked_at
+                    .verify(segment, |header, marker| {
+                        sink.batch(header, marker).map(drop)
+                    })
+                    .unwrap();
+                let (writer, recovery) = Arc::clone(segment).accept(verified, &[]).unwrap();
                 assert_eq!(recovery.truncated_bytes, 0);
                 assert_eq!(writer.segment().size_bytes(), segment.size_bytes());
                 // The first one, for its epoch, and the last one.

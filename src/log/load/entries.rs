@@ -4,8 +4,8 @@
 use std::path::Path;
 
 use super::super::report::{FindingKind, LoadNotes};
-use crate::error::Result;
-use crate::format::names::SegmentFile;
+use crate::error::{Error, ErrorKind, Result};
+use crate::format::names::{QUARANTINE_DIR, SegmentFile, SegmentFileKind};
 use crate::format::uuid::Uuid;
 use crate::format::{epoch_checkpoint, log_properties, partition_metadata};
 use crate::io::{DirEntry, EntryKind, FileSystem, SMALL_FILE_BYTES_MAX, read_parsed};
@@ -36,7 +36,7 @@ pub(super) fn note_foreign_entries(entries: &[DirEntry], notes: &mut LoadNotes) 
     for entry in names {
         let known = entry.kind == EntryKind::File
             && (SegmentFile::parse(&entry.name).is_some() || is_fixed_name(&entry.name));
-        if !known {
+        if !known && entry.name != QUARANTINE_DIR {
             notes.note(
                 FindingKind::Ignored,
                 format!("left {} alone: no file of Kafka's", entry.name.display()),
@@ -82,4 +82,33 @@ pub(super) fn read_topic_id(
             Ok(None)
         }
     }
+}
+
+/// Fails if a segment file is a link to nothing. Loading would take its records for deleted and could reuse their offsets.
+pub(super) fn check_links(fs: &dyn FileSystem, dir: &Path, entries: &[DirEntry]) -> Result<()> {
+    let is_segment = |entry: &&DirEntry| {
+        SegmentFile::parse(&entry.name)
+            .is_some_and(|file| file == SegmentFile::live(file.offset, SegmentFileKind::Log))
+    };
+    let mut segments = entries
+        .iter()
+        .filter(|entry| entry.kind == EntryKind::Other)
+        .filter(is_segment);
+    segments.try_for_each(|entry| check_link(fs, dir, entry))
+}
+
+/// Fails if an entry of `dir` is a dangling symbolic link.
+pub(crate) fn check_link(fs: &dyn FileSystem, dir: &Path, entry: &DirEntry) -> Result<()> {
+    if entry.kind != EntryKind::Other {
+        return Ok(());
+    }
+    let path = dir.join(&entry.name);
+    if fs.stat(&path).is_ok() {
+        return Ok(());
+    }
+    let text = format!(
+        "{} is a dangling symbolic link: mount or restore its target, or delete the link",
+        path.display()
+    );
+    Err(Error::new(ErrorKind::KafkaStorage, text).in_file(&path))
 }

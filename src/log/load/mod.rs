@@ -6,9 +6,13 @@
 //! and producers follow from what is there. Any error leaves the log unopened; an I/O error never cuts data.
 
 mod ahead;
+mod corruption;
 mod entries;
+mod layout;
 mod leftovers;
 mod progress;
+mod quarantine;
+mod recover;
 mod sink;
 mod split;
 mod threads;
@@ -17,13 +21,17 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 
+pub(crate) use corruption::{CorruptionRules, Custody};
+pub(crate) use entries::check_link;
+pub(super) use layout::check_layout;
+pub(crate) use layout::open_all;
 pub use threads::SpareThreads;
 
 use super::NewName;
 use super::epoch_file::{EpochFile, EpochFileState};
-use super::producer_log::{Durability, ProducerLog, RebuildRange, Shutdown};
+use super::producer_log::{ProducerLog, RebuildRange, Shutdown};
 use super::report::{FindingKind, LoadNotes};
-use super::segments::SegmentList;
+use super::segments::{SegmentList, with_limits};
 use super::watermark::HighWatermark;
 use crate::config::LogConfig;
 use crate::error::{ErrorKind, Result};
@@ -31,13 +39,13 @@ use crate::format::epoch_checkpoint;
 use crate::format::names::{FileState, SegmentFile, SegmentFileKind};
 use crate::format::uuid::Uuid;
 use crate::io::{Clock, FileSystem};
-use crate::segment::{BatchScan, IndexFiles, Segment, SegmentOptions, SegmentWriter, rename_files};
+use crate::segment::{
+    Consumer, IndexFiles, Scanned, Segment, SegmentOptions, SegmentWriter, rename_files,
+};
 use crate::state::epochs::EpochCache;
 use crate::types::{Offset, TimestampMs};
-use ahead::{Ahead, ReadAhead};
 pub(super) use entries::list_segment_files;
 use entries::{note_foreign_entries, read_topic_id, segment_files};
-use sink::Sink;
 
 pub use progress::RecoveryProgress;
 
@@ -86,8 +94,9 @@ pub(super) fn load(
     clock: &dyn Clock,
     dir: &Arc<Path>,
     options: &LoadOptions,
+    rules: &CorruptionRules,
 ) -> Result<Loaded> {
-    let loaded = load_whole(fs, clock, dir, options);
+    let loaded = load_whole(fs, clock, dir, options, rules);
     if let Some(progress) = &options.progress {
         progress.ends();
     }
@@ -99,38 +108,46 @@ fn load_whole(
     clock: &dyn Clock,
     dir: &Arc<Path>,
     options: &LoadOptions,
+    rules: &CorruptionRules,
 ) -> Result<Loaded> {
     let mut notes = LoadNotes::default();
-    let mut split_last = None;
+    let mut last_restart = None;
     loop {
         if let Some(progress) = &options.progress {
             progress.begins();
         }
-        let mut overflowing = None;
-        match load_once(fs, clock, dir, options, &mut overflowing) {
+        let mut restart = None;
+        match load_once(fs, clock, dir, options, rules, &mut restart) {
             Ok(mut loaded) => {
                 notes.notes.append(&mut loaded.notes.notes);
                 loaded.notes.notes = notes.notes;
+                loaded.notes.bytes_truncated += notes.bytes_truncated;
                 return Ok(loaded);
             }
-            Err(e) if e.kind() == ErrorKind::SegmentOverflow && overflowing != split_last => {
-                let Some(base) = overflowing else {
-                    return Err(e);
-                };
-                let parts = split::split(fs, dir, base, segment_options(&options.config))?;
-                let parts: Vec<String> = parts.iter().map(ToString::to_string).collect();
-                notes.note(
-                    FindingKind::Repaired,
-                    format!(
-                        "split segment {base}, which holds offsets too far from its base, at {}",
-                        parts.join(", ")
-                    ),
-                );
-                split_last = overflowing;
-            }
-            Err(e) => return Err(e),
+            Err(e) if restart.is_none() || restart == last_restart => return Err(e),
+            Err(_) => last_restart = restart,
+        }
+        if let Some(Restart::Split(base)) = restart {
+            let parts = split::split(fs, dir, base, segment_options(&options.config))?;
+            let parts: Vec<String> = parts.iter().map(ToString::to_string).collect();
+            notes.note(
+                FindingKind::Repaired,
+                format!(
+                    "split segment {base}, which holds offsets too far from its base, at {}",
+                    parts.join(", ")
+                ),
+            );
+        } else {
+            corruption::salvage(fs, dir, options.recovery_point, &rules.custody, &mut notes)?;
         }
     }
+}
+
+/// What has to be done to the files before loading starts again.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Restart {
+    Split(Offset),
+    Salvage,
 }
 
 fn load_once(
@@ -138,11 +155,13 @@ fn load_once(
     clock: &dyn Clock,
     dir: &Arc<Path>,
     options: &LoadOptions,
-    overflowing: &mut Option<Offset>,
+    rules: &CorruptionRules,
+    restart: &mut Option<Restart>,
 ) -> Result<Loaded> {
     let mut notes = LoadNotes::default();
     let topic_id = read_topic_id(&**fs, dir, &mut notes)?;
     let entries = fs.list(dir)?;
+    entries::check_links(&**fs, dir, &entries)?;
     note_foreign_entries(&entries, &mut notes);
     let files = segment_files(&entries);
     let mut changed = leftovers::settle(fs, dir, files.clone(), &mut notes)?;
@@ -165,9 +184,11 @@ fn load_once(
         notes,
         segments: Vec::new(),
         snapshots: None,
+        outdated: BTreeSet::new(),
         had_segments: false,
         recovered_below: Offset::ZERO,
-        overflowing,
+        rules,
+        restart,
     };
     changed |= loader.open_segments(files)?;
     let (writer, segments) = loader.recover_log(&mut changed)?;
@@ -190,12 +211,15 @@ struct Loader<'a> {
     segments: Vec<Arc<Segment>>,
     /// Of the producer snapshots in the directory, once they were asked for.
     snapshots: Option<BTreeSet<Offset>>,
+    /// Snapshots above a recovered segment that are still to be removed.
+    outdated: BTreeSet<Offset>,
     /// Whether any segment was found that holds what the checkpointed log start leaves.
     had_segments: bool,
     /// See [`Loaded::recovered_below`].
     recovered_below: Offset,
-    /// Told to who asked for the load: the segment that cannot be recovered before it is split.
-    overflowing: &'a mut Option<Offset>,
+    rules: &'a CorruptionRules,
+    /// Set together with an error that starting again can get past.
+    restart: &'a mut Option<Restart>,
 }
 
 impl Loader<'_> {
@@ -216,7 +240,20 @@ impl Loader<'_> {
             .filter(|f| f.kind == SegmentFileKind::Log)
             .map(|f| f.offset)
             .collect();
-        let mut changed = false;
+        let open = |&base| Segment::open(self.fs, self.dir, base, self.segment_options(), self.now);
+        let mut segments = logs.iter().map(open).collect::<Result<Vec<_>>>()?;
+        let shadowed = check_layout(&segments)?;
+        let mut changed = !shadowed.is_empty();
+        for segment in segments.extract_if(.., |segment| shadowed.contains(&segment.base_offset()))
+        {
+            let base = segment.base_offset();
+            self.notes.note(
+                FindingKind::Repaired,
+                format!("dropped the empty segment {base}: an earlier segment holds its offsets"),
+            );
+            self.retire(&segment)?;
+            self.fs.sync_dir(self.dir)?;
+        }
         for orphan in files
             .iter()
             .filter(|f| logs.binary_search(&f.offset).is_err())
@@ -230,55 +267,68 @@ impl Loader<'_> {
         }
         // From the floor of the recovery point on; all of them if it is below the first.
         let recovery_point = self.options.recovery_point;
-        let recovered_from = logs
-            .iter()
-            .rfind(|&&base| base <= recovery_point)
-            .or(logs.first())
-            .copied();
-        for base in logs {
-            let segment = Segment::open(self.fs, self.dir, base, self.segment_options(), self.now)?;
-            let will_be_recovered =
-                self.options.shutdown == Shutdown::Unclean && Some(base) >= recovered_from;
-            let opened = self.mend_indexes(segment, will_be_recovered)?;
-            self.segments.push(opened);
+        let recovered_from = segments
+            .partition_point(|s| s.base_offset() <= recovery_point)
+            .saturating_sub(1);
+        for (i, (segment, limit)) in with_limits(&segments, Offset::MAX).enumerate() {
+            let mut segment = Arc::clone(segment);
+            if self.options.shutdown == Shutdown::Clean || i < recovered_from {
+                segment = self.mend_indexes(segment, limit)?;
+            }
+            self.segments.push(segment);
         }
         Ok(changed)
     }
 
-    fn mend_indexes(
-        &mut self,
-        segment: Arc<Segment>,
-        will_be_recovered: bool,
-    ) -> Result<Arc<Segment>> {
-        if will_be_recovered {
-            return Ok(segment);
-        }
-        let base = segment.base_offset();
+    fn mend_indexes(&mut self, segment: Arc<Segment>, limit: Offset) -> Result<Arc<Segment>> {
         let why = match segment.check_index_files() {
             Ok(IndexFiles::Sane) => return Ok(segment),
-            Ok(IndexFiles::Wrong) => {
-                self.notes.note(
-                    FindingKind::Repaired,
-                    format!("rebuilt the indexes of segment {base}"),
-                );
-                self.notes.indexes_rebuilt += 1;
-                self.expect(std::slice::from_ref(&segment));
-                segment.rebuild_indexes()?;
-                segment.sync_index_files()?;
-                if let Some(progress) = &self.options.progress {
-                    progress.has_read(segment.size_bytes());
-                    progress.segment_done();
-                }
-                return Ok(segment);
+            Ok(IndexFiles::Wrong)
+                if limit < Offset::MAX
+                    || !self.is_corrupt(&segment, limit, Consumer::Lookup)? =>
+            {
+                return self.rebuild_indexes(segment);
             }
+            Ok(IndexFiles::Wrong) => "its indexes contradict it".to_owned(),
             Ok(IndexFiles::OffsetIndexMissing) => "its offset index is missing".to_owned(),
             Err(e) if e.kind() == ErrorKind::CorruptIndex => e.to_string(),
             Err(e) => return Err(e),
         };
+        // Truncating an earlier segment would leave a hole that readers take for compaction.
+        if matches!(self.rules.custody, Custody::ReadOnly)
+            && limit < Offset::MAX
+            && self.is_corrupt(&segment, limit, Consumer::Recovery)?
+        {
+            return self.rebuild_indexes(segment);
+        }
         self.expect(std::slice::from_ref(&segment));
-        let (mut writer, _) = self.recover_segment(segment, &why, None)?;
+        let (mut writer, _) = self.recover_segment(segment, limit, &why, None)?;
         finish_recovered(&mut writer)?;
         Ok(writer.close())
+    }
+
+    fn is_corrupt(&self, segment: &Segment, limit: Offset, consumer: Consumer) -> Result<bool> {
+        let mut reader = segment
+            .reader(limit, consumer)
+            .with_recovery_point(self.options.recovery_point);
+        Ok(reader.next_corruption()?.is_some())
+    }
+
+    fn rebuild_indexes(&mut self, segment: Arc<Segment>) -> Result<Arc<Segment>> {
+        let base = segment.base_offset();
+        self.notes.note(
+            FindingKind::Repaired,
+            format!("rebuilt the indexes of segment {base}"),
+        );
+        self.notes.indexes_rebuilt += 1;
+        self.expect(std::slice::from_ref(&segment));
+        segment.rebuild_indexes()?;
+        segment.sync_index_files()?;
+        if let Some(progress) = &self.options.progress {
+            progress.has_read(segment.size_bytes());
+            progress.segment_done();
+        }
+        Ok(segment)
     }
 
     /// Tells whoever watches which segments will be read again.
@@ -289,71 +339,12 @@ impl Loader<'_> {
         }
     }
 
-    /// Recovers one segment with a state of producers made for it from the segments below (log.md 8.5). The bytes to be cut
-    /// by [`finish_recovered`], until which its files are as they were.
-    fn recover_segment(
-        &mut self,
-        segment: Arc<Segment>,
-        why: &str,
-        ahead: Option<Ahead>,
-    ) -> Result<(SegmentWriter, u64)> {
-        let base = segment.base_offset();
-        let mut producers = self.producers()?;
-        let range = RebuildRange {
-            log_start: self.options.log_start,
-            end: base,
-            now: self.now,
-        };
-        producers.rebuild(&self.segments, range, Shutdown::Unclean, &mut self.notes)?;
-        let progress = self.options.progress.as_deref();
-        let mut sink = Sink {
-            producers: &mut producers,
-            epochs: self.epochs.cache_mut(),
-            notes: &mut self.notes,
-            // Who looked ahead has told how much it read.
-            progress: progress.filter(|_| ahead.is_none()),
-        };
-        let recovered = match ahead {
-            Some(ahead) => ahead.recover(segment, &mut sink),
-            None => segment.recover(&mut sink),
-        };
-        let (writer, recovery) = recovered.inspect_err(|e| {
-            if e.kind() == ErrorKind::SegmentOverflow {
-                *self.overflowing = Some(base);
-            }
-        })?;
-        producers.take_snapshot(Durability::Synced)?;
-        self.snapshots = Some(producers.into_snapshots());
-        if let Some(progress) = progress {
-            progress.segment_done();
-        }
-        self.notes.segments_recovered += 1;
-        self.notes.bytes_truncated += recovery.truncated_bytes;
-        if let Some(reason) = recovery.reason {
-            self.notes.note(
-                FindingKind::Recovered,
-                format!(
-                    "segment {base} ({why}): cut off {} bytes: {reason}",
-                    recovery.truncated_bytes
-                ),
-            );
-        } else {
-            self.notes
-                .note(FindingKind::Recovered, format!("segment {base} ({why})"));
-        }
-        Ok((writer, recovery.truncated_bytes))
-    }
-
     /// Recovers what was not flushed, or, after a clean shutdown, what does not look like one (log.md 8.7, 8.11).
     fn recover_log(&mut self, changed: &mut bool) -> Result<(SegmentWriter, SegmentList)> {
         let mut writer = match self.options.shutdown {
             Shutdown::Unclean => self.recover_unflushed(changed)?,
             Shutdown::Clean => self.recover_bad_tail()?,
         };
-        if self.drop_shadowed_segment()? {
-            *changed = true;
-            writer = None;
-        }
         if let Some(last) = self.segments.last()
             && last.read_next_offset()? < self.options.log_start
         {
@@ -389,38 +380,6 @@ impl Loader<'_> {
         Ok((writer, self.list()))
     }
 
-    /// Drops an empty last segment whose offsets the one before has already: what a roll left that failed. Taken for the
-    /// log's end it would give them out again (hard-cases.md 0.5). Whether there was one.
-    fn drop_shadowed_segment(&mut self) -> Result<bool> {
-        let [.., before, last] = self.segments.as_slice() else {
-            return Ok(false);
-        };
-        if last.size_bytes() > 0 {
-            return Ok(false);
-        }
-        let end = match before.read_next_offset() {
-            Ok(end) => end,
-            // Damage that nobody asked to look for.
-            Err(e) if e.is_corrupt_data() => return Ok(false),
-            Err(e) => return Err(e),
-        };
-        if end <= last.base_offset() {
-            return Ok(false);
-        }
-        let last = Arc::clone(last);
-        self.notes.note(
-            FindingKind::Repaired,
-            format!(
-                "dropped the empty segment {}: the log goes on to {end} before it",
-                last.base_offset()
-            ),
-        );
-        self.retire(&last)?;
-        self.fs.sync_dir(self.dir)?;
-        self.segments.pop();
-        Ok(true)
-    }
-
     fn create_segment(&self, base: Offset) -> Result<SegmentWriter> {
         let preallocate = Some(self.options.config.initial_file_bytes()).filter(|&bytes| bytes > 0);
         let mut writer = Segment::create(
@@ -434,101 +393,6 @@ impl Loader<'_> {
         // With its index files, as Kafka's first reader makes them.
         writer.finish_indexes()?;
         Ok(writer)
-    }
-
-    /// The writer of the last segment if that was recovered.
-    fn recover_unflushed(&mut self, changed: &mut bool) -> Result<Option<SegmentWriter>> {
-        let unflushed: Vec<Arc<Segment>> = {
-            let list = self.list();
-            let from_floor = list.from_floor(self.options.recovery_point);
-            if from_floor.is_empty() {
-                list.iter().cloned().collect()
-            } else {
-                from_floor.to_vec()
-            }
-        };
-        self.expect(&unflushed);
-        std::thread::scope(|scope| {
-            let options = self.options;
-            let progress = options.progress.as_deref();
-            let ahead = ReadAhead::new(scope, &options.spare_threads, progress);
-            self.recover_in_turn(unflushed, ahead, changed)
-        })
-    }
-
-    /// Recovers one segment after the other, with what others have looked at ahead.
-    fn recover_in_turn(
-        &mut self,
-        unflushed: Vec<Arc<Segment>>,
-        mut ahead: ReadAhead<'_, '_>,
-        changed: &mut bool,
-    ) -> Result<Option<SegmentWriter>> {
-        let mut active = None;
-        let mut queue = unflushed.into_iter();
-        while let Some(segment) = queue.next() {
-            let base = segment.base_offset();
-            let looked_at = ahead.take(base);
-            ahead.look_at(queue.as_slice());
-            let (mut writer, truncated) =
-                self.recover_segment(segment, "not known to be flushed", looked_at)?;
-            if truncated > 0 {
-                // What comes behind a gap can never be reached in order. It goes before the bytes do: after a crash in
-                // between nothing would tell the gap.
-                for behind in queue.by_ref() {
-                    self.notes.note(
-                        FindingKind::Recovered,
-                        format!(
-                            "retired segment {}: it lies behind the bytes cut off",
-                            behind.base_offset()
-                        ),
-                    );
-                    self.notes.bytes_truncated += behind.size_bytes();
-                    self.retire(&behind)?;
-                    if let Some(progress) = &self.options.progress {
-                        progress.segment_done();
-                    }
-                    *changed = true;
-                }
-                self.segments.retain(|s| s.base_offset() <= base);
-                self.fs.sync_dir(self.dir)?;
-            }
-            finish_recovered(&mut writer)?;
-            self.tell_progress(queue.as_slice().first())?;
-            if self
-                .segments
-                .last()
-                .is_some_and(|last| last.base_offset() == base)
-            {
-                active = Some(writer);
-            } else {
-                writer.close();
-            }
-        }
-        Ok(active)
-    }
-
-    /// All in front of `next` is durable: so must be the leader epochs that were found there, before anybody relies on it.
-    fn tell_progress(&mut self, next: Option<&Arc<Segment>>) -> Result<()> {
-        let (Some(progress), Some(next)) = (&self.options.progress, next) else {
-            return Ok(());
-        };
-        self.epochs.store()?;
-        progress.recovered_below(next.base_offset())?;
-        self.recovered_below = next.base_offset();
-        Ok(())
-    }
-
-    fn recover_bad_tail(&mut self) -> Result<Option<SegmentWriter>> {
-        let Some(last) = self.segments.last().cloned() else {
-            return Ok(None);
-        };
-        let Err(problem) = last.check_tail()? else {
-            return Ok(None);
-        };
-        let why = format!("closed in order, but its end is not: {problem}");
-        let (mut writer, _) = self.recover_segment(last, &why, None)?;
-        finish_recovered(&mut writer)?;
-        Ok(Some(writer))
     }
 
     /// Puts a segment out of use: its files are renamed and removed later.
@@ -563,6 +427,16 @@ impl Loader<'_> {
         changed: bool,
     ) -> Result<Loaded> {
         let end = writer.segment().read_next_offset()?;
+        let flushed = self.options.recovery_point;
+        if end < flushed && self.notes.bytes_truncated == 0 {
+            let text = format!(
+                "the log ends at offset {end}, below its recovery point {flushed}: flushed records may be missing"
+            );
+            self.notes.note(FindingKind::Ignored, text);
+        }
+        if self.rules.verifies {
+            self.verify_all(end)?;
+        }
         let first_base = segments.first().map_or(end, |s| s.base_offset());
         let log_start = self.options.log_start.max(first_base);
         let recovery_point = match self.options.shutdown {
@@ -647,17 +521,10 @@ pub(super) fn segment_options(config: &LogConfig) -> SegmentOptions {
 fn epochs_of(segments: &SegmentList) -> Result<EpochCache> {
     let mut epochs = EpochCache::default();
     for segment in segments {
-        let mut scan = BatchScan::headers(Arc::clone(segment.file()), 0..segment.size_bytes());
-        loop {
-            match scan.next_batch() {
-                Ok(Some(scanned)) if scanned.header.is_v2() => {
-                    let _ = epochs
-                        .assign_recovered(scanned.header.leader_epoch, scanned.header.base_offset);
-                }
-                Ok(Some(_)) => {}
-                Ok(None) => break,
-                Err(e) if e.is_corrupt_data() => break,
-                Err(e) => return Err(e),
+        let mut reader = segment.reader(Offset::MAX, Consumer::Lookup);
+        while let Some(Scanned { header, .. }) = reader.next_intact()? {
+            if header.is_v2() {
+                let _ = epochs.assign_recovered(header.leader_epoch, header.base_offset);
             }
         }
     }

@@ -28,24 +28,14 @@ impl RecoverySink for Sink<'_> {
         if let Some(progress) = self.progress {
             progress.has_read(u64::from(header.size_bytes));
         }
-        if header.is_v2() {
-            let _ = self
-                .epochs
-                .assign_recovered(header.leader_epoch, header.base_offset);
-        }
-        let completed = self.producers.apply(header, control, self.notes);
-        if completed.is_some() {
+        let aborted = self
+            .producers
+            .apply(self.epochs, header, control, self.notes);
+        if control.is_some() {
             // This state is made for a snapshot, which has no transactions that ended: a segment may hold millions.
             let transactions = &mut self.producers.producers_mut().transactions;
             transactions.on_high_watermark(Offset::MAX);
         }
-        Ok(completed
-            .filter(|(txn, _)| txn.is_aborted)
-            .map(|(txn, last_stable_offset)| AbortedTxn {
-                producer_id: txn.producer_id,
-                first_offset: txn.first_offset,
-                last_offset: txn.last_offset,
-                last_stable_offset,
-            }))
+        Ok(aborted)
     }
 }

@@ -9,12 +9,9 @@ use std::sync::Arc;
 
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::names::{FileState, SegmentFile, SegmentFileKind};
-use crate::io::{FileSystem, OpenMode};
+use crate::io::{FileSystem, copy_to_file};
 use crate::segment::{BatchScan, Segment, SegmentOptions, rename_files};
-use crate::types::{MAX_RELATIVE_OFFSET, Offset, TimestampMs, to_usize};
-
-/// How much is copied at a time.
-const CHUNK_BYTES: usize = 1024 * 1024;
+use crate::types::{MAX_RELATIVE_OFFSET, Offset, TimestampMs};
 
 /// A stretch of the old file that becomes a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,7 +43,7 @@ pub(super) fn split(
     let modified = segment.modified()?;
     for part in &parts {
         let cleaned = path(part.base, FileState::Cleaned);
-        copy(&**fs, &segment, *part, &cleaned)?;
+        copy_to_file(&**fs, &**segment.file(), part.start..part.end, &cleaned)?;
         fs.set_modified(&cleaned, modified)?;
     }
     fs.sync_dir(dir)?;
@@ -99,25 +96,4 @@ fn parts_of(segment: &Arc<Segment>) -> Result<Vec<Part>> {
         last.end = size_bytes;
     }
     Ok(parts)
-}
-
-fn copy(fs: &dyn FileSystem, segment: &Segment, part: Part, to: &Path) -> Result<()> {
-    let file = fs.open(to, OpenMode::Truncate)?;
-    let mut buffer = vec![0; CHUNK_BYTES.min(to_usize(part.end - part.start))];
-    let mut at = part.start;
-    while at < part.end {
-        let wanted = buffer.len().min(to_usize(part.end - at));
-        let chunk = buffer.get_mut(..wanted).unwrap_or_default();
-        let read = segment.file().read_at(chunk, at)?;
-        if read == 0 {
-            return Err(Error::corrupt(format!(
-                "segment {} ends at {at}, {} bytes were expected",
-                segment.base_offset(),
-                part.end
-            )));
-        }
-        file.write_at(chunk.get(..read).unwrap_or_default(), at - part.start)?;
-        at += read as u64;
-    }
-    file.sync()
 }

@@ -383,7 +383,8 @@ pub(crate) fn problems(content: &Content, findings: &[Finding]) -> String {
                 Some(partition) => partition.to_string(),
                 None => finding.dir.display().to_string(),
             };
-            table.row(&[cell(finding.kind.name()), cell(place), cell(&finding.text)]);
+            let (label, text) = crate::findings::hypothetical(finding);
+            table.row(&[cell(label), cell(place), cell(text)]);
         }
         more(&mut table, told.len(), 0);
         out.push_str(&table.end());

@@ -134,7 +134,7 @@ final class LogText {
         try (var entries = Files.newDirectoryStream(log.dir().toPath())) {
             for (Path entry : entries) names.add(entry.getFileName().toString());
         }
-        names.removeIf(name -> name.endsWith(".deleted"));
+        names.removeIf(name -> name.endsWith(".deleted") || name.equals("klog-quarantine"));
         Collections.sort(names, Text.BY_BYTES);
         return names;
     }

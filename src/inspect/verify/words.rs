@@ -1,0 +1,104 @@
+//! The consequence and the remedy of each kind of finding.
+
+#[derive(Clone, Copy)]
+pub(super) struct Words {
+    pub(super) cost: &'static str,
+    pub(super) mend: &'static str,
+}
+
+pub(super) const LOST_TAIL: Words = Words {
+    cost: "reads fail here; recovery truncates the log at this batch, including later segments",
+    mend: "`klog repair` on a replica, which then fetches the rest from its leader; otherwise `klog repair --salvage`",
+};
+pub(super) const UNDECODABLE: Words = Words {
+    cost: "reads of this batch fail; its checksum matches, so it was written this way",
+    mend: "a replica's copy of the log; `klog cat --skip-corrupt` reads the other records",
+};
+pub(super) const ODD_OFFSETS: Words = Words {
+    cost: "reads fail here; a broker serves offsets twice or out of order",
+    mend: "`klog repair`, which restores the offsets where the neighbouring batches prove them; otherwise a replica's copy of the log",
+};
+pub(super) const MAGIC: Words = Words {
+    cost: "clients reject the batch and read no further",
+    mend: "`klog repair`, which restores the magic",
+};
+pub(super) const MISSING: Words = Words {
+    cost: "the records at these offsets are lost",
+    mend: "a replica's copy of the log, or a backup of the segment",
+};
+pub(super) const REBUILT: Words = Words {
+    cost: "lookups are wrong or slow until the index is rebuilt; no record is lost",
+    mend: "`klog repair`, or deleting the index before the next start",
+};
+pub(super) const OLD_INDEX: Words = Words {
+    cost: "nothing: lookups are correct",
+    mend: "nothing to do",
+};
+pub(super) const ABORTED: Words = Words {
+    cost: "a broker may show aborted records to read_committed consumers",
+    mend: "`klog repair`, which rebuilds the transaction index",
+};
+pub(super) const STATE: Words = Words {
+    cost: "a slower start: producer state is replayed from an older snapshot and the log",
+    mend: "nothing to do, or `klog repair`",
+};
+pub(super) const EPOCHS: Words = Words {
+    cost: "followers may get the wrong end offset for an epoch and truncate too much or too little",
+    mend: "`klog repair`, which takes the epochs from the batches; otherwise a replica's copy of the log",
+};
+pub(super) const NO_ID: Words = Words {
+    cost: "a Kafka 4 broker renames the log to -stray at startup; klog needs no topic id",
+    mend: "a partition.metadata with the id from `kafka-topics.sh --describe`, or `klog adopt`",
+};
+pub(super) const STARTUP: Words = Words {
+    cost: "a broker takes the directory offline or does not start",
+    mend: "restoring or rewriting the file; `klog repair` rebuilds what the log determines",
+};
+pub(super) const FOREIGN: Words = Words {
+    cost: "a broker does not start on this log directory; klog ignores the entry",
+    mend: "moving it elsewhere; for lost+found, making a subdirectory of the mount point the log directory",
+};
+pub(super) const METADATA: Words = Words {
+    cost: "the node does not start, or forgets topics and renames their partitions to -stray",
+    mend: "restoring the metadata log from another node or a backup; `klog repair` does not change it",
+};
+pub(super) const PROPERTIES: Words = Words {
+    cost: "the topic's stored configuration is unknown, so klog deletes none of its records",
+    mend: "restoring the file from a backup, or setting the topic's configuration again",
+};
+pub(super) const UNREADABLE: Words = Words {
+    cost: "the data could not be checked, and the partition may not load",
+    mend: "restoring the target of the link, the permissions or the disk",
+};
+pub(super) const SMALL: Words = Words {
+    cost: "the file counts as empty, so whole logs are recovered at the next start",
+    mend: "the next start, or `klog repair`",
+};
+pub(super) const IGNORED: Words = Words {
+    cost: "only disk space: a broker ignores it",
+    mend: "deleting it, if it is not needed",
+};
+pub(super) const QUARANTINE: Words = Words {
+    cost: "only disk space; its records are no longer in the log",
+    mend: "deleting it once its content is no longer needed",
+};
+pub(super) const LEFTOVER: Words = Words {
+    cost: "nothing: the next start completes or undoes the operation",
+    mend: "the next start, or `klog repair`",
+};
+pub(super) const GAP: Words = Words {
+    cost: "nothing, if compaction or truncation caused it; otherwise these records are lost",
+    mend: "nothing to do, or a replica's copy of the log",
+};
+pub(super) const SPARSE: Words = Words {
+    cost: "lookups read the segment from its start; no record is lost",
+    mend: "nothing to do if index.interval.bytes is large; otherwise deleting the index before the next start",
+};
+pub(super) const PREALLOCATED: Words = Words {
+    cost: "nothing: the next start rebuilds the index",
+    mend: "the next start, or `klog repair`",
+};
+pub(super) const UNSEEN: Words = Words {
+    cost: "its checksum was verified, but its records were not decoded",
+    mend: "nothing to do",
+};

@@ -1,0 +1,172 @@
+//! What loading does about a corrupt range: `klog.on.corruption` and `klog.verify.on.open`.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use super::quarantine::Quarantine;
+use super::{Loader, Restart};
+use crate::config::OnCorruption;
+use crate::error::{ErrorKind, Result};
+use crate::format::names::SegmentFileKind;
+use crate::io::{FileSystem, OverlayFs};
+use crate::log::salvage::Salvage;
+use crate::log::segments::with_limits;
+use crate::log::{FindingKind, LoadNotes, Shutdown};
+use crate::segment::{Consumer, Corruption, Segment};
+use crate::types::Offset;
+
+/// How the logs of a manager treat corruption when they load.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct CorruptionRules {
+    pub(crate) policy: OnCorruption,
+    pub(crate) verifies: bool,
+    pub(crate) custody: Custody,
+}
+
+/// Who keeps the bytes that loading removes.
+#[derive(Clone, Debug, Default)]
+pub(crate) enum Custody {
+    /// Loading saves them in the partition directory.
+    #[default]
+    Quarantine,
+    /// A repair has saved them and has chosen truncation.
+    Repair,
+    /// They stay on disk, below this overlay.
+    DryRun(Arc<OverlayFs>),
+    /// They stay on disk, and a read-only log reports them to its readers.
+    ReadOnly,
+}
+
+/// A truncation that may go ahead.
+pub(super) struct Truncation {
+    /// Whether the bytes had been flushed.
+    pub(super) is_flushed: bool,
+    /// The text for the load report.
+    pub(super) text: String,
+}
+
+impl Loader<'_> {
+    /// Applies the policy to a segment that recovery would truncate, and saves the bytes. An error leaves the log unchanged.
+    pub(super) fn allow_truncation(
+        &mut self,
+        segment: &Segment,
+        lost: &Corruption,
+    ) -> Result<Truncation> {
+        let path = segment.path(SegmentFileKind::Log);
+        let mut later = self
+            .segments
+            .iter()
+            .rev()
+            .take_while(|s| s.base_offset() > segment.base_offset());
+        let has_intact = !lost.is_tail || later.any(|s| s.size_bytes() > 0);
+        let is_flushed = lost.offsets.start < self.options.recovery_point
+            || (has_intact && self.options.shutdown == Shutdown::Clean);
+        // Anything else is the torn write of a crash.
+        let is_corruption = is_flushed || has_intact;
+        match (self.rules.policy, &self.rules.custody) {
+            (_, Custody::Repair) => {}
+            (OnCorruption::Fail, _) if is_corruption => {
+                let advice = "the log is unchanged because klog.on.corruption=fail; run `klog repair` to see the choices";
+                return Err(lost.error(&path).context(advice));
+            }
+            (OnCorruption::Salvage, Custody::Quarantine | Custody::DryRun(_)) if is_corruption => {
+                *self.restart = Some(Restart::Salvage);
+                return Err(lost.error(&path));
+            }
+            _ => {}
+        }
+        let removed = lost.bytes.start..segment.size_bytes();
+        let mut text = format!("truncated {} bytes: {lost}", removed.end - removed.start);
+        if matches!(self.rules.custody, Custody::Quarantine)
+            && (is_flushed || !lost.is_tail || lost.has_intact_bytes)
+        {
+            let quarantine = Quarantine::of(&**self.fs, self.dir);
+            text = match quarantine.save(segment, removed) {
+                Ok(()) => format!(
+                    "{text}; the bytes are saved in {}",
+                    quarantine.dir.display()
+                ),
+                Err(e) if is_flushed || e.kind() != ErrorKind::NoSpace => {
+                    let path = path.display();
+                    return Err(e.context(format_args!(
+                        "{path}: {lost}; the log is unchanged because the bytes to truncate cannot be saved; \
+                         free some space, or run `klog repair` with --quarantine on another disk"
+                    )));
+                }
+                Err(e) => format!("{text}; the unflushed bytes could not be saved: {e}"),
+            };
+        }
+        Ok(Truncation { is_flushed, text })
+    }
+
+    /// Takes a segment that follows a truncation out of the log.
+    pub(super) fn retire_after_truncation(&mut self, segment: &Arc<Segment>) -> Result<()> {
+        let mut text = format!(
+            "retired segment {}: it follows the corrupt batch",
+            segment.base_offset()
+        );
+        if matches!(self.rules.custody, Custody::Quarantine) && segment.size_bytes() > 0 {
+            let quarantine = Quarantine::of(&**self.fs, self.dir);
+            text = match quarantine.take(segment, self.notes.bytes_truncated) {
+                Ok(()) => format!("{text}; it is saved in {}", quarantine.dir.display()),
+                Err(e) if e.kind() == ErrorKind::NoSpace => {
+                    format!("{text}; the unflushed bytes could not be saved: {e}")
+                }
+                Err(e) => return Err(e),
+            };
+        }
+        self.notes.note(FindingKind::Recovered, text);
+        self.notes.bytes_truncated += segment.size_bytes();
+        self.retire(segment)
+    }
+
+    /// Reports every corrupt range of a loaded log that ends at `end`.
+    pub(super) fn verify_all(&mut self, end: Offset) -> Result<()> {
+        for (segment, limit) in with_limits(&self.segments, end) {
+            let mut reader = segment.reader(limit, Consumer::Inspection);
+            while let Some(lost) = reader.next_corruption()? {
+                let path = segment.path(SegmentFileKind::Log);
+                let text = format!(
+                    "{}: {lost}; run `klog repair` to see the choices",
+                    path.display()
+                );
+                self.notes.note(FindingKind::Ignored, text);
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Salvages the log in `dir`.
+pub(super) fn salvage(
+    fs: &Arc<dyn FileSystem>,
+    dir: &Path,
+    recovery_point: Offset,
+    custody: &Custody,
+    notes: &mut LoadNotes,
+) -> Result<()> {
+    let plan = Salvage::plan(fs, dir, recovery_point)?;
+    let quarantine = Quarantine::of(&**fs, dir);
+    for text in plan.notes {
+        notes.note(FindingKind::Recovered, text);
+    }
+    let overlay = match custody {
+        Custody::DryRun(overlay) => Some(&**overlay),
+        _ => None,
+    };
+    for (base, rewrite) in plan.rewrites {
+        for range in rewrite.dropped() {
+            notes.bytes_truncated += range.end - range.start;
+            if overlay.is_none() {
+                quarantine.save(&rewrite.segment, range)?;
+            }
+        }
+        rewrite.install(&**fs, overlay)?;
+        let place = quarantine.dir.display();
+        notes.note(
+            FindingKind::Recovered,
+            format!("salvaged segment {base}, keeping the dropped bytes in {place}"),
+        );
+    }
+    Ok(())
+}

@@ -1,0 +1,107 @@
+//! Checks the names of segments against their content, before loading changes anything.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use super::list_segment_files;
+use crate::error::{Error, ErrorKind, Result};
+use crate::format::check;
+use crate::format::names::{FileState, SegmentFile, SegmentFileKind};
+use crate::io::FileSystem;
+use crate::log::segments::with_limits;
+use crate::segment::{BatchScan, Consumer, Segment, SegmentOptions, Step};
+use crate::types::{Offset, TimestampMs};
+
+/// Opens the segments in `dir` as they are, for reading their batches in order.
+pub(crate) fn open_all(fs: &Arc<dyn FileSystem>, dir: &Arc<Path>) -> Result<Vec<Arc<Segment>>> {
+    let options = SegmentOptions {
+        index_interval_bytes: 0,
+        index_bytes_max: 0,
+    };
+    let files = list_segment_files(&**fs, dir)?.into_iter();
+    files
+        .filter(|file| file.kind == SegmentFileKind::Log && file.state == FileState::Live)
+        .map(|file| Segment::open(fs, dir, file.offset, options, TimestampMs::NONE))
+        .collect()
+}
+
+/// Fails if a segment was renamed to a higher base offset, or hides offsets of an earlier one. Returns the base offsets of
+/// empty segments inside the range of an earlier one, which a failed roll leaves and which can be deleted.
+pub(crate) fn check_layout(segments: &[Arc<Segment>]) -> Result<Vec<Offset>> {
+    let mut shadowed = Vec::new();
+    // The segment that reaches furthest so far, and the offset after it.
+    let mut reach: Option<(&Arc<Segment>, Offset)> = None;
+    for (segment, limit) in with_limits(segments, Offset::MAX) {
+        let base = segment.base_offset();
+        match reach {
+            Some((_, end)) if end == base => {}
+            Some((_, end)) if end > base && segment.size_bytes() == 0 => shadowed.push(base),
+            Some((earlier, end)) if end > base && valid_end(segment, limit)? < end.min(limit) => {
+                return Err(refusal(
+                    segment,
+                    &format!(
+                        "it overlaps segment {}, which holds offsets up to {}; run `klog repair`, \
+                     or move the segment that does not belong to this log out of the directory",
+                        earlier.base_offset(),
+                        end + -1
+                    ),
+                ));
+            }
+            _ => check_name(segment, limit)?,
+        }
+        if limit < Offset::MAX {
+            let mut end = segment.estimate_next_offset()?;
+            if end > limit {
+                end = valid_end(segment, limit)?;
+            }
+            reach = reach
+                .filter(|(_, known)| *known > end)
+                .or(Some((segment, end)));
+        }
+    }
+    Ok(shadowed)
+}
+
+/// Returns the offset at which recovery would end the segment.
+fn valid_end(segment: &Segment, limit: Offset) -> Result<Offset> {
+    let mut reader = segment.reader(limit, Consumer::Recovery);
+    while let Step::Batch(_) = reader.step()? {}
+    Ok(reader.next_offset())
+}
+
+fn check_name(segment: &Segment, limit: Offset) -> Result<()> {
+    let base = segment.base_offset();
+    if base == Offset::ZERO {
+        return Ok(());
+    }
+    let mut scan = BatchScan::headers(Arc::clone(segment.file()), 0..segment.size_bytes());
+    let Ok(first) = scan.frame_at(0)? else {
+        return Ok(());
+    };
+    let offset = first.header.base_offset;
+    if !(Offset::ZERO..base).contains(&offset) || !scan.has_valid_crc(&first)? {
+        return Ok(());
+    }
+    // If the batch fits between the name and its successor, then its own base offset is corrupt.
+    let next = scan.offset_field_at(first.end())?.unwrap_or(limit);
+    if next < Offset::MAX && check::slack(&first.header, &(base..next)) >= 0 {
+        return Ok(());
+    }
+    let name = SegmentFile::live(offset, SegmentFileKind::Log).name();
+    Err(refusal(
+        segment,
+        &format!(
+            "its first batch has offset {offset}, below the base offset in its name; \
+         if the file was renamed, rename it to {name} and its indexes likewise"
+        ),
+    ))
+}
+
+fn refusal(segment: &Segment, why: &str) -> Error {
+    let path = segment.path(SegmentFileKind::Log);
+    Error::new(
+        ErrorKind::CorruptState,
+        format!("cannot load {}: {why}", path.display()),
+    )
+    .in_file(&path)
+}

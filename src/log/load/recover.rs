@@ -1,0 +1,188 @@
+//! Recovers the segments of a log that is being loaded.
+
+use std::sync::Arc;
+
+use super::ahead::{Ahead, ReadAhead};
+use super::corruption::Truncation;
+use super::sink::Sink;
+use super::{Loader, Restart, finish_recovered};
+use crate::error::{ErrorKind, Result};
+use crate::format::batch::{Batch, BatchHeader};
+use crate::log::producer_log::{Durability, RebuildRange};
+use crate::log::{FindingKind, Shutdown};
+use crate::segment::{RecoverySink, Segment, SegmentWriter};
+use crate::types::Offset;
+
+impl Loader<'_> {
+    /// Recovers one segment with a state of producers made for it from the segments below (log.md 8.5). The bytes to be cut
+    /// by [`finish_recovered`], until which its files are as they were.
+    pub(super) fn recover_segment(
+        &mut self,
+        segment: Arc<Segment>,
+        limit: Offset,
+        why: &str,
+        ahead: Option<Ahead>,
+    ) -> Result<(SegmentWriter, u64)> {
+        let base = segment.base_offset();
+        let mut producers = self.producers()?;
+        self.outdated.extend(producers.set_aside_above(base));
+        let range = RebuildRange {
+            log_start: self.options.log_start,
+            end: base,
+            now: self.now,
+        };
+        producers.rebuild(&self.segments, range, Shutdown::Unclean, &mut self.notes)?;
+        let progress = self.options.progress.as_deref();
+        let mut sink = Sink {
+            producers: &mut producers,
+            epochs: self.epochs.cache_mut(),
+            notes: &mut self.notes,
+            // Who looked ahead has told how much it read.
+            progress: progress.filter(|_| ahead.is_none()),
+        };
+        let mut aborted = Vec::new();
+        let tell = |header: &BatchHeader, marker: Option<&Batch<'_>>| {
+            aborted.extend(sink.batch(header, marker)?);
+            Ok(())
+        };
+        let verified = match ahead {
+            Some(ahead) => ahead.verify(&segment, tell),
+            None => segment.verify_within(limit, self.options.recovery_point, tell),
+        };
+        let verified = verified.inspect_err(|e| {
+            if e.kind() == ErrorKind::SegmentOverflow {
+                *self.restart = Some(Restart::Split(base));
+            }
+        })?;
+        let lost = verified.corruption.as_ref();
+        let truncation = lost
+            .map(|lost| self.allow_truncation(&segment, lost))
+            .transpose()?;
+        // Snapshots of segments that are recovered next stay until then: salvage may need them, and a failure must not cost them.
+        let continues = truncation.is_none()
+            && self
+                .segments
+                .last()
+                .is_some_and(|last| last.base_offset() > base);
+        while let Some(&offset) = self
+            .outdated
+            .first()
+            .filter(|offset| !continues || **offset <= limit)
+        {
+            producers.remove(offset)?;
+            self.outdated.pop_first();
+        }
+        let (writer, recovery) = segment.accept(verified, &aborted)?;
+        producers.take_snapshot(Durability::Synced)?;
+        self.snapshots = Some(producers.into_snapshots());
+        if let Some(progress) = progress {
+            progress.segment_done();
+        }
+        self.notes.segments_recovered += 1;
+        self.notes.bytes_truncated += recovery.truncated_bytes;
+        let text = match truncation {
+            Some(Truncation {
+                is_flushed: true,
+                text,
+            }) => format!("segment {base} (flushed data is corrupt): {text}"),
+            Some(Truncation { text, .. }) => format!("segment {base} ({why}): {text}"),
+            None => format!("segment {base} ({why})"),
+        };
+        self.notes.note(FindingKind::Recovered, text);
+        Ok((writer, recovery.truncated_bytes))
+    }
+
+    /// The writer of the last segment if that was recovered.
+    pub(super) fn recover_unflushed(
+        &mut self,
+        changed: &mut bool,
+    ) -> Result<Option<SegmentWriter>> {
+        let unflushed: Vec<Arc<Segment>> = {
+            let list = self.list();
+            let from_floor = list.from_floor(self.options.recovery_point);
+            if from_floor.is_empty() {
+                list.iter().cloned().collect()
+            } else {
+                from_floor.to_vec()
+            }
+        };
+        self.expect(&unflushed);
+        std::thread::scope(|scope| {
+            let options = self.options;
+            let progress = options.progress.as_deref();
+            let ahead = ReadAhead::new(scope, &options.spare_threads, progress);
+            self.recover_in_turn(unflushed, ahead, changed)
+        })
+    }
+
+    /// Recovers one segment after the other, with what others have looked at ahead.
+    fn recover_in_turn(
+        &mut self,
+        unflushed: Vec<Arc<Segment>>,
+        mut ahead: ReadAhead<'_, '_>,
+        changed: &mut bool,
+    ) -> Result<Option<SegmentWriter>> {
+        let mut active = None;
+        let mut queue = unflushed.into_iter();
+        while let Some(segment) = queue.next() {
+            let base = segment.base_offset();
+            let looked_at = ahead.take(base);
+            ahead.look_at(queue.as_slice());
+            let limit = queue
+                .as_slice()
+                .first()
+                .map_or(Offset::MAX, |next| next.base_offset());
+            let (mut writer, truncated) =
+                self.recover_segment(segment, limit, "not known to be flushed", looked_at)?;
+            if truncated > 0 {
+                // What comes behind a gap can never be reached in order. It goes before the bytes do: after a crash in
+                // between nothing would tell the gap.
+                for behind in queue.by_ref() {
+                    self.retire_after_truncation(&behind)?;
+                    if let Some(progress) = &self.options.progress {
+                        progress.segment_done();
+                    }
+                    *changed = true;
+                }
+                self.segments.retain(|s| s.base_offset() <= base);
+                self.fs.sync_dir(self.dir)?;
+            }
+            finish_recovered(&mut writer)?;
+            self.tell_progress(queue.as_slice().first())?;
+            if self
+                .segments
+                .last()
+                .is_some_and(|last| last.base_offset() == base)
+            {
+                active = Some(writer);
+            } else {
+                writer.close();
+            }
+        }
+        Ok(active)
+    }
+
+    /// All in front of `next` is durable: so must be the leader epochs that were found there, before anybody relies on it.
+    fn tell_progress(&mut self, next: Option<&Arc<Segment>>) -> Result<()> {
+        let (Some(progress), Some(next)) = (&self.options.progress, next) else {
+            return Ok(());
+        };
+        self.epochs.store()?;
+        progress.recovered_below(next.base_offset())?;
+        self.recovered_below = next.base_offset();
+        Ok(())
+    }
+
+    pub(super) fn recover_bad_tail(&mut self) -> Result<Option<SegmentWriter>> {
+        let Some(last) = self.segments.last().cloned() else {
+            return Ok(None);
+        };
+        let Err(_) = last.check_tail_against(self.options.recovery_point)? else {
+            return Ok(None);
+        };
+        let why = "shutdown was clean, but the end of the log is invalid";
+        let (mut writer, _) = self.recover_segment(last, Offset::MAX, why, None)?;
+        finish_recovered(&mut writer)?;
+        Ok(Some(writer))
+    }
+}

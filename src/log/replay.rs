@@ -1,0 +1,191 @@
+//! Replays stored batches into producer state and aborted transactions, for recovery, refresh, verify and salvage.
+
+use std::collections::HashMap;
+
+use super::report::{FindingKind, LoadNotes};
+use crate::format::batch::{Batch, BatchHeader};
+use crate::format::control::{self, ControlBatch};
+use crate::format::decoder::RecordDecoder;
+use crate::format::txn_index::AbortedTxn;
+use crate::state::producer::{Oddity, StagedProducer};
+use crate::state::producers::Producers;
+use crate::state::transactions::CompletedTxn;
+use crate::types::{Offset, ProducerId, TimestampMs};
+
+/// Replays one batch; a marker comes with its bytes. Returns the index entry of a transaction that it aborts.
+pub(super) fn apply(
+    producers: &mut Producers,
+    header: &BatchHeader,
+    marker: Option<&Batch<'_>>,
+    notes: &mut LoadNotes,
+) -> Option<AbortedTxn> {
+    if !header.has_producer_id() {
+        return None;
+    }
+    let mut replay = Replay::default();
+    let completed = replay.batch(producers, header, marker, notes);
+    replay.merge_into(producers);
+    completed
+        .filter(|txn| txn.is_aborted)
+        .map(|txn| AbortedTxn {
+            producer_id: txn.producer_id,
+            first_offset: txn.first_offset,
+            last_offset: txn.last_offset,
+            last_stable_offset: producers.transactions.last_stable_offset_at(&txn),
+        })
+}
+
+/// A transaction without a marker yet.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct OpenTxn {
+    pub(super) producer_id: ProducerId,
+    pub(super) first_offset: Offset,
+    pub(super) epoch: i16,
+    pub(super) coordinator_epoch: i32,
+    pub(super) timestamp: TimestampMs,
+}
+
+pub(super) fn open_txns(producers: &Producers) -> impl Iterator<Item = OpenTxn> {
+    producers.iter().filter_map(|(producer_id, producer)| {
+        Some(OpenTxn {
+            producer_id,
+            first_offset: producer.txn_first_offset?,
+            epoch: producer.epoch,
+            coordinator_epoch: producer.coordinator_epoch,
+            timestamp: producer.last_timestamp,
+        })
+    })
+}
+
+/// A replay of transactions alone. Its memory is proportional to the number of open ones.
+#[derive(Default)]
+pub(crate) struct TxnReplay {
+    producers: Producers,
+    /// The number of producers after idle ones were last dropped.
+    kept: usize,
+}
+
+impl TxnReplay {
+    /// As [`apply`].
+    pub(crate) fn batch(
+        &mut self,
+        header: &BatchHeader,
+        marker: Option<&Batch<'_>>,
+    ) -> Option<AbortedTxn> {
+        if !header.attributes.is_transactional() && marker.is_none() {
+            return None;
+        }
+        let aborted = apply(
+            &mut self.producers,
+            header,
+            marker,
+            &mut LoadNotes::default(),
+        );
+        self.producers.transactions.on_high_watermark(Offset::MAX);
+        if self.producers() > 2 * self.kept + 1024 {
+            self.producers.expire(TimestampMs(i64::MAX / 2), 0);
+            self.kept = self.producers();
+        }
+        aborted
+    }
+
+    /// Returns how many producers are held.
+    pub(crate) fn producers(&self) -> usize {
+        self.producers.len()
+    }
+
+    /// Returns the first offset of the oldest open transaction.
+    pub(crate) fn first_open(&self) -> Option<Offset> {
+        self.producers.transactions.first_unstable_offset()
+    }
+
+    pub(super) fn open(&self) -> Vec<OpenTxn> {
+        open_txns(&self.producers).collect()
+    }
+}
+
+/// Changes of producers by the batches of one stretch of the log, merged at its end.
+#[derive(Default)]
+pub(super) struct Replay {
+    staged: HashMap<ProducerId, StagedProducer>,
+    completed: Vec<CompletedTxn>,
+    decoder: Option<RecordDecoder>,
+}
+
+impl Replay {
+    fn of(&mut self, producers: &Producers, producer_id: ProducerId) -> &mut StagedProducer {
+        self.staged
+            .entry(producer_id)
+            .or_insert_with(|| producers.stage(producer_id))
+    }
+
+    pub(super) fn batch(
+        &mut self,
+        producers: &Producers,
+        header: &BatchHeader,
+        control: Option<&Batch<'_>>,
+        notes: &mut LoadNotes,
+    ) -> Option<CompletedTxn> {
+        if header.attributes.is_control() && !control::is_marker(header) {
+            notes.note(
+                FindingKind::Ignored,
+                format!(
+                    "the control batch at offset {} ends no transaction: it has {} bytes",
+                    header.base_offset, header.size_bytes
+                ),
+            );
+            return None;
+        }
+        let Some(batch) = control else {
+            if let Some(Oddity::NotTransactional) =
+                self.of(producers, header.producer_id).replay_data(header)
+            {
+                notes.note(
+                    FindingKind::Ignored,
+                    format!(
+                        "the batch at offset {} of producer {} is not transactional although a transaction is open",
+                        header.base_offset, header.producer_id
+                    ),
+                );
+            }
+            return None;
+        };
+        match control::read_control_batch(
+            batch,
+            self.decoder.get_or_insert_with(control::marker_decoder),
+        ) {
+            // Its producer is known from now on, all the same.
+            Ok(ControlBatch::Empty) => {
+                self.of(producers, header.producer_id);
+                None
+            }
+            Ok(ControlBatch::EndTxn(marker, timestamp)) => {
+                let completed = self
+                    .of(producers, header.producer_id)
+                    .replay_marker(header, marker, timestamp);
+                self.completed.extend(completed);
+                completed
+            }
+            Err(e) => {
+                // A good checksum around something that is no marker: kept, without effect (records.md 3.6, D51).
+                notes.note(
+                    FindingKind::Ignored,
+                    format!(
+                        "the control batch at offset {} ends no transaction: {e}",
+                        header.base_offset
+                    ),
+                );
+                None
+            }
+        }
+    }
+
+    pub(super) fn merge_into(self, producers: &mut Producers) {
+        for change in self.staged.into_values() {
+            producers.merge(change);
+        }
+        for completed in &self.completed {
+            producers.transactions.complete(completed);
+        }
+    }
+}

@@ -1,0 +1,285 @@
+//! Salvage: drops the corrupt batches of a log and keeps all others at their offsets.
+//!
+//! An empty batch takes the place of the lost offsets, as after compaction, so the log end offset stays and consumers
+//! advance. Transactions whose marker may be lost are ended explicitly ([`outcome`]).
+
+mod markers;
+mod outcome;
+mod splice;
+
+use std::collections::{BTreeMap, HashMap};
+use std::ops::Range;
+use std::path::Path;
+use std::sync::Arc;
+
+pub(super) use markers::{LostMarkers, end_marker};
+pub(crate) use splice::Rewrite;
+
+use super::epoch_file::EpochFile;
+use super::load::{check_layout, open_all};
+use super::replay::{OpenTxn, TxnReplay};
+use super::segments::with_limits;
+use crate::error::Result;
+use crate::format::batch::{Batch, BatchHeader, stamp};
+use crate::format::builder::{BatchBuilder, BatchOptions};
+use crate::format::check;
+use crate::format::names::SegmentFileKind;
+use crate::io::FileSystem;
+use crate::segment::{Consumer, Corruption, Scanned, Segment, Step};
+use crate::state::epochs::EpochCache;
+use crate::types::{LeaderEpoch, MAX_RELATIVE_OFFSET, Offset, ProducerId, TimestampMs};
+use outcome::Outcome;
+
+/// The changes that salvage one log. Nothing has been written yet.
+#[derive(Debug, Default)]
+pub(crate) struct Salvage {
+    /// The segments that change, by base offset.
+    pub(crate) rewrites: BTreeMap<Offset, Rewrite>,
+    /// One line for each corrupt range and each affected transaction.
+    pub(crate) notes: Vec<String>,
+    /// Offsets in corrupt ranges. Each held at most one record.
+    pub(crate) unreadable: u64,
+    /// Intact records of transactions that salvage aborts or removes.
+    pub(crate) aborted: u64,
+    /// Intact records after the first corrupt range, which truncation would remove.
+    pub(crate) rescued: u64,
+}
+
+/// Returns whether a batch is one that salvage left in place of lost offsets. Compaction keeps the timestamp of a batch
+/// that it empties.
+pub(crate) fn is_filler(header: &BatchHeader) -> bool {
+    header.record_count == 0
+        && header.max_timestamp == TimestampMs::NONE
+        && !header.has_producer_id()
+}
+
+impl Salvage {
+    /// Reads the whole log in `dir` and plans its salvage.
+    pub(crate) fn plan(
+        fs: &Arc<dyn FileSystem>,
+        dir: &Path,
+        recovery_point: Offset,
+    ) -> Result<Self> {
+        let dir = Arc::from(dir);
+        let mut segments = open_all(fs, &dir)?;
+        let shadowed = check_layout(&segments)?;
+        segments.retain(|segment| !shadowed.contains(&segment.base_offset()));
+        let mut walk = Walk {
+            fs: &**fs,
+            dir: &dir,
+            segments: &segments,
+            epochs: EpochFile::open(fs, &dir)?.0.cache().clone(),
+            last_epoch: LeaderEpoch::NONE,
+            txns: TxnReplay::default(),
+            txn_batches: HashMap::new(),
+            plan: Self::default(),
+        };
+        for (index, (segment, limit)) in with_limits(&segments, Offset::MAX).enumerate() {
+            let mut reader = segment
+                .reader(limit, Consumer::Inspection)
+                .with_recovery_point(recovery_point);
+            loop {
+                match reader.step()? {
+                    Step::Batch(scanned) => {
+                        walk.keep(index, &scanned, reader.marker_of(&scanned)?.as_ref());
+                    }
+                    Step::Corrupt(mut lost) => {
+                        lost.offsets.end = known_end(&lost, segment, recovery_point);
+                        walk.drop_range(index, &lost)?;
+                    }
+                    Step::End => break,
+                }
+            }
+        }
+        Ok(walk.plan)
+    }
+}
+
+/// Returns the offset after a corrupt range. At the end of the log, the recovery point and a consistent header tell it.
+pub(super) fn known_end(lost: &Corruption, segment: &Segment, recovery_point: Offset) -> Offset {
+    let end = match lost.header {
+        _ if lost.offsets.end < Offset::MAX => lost.offsets.end,
+        Some(header) if check::is_dense(&header, &lost.offsets) => {
+            header.last_offset.next().max(recovery_point)
+        }
+        _ => recovery_point,
+    };
+    let reach = Offset(
+        segment
+            .base_offset()
+            .0
+            .saturating_add(i64::from(MAX_RELATIVE_OFFSET)),
+    );
+    end.min(reach).max(lost.offsets.start)
+}
+
+struct Walk<'a> {
+    fs: &'a dyn FileSystem,
+    dir: &'a Path,
+    segments: &'a [Arc<Segment>],
+    epochs: EpochCache,
+    last_epoch: LeaderEpoch,
+    txns: TxnReplay,
+    /// The batches of each open transaction, with the index of their segment.
+    txn_batches: HashMap<ProducerId, Vec<(usize, Scanned)>>,
+    plan: Salvage,
+}
+
+fn records(header: &BatchHeader) -> u64 {
+    u64::try_from(header.record_count).unwrap_or(1)
+}
+
+impl Walk<'_> {
+    fn keep(&mut self, index: usize, scanned: &Scanned, marker: Option<&Batch<'_>>) {
+        let header = &scanned.header;
+        self.last_epoch = header.leader_epoch;
+        if !self.plan.rewrites.is_empty() {
+            self.plan.rescued += records(header);
+        }
+        self.txns.batch(header, marker);
+        if marker.is_some() {
+            self.txn_batches.remove(&header.producer_id);
+        } else if header.attributes.is_transactional() {
+            self.txn_batches
+                .entry(header.producer_id)
+                .or_default()
+                .push((index, *scanned));
+        }
+    }
+
+    fn drop_range(&mut self, index: usize, lost: &Corruption) -> Result<()> {
+        let segment = &self.segments[index];
+        let path = segment.path(SegmentFileKind::Log);
+        self.plan.notes.push(format!("{}: {lost}", path.display()));
+        self.plan.unreadable += lost.offsets.end.0.abs_diff(lost.offsets.start.0);
+        let markers = match LostMarkers::of(segment, lost)? {
+            LostMarkers::None => BTreeMap::new(),
+            LostMarkers::Restored(marker) => {
+                let offset = self.end_txn(&marker)?.base_offset;
+                self.plan.notes.push(format!(
+                    "the transaction marker at offset {offset} is restored from its checksum"
+                ));
+                [(offset, marker)].into()
+            }
+            LostMarkers::Unknown => self.end_open_txns(index, &lost.offsets)?,
+        };
+        let mut bytes = Vec::new();
+        let mut next = lost.offsets.start;
+        for (offset, mut marker) in markers {
+            bytes.extend(self.filler(next..offset)?);
+            stamp(&mut marker, offset, self.epoch_at(offset));
+            bytes.extend(marker);
+            next = offset.next();
+        }
+        bytes.extend(self.filler(next..lost.offsets.end)?);
+        self.replace(index, lost.bytes.clone(), bytes);
+        Ok(())
+    }
+
+    /// Returns a marker for each open transaction that may have ended in `lost`. Left open, it would share the outcome of
+    /// its producer's next transaction.
+    fn end_open_txns(
+        &mut self,
+        index: usize,
+        lost: &Range<Offset>,
+    ) -> Result<BTreeMap<Offset, Vec<u8>>> {
+        let mut outcomes = outcome::of_each(
+            self.fs,
+            self.dir,
+            &self.segments[index..],
+            self.txns.open(),
+            lost,
+        )?;
+        outcomes.sort_by_key(|(_, outcome)| *outcome);
+        let mut markers = BTreeMap::new();
+        let mut free = (lost.start.0..lost.end.0).map(Offset);
+        for (txn, outcome) in outcomes {
+            let offset = match outcome {
+                Outcome::StillOpen => continue,
+                Outcome::AbortedAt(offset) => Some(offset),
+                _ => free.find(|offset| !markers.contains_key(offset)),
+            };
+            let batches = self
+                .txn_batches
+                .remove(&txn.producer_id)
+                .unwrap_or_default();
+            let marker = end_marker(
+                &txn,
+                outcome == Outcome::Committed,
+                offset.unwrap_or(lost.start),
+            )?;
+            self.end_txn(&marker)?;
+            if outcome == Outcome::Unknown || offset.is_none() {
+                self.plan.aborted += batches
+                    .iter()
+                    .map(|(_, batch)| records(&batch.header))
+                    .sum::<u64>();
+            }
+            self.plan.notes.push(describe(&txn, outcome, offset));
+            if let Some(offset) = offset {
+                markers.insert(offset, marker);
+                continue;
+            }
+            for (index, batch) in batches {
+                let filler =
+                    self.filler(batch.header.base_offset..batch.header.last_offset.next())?;
+                self.replace(index, batch.position..batch.end(), filler);
+            }
+        }
+        Ok(markers)
+    }
+
+    fn end_txn(&mut self, marker: &[u8]) -> Result<BatchHeader> {
+        let batch = Batch::new(marker)?;
+        self.txns.batch(batch.header(), Some(&batch));
+        self.txn_batches.remove(&batch.header().producer_id);
+        Ok(*batch.header())
+    }
+
+    fn epoch_at(&self, offset: Offset) -> LeaderEpoch {
+        self.epochs
+            .epoch_for_offset(offset)
+            .unwrap_or(self.last_epoch)
+    }
+
+    fn filler(&self, offsets: Range<Offset>) -> Result<Vec<u8>> {
+        if offsets.is_empty() {
+            return Ok(Vec::new());
+        }
+        let options = BatchOptions {
+            base_offset: offsets.start,
+            leader_epoch: self.epoch_at(offsets.start),
+            last_offset_delta: i32::try_from(offsets.end - offsets.start - 1).ok(),
+            max_timestamp: Some(TimestampMs::NONE),
+            ..BatchOptions::default()
+        };
+        Ok(BatchBuilder::new().finish(&options)?.to_vec())
+    }
+
+    fn replace(&mut self, index: usize, range: Range<u64>, bytes: Vec<u8>) {
+        let segment = &self.segments[index];
+        let rewrite = self.plan.rewrites.entry(segment.base_offset());
+        rewrite
+            .or_insert_with(|| Rewrite::new(segment))
+            .replace(range, bytes);
+    }
+}
+
+fn describe(txn: &OpenTxn, outcome: Outcome, marker: Option<Offset>) -> String {
+    let what = match (outcome, marker) {
+        (_, None) => {
+            "no offset is free for a new marker, so its records are quarantined".to_owned()
+        }
+        (Outcome::Committed, Some(at)) => {
+            format!("the transaction index proves a commit, so it is committed at offset {at}")
+        }
+        (Outcome::AbortedAt(_), Some(at)) => {
+            format!("the transaction index proves an abort, so it is aborted at offset {at}")
+        }
+        (_, Some(at)) => format!("its outcome is unknown, so it is aborted at offset {at}"),
+    };
+    format!(
+        "the transaction of producer {} from offset {} may have lost its marker: {what}",
+        txn.producer_id, txn.first_offset
+    )
+}

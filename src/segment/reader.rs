@@ -1,0 +1,393 @@
+//! The reader of stored batches: returns each valid batch, and each corrupt range between them.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use super::Segment;
+use super::corruption::Corruption;
+use super::policy::{Action, Consumer};
+use super::resync::Resync;
+use super::scan::{BatchScan, Scanned};
+use crate::error::Result;
+use crate::format::batch::{Batch, BatchHeader};
+use crate::format::check::{self, Defect};
+use crate::format::control;
+use crate::format::names::SegmentFileKind;
+use crate::format::offset_index::{ENTRY_BYTES, OffsetEntry};
+use crate::io::{File, OpenMode};
+use crate::types::Offset;
+
+/// What comes next in a segment.
+pub(crate) enum Step {
+    Batch(Scanned),
+    Corrupt(Box<Corruption>),
+    End,
+}
+
+/// Checks the batches of one segment file in order.
+pub(crate) struct BatchReader<'s> {
+    scan: BatchScan,
+    consumer: Consumer,
+    /// The offsets that the remaining batches may have. Ends at [`Offset::MAX`] if the end is unknown.
+    room: Range<Offset>,
+    /// An offset at which a batch is known to end.
+    recovery_point: Offset,
+    /// The segment, if its index file may help to resynchronise.
+    segment: Option<&'s Segment>,
+    /// The segment, while its checked index has entries ahead.
+    indexed: Option<&'s Segment>,
+    /// The last result of looking for the next index entry.
+    next_entry: Option<OffsetEntry>,
+    /// The position of a batch that overlaps its predecessor, if either of them could be the wrong one.
+    disputed: Option<u64>,
+    resync: Option<Box<Resync>>,
+}
+
+impl<'s> BatchReader<'s> {
+    /// Reads from where `scan` is. The offsets must be within `room`.
+    pub(crate) fn new(scan: BatchScan, room: Range<Offset>, consumer: Consumer) -> Self {
+        Self {
+            scan,
+            consumer,
+            room,
+            recovery_point: Offset::NONE,
+            segment: None,
+            indexed: None,
+            next_entry: None,
+            disputed: None,
+            resync: None,
+        }
+    }
+
+    /// Reads the first `len` bytes of a file.
+    pub(crate) fn of_file(
+        file: &Arc<dyn File>,
+        len: u64,
+        room: Range<Offset>,
+        consumer: Consumer,
+    ) -> Self {
+        let scan = match consumer.action(Defect::Crc(0)) {
+            Action::Report => BatchScan::new(Arc::clone(file), 0..len),
+            _ => BatchScan::headers(Arc::clone(file), 0..len),
+        };
+        Self::new(scan, room, consumer)
+    }
+
+    /// Also checks base offsets against the offset index of `segment`.
+    pub(super) fn with_index_of(mut self, segment: &'s Segment) -> Self {
+        self.segment = Some(segment);
+        self.indexed = self.consumer.delivers().then_some(segment);
+        self
+    }
+
+    /// Also checks the base offset of the last batch of the log against the recovery point.
+    pub(crate) fn with_recovery_point(mut self, offset: Offset) -> Self {
+        self.recovery_point = offset;
+        self
+    }
+
+    /// Returns the offset after the last valid batch.
+    pub(crate) fn next_offset(&self) -> Offset {
+        self.room.start
+    }
+
+    /// Returns the bytes of the batch that was returned last.
+    pub(crate) fn bytes_of(&mut self, scanned: &Scanned) -> Result<Batch<'_>> {
+        self.scan.bytes_of(scanned)
+    }
+
+    /// Returns the bytes of the batch that was returned last, if it may be a transaction marker.
+    pub(crate) fn marker_of(&mut self, scanned: &Scanned) -> Result<Option<Batch<'_>>> {
+        control::is_marker(&scanned.header)
+            .then(|| self.scan.bytes_of(scanned))
+            .transpose()
+    }
+
+    pub(super) fn into_scan(self) -> BatchScan {
+        self.scan
+    }
+
+    /// Returns the next batch or corrupt range. An error is an I/O error, never a verdict on the bytes.
+    pub(crate) fn step(&mut self) -> Result<Step> {
+        if self.scan.rest_bytes() == 0 {
+            return Ok(Step::End);
+        }
+        let position = self.scan.position();
+        Ok(match self.examine(position, false)? {
+            Ok(scanned) => {
+                self.scan.move_to(scanned.end());
+                self.room.start = scanned.header.last_offset.next();
+                Step::Batch(scanned)
+            }
+            Err(defect) => Step::Corrupt(Box::new(self.skip(position, defect)?)),
+        })
+    }
+
+    /// Returns the next valid batch, for callers that derive state and leave corruption for readers to report.
+    pub(crate) fn next_intact(&mut self) -> Result<Option<Scanned>> {
+        loop {
+            match self.step()? {
+                Step::Batch(scanned) => return Ok(Some(scanned)),
+                Step::Corrupt(_) => {}
+                Step::End => return Ok(None),
+            }
+        }
+    }
+
+    /// Returns the first batch or corrupt range that reaches `target`.
+    pub(crate) fn step_to(&mut self, target: Offset) -> Result<Step> {
+        loop {
+            match self.step()? {
+                Step::Batch(scanned) if scanned.header.last_offset < target => {}
+                Step::Corrupt(lost) if lost.offsets.end <= target => {}
+                step => return Ok(step),
+            }
+        }
+    }
+
+    /// Reads up to the next corrupt range, or to the end.
+    pub(crate) fn next_corruption(&mut self) -> Result<Option<Box<Corruption>>> {
+        loop {
+            match self.step()? {
+                Step::Batch(_) => {}
+                Step::Corrupt(corruption) => return Ok(Some(corruption)),
+                Step::End => return Ok(None),
+            }
+        }
+    }
+
+    fn examine(
+        &mut self,
+        position: u64,
+        is_in_doubt: bool,
+    ) -> Result<std::result::Result<Scanned, Defect>> {
+        let scanned = match self.scan.frame_at(position)? {
+            Ok(scanned) => scanned,
+            Err(defect) => return Ok(Err(defect)),
+        };
+        let header = &scanned.header;
+        let misplaced = check::placement(header, &self.room);
+        let crc = Defect::Crc(header.crc);
+        let needs_crc = self.consumer.action(crc) == Action::Report
+            || is_in_doubt
+            || misplaced.is_some()
+            || !self.is_confirmed(&scanned)?;
+        if needs_crc && !self.scan.has_valid_crc(&scanned)? {
+            return Ok(Err(crc));
+        }
+        let has_gap = header.base_offset > self.room.start;
+        if self.disputed == Some(position) || (has_gap && self.is_displaced(&scanned)?) {
+            return Ok(Err(Defect::Displaced(header.base_offset)));
+        }
+        Ok(match misplaced {
+            Some(defect) if self.consumer.action(defect) != Action::Accept => Err(defect),
+            _ => Ok(scanned),
+        })
+    }
+
+    /// Returns whether the next batch starts exactly where this one ends, in bytes and in offsets. That confirms the length
+    /// and the last offset without a CRC. A batch that looks like a marker is always in doubt.
+    fn is_confirmed(&self, scanned: &Scanned) -> Result<bool> {
+        let header = &scanned.header;
+        let next = self
+            .scan
+            .offset_field_at(scanned.end())?
+            .unwrap_or(self.room.end);
+        Ok(header.is_v2()
+            && !control::resembles_marker(header)
+            && next == header.last_offset.next())
+    }
+
+    /// Decides whether a gap before a batch comes from a corrupt base offset. Compaction and replication leave legal gaps.
+    fn is_displaced(&mut self, scanned: &Scanned) -> Result<bool> {
+        let header = &scanned.header;
+        let from = self.room.start;
+        if self.indexed_offset(scanned.position)?.is_some_and(|last| {
+            header.is_v2()
+                && last < header.base_offset
+                && check::slack(header, &(from..last.next())) >= 0
+        }) {
+            return Ok(true);
+        }
+        let following = self.scan.offset_field_at(scanned.end())?;
+        let is_inside = check::placement(header, &self.room).is_none();
+        if is_inside && following.is_some_and(|next| next > header.last_offset) {
+            return Ok(false);
+        }
+        let mut probe = self.scan.probe();
+        let Some(next) = probe.intact_at(scanned.end())? else {
+            return Ok(self.is_last_displaced(header));
+        };
+        let slack = check::slack(header, &(from..next.header.base_offset));
+        if next.header.base_offset > header.last_offset || next.header == *header || slack < 0 {
+            return Ok(false);
+        }
+        // The two overlap, and this one fits before the other. The other is in doubt too if it fits after this one.
+        let bound = probe
+            .intact_at(next.end())?
+            .map_or(self.room.end, |third| third.header.base_offset);
+        let fits_after =
+            check::slack(&next.header, &(header.last_offset.saturating_next()..bound)) >= 0;
+        if fits_after && (slack > 0 || bound < Offset::MAX) {
+            self.disputed = Some(next.position);
+        }
+        Ok(true)
+    }
+
+    fn is_last_displaced(&self, header: &BatchHeader) -> bool {
+        if self.room.end < Offset::MAX {
+            return header.last_offset >= self.room.end && check::slack(header, &self.room) >= 0;
+        }
+        // Without the gap the batch would end at the recovery point, and one flipped bit explains the gap.
+        header.is_v2()
+            && check::slack(header, &(self.room.start..self.recovery_point)) == 0
+            && (header.base_offset.0 ^ self.room.start.0).count_ones() == 1
+    }
+
+    /// Returns the offset of the index entry for `position`, if there is one.
+    fn indexed_offset(&mut self, position: u64) -> Result<Option<Offset>> {
+        if let Some(segment) = self.indexed
+            && self
+                .next_entry
+                .is_none_or(|e| u64::from(e.position) < position)
+        {
+            let is_before = |e: OffsetEntry| u64::from(e.position) < position;
+            self.next_entry = segment
+                .with_indexes(|view| view.search_offsets(is_before))?
+                .at;
+            self.indexed = self.next_entry.map(|_| segment);
+        }
+        Ok(self
+            .next_entry
+            .filter(|e| u64::from(e.position) == position)
+            .map(|e| e.offset))
+    }
+
+    /// Moves to the next valid batch after a defect at `start`.
+    #[cold]
+    fn skip(&mut self, start: u64, defect: Defect) -> Result<Corruption> {
+        let mut resync = self
+            .resync
+            .take()
+            .unwrap_or_else(|| Box::new(Resync::new(&self.scan)));
+        let first = self.scan.frame_at(start)?.ok();
+        let segment = self.segment;
+        let is_indexed = |batch: &Scanned| {
+            segment.is_some_and(|segment| segment.has_stored_entry(batch).unwrap_or(false))
+        };
+        let from = self.room.start;
+        let mut at = start;
+        let mut is_one_batch;
+        let next = loop {
+            let (boundary, is_batch_end) = resync.next_boundary(at, &self.room, &is_indexed)?;
+            is_one_batch = is_batch_end && at == start;
+            at = boundary;
+            self.scan.move_to(at);
+            if self.scan.rest_bytes() == 0 {
+                break None;
+            }
+            if let Some(first) = first.filter(|first| self.consumer.delivers() && first.end() == at)
+                && check::placement(&first.header, &self.room).is_none()
+                && self.is_confirmed(&first)?
+                && self
+                    .scan
+                    .frame_at(at)?
+                    .is_ok_and(|next| next.header.magic == 2)
+            {
+                self.room.start = first.header.last_offset.next();
+                break Some(self.room.start);
+            }
+            if let Ok(next) = self.examine(at, true)? {
+                break Some(
+                    self.scan
+                        .base_offset_of(&next)
+                        .unwrap_or(next.header.base_offset),
+                );
+            }
+        };
+        let has_intact_bytes = resync.take_passed_intact();
+        self.resync = Some(resync);
+        Ok(Corruption {
+            defect,
+            bytes: start..at,
+            offsets: from..next.unwrap_or(self.room.end).max(self.room.start),
+            header: first
+                .filter(|first| first.end() == at)
+                .map(|first| first.header),
+            is_one_batch,
+            has_intact_bytes,
+            is_tail: next.is_none(),
+        })
+    }
+}
+
+/// The fast path of lookups: a walk that stops at the first batch that is not dense. A [`BatchReader`] takes over there.
+pub(super) struct DenseWalk {
+    room: Range<Offset>,
+    /// The index entry of the first batch, unless the walk starts at the start of the segment.
+    entry: Option<OffsetEntry>,
+}
+
+impl DenseWalk {
+    pub(super) fn new(room: Range<Offset>, entry: Option<OffsetEntry>) -> Self {
+        Self { room, entry }
+    }
+
+    #[inline]
+    pub(super) fn next(&mut self, scan: &mut BatchScan) -> Result<Option<Scanned>> {
+        let Ok(scanned) = scan.frame_at(scan.position())? else {
+            return Ok(None);
+        };
+        if let Some(entry) = self.entry.take() {
+            self.room.start = entry.offset + -i64::from(scanned.header.last_offset_delta());
+        }
+        if !check::is_dense(&scanned.header, &self.room) {
+            return Ok(None);
+        }
+        self.room.start = scanned.header.last_offset.next();
+        scan.move_to(scanned.end());
+        Ok(Some(scanned))
+    }
+
+    /// Returns whether the walk has reached the end of the segment, in bytes and in offsets.
+    pub(super) fn is_complete(&self, scan: &BatchScan) -> bool {
+        scan.rest_bytes() == 0 && (self.room.is_empty() || self.room.end == Offset::MAX)
+    }
+}
+
+impl Segment {
+    /// Returns a reader of the whole segment, whose offsets must be below `limit`.
+    pub(crate) fn reader(&self, limit: Offset, consumer: Consumer) -> BatchReader<'_> {
+        let mut reader = BatchReader::of_file(
+            &self.file,
+            self.size_bytes(),
+            self.base_offset..limit,
+            consumer,
+        );
+        reader.segment = Some(self);
+        reader
+    }
+
+    /// Searches the offset index file as it is. An exact match is evidence even in a file that has not been checked.
+    fn has_stored_entry(&self, batch: &Scanned) -> Result<bool> {
+        let file = self
+            .fs
+            .open(&self.path(SegmentFileKind::OffsetIndex), OpenMode::Read)?;
+        let mut slots = 0..file.len()? / ENTRY_BYTES as u64;
+        while !slots.is_empty() {
+            let (slot, mut stored) = (slots.start.midpoint(slots.end), [0; ENTRY_BYTES]);
+            file.read_at(&mut stored, slot * ENTRY_BYTES as u64)?;
+            match OffsetEntry::decode(&stored, 0, self.base_offset)
+                .map(|e| (u64::from(e.position), e.offset))
+            {
+                Some((position, offset)) if position == batch.position => {
+                    return Ok(offset == batch.header.last_offset);
+                }
+                // Preallocated slots at the end are zero.
+                Some((position @ 1.., _)) if position < batch.position => slots.start = slot + 1,
+                _ => slots.end = slot,
+            }
+        }
+        Ok(false)
+    }
+}

@@ -1,0 +1,247 @@
+//! Finds the next batch boundary after a defect.
+//!
+//! A record value can contain a valid batch, so a matching CRC alone does not prove a boundary. The evidence, strongest
+//! first:
+//!
+//! 1. The CRC of the defective batch matches at its stated length, or at that length with one bit flipped.
+//! 2. A batch starts at the stated length.
+//! 3. A search finds a run of batches that has an index entry, or does not start or end the way a value inside a record does.
+
+use std::ops::Range;
+
+use super::scan::{BatchScan, Scanned};
+use crate::error::Result;
+use crate::format::batch::{BatchHeader, HEADER_BYTES, MAGIC_AT, SIZE_AT};
+use crate::format::check;
+use crate::format::varint::{read_varint, write_varlong};
+use crate::types::Offset;
+
+/// How much is searched at a time.
+const WINDOW_BYTES: usize = 64 * 1024;
+/// A run of batches of this length is not taken for a record value.
+const LONG_RUN_BYTES: u64 = 16 << 20;
+/// A lost write leaves at least one sector of zeros.
+const SECTOR_BYTES: usize = 512;
+
+pub(super) struct Resync {
+    probe: BatchScan,
+    /// Bytes that may still be checksummed. Without a bound, a crafted file would take quadratic time.
+    budget: u64,
+    passed_intact: bool,
+}
+
+impl Resync {
+    pub(super) fn new(scan: &BatchScan) -> Self {
+        Self {
+            probe: scan.probe(),
+            budget: 2 * scan.rest_bytes() + 4 * LONG_RUN_BYTES,
+            passed_intact: false,
+        }
+    }
+
+    /// Returns whether the bytes skipped since the last call may contain a batch with a matching CRC.
+    pub(super) fn take_passed_intact(&mut self) -> bool {
+        std::mem::take(&mut self.passed_intact)
+    }
+
+    /// Returns the first position after `start` at which a batch starts, or the end of the file, and whether it is the end of
+    /// the batch at `start`.
+    /// `is_indexed` tells whether the offset index has an entry for a batch.
+    pub(super) fn next_boundary(
+        &mut self,
+        start: u64,
+        room: &Range<Offset>,
+        is_indexed: &dyn Fn(&Scanned) -> bool,
+    ) -> Result<(u64, bool)> {
+        let mut head = [0; HEADER_BYTES];
+        let read = self.probe.head_at(start)?;
+        head[..read.len()].copy_from_slice(read);
+        let size = u32::from_be_bytes([0, 1, 2, 3].map(|i| head[SIZE_AT + i]));
+        let stated = self.probe.frame_at(start)?.ok();
+        for flipped in std::iter::once(0).chain((0..32).map(|bit| 1 << bit)) {
+            if let Some(batch) = self.resized(head, start, size ^ flipped)
+                && (flipped == 0 || self.is_boundary(batch.end(), room)?)
+                && self.is_intact(&batch)?
+            {
+                self.passed_intact = true;
+                return Ok((batch.end(), true));
+            }
+        }
+        // Inside the extent of a believable header, as of a torn write, only its own CRC proves a boundary.
+        let believed =
+            BatchHeader::parse(&head).filter(|h| h.magic == 2 && h.base_offset == room.start);
+        let extent_end = believed.map_or(start, |h| start + u64::from(h.size_bytes));
+        if let Some(stated) = stated
+            && self.is_boundary(stated.end(), room)?
+        {
+            return Ok((stated.end(), true));
+        }
+        let mut from = start + 1;
+        while let Some(found) = self.next_candidate(from, room)? {
+            from = found.position + 1;
+            if !self.is_intact(&found)? {
+                continue;
+            }
+            let own_size = u32::try_from((found.position - start).saturating_sub(12)).unwrap_or(0);
+            if let Some(batch) = self.resized(head, start, own_size)
+                && found.header.base_offset == batch.header.last_offset.saturating_next()
+                && self.is_intact(&batch)?
+            {
+                self.passed_intact = true;
+                return Ok((found.position, true));
+            }
+            let (run_end, is_top_level) = self.follow_run(start, found, room.end, is_indexed)?;
+            if is_top_level && run_end > extent_end {
+                return Ok((found.position, false));
+            }
+            self.passed_intact = true;
+            from = run_end;
+        }
+        Ok((self.probe.end(), false))
+    }
+
+    /// Returns the batch at `start` as it would be with another size field.
+    fn resized(&self, mut head: [u8; HEADER_BYTES], start: u64, size: u32) -> Option<Scanned> {
+        head[SIZE_AT..SIZE_AT + 4].copy_from_slice(&size.to_be_bytes());
+        let header = check::frame(&head, self.probe.end() - start).ok()?;
+        Some(Scanned {
+            position: start,
+            header,
+        })
+    }
+
+    fn is_intact(&mut self, batch: &Scanned) -> Result<bool> {
+        self.budget = self
+            .budget
+            .saturating_sub(u64::from(batch.header.size_bytes));
+        self.passed_intact |= self.budget == 0;
+        Ok(self.budget > 0 && self.probe.has_valid_crc(batch)?)
+    }
+
+    /// Returns whether the file ends at `position` or a plausible batch starts there.
+    fn is_boundary(&mut self, position: u64, room: &Range<Offset>) -> Result<bool> {
+        if position == self.probe.end() {
+            return Ok(true);
+        }
+        match self.probe.frame_at(position)? {
+            Ok(next)
+                if next.header.magic == 2 && check::placement(&next.header, room).is_none() =>
+            {
+                Ok(true)
+            }
+            Ok(next) if is_plausible(&next.header, room) => self.is_intact(&next),
+            _ => Ok(false),
+        }
+    }
+
+    /// Searches byte by byte for a plausible header.
+    fn next_candidate(&mut self, mut from: u64, room: &Range<Offset>) -> Result<Option<Scanned>> {
+        static ZEROS: [u8; WINDOW_BYTES] = [0; WINDOW_BYTES];
+        let end = self.probe.end();
+        while from < end && self.budget > 0 {
+            let window = self.probe.window_at(from, WINDOW_BYTES)?;
+            let is_last = from + window.len() as u64 == end || window.len() <= HEADER_BYTES;
+            let starts = window.len() - if is_last { 0 } else { HEADER_BYTES };
+            let is_zero = window == &ZEROS[..window.len()];
+            for i in (0..starts).take_while(|_| !is_zero) {
+                let position = from + i as u64;
+                if window.get(i + MAGIC_AT).is_some_and(|magic| *magic <= 2)
+                    && let Ok(header) = check::frame(&window[i..], end - position)
+                    && is_plausible(&header, room)
+                    && (header.is_v2() || has_legacy_lengths(&header, &window[i..]))
+                {
+                    return Ok(Some(Scanned { position, header }));
+                }
+            }
+            if is_last {
+                break;
+            }
+            from += starts as u64;
+            if is_zero {
+                // A preallocated file ends in a hole. A header can start with zeros.
+                let written = self.probe.file().written_from(from)?.unwrap_or(end);
+                from = from.max(written.saturating_sub(HEADER_BYTES as u64));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Returns whether the lengths of the records of an uncompressed batch at `start` lead exactly to `position`.
+    fn follows_records(&mut self, start: u64, position: u64) -> Result<bool> {
+        let mut at = start + HEADER_BYTES as u64;
+        while at < position && self.budget > 0 {
+            let Ok((len @ 6.., prefix)) = read_varint(self.probe.head_at(at)?) else {
+                return Ok(false);
+            };
+            at += prefix as u64 + u64::from(len.unsigned_abs());
+            self.budget = self.budget.saturating_sub(HEADER_BYTES as u64);
+        }
+        Ok(at == position)
+    }
+
+    /// Follows the batches from `first` on. Returns where they end, and whether they are stored batches and not a value.
+    fn follow_run(
+        &mut self,
+        start: u64,
+        first: Scanned,
+        limit: Offset,
+        is_indexed: &dyn Fn(&Scanned) -> bool,
+    ) -> Result<(u64, bool)> {
+        let mut length = Vec::new();
+        write_varlong(&mut length, i64::from(first.header.size_bytes));
+        if let Some(before) = first.position.checked_sub(length.len() as u64)
+            && self.probe.head_at(before)?.starts_with(&length)
+        {
+            return Ok((first.end(), false));
+        }
+        let mut last = first;
+        while last.end() < self.probe.end() && last.end() - first.position < LONG_RUN_BYTES {
+            if last.position - first.position < WINDOW_BYTES as u64 && is_indexed(&last) {
+                return Ok((self.probe.end(), true));
+            }
+            let expected = last.header.last_offset.next();
+            match self.probe.frame_at(last.end())? {
+                Ok(next) if is_plausible(&next.header, &(expected..limit)) => last = next,
+                next => {
+                    // A value is followed by the rest of its record. Stored batches stop only at further corruption.
+                    let rest = self.probe.window_at(last.end(), SECTOR_BYTES)?;
+                    let is_corruption = (rest.len() > 1
+                        && rest.iter().skip(7).all(|byte| *byte == 0))
+                        || rest.starts_with(&expected.0.to_be_bytes())
+                        || !self.is_intact(&last)?
+                        || next.map_or(Ok(false), |next| self.is_intact(&next))?
+                        || self.follows_records(start, first.position)?;
+                    return Ok((last.end(), is_corruption));
+                }
+            }
+        }
+        Ok((last.end(), true))
+    }
+}
+
+/// Returns whether a header is worth a CRC. No batch is more than 2^32 offsets away from the previous one in its segment.
+fn is_plausible(header: &BatchHeader, room: &Range<Offset>) -> bool {
+    check::placement(header, room).is_none()
+        && header.last_offset - room.start < 1 << 32
+        && header.attributes.codec().is_ok()
+        && (!header.is_v2() || (0..=check::width(header)).contains(&i64::from(header.record_count)))
+}
+
+/// Returns whether the key and value lengths of a message of magic 0 or 1 add up to its size, as far as `bytes` show them.
+/// Such a header has so few fields that small integers in a payload often resemble one.
+fn has_legacy_lengths(header: &BatchHeader, bytes: &[u8]) -> bool {
+    let mut at = if header.magic == 0 { 18 } else { 26 };
+    for _ in ["key", "value"] {
+        match bytes
+            .get(at..)
+            .and_then(<[u8]>::first_chunk)
+            .copied()
+            .map(i32::from_be_bytes)
+        {
+            Some(len) if len < -1 => return false,
+            Some(len) => at += 4 + usize::try_from(len).unwrap_or(0),
+            None => return at < WINDOW_BYTES.min(header.size_bytes as usize),
+        }
+    }
+    at == header.size_bytes as usize
+}

@@ -1,0 +1,101 @@
+//! What readers do about corruption that the sweep does not produce.
+
+use klog::log::TimeTarget;
+use klog::manager::Access;
+use klog::types::TimestampMs;
+
+use crate::sample::{BATCH_BYTES, Disk, segment};
+use crate::shell::run;
+use crate::support::engine::{Home, NOW, fill, scan, t0, v2};
+use crate::support::random::Random;
+use crate::sweep::{all_but, by_cursor, only_log};
+
+#[test]
+fn cat_fails_or_skips_and_reports() {
+    for (place, stop) in [
+        (5, ""),
+        (9, ""),
+        (100, ""),
+        (100, "rm a/.kafka_cleanshutdown a/recovery-point*"),
+    ] {
+        run(&format!(
+            "fill a 0 999; spoil a/t-0/$first.log {place}; {stop}
+            fails klog cat a t-0; said $first.log; fails klog cat a t-0 --format raw
+            klog cat a t-0 --skip-corrupt --template %v >values 2>out
+            resume=$(sed -n 's/.*skipped.*resume at offset //p' out); [ $resume -lt 20 ]; seq $resume 999 | cmp - values
+            mkdir b; klog cat a t-0 --skip-corrupt --format raw | klog append b t-0 --create --format raw
+            klog cat b t-0 --template %v | cmp - values"
+        ));
+    }
+    run(
+        "fill a 0 99; spoil a/t-0/$first.log $(($(wc -c <a/t-0/$first.log) - 5)); fails klog cat a t-0",
+    );
+}
+
+#[test]
+fn several_destroyed_headers_cost_only_their_batches_and_nested_batches_stay_hidden() {
+    let mut random = Random::from_env("headers");
+    for _ in 0..50 {
+        let disk = Disk::healthy();
+        let batches = [random.below(10), random.below(10)];
+        disk.edit(&segment(1, "log"), |bytes| {
+            for batch in batches {
+                bytes[batch * BATCH_BYTES..][..61].copy_from_slice(&random.bytes(61));
+            }
+        });
+        let seen = by_cursor(&only_log(&disk.open("truncate", Access::Own)));
+        let mut expected = all_but(&(0..0));
+        expected.retain(|offset| !batches.iter().any(|batch| offset / 3 == 10 + *batch as i64));
+        assert_eq!(seen.offsets, expected, "{batches:?}");
+    }
+}
+
+#[test]
+fn overlapping_batches_between_gaps_are_both_withheld() {
+    let home = Home::new();
+    std::fs::create_dir(home.path("")).unwrap();
+    // Either 14 became 30, or 52 became 20.
+    home.write(
+        "0.log",
+        [0, 30, 20, 60, 61]
+            .map(|base| v2(base, &[("k", "v")]))
+            .concat(),
+    );
+    let home = home.set_broker("klog.on.corruption", "salvage");
+    let seen = scan(&t0(&home.follow()), 0)
+        .into_iter()
+        .map(|found| found.map(|r| r.0).map_err(|e| e.resume_offset()));
+    assert_eq!(
+        seen.collect::<Vec<_>>(),
+        [Ok(0), Err(Some(60)), Ok(60), Ok(61)]
+    );
+}
+
+#[test]
+fn a_lookup_by_time_does_not_return_a_corrupt_offset() {
+    let disk = Disk::healthy();
+    disk.edit(&segment(1, "log"), |bytes| bytes[2 * BATCH_BYTES + 6] ^= 1);
+    let manager = disk.open("truncate", Access::Own);
+    let find =
+        |offset| only_log(&manager).offset_for_timestamp(TimeTarget::At(TimestampMs(NOW + offset)));
+    assert_eq!(find(37).unwrap_err().resume_offset(), Some(39));
+    assert_eq!(find(50).unwrap().unwrap().offset.0, 50);
+}
+
+#[test]
+fn a_refresh_reports_corruption_in_what_the_owner_appended() {
+    let home = Home::new();
+    let owner = home.open();
+    fill(&t0(&owner), 2);
+    let reader = home.follow();
+    fill(&t0(&owner), 3);
+    home.flip("0.log", 3 * 72 + 65);
+    reader.refresh_log(&t0(&reader)).unwrap();
+    let seen = scan(&t0(&reader), 0)
+        .into_iter()
+        .map(|found| found.map(|r| r.0).map_err(|e| e.position()));
+    assert_eq!(
+        seen.collect::<Vec<_>>(),
+        [Ok(0), Ok(1), Ok(2), Err(Some(3 * 72))]
+    );
+}

@@ -1,0 +1,148 @@
+//! Aborted records stay invisible when a marker or a transaction index is lost.
+
+use klog::log::{CursorOptions, Isolation};
+use klog::manager::{CleanOptions, Manager};
+use klog::types::Offset;
+
+use crate::support::command::klog;
+use crate::support::engine::{Home, t0};
+use crate::support::producing::step;
+use crate::support::raw;
+
+/// Each step takes one offset, and all records have the same key.
+fn written(home: Home, steps: &[&str]) -> Home {
+    let manager = home.open();
+    for text in steps {
+        step(text).append(&t0(&manager)).unwrap();
+    }
+    manager.close().unwrap();
+    home
+}
+
+fn committed(manager: &Manager) -> Vec<i64> {
+    let options = CursorOptions {
+        isolation: Isolation::TxnCommitted,
+        ..CursorOptions::default()
+    };
+    let mut cursor = t0(manager).cursor(Offset::ZERO, options);
+    let mut offsets = Vec::new();
+    loop {
+        match cursor.next_records(10) {
+            Ok(records) if records.is_empty() => return offsets,
+            Ok(records) => offsets.extend(records.iter().map(|record| record.offset.0)),
+            Err(error) => assert!(error.resume_offset().is_some(), "{error}"),
+        }
+    }
+}
+
+fn spoil(home: &Home, offset: usize, harm: fn(&mut [u8])) {
+    let mut bytes = home.read("0.log");
+    let batch = &raw::intact(&bytes)[offset];
+    harm(&mut bytes[batch.position as usize..batch.end() as usize]);
+    home.write("0.log", bytes);
+}
+
+fn assert_salvaged(home: &Home, text: &str, visible: &[i64]) {
+    let by_key = home.copied().set_broker("klog.on.corruption", "salvage");
+    by_key.forget_marker();
+    assert!(
+        committed(&by_key.follow())
+            .iter()
+            .all(|offset| visible.contains(offset))
+    );
+    assert_eq!(committed(&by_key.open()), visible);
+    let run = klog(["repair", "--salvage", "--apply", home.dir.to_str().unwrap()]);
+    assert!(run.code == 0 && run.stdout.contains(text), "{run:?}");
+    assert_eq!(committed(&home.open()), visible);
+}
+
+#[test]
+fn a_lost_marker_never_lets_the_next_commit_cover_its_transaction() {
+    let with = |marker, more: &[&str]| {
+        written(
+            Home::new(),
+            &[&["T 1/0 0+1", marker, "T 1/0 1+1", "C 1/0 0"], more].concat(),
+        )
+    };
+    let home = with("A 1/0 0", &[]);
+    spoil(&home, 1, |batch| batch.fill(0));
+    let without_index = home.copied();
+    without_index.remove("0.txnindex");
+    assert_salvaged(&home, "proves an abort", &[2]);
+    assert_salvaged(&without_index, "outcome is unknown", &[2]);
+
+    let home = with("C 1/0 0", &["T 2/0 0+1", "A 2/0 0"]);
+    spoil(&home, 1, |batch| batch.fill(0));
+    assert_salvaged(&home, "proves a commit", &[0, 2]);
+
+    for (marker, visible) in [("A 1/0 0", &[2][..]), ("C 1/0 0", &[0, 2])] {
+        let home = with(marker, &[]);
+        // The bit that tells COMMIT from ABORT.
+        spoil(&home, 1, |batch| batch[69] ^= 1);
+        assert_salvaged(&home, "restored from its checksum", visible);
+    }
+}
+
+#[test]
+fn a_transaction_without_an_offset_for_its_marker_is_quarantined() {
+    let steps = [
+        "T 1/0 0+1",
+        "T 2/0 0+1",
+        "A 2/0 0",
+        "T 2/0 1+1",
+        "C 2/0 0",
+        "C 1/0 0",
+    ];
+    let home = written(Home::new(), &steps);
+    spoil(&home, 2, |batch| batch.fill(0));
+    home.remove("0.txnindex");
+    assert_salvaged(&home, "records are quarantined", &[3]);
+}
+
+#[test]
+fn a_lost_data_batch_leaves_transactions_alone() {
+    let home = written(Home::new(), &["T 1/0 0+1", "P 1", "C 1/0 0"]);
+    spoil(&home, 1, |batch| batch[65] ^= 3);
+    assert_salvaged(&home, "salvage_records=1", &[0]);
+}
+
+#[test]
+fn a_truncated_or_missing_index_does_not_expose_aborted_records() {
+    let steps = [
+        "T 1/0 0+1",
+        "C 1/0 0",
+        "T 1/0 1+1",
+        "T 2/0 0+1",
+        "A 1/0 0",
+        "A 2/0 0",
+        "C 3/0 0",
+    ];
+    for len in [None, Some(0), Some(34), Some(40)] {
+        // Two batches in each segment.
+        let home = written(
+            Home::new()
+                .set("internal.segment.bytes", 160)
+                .set("cleanup.policy", "compact"),
+            &steps,
+        );
+        match len {
+            None => home.remove("4.txnindex"),
+            Some(len) => home.cut("4.txnindex", len),
+        }
+        assert_eq!(committed(&home.follow()), [0]);
+        assert_eq!(
+            t0(&home.follow())
+                .aborted_txns(Offset(2), Offset(4))
+                .unwrap()
+                .len(),
+            2
+        );
+        let manager = home.open();
+        manager
+            .clean(&t0(&manager), &CleanOptions::default())
+            .unwrap()
+            .unwrap();
+        manager.close().unwrap();
+        assert_eq!(committed(&home.open()), [0]);
+    }
+}
