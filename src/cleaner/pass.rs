@@ -4,7 +4,7 @@
 //! Nothing changes before a group of segments is complete on disk; then it takes the place of the old ones in one step. A
 //! pass that ends early leaves the groups that it swapped, which is no harm: cleaning again gives the same.
 //!
-//! The checksum of every batch is checked in both phases (deviations.md D81): a key that a flipped bit made up must not
+//! The checksum of every batch is checked in both phases (compatibility.md D81): a key that a flipped bit made up must not
 //! have a good record dropped, and a damaged batch must not be sealed under a new checksum.
 
 use std::sync::Arc;
@@ -113,7 +113,7 @@ pub fn clean(
     surroundings: Surroundings<'_>,
 ) -> Result<Cleaned> {
     let dirty = examined.cleanable;
-    // deviations.md D87: an empty round moves nothing.
+    // compatibility.md D87: an empty round moves nothing.
     if dirty.first_dirty >= dirty.first_uncleanable {
         return Ok(Cleaned {
             end: dirty.first_dirty,

@@ -1,4 +1,4 @@
-//! Handles: numbers that name objects, never pointers. Implements c-abi.md 1.2 and 1.13.
+//! Handles: numbers that name objects, never pointers. Implements c-abi.md.
 //!
 //! Bits of an id: 63..56 kind, 55..32 generation, 31..0 slot. A slot gives each generation out once; when they are used up
 //! it is retired, so an old id never names a new object. Looking an id up takes no lock: the slot's object is loaded
@@ -178,7 +178,7 @@ fn add(kind: Kind, object: Object) -> Result<u64> {
     Ok(id)
 }
 
-/// The object of an id, as long as the caller holds it. Errors in the order of c-abi.md 1.2.5.
+/// The object of an id, as long as the caller holds it. Errors in the order of c-abi.md.
 fn find(kind: Kind, id: u64) -> Result<Arc<Entry>> {
     check_kind(kind, id)?;
     let entry = slot_of(id & 0xffff_ffff)
@@ -193,7 +193,7 @@ fn find(kind: Kind, id: u64) -> Result<Arc<Entry>> {
     if entry.forks != forks() {
         return Err(Error::new(
             ErrorKind::Forked,
-            "the handle was opened before this process was forked; only its close can be called here",
+            "the handle was opened before this process was forked; it can only be closed",
         ));
     }
     Ok(entry)
@@ -209,7 +209,7 @@ pub(crate) fn check_kind(kind: Kind, id: u64) -> Result<()> {
     if id >> 56 != kind as u64 {
         return Err(Error::new(
             ErrorKind::WrongKind,
-            format!("the handle {id:#x} is no {kind:?} handle"),
+            format!("the handle {id:#x} is not of kind {kind:?}"),
         ));
     }
     Ok(())
@@ -251,7 +251,7 @@ pub(crate) fn remove(kind: Kind, id: u64) -> Result<Removed> {
     let stale = || {
         Error::new(
             ErrorKind::StaleHandle,
-            format!("the {kind:?} handle {id:#x} was closed before"),
+            format!("the {kind:?} handle {id:#x} was closed already"),
         )
     };
     let slot = slot_of(id & 0xffff_ffff).ok_or_else(stale)?;
@@ -297,7 +297,7 @@ fn check_poison(call: &Call, poison: &Arc<AtomicBool>, access: Access) -> Result
     if access == Access::Change && poison.load(Ordering::SeqCst) {
         return Err(Error::new(
             ErrorKind::Poisoned,
-            "an earlier defect of klog poisoned this manager; close it, the next open recovers",
+            "an earlier internal error poisoned this manager; close it, and the next open recovers",
         ));
     }
     Ok(())
@@ -396,7 +396,7 @@ pub(crate) fn with_appender<T>(
 fn busy(kind: Kind) -> Error {
     Error::new(
         ErrorKind::Busy,
-        format!("another call runs on this {kind:?} handle, which takes one at a time"),
+        format!("another call is using this {kind:?} handle, which is not thread-safe"),
     )
 }
 

@@ -83,7 +83,7 @@ impl Attributes {
         u8::try_from(id).ok().and_then(Codec::from_id).ok_or_else(|| {
             Error::new(
                 ErrorKind::UnsupportedCompressionType,
-                format!("unknown compression codec {id}; known are 0 none, 1 gzip, 2 snappy, 3 lz4, 4 zstd"),
+                format!("unknown compression codec {id}; expected 0 none, 1 gzip, 2 snappy, 3 lz4 or 4 zstd"),
             )
         })
     }
@@ -502,7 +502,7 @@ pub fn next_in_memory(bytes: &[u8]) -> Result<Next> {
     };
     if magic > 2 {
         return Err(Error::corrupt(format!(
-            "unknown magic {} of a batch; known are 0, 1, 2",
+            "unknown magic {} of a batch; expected 0, 1 or 2",
             magic.cast_signed()
         )));
     }
@@ -533,7 +533,7 @@ fn not_one_batch(bytes: &[u8]) -> Error {
     let len = bytes.len();
     Error::corrupt(match BatchHeader::parse(bytes) {
         Some(header) => format!(
-            "a batch says it has {} bytes, {len} are there",
+            "a batch declares {} bytes, but {len} are present",
             header.size_bytes
         ),
         None => format!("{len} bytes are too few for a batch"),
@@ -547,7 +547,7 @@ fn checked_size(size_field: i32) -> Result<u32> {
     match total_size(size_field) {
         Some(size) if i32::try_from(size).is_ok() => Ok(size),
         _ => Err(Error::corrupt(format!(
-            "the size field {size_field} of a batch is above what a batch can have"
+            "the size field {size_field} of a batch exceeds the maximum"
         ))),
     }
 }

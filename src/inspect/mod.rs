@@ -1,6 +1,6 @@
 //! Looking at log directories without changing anything.
 //!
-//! Every look is an ordinary load on an overlay (design.md 3): it answers exactly what a load would leave, takes no lock
+//! Every look is an ordinary load on an overlay (design.md): it answers exactly what a load would leave, takes no lock
 //! and writes nothing, so the directory may be a live broker's. Implements fixtures/README.md 2.
 
 mod batch_text;

@@ -8,7 +8,7 @@
 //!
 //! Promises: errors name the action and the path and keep the errno; a write either stores all bytes or answers an
 //! error (some bytes may then be on the disk, the caller cuts them back); no call is retried after a failed sync; every
-//! descriptor is close-on-exec; nothing is mapped for writing. Implements design.md 3, c-abi.md 1.11 and 1.12.
+//! descriptor is close-on-exec; nothing is mapped for writing. Implements design.md, c-abi.md.
 #![allow(clippy::disallowed_methods)] // this is the place that the rule keeps free
 
 mod bell;

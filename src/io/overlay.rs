@@ -1,5 +1,5 @@
 //! Another file system for reading, memory for every change: an ordinary load on an overlay answers exactly what a
-//! load would leave, and writes nothing (design.md 3).
+//! load would leave, and writes nothing (design.md).
 //!
 //! A file of the base is seen as long as it was when it was first opened here; what a live owner appends later stays
 //! unseen, so that one look is consistent with itself, until somebody asks for it ([`File::take_in_growth`]). Names that the

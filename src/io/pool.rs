@@ -199,7 +199,7 @@ impl Slot {
         }
         let gone = std::io::Error::from_raw_os_error(libc::ENOENT);
         Err(Error::from_io("open", &self.path.load(), &gone)
-            .context("another file was put in its place while it was in use"))
+            .context("the file was replaced while it was in use"))
     }
 }
 

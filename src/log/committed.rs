@@ -118,7 +118,7 @@ impl Log {
             return Err(Error::new(
                 ErrorKind::OffsetOutOfRange,
                 format!(
-                    "the log {} has no segment any more that held the offset {from}",
+                    "the log {} no longer has the segment that held offset {from}",
                     self.partition
                 ),
             )

@@ -248,6 +248,7 @@ impl Cursor {
     /// Whether it has read more than it has given: then the next call gives records, or the error of a batch, without a look
     /// at the log, unless none of what it has read is to be given.
     #[must_use]
+    #[doc(hidden)]
     pub fn has_read_ahead(&self) -> bool {
         self.given_again < self.given.len()
             || self.current.is_some()
@@ -270,6 +271,7 @@ impl Cursor {
     }
 
     /// Takes back all but the first `used` records that the last call gave: the next call gives the others again.
+    #[doc(hidden)]
     pub fn give_back(&mut self, used: usize) {
         let unused = self.given.len().saturating_sub(used);
         self.given_again = self.given.len() - unused;
@@ -277,6 +279,7 @@ impl Cursor {
 
     /// What the last call of [`Self::next_records`] gave, for as long as that is lent.
     #[must_use]
+    #[doc(hidden)]
     pub fn given_last(&self) -> RecordSlice<'_> {
         RecordSlice {
             given: self.given.get(..self.given_again).unwrap_or_default(),

@@ -150,7 +150,7 @@ pub struct Log {
     cuts: AtomicU64,
     start: AtomicI64,
     recovery_point: AtomicI64,
-    /// What a recovery made durable: the recovery point that is stored may be so high (deviations.md D90).
+    /// What a recovery made durable: the recovery point that is stored may be so high (compatibility.md D90).
     recovered_below: AtomicI64,
     /// The same object as `fs`; `None` for a read-only log.
     deferring_fs: Option<Arc<deferred::DeferringFs>>,
@@ -240,6 +240,7 @@ const DELETED: u8 = 2;
 
 impl Log {
     /// Opens the log of a directory, which exists, with everything that loading has to put in order.
+    #[doc(hidden)]
     pub fn open(mut place: LogPlace, options: &LoadOptions) -> Result<(Self, LoadNotes)> {
         let dir: Arc<Path> = place.dir.as_path().into();
         let fs = place.defer_files();
@@ -354,11 +355,13 @@ impl Log {
     }
 
     /// Replaces its configuration; each value counts from its next use on (config.md 5.11).
+    #[doc(hidden)]
     pub fn set_config(&self, config: Arc<LogConfig>) {
         self.config.store(config);
     }
 
     /// After how many ms without a batch a producer is forgotten, from now on.
+    #[doc(hidden)]
     pub fn set_producer_expiration_ms(&self, expiration_ms: i64) {
         self.lock_writer()
             .producers
@@ -367,6 +370,7 @@ impl Log {
 
     /// Its segments now.
     #[must_use]
+    #[doc(hidden)]
     pub fn segments(&self) -> Arc<SegmentList> {
         self.segments.load_full()
     }
@@ -399,6 +403,7 @@ impl Log {
     /// The recovery point to be stored: that of Kafka's log does not rise when it is recovered, so that a crash soon after
     /// would have all of it read again.
     #[must_use]
+    #[doc(hidden)]
     pub fn stored_recovery_point(&self) -> Offset {
         let recovered_below = self.recovered_below.load(Ordering::SeqCst);
         let point = self.recovery_point().max(Offset(recovered_below));
@@ -415,6 +420,7 @@ impl Log {
     }
 
     /// Gives the log its topic id and stores it. The same id again is fine; another one is INCONSISTENT_TOPIC_ID.
+    #[doc(hidden)]
     pub fn assign_topic_id(&self, id: Uuid) -> Result<()> {
         self.check_open()?;
         self.health().check()?;
@@ -443,6 +449,7 @@ impl Log {
     }
 
     /// CLOSED once the log, or its manager, was closed; UNKNOWN_TOPIC_OR_PARTITION once the log was deleted.
+    #[doc(hidden)]
     pub fn check_open(&self) -> Result<()> {
         let (kind, what) = match self.state.load(Ordering::SeqCst) {
             OPEN => return Ok(()),

@@ -1,5 +1,5 @@
 //! Views: stored batches where they lie, as memory and as a region of the file, without a copy. What a view holds stays as it
-//! is until it is dropped, whatever becomes of the segment, the log and its manager. Implements c-abi.md 1.3.1, 1.11.3.
+//! is until it is dropped, whatever becomes of the segment, the log and its manager. Implements c-abi.md.
 //!
 //! Retention, the cleaner and a cut of whole segments take names away, and a file without a name keeps its bytes. Where a
 //! segment would be cut below what a view holds, it is replaced (segment/replace.rs). A view is taken like a read: pinned

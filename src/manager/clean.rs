@@ -1,5 +1,5 @@
 //! Compaction over the logs of a manager: which log is next, one pass over it, its checkpoint. Implements cleaner.md 2.1, 2.6,
-//! 2.8, 3.2-3.6, c-abi.md 3.2.13, 3.2.14.
+//! 2.8, 3.2-3.6, klog.h.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -90,7 +90,7 @@ impl Manager {
             return Err(Error::new(
                 ErrorKind::InvalidConfig,
                 format!(
-                    "{} is not compacted: its cleanup.policy has no compact, and records would go that it is to keep",
+                    "{} is not compacted: its cleanup.policy has no compact",
                     log.partition()
                 ),
             )
@@ -308,6 +308,7 @@ impl Manager {
 
     /// A turn of the cleaner (cleaner.md 3.2): a pass over the filthiest log, then retention of the logs that are compacted.
     /// Whether a log was cleaned. `cancel` ends the pass. One that failed is no failure of the turn: [`Self::uncleanable`] tells of it.
+    #[doc(hidden)]
     pub fn clean_turn(&self, cancel: Option<CancelCheck<'_>>) -> Result<bool> {
         let options = CleanOptions {
             cancel,

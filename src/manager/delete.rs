@@ -54,7 +54,7 @@ impl Manager {
         let Some(dir) = self.dir_of(&log) else {
             return Err(Error::new(
                 ErrorKind::Bug,
-                format!("{partition} lies in no directory of its manager"),
+                format!("{partition} is not in a directory of its manager"),
             ));
         };
         dir.health.check()?;

@@ -62,7 +62,7 @@ pub(super) fn plan_dir(
     for file in unreadable {
         note(
             FindingKind::Repaired,
-            format!("counted as empty and to be rewritten: {}", file.problem),
+            format!("treated as empty and to be rewritten: {}", file.problem),
         );
     }
     let mut found = Vec::new();
@@ -207,7 +207,7 @@ fn settle_moves_from(
                 partition: Some(old.partition.clone()),
                 status: None,
                 text: format!(
-                    "its move to {} was interrupted, and is done now",
+                    "its move to {} was interrupted, and is now complete",
                     intent.to.display()
                 ),
             });
@@ -220,7 +220,7 @@ fn settle_moves_from(
     Ok(())
 }
 
-/// Takes out partitions that were found twice: neither copy is served or changed (deviations.md D58).
+/// Takes out partitions that were found twice: neither copy is served or changed (compatibility.md D58).
 pub(super) fn without_duplicates(
     jobs: Vec<Job>,
     failed: &mut Vec<FailedLog>,

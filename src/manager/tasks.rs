@@ -207,6 +207,7 @@ impl Manager {
     }
 
     /// Leaves cleaning to threads that call [`Self::clean_turn`]: [`Self::tick`] does not clean from now on.
+    #[doc(hidden)]
     pub fn clean_in_threads(&self) {
         self.schedule.lock().remove(Task::Cleaner);
     }

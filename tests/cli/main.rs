@@ -14,6 +14,7 @@ mod cat;
 mod contract;
 mod copy;
 mod dump_log;
+mod examples;
 mod hostile;
 mod live_directory;
 mod manual;

@@ -678,7 +678,7 @@ fn thousands_of_logs_make_a_page_like_any_other_in_little_memory() {
         .descendants()
         .find(|node| node.has_tag_name("footer"))
         .unwrap();
-    assert!(text(footer).contains("a row for each of the 200 largest"));
+    assert!(text(footer).contains("rows for the 200 largest"));
 }
 
 #[test]

@@ -208,7 +208,7 @@ fn a_file_that_was_replaced_while_it_rested_is_not_read_as_the_old_one() {
     let mut cursor = log.cursor(Offset(0), CursorOptions::default());
     let error = cursor.next_records(10).err().unwrap();
     assert!(error.is_not_found(), "{error}");
-    assert!(error.message().contains("another file"), "{error}");
+    assert!(error.message().contains("was replaced"), "{error}");
     // The directory goes on, and so does the log where its files are its own.
     let last = log.end_offset() + -1;
     assert_eq!(offsets(&log, last.0), [last.0]);

@@ -26,7 +26,7 @@ pub(crate) fn adopt(
     // A log that does not load may be there in either; the one that was asked for was handed over.
     tell_done(&findings);
     if findings.iter().any(|f| f.kind == FindingKind::Failed) {
-        eprintln!("klog: {partition}: handed over all the same");
+        eprintln!("klog: {partition}: the log was adopted despite this");
     }
     writeln!(
         crate::terminal::stdout(),

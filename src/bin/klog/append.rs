@@ -145,7 +145,7 @@ impl<'a> Writer<'a> {
                 return Err(Error::new(
                     ErrorKind::TooLarge,
                     format!(
-                        "line {number} is longer than {LINE_BYTES_MAX} bytes; --format raw takes such records"
+                        "line {number} is longer than {LINE_BYTES_MAX} bytes; use --format raw for such records"
                     ),
                 ));
             }
@@ -207,7 +207,7 @@ impl<'a> Writer<'a> {
         if keep {
             if offset <= self.last_offset {
                 return Err(Error::invalid_argument(format!(
-                    "the offset {offset} is not above {} of the record before",
+                    "the offset {offset} is not above {}, the offset of the previous record",
                     self.last_offset
                 )));
             }
@@ -270,7 +270,7 @@ impl<'a> Writer<'a> {
             if size as usize > self.args.max_batch_bytes {
                 return Err(at(Error::new(
                     ErrorKind::TooLarge,
-                    format!("a batch of {size} bytes; raise --max-batch-bytes to take it"),
+                    format!("a batch of {size} bytes exceeds the limit; raise --max-batch-bytes"),
                 )));
             }
             input

@@ -43,7 +43,7 @@ pub(crate) fn cat(args: &CatArgs) -> std::result::Result<ExitCode, Failure> {
     let filter = Filter::new(args).map_err(Failure::Usage)?;
     if matches!(format, Format::Raw) && !filter.is_empty() {
         return Err(Failure::Usage(Error::invalid_argument(
-            "raw batches are given whole: --key, --key-prefix, --header and --count need another format",
+            "raw batches cannot be filtered: --key, --key-prefix, --header and --count need another format",
         )));
     }
     let mut printer = Printer {
@@ -328,7 +328,7 @@ fn with_advice(error: Error, args: &CatArgs) -> Error {
             args.log.partition
         )),
         ErrorKind::OffsetOutOfRange => {
-            error.context("nothing is there (any more); `klog ls` tells the offsets")
+            error.context("the offset is not in the log; `klog ls` prints the valid range")
         }
         _ => error,
     }

@@ -126,6 +126,7 @@ enum Look {
 
 impl Log {
     /// Opens the log of a directory that another process may own, which stays as it is. `place.fs` is only read from.
+    #[doc(hidden)]
     pub fn follow(place: LogPlace, options: &LoadOptions) -> Result<(Self, LoadNotes)> {
         let (dir, fs) = (
             Arc::<Path>::from(place.dir.as_path()),
@@ -192,6 +193,7 @@ impl Log {
     }
 
     /// READ_ONLY for a log that another process owns.
+    #[doc(hidden)]
     pub fn check_owned(&self) -> Result<()> {
         if self.follower.is_none() {
             return Ok(());
@@ -209,6 +211,7 @@ impl Log {
     /// Takes in what the owner of the log did since the last look, with what it has stored outside of the log's directory, if
     /// that was looked at. A log that this process owns is up to date. Reads that run keep what they have; what the owner is
     /// in the middle of writing is not seen yet.
+    #[doc(hidden)]
     pub fn refresh(&self, stored: Option<&Stored>) -> Result<Refreshed> {
         self.check_open()?;
         let Some(follower) = &self.follower else {

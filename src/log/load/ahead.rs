@@ -1,7 +1,7 @@
 //! Looking at segments ahead of their turn, in threads of their own, so that one large log is recovered by several.
 //!
 //! What a thread finds changes nothing: the recovery takes it over in the order of the segments, and drops it where the log is
-//! cut before. A thread waits when it is too far ahead, so that memory is bounded. Implements design.md 5.9, manager.md 2.3.
+//! cut before. A thread waits when it is too far ahead, so that memory is bounded. Implements durability.md, manager.md 2.3.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

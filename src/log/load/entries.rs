@@ -1,5 +1,5 @@
 //! The entries of a log's directory that are no batches: which files are Kafka's, and the topic id. Implements log.md 8.1,
-//! manager.md 1.7, deviations.md D38, D54.
+//! manager.md 1.7, compatibility.md D38, D54.
 
 use std::path::Path;
 
@@ -55,7 +55,7 @@ fn is_fixed_name(name: &std::ffi::OsStr) -> bool {
         || name == partition_metadata::CORRUPT_FILE
 }
 
-/// The topic id; a file that does not parse is put aside (deviations.md D54).
+/// The topic id; a file that does not parse is put aside (compatibility.md D54).
 pub(super) fn read_topic_id(
     fs: &dyn FileSystem,
     dir: &Path,

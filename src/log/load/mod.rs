@@ -517,7 +517,7 @@ pub(super) fn segment_options(config: &LogConfig) -> SegmentOptions {
     }
 }
 
-/// The epochs that the batch headers of a whole log tell (deviations.md D53).
+/// The epochs that the batch headers of a whole log tell (compatibility.md D53).
 fn epochs_of(segments: &SegmentList) -> Result<EpochCache> {
     let mut epochs = EpochCache::default();
     for segment in segments {

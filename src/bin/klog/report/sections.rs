@@ -53,7 +53,7 @@ pub(crate) fn room(gathered: &Gathered, disk: &BTreeMap<FileUse, Taken>) -> Stri
         ]);
     }
     out.push_str(&table.end());
-    out.push_str("<p class=\"note\">Indexes of the segments that are appended to are made in full length and are mostly holes: they take less on the disk than their length.</p>\n");
+    out.push_str("<p class=\"note\">Indexes of active segments are preallocated sparse files, so they use less disk space than their length.</p>\n");
     let total = gathered.total.stored_bytes;
     let topics = gathered.topics();
     if (topics.len() as u64) < gathered.logs {
@@ -148,7 +148,7 @@ pub(crate) fn codecs(gathered: &Gathered) -> String {
     let total = gathered.total.stored_bytes;
     let mut out = String::from("<section id=\"codecs\"><h2>Codecs and batches</h2>\n");
     out.push_str(&codec_table(&gathered.codecs, total));
-    out.push_str("<p class=\"note\">The ratio is that of keys, values and headers to what is stored of them: above 1 compression saves more than batches cost.</p>\n");
+    out.push_str("<p class=\"note\">The ratio is payload bytes (keys, values and headers) to stored bytes. Above 1, compression saves more than the batch overhead.</p>\n");
     if let Some(sizes) = charts::batch_sizes(&gathered.batch_sizes) {
         let _ = write!(out, "<div class=\"plots\">\n{}</div>", plot::figure(&sizes));
     }
@@ -209,7 +209,7 @@ pub(crate) fn holds(gathered: &Gathered, now: TimestampMs) -> String {
         ]);
     };
     out.push_str("<h3>Retention</h3>\n");
-    let mut table = columns("would go now");
+    let mut table = columns("would be deleted now");
     for (deleting, group) in &gathered.deleting {
         row(&mut table, words_of_deleting(*deleting), group);
     }
@@ -247,7 +247,7 @@ pub(crate) fn holds(gathered: &Gathered, now: TimestampMs) -> String {
         },
         units::count(gathered.null_keys)
     );
-    out.push_str("<p class=\"note\">Below, each log says which key of its configuration and which offset hold it back.</p></section>\n");
+    out.push_str("<p class=\"note\">Each log below shows the configuration key and offset that hold it back.</p></section>\n");
     out
 }
 
@@ -286,8 +286,8 @@ pub(crate) fn all_logs(gathered: &Gathered) -> String {
         ("ratio", "n"),
         ("keys, about", "n"),
         ("tombstones", "n"),
-        ("retention takes now", "n"),
-        ("a clean saves", "n"),
+        ("retention deletes now", "n"),
+        ("compaction saves", "n"),
         ("why", "why"),
     ]);
     let mut shown = 0;
@@ -349,7 +349,7 @@ pub(crate) fn problems(content: &Content, findings: &[Finding]) -> String {
             ("severity", "n"),
             ("file", "f"),
             ("what", "why"),
-            ("what it costs, what mends it", "why"),
+            ("impact and remedy", "why"),
         ]);
         // The worst first.
         let mut flaws: Vec<_> = flaws.iter().collect();
@@ -405,7 +405,7 @@ pub(crate) fn footer(gathered: &Gathered) -> String {
     let mut out = String::from("<footer><p>");
     let _ = write!(
         out,
-        "This page shows at most {TOPICS_MAX} topics and {LOG_BARS_MAX} logs as bars, plots of the {DETAILS_MAX} largest logs, a row for each of the {ROWS_MAX} largest, and {PROBLEMS_MAX} problems of a kind; sums are of all {}. <code>klog stat --json</code> has all of each log, and <code>klog report DIR TOPIC-PARTITION</code> makes a page of one.",
+        "This page shows at most {TOPICS_MAX} topics and {LOG_BARS_MAX} logs as bars, charts for the {DETAILS_MAX} largest logs, rows for the {ROWS_MAX} largest, and {PROBLEMS_MAX} problems of each kind. Totals cover all {}. For any single log, use <code>klog stat --json</code> or <code>klog report DIR TOPIC-PARTITION</code>.",
         units::counted(gathered.logs, "log", "logs")
     );
     out.push_str("</p></footer>\n");

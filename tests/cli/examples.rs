@@ -1,0 +1,133 @@
+//! Runs the shell examples of the README, the runbook and `--help`, with relative paths in a scratch directory.
+
+use std::fs;
+use std::path::Path;
+use std::process::{Command, Stdio};
+
+use tempfile::TempDir;
+
+use crate::support::command::{binary, klog};
+use crate::support::{fixture, skip, tree};
+
+/// A working directory with the log directory `data`.
+struct Shell(TempDir);
+
+impl Shell {
+    fn new() -> Self {
+        let shell = Self(tree::scratch());
+        fs::rename(
+            &fixture::extract("klog-0.1.0").dir,
+            shell.0.path().join("data"),
+        )
+        .unwrap();
+        shell
+    }
+
+    /// Runs one line, which must succeed unless its comment says `exits with N`.
+    fn run(&self, line: &str) -> String {
+        let expected = line
+            .split_once("# exits with ")
+            .map_or(0, |(_, code)| code.parse().unwrap());
+        let commands = Path::new(binary()).parent().unwrap().display();
+        let output = Command::new("bash")
+            .args(["-e", "-o", "pipefail", "-c", line])
+            .env(
+                "PATH",
+                format!("{commands}:{}", std::env::var("PATH").unwrap()),
+            )
+            .current_dir(self.0.path())
+            .stdin(Stdio::null())
+            .output()
+            .unwrap();
+        assert_eq!(output.status.code(), Some(expected), "{line}\n{output:?}");
+        String::from_utf8_lossy(&output.stdout).into_owned()
+    }
+
+    fn run_blocks(&self, page: &str) {
+        assert!(page.contains("```sh\n"), "no example in: {page}");
+        for block in page.split("```sh\n").skip(1) {
+            for line in block.lines().take_while(|line| *line != "```") {
+                self.run(line);
+            }
+        }
+    }
+}
+
+#[test]
+fn the_readme_examples_run() {
+    Shell::new().run_blocks(include_str!("../../README.md"));
+}
+
+#[test]
+fn each_runbook_procedure_solves_its_problem() {
+    const CORRUPT: &str =
+        "printf X | dd of=data/orders-0/00000000000000000012.log bs=1 seek=70 conv=notrunc";
+    for section in include_str!("../../docs/runbook.md").split("\n## ").skip(1) {
+        // The fault to set up, and the records left afterwards. orders-0 starts with 27, in batches of 3.
+        let (fault, log, records) = match section.lines().next().unwrap() {
+            "The broker does not start" => (
+                "echo garbage > data/orders-0/leader-epoch-checkpoint",
+                "orders-0",
+                27,
+            ),
+            "The disk is full" => ("", "orders-0", 0),
+            "A segment is corrupt" => (CORRUPT, "orders-0", 24),
+            "A topic does not shrink" => ("", "users-0", 3),
+            "Back up and restore" => ("", "orders-0", 27),
+            other => panic!("no scenario for the section {other:?}"),
+        };
+        let shell = Shell::new();
+        shell.run(fault);
+        shell.run_blocks(section);
+        assert_eq!(
+            shell.run(&format!("klog cat data {log}")).lines().count(),
+            records,
+            "{section}"
+        );
+    }
+}
+
+/// Moves the absolute paths of an example into the working directory.
+fn confined(example: &str) -> String {
+    let words = example.split(' ').map(|word| {
+        if word.starts_with(['/', '~']) {
+            word.rsplit('/').next().unwrap()
+        } else {
+            word
+        }
+    });
+    words.collect::<Vec<_>>().join(" ")
+}
+
+#[test]
+fn the_help_examples_run() {
+    const FILES: &str =
+        "cp -r data a; cp -r data recorded; cp -r data/orders-1 data/__consumer_offsets-7
+                         echo log.retention.hours=24 > server.properties";
+    const EMPTY_TOPIC: &str = "rm -r data/*; cp -r a/orders-1 data/orders-0; cp a/payments-0/partition.metadata data/orders-0";
+    let mut helps = vec![klog(["--help"]).stdout];
+    helps.extend(
+        crate::manual::commands()
+            .iter()
+            .map(|name| klog([name, "--help"]).stdout),
+    );
+    for help in helps {
+        let (_, examples) = help.split_once("Examples:\n").unwrap();
+        for example in examples
+            .lines()
+            .take_while(|line| !line.is_empty())
+            .map(confined)
+        {
+            let shell = Shell::new();
+            shell.run(FILES);
+            if example.contains("klog adopt") {
+                shell.run(EMPTY_TOPIC);
+            }
+            if example.contains("--follow") {
+                shell.run(&format!("timeout 1 {example} # exits with 124"));
+            } else if !(example.contains("| man") && skip::is_skipped("man")) {
+                shell.run(&example);
+            }
+        }
+    }
+}
