@@ -101,7 +101,7 @@ pub(crate) fn rows(bench: &mut Bench) {
         includes: "without topic id, each with a batch of one record; 1,000 of them, 5,000 in the long run; klog leaves names and leader epochs to the first flush, Kafka syncs the epochs",
         unit: A_SECOND,
         klog: create_by_klog(&data, by_klog, logs, false),
-        kafka: Some((create_by_kafka(by_kafka, logs, false), Some(4.0))),
+        kafka: Some((create_by_kafka(by_kafka, logs, false), Some(3.0))),
         other: None,
         limit: None,
     });
@@ -130,7 +130,7 @@ pub(crate) fn rows(bench: &mut Bench) {
         includes: "2 threads, the default; the same number",
         unit: A_SECOND,
         klog: open_by_klog(klog.clone(), logs),
-        kafka: Some((open_by_kafka(kafka.clone(), logs), Some(10.0))),
+        kafka: Some((open_by_kafka(kafka.clone(), logs), Some(8.0))),
         other: None,
         limit: None,
     });

@@ -1,5 +1,6 @@
 //! What the broker that owns the log directories knows about their topics.
 
+use std::cell::OnceCell;
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 
@@ -17,6 +18,8 @@ use crate::io::{FileSystem, exists, read_file};
 pub(crate) struct BrokerView {
     metadata: Metadata,
     pub(super) has_remote_cache: bool,
+    /// The first failure to find out whether a broker's file exists.
+    pub(super) failure: Option<Error>,
 }
 
 #[derive(Debug)]
@@ -35,7 +38,13 @@ impl BrokerView {
     /// Looks for the metadata log in `metadata.log.dir`, in `dirs`, and in the first of `log.dirs`.
     pub(crate) fn read(fs: &dyn FileSystem, dirs: &[PathBuf], config: &BrokerConfig) -> Self {
         // A path that cannot be examined may exist.
-        let is_there = |path: &PathBuf| exists(fs, path).unwrap_or(true);
+        let failure = OnceCell::new();
+        let is_there = |path: &PathBuf| {
+            exists(fs, path).unwrap_or_else(|e| {
+                failure.get_or_init(|| e);
+                true
+            })
+        };
         let any_holds = |name: &str| dirs.iter().any(|dir| is_there(&dir.join(name)));
         let is_formatted = any_holds(meta_properties::FILE);
         let first = config
@@ -60,6 +69,7 @@ impl BrokerView {
         Self {
             metadata,
             has_remote_cache: any_holds(REMOTE_INDEX_CACHE),
+            failure: failure.into_inner(),
         }
     }
 

@@ -27,7 +27,21 @@ pub(super) fn read_topics(
     let (fs, config) = (&*options.fs, &*options.config);
     let online = dirs.iter().filter(|dir| dir.is_online());
     let paths: Vec<_> = online.map(|dir| dir.path.clone()).collect();
-    let mut topics = Topics::new(BrokerView::read(fs, &paths, &config.broker));
+    let broker = BrokerView::read(fs, &paths, &config.broker);
+    report.extend(broker.failure.iter().map(|e| {
+        Finding {
+            kind: FindingKind::Config,
+            dir: e
+                .path()
+                .and_then(Path::parent)
+                .map(Path::to_path_buf)
+                .unwrap_or_default(),
+            partition: None,
+            status: Some(e.kind()),
+            text: format!("{e}; assuming that it exists, which may suspend retention"),
+        }
+    }));
+    let mut topics = Topics::new(broker);
     let current = || jobs.iter().filter(|job| job.role == Role::Current);
     for job in current() {
         topics.read(fs, &job.partition, &job.path);

@@ -145,6 +145,7 @@ impl Manager {
         if is_owner {
             opened.lower_checkpoints(&says_too_much)?;
             opened.admit_loaded();
+            ensure_any_online(&opened.dirs)?;
         }
         Ok(opened)
     }

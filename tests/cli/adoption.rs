@@ -113,7 +113,7 @@ fn the_copy_has_the_brokers_id_no_foreign_epoch_or_producer_and_every_record() {
     assert!(broker.is_clean());
     assert_eq!(tree::partitions(&broker.dir), ["other-0", "t-0"]);
     let manager = broker.open();
-    assert_eq!(manager.report(), []);
+    assert_eq!(crate::support::engine::repairs(&manager), []);
     assert_eq!(log(&manager, "other-0").end_offset().0, 2);
     let adopted = t0(&manager);
     assert_eq!(adopted.end_offset().0, 9);
@@ -203,5 +203,5 @@ fn a_log_that_was_not_closed_in_order_is_recovered_first_and_an_empty_one_stays_
         "{}",
         run.stderr
     );
-    assert_eq!(target.open().report(), []);
+    assert_eq!(crate::support::engine::repairs(&target.open()), []);
 }

@@ -110,6 +110,12 @@ fn what_holds_a_log_back_is_named_with_its_key_and_offset() {
         }
         stat(&home.dir, &args)["logs"][0].clone()
     };
+    assert_eq!(
+        of(&[]),
+        of(&["cleanup.policy=compact"]),
+        "the stored policy"
+    );
+    home.remove("klog.properties");
     let plain = of(&[]);
     assert_eq!(plain["has_config"], false);
     assert!(

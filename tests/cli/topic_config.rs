@@ -449,6 +449,12 @@ fn options_hold_for_one_run_unless_they_create_the_topic() {
         stored(&home.dir),
         ["compression.type=gzip", "retention.ms=9"]
     );
+    let backup = home.dir.with_extension("backup");
+    assert_eq!(
+        run(&home.dir, &format!("copy {}", backup.display())).code,
+        0
+    );
+    assert_eq!(stored(&backup), stored(&home.dir));
     assert_eq!(run(&home.dir, "retain +0").stdout, "");
     assert_has(
         &run(&home.dir, "retain +0 --config klog.unmanaged.topics=manage").stdout,

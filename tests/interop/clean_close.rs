@@ -15,6 +15,17 @@ use crate::support::random::{Random, any_records};
 use crate::support::tree;
 use crate::written::{home_at, write_all_kinds};
 
+/// Random records, with keys if the log is compacted, as a broker's internal topics are.
+fn records_for(log: &klog::log::Log, random: &mut Random) -> Vec<crate::support::engine::Rec> {
+    let mut records = any_records(random);
+    if log.config().cleanup_policy.compact {
+        for record in &mut records {
+            record.key.get_or_insert_default();
+        }
+    }
+    records
+}
+
 #[test]
 fn kafka_opens_and_closes_what_klog_closed_and_no_byte_changes() {
     let mut random =
@@ -58,7 +69,7 @@ fn kafka_opens_and_closes_what_klog_appended_to_brokers_directories() {
                     codec,
                     ..AppendOptions::default()
                 };
-                log.append(&mut builder(&any_records(&mut random)), &options)
+                log.append(&mut builder(&records_for(log, &mut random)), &options)
                     .unwrap();
                 if random.once_in(4) {
                     log.roll().unwrap();
@@ -84,11 +95,11 @@ fn kafka_opens_what_klog_moved_from_one_directory_to_another() {
         let manager = Manager::open(ManagerOptions::new(dirs.to_vec(), config)).unwrap();
         let mut moved = 0;
         for log in manager.logs() {
-            let records = any_records(&mut random);
+            let records = records_for(&log, &mut random);
             log.append(&mut builder(&records), &AppendOptions::default())
                 .unwrap();
             manager.move_log(&log, &dirs[1], || Ok(())).unwrap();
-            let records = any_records(&mut random);
+            let records = records_for(&log, &mut random);
             log.append(&mut builder(&records), &AppendOptions::default())
                 .unwrap();
             moved += 1;

@@ -71,7 +71,12 @@ fn kafkas(message: &Value, fields: &Value, version: i16) -> Vec<String> {
         );
         let plain = |value: &Value| value.to_string().replace('"', "");
         let tag = has(&field["taggedVersions"], version).then(|| plain(&field["tag"]));
-        let default = field.get("default").map(plain).unwrap_or_default();
+        // Kafka's generator reads an unquoted null as no default.
+        let default = field
+            .get("default")
+            .filter(|value| !value.is_null())
+            .map(plain)
+            .unwrap_or_default();
         let default = match default.as_str() {
             "" | "false" => "0",
             "true" => "1",

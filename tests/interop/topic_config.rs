@@ -101,6 +101,9 @@ fn config_agrees_with_a_live_broker_after_random_changes() {
         };
         request.extend((!random.once_in(4)).then_some(value));
         if random.once_in(10) {
+            // Kafka 4.4.0 keeps a deleted topic's overrides if it replays them and the deletion in one step. For the
+            // same reason nothing is compared after the restart.
+            assert_agree(&mut broker, &home.dir);
             broker.lines(&["delete", topic]);
             broker.create(topic, 2, &[(topic_key, value)]);
         }
@@ -136,6 +139,5 @@ fn config_agrees_with_a_live_broker_after_random_changes() {
         "{remarks:?}"
     );
     assert_eq!(broker.consume("kept-0", Wants::Everything), produced);
-    assert_agree(&mut broker, &home.dir);
     broker.kill();
 }

@@ -437,3 +437,10 @@ pub(crate) fn epochs(log: &Log) -> Vec<(i32, i64)> {
         .map(|e| (e.epoch.0, e.start_offset.0))
         .collect()
 }
+
+/// The load report without the findings about configuration, such as the list of unmanaged logs.
+pub(crate) fn repairs(manager: &Manager) -> Vec<klog::log::Finding> {
+    let mut findings = manager.report().to_vec();
+    findings.retain(|finding| finding.kind != klog::log::FindingKind::Config);
+    findings
+}

@@ -112,7 +112,7 @@ fn apply(set: &mut ConfigSet, pair: &str, named: Option<&TopicPartition>) -> Res
 /// Prints what the load found wrong with the stored configuration or with a broker's metadata.
 pub(crate) fn warn(findings: &[Finding]) {
     for finding in findings {
-        if finding.kind == FindingKind::Config && finding.partition.is_some() {
+        if finding.kind == FindingKind::Config && !finding.dir.as_os_str().is_empty() {
             eprintln!("klog: warning: {}", finding.text);
         }
     }

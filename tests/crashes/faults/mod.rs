@@ -131,6 +131,13 @@ fn run_with(
         }
     }
     let is_lock = op.kind == OpKind::Remove && op.path.ends_with(".lock");
+    // A configuration that cannot be read or stored is a warning: the log is served.
+    let cause = std::io::Error::from_raw_os_error(errno).to_string();
+    let cause = cause.split(" (").next().unwrap();
+    surfaced |= world
+        .warnings
+        .iter()
+        .any(|text| text.contains(cause) && text.contains(&*op.path.to_string_lossy()));
     if !surfaced && !absorbed && !is_lock {
         return Err("the failure did not surface".to_owned());
     }

@@ -40,6 +40,8 @@ pub(crate) struct World {
     pub(crate) manager: Option<Manager>,
     pub(crate) models: Vec<Model>,
     pub(crate) random: Random,
+    /// The configuration warnings of all opens.
+    pub(crate) warnings: Vec<String>,
 }
 
 pub(crate) fn script(random: &mut Random) -> Vec<Step> {
@@ -129,6 +131,7 @@ impl World {
             clock: Arc::new(ManualClock::new(TimestampMs(T))),
             config: Arc::clone(config),
             manager: None,
+            warnings: Vec::new(),
             models: Vec::new(),
             random: Random::new(7),
         }
@@ -157,6 +160,11 @@ impl World {
                     if let Some(failed) = manager.failed_logs().first() {
                         return Err(failed.error.clone());
                     }
+                    let warnings = manager
+                        .report()
+                        .iter()
+                        .filter(|f| f.kind == klog::log::FindingKind::Config);
+                    self.warnings.extend(warnings.map(|f| f.text.clone()));
                     self.manager = Some(manager);
                     self.take_ends();
                 }

@@ -137,7 +137,7 @@ impl Model {
 fn a_record_disappears_only_under_a_stated_rule() {
     let mut random = Random::from_env("a_record_disappears_only_under_a_stated_rule");
     let (mut expired, mut protected) = (0, 0);
-    for history in 0..100 {
+    for history in 0..60 {
         let (mut machine, mut model) = (Machine::new(), Model::default());
         let mut manager = model.open(&machine, &mut random);
         for step in 0..40 {

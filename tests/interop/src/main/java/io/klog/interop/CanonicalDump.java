@@ -121,7 +121,7 @@ final class CanonicalDump {
         ManualTime time = new ManualTime(0);
         UnifiedLog log;
         try {
-            log = Logs.open(logDir, new LogConfig(Map.of()), checkpointed(START_OFFSETS, partition),
+            log = Logs.open(logDir, new LogConfig(StoredOverrides.of(logDir)), checkpointed(START_OFFSETS, partition),
                 checkpointed(RECOVERY_POINTS, partition), clean, time);
         } catch (IOException | RuntimeException e) {
             line("log", partition, "error");
