@@ -113,7 +113,8 @@ fn decode(value: &[u8]) -> std::result::Result<Option<Change>, Thrown> {
             "unknown record: frame version {frame}, type {id}, version {version}"
         )));
     };
-    schema::check(message, &value[bytes.position()..], version, version)?;
+    let body = value.get(bytes.position()..).unwrap_or_default();
+    schema::check(message, body, version, version)?;
     Ok(Some(match name {
         "TOPIC_RECORD" => Change::Topic(text(&mut bytes)?.unwrap_or_default(), Uuid(bytes.uuid()?)),
         "REMOVE_TOPIC_RECORD" => Change::RemoveTopic(Uuid(bytes.uuid()?)),

@@ -94,20 +94,7 @@ impl Manager {
             // One that its owner deleted meanwhile is none.
             failed.retain(|log| !is_gone(&*options.fs, &log.dir));
         }
-        let mut says_too_much = Vec::new();
-        for dir in &mut dirs {
-            let unserved: Vec<_> = failed
-                .iter()
-                .filter(|f| f.dir.parent() == Some(dir.path.as_path()))
-                .map(|f| f.partition.clone())
-                .collect();
-            says_too_much.push(
-                logs.values().chain(futures.values()).any(|log| {
-                    dir.holds(log) && dir.checkpoints.says_too_much(log, options.high_watermarks)
-                }) || speaks_of_others(dir, [&logs, &futures], &unserved),
-            );
-            dir.checkpoints.keep_only(&unserved);
-        }
+        let says_too_much = prune_checkpoints(&options, &mut dirs, &logs, &futures, &failed);
         let schedule = Schedule::new(&options.config.broker, options.clock.monotonic());
         report.sort_by(|a, b| (&a.dir, &a.partition).cmp(&(&b.dir, &b.partition)));
         let cleaning = Arc::new(Cleaning::new(&options.config.broker, &options.clock));
@@ -182,6 +169,32 @@ fn descriptor_pool(options: &ManagerOptions, monitor: &Arc<Monitor>) -> Arc<Pool
         });
     });
     Arc::new(pool)
+}
+
+/// Keeps in memory only the checkpoint entries of logs that failed to load. Returns for each directory whether its files
+/// claim more than was found.
+fn prune_checkpoints(
+    options: &ManagerOptions,
+    dirs: &mut [LogDir],
+    logs: &Logs,
+    futures: &Logs,
+    failed: &[FailedLog],
+) -> Vec<bool> {
+    let mut says_too_much = Vec::new();
+    for dir in dirs {
+        let unserved: Vec<_> = failed
+            .iter()
+            .filter(|f| f.dir.parent() == Some(dir.path.as_path()))
+            .map(|f| f.partition.clone())
+            .collect();
+        says_too_much.push(
+            logs.values().chain(futures.values()).any(|log| {
+                dir.holds(log) && dir.checkpoints.says_too_much(log, options.high_watermarks)
+            }) || speaks_of_others(dir, [logs, futures], &unserved),
+        );
+        dir.checkpoints.keep_only(&unserved);
+    }
+    says_too_much
 }
 
 /// Whether the checkpoints of a directory speak of a partition that is not in it: a power cut took a log that was new, or came

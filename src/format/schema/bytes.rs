@@ -110,12 +110,11 @@ impl<'a> Bytes<'a> {
                 len.to_string(),
             ));
         };
-        if wanted > remaining {
+        let Some(slice) = self.bytes.get(self.at..self.at + wanted) else {
             return Err(Thrown::runtime(format!(
                 "Error reading byte array of {len} byte(s): only {remaining} byte(s) available"
             )));
-        }
-        let slice = &self.bytes[self.at..self.at + wanted];
+        };
         self.at += wanted;
         Ok(slice)
     }

@@ -170,23 +170,22 @@ impl Reading {
         for _ in 0..count {
             let tag = bytes.varint()?;
             let size = bytes.varint()?;
-            let known = fields.iter().position(|field| {
+            let known = fields.iter().zip(&mut *tagged).find(|(field, _)| {
                 field
                     .tag
                     .is_some_and(|(known, _)| i64::from(known) == i64::from(tag))
             });
-            let Some(i) = known else {
+            let Some((field, place)) = known else {
                 bytes.slice(size)?;
                 continue;
             };
-            let field = &fields[i];
             if !field.is_in(self.read) || field.tag_in(self.read).is_none() {
                 return Err(Thrown::runtime(format!(
                     "Tag {tag} is not valid for version {}",
                     self.read
                 )));
             }
-            tagged[i] = Some(*bytes);
+            *place = Some(*bytes);
             // The size is not looked at: the field ends where it ends.
             self.value(
                 field.name,
