@@ -5,16 +5,15 @@
 use std::path::Path;
 
 use crate::error::{Error, ErrorKind, Result};
-use crate::format::batch::{Batch, Next, next_in_file};
-use crate::format::batches::Batches;
+use crate::format::batch::Batch;
 use crate::format::cluster_metadata::ClusterMetadata;
 use crate::format::control;
 use crate::format::decoder::RecordDecoder;
 use crate::format::names::{FileState, SegmentFile, SegmentFileKind};
 use crate::io::{FileSystem, OpenMode};
+use crate::segment::{BatchReader, Consumer, Step};
 use crate::types::Offset;
 
-const READ_BYTES: usize = 256 << 10;
 /// KRaft's limit for one batch.
 const BATCH_BYTES_MAX: usize = 8 << 20;
 /// The type of the control record that ends a snapshot.
@@ -132,32 +131,21 @@ fn for_each_batch(
     mut visit: impl FnMut(&Batch<'_>) -> Result<()>,
 ) -> Result<()> {
     let file = fs.open(path, OpenMode::Read)?;
-    let (len, mut position) = (file.len()?, 0);
-    let mut buffer = vec![0; READ_BYTES];
-    while position < len {
-        let read = file.read_at(&mut buffer, position)?;
-        let mut batches = Batches::new(&buffer[..read]);
-        while let Some(batch) = batches.next_batch()? {
-            visit(&batch)?;
-        }
-        position += batches.position() as u64;
-        if batches.position() == 0 {
-            match buffer[..read]
-                .first_chunk()
-                .map(|prefix| next_in_file(prefix, len - position))
-            {
-                Some(Ok(Next::Batch(size)))
-                    if (buffer.len() + 1..=BATCH_BYTES_MAX).contains(&(size as usize)) =>
-                {
-                    buffer.resize(size as usize, 0);
-                }
-                _ => {
-                    return Err(incomplete(format!(
-                        "incomplete batch at position {position}"
-                    )));
-                }
+    let mut reader = BatchReader::of_file(
+        &file,
+        file.len()?,
+        Offset::ZERO..Offset::MAX,
+        Consumer::Inspection,
+    );
+    let (position, what) = loop {
+        match reader.step()? {
+            Step::Batch(batch) if batch.header.size_bytes as usize > BATCH_BYTES_MAX => {
+                break (batch.position, "the batch is too large".to_owned());
             }
+            Step::Batch(batch) => visit(&reader.bytes_of(&batch)?)?,
+            Step::Corrupt(lost) => break (lost.bytes.start, lost.defect.to_string()),
+            Step::End => return Ok(()),
         }
-    }
-    Ok(())
+    };
+    Err(incomplete(format!("position {position}: {what}")))
 }

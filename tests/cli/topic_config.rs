@@ -250,7 +250,7 @@ fn without_intact_metadata_only_stated_limits_apply() {
                 dir.join("ledger-0/partition.metadata"),
                 dir.join("plain-0/partition.metadata"),
             )
-            .unwrap()
+            .unwrap();
         },
         |dir| edit(dir.join(LAST_SEGMENT), |bytes| bytes[3000] ^= 1),
         |dir| edit(dir.join(LAST_SEGMENT), |bytes| bytes.truncate(3000)),
@@ -263,14 +263,14 @@ fn without_intact_metadata_only_stated_limits_apply() {
                 dir,
                 METADATA_END,
                 &[b"\x01\x0c\x00\x11metadata.version\x00\x63\x00"],
-            )
+            );
         },
         |dir| {
             append_metadata(
                 dir,
                 METADATA_END,
                 &[&config_record(2, ["plain", "cleanup.policy", "archive"])],
-            )
+            );
         },
     ];
     for (number, defect) in defects.iter().enumerate() {

@@ -176,7 +176,7 @@ fn read(log: &Arc<Log>) -> Vec<Seen> {
 
 /// klog must have taken the directory without a finding: nothing to repair, nothing to recover.
 fn ensure_in_order(manager: &Manager) {
-    assert_eq!(crate::support::engine::repairs(&manager), []);
+    assert_eq!(crate::support::engine::repairs(manager), []);
     assert!(manager.failed_logs().is_empty());
     assert_eq!(manager.open_counts(), klog::manager::OpenCounts::default());
 }

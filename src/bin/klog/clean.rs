@@ -12,7 +12,7 @@ use klog::manager::{CleanOptions, CleanedLog, Manager, Pass, Roll};
 use klog::types::{Offset, TopicPartition};
 
 use super::args::{CleanArgs, DirArgs};
-use super::upkeep::{NO_OPTIONS, Run};
+use super::upkeep::{Invocation, NO_OPTIONS};
 use super::{Failure, config_args, memory, output_error};
 
 /// Cleans one log, or all that are dirty enough, and prints a line for each pass.
@@ -24,7 +24,7 @@ pub(crate) fn clean(
     let config = config_args::resolve(&dir.config, partition)?;
     memory::allow_batches(args.max_batch_bytes);
     memory::allow_map(args.map_bytes, &config);
-    let run = Run {
+    let run = Invocation {
         args: dir,
         partition,
         config,
@@ -77,7 +77,7 @@ fn line_of(cleaned: &Cleaned) -> String {
 }
 
 fn apply(
-    run: &Run<'_>,
+    run: &Invocation<'_>,
     manager: &Manager,
     options: &CleanOptions<'_>,
     notes: &mut Vec<String>,

@@ -52,16 +52,16 @@ pub(crate) fn config(args: &TopicConfigArgs) -> std::result::Result<ExitCode, Fa
     let set = parse_changes(args).map_err(Failure::Usage)?;
     let partitions = partitions_of_topic(args)?;
     let config = config_args::resolve_for_report(&args.dir.config, partitions.first())?;
+    let alters = !(args.set.is_empty() && args.delete.is_empty());
     let (described, findings) = match &args.topic {
-        Some(topic) if !(args.set.is_empty() && args.delete.is_empty()) => {
-            alter(args, config, topic, &partitions, &set)?
-        }
+        Some(topic) if alters => alter(args, config, topic, &partitions, &set)?,
         _ => look(args, &config, &partitions, |manager| {
             Ok(describe(args, manager))
         })?,
     };
     print(args, &described).map_err(|e| output_error(&e))?;
     config_args::warn(&findings);
+    let tell = if alters { super::tell_done } else { tell };
     Ok(tell(&findings))
 }
 
@@ -92,7 +92,7 @@ fn partitions_of_topic(args: &TopicConfigArgs) -> Result<Vec<TopicPartition>> {
         match classify_dir(&entry.name) {
             DirKind::Log(partition) if *partition.topic == **topic => found.push(partition),
             DirKind::Log(partition) if entry.name == **topic => {
-                hint = format!("it is a partition of topic {}", partition.topic)
+                hint = format!("it is a partition of topic {}", partition.topic);
             }
             _ => {}
         }

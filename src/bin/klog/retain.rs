@@ -9,7 +9,7 @@ use klog::manager::{Manager, Pass, Retained};
 use klog::types::TopicPartition;
 
 use super::args::DirArgs;
-use super::upkeep::{NO_OPTIONS, Run};
+use super::upkeep::{Invocation, NO_OPTIONS};
 use super::{Failure, config_args, output_error};
 
 /// Deletes expired segments and prints a line for each log that was examined. Standard error gets the reasons.
@@ -20,7 +20,7 @@ pub(crate) fn retain(
     dry_run: bool,
 ) -> std::result::Result<ExitCode, Failure> {
     let config = config_args::resolve(&args.config, partition)?;
-    let run = Run {
+    let run = Invocation {
         args,
         partition,
         config,
@@ -51,7 +51,7 @@ pub(crate) fn retain(
 
 /// Returns what was deleted, and whether a log failed or the named one was refused.
 fn apply(
-    run: &Run<'_>,
+    run: &Invocation<'_>,
     manager: &Manager,
     notes: &mut Vec<String>,
 ) -> Result<(Vec<Retained>, bool)> {

@@ -15,7 +15,7 @@ use super::args::DirArgs;
 use super::{config_args, memory, progress, tell};
 
 /// One run of either command.
-pub(crate) struct Run<'a> {
+pub(crate) struct Invocation<'a> {
     pub(crate) args: &'a DirArgs,
     pub(crate) partition: Option<&'a TopicPartition>,
     pub(crate) config: Arc<Resolved>,
@@ -27,7 +27,7 @@ pub(crate) struct Run<'a> {
 pub(crate) const NO_OPTIONS: &str = "no configuration was given; pass --properties FILE or --config TOPIC:KEY=VALUE, \
     or apply the stored rules with --config klog.unmanaged.topics=manage";
 
-impl Run<'_> {
+impl Invocation<'_> {
     pub(crate) fn has_options(&self) -> bool {
         !(self.args.config.pairs.is_empty() && self.args.config.properties.is_empty())
     }

@@ -144,7 +144,7 @@ fn a_record_disappears_only_under_a_stated_rule() {
             let keys = any_keys(&mut random, &[POLICY, AGE, SIZE]);
             match random.below(7) {
                 choice if step == 0 || choice == 0 && model.partitions.len() < 3 => {
-                    model.partitions.push(VecDeque::new())
+                    model.partitions.push(VecDeque::new());
                 }
                 1 => {
                     manager
