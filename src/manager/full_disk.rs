@@ -153,7 +153,7 @@ impl Manager {
 }
 
 /// Removes the oldest segment if it ends at or below `limit`, rolling first if it is the active one.
-fn remove_oldest(log: &Log, limit: Offset) -> Result<Option<Deleted>> {
+pub(super) fn remove_oldest(log: &Log, limit: Offset) -> Result<Option<Deleted>> {
     if log.segments().len() == 1 && log.size_bytes() > 0 && limit >= log.end_offset() {
         for _ in 0..BORROWED_MAX {
             match log.roll() {

@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::Task;
 use super::cleaning::Cleaning;
+use super::full_disk::remove_oldest;
 use crate::error::{ErrorKind, Result};
 use crate::log::{Event, EventKind, Log, Monitor, RollListener};
 
@@ -93,11 +94,7 @@ impl RollListener for OnRoll {
 fn remove_expired(log: &Log) -> Result<()> {
     let expired = log.expired_under(&log.config().in_background())?;
     for _ in 0..expired.segments {
-        // The active segment comes last, when the others have freed the space that a roll needs.
-        if log.segments().as_slice().len() == 1 {
-            log.roll()?;
-        }
-        log.deferring(|| log.remove_oldest(expired.log_start))?;
+        log.deferring(|| remove_oldest(log, expired.log_start))?;
     }
     log.end_retention();
     Ok(())

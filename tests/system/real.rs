@@ -26,7 +26,7 @@ pub(crate) fn run_case(args: &[&str]) {
     let printed = String::from_utf8_lossy(&output.stdout);
     if output.status.code() == Some(SKIPPED) {
         // The test harness does not capture this.
-        writeln!(std::io::stderr(), "SKIPPED {}: {printed}", args[0]).unwrap();
+        let _ = writeln!(std::io::stderr(), "SKIPPED {}: {printed}", args[0]);
         return;
     }
     assert!(

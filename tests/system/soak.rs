@@ -188,7 +188,7 @@ impl Reports {
             }
             ["refused"] => self.refused += 1,
             ["usage", memory, descriptors, mappings] => {
-                self.usage.push([memory, descriptors, mappings].map(number))
+                self.usage.push([memory, descriptors, mappings].map(number));
             }
             _ => panic!("the worker reported: {line}"),
         }

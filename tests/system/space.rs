@@ -1,12 +1,13 @@
 //! Opening and every kind of deletion work without free blocks or inodes, and survive a crash at any step.
 
 use std::path::Path;
+use std::sync::Arc;
 
 use klog::ErrorKind;
 use klog::format::{checkpoint, epoch_checkpoint};
-use klog::io::{FileSystem, SimFs, read_file, replace_file};
+use klog::io::{FileSystem, OpenMode, SimFs, read_file, replace_file};
 use klog::log::AppendOptions;
-use klog::manager::{Manager, Pass, Task};
+use klog::manager::{Manager, ManagerOptions, Pass, Task};
 use klog::types::Offset;
 
 use crate::machine::{HOUR, count_files, fill_segments, home, open, put};
@@ -220,4 +221,45 @@ fn a_stale_recovery_point_is_replaced_before_the_first_append() {
     disk.set_capacity(u64::MAX);
     put(&log);
     assert_eq!(read_file(&disk, &path).unwrap().unwrap(), b"0\n1\nt 0 5\n");
+}
+
+#[test]
+fn retention_on_roll_frees_a_full_disk_at_startup() {
+    let (home, disk) = (
+        home().set_broker("klog.retention.on.roll", true),
+        SimFs::new(),
+    );
+    fill_segments(&t0(&open(&home, &disk)), 1);
+    fill_blocks(&disk);
+    home.clock.advance(2 * HOUR);
+    let log = t0(&open(&home, &disk));
+    assert_eq!(log.start_offset(), Offset(5));
+    put(&log);
+}
+
+#[test]
+fn corrupt_bytes_are_truncated_unsaved_only_if_they_were_not_flushed() {
+    for is_flushed in [false, true] {
+        let (home, disk) = (home(), SimFs::new());
+        let manager = open(&home, &disk);
+        fill_segments(&t0(&manager), 1);
+        if is_flushed {
+            manager.flush_all().unwrap();
+        }
+        manager.checkpoint().unwrap();
+        let disk = disk.after_kill();
+        let segment = disk.open(&home.path("0.log"), OpenMode::ReadWrite).unwrap();
+        let len = segment.len().unwrap();
+        segment.write_at(b"corrupt", len / 2).unwrap();
+        disk.set_capacity(0);
+        let manager = Manager::open(ManagerOptions {
+            fs: Arc::new(disk),
+            ..home.options()
+        })
+        .unwrap();
+        let truncated = if is_flushed { 0 } else { len / 5 * 3 };
+        assert_eq!(manager.failed_logs().len(), usize::from(is_flushed));
+        assert_eq!(manager.open_counts().bytes_truncated, truncated);
+        assert_eq!(segment.len().unwrap(), len - truncated);
+    }
 }
