@@ -3,7 +3,7 @@
 //! A failure surfaces with its errno and path. What failed changed nothing: the log is as it was, a full disk or a lack
 //! of descriptors lets the same call succeed later, with the same offsets. A failed sync or an I/O error takes the
 //! directory offline, and then nothing claims that it was closed in order. Whatever happens, the next open finds what was
-//! appended (design.md 5.3-5.6, hard-cases.md HC22, HC41).
+//! appended (durability.md, hard-cases.md HC22, HC41).
 #![allow(
     clippy::unwrap_used,
     clippy::panic,
