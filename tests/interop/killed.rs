@@ -101,6 +101,10 @@ fn after_each_kill_kafka_and_klog_have_the_same_and_nothing_is_lost() {
         heard.extend(child.kill());
         let acknowledged = ends(heard);
 
+        // Kafka's recovery fails if it needs more entries than the tiny index of b-0 holds, so both use the defaults.
+        for name in ["klog.properties", "klog.properties.new"] {
+            let _ = std::fs::remove_file(root.path().join("b-0").join(name));
+        }
         let text = ensure_same_dump(root.path());
         assert_eq!(text.head[1], "clean no", "kill {kill}");
         for (name, end) in &acknowledged {
