@@ -72,7 +72,13 @@ pub(crate) fn partition_files(dir: &Path) -> Content {
         |path: &Path| path.components().count() > 1 && path.extension() != Some("deleted".as_ref());
     tree::content(dir)
         .into_iter()
-        .filter(|(path, _)| counts(path) && !path.to_string_lossy().contains("klog.properties"))
+        .filter(|(path, _)| {
+            counts(path)
+                && !path
+                    .iter()
+                    .skip(1)
+                    .any(|name| name.to_string_lossy().starts_with("klog"))
+        })
         .collect()
 }
 
