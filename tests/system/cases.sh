@@ -65,8 +65,10 @@ data_below_squashfs() {
 delete_on_overlay() {
     mounted -t tmpfs none layers
     log layers/lower/a 100
-    mkdir layers/upper layers/work
-    mounted -t overlay -o lowerdir=layers/lower,upperdir=layers/upper,workdir=layers/work,redirect_dir=off none m
+    mkdir -p layers/upper layers/work layers/lower/probe/child
+    # In a user namespace overlayfs needs userxattr to remove a lower directory. The option also turns redirect_dir off.
+    mounted -t overlay -o lowerdir=layers/lower,upperdir=layers/upper,workdir=layers/work,userxattr none m
+    rm -r m/probe || skip "extended attributes on tmpfs"
     c delete_on_overlay m
 }
 
