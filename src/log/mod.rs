@@ -85,7 +85,7 @@ pub use follow::{Refreshed, Stored};
 pub use freeze::Frozen;
 pub use health::{DirHealth, NewName};
 pub use info::LogInfo;
-pub(crate) use load::{CorruptionRules, Custody, check_link, open_all};
+pub(crate) use load::{CorruptionRules, Custody, check_link, copy_quarantine, open_all};
 pub use load::{LoadOptions, RecoveryProgress, SpareThreads};
 pub use lookup::TimeTarget;
 pub use monitor::FlushStats;

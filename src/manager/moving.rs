@@ -19,6 +19,7 @@ use crate::format::names::{MAX_NAME_BYTES, marked_dir_name};
 use crate::format::uuid::Uuid;
 use crate::log::{
     CopyStep, EventKind, Frozen, LoadOptions, Log, LogPlace, PropertiesFile, Shutdown,
+    copy_quarantine,
 };
 use crate::types::TopicPartition;
 
@@ -56,6 +57,7 @@ impl Manager {
         };
         // The copy and the log must not be cleaned one without the other.
         let moved = self.without_cleaning(partition, || {
+            copy_quarantine(&*self.fs, &log.dir(), &future.dir())?;
             self.copy_and_swap(log, &future, to, &mut go_on)
         });
         if moved.is_err() && !was_interrupted {

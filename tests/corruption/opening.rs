@@ -173,3 +173,22 @@ fn a_log_that_ends_below_its_recovery_point_is_reported() {
             .contains("offset 87, below its recovery point 90")
     }));
 }
+
+#[test]
+fn the_quarantine_moves_with_its_partition() {
+    let disk = flipped(2, END);
+    let other = Path::new("/other");
+    disk.0.create_dir(other).unwrap();
+    let mut options = settings("truncate").options();
+    options.dirs.push(other.into());
+    let manager = Manager::open(ManagerOptions {
+        fs: disk.fs(),
+        ..options
+    })
+    .unwrap();
+    manager
+        .move_log(&only_log(&manager), other, || Ok(()))
+        .unwrap();
+    let saved = disk.read(&other.join("t-0/klog-quarantine/00000000000000000060.log.from-2048"));
+    assert_eq!(saved.len(), 8 * BATCH_BYTES);
+}

@@ -25,6 +25,7 @@ pub(crate) use corruption::{CorruptionRules, Custody};
 pub(crate) use entries::check_link;
 pub(super) use layout::check_layout;
 pub(crate) use layout::open_all;
+pub(crate) use quarantine::copy_quarantine;
 pub use threads::SpareThreads;
 
 use super::NewName;

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use crate::error::{ErrorKind, Result};
 use crate::format::names::{QUARANTINE_DIR, SegmentFile, SegmentFileKind};
-use crate::io::{FileSystem, copy_to_file, create_dir_all, exists};
+use crate::io::{EntryKind, FileSystem, OpenMode, copy_to_file, create_dir_all, exists};
 use crate::segment::Segment;
 
 pub(super) struct Quarantine<'a> {
@@ -61,4 +61,22 @@ impl<'a> Quarantine<'a> {
         write(&path).inspect_err(|_| drop(self.fs.remove_dir(&self.dir)))?;
         self.fs.sync_dir(&self.dir)
     }
+}
+
+/// Copies the quarantine of a partition that is moving, if it has one. The old directory is deleted after the move.
+pub(crate) fn copy_quarantine(fs: &dyn FileSystem, from: &Path, to: &Path) -> Result<()> {
+    let (from, to) = (from.join(QUARANTINE_DIR), to.join(QUARANTINE_DIR));
+    if !exists(fs, &from)? {
+        return Ok(());
+    }
+    create_dir_all(fs, &to)?;
+    for entry in fs
+        .list(&from)?
+        .iter()
+        .filter(|entry| entry.kind == EntryKind::File)
+    {
+        let file = fs.open(&from.join(&entry.name), OpenMode::Read)?;
+        copy_to_file(fs, &*file, 0..file.len()?, &to.join(&entry.name))?;
+    }
+    fs.sync_dir(&to)
 }
