@@ -324,6 +324,9 @@ impl Manager {
                 }) if !was_stopped(&e) => {
                     if e.is_io() {
                         self.tell_failed(Task::Cleaner, &e);
+                    } else if self.is_uncleanable(&partition) {
+                        // The next turn passes it over.
+                        return Ok(false);
                     }
                     failed.insert(partition);
                 }

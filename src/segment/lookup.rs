@@ -103,7 +103,9 @@ impl Segment {
         end: u64,
         ahead: &mut [u8],
     ) -> Result<Option<(BatchPosition, usize)>> {
-        self.locate(target, Extent::unlimited(end), ahead)
+        // `end` may fall inside a batch, which is not a torn write.
+        let found = self.locate(target, Extent::unlimited(end.max(self.size_bytes())), ahead)?;
+        Ok(found.filter(|(batch, _)| batch.position + u64::from(batch.size_bytes) <= end))
     }
 
     /// As [`Self::translate_reading`]. Fails if `target` may be in a corrupt range.
