@@ -81,7 +81,7 @@ pub struct LogConfig {
     pub overrides: TopicOverrides,
     /// Whether the log uses a broker's tiered storage. klog never deletes or compacts its segments.
     pub tiered: bool,
-    pub(super) stated: Stated,
+    pub(crate) stated: Stated,
     pub(crate) rules: DeletionRules,
 }
 

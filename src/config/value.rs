@@ -11,7 +11,7 @@ use crate::error::{Error, ErrorKind, Result};
 
 /// The value of a key.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) enum Value {
+pub(crate) enum Value {
     /// Not set, where a key has no default.
     Null,
     Boolean(bool),

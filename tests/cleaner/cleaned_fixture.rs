@@ -56,7 +56,8 @@ fn an_open_log_is_cleaned_as_kafka_cleans_it() {
 
 /// Whether klog leaves what Kafka left, to the byte or but for what the compressor made; else the difference.
 fn compare(case: &Case) -> Result<bool, String> {
-    let found = clean_all(case);
+    // Kafka has no such file.
+    let found = clean_all(case).replace("file klog.properties\n", "");
     let expected = expected_text(case);
     if found == expected {
         return Ok(true);

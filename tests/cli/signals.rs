@@ -209,6 +209,8 @@ fn records(dir: &str) -> Vec<String> {
     let run = klog(["cat", dir, "t-0"]);
     assert!(
         run.code == 0
+            // The batch that `damaged` corrupts.
+            || run.stderr.contains("offset 140 is unreadable; resume at offset 141")
             || run.stderr.contains("UNKNOWN_TOPIC")
             || run.stderr.contains("LOG_DIR_NOT_FOUND"),
         "{}",

@@ -21,7 +21,7 @@ const VERBS: [(&str, &str); 12] = [
 /// Returns the label and the text of a finding, saying what recovery would do and not that it was done.
 pub(crate) fn hypothetical(finding: &Finding) -> (&'static str, String) {
     let label = match finding.kind {
-        FindingKind::Recovered => "needs recovery",
+        FindingKind::Recovered => "scanned",
         FindingKind::Repaired => "needs repair",
         kind => return (kind.name(), finding.text.clone()),
     };

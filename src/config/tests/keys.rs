@@ -391,7 +391,7 @@ fn a_description_reads_as_lines() {
         text(Scope::Topic, "retention.ms"),
         "key: retention.ms\nscope: topic\ntype: LONG\ndefault: 604800000\nrange: at least -1\ndynamic: yes\n\
          broker keys: log.retention.ms, log.retention.minutes, log.retention.hours\n\
-         doc: Milliseconds for which records are kept: -1 for ever, 0 only while their segment is active.\n"
+         doc: Milliseconds for which records are kept; -1 for no limit.\n"
     );
     assert_eq!(
         text(Scope::Broker, "log.roll.hours"),

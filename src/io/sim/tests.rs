@@ -112,6 +112,11 @@ fn a_full_disk_stores_what_fits() {
         crate::ErrorKind::NoSpace
     );
     fs.remove_file(path("/a")).unwrap();
+    assert!(
+        other.write_at(&[4; 2], 0).is_err(),
+        "an open file keeps its blocks"
+    );
+    drop(file);
     other.write_at(&[4; 2], 0).unwrap();
 }
 

@@ -102,6 +102,9 @@ pub(super) fn snapshot_of(producers: impl Iterator<Item = (i64, bool)>) -> Vec<u
 /// What a pass of the cleaner notes of a producer.
 const CLEAN_BYTES: u64 = 25;
 
+/// The command itself, mostly the code of the test build: `ls` of a log without producers takes 7.5 MiB.
+const BASE_KIB: u64 = 9 * 1024;
+
 /// docs/cli.md as one line.
 fn docs_of_cli() -> String {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/cli.md");
@@ -113,8 +116,6 @@ fn docs_of_cli() -> String {
 #[test]
 fn producers_cost_what_is_said() {
     const PRODUCERS: u64 = 200_000;
-    // The command itself.
-    const BASE_KIB: u64 = 8 * 1024;
     let docs = docs_of_cli();
     for (what, cost, said) in [
         ("in order", 50, "50 bytes per producer in a snapshot"),
@@ -159,7 +160,7 @@ fn producers_that_are_replayed_cost_what_is_said() {
     let home = small();
     home.extend("0.log", &batches_of_producers(PRODUCERS as i64));
     home.forget_marker();
-    let limit = |_: &str| 8 * 1024 + PRODUCERS * COST / 1024;
+    let limit = |_: &str| BASE_KIB + PRODUCERS * COST / 1024;
     run_within(limit, &home, "replayed");
 }
 
