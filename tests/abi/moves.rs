@@ -89,7 +89,7 @@ fn a_move_ends_by_its_time_and_by_a_token_and_goes_on_later() {
     refused(KLOG_ERR_STALE_HANDLE, "Cancel", |e| {
         klog_log_move(t, 1, -1, token, e)
     });
-    refused(KLOG_ERR_WRONG_KIND, "no Cancel", |e| {
+    refused(KLOG_ERR_WRONG_KIND, "not of kind Cancel", |e| {
         klog_log_move(t, 1, -1, klog_cancel { id: t.id }, e)
     });
     ok(|e| klog_log_move(t, 1, -1, NEVER, e));

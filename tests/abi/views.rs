@@ -175,7 +175,7 @@ fn a_view_that_is_refused_opens_nothing() {
     refused(KLOG_ERR_NULL_HANDLE, "null", |e| {
         klog_view_open(klog_log { id: 0 }, 0, null(), h, i, e)
     });
-    refused(KLOG_ERR_WRONG_KIND, "no Log", |e| {
+    refused(KLOG_ERR_WRONG_KIND, "not of kind Log", |e| {
         klog_view_open(klog_log { id: owner.id }, 0, null(), h, i, e)
     });
     assert_eq!(klog_view_close(klog_view { id: t.id }), KLOG_ERR_WRONG_KIND);

@@ -127,7 +127,7 @@ fn functions() -> Vec<Function> {
         let (parameters, _) = rest.split_once(");").unwrap();
         found.push(Function {
             name: name.to_owned(),
-            comment: comment.replace("\n *", " "),
+            comment: comment.replace("\n *", ""),
             parameters: parameters.split(',').map(parameter).collect(),
         });
     }
