@@ -54,7 +54,10 @@ fn index_entries_of_older_brokers_are_not_damage() {
     }
     let verify = || klog(["verify", home.dir.to_str().unwrap()]);
     assert_eq!(verify().code, 0, "{}", verify().stdout);
-    assert_eq!(offsets(&t0(&home.follow()), 42), Vec::from_iter(42..100));
+    assert_eq!(
+        offsets(&t0(&home.follow()), 42),
+        (42..100).collect::<Vec<_>>()
+    );
     home.flip("0.timeindex", 7);
     assert_eq!(verify().code, 1);
 }

@@ -14,7 +14,7 @@ use crate::sweep::{all_but, by_cursor, only_log};
 fn flipped(index: usize, recovery_point: i64) -> Disk {
     let disk = Disk::healthy();
     disk.edit(&segment(index, "log"), |bytes| {
-        bytes[2 * BATCH_BYTES + 500] ^= 1
+        bytes[2 * BATCH_BYTES + 500] ^= 1;
     });
     disk.crash(recovery_point);
     disk
@@ -52,7 +52,7 @@ fn the_fail_policy_changes_nothing_but_accepts_a_torn_write() {
     assert_fails_unchanged(&flipped(1, 0), "fail", "klog.on.corruption=fail");
     let disk = Disk::healthy();
     disk.edit(&segment(2, "log"), |bytes| {
-        bytes.truncate(bytes.len() - 100)
+        bytes.truncate(bytes.len() - 100);
     });
     disk.crash(60);
     assert_eq!(

@@ -107,7 +107,7 @@ impl Disk {
             .unwrap();
         let checkpoint = Path::new(DIR).join("recovery-point-offset-checkpoint");
         self.edit(&checkpoint, |text| {
-            *text = format!("0\n1\nt 0 {recovery_point}\n").into()
+            *text = format!("0\n1\nt 0 {recovery_point}\n").into();
         });
     }
 

@@ -36,7 +36,7 @@ macro_rules! for_each_fixture {
             let archives = fs::read_dir(fixture::folder()).unwrap().filter(|entry| {
                 entry.as_ref().unwrap().file_name().to_string_lossy().ends_with(".tar.gz")
             });
-            assert_eq!(archives.count(), fixture::NAMES.len());
+            assert_eq!(archives.count(), fixture::NAMES.len() + crate::released::RELEASES.len());
         }
     };
 }

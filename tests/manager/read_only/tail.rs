@@ -5,7 +5,7 @@ use klog::log::Isolation;
 use klog::types::Offset;
 
 use super::pair::{all, ensure_same, followed};
-use crate::support::engine::{Home, fill, t0, v2};
+use crate::support::engine::{Home, fill, scan, t0, v2};
 
 /// A directory without an owner, whose files the test writes as one would.
 fn in_order(home: Home, records: i64) -> Home {
@@ -75,7 +75,12 @@ fn damage_ends_what_is_seen_as_it_ends_what_a_load_finds() {
     for _ in 0..2 {
         follower.refresh().unwrap();
         assert_eq!(seen.end_offset(), Offset(3));
-        assert_eq!(all(&seen, Isolation::LogEnd).len(), 3);
+        let found: Vec<bool> = scan(&seen, 0).iter().map(Result::is_ok).collect();
+        assert_eq!(
+            found,
+            [true, true, true, false],
+            "the corruption is reported"
+        );
     }
     // Also when there are segments behind it.
     home.write("5.log", v2(5, &[("c", "3")]));
