@@ -337,8 +337,16 @@ impl Error {
             Some(libc::ENOMEM) => ErrorKind::NoMemory,
             _ => ErrorKind::KafkaStorage,
         };
+        // Loading a log looks for several optional files, so this one error is common enough to be worth a shortcut.
+        let cause: std::borrow::Cow<'_, str> = match errno {
+            Some(libc::ENOENT) => "No such file or directory (os error 2)".into(),
+            _ => error.to_string().into(),
+        };
+        let name = path
+            .to_str()
+            .map_or_else(|| path.to_string_lossy(), Into::into);
         let mut made =
-            Self::new(kind, format!("cannot {action} {}: {error}", path.display())).in_file(path);
+            Self::new(kind, ["cannot ", action, " ", &name, ": ", &cause].concat()).in_file(path);
         made.0.os_errno = errno;
         made.0.is_disk_failure = kind == ErrorKind::KafkaStorage
             && action != "read"

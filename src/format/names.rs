@@ -165,12 +165,21 @@ impl SegmentFile {
     /// The file's name.
     #[must_use]
     pub fn name(&self) -> String {
-        format!(
-            "{:020}{}{}",
-            self.offset.0,
-            self.kind.extension(),
-            self.state.suffix()
-        )
+        let (extension, suffix) = (self.kind.extension(), self.state.suffix());
+        // Opening a log builds a dozen names, and `format!` pads one character at a time.
+        let digits = self.offset.0.unsigned_abs().to_string();
+        let padding = if self.offset.0 < 0 {
+            "-0000000000000000000"
+        } else {
+            "00000000000000000000"
+        };
+        [
+            padding.split_at(OFFSET_DIGITS - digits.len()).0,
+            &digits,
+            extension,
+            suffix,
+        ]
+        .concat()
     }
 }
 

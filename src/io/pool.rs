@@ -365,10 +365,10 @@ impl State {
 
     /// A file is no longer in use by its name.
     fn forget_name(&mut self, slot: &Arc<Slot>) {
-        if let Some(slots) = self.in_use.get_mut(slot.path.load().as_os_str()) {
+        if let Some((name, mut slots)) = self.in_use.remove_entry(slot.path.load().as_os_str()) {
             slots.retain(|other| !std::ptr::eq(other.as_ptr(), Arc::as_ptr(slot)));
-            if slots.is_empty() {
-                self.in_use.remove(slot.path.load().as_os_str());
+            if !slots.is_empty() {
+                self.in_use.insert(name, slots);
             }
         }
     }

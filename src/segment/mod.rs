@@ -119,7 +119,11 @@ impl Segment {
     #[must_use]
     pub fn path(&self, kind: SegmentFileKind) -> PathBuf {
         let file = SegmentFile::live(self.base_offset, kind);
-        self.dir.join(file.in_state(self.state()).name())
+        let name = file.in_state(self.state()).name();
+        let mut path = PathBuf::with_capacity(self.dir.as_os_str().len() + 1 + name.len());
+        path.push(&self.dir);
+        path.push(name);
+        path
     }
 
     /// How its files are called now.
