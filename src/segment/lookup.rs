@@ -105,7 +105,8 @@ impl Segment {
     ) -> Result<Option<(BatchPosition, usize)>> {
         // `end` may fall inside a batch, which is not a torn write.
         let found = self.locate(target, Extent::unlimited(end.max(self.size_bytes())), ahead)?;
-        Ok(found.filter(|(batch, _)| batch.position + u64::from(batch.size_bytes) <= end))
+        let found = found.filter(|(batch, _)| batch.position + u64::from(batch.size_bytes) <= end);
+        Ok(found.map(|(batch, held)| (batch, held.min(to_usize(end - batch.position)))))
     }
 
     /// As [`Self::translate_reading`]. Fails if `target` may be in a corrupt range.
