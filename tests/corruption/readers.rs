@@ -99,3 +99,9 @@ fn a_refresh_reports_corruption_in_what_the_owner_appended() {
         [Ok(0), Ok(1), Ok(2), Err(Some(3 * 72))]
     );
 }
+
+#[test]
+fn stat_counts_the_records_after_a_corrupt_length() {
+    run("fill a 0 999; spoil a/t-0/$first.log 9; klog stat a >out
+        said \"^log .* records=$(records a t-0 --skip-corrupt) .*unread_batches=1\"");
+}

@@ -1,13 +1,11 @@
 //! Reads the batches of a log, and counts what is in them.
 
-use std::sync::Arc;
-
 use super::keys::KeyCounter;
 use super::{LogStat, SegmentRun, Share};
 use crate::error::Result;
 use crate::format::decoder::RecordDecoder;
 use crate::log::Log;
-use crate::segment::BatchScan;
+use crate::segment::{Consumer, Step};
 use crate::types::TimestampMs;
 
 /// Records of larger batches are not looked at.
@@ -32,16 +30,15 @@ pub(super) fn count(log: &Log, stat: &mut LogStat) -> Result<()> {
             records: 0,
             times: None,
         };
-        let mut scan = BatchScan::new(Arc::clone(segment.file()), 0..segment.size_bytes());
+        let mut scan = segment.reader(run.end, Consumer::Recovery);
         loop {
-            let scanned = match scan.next_batch() {
-                Ok(Some(scanned)) => scanned,
-                Ok(None) => break,
-                Err(e) if e.is_corrupt_data() => {
+            let scanned = match scan.step()? {
+                Step::Batch(scanned) => scanned,
+                Step::End => break,
+                Step::Corrupt(_) => {
                     stat.unread_batches += 1;
-                    break;
+                    continue;
                 }
-                Err(e) => return Err(e),
             };
             let header = scanned.header;
             let mut share = Share {
@@ -51,8 +48,7 @@ pub(super) fn count(log: &Log, stat: &mut LogStat) -> Result<()> {
             };
             let is_read = header.size_bytes <= BATCH_BYTES_MAX && {
                 let batch = scan.bytes_of(&scanned)?;
-                batch.ensure_valid().is_ok()
-                    && decoder.begin(&batch).is_ok()
+                decoder.begin(&batch).is_ok()
                     && loop {
                         match decoder.next(&batch) {
                             Err(_) => break false,
