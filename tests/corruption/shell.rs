@@ -12,7 +12,7 @@ records() { klog cat "$@" | wc -l; }
 fails() { local status=0; "$@" >out 2>&1 || status=$?; tail out; [ $status = 1 ]; }
 said() { grep -q -- "$1" out; }
 never() { [ "$(grep -cE -- "$1" out)" = 0 ]; }
-fill() { mkdir -p "$1"; seq "$2" "$3" | klog append "$1" t-0 --create --template %v --batch-bytes 200 --config internal.segment.bytes=2000; }
+fill() { seq "$2" "$3" | klog append "$1" t-0 --create --template %v --batch-bytes 200 --config internal.segment.bytes=2000; }
 middle=ledger-0/00000000000000000025.log
 first=00000000000000000000
 metadata=d/__cluster_metadata-0

@@ -26,7 +26,11 @@ pub(crate) fn append(args: &AppendArgs) -> std::result::Result<ExitCode, Failure
         template.ensure_readable().map_err(Failure::Usage)?;
     }
     let config = config_args::resolve(&args.log.dir.config, Some(&args.log.partition))?;
-    let manager = Manager::open(memory::manager_options(&args.log.dir.dir, config))?;
+    let mut options = memory::manager_options(&args.log.dir.dir, config);
+    if args.create {
+        options.missing_dir = klog::manager::MissingDir::Create;
+    }
+    let manager = Manager::open(options)?;
     let mut findings = manager.report().to_vec();
     findings.retain(|f| f.partition.as_ref() == Some(&args.log.partition));
     tell_done(&findings);

@@ -357,7 +357,7 @@ pub(crate) struct AppendArgs {
     /// How the records are written.
     #[command(flatten)]
     pub(crate) format: FormatArgs,
-    /// Create the log if it does not exist.
+    /// Create the log, and DIR, if they do not exist.
     #[arg(long)]
     pub(crate) create: bool,
     /// Keep the offsets in the input, as a follower does; raw batches always keep theirs.

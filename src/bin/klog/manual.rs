@@ -104,9 +104,9 @@ Examples:
 
 pub(crate) const APPEND: &str = "\
 Examples:
-  mkdir -p data; printf 'order-7 paid\\n' | klog append data orders-0 --create --template '%k %v'
-  mkdir -p b; klog cat a orders-0 --format json | klog append b orders-0 --create --format json
-  mkdir -p b; klog cat a orders-0 --format raw | klog append b orders-0 --create --format raw";
+  printf 'order-7 paid\\n' | klog append data orders-0 --create --template '%k %v'
+  klog cat a orders-0 --format json | klog append b orders-0 --create --format json
+  klog cat a orders-0 --format raw | klog append b orders-0 --create --format raw";
 
 pub(crate) const VERIFY: &str = "\
 Exit status:
