@@ -238,6 +238,18 @@ fn run_until_death(steps: &[Step], config: &Arc<Resolved>, last_op: u64) -> Chec
         let Err(error) = world.act(step) else {
             continue;
         };
+        // A failed read leaves the directory online. The append has then written nothing, and a later one may.
+        if world
+            .manager
+            .as_ref()
+            .is_some_and(|manager| manager.dirs()[0].failure.is_none())
+        {
+            for model in &mut world.models {
+                model
+                    .doubt
+                    .take_if(|doubt| matches!(doubt, Doubt::Appended(_)));
+            }
+        }
         let offline = match step {
             Step::Create(..) => ErrorKind::KafkaStorage,
             _ => ErrorKind::DirOffline,

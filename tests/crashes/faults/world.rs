@@ -443,7 +443,13 @@ impl World {
             let Model { topic, end, .. } = model;
             let start = model.start.max(model.first_base);
             let line = format!("log {topic}-0 start={start} end={end} ");
-            if !text.contains(&line) {
+            // No file records the gap that a truncation inside a batch leaves at the end.
+            let stored_end = model
+                .batches
+                .last()
+                .map_or(start, |batch| (batch.last + 1).max(start));
+            let without_gap = format!("log {topic}-0 start={start} end={stored_end} ");
+            if !(text.contains(&line) || model.was_cut && text.contains(&without_gap)) {
                 return Err(format!("the dump does not say {line:?}:\n{text}"));
             }
         }
