@@ -9,6 +9,7 @@
 //! records.md 6-8.
 
 mod corruption;
+mod end;
 mod entries;
 mod follow;
 mod index;
@@ -41,6 +42,7 @@ use crate::io::{File, FileSystem, remove_file_if_exists};
 use crate::types::{Offset, TimestampMs};
 
 pub(crate) use corruption::Corruption;
+pub(crate) use end::proven_end;
 pub use index::{IndexCapacity, Indexes};
 pub use lookup::BatchPosition;
 pub(crate) use lookup::{Extent, Run};

@@ -80,7 +80,7 @@ impl<'s> BatchReader<'s> {
         self
     }
 
-    /// Also checks the base offset of the last batch of the log against the recovery point.
+    /// Also checks the base offset of the last batch of the log against a recovery point at which a batch is known to end.
     pub(crate) fn with_recovery_point(mut self, offset: Offset) -> Self {
         self.recovery_point = offset;
         self

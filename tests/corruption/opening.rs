@@ -5,9 +5,10 @@ use std::sync::Arc;
 
 use klog::io::FileSystem;
 use klog::manager::{Access, Manager, ManagerOptions};
+use klog::types::Offset;
 
 use crate::sample::{BATCH_BYTES, Disk, END, segment, settings};
-use crate::support::engine::{Home, fill, t0, v2};
+use crate::support::engine::{Home, NOW, append, fill, five, offsets, t0, v2};
 use crate::sweep::{all_but, by_cursor, only_log};
 
 /// After a crash, with a flipped bit in the third batch of a segment.
@@ -163,15 +164,17 @@ fn verify_on_open_reports_and_changes_nothing() {
 }
 
 #[test]
-fn a_log_that_ends_below_its_recovery_point_is_reported() {
-    let disk = Disk::healthy();
-    disk.edit(&segment(2, "log"), |bytes| bytes.truncate(9 * BATCH_BYTES));
-    let manager = disk.open("truncate", Access::Own);
-    assert!(manager.report().iter().any(|finding| {
-        finding
-            .text
-            .contains("offset 87, below its recovery point 90")
-    }));
+fn the_gap_that_a_truncation_inside_a_batch_leaves_is_not_corruption() {
+    let home = Home::new();
+    let manager = home.open();
+    let log = t0(&manager);
+    append(&log, &five(NOW));
+    log.flush().unwrap();
+    manager.truncate_to(&log, Offset(1)).unwrap();
+    fill(&log, 1);
+    manager.abandon();
+    assert_eq!(offsets(&t0(&home.follow()), 0), [1]);
+    assert_eq!(offsets(&t0(&home.open()), 0), [1]);
 }
 
 #[test]

@@ -37,6 +37,7 @@ fn mend_headers(
     recovery_point: Offset,
 ) -> Result<()> {
     let path = segment.path(SegmentFileKind::Log);
+    let recovery_point = segment.proven_end(limit, recovery_point)?;
     let mut reader = segment
         .reader(limit, Consumer::Inspection)
         .with_recovery_point(recovery_point);

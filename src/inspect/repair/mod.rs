@@ -22,7 +22,7 @@ use crate::io::{
     File, FileSystem, OpenMode, OverlayFs, absolute, copy_to_file, create_dir_all, exists,
     remove_file_if_exists, replace_file, sync_name,
 };
-use crate::log::{Custody, Finding, Salvage};
+use crate::log::{Custody, Finding, Salvage, Shutdown};
 use crate::manager::{Manager, ManagerOptions};
 use crate::types::{Offset, TopicPartition, to_usize};
 
@@ -252,18 +252,19 @@ fn prepare(
     for partition in damaged_logs(&**fs, dir, verdict)? {
         let log = dir.join(partition.to_string());
         let point = points.get(&partition).copied().unwrap_or(Offset::ZERO);
-        let salvage =
-            match mend::mend(fs, &log, point).and_then(|()| Salvage::plan(fs, &log, point)) {
-                Ok(salvage) => salvage,
-                // The log does not load either, and recovery reports why.
-                Err(e)
-                    if e.is_not_found()
-                        || matches!(e.kind(), ErrorKind::CorruptState | ErrorKind::TooLarge) =>
-                {
-                    continue;
-                }
-                Err(e) => return Err(e),
-            };
+        let salvage = match mend::mend(fs, &log, point)
+            .and_then(|()| Salvage::plan(fs, &log, point, Shutdown::Unclean))
+        {
+            Ok(salvage) => salvage,
+            // The log does not load either, and recovery reports why.
+            Err(e)
+                if e.is_not_found()
+                    || matches!(e.kind(), ErrorKind::CorruptState | ErrorKind::TooLarge) =>
+            {
+                continue;
+            }
+            Err(e) => return Err(e),
+        };
         points.remove(&partition);
         if !salvage.rewrites.is_empty() {
             costs.push(Cost {

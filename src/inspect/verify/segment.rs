@@ -16,7 +16,7 @@ use crate::format::decoder::RecordDecoder;
 use crate::format::legacy;
 use crate::format::names::SegmentFileKind;
 use crate::io::{FileSystem, OpenMode, exists};
-use crate::segment::{BatchReader, Consumer, Corruption, Scanned, Step, path_of};
+use crate::segment::{BatchReader, Consumer, Corruption, Scanned, Step, path_of, proven_end};
 use crate::state::epochs::EpochCache;
 use crate::types::{MAX_RELATIVE_OFFSET, Offset};
 
@@ -131,8 +131,9 @@ pub(super) fn check(
     walk.is_last_empty = len == 0;
     let mut checks = Checks::open(fs, dir, base, len, rank, walk, report)?;
     let room = base..next_base.unwrap_or(Offset::MAX);
-    let mut reader = BatchReader::of_file(&file, len, room, Consumer::Inspection)
-        .with_recovery_point(walk.recovery_point);
+    let end = proven_end(fs, dir, &room, walk.recovery_point)?;
+    let mut reader =
+        BatchReader::of_file(&file, len, room, Consumer::Inspection).with_recovery_point(end);
     let mut is_whole = true;
     loop {
         match reader.step()? {

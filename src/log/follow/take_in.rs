@@ -9,7 +9,9 @@ use crate::format::batch::{Batch, BatchHeader, HEADER_BYTES};
 use crate::format::names::SegmentFileKind;
 use crate::log::load::segment_options;
 use crate::log::{LoadNotes, Log, SegmentList, Writer};
-use crate::segment::{BatchReader, BatchScan, Consumer, Scanned, Segment, Step, path_of};
+use crate::segment::{
+    BatchReader, BatchScan, Consumer, Scanned, Segment, Step, path_of, proven_end,
+};
 use crate::types::Offset;
 
 /// How many batches are taken in at a time: others wait for the append lock meanwhile.
@@ -103,8 +105,13 @@ impl Log {
         }
         let scan = BatchScan::new(Arc::clone(segment.file()), position..len);
         let room = expected..next_base.unwrap_or(Offset::MAX);
-        let mut reader =
-            BatchReader::new(scan, room, Consumer::Recovery).with_recovery_point(written);
+        // On the real files: loading has rebuilt the indexes in its overlay.
+        let end = if written > expected {
+            proven_end(&*self.fs, &self.dir(), &(base..room.end), written)?
+        } else {
+            Offset::NONE
+        };
+        let mut reader = BatchReader::new(scan, room, Consumer::Recovery).with_recovery_point(end);
         let mut found = Vec::new();
         loop {
             let step = reader.step()?;

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::quarantine::Quarantine;
-use super::{Loader, Restart};
+use super::{LoadOptions, Loader, Restart};
 use crate::config::OnCorruption;
 use crate::error::{ErrorKind, Result};
 use crate::format::names::SegmentFileKind;
@@ -141,11 +141,11 @@ impl Loader<'_> {
 pub(super) fn salvage(
     fs: &Arc<dyn FileSystem>,
     dir: &Path,
-    recovery_point: Offset,
+    options: &LoadOptions,
     custody: &Custody,
     notes: &mut LoadNotes,
 ) -> Result<()> {
-    let plan = Salvage::plan(fs, dir, recovery_point)?;
+    let plan = Salvage::plan(fs, dir, options.recovery_point, options.shutdown)?;
     let quarantine = Quarantine::of(&**fs, dir);
     for text in plan.notes {
         notes.note(FindingKind::Recovered, text);

@@ -139,7 +139,7 @@ fn load_whole(
                 ),
             );
         } else {
-            corruption::salvage(fs, dir, options.recovery_point, &rules.custody, &mut notes)?;
+            corruption::salvage(fs, dir, options, &rules.custody, &mut notes)?;
         }
     }
 }
@@ -308,10 +308,18 @@ impl Loader<'_> {
         Ok(writer.close())
     }
 
+    /// See [`Segment::proven_end`].
+    fn proven_end(&self, segment: &Segment, limit: Offset) -> Result<Offset> {
+        match self.options.shutdown {
+            Shutdown::Clean => Ok(self.options.recovery_point),
+            Shutdown::Unclean => segment.proven_end(limit, self.options.recovery_point),
+        }
+    }
+
     fn is_corrupt(&self, segment: &Segment, limit: Offset, consumer: Consumer) -> Result<bool> {
         let mut reader = segment
             .reader(limit, consumer)
-            .with_recovery_point(self.options.recovery_point);
+            .with_recovery_point(self.proven_end(segment, limit)?);
         Ok(reader.next_corruption()?.is_some())
     }
 
@@ -428,13 +436,6 @@ impl Loader<'_> {
         changed: bool,
     ) -> Result<Loaded> {
         let end = writer.segment().read_next_offset()?;
-        let flushed = self.options.recovery_point;
-        if end < flushed && self.notes.bytes_truncated == 0 {
-            let text = format!(
-                "the log ends at offset {end}, below its recovery point {flushed}: flushed records may be missing"
-            );
-            self.notes.note(FindingKind::Ignored, text);
-        }
         if self.rules.verifies {
             self.verify_all(end)?;
         }

@@ -24,6 +24,7 @@ impl Loader<'_> {
         ahead: Option<Ahead>,
     ) -> Result<(SegmentWriter, u64)> {
         let base = segment.base_offset();
+        let proven_end = self.proven_end(&segment, limit)?;
         let mut producers = self.producers()?;
         self.outdated.extend(producers.set_aside_above(base));
         let range = RebuildRange {
@@ -47,7 +48,7 @@ impl Loader<'_> {
         };
         let verified = match ahead {
             Some(ahead) => ahead.verify(&segment, tell),
-            None => segment.verify_within(limit, self.options.recovery_point, tell),
+            None => segment.verify_within(limit, proven_end, tell),
         };
         let verified = verified.inspect_err(|e| {
             if e.kind() == ErrorKind::SegmentOverflow {

@@ -15,6 +15,7 @@ use std::sync::Arc;
 pub(super) use markers::{LostMarkers, end_marker};
 pub(crate) use splice::Rewrite;
 
+use super::Shutdown;
 use super::epoch_file::EpochFile;
 use super::load::{check_layout, open_all};
 use super::replay::{OpenTxn, TxnReplay};
@@ -54,11 +55,12 @@ pub(crate) fn is_filler(header: &BatchHeader) -> bool {
 }
 
 impl Salvage {
-    /// Reads the whole log in `dir` and plans its salvage.
+    /// Reads the whole log in `dir` and plans its salvage. `shutdown` matters once loading has removed the marker.
     pub(crate) fn plan(
         fs: &Arc<dyn FileSystem>,
         dir: &Path,
         recovery_point: Offset,
+        shutdown: Shutdown,
     ) -> Result<Self> {
         let dir = Arc::from(dir);
         let mut segments = open_all(fs, &dir)?;
@@ -75,9 +77,13 @@ impl Salvage {
             plan: Self::default(),
         };
         for (index, (segment, limit)) in with_limits(&segments, Offset::MAX).enumerate() {
+            let end = match shutdown {
+                Shutdown::Clean => recovery_point,
+                Shutdown::Unclean => segment.proven_end(limit, recovery_point)?,
+            };
             let mut reader = segment
                 .reader(limit, Consumer::Inspection)
-                .with_recovery_point(recovery_point);
+                .with_recovery_point(end);
             loop {
                 match reader.step()? {
                     Step::Batch(scanned) => {
