@@ -248,7 +248,7 @@ fn cmake_finds_the_targets_of_its_version_and_no_other() {
         let _ = std::fs::remove_dir_all(&build);
         Command::new("cmake")
             .arg("-S")
-            .arg(format!("{ROOT}/tests/packaging"))
+            .arg(format!("{ROOT}/tests/native/packaging"))
             .arg("-B")
             .arg(&build)
             .arg(format!("-DROOT={ROOT}"))
