@@ -102,8 +102,8 @@ pub(super) fn snapshot_of(producers: impl Iterator<Item = (i64, bool)>) -> Vec<u
 /// What a pass of the cleaner notes of a producer.
 const CLEAN_BYTES: u64 = 25;
 
-/// The command itself, mostly the code of the test build: `ls` of a log without producers takes 7.5 MiB.
-const BASE_KIB: u64 = 9 * 1024;
+/// The command itself, mostly the code of the test build: up to 8.4 MiB for a log without producers, varying by 0.4.
+const BASE_KIB: u64 = 9 * 1024 + 512;
 
 /// docs/cli.md as one line.
 fn docs_of_cli() -> String {
