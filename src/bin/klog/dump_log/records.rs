@@ -68,7 +68,14 @@ impl Records {
         let mut print = |record: &Record<'_>| {
             let shown = shown(record);
             dump.gap(shown.offset, last_offset, name)?;
-            dump.record(&header, &shown, record.sequence, record.headers)?;
+            // Kafka's arithmetic overflows for the negative offset delta of a corrupt record.
+            let sequence = match i32::try_from(record.offset - batch.header().base_offset) {
+                Ok(delta) if header.base_sequence >= 0 => {
+                    super::log::increment_sequence(header.base_sequence, delta)
+                }
+                _ => record.sequence,
+            };
+            dump.record(&header, &shown, sequence, record.headers)?;
             dump.console.out.check()
         };
         // Kafka has all records of a compressed batch before it prints the first.
