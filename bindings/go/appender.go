@@ -137,7 +137,7 @@ func (a *Appender) sleep(ctx context.Context, call func(timeout C.int64_t) error
 }
 
 // Wait blocks until the records are appended and, with Durability Fsync, synced. FirstOffset, LastOffset and Records
-// describe the ticket; the other fields and any error are those of its batch. If ctx is done first, the records stay
+// describe the ticket; the other fields are those of its batch. If ctx is done first, the records stay
 // queued and any goroutine can wait again. At least the last 16,000 results are kept. It returns ErrClosed if a close
 // discarded the records.
 func (t Ticket) Wait(ctx context.Context) (AppendResult, error) {

@@ -141,7 +141,7 @@ fn options(given: &klog_appender_options) -> Result<AppenderOptions> {
 }
 
 /// Queues records to be appended atomically and in order. The records are copied and validated; errors that depend on
-/// the log are reported by klog_appender_wait and reject the whole batch. *ticket identifies the records, and is 0 if
+/// the log are reported by klog_appender_wait and reject only this add. *ticket identifies the records, and is 0 if
 /// count is 0. Blocks only while the queue is full (opts->queue_bytes bytes are pending).
 ///
 /// If the queue is full, this call drains it, unless another thread is doing so. In that case it returns
@@ -216,7 +216,7 @@ fn give_ticket(out: *mut u64, ticket: Ticket) {
 /// and records describe the ticket; the other fields describe its batch. Any thread may wait for a ticket, repeatedly,
 /// and after the manager is closed. At least the last 16000 results are kept.
 ///
-/// Returns the error of the batch's append, if any. After KLOG_ERR_TIMED_OUT (timeout_ms 0: do not wait, -1: no limit)
+/// Returns the error of the records' append, if any. After KLOG_ERR_TIMED_OUT (timeout_ms 0: do not wait, -1: no limit)
 /// or KLOG_ERR_CANCELLED the records are still queued, and the caller can wait again. An append in progress is not
 /// interrupted. Returns KLOG_ERR_CLOSED if a close discarded the records, and KLOG_ERR_INVALID_ARGUMENT for an unknown
 /// or expired ticket.

@@ -158,6 +158,49 @@ fn an_add_that_is_refused_leaves_the_others_of_its_batch() {
     manager.close().unwrap();
 }
 
+#[test]
+fn an_add_that_the_topic_rejects_fails_alone() {
+    let home = Home::new().set("cleanup.policy", "compact");
+    let manager = home.open();
+    let t = t0(&manager);
+    let mut options = lingering();
+    options.append.durability = WriteDurability::Synced;
+    options.append.codec = Some(Codec::Lz4);
+    let a = appender(&t, options);
+    let mut valid: Vec<_> = (0..50).map(|n| add_one(&a, &n.to_string())).collect();
+    let keyless = a.add(&Patience::ENDLESS, |builder| {
+        rec(NOW, "rejected with the next", "v").push_to(builder);
+        builder.push(a.now(), None, Some(b"v"), [].into_iter())
+    });
+    valid.extend((50..100).map(|n| add_one(&a, &n.to_string())));
+    let ahead = add(&a, &[rec(NOW + 7_200_000, "k", "v")]);
+    let first = a.flush(&Patience::ENDLESS).unwrap_err();
+    assert_eq!(first.record_errors()[0].index, 1, "counted within its add");
+    assert_eq!(got(&a, keyless.unwrap()), Err(ErrorKind::InvalidRecord));
+    assert_eq!(got(&a, ahead), Err(ErrorKind::InvalidTimestamp));
+    for (ticket, record) in valid.into_iter().zip(scan(&t, 0)) {
+        let (offset, key, _) = record.unwrap();
+        assert_eq!(
+            (got(&a, ticket), key),
+            (Ok((offset, offset)), offset.to_string())
+        );
+    }
+    assert_eq!(
+        (t.end_offset(), t.recovery_point()),
+        (Offset(100), Offset(100))
+    );
+}
+
+#[test]
+fn adds_that_only_together_exceed_a_segment_all_succeed() {
+    let home = Home::new().set("internal.segment.bytes", 200);
+    let manager = home.open();
+    let a = appender(&t0(&manager), lingering());
+    let tickets = [0, 1, 2].map(|_| add(&a, &[rec(NOW, "k", &"v".repeat(90))]));
+    a.flush(&Patience::ENDLESS).unwrap();
+    assert_eq!(tickets.map(|ticket| got(&a, ticket).unwrap().0), [0, 1, 2]);
+}
+
 /// Threads add and wait; the log has every record once, each thread's in its order, at the offsets that it was told.
 fn many_threads(options: AppenderOptions, manager: &Manager) -> (u32, usize) {
     const THREADS: usize = 8;

@@ -6,11 +6,12 @@
 //! what nobody waits for is appended when the queue is full.
 //!
 //! **Order.** Batches are appended in the order in which they were filled, so what a thread adds keeps its order, and lies
-//! in the log in the order of the tickets. A batch that is refused does not hold up those behind it.
+//! in the log in the order of the tickets. An invalid add fails alone, and does not delay later ones.
 //!
 //! **Durability.** With [`WriteDurability::Synced`] all batches that wait are appended, then made durable by one sync.
 
 mod queue;
+mod split;
 mod thread;
 
 use std::fmt;
@@ -211,7 +212,7 @@ impl Appender {
     }
 
     /// Waits until the records of an add are appended, and durable if that is asked for: their offsets. It fails as the
-    /// append of their batch did. TIMED_OUT, CANCELLED: they are still on their way, and can be waited for again.
+    /// append of these records did. TIMED_OUT, CANCELLED: they are still on their way, and can be waited for again.
     /// INVALID_ARGUMENT for a ticket of another appender, and for one so old that its result is not kept: those of the last
     /// 16,000 adds are.
     pub fn wait(&self, ticket: Ticket, patience: &Patience<'_>) -> Result<AppendResult> {
@@ -450,9 +451,9 @@ struct Work<'c> {
 
 impl Work<'_> {
     fn append(&mut self) {
-        let options = &self.core.options.append;
-        let is_synced = options.durability == WriteDurability::Synced;
-        for (filling, outcome) in &mut self.taken {
+        let (log, options) = (&self.core.log, &self.core.options.append);
+        let mut upto = None;
+        let mut append = |builder: &mut BatchBuilder| {
             let options = AppendOptions {
                 durability: WriteDurability::PageCache,
                 producer: options.producer.map(|producer| ProducerStamp {
@@ -461,23 +462,30 @@ impl Work<'_> {
                 }),
                 ..*options
             };
-            let appended = self.core.log.append(&mut filling.builder, &options);
-            if appended.is_ok() {
-                self.sequence = next_sequence(self.sequence, filling.builder.record_count());
+            let done = log.append(builder, &options)?;
+            self.sequence = next_sequence(self.sequence, builder.record_count());
+            upto = upto.max(Some(done.last_offset.next()));
+            Ok(done)
+        };
+        for (filling, outcome) in &mut self.taken {
+            let mut appended = append(&mut filling.builder);
+            if filling.starts.len() > 1 && appended.as_ref().is_err_and(split::is_caused_by_records)
+            {
+                let mut results = Vec::new();
+                let split = split::for_each_add(filling, |add| results.push(append(add)));
+                filling.separate = results;
+                appended = split.map(|()| nothing_added(log.start_offset()));
             }
             *outcome = Some(appended);
         }
-        let appended = self.taken.iter().filter_map(|(_, outcome)| match outcome {
-            Some(Ok(done)) => Some(done.last_offset.next()),
-            _ => None,
-        });
-        if is_synced
-            && let Some(upto) = appended.max()
-            && let Err(error) = self.core.log.flush_appended(upto)
+        if options.durability == WriteDurability::Synced
+            && let Some(upto) = upto
+            && let Err(error) = log.flush_appended(upto)
         {
-            for (_, outcome) in &mut self.taken {
-                if let Some(Ok(_)) = outcome {
-                    *outcome = Some(Err(error.clone()));
+            for (filling, outcome) in &mut self.taken {
+                let results = filling.separate.iter_mut().chain(outcome);
+                for result in results.filter(|result| result.is_ok()) {
+                    *result = Err(error.clone());
                 }
             }
         }
@@ -497,7 +505,10 @@ impl Drop for Work<'_> {
             .map(|(filling, outcome)| (filling, outcome.unwrap_or_else(defect)))
             .collect();
         let mut batches: Vec<_> = taken.iter().map(|(f, _)| Arc::clone(&f.batch)).collect();
-        let failure = taken.iter().find_map(|(_, outcome)| outcome.clone().err());
+        let failure = taken
+            .iter()
+            .flat_map(|(filling, outcome)| filling.separate.iter().chain([outcome]))
+            .find_map(|result| result.clone().err());
         {
             let mut state = self.core.state.lock();
             state.queue.finish(taken);

@@ -16,6 +16,8 @@ use crate::types::Offset;
 /// How much of what became of batches is kept: an add counts 1, and a batch so many as its own memory is worth.
 const KEPT_MAX: usize = 1 << 20;
 const KEPT_PER_BATCH: usize = 64;
+/// The results of this many recent adds are always kept.
+const KEPT_ADDS_MIN: u64 = 16_000;
 /// Builders that wait for the next batch, with their memory.
 const SPARE_BUILDERS_MAX: usize = 4;
 /// One with more memory than this is given up.
@@ -37,13 +39,22 @@ pub(super) struct Outcome {
     result: Result<AppendResult>,
     /// Where each add begins, in records from the first.
     starts: Box<[u32]>,
+    separate: Box<[Result<AppendResult>]>,
 }
 
 impl Outcome {
+    /// Its share of [`KEPT_MAX`]. An add with its own result weighs as much as a batch.
+    fn weight(&self) -> usize {
+        KEPT_PER_BATCH * self.separate.len().max(1) + self.starts.len()
+    }
+
     /// What an add of the batch gets: its own offsets and count; all else is the batch's.
     pub(super) fn of_add(&self, number: u64) -> Result<AppendResult> {
-        let result = self.result.clone()?;
         let number = usize::try_from(number).unwrap_or(usize::MAX);
+        if let Some(result) = self.separate.get(number) {
+            return result.clone();
+        }
+        let result = self.result.clone()?;
         let start = self.starts.get(number).copied().unwrap_or(0);
         let end = number
             .checked_add(1)
@@ -63,6 +74,8 @@ pub(super) struct Filling {
     pub(super) batch: Arc<Batch>,
     pub(super) builder: BatchBuilder,
     pub(super) starts: Vec<u32>,
+    /// The result of each add, if the batch was rejected and its adds were appended separately.
+    pub(super) separate: Vec<Result<AppendResult>>,
     /// When it is to be appended although it is not full.
     pub(super) due: Deadline,
     /// What it counts in the queue.
@@ -98,6 +111,7 @@ impl Queue {
             }),
             builder: spare.pop().unwrap_or_default(),
             starts: Vec::new(),
+            separate: Vec::new(),
             due: Deadline::NEVER,
             bytes: 0,
         })
@@ -154,11 +168,12 @@ impl Queue {
 
     fn settle(&mut self, filling: Filling, result: Result<AppendResult>) {
         self.bytes -= filling.bytes;
-        self.kept += KEPT_PER_BATCH + filling.starts.len();
         let outcome = Outcome {
             result,
             starts: filling.starts.into_boxed_slice(),
+            separate: filling.separate.into_boxed_slice(),
         };
+        self.kept += outcome.weight();
         let _ = filling.batch.outcome.set(outcome);
         // Behind what was added before: what is dropped may be settled before that.
         let first_ticket = filling.batch.first_ticket;
@@ -174,11 +189,11 @@ impl Queue {
             self.spare.push(builder);
         }
         while self.kept > KEPT_MAX
-            && self.done.len() > 1
+            && (self.done.get(1))
+                .is_some_and(|next| self.tickets - next.first_ticket >= KEPT_ADDS_MIN)
             && let Some(oldest) = self.done.pop_front()
         {
-            let adds = oldest.outcome.get().map_or(0, |o| o.starts.len());
-            self.kept -= KEPT_PER_BATCH + adds;
+            self.kept -= oldest.outcome.get().map_or(0, Outcome::weight);
         }
     }
 
