@@ -3,10 +3,22 @@
 
 fn main() {
     println!("cargo:rerun-if-changed=build.rs");
-    // The soname is the ABI number, not the version (c-abi.md). Thread-locals of Rust do not survive an unload.
-    println!("cargo:rustc-cdylib-link-arg=-Wl,-soname,libklog.so.0");
-    println!("cargo:rustc-cdylib-link-arg=-Wl,-z,nodelete");
-    println!("cargo:rustc-cdylib-link-arg=-Wl,-z,relro,-z,now");
+    // The soname is the ABI number, not the version (c-abi.md). Thread-locals of Rust do not survive an unload; macOS never
+    // unloads a library that has them.
+    let flags = match std::env::var("CARGO_CFG_TARGET_OS")
+        .unwrap_or_default()
+        .as_str()
+    {
+        "linux" | "android" => "-soname,libklog.so.0,-z,nodelete,-z,relro,-z,now",
+        "macos" => "-install_name,@rpath/libklog.0.dylib",
+        other => {
+            println!(
+                "cargo::error=klog supports Linux and macOS, not {other}. On Windows, build and run it in WSL 2."
+            );
+            return;
+        }
+    };
+    println!("cargo:rustc-cdylib-link-arg=-Wl,{flags}");
     #[cfg(feature = "header")]
     header::render();
 }

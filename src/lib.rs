@@ -39,6 +39,7 @@
 //!
 //! - `cli` (default): the `klog` command. Disable it to build only the library.
 //! - `sim`: a simulated file system with power loss, I/O errors and a size limit, for crash tests.
+//! - `portable`: use on Linux the POSIX calls that klog uses on macOS, to test them.
 //! - `header`, `test-hooks`: generate `klog.h` and export fault injection, for klog's own development.
 #![warn(rustdoc::all)]
 #![cfg_attr(

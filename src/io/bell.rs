@@ -7,13 +7,14 @@
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use super::Deadline;
+use super::platform::Futex;
 
 /// A bell that any number of calls sleep on, and that wakes all of them. A call may be woken without reason: it looks
 /// again, and goes back to sleep.
 #[derive(Debug, Default)]
 pub struct Bell {
     /// How often it rang: what the kernel compares before it lets a call sleep.
-    rings: AtomicU32,
+    rings: Futex,
     /// How many sleep, or are about to.
     sleepers: AtomicU32,
 }
@@ -25,46 +26,23 @@ pub struct Heard(u32);
 impl Bell {
     /// Wakes all that sleep.
     pub fn ring(&self) {
-        self.rings.fetch_add(1, Ordering::SeqCst);
+        self.rings.value.fetch_add(1, Ordering::SeqCst);
         // Pairs with `sleep`, which counts itself before the kernel looks at the rings: it is seen here, or sees this ring.
         if self.sleepers.load(Ordering::SeqCst) > 0 {
-            // SAFETY: the address is that of a live u32; waking reads nothing else.
-            unsafe {
-                libc::syscall(
-                    libc::SYS_futex,
-                    self.rings.as_ptr(),
-                    libc::FUTEX_WAKE | libc::FUTEX_PRIVATE_FLAG,
-                    i32::MAX,
-                )
-            };
+            self.rings.wake_all();
         }
     }
 
     /// To be called before the look at what is waited for.
     #[must_use]
     pub fn listen(&self) -> Heard {
-        Heard(self.rings.load(Ordering::SeqCst))
+        Heard(self.rings.value.load(Ordering::SeqCst))
     }
 
     /// Sleeps until it rings, or has rung since `heard`, or the deadline has passed; or without reason.
     pub fn sleep(&self, heard: Heard, deadline: Deadline) {
-        let left = deadline.left().map(|left| libc::timespec {
-            tv_sec: libc::time_t::try_from(left.as_secs()).unwrap_or(libc::time_t::MAX),
-            tv_nsec: libc::c_long::from(left.subsec_nanos().cast_signed()),
-        });
-        let left = left.as_ref().map_or(std::ptr::null(), std::ptr::from_ref);
         self.sleepers.fetch_add(1, Ordering::SeqCst);
-        // SAFETY: the address is that of a live u32, `left` is null or leads to a timespec that outlives the call. An
-        // interrupted sleep ends early, which callers expect.
-        unsafe {
-            libc::syscall(
-                libc::SYS_futex,
-                self.rings.as_ptr(),
-                libc::FUTEX_WAIT | libc::FUTEX_PRIVATE_FLAG,
-                heard.0,
-                left,
-            )
-        };
+        self.rings.wait(heard.0, deadline.left());
         self.sleepers.fetch_sub(1, Ordering::SeqCst);
     }
 }

@@ -10,12 +10,12 @@
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::fmt;
 use std::io::Write as _;
-use std::os::unix::fs::FileExt;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::SeqCst;
 
 use once_cell::sync::OnceCell;
 
+use super::platform::ResidentMemory;
 use crate::types::to_usize;
 
 /// Code and stacks, which nobody allocates.
@@ -36,7 +36,7 @@ pub struct Ceiling {
     /// All that was ever allocated; it wraps.
     asked_bytes: AtomicUsize,
     /// Where the system tells what is resident, if it does.
-    statm: OnceCell<std::fs::File>,
+    resident: OnceCell<ResidentMemory>,
     last_words: LastWords,
 }
 
@@ -48,23 +48,14 @@ impl Ceiling {
             max_bytes: AtomicUsize::new(usize::MAX),
             held_bytes: AtomicUsize::new(PROGRAM_BYTES),
             asked_bytes: AtomicUsize::new(0),
-            statm: OnceCell::new(),
+            resident: OnceCell::new(),
             last_words,
         }
     }
 
     /// How much the process may have resident from now on.
     pub fn set(&self, max_bytes: u64) {
-        // Left to itself glibc keeps blocks of up to 32 MiB in its heap, where one that grows is there twice for a moment.
-        #[cfg(target_env = "gnu")]
-        // SAFETY: both take numbers and lock the heap; blocks that exist stay as they are.
-        unsafe {
-            libc::mallopt(libc::M_MMAP_THRESHOLD, 3 << 19);
-            libc::mallopt(libc::M_TRIM_THRESHOLD, 3 << 20);
-        }
-        let _ = self
-            .statm
-            .get_or_try_init(|| std::fs::File::open("/proc/self/statm"));
+        self.resident.get_or_init(ResidentMemory::watch);
         self.max_bytes.store(to_usize(max_bytes), SeqCst);
     }
 
@@ -81,12 +72,7 @@ impl Ceiling {
     }
 
     fn resident_bytes(&self) -> Option<usize> {
-        let mut line = [0; 64];
-        let read = self.statm.get()?.read_at(&mut line, 0).ok()?;
-        let pages = str::from_utf8(&line[..read]).ok()?.split(' ').nth(1)?;
-        // SAFETY: asks for a number.
-        let page_bytes = unsafe { libc::sysconf(libc::_SC_PAGESIZE) };
-        Some(pages.parse::<usize>().ok()? * usize::try_from(page_bytes).ok()?)
+        self.resident.get()?.bytes()
     }
 
     #[cold]

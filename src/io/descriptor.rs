@@ -12,6 +12,7 @@ use std::path::Path;
 use parking_lot::Mutex;
 
 use super::fork::PerProcess;
+use super::platform::{O_LARGEFILE, O_PATH, is_standard_closed};
 
 /// Held while placeholders occupy the standard descriptors.
 static PLACEHOLDERS: PerProcess<Mutex<()>> = PerProcess::new();
@@ -26,7 +27,7 @@ pub(super) fn open(dir: Option<&File>, path: &Path, flags: libc::c_int) -> io::R
     let opened = if flags & libc::O_RDWR != 0 && is_standard_closed() {
         // Moving the descriptor afterwards would leave a moment in which another thread can print to the file.
         let _exclusive = PLACEHOLDERS.lock();
-        let _placeholders = [(); 3].map(|()| open_at(None, Path::new("/"), libc::O_PATH));
+        let _placeholders = [(); 3].map(|()| open_at(None, Path::new("/"), O_PATH));
         open()
     } else {
         open()
@@ -43,25 +44,10 @@ pub(super) fn above_standard(fd: OwnedFd) -> io::Result<OwnedFd> {
     fd.try_clone()
 }
 
-/// An `O_PATH` placeholder counts as closed: poll and write reject it.
-fn is_standard_closed() -> bool {
-    let mut streams = [0, 1, 2].map(|fd| libc::pollfd {
-        fd,
-        events: 0,
-        revents: 0,
-    });
-    // SAFETY: the array has three entries and outlives the call.
-    let failed = unsafe { libc::poll(streams.as_mut_ptr(), 3, 0) } < 0;
-    failed
-        || streams
-            .iter()
-            .any(|stream| stream.revents & libc::POLLNVAL != 0)
-}
-
 fn open_at(dir: Option<&File>, path: &Path, flags: libc::c_int) -> io::Result<OwnedFd> {
     let name = CString::new(path.as_os_str().as_bytes())?;
     let dir = dir.map_or(libc::AT_FDCWD, AsRawFd::as_raw_fd);
-    let flags = flags | libc::O_CLOEXEC | libc::O_LARGEFILE;
+    let flags = flags | libc::O_CLOEXEC | O_LARGEFILE;
     loop {
         // SAFETY: `name` is NUL-terminated, and both it and `dir` outlive the call.
         let fd = unsafe { libc::openat(dir, name.as_ptr(), flags, 0o666) };

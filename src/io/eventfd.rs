@@ -1,41 +1,34 @@
 //! A descriptor that is readable while something waits: what programs put into their epoll or poll loop.
 
-use std::os::fd::{AsRawFd, OwnedFd, RawFd};
+use std::os::fd::RawFd;
 
+use super::platform::Event;
 use crate::error::Result;
 
-/// An `eventfd`, not readable until [`EventFd::set`]. Close-on-exec and never blocking; closed when dropped.
+/// An `eventfd` on Linux, not readable until [`EventFd::set`]. Close-on-exec and never blocking; closed when dropped.
 #[derive(Debug)]
-pub struct EventFd(OwnedFd);
+pub struct EventFd(Event);
 
 impl EventFd {
     /// Makes one. NO_FILES without a descriptor left.
     pub fn new() -> Result<Self> {
-        // SAFETY: the call takes no pointer.
-        let fd = unsafe { libc::eventfd(0, libc::EFD_CLOEXEC | libc::EFD_NONBLOCK) };
-        super::wait_fd::owned("an eventfd", fd).map(Self)
+        Event::new().map(Self)
     }
 
     /// Its number. It stays open as long as this object.
     #[must_use]
     pub fn raw_fd(&self) -> RawFd {
-        self.0.as_raw_fd()
+        self.0.raw_fd()
     }
 
     /// Makes it readable.
     pub fn set(&self) {
-        let one = 1u64.to_ne_bytes();
-        // SAFETY: the descriptor is open, and `one` has the eight bytes. The only failure is a counter at its end, and
-        // then the descriptor is readable already.
-        let _ = unsafe { libc::write(self.0.as_raw_fd(), one.as_ptr().cast(), one.len()) };
+        self.0.set();
     }
 
     /// Makes it not readable.
     pub fn clear(&self) {
-        let mut count = [0u8; 8];
-        // SAFETY: the descriptor is open, and `count` has room for the eight bytes. The only failure is that it was not
-        // readable.
-        let _ = unsafe { libc::read(self.0.as_raw_fd(), count.as_mut_ptr().cast(), count.len()) };
+        self.0.clear();
     }
 }
 

@@ -23,6 +23,7 @@ mod mapping;
 mod overlay;
 mod owner;
 mod pin;
+mod platform;
 mod pool;
 mod read_only;
 mod real;

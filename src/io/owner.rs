@@ -8,9 +8,10 @@ use std::io;
 use std::os::unix::fs::{MetadataExt, fchown};
 use std::path::Path;
 
-use libc::{O_CREAT, O_DIRECTORY, O_EXCL, O_NOFOLLOW, O_PATH, O_RDWR, O_TRUNC};
+use libc::{O_CREAT, O_DIRECTORY, O_EXCL, O_NOFOLLOW, O_RDWR, O_TRUNC};
 
 use super::descriptor;
+use super::platform::O_PATH;
 
 /// Opens a file for reading and writing. `flags` may contain `O_CREAT` and `O_TRUNC`.
 pub(super) fn open_writable(path: &Path, flags: libc::c_int) -> io::Result<File> {

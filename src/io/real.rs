@@ -15,7 +15,7 @@ use super::mapping::Permit;
 use super::pin::{self, Pin, PinMemory, PinnedBytes};
 use super::{
     DirEntry, EntryKind, File, FileIdentity, FileLock, FileSystem, Mapping, OpenMode, Stat,
-    descriptor, owner,
+    descriptor, owner, platform,
 };
 use crate::error::{Error, Result};
 use crate::types::{TimestampMs, to_usize};
@@ -109,7 +109,7 @@ impl File for RealFile {
         match error.raw_os_error() {
             Some(libc::ENXIO) => Ok(None),
             // This file system does not tell.
-            Some(libc::EINVAL) => Ok(Some(position)),
+            Some(libc::EINVAL | libc::ENOTSUP | libc::ENOTTY) => Ok(Some(position)),
             _ => Err(Error::from_io("seek in", &self.path, &error).at_position(position)),
         }
     }
@@ -128,9 +128,7 @@ impl File for RealFile {
 
     fn sync(&self) -> Result<()> {
         // fdatasync: it covers the length, and nothing here depends on other metadata.
-        self.file
-            .sync_data()
-            .map_err(|e| Error::from_sync(&self.path, &e))
+        platform::sync_data(&self.file).map_err(|e| Error::from_sync(&self.path, &e))
     }
 
     fn drop_cache(&self) -> Result<()> {
@@ -143,16 +141,8 @@ impl File for RealFile {
             }
         }
         self.sync()?;
-        // SAFETY: the descriptor is open, and the call takes no pointer.
-        match unsafe { libc::posix_fadvise(self.file.as_raw_fd(), 0, 0, libc::POSIX_FADV_DONTNEED) }
-        {
-            0 | libc::ENOSYS => Ok(()),
-            errno => Err(Error::from_io(
-                "drop the cached pages of",
-                &self.path,
-                &std::io::Error::from_raw_os_error(errno),
-            )),
-        }
+        platform::drop_pages(&self.file)
+            .map_err(|e| Error::from_io("drop the cached pages of", &self.path, &e))
     }
 
     fn map(&self, len: u64) -> Result<Option<Mapping>> {
@@ -286,23 +276,12 @@ impl FileSystem for RealFs {
         let (Ok(first), Ok(second)) = (name(one), name(other)) else {
             return Ok(false);
         };
-        // SAFETY: both are strings that end with 0 and live as long as the call.
-        let answer = unsafe {
-            libc::renameat2(
-                libc::AT_FDCWD,
-                first.as_ptr(),
-                libc::AT_FDCWD,
-                second.as_ptr(),
-                libc::RENAME_EXCHANGE,
-            )
-        };
-        if answer == 0 {
+        let Err(error) = platform::exchange(&first, &second) else {
             return Ok(true);
-        }
-        let error = std::io::Error::last_os_error();
+        };
         match error.raw_os_error() {
             // The file system, or the kernel, does not know how.
-            Some(libc::EINVAL | libc::ENOSYS | libc::EOPNOTSUPP | libc::EXDEV) => Ok(false),
+            Some(libc::EINVAL | libc::ENOSYS | libc::ENOTSUP | libc::EXDEV) => Ok(false),
             _ => Err(Error::from_io("exchange", one, &error)
                 .context(format_args!("exchanging with {}", other.display()))),
         }
@@ -318,7 +297,7 @@ impl FileSystem for RealFs {
 
     fn sync_dir(&self, dir: &Path) -> Result<()> {
         let file = fs::File::open(dir).map_err(|e| Error::from_io("open directory", dir, &e))?;
-        file.sync_all().map_err(|e| Error::from_sync(dir, &e))
+        platform::sync_all(&file).map_err(|e| Error::from_sync(dir, &e))
     }
 
     fn set_modified(&self, path: &Path, time: TimestampMs) -> Result<()> {

@@ -1,0 +1,67 @@
+//! File and memory calls of macOS. Each has the contract of its namesake in `linux.rs`.
+
+use std::ffi::CStr;
+use std::fs::File;
+use std::io;
+use std::os::fd::AsRawFd;
+
+use super::checked;
+
+pub(super) use libc::__error as errno_location;
+pub(crate) use sync_all as sync_data;
+
+/// File offsets always have 64 bits.
+pub(crate) const O_LARGEFILE: libc::c_int = 0;
+
+/// The standard library uses `F_FULLFSYNC`, which network file systems reject. Only then is `fsync` used.
+pub(crate) fn sync_all(file: &File) -> io::Result<()> {
+    match file.sync_all() {
+        Err(e) if matches!(e.raw_os_error(), Some(libc::ENOTSUP | libc::ENOTTY)) => {}
+        outcome => return outcome,
+    }
+    loop {
+        // SAFETY: the descriptor is open.
+        match checked(unsafe { libc::fsync(file.as_raw_fd()) }) {
+            Err(e) if e.kind() == io::ErrorKind::Interrupted => {}
+            outcome => return outcome.map(drop),
+        }
+    }
+}
+
+pub(crate) fn exchange(one: &CStr, other: &CStr) -> io::Result<()> {
+    // SAFETY: both strings are NUL-terminated and outlive the call.
+    checked(unsafe { libc::renamex_np(one.as_ptr(), other.as_ptr(), libc::RENAME_SWAP) }).map(drop)
+}
+
+pub(crate) fn drop_pages(file: &File) -> io::Result<()> {
+    let map = match memmap2::MmapOptions::new().map_raw_read_only(file) {
+        Ok(map) if map.len() > 0 => map,
+        Err(e) if !matches!(e.raw_os_error(), Some(libc::ENODEV | libc::ENOTSUP)) => return Err(e),
+        // The file is empty, or its file system has no mappings.
+        _ => return Ok(()),
+    };
+    // SAFETY: the range is exactly the mapping, whose bytes are never accessed.
+    checked(unsafe { libc::msync(map.as_mut_ptr().cast(), map.len(), libc::MS_INVALIDATE) })
+        .map(drop)
+}
+
+#[derive(Debug)]
+pub(crate) struct ResidentMemory(libc::pid_t);
+
+impl ResidentMemory {
+    pub(crate) fn watch() -> Self {
+        Self(std::process::id().cast_signed())
+    }
+
+    /// The footprint leaves out freed pages that the system has not yet reclaimed.
+    pub(crate) fn bytes(&self) -> Option<usize> {
+        // SAFETY: the struct has only integers, for which zero is valid.
+        let mut usage: libc::rusage_info_v0 = unsafe { std::mem::zeroed() };
+        // SAFETY: the struct is the one that this version fills.
+        checked(unsafe {
+            libc::proc_pid_rusage(self.0, libc::RUSAGE_INFO_V0, (&raw mut usage).cast())
+        })
+        .ok()?;
+        usize::try_from(usage.ri_phys_footprint).ok()
+    }
+}

@@ -1,0 +1,44 @@
+//! The system calls that differ between operating systems. The rest of klog uses only what Linux and macOS share.
+//!
+//! | Job | Linux | macOS |
+//! |---|---|---|
+//! | Files and memory, where the systems share no call | `linux` | `macos` |
+//! | Waiting and descriptors | `linux_fast`, or `posix` with the feature `portable` | `posix` |
+
+#[cfg_attr(target_os = "macos", path = "macos.rs")]
+#[cfg_attr(not(target_os = "macos"), path = "linux.rs")]
+mod os;
+
+#[cfg(not(any(target_os = "macos", feature = "portable")))]
+mod linux_fast;
+#[cfg(not(any(target_os = "macos", feature = "portable")))]
+use linux_fast as chosen;
+
+#[cfg(any(target_os = "macos", feature = "portable"))]
+mod posix;
+#[cfg(any(target_os = "macos", feature = "portable"))]
+use posix as chosen;
+
+pub(super) use chosen::{Event, Futex, O_PATH, TimedEvent, is_standard_closed};
+pub(super) use os::{O_LARGEFILE, ResidentMemory, drop_pages, exchange, sync_all, sync_data};
+
+use std::io;
+
+use crate::error::{Error, ErrorKind};
+
+/// Turns a system call's negative result into `errno`.
+fn checked<T: Default + PartialOrd>(result: T) -> io::Result<T> {
+    if result < T::default() {
+        return Err(io::Error::last_os_error());
+    }
+    Ok(result)
+}
+
+/// NO_FILES if descriptors ran out, otherwise LIMIT.
+fn creation_error(what: &str, error: &io::Error) -> Error {
+    let kind = match error.raw_os_error() {
+        Some(libc::EMFILE | libc::ENFILE) => ErrorKind::NoFiles,
+        _ => ErrorKind::Limit,
+    };
+    Error::new(kind, format!("cannot create {what}: {error}"))
+}
