@@ -8,7 +8,7 @@ use super::delete::remove_tree;
 use super::dirs::LogDir;
 use super::loading::load_options;
 use super::placement::{Candidate, by_preference};
-use super::{HighWatermarks, Manager, health_of, partition_dir};
+use super::{HighWatermarks, Manager, check_topic_case, health_of, partition_dir};
 use crate::config::TopicOverrides;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::names::{check_partition, check_topic};
@@ -236,6 +236,7 @@ impl Manager {
         topic_id: Option<Uuid>,
         load: LoadOptions,
     ) -> Result<(LogPlace, LoadOptions)> {
+        check_topic_case(&*self.fs, &dir.path, &partition.topic)?;
         dir.health.write_postponed(&*self.fs)?;
         self.fs.create_dir(path)?;
         let is_empty = self.fs.list(path)?.is_empty();

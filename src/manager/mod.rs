@@ -12,6 +12,7 @@
 
 mod adopt;
 mod broker;
+mod case_folding;
 mod checkpoints;
 mod clean;
 mod cleaner_gauges;
@@ -60,6 +61,7 @@ use crate::log::{DirHealth, Finding, Log};
 use crate::types::TopicPartition;
 
 pub use adopt::Adopted;
+pub(crate) use case_folding::check_topic_case;
 pub use clean::{CleanOptions, CleanedLog, Roll, total};
 pub use cleaner_gauges::{CleanerGauges, Uncleanable};
 use cleaning::Cleaning;

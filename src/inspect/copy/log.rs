@@ -14,7 +14,7 @@ use crate::io::{
     read_parsed, remove_file_if_exists, replace_file,
 };
 use crate::log::{Log, PropertiesFile, open_all};
-use crate::manager::stored_log_id;
+use crate::manager::{check_topic_case, stored_log_id};
 use crate::segment::{Segment, path_of, remove_files};
 use crate::types::Offset;
 
@@ -47,6 +47,7 @@ impl Run<'_> {
         log: &Log,
         refresh: impl Fn() -> Result<()>,
     ) -> Result<(Copied, Option<Error>)> {
+        check_topic_case(&*self.fs, self.target, &log.partition().topic)?;
         let mut copied = Copied {
             partition: log.partition().clone(),
             start: Offset::ZERO,
