@@ -7,22 +7,22 @@ pub(super) fn array<const N: usize>(bytes: &[u8], at: usize) -> Option<[u8; N]> 
 }
 
 #[inline]
-pub(super) fn i16_at(bytes: &[u8], at: usize) -> Option<i16> {
+pub(crate) fn i16_at(bytes: &[u8], at: usize) -> Option<i16> {
     array(bytes, at).map(i16::from_be_bytes)
 }
 
 #[inline]
-pub(super) fn i32_at(bytes: &[u8], at: usize) -> Option<i32> {
+pub(crate) fn i32_at(bytes: &[u8], at: usize) -> Option<i32> {
     array(bytes, at).map(i32::from_be_bytes)
 }
 
 #[inline]
-pub(super) fn u32_at(bytes: &[u8], at: usize) -> Option<u32> {
+pub(crate) fn u32_at(bytes: &[u8], at: usize) -> Option<u32> {
     array(bytes, at).map(u32::from_be_bytes)
 }
 
 #[inline]
-pub(super) fn i64_at(bytes: &[u8], at: usize) -> Option<i64> {
+pub(crate) fn i64_at(bytes: &[u8], at: usize) -> Option<i64> {
     array(bytes, at).map(i64::from_be_bytes)
 }
 

@@ -5,10 +5,12 @@ use std::collections::{BTreeMap, HashMap};
 use super::schema::{self, Bytes, Thrown, metadata};
 use super::uuid::Uuid;
 use crate::error::{Error, ErrorKind, Result};
+use crate::types::TopicPartition;
 
 /// The level of `metadata.version` 4.4-IV2, the last of Kafka 4.4.
 const METADATA_VERSION_MAX: i16 = 33;
 const FRAME_VERSION: i32 = 1;
+const REPLICAS_TAG: i32 = 2;
 const TOPIC_RESOURCE: i8 = 2;
 const BROKER_RESOURCE: i8 = 4;
 
@@ -22,6 +24,10 @@ pub(crate) struct ClusterMetadata {
     pub(crate) topic_configs: Configs,
     /// By node id. The empty name holds the cluster-wide defaults.
     pub(crate) broker_configs: Configs,
+    /// The one partition whose replicas are tracked. A large cluster has too many to hold all.
+    pub(crate) watched: Option<TopicPartition>,
+    /// The node ids of its replicas.
+    pub(crate) replicas: Vec<i32>,
     /// The records of an open metadata transaction, which take effect at its end.
     transaction: Option<Vec<Change>>,
 }
@@ -35,6 +41,7 @@ enum Change {
         key: String,
         value: Option<String>,
     },
+    Replicas(Uuid, i32, Vec<i32>),
     Begin,
     End,
     Abort,
@@ -68,6 +75,18 @@ impl ClusterMetadata {
             (change, Some(open)) => open.push(change),
             (Change::Topic(name, id), None) => {
                 self.topics.insert(id, name);
+            }
+            (Change::Replicas(id, index, replicas), None) => {
+                let is_watched = |watched: &TopicPartition| {
+                    watched.partition == index
+                        && self
+                            .topics
+                            .get(&id)
+                            .is_some_and(|name| **name == *watched.topic)
+                };
+                if self.watched.as_ref().is_some_and(is_watched) {
+                    self.replicas = replicas;
+                }
             }
             (Change::RemoveTopic(id), None) => {
                 if let Some(name) = self.topics.remove(&id) {
@@ -124,6 +143,20 @@ fn decode(value: &[u8]) -> std::result::Result<Option<Change>, Thrown> {
             key: text(&mut bytes)?.unwrap_or_default(),
             value: text(&mut bytes)?,
         },
+        "PARTITION_RECORD" | "PARTITION_CHANGE_RECORD" => {
+            let (index, id) = (bytes.int32()?, Uuid(bytes.uuid()?));
+            if name == "PARTITION_CHANGE_RECORD" && !seek_tag(&mut bytes, REPLICAS_TAG)? {
+                return Ok(None);
+            }
+            let replicas = (1..bytes.varint()?)
+                .map(|_| bytes.int32())
+                .collect::<std::result::Result<Vec<_>, _>>()?;
+            // Null means unchanged.
+            if replicas.is_empty() {
+                return Ok(None);
+            }
+            Change::Replicas(id, index, replicas)
+        }
         "BEGIN_TRANSACTION_RECORD" => Change::Begin,
         "END_TRANSACTION_RECORD" => Change::End,
         "ABORT_TRANSACTION_RECORD" => Change::Abort,
@@ -138,6 +171,18 @@ fn decode(value: &[u8]) -> std::result::Result<Option<Change>, Thrown> {
         }
         _ => return Ok(None),
     }))
+}
+
+/// Advances from the start of the tagged fields to the value of one. Returns whether it is present.
+fn seek_tag(bytes: &mut Bytes<'_>, wanted: i32) -> std::result::Result<bool, Thrown> {
+    for _ in 0..bytes.tag_count()? {
+        let (tag, len) = (bytes.varint()?, bytes.varint()?);
+        if tag == wanted {
+            return Ok(true);
+        }
+        bytes.slice(len)?;
+    }
+    Ok(false)
 }
 
 /// A compact nullable string.

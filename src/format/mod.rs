@@ -8,7 +8,7 @@
 pub mod batch;
 pub mod batches;
 pub mod builder;
-mod bytes;
+pub(crate) mod bytes;
 pub(crate) mod check;
 pub mod checkpoint;
 pub(crate) mod cluster_metadata;

@@ -32,7 +32,7 @@ impl AbortedTxn {
         bytes
     }
 
-    fn decode(bytes: &[u8]) -> Option<Self> {
+    pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
         Some(Self {
             producer_id: ProducerId(i64_at(bytes, 2)?),
             first_offset: Offset(i64_at(bytes, 10)?),

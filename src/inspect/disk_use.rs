@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use super::ensure_is_dir;
+use super::{Selection, ensure_is_dir};
 use crate::error::Result;
 use crate::format::names::{DirKind, FileState, SegmentFile, SegmentFileKind, classify_dir};
 use crate::io::{EntryKind, FileSystem};
@@ -40,12 +40,26 @@ pub struct Taken {
 
 /// Looks at the names and sizes of all files of a log directory and of the directories in it. Nothing is read.
 pub fn disk_use(fs: &dyn FileSystem, dir: &Path) -> Result<BTreeMap<FileUse, Taken>> {
+    Selection::in_dir(dir, None).disk_use(fs)
+}
+
+impl Selection {
+    /// The sum of [`disk_use`] over the directories.
+    pub fn disk_use(&self, fs: &dyn FileSystem) -> Result<BTreeMap<FileUse, Taken>> {
+        let mut sum = BTreeMap::new();
+        self.dirs
+            .iter()
+            .try_for_each(|dir| add_dir(fs, dir, &mut sum))?;
+        Ok(sum)
+    }
+}
+
+fn add_dir(fs: &dyn FileSystem, dir: &Path, found: &mut BTreeMap<FileUse, Taken>) -> Result<()> {
     ensure_is_dir(fs, dir)?;
-    let mut found = BTreeMap::new();
     for entry in fs.list(dir)? {
         let path = dir.join(&entry.name);
         if entry.kind != EntryKind::Dir {
-            add(fs, &path, FileUse::Other, &mut found)?;
+            add(fs, &path, FileUse::Other, found)?;
             continue;
         }
         let kind = classify_dir(&entry.name);
@@ -62,10 +76,10 @@ pub fn disk_use(fs: &dyn FileSystem, dir: &Path) -> Result<BTreeMap<FileUse, Tak
                 DirKind::ClusterMetadata => FileUse::ClusterMetadata,
                 _ => FileUse::Other,
             };
-            add(fs, &path.join(&file.name), what, &mut found)?;
+            add(fs, &path.join(&file.name), what, found)?;
         }
     }
-    Ok(found)
+    Ok(())
 }
 
 fn use_of(file: Option<SegmentFile>) -> FileUse {

@@ -4,7 +4,7 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::Look;
+use super::{Look, Selection};
 use crate::config::Resolved;
 use crate::error::Result;
 use crate::io::{Clock, FileSystem, SystemClock};
@@ -52,18 +52,29 @@ pub fn list_logs(
     dir: &Path,
     config: &Arc<Resolved>,
 ) -> Result<(Vec<LogLine>, Vec<Finding>)> {
-    let clock: Arc<dyn Clock> = Arc::new(SystemClock);
-    let look = Look::at(base, &clock, dir, None, config)?;
-    let lines = look.manager.logs().into_iter().map(|log| {
-        let info = log.info();
-        LogLine {
-            partition: log.partition().clone(),
-            start: info.log_start_offset,
-            end: info.log_end_offset,
-            segments: info.segments,
-            bytes: info.bytes,
-            dir: log.dir().to_path_buf(),
-        }
-    });
-    Ok((lines.collect(), look.findings()))
+    Selection::in_dir(dir, None).list(base, config)
+}
+
+impl Selection {
+    /// As [`list_logs`], for the selected logs.
+    pub fn list(
+        &self,
+        base: &Arc<dyn FileSystem>,
+        config: &Arc<Resolved>,
+    ) -> Result<(Vec<LogLine>, Vec<Finding>)> {
+        let clock: Arc<dyn Clock> = Arc::new(SystemClock);
+        let look = Look::of(base, &clock, self, config)?;
+        let lines = look.manager.logs().into_iter().map(|log| {
+            let info = log.info();
+            LogLine {
+                partition: log.partition().clone(),
+                start: info.log_start_offset,
+                end: info.log_end_offset,
+                segments: info.segments,
+                bytes: info.bytes,
+                dir: log.dir().to_path_buf(),
+            }
+        });
+        Ok((lines.collect(), look.findings()))
+    }
 }

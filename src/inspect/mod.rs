@@ -7,11 +7,16 @@ mod batch_text;
 pub mod copy;
 mod disk_use;
 mod dump;
+#[cfg(feature = "cli")]
+#[doc(hidden)]
+pub mod dump_log;
 mod list;
 mod preview;
 pub mod repair;
+mod selection;
 pub mod stat;
 mod state_lines;
+mod transactions;
 pub mod verify;
 
 pub use batch_text::Print;
@@ -19,25 +24,26 @@ pub use disk_use::{FileUse, Taken, disk_use};
 pub use dump::{DumpOptions, dump, log_text};
 pub use list::{LogLine, list_logs};
 pub use preview::{explain_retention, preview};
+pub use selection::Selection;
 pub use state_lines::{
     print_aborted, print_open, print_producers, producer_lines, stable_line, time_line,
 };
+pub use transactions::{OpenTransaction, open_transactions, transactional_ids};
 
 use std::collections::BTreeSet;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use crate::config::{OnCorruption, Resolved};
+use crate::config::Resolved;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::checkpoint::{self, Offsets};
-use crate::format::names::{DirKind, classify_dir};
 use crate::io::{
-    Clock, EntryKind, FileLock, FileSystem, ManualClock, OverlayFs, PooledFs, ReadOnlyFs,
-    SMALL_FILE_BYTES_MAX, default_max_open, read_parsed,
+    Clock, EntryKind, FileLock, FileSystem, ManualClock, OverlayFs, PooledFs, SMALL_FILE_BYTES_MAX,
+    default_max_open, read_parsed,
 };
 use crate::log::{Custody, Finding, FindingKind, Log};
 use crate::manager::{
-    Access, CleanOptions, CleanedLog, FailedLog, Manager, ManagerOptions, Pass, Retained,
+    CleanOptions, CleanedLog, FailedLog, Manager, ManagerOptions, Pass, Retained,
 };
 use crate::types::{TimestampMs, TopicPartition};
 
@@ -60,10 +66,19 @@ impl Look {
         only: Option<&TopicPartition>,
         config: &Arc<Resolved>,
     ) -> Result<Self> {
-        let base = &narrowed(base, dir, only.map_or(&[], std::slice::from_ref))?;
+        Self::of(base, clock, &Selection::in_dir(dir, only), config)
+    }
+
+    fn of(
+        base: &Arc<dyn FileSystem>,
+        clock: &Arc<dyn Clock>,
+        selection: &Selection,
+        config: &Arc<Resolved>,
+    ) -> Result<Self> {
+        let base = &selection.narrow(base)?;
         let mut looks = 0;
         loop {
-            let look = Self::once(base, clock, dir, config)?;
+            let look = Self::once(base, clock, &selection.dirs, config)?;
             looks += 1;
             let failed = look.manager.failed_logs();
             if looks == LOOKS_MAX || !failed.iter().any(|log| log.error.is_changed_meanwhile()) {
@@ -75,7 +90,7 @@ impl Look {
     fn once(
         base: &Arc<dyn FileSystem>,
         clock: &Arc<dyn Clock>,
-        dir: &Path,
+        dirs: &[PathBuf],
         config: &Arc<Resolved>,
     ) -> Result<Self> {
         // What a load makes is as old as the clock says: at a stated time, a look at one directory always gives the same.
@@ -83,7 +98,7 @@ impl Look {
         let options = ManagerOptions {
             fs: Arc::clone(&fs) as Arc<dyn FileSystem>,
             clock: Arc::clone(clock),
-            ..ManagerOptions::new(vec![dir.to_path_buf()], Arc::clone(config))
+            ..ManagerOptions::new(dirs.to_vec(), Arc::clone(config))
         };
         Ok(Self {
             manager: Manager::open_with(options, Custody::DryRun(Arc::clone(&fs)))?,
@@ -134,18 +149,7 @@ pub fn narrowed(
     dir: &Path,
     only: &[TopicPartition],
 ) -> Result<Arc<dyn FileSystem>> {
-    ensure_is_dir(&**base, dir)?;
-    if only.is_empty() {
-        return Ok(Arc::clone(base));
-    }
-    let names = base.list(dir)?.into_iter().map(|entry| entry.name);
-    let others = names.filter(|name| {
-        matches!(classify_dir(name), DirKind::Log(of) | DirKind::Future(of) if !only.contains(&of))
-    });
-    Ok(Arc::new(ReadOnlyFs::hiding(
-        Arc::clone(base),
-        others.collect(),
-    )))
+    Selection::in_dir(dir, only).narrow(base)
 }
 
 /// Opens logs of `dir` read-only, or all if none is named. They continue after corrupt ranges, which reads report.
@@ -155,13 +159,7 @@ pub fn open_for_reading(
     only: &[TopicPartition],
     config: &Resolved,
 ) -> Result<Manager> {
-    let mut config = config.clone();
-    config.broker.on_corruption = OnCorruption::Salvage;
-    Manager::open(ManagerOptions {
-        fs: narrowed(base, dir, only)?,
-        access: Access::ReadOnly,
-        ..ManagerOptions::new(vec![dir.to_path_buf()], Arc::new(config))
-    })
+    Selection::in_dir(dir, only).open(base, config)
 }
 
 /// What goes beneath an overlay: that keeps every file that it has seen, which may be more than a process has descriptors.

@@ -3,10 +3,10 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use super::Look;
+use super::Selection;
 use crate::config::{LogConfig, Resolved};
 use crate::error::Result;
-use crate::io::{Clock, FileSystem, ManualClock};
+use crate::io::FileSystem;
 use crate::log::{Finding, Log};
 use crate::manager::Manager;
 use crate::types::{TimestampMs, TopicPartition};
@@ -21,9 +21,7 @@ pub fn preview<T>(
     now: TimestampMs,
     work: impl FnOnce(&Manager) -> Result<T>,
 ) -> Result<(T, Vec<Finding>)> {
-    let clock: Arc<dyn Clock> = Arc::new(ManualClock::new(now));
-    let look = Look::at(base, &clock, dir, only, config)?;
-    Ok((work(&look.manager)?, look.findings()))
+    Selection::in_dir(dir, only).preview(base, config, now, work)
 }
 
 /// Names the rule behind each segment that retention would delete from the log now, or says why it deletes none.

@@ -3,6 +3,7 @@
 use std::fmt::Write;
 
 use super::batch_text::{Print, TEXT_BYTES};
+use super::transactions::open_transactions;
 use crate::error::Result;
 use crate::log::{Log, TimeTarget};
 use crate::state::producer::Producer;
@@ -93,27 +94,12 @@ pub fn print_aborted(log: &Log, print: &mut Print<'_>) -> Result<()> {
 /// The `open` lines of a log, some at a time: its open transactions by rising first offset, those whose producer wrote last at
 /// least `older_ms` before `now`.
 pub fn print_open(log: &Log, now: TimestampMs, older_ms: i64, print: &mut Print<'_>) -> Result<()> {
-    let (mut open, mut after) = (Vec::new(), None);
-    loop {
-        let some = log.producers_after(after, PRODUCERS_OF_LOOK);
-        let Some((last, _)) = some.last() else {
-            break;
-        };
-        after = Some(*last);
-        open.extend(some.iter().filter_map(|(id, producer)| {
-            let age_ms = now.0.saturating_sub(producer.last_timestamp.0);
-            let first = producer.txn_first_offset.filter(|_| age_ms >= older_ms)?;
-            Some((first, *id, producer.last_timestamp))
-        }));
-    }
-    open.sort_unstable();
     let mut text = String::new();
-    for (first, id, timestamp) in open {
-        let age_ms = now.0.saturating_sub(timestamp.0);
-        let _ = writeln!(
-            text,
-            "open producer={id} first={first} ts={timestamp} age_ms={age_ms}"
-        );
+    for open in open_transactions(log)
+        .iter()
+        .filter(|open| open.age_ms(now) >= older_ms)
+    {
+        let _ = writeln!(text, "{}", open.line(now));
         if text.len() >= TEXT_BYTES {
             print(&mut text)?;
         }

@@ -12,11 +12,13 @@ use crate::format::names::{CLUSTER_METADATA_TOPIC, REMOTE_INDEX_CACHE};
 use crate::format::uuid::Uuid;
 use crate::format::{meta_properties, partition_metadata};
 use crate::io::{FileSystem, exists, read_file};
+use crate::types::TopicPartition;
 
 /// The signs of a broker in a set of log directories, and its metadata.
 #[derive(Debug)]
 pub(crate) struct BrokerView {
     metadata: Metadata,
+    metadata_dir: Option<PathBuf>,
     pub(super) has_remote_cache: bool,
     /// The first failure to find out whether a broker's file exists.
     pub(super) failure: Option<Error>,
@@ -57,10 +59,10 @@ impl BrokerView {
         let found = homes
             .map(|dir| dir.join(format!("{CLUSTER_METADATA_TOPIC}-0")))
             .find(is_there);
-        let metadata = match found {
-            Some(path) => metadata_log::read(fs, &path)
+        let metadata = match &found {
+            Some(path) => metadata_log::read(fs, path, None)
                 // A live broker may have been appending, or deleting a snapshot.
-                .or_else(|_| metadata_log::read(fs, &path))
+                .or_else(|_| metadata_log::read(fs, path, None))
                 .and_then(|metadata| parse(&metadata, node_id(fs, dirs)))
                 .unwrap_or_else(|e| Metadata::Unusable(e.context(path.display()))),
             None if is_formatted => Metadata::Absent,
@@ -68,9 +70,24 @@ impl BrokerView {
         };
         Self {
             metadata,
+            metadata_dir: found,
             has_remote_cache: any_holds(REMOTE_INDEX_CACHE),
             failure: failure.into_inner(),
         }
+    }
+
+    /// The other nodes that hold a replica of the partition, or `None` if the metadata does not say.
+    pub(crate) fn other_replicas(
+        &self,
+        fs: &dyn FileSystem,
+        dirs: &[PathBuf],
+        partition: &TopicPartition,
+    ) -> Option<Vec<i32>> {
+        let own = node_id(fs, dirs)?;
+        let replicas = metadata_log::read(fs, self.metadata_dir.as_ref()?, Some(partition))
+            .ok()?
+            .replicas;
+        (!replicas.is_empty()).then(|| replicas.into_iter().filter(|node| *node != own).collect())
     }
 
     /// Whether the log in `partition_dir` is tiered: its topic's configuration says so or, where that is unknown, a log

@@ -12,17 +12,22 @@ use crate::format::decoder::RecordDecoder;
 use crate::format::names::{FileState, SegmentFile, SegmentFileKind};
 use crate::io::{FileSystem, OpenMode};
 use crate::segment::{BatchReader, Consumer, Step};
-use crate::types::Offset;
+use crate::types::{Offset, TopicPartition};
 
 /// KRaft's limit for one batch.
 const BATCH_BYTES_MAX: usize = 8 << 20;
 /// The type of the control record that ends a snapshot.
 const SNAPSHOT_FOOTER: i16 = 4;
 
-/// Reads the metadata in the partition directory `dir`.
-pub(super) fn read(fs: &dyn FileSystem, dir: &Path) -> Result<ClusterMetadata> {
+/// Reads the metadata in the partition directory `dir`, with the replicas of the partition `watched`.
+pub(super) fn read(
+    fs: &dyn FileSystem,
+    dir: &Path,
+    watched: Option<&TopicPartition>,
+) -> Result<ClusterMetadata> {
     let names: Vec<_> = fs.list(dir)?.into_iter().map(|entry| entry.name).collect();
     let mut replay = Replay::default();
+    replay.metadata.watched = watched.cloned();
     replay.decoder.bound_memory(BATCH_BYTES_MAX);
     let snapshots = names
         .iter()

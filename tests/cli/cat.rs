@@ -9,9 +9,9 @@
 use crate::support;
 
 use std::fs;
-use std::io::{BufRead, BufReader, Write};
+use std::io::{BufRead, BufReader};
 use std::path::Path;
-use std::process::{Command, Output, Stdio};
+use std::process::{Command, Stdio};
 
 use klog::format::builder::{BatchBuilder, BatchOptions};
 use klog::format::codec::Codec;
@@ -20,28 +20,9 @@ use klog::log::{AppendOptions, CursorOptions, Isolation};
 use klog::types::{Offset, TimestampMs};
 
 use support::canonical::Text;
-use support::command::{binary, klog, klog_in_64_mib};
+use support::command::{binary, klog, klog_fed, klog_in_64_mib};
 use support::engine::{Home, NOW, append, fill, rec, t0};
 use support::{command, fixture};
-
-fn klog_fed(args: &[&str], input: &[u8]) -> Output {
-    let mut child = Command::new(binary())
-        .args(args)
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .spawn()
-        .unwrap();
-    let mut stdin = child.stdin.take().unwrap();
-    let input = input.to_vec();
-    let feeder = std::thread::spawn(move || {
-        // One that fails early reads no further.
-        let _ = stdin.write_all(&input);
-    });
-    let output = child.wait_with_output().unwrap();
-    feeder.join().unwrap();
-    output
-}
 
 fn cat(dir: &Path, partition: &str, more: &[&str]) -> Vec<u8> {
     let mut args = vec!["cat", dir.to_str().unwrap(), partition];
@@ -459,7 +440,7 @@ fn a_bad_line_is_named_and_what_came_before_it_stays() {
     assert!(home.is_clean());
     let missing = klog_fed(&["append", dir, "u-0"], b"");
     assert!(String::from_utf8_lossy(&missing.stderr).contains("--create"));
-    for template in ["%k%v", "%kx%v", "%k\\n%v", "%K", "%T-%v"] {
+    for template in ["%k%v", "%kx%v", "%k\\n%v", "%K%V", "%T-%v"] {
         let args = ["append", dir, "t-0", "--template", template];
         assert_eq!(klog_fed(&args, b"").status.code(), Some(2), "{template}");
     }

@@ -10,21 +10,26 @@ use crate::support::command::{binary, klog};
 use crate::support::{fixture, skip, tree};
 
 /// A working directory with the log directory `data`.
-struct Shell(TempDir);
+pub(crate) struct Shell(TempDir);
 
 impl Shell {
     fn new() -> Self {
+        Self::on("klog-0.1.0")
+    }
+
+    pub(crate) fn path(&self) -> &Path {
+        self.0.path()
+    }
+
+    /// With the fixture `name` as `data`.
+    pub(crate) fn on(name: &str) -> Self {
         let shell = Self(tree::scratch());
-        fs::rename(
-            &fixture::extract("klog-0.1.0").dir,
-            shell.0.path().join("data"),
-        )
-        .unwrap();
+        fs::rename(&fixture::extract(name).dir, shell.0.path().join("data")).unwrap();
         shell
     }
 
     /// Runs one line, which must succeed unless its comment says `exits with N`.
-    fn run(&self, line: &str) -> String {
+    pub(crate) fn run(&self, line: &str) -> String {
         let expected = line
             .split_once("# exits with ")
             .map_or(0, |(_, code)| code.parse().unwrap());

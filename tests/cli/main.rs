@@ -10,6 +10,8 @@
 mod support;
 
 mod adoption;
+mod append_input;
+mod brokers;
 mod cat;
 mod contract;
 mod copy;

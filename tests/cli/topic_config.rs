@@ -13,7 +13,7 @@ use crate::support::tree;
 
 /// When the broker of the fixture stopped.
 const STOPPED: i64 = 1_798_170_499_000;
-const METADATA_END: i64 = 514;
+pub(crate) const METADATA_END: i64 = 514;
 const LAST_SEGMENT: &str = "__cluster_metadata-0/00000000000000000290.log";
 const SNAPSHOT: &str = "__cluster_metadata-0/00000000000000000288-0000000001.checkpoint";
 
@@ -54,7 +54,7 @@ fn edit(path: PathBuf, change: impl FnOnce(&mut Vec<u8>)) {
     fs::write(path, content).unwrap();
 }
 
-fn append_metadata(dir: &Path, offset: i64, values: &[&[u8]]) {
+pub(crate) fn append_metadata(dir: &Path, offset: i64, values: &[&[u8]]) {
     let record = |value: &&[u8]| Rec {
         value: Some(value.to_vec()),
         ..Rec::default()

@@ -5,12 +5,13 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use klog::error::Result;
-use klog::log::{Finding, FindingKind};
+use klog::inspect::Selection;
+use klog::log::{Finding, FindingKind, Log, TimeTarget};
 use klog::manager::{Adopted, Manager, ManagerOptions};
-use klog::types::TopicPartition;
+use klog::types::{TimestampMs, TopicPartition};
 
 use super::args::BrokerArgs;
-use super::{Failure, config_args, memory, output_error, progress, tell_done};
+use super::{Failure, config_args, expiry, memory, output_error, progress, tell_done};
 
 /// Hands a log over and prints a line about it.
 pub(crate) fn adopt(
@@ -43,9 +44,19 @@ fn apply(
     broker: ManagerOptions,
     partition: &TopicPartition,
 ) -> Result<(Adopted, Vec<Finding>)> {
+    let replicas = Selection::new(broker.dirs.clone(), Vec::new()).other_replicas(
+        &*broker.fs,
+        &broker.config,
+        partition,
+    );
     // First, as it is the one that may be in use.
     let broker = Manager::open(broker)?;
     let done = Manager::open(source).and_then(|source| {
+        if let (Ok(from), Ok(to)) = (source.log(partition), broker.log(partition))
+            && to.end_offset().0 == 0
+        {
+            warn(&from, &to, replicas.as_deref());
+        }
         let adopted = broker.adopt(&source, partition);
         let closed = source.close();
         let mut findings = source.report().to_vec();
@@ -56,4 +67,44 @@ fn apply(
     let closed = broker.close();
     let done = done?;
     closed.map(|()| done)
+}
+
+/// Explains how the cluster would lose the adopted records after its start, and how to prevent that.
+fn warn(source: &Log, target: &Log, other_replicas: Option<&[i32]>) {
+    let partition = target.partition();
+    let risk = match other_replicas {
+        Some([]) => None,
+        Some(nodes) => Some(format!(
+            "brokers {nodes:?} also hold replicas of {partition}"
+        )),
+        None => Some(format!(
+            "the replicas of {partition} are unknown, because the broker's metadata is missing or unreadable (name all of log.dirs, or pass --properties)"
+        )),
+    };
+    if let Some(risk) = risk {
+        eprintln!(
+            "klog: warning: {risk}. If an empty replica leads, Kafka truncates the adopted log to offset 0. To keep the records:\n  \
+             1. Stop the whole cluster.\n  \
+             2. Run this command with the same source on every replica.\n  \
+             3. Only then start the brokers."
+        );
+    }
+    let first = source
+        .offset_for_timestamp(TimeTarget::At(TimestampMs(0)))
+        .ok()
+        .flatten();
+    let config = |key: &str| Some(target.config().entry(key)?.value);
+    if let Some(why) = expiry::exceeded(
+        config,
+        first.map(|record| record.timestamp),
+        source.info().bytes,
+    ) {
+        eprintln!(
+            "klog: warning: the broker will delete records of {partition} within a minute of its start: {why}. Limits from \
+             server.properties are known only with --properties. To keep the records:\n  \
+             1. Start every replica with log.initial.task.delay.ms=3600000, which postpones retention by an hour.\n  \
+             2. Run: {}",
+            expiry::remedy(&partition.topic)
+        );
+    }
 }

@@ -14,7 +14,7 @@ use klog::types::{LeaderEpoch, Offset, TimestampMs};
 
 use super::args::AppendArgs;
 use super::records::{Format, Incoming};
-use super::{Failure, config_args, memory, output_error, tell_done};
+use super::{Failure, config_args, memory, output_error, select, tell_done, units, values};
 
 /// The longest line that is read.
 const LINE_BYTES_MAX: u64 = 16 << 20;
@@ -26,6 +26,8 @@ pub(crate) fn append(args: &AppendArgs) -> std::result::Result<ExitCode, Failure
         template.ensure_readable().map_err(Failure::Usage)?;
     }
     let config = config_args::resolve(&args.log.dir.config, Some(&args.log.partition))?;
+    let dirs = args.log.dir.dirs();
+    select::check_not_elsewhere(&dirs, std::slice::from_ref(&args.log.partition), &config)?;
     let mut options = memory::manager_options(&args.log.dir.dir, config);
     if args.create {
         options.missing_dir = klog::manager::MissingDir::Create;
@@ -53,7 +55,12 @@ pub(crate) fn append(args: &AppendArgs) -> std::result::Result<ExitCode, Failure
     });
     let closed = manager.close();
     let done = done?;
-    closed?;
+    closed.map_err(|e| {
+        e.context(format_args!(
+            "{} records were written but may not be durable",
+            done.records
+        ))
+    })?;
     writeln!(crate::terminal::stdout(), "{}", done.line()).map_err(|e| output_error(&e))?;
     Ok(ExitCode::SUCCESS)
 }
@@ -76,6 +83,7 @@ fn log_of(manager: &Manager, args: &AppendArgs) -> Result<Arc<Log>> {
 struct Done {
     records: u64,
     batches: u64,
+    lines: u64,
     range: Option<(Offset, Offset)>,
 }
 
@@ -93,9 +101,16 @@ impl Done {
     fn sentence(self) -> String {
         match self.range {
             Some((first, last)) => {
-                format!("after {} records, offsets {first}..{last}", self.records)
+                let stored = format!(
+                    "{} stored at offsets {first}..{last}",
+                    units::counted(self.records, "record was", "records were")
+                );
+                match self.lines {
+                    0 => stored,
+                    lines => format!("{stored}; resume at line {}", lines + 1),
+                }
             }
-            None => "nothing was appended".to_owned(),
+            None => "nothing was appended (0 records were stored)".to_owned(),
         }
     }
 }
@@ -108,6 +123,8 @@ struct Writer<'a> {
     /// Of the batch that is collected.
     batch: Option<Batch>,
     last_offset: i64,
+    /// The lines that are stored or in `builder`.
+    lines: u64,
     done: Done,
 }
 
@@ -128,6 +145,7 @@ impl<'a> Writer<'a> {
             builder: BatchBuilder::new(),
             batch: None,
             last_offset: -1,
+            lines: 0,
             done: Done::default(),
         }
     }
@@ -153,13 +171,11 @@ impl<'a> Writer<'a> {
                     ),
                 ));
             }
-            if line.last() == Some(&b'\n') {
-                line.pop();
-            }
             format
-                .read(&line)
-                .and_then(|record| self.add(&record))
+                .read(&line, number)
+                .and_then(|record| record.map_or(Ok(()), |record| self.add(&record)))
                 .map_err(|e| e.context(format_args!("line {number} of standard input")))?;
+            self.lines = number;
         }
     }
 
@@ -175,6 +191,7 @@ impl<'a> Writer<'a> {
             (_, false) => 0,
         };
         let timestamp = TimestampMs(record.timestamp.unwrap_or_else(|| self.log.now().0));
+        values::warn_if_seconds(timestamp.0);
         let wanted = Batch {
             base_offset: offset,
             codec: self.args.codec.map(Into::into).or(record.codec),
@@ -297,6 +314,7 @@ impl<'a> Writer<'a> {
     fn count(&mut self, records: u64, first: Offset, last: Offset) {
         self.done.records += records;
         self.done.batches += 1;
+        self.done.lines = self.lines;
         let first = self.done.range.map_or(first, |(first, _)| first);
         self.done.range = Some((first, last));
     }

@@ -8,7 +8,8 @@ use klog::format::names::parse_topic_partition;
 use klog::types::TopicPartition;
 
 use super::records::{Format, Template};
-use super::{manual, memory};
+use super::select::{self, Name};
+use super::{manual, memory, values};
 
 /// Inspect, verify, repair, copy and compact Kafka log directories.
 ///
@@ -35,6 +36,11 @@ pub(crate) enum Command {
     /// List the logs with their offsets and sizes (read-only).
     #[command(after_long_help = manual::LS)]
     Ls(DirArgs),
+    /// Rank topics by the disk space that they use (read-only).
+    ///
+    /// Reads only file sizes. Stray, deleted and future logs and the metadata log have their own lines.
+    #[command(after_long_help = crate::du::MANUAL)]
+    Du(crate::du::DuArgs),
     /// Print the state and records of each log after recovery, as text to compare (read-only).
     #[command(after_long_help = manual::DUMP)]
     Dump {
@@ -51,27 +57,29 @@ pub(crate) enum Command {
     /// Kafka's tool throws an exception, klog prints its first line to standard error and exits with 1. The only key
     /// and value decoders are StringDecoder, IntegerDecoder and LongDecoder of org.apache.kafka.tools.api.
     #[command(name = "dump-log", after_long_help = manual::DUMP_LOG)]
-    DumpLog(crate::dump_log::options::Listed),
+    DumpLog(crate::dump_log::Listed),
     /// Look up offsets by timestamp (read-only).
     ///
-    /// Prints one `time` line per timestamp, in the order given.
+    /// Prints one `time` line per timestamp, in the order given. For a topic, each line starts with its partition.
     #[command(after_long_help = manual::OFFSETS)]
     Offsets {
         /// Which log.
         #[command(flatten)]
-        log: LogArgs,
-        /// Milliseconds since 1970; or -1 latest, -2 earliest, -3 the largest timestamp, -4 earliest.
+        log: TopicArgs,
+        /// A time such as 2026-01-31, -1h or ms since 1970; or latest (-1), earliest (-2, -4), max-timestamp (-3).
         #[arg(
             long = "timestamp",
             value_name = "T",
             required = true,
-            allow_negative_numbers = true
+            value_parser = values::lookup_time,
+            allow_hyphen_values = true
         )]
         timestamps: Vec<i64>,
     },
     /// Print the last stable offset and the aborted and open transactions (read-only).
     ///
-    /// The timestamp of an open transaction is that of its producer's last write.
+    /// The timestamp of an open transaction is that of its producer's last write. --hanging adds the transactional id if
+    /// DIR holds it, and prints the command that aborts the transaction to standard error.
     #[command(after_long_help = manual::TRANSACTIONS)]
     Transactions(TransactionsArgs),
     /// Print the state of each producer (read-only).
@@ -94,8 +102,8 @@ pub(crate) enum Command {
         /// Limit the command to this partition.
         #[arg(value_name = "TOPIC-PARTITION", value_parser = parse_partition)]
         partition: Option<TopicPartition>,
-        /// Use this as the current time, in ms since 1970 [default: the system clock].
-        #[arg(long = "now-ms", value_name = "MS", allow_negative_numbers = true)]
+        /// Use this as the current time, e.g. 2026-01-31, +7d or ms since 1970 [default: the system clock].
+        #[arg(long = "now-ms", value_name = "TIME", value_parser = values::time, allow_hyphen_values = true)]
         now_ms: Option<i64>,
         /// Only report what would be deleted (read-only).
         #[arg(long)]
@@ -121,6 +129,9 @@ pub(crate) enum Command {
     ///
     /// The broker's partition must be empty. The copy gets the broker's topic id and leader epoch 0. Producer state is
     /// dropped, because the broker assigns the same producer ids to other clients. SRC keeps its log.
+    ///
+    /// Stop the whole cluster and adopt on every replica. A warning names the other replicas, and any retention limit
+    /// that would delete the records.
     #[command(after_long_help = manual::ADOPT)]
     Adopt {
         /// The directory that contains the log.
@@ -136,13 +147,13 @@ pub(crate) enum Command {
     /// Recover every log as a broker does at startup, then shut down cleanly.
     #[command(after_long_help = manual::RECOVER)]
     Recover(DirArgs),
-    /// Print the records of a log (read-only).
+    /// Print the records of a partition or topic (read-only).
     ///
     /// The default format is tab-separated text: offset, timestamp, key, value and headers. JSON lines, templates and
     /// raw batches are also available.
     #[command(after_long_help = manual::CAT)]
     Cat(CatArgs),
-    /// Append records from standard input, in any format that `cat` prints.
+    /// Append records from standard input, in any format that `cat` prints or as `kcat -J` prints them.
     #[command(after_long_help = manual::APPEND)]
     Append(AppendArgs),
     /// Check every file for corruption. Read-only.
@@ -206,16 +217,22 @@ impl Command {
             | Self::Repair(RepairArgs { dir, .. }) => (vec![&dir.dir], &[]),
             Self::Config(args) => (vec![&args.dir.dir], &[]),
             Self::Append(args) => (vec![&args.log.dir.dir], &[]),
-            Self::Dump { dir, partition }
-            | Self::Transactions(TransactionsArgs { dir, partition, .. })
-            | Self::Stat(StatArgs { dir, partition, .. })
-            | Self::Report(ReportArgs { dir, partition, .. }) => {
-                (vec![&dir.dir], partition.as_slice())
+            Self::Du(args) => (vec![&args.dir], &[]),
+            Self::Dump { dir, partition } => (vec![&dir.dir], partition.as_slice()),
+            Self::Transactions(TransactionsArgs { dir, name, .. })
+            | Self::Stat(StatArgs { dir, name, .. })
+            | Self::Report(ReportArgs { dir, name, .. }) => (
+                vec![&dir.dir],
+                name.as_ref().map_or(&[], Name::as_partition),
+            ),
+            Self::Verify(args) => (
+                vec![&args.dir],
+                args.name.as_ref().map_or(&[], Name::as_partition),
+            ),
+            Self::Offsets { log, .. } | Self::Cat(CatArgs { log, .. }) => {
+                (vec![&log.dir.dir], log.name.as_partition())
             }
-            Self::Verify(args) => (vec![&args.dir], args.partition.as_slice()),
-            Self::Offsets { log, .. } | Self::Producers(log) | Self::Cat(CatArgs { log, .. }) => {
-                (vec![&log.dir.dir], std::slice::from_ref(&log.partition))
-            }
+            Self::Producers(log) => (vec![&log.dir.dir], std::slice::from_ref(&log.partition)),
             Self::Adopt { source, broker, .. } => (vec![source, &broker.dir], &[]),
             Self::Copy(args) => (vec![&args.source, &args.target], &[]),
         }
@@ -242,15 +259,15 @@ pub(crate) struct CleanArgs {
         allow_negative_numbers = true
     )]
     pub(crate) first_dirty_offset: Option<i64>,
-    /// Use this as the current time, in ms since 1970 [default: the system clock].
-    #[arg(long = "now-ms", value_name = "MS", allow_negative_numbers = true)]
+    /// Use this as the current time, e.g. 2026-01-31, +7d or ms since 1970 [default: the system clock].
+    #[arg(long = "now-ms", value_name = "TIME", value_parser = values::time, allow_hyphen_values = true)]
     pub(crate) now_ms: Option<i64>,
     /// Use this much memory for the offset map, a little over 24 bytes per key [default: log.cleaner.dedupe.buffer.size
     /// / log.cleaner.threads].
-    #[arg(long, value_name = "N")]
+    #[arg(long, value_name = "SIZE", value_parser = values::size::<u64>)]
     pub(crate) map_bytes: Option<u64>,
     /// Leave a log unchanged if it has a batch larger than this, stored or decompressed.
-    #[arg(long, value_name = "N", default_value_t = memory::BATCH_BYTES)]
+    #[arg(long, value_name = "SIZE", value_parser = values::size::<usize>, default_value_t = memory::BATCH_BYTES)]
     pub(crate) max_batch_bytes: usize,
     /// Roll first, so that the records of the active segment are compacted too.
     #[arg(long, requires = "partition")]
@@ -263,7 +280,7 @@ pub(crate) struct CleanArgs {
 /// A directory and how it is read.
 #[derive(Debug, clap::Args)]
 pub(crate) struct DirArgs {
-    /// The log directory.
+    /// The log directory, or several separated by commas. If it is omitted, --properties supplies log.dirs.
     #[arg(value_name = "DIR")]
     pub(crate) dir: PathBuf,
     /// The configuration.
@@ -271,10 +288,26 @@ pub(crate) struct DirArgs {
     pub(crate) config: ConfigArgs,
 }
 
+impl DirArgs {
+    pub(crate) fn dirs(&self) -> Vec<PathBuf> {
+        select::split(&self.dir)
+    }
+}
+
+/// A partition or a whole topic.
+#[derive(Debug, clap::Args)]
+pub(crate) struct TopicArgs {
+    #[command(flatten)]
+    pub(crate) dir: DirArgs,
+    /// The partition, e.g. orders-0, or the topic, e.g. orders.
+    #[arg(value_name = "TOPIC-PARTITION", value_parser = Name::parse)]
+    pub(crate) name: Name,
+}
+
 /// The directory of a broker.
 #[derive(Debug, clap::Args)]
 pub(crate) struct BrokerArgs {
-    /// The broker's log directory.
+    /// The broker's log directory, or several separated by commas.
     #[arg(value_name = "BROKER-DIR")]
     pub(crate) dir: PathBuf,
     /// The configuration.
@@ -306,12 +339,16 @@ pub(crate) struct ConfigArgs {
 
 /// What is printed of a log.
 #[derive(Debug, clap::Args)]
+#[allow(clippy::struct_excessive_bools, reason = "each is an option")]
 pub(crate) struct CatArgs {
     /// Which log.
     #[command(flatten)]
-    pub(crate) log: LogArgs,
-    /// Start at an offset, `start`, `end`, `-N` (N offsets before the end) or `@TIME` (ms since 1970, or
-    /// 2026-01-31T12:00:00Z).
+    pub(crate) log: TopicArgs,
+    /// Start each line with the partition; JSON gets `topic` and `partition` fields, as it always does for a topic.
+    #[arg(long)]
+    pub(crate) print_partition: bool,
+    /// Start at an offset, `start`, `end`, `-N` (N offsets before the end), a time (2026-01-31T12:00:00+01:00, -1h) or
+    /// `@MS` (ms since 1970).
     #[arg(long, value_name = "PLACE", default_value = "start", value_parser = parse_place, allow_hyphen_values = true)]
     pub(crate) from: Place,
     /// Stop before this position [default: end].
@@ -340,7 +377,7 @@ pub(crate) struct CatArgs {
     #[command(flatten)]
     pub(crate) format: FormatArgs,
     /// Do not read batches, or decompressed records, larger than this.
-    #[arg(long, value_name = "N", default_value_t = memory::BATCH_BYTES)]
+    #[arg(long, value_name = "SIZE", value_parser = values::size::<usize>, default_value_t = memory::BATCH_BYTES)]
     pub(crate) max_batch_bytes: usize,
     /// Print every intact record and report each corrupt range on standard error. Without this flag, the first corrupt
     /// batch ends the command with exit status 1.
@@ -367,10 +404,10 @@ pub(crate) struct AppendArgs {
     #[arg(long, value_name = "CODEC")]
     pub(crate) codec: Option<CodecName>,
     /// Limit batches to this uncompressed size; a larger record gets its own batch.
-    #[arg(long, value_name = "N", default_value_t = 16384)]
+    #[arg(long, value_name = "SIZE", value_parser = values::size::<usize>, default_value_t = 16384)]
     pub(crate) batch_bytes: usize,
     /// Reject raw batches larger than this.
-    #[arg(long, value_name = "N", default_value_t = memory::BATCH_BYTES)]
+    #[arg(long, value_name = "SIZE", value_parser = values::size::<usize>, default_value_t = memory::BATCH_BYTES)]
     pub(crate) max_batch_bytes: usize,
 }
 
@@ -380,32 +417,32 @@ pub(crate) struct TransactionsArgs {
     /// The directory and how it is read.
     #[command(flatten)]
     pub(crate) dir: DirArgs,
-    /// Limit the command to this partition [default: all, with the name at the start of each line].
-    #[arg(value_name = "TOPIC-PARTITION", value_parser = parse_partition)]
-    pub(crate) partition: Option<TopicPartition>,
+    /// Limit the command to this partition or topic. Unless one partition is named, each line starts with its partition.
+    #[arg(value_name = "TOPIC-PARTITION", value_parser = Name::parse)]
+    pub(crate) name: Option<Name>,
     /// Print only open transactions whose producer is idle.
     #[arg(long)]
     pub(crate) hanging: bool,
     /// Idle time after which an open transaction is reported as hanging, e.g. 90s or 2h [default: 15m].
-    #[arg(long, value_name = "D", requires = "hanging", value_parser = humantime::parse_duration)]
+    #[arg(long, value_name = "D", requires = "hanging", value_parser = values::duration)]
     pub(crate) older_than: Option<std::time::Duration>,
-    /// Use this as the current time, in ms since 1970 [default: the system clock].
-    #[arg(long = "now-ms", value_name = "MS", allow_negative_numbers = true)]
+    /// Use this as the current time, e.g. 2026-01-31, +7d or ms since 1970 [default: the system clock].
+    #[arg(long = "now-ms", value_name = "TIME", value_parser = values::time, allow_hyphen_values = true)]
     pub(crate) now_ms: Option<i64>,
 }
 
 /// What is copied where.
 #[derive(Debug, clap::Args)]
 pub(crate) struct CopyArgs {
-    /// The directory to copy from.
+    /// The directory to copy from, or several separated by commas.
     #[arg(value_name = "SRC")]
     pub(crate) source: PathBuf,
-    /// The directory to copy to; made if it is not there.
+    /// The directory to copy to, or several; created if necessary.
     #[arg(value_name = "DST")]
     pub(crate) target: PathBuf,
-    /// Only these logs.
-    #[arg(value_name = "TOPIC-PARTITION", value_parser = parse_partition)]
-    pub(crate) partitions: Vec<TopicPartition>,
+    /// Copy only these partitions or topics.
+    #[arg(value_name = "TOPIC-PARTITION", value_parser = Name::parse)]
+    pub(crate) names: Vec<Name>,
     /// The configuration.
     #[command(flatten)]
     pub(crate) config: ConfigArgs,
@@ -420,14 +457,14 @@ pub(crate) struct StatArgs {
     /// The directory and how it is read.
     #[command(flatten)]
     pub(crate) dir: DirArgs,
-    /// Limit the command to this partition.
-    #[arg(value_name = "TOPIC-PARTITION", value_parser = parse_partition)]
-    pub(crate) partition: Option<TopicPartition>,
+    /// Limit the command to this partition or topic.
+    #[arg(value_name = "TOPIC-PARTITION", value_parser = Name::parse)]
+    pub(crate) name: Option<Name>,
     /// Print one JSON object.
     #[arg(long)]
     pub(crate) json: bool,
-    /// Use this as the current time, in ms since 1970 [default: the system clock].
-    #[arg(long = "now-ms", value_name = "MS", allow_negative_numbers = true)]
+    /// Use this as the current time, e.g. 2026-01-31, +7d or ms since 1970 [default: the system clock].
+    #[arg(long = "now-ms", value_name = "TIME", value_parser = values::time, allow_hyphen_values = true)]
     pub(crate) now_ms: Option<i64>,
 }
 
@@ -437,9 +474,9 @@ pub(crate) struct ReportArgs {
     /// The directory and how it is read.
     #[command(flatten)]
     pub(crate) dir: DirArgs,
-    /// Limit the command to this partition.
-    #[arg(value_name = "TOPIC-PARTITION", value_parser = parse_partition)]
-    pub(crate) partition: Option<TopicPartition>,
+    /// Limit the command to this partition or topic.
+    #[arg(value_name = "TOPIC-PARTITION", value_parser = Name::parse)]
+    pub(crate) name: Option<Name>,
     /// Write the page to this file, or to standard output with `-`. An existing file is replaced atomically. It must be
     /// outside the log directory.
     #[arg(long, short = 'o', value_name = "FILE")]
@@ -447,20 +484,23 @@ pub(crate) struct ReportArgs {
     /// Include the findings of `klog verify`; this reads all data a second time.
     #[arg(long)]
     pub(crate) verify: bool,
-    /// Use this as the current time, in ms since 1970, for a reproducible page [default: the system clock].
-    #[arg(long = "now-ms", value_name = "MS", allow_negative_numbers = true)]
+    /// Use this as the current time, e.g. 2026-01-31, +7d or ms since 1970, for a reproducible page [default: the system clock].
+    #[arg(long = "now-ms", value_name = "TIME", value_parser = values::time, allow_hyphen_values = true)]
     pub(crate) now_ms: Option<i64>,
 }
 
 /// What is verified.
 #[derive(Debug, clap::Args)]
 pub(crate) struct VerifyArgs {
-    /// The log directory.
+    /// The log directory, or several separated by commas. If it is omitted, --properties supplies log.dirs.
     #[arg(value_name = "DIR")]
     pub(crate) dir: PathBuf,
-    /// Limit the command to this partition.
-    #[arg(value_name = "TOPIC-PARTITION", value_parser = parse_partition)]
-    pub(crate) partition: Option<TopicPartition>,
+    /// Limit the command to this partition or topic.
+    #[arg(value_name = "TOPIC-PARTITION", value_parser = Name::parse)]
+    pub(crate) name: Option<Name>,
+    /// Take log.dirs and metadata.log.dir from a server.properties file.
+    #[arg(long, value_name = "FILE")]
+    pub(crate) properties: Vec<PathBuf>,
     /// Print one JSON object.
     #[arg(long)]
     pub(crate) json: bool,
@@ -494,7 +534,8 @@ pub(crate) struct FormatArgs {
         conflicts_with = "template"
     )]
     format: FormatName,
-    /// Use this line format: %k key, %v value, %h headers (escaped); %K, %V unescaped; %o offset, %T timestamp.
+    /// Use this line format: %k key, %v value, %h headers (escaped); %K, %V verbatim; %o offset, %T timestamp,
+    /// %t topic, %p partition.
     #[arg(long, value_name = "TEMPLATE")]
     template: Option<String>,
 }
@@ -568,43 +609,18 @@ pub(crate) enum Place {
 }
 
 fn parse_place(text: &str) -> Result<Place, String> {
-    let expected = || {
-        format!(
-            "{text:?}: expected an offset, start, end, -N, or @TIME in ms since 1970 or as 2026-01-31T12:00:00Z"
-        )
-    };
-    match text {
-        "start" => return Ok(Place::Start),
-        "end" => return Ok(Place::End),
-        _ => {}
+    let is_number = |digits: &str| digits.bytes().all(|byte| byte.is_ascii_digit());
+    let number = |digits: &str| digits.parse().map_err(|e| format!("invalid offset: {e}"));
+    match (text, text.split_at_checked(1)) {
+        ("start" | "earliest" | "beginning", _) => Ok(Place::Start),
+        ("end" | "latest", _) => Ok(Place::End),
+        (_, Some(("-", digits))) if is_number(digits) => number(digits).map(Place::BeforeEnd),
+        (_, Some(("+", digits))) if is_number(digits) => Err("an offset has no sign".to_owned()),
+        _ if is_number(text) => number(text).map(Place::Offset),
+        _ => values::time(text)
+            .map(Place::Time)
+            .map_err(|e| format!("{e} after @; or an offset, start, end or -N")),
     }
-    if let Some(time) = text.strip_prefix('@') {
-        return parse_time(time).map(Place::Time).ok_or_else(expected);
-    }
-    let (is_before_end, digits) = match text.strip_prefix('-') {
-        Some(digits) => (true, digits),
-        None => (false, text),
-    };
-    let number = digits
-        .parse()
-        .ok()
-        .filter(|n: &i64| *n >= 0 && !digits.starts_with('+'));
-    let place = if is_before_end {
-        Place::BeforeEnd
-    } else {
-        Place::Offset
-    };
-    number.map(place).ok_or_else(expected)
-}
-
-/// Milliseconds since 1970 of a number, or of a time in UTC.
-fn parse_time(text: &str) -> Option<i64> {
-    if let Ok(ms) = text.parse() {
-        return Some(ms);
-    }
-    let time = humantime::parse_rfc3339_weak(text).ok()?;
-    let since = time.duration_since(std::time::UNIX_EPOCH).ok()?;
-    i64::try_from(since.as_millis()).ok()
 }
 
 fn parse_partition(text: &str) -> Result<TopicPartition, String> {

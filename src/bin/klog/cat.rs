@@ -1,4 +1,4 @@
-//! `klog cat`: records of one log, printed.
+//! `klog cat`: prints the records of a partition or topic.
 
 use std::io::Write;
 use std::process::ExitCode;
@@ -8,13 +8,12 @@ use std::time::Duration;
 use klog::error::{Error, ErrorKind, Result};
 use klog::format::batches::Batches;
 use klog::format::record::Record;
-use klog::inspect::open_for_reading;
-use klog::log::{CursorOptions, FirstBatch, Isolation, Log, ReadOptions, TimeTarget};
+use klog::log::{Cursor, CursorOptions, FirstBatch, Isolation, Log, ReadOptions, TimeTarget};
 use klog::types::{Offset, TimestampMs};
 
 use super::args::{CatArgs, Place};
 use super::records::Format;
-use super::{Failure, config_args, memory, output_error, tell};
+use super::{Failure, config_args, memory, output_error, select, tell};
 
 /// How often a log that is followed is looked at.
 const FOLLOW_PAUSE: Duration = Duration::from_millis(100);
@@ -26,42 +25,85 @@ const RAW_BYTES: usize = 1 << 20;
 /// Prints records.
 pub(crate) fn cat(args: &CatArgs) -> std::result::Result<ExitCode, Failure> {
     let format = args.format.resolve().map_err(Failure::Usage)?;
-    let config = config_args::resolve(&args.log.dir.config, Some(&args.log.partition))?;
+    let selection = select::logs(args.log.dir.dirs(), std::slice::from_ref(&args.log.name))?;
+    let config = config_args::resolve(&args.log.dir.config, selection.only.first())?;
     memory::allow_batches(args.max_batch_bytes);
-    let only = std::slice::from_ref(&args.log.partition);
-    let manager = open_for_reading(&memory::files(), &args.log.dir.dir, only, &config)?;
-    let log = manager.log(&args.log.partition)?;
-    let mut findings = manager.report().to_vec();
-    findings.retain(|f| f.partition.as_ref() == Some(&args.log.partition));
-    tell(&findings);
-    let from = offset_of(&log, args.from)?;
-    let upto = match args.to {
-        Some(place) => offset_of(&log, place)?,
-        None if args.follow => Offset::MAX,
-        None => log.end_offset(),
-    };
     let filter = Filter::new(args).map_err(Failure::Usage)?;
-    if matches!(format, Format::Raw) && !filter.is_empty() {
-        return Err(Failure::Usage(Error::invalid_argument(
-            "raw batches cannot be filtered: --key, --key-prefix, --header and --count need another format",
-        )));
+    if matches!(format, Format::Raw) {
+        let usage = |text| Err(Failure::Usage(Error::invalid_argument(text)));
+        if !filter.is_empty() {
+            return usage(
+                "raw batches cannot be filtered: --key, --key-prefix, --header and --count need another format",
+            );
+        }
+        if selection.only.len() > 1 || args.print_partition {
+            return usage(
+                "raw batches do not carry their partition: name one partition, without --print-partition",
+            );
+        }
     }
+    let manager = selection.open(&memory::files(), &config)?;
+    let logs = selection
+        .only
+        .iter()
+        .map(|partition| manager.log(partition))
+        .collect::<Result<Vec<_>>>()?;
+    let mut findings = manager.report().to_vec();
+    findings.retain(|f| {
+        f.partition
+            .as_ref()
+            .is_some_and(|partition| selection.only.contains(partition))
+    });
+    tell(&findings);
+    let is_named = args.print_partition
+        || (matches!(format, Format::Json) && args.log.name.is_topic(&selection));
+    let reader = |log: &Arc<Log>| Reader::new(args, log, format.prefix(log.partition(), is_named));
+    let readers = logs.iter().map(reader).collect::<Result<Vec<_>>>()?;
     let mut printer = Printer {
         out: std::io::BufWriter::with_capacity(1 << 16, std::io::stdout().lock()),
         left: args.count.unwrap_or(u64::MAX),
         filter,
-        upto,
     };
     let look = || {
         memory::lift();
-        manager.refresh_log(&log)
+        logs.iter().try_for_each(|log| manager.refresh_log(log))
     };
     match format {
-        Format::Raw => printer.print_raw(args, &log, from, look)?,
-        format => printer.print_records(args, &log, from, &format, look)?,
+        Format::Raw => printer.print_raw(args, &readers[0], look)?,
+        format => printer.print_records(args, readers, &format, look)?,
     }
     printer.flush()?;
     Ok(ExitCode::SUCCESS)
+}
+
+/// The range of one partition that is printed.
+struct Reader {
+    cursor: Cursor,
+    from: Offset,
+    upto: Offset,
+    prefix: String,
+}
+
+impl Reader {
+    fn new(args: &CatArgs, log: &Arc<Log>, prefix: String) -> Result<Self> {
+        let from = offset_of(log, args.from)?;
+        let upto = match args.to {
+            Some(place) => offset_of(log, place)?,
+            None if args.follow => Offset::MAX,
+            None => log.end_offset(),
+        };
+        let options = CursorOptions {
+            isolation: args.isolation(),
+            batch_bytes_max: args.max_batch_bytes,
+            ..CursorOptions::default()
+        };
+        Ok(Self {
+            cursor: log.cursor(from, options),
+            from,
+            upto,
+            prefix,
+        })
+    }
 }
 
 fn offset_of(log: &Log, place: Place) -> Result<Offset> {
@@ -144,7 +186,6 @@ struct Printer<W: Write> {
     out: W,
     left: u64,
     filter: Filter,
-    upto: Offset,
 }
 
 impl<W: Write> Printer<W> {
@@ -152,59 +193,65 @@ impl<W: Write> Printer<W> {
         self.out.flush().map_err(|e| output_error(&e))
     }
 
+    /// Prints one partition after the other, and repeats that while following.
     fn print_records(
         &mut self,
         args: &CatArgs,
-        log: &Arc<Log>,
-        from: Offset,
+        mut readers: Vec<Reader>,
         format: &Format,
         look: impl Fn() -> Result<()>,
     ) -> Result<()> {
-        let mut cursor = log.cursor(
-            from,
-            CursorOptions {
-                isolation: args.isolation(),
-                batch_bytes_max: args.max_batch_bytes,
-                ..CursorOptions::default()
-            },
-        );
         let pause = Pause::new();
         loop {
-            // A place behind the end is the cursor's to refuse.
-            let is_behind = cursor.position() >= self.upto && from <= log.end_offset();
-            let mut is_done = is_behind || self.left == 0;
-            if is_done {
+            for mut reader in std::mem::take(&mut readers) {
+                if !self.print_available(args, &mut reader, format)? && args.follow {
+                    memory::lift();
+                    readers.push(reader);
+                }
+            }
+            if readers.is_empty() || self.left == 0 {
                 return Ok(());
             }
-            let place = cursor.position();
-            let records = match cursor.next_records(RECORDS_AT_ONCE) {
+            self.flush()?;
+            pause.wait();
+            look()?;
+        }
+    }
+
+    /// Prints up to the end of the log. Returns whether `--to` or `--count` was reached.
+    fn print_available(
+        &mut self,
+        args: &CatArgs,
+        reader: &mut Reader,
+        format: &Format,
+    ) -> Result<bool> {
+        let log = Arc::clone(reader.cursor.log());
+        loop {
+            let place = reader.cursor.position();
+            // The cursor reports a start beyond the end of the log.
+            if self.left == 0 || (place >= reader.upto && reader.from <= log.end_offset()) {
+                return Ok(true);
+            }
+            let records = match reader.cursor.next_records(RECORDS_AT_ONCE) {
+                Ok(records) if records.is_empty() => return Ok(false),
                 Ok(records) => records,
                 Err(e) => {
-                    let start = passed_over(&e, args, log, place)?;
-                    cursor.seek(start);
+                    reader.cursor.seek(passed_over(&e, args, &log, place)?);
                     continue;
                 }
             };
             for (i, record) in records.iter().enumerate() {
-                if record.offset >= self.upto || self.left == 0 {
-                    is_done = true;
-                    break;
+                if record.offset >= reader.upto || self.left == 0 {
+                    return Ok(true);
                 }
                 let Some(batch) = records.batch_of(i).filter(|_| self.filter.wants(&record)) else {
                     continue;
                 };
                 self.left -= 1;
-                format
-                    .write(&mut self.out, &record, batch)
+                self.out
+                    .write_all(reader.prefix.as_bytes())
+                    .and_then(|()| format.write(&mut self.out, log.partition(), &record, batch))
                     .map_err(|e| output_error(&e))?;
-            }
-            if is_done || (records.is_empty() && !args.follow) {
-                return Ok(());
-            }
-            if records.is_empty() {
-                self.flush()?;
-                pause.wait();
-                look()?;
             }
         }
     }
@@ -212,12 +259,12 @@ impl<W: Write> Printer<W> {
     fn print_raw(
         &mut self,
         args: &CatArgs,
-        log: &Arc<Log>,
-        from: Offset,
+        reader: &Reader,
         look: impl Fn() -> Result<()>,
     ) -> Result<()> {
+        let log = reader.cursor.log();
         let mut buffer = vec![0; RAW_BYTES];
-        let mut next = from;
+        let mut next = reader.from;
         let options = ReadOptions {
             max_bytes: RAW_BYTES,
             first_batch: FirstBatch::Always,
@@ -225,7 +272,7 @@ impl<W: Write> Printer<W> {
             ..ReadOptions::default()
         };
         let pause = Pause::new();
-        while next < self.upto {
+        while next < reader.upto {
             let read = match log.read(next, &mut buffer, &options) {
                 Err(e) if e.kind() == ErrorKind::BufferTooSmall => {
                     let needed = usize::try_from(e.position().unwrap_or(0)).unwrap_or(usize::MAX);
@@ -241,7 +288,7 @@ impl<W: Write> Printer<W> {
                             ErrorKind::TooLarge,
                             format!("the batch at offset {next} has {needed} bytes"),
                         );
-                        return Err(with_advice(error, args));
+                        return Err(with_advice(error, log));
                     }
                     buffer.resize(needed, 0);
                     continue;
@@ -255,7 +302,7 @@ impl<W: Write> Printer<W> {
             let mut batches = Batches::new(buffer.get(..read.bytes).unwrap_or_default());
             while let Ok(Some(batch)) = batches.next_batch() {
                 next = batch.header().last_offset.next();
-                if batch.header().is_v2() && batch.header().base_offset >= self.upto {
+                if batch.header().is_v2() && batch.header().base_offset >= reader.upto {
                     return Ok(());
                 }
                 self.out
@@ -263,7 +310,7 @@ impl<W: Write> Printer<W> {
                     .map_err(|e| output_error(&e))?;
             }
             if let Err(e) = batches.next_batch() {
-                if next < self.upto {
+                if next < reader.upto {
                     let located = log.check_batch_at(next).err().unwrap_or(e);
                     next = passed_over(&located, args, log, next)?;
                 }
@@ -314,18 +361,18 @@ fn passed_over(error: &Error, args: &CatArgs, log: &Log, place: Offset) -> Resul
     }
     let start = log.start_offset();
     if args.follow && error.kind() == ErrorKind::OffsetOutOfRange && place < start {
-        let partition = &args.log.partition;
+        let partition = log.partition();
         eprintln!("klog: {partition}: offsets {place}..{start} were deleted before they were read");
         return Ok(start);
     }
-    Err(with_advice(error.clone(), args))
+    Err(with_advice(error.clone(), log))
 }
 
-fn with_advice(error: Error, args: &CatArgs) -> Error {
+fn with_advice(error: Error, log: &Log) -> Error {
     match error.kind() {
         ErrorKind::TooLarge => error.context(format!(
             "{}: raise --max-batch-bytes to read it",
-            args.log.partition
+            log.partition()
         )),
         ErrorKind::OffsetOutOfRange => {
             error.context("the offset is not in the log; `klog ls` prints the valid range")

@@ -7,8 +7,7 @@ use std::sync::Arc;
 
 use klog::config::{ConfigEntry, ConfigSet, Resolved, Suspension, TopicOverrides};
 use klog::error::{Error, ErrorKind, Result};
-use klog::format::names::{DirKind, classify_dir};
-use klog::inspect::{narrowed, preview};
+use klog::inspect::Selection;
 use klog::io::{Clock, SystemClock};
 use klog::log::Finding;
 use klog::manager::Manager;
@@ -16,7 +15,7 @@ use klog::types::TopicPartition;
 use serde_json::{Value, json};
 
 use super::args::DirArgs;
-use super::{Failure, config_args, memory, output_error, tell};
+use super::{Failure, config_args, memory, output_error, select, tell, values};
 
 pub(crate) const MANUAL: &str = "\
 Output:
@@ -24,7 +23,7 @@ Output:
 
 Examples:
   klog config /var/lib/kafka/data orders --properties server.properties
-  klog config data orders --set retention.ms=86400000 --delete retention.bytes";
+  klog config data orders --set retention.ms=1d --delete retention.bytes";
 
 /// The arguments of `klog config`.
 #[derive(Debug, clap::Args)]
@@ -67,11 +66,11 @@ pub(crate) fn config(args: &TopicConfigArgs) -> std::result::Result<ExitCode, Fa
 
 fn parse_changes(args: &TopicConfigArgs) -> Result<TopicOverrides> {
     let mut set = ConfigSet::topic();
-    for pair in &args.set {
+    for pair in args.set.iter().flat_map(|text| values::pairs(text)) {
         let (key, value) = pair
             .split_once('=')
             .ok_or_else(|| Error::invalid_argument(format!("--set {pair}: expected KEY=VALUE")))?;
-        set.set(key, value)?;
+        set.set(key, &values::config_value(key, value))?;
     }
     for key in &args.delete {
         set.get(key)?;
@@ -88,13 +87,11 @@ fn partitions_of_topic(args: &TopicConfigArgs) -> Result<Vec<TopicPartition>> {
         return Ok(Vec::new());
     };
     let (mut found, mut hint) = (Vec::new(), "`klog ls` lists the logs".to_owned());
-    for entry in narrowed(&memory::files(), dir, &[])?.list(dir)? {
-        match classify_dir(&entry.name) {
-            DirKind::Log(partition) if *partition.topic == **topic => found.push(partition),
-            DirKind::Log(partition) if entry.name == **topic => {
-                hint = format!("it is a partition of topic {}", partition.topic);
-            }
-            _ => {}
+    for partition in select::partitions(&args.dir.dirs())? {
+        if *partition.topic == **topic {
+            found.push(partition);
+        } else if partition.to_string() == *topic {
+            hint = format!("it is a partition of topic {}", partition.topic);
         }
     }
     if found.is_empty() {
@@ -110,8 +107,12 @@ fn look<T>(
     partitions: &[TopicPartition],
     work: impl FnOnce(&Manager) -> Result<T>,
 ) -> Result<(T, Vec<Finding>)> {
-    let fs = narrowed(&memory::files(), &args.dir.dir, partitions)?;
-    preview(&fs, &args.dir.dir, None, config, SystemClock.now(), work)
+    Selection::new(args.dir.dirs(), partitions.to_vec()).preview(
+        &memory::files(),
+        config,
+        SystemClock.now(),
+        work,
+    )
 }
 
 fn alter(

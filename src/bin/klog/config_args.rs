@@ -4,12 +4,11 @@ use std::sync::Arc;
 
 use klog::config::{ConfigSet, Purpose, Resolved};
 use klog::error::{Error, ErrorKind};
-use klog::io::{RealFs, read_file};
 use klog::log::{Finding, FindingKind};
 use klog::types::TopicPartition;
 
 use super::args::ConfigArgs;
-use super::{Failure, memory};
+use super::{Failure, memory, select, values};
 
 /// The configuration that files and pairs make; pairs come after files. What is odd about it is said here, with the
 /// file's name where there is one.
@@ -62,12 +61,7 @@ fn resolve_in(
     named: Option<&TopicPartition>,
 ) -> Result<Arc<Resolved>, Failure> {
     for path in &args.properties {
-        let content = read_file(&RealFs, path)?.ok_or_else(|| {
-            Error::new(
-                ErrorKind::KafkaStorage,
-                format!("the properties file {} does not exist", path.display()),
-            )
-        })?;
+        let content = select::read_properties(path)?;
         let warnings = set
             .load_properties(&content)
             .map_err(|e| e.context(path.display()))?;
@@ -76,7 +70,11 @@ fn resolve_in(
         }
     }
     for pair in &args.pairs {
-        apply(&mut set, pair, named).map_err(Failure::Usage)?;
+        // In `TOPIC:a=1,b=2` the topic applies to both keys.
+        let mut topic = None;
+        for pair in values::pairs(pair) {
+            apply(&mut set, pair, &mut topic, named).map_err(Failure::Usage)?;
+        }
     }
     for warning in set
         .warnings()
@@ -88,13 +86,22 @@ fn resolve_in(
     Ok(Arc::new(set.resolve().map_err(Failure::Usage)?))
 }
 
-fn apply(set: &mut ConfigSet, pair: &str, named: Option<&TopicPartition>) -> Result<(), Error> {
-    let (key, value) = pair.split_once('=').ok_or_else(|| {
+fn apply<'a>(
+    set: &mut ConfigSet,
+    pair: &'a str,
+    topic: &mut Option<&'a str>,
+    named: Option<&TopicPartition>,
+) -> Result<(), Error> {
+    let (mut key, value) = pair.split_once('=').ok_or_else(|| {
         Error::invalid_argument(format!(
             "--config {pair}: expected KEY=VALUE or TOPIC:KEY=VALUE"
         ))
     })?;
-    if let Some((topic, key)) = key.split_once(':') {
+    if let Some((name, rest)) = key.split_once(':') {
+        (*topic, key) = (Some(name), rest);
+    }
+    let value = &values::config_value(key, value);
+    if let Some(topic) = topic {
         return set.set_topic(topic, key, value);
     }
     match (set.set(key, value), named) {

@@ -12,10 +12,13 @@ mod append;
 mod args;
 mod cat;
 mod clean;
+mod command_line;
 mod config;
 mod config_args;
 mod copy;
+mod du;
 mod dump_log;
+mod expiry;
 mod findings;
 mod manual;
 mod memory;
@@ -24,23 +27,25 @@ mod progress;
 mod records;
 mod report;
 mod retain;
+mod select;
 mod stat;
 mod transactions;
 mod units;
 mod upkeep;
+mod values;
 mod verify;
 
 use std::io::Write;
 use std::process::ExitCode;
 
-use clap::{CommandFactory, Parser};
+use clap::CommandFactory;
 use klog::error::{Error, ErrorKind, Result};
-use klog::inspect::{DumpOptions, Print, ask_log, dump, list_logs, print_producers, time_line};
+use klog::inspect::{DumpOptions, Print, Selection, dump, print_producers, time_line};
 use klog::log::{Finding, FindingKind, Log};
 use klog::manager::Manager;
 use klog::types::TimestampMs;
 
-use args::{Args, Command, DirArgs, LogArgs};
+use args::{Args, Command, ConfigArgs, DirArgs};
 
 fn main() -> ExitCode {
     if let Err(e) = memory::bound() {
@@ -53,7 +58,7 @@ fn main() -> ExitCode {
         return dump_log::run(typed, || args::print_help_of("dump-log"));
     }
     // clap answers --help and --version with 0, and wrong usage with 2.
-    let args = Args::try_parse().unwrap_or_else(|error| {
+    let args = command_line::parse().unwrap_or_else(|error| {
         // A usage error quotes the argument, which may be a file name from a shell pattern.
         if error.use_stderr() {
             eprintln!("{}", error.to_string().trim_end());
@@ -61,8 +66,6 @@ fn main() -> ExitCode {
         }
         error.exit()
     });
-    let (dirs, only) = args.command.loads();
-    memory::allow_logs(&dirs, only);
     match run(&args.command) {
         Ok(code) => code,
         Err(Failure::Usage(e)) => {
@@ -90,11 +93,10 @@ impl From<Error> for Failure {
 }
 
 fn run(command: &Command) -> std::result::Result<ExitCode, Failure> {
-    command
-        .loads()
-        .0
-        .into_iter()
-        .try_for_each(paths::check_level)?;
+    let (lists, only) = command.loads();
+    let dirs: Vec<_> = lists.into_iter().flat_map(select::split).collect();
+    memory::allow_logs(&dirs, only);
+    dirs.iter().try_for_each(|dir| paths::check_level(dir))?;
     match command {
         Command::Ls(dir) => Ok(ls(dir)?),
         Command::Dump { dir, partition } => Ok(dump_dir(dir, partition.as_ref())?),
@@ -119,10 +121,23 @@ fn run(command: &Command) -> std::result::Result<ExitCode, Failure> {
             broker,
             partition,
         } => adopt::adopt(source, broker, partition),
-        Command::Offsets { log, timestamps } => ask(log, |log, print| {
-            let lines = timestamps.iter().map(|&ts| time_line(log, ts));
-            print(&mut lines.collect::<Result<String>>()?)
-        }),
+        Command::Offsets {
+            log: args,
+            timestamps,
+        } => {
+            let selection = select::logs(args.dir.dirs(), std::slice::from_ref(&args.name))?;
+            ask(&selection, &args.dir.config, |log, print| {
+                let prefix = if args.name.is_topic(&selection) {
+                    format!("{} ", log.partition())
+                } else {
+                    String::new()
+                };
+                let lines = timestamps
+                    .iter()
+                    .map(|&ts| Ok(format!("{prefix}{}", time_line(log, ts)?)));
+                print(&mut lines.collect::<Result<String>>()?)
+            })
+        }
         Command::Transactions(args) => transactions::transactions(args),
         Command::Copy(args) => copy::copy(args),
         Command::Config(args) => config::config(args),
@@ -134,7 +149,11 @@ fn run(command: &Command) -> std::result::Result<ExitCode, Failure> {
         Command::Append(args) => append::append(args),
         Command::Verify(args) => verify::verify(args),
         Command::Repair(args) => verify::repair(args),
-        Command::Producers(log) => ask(log, print_producers),
+        Command::Du(args) => du::du(args),
+        Command::Producers(log) => {
+            let selection = Selection::new(log.dir.dirs(), vec![log.partition.clone()]);
+            ask(&selection, &log.dir.config, print_producers)
+        }
     }
 }
 
@@ -151,7 +170,9 @@ fn completions(shell: clap_complete::Shell) -> std::result::Result<ExitCode, Fai
 fn ls(args: &DirArgs) -> std::result::Result<ExitCode, Failure> {
     let config = config_args::resolve(&args.config, None)?;
     let fs = memory::files();
-    let (lines, findings) = progress::show("reading", || list_logs(&fs, &args.dir, &config))?;
+    let (lines, findings) = progress::show("reading", || {
+        Selection::new(args.dirs(), Vec::new()).list(&fs, &config)
+    })?;
     let mut out = terminal::stdout();
     for line in lines {
         writeln!(out, "{line}").map_err(|e| output_error(&e))?;
@@ -171,19 +192,27 @@ fn dump_dir(
         now: TimestampMs(0),
     };
     let mut out = std::io::BufWriter::new(terminal::stdout());
-    let findings = dump(&fs, &args.dir, &options, &mut out)?;
+    let mut dirs = args.dirs();
+    if let Some(dir) = partition.and_then(|partition| select::holder(&dirs, partition)) {
+        dirs = vec![dir.clone()];
+    }
+    let mut findings = Vec::new();
+    for dir in dirs {
+        findings.extend(dump(&fs, &dir, &options, &mut out)?);
+    }
     out.flush().map_err(|e| output_error(&e))?;
     // A log that cannot be loaded is a line of the text.
     tell(&findings);
     Ok(ExitCode::SUCCESS)
 }
 
-/// Prints what one log answers.
+/// Prints `lines` of each selected log.
 fn ask(
-    args: &LogArgs,
-    lines: impl FnOnce(&Log, &mut Print<'_>) -> Result<()>,
+    selection: &Selection,
+    config: &ConfigArgs,
+    lines: impl Fn(&Log, &mut Print<'_>) -> Result<()>,
 ) -> std::result::Result<ExitCode, Failure> {
-    let config = config_args::resolve_for_lookup(&args.dir.config, Some(&args.partition))?;
+    let config = config_args::resolve_for_lookup(config, selection.only.first())?;
     let fs = memory::files();
     let mut out = terminal::stdout();
     let mut print = |text: &mut String| {
@@ -192,7 +221,7 @@ fn ask(
         written.map_err(|e| output_error(&e))
     };
     let ask = |log: &Log| lines(log, &mut print);
-    let ((), findings) = ask_log(&fs, &args.dir.dir, &args.partition, &config, ask)?;
+    let findings = selection.for_each(&fs, &config, ask)?;
     out.flush().map_err(|e| output_error(&e))?;
     tell(&findings);
     Ok(ExitCode::SUCCESS)

@@ -22,6 +22,11 @@ Exit status:
   1  An error occurred or corruption was found; see standard error.
   2  Invalid usage.
 
+Values:
+  Times      2026-01-31, 2026-01-31T12:00:00+01:00, -1h, now, or ms since 1970; UTC by default
+  Durations  90s, 15m, 7d
+  Sizes      16384, 64M or 64MiB (powers of 1024), 10GB (powers of 1000)
+
 Environment:
   KLOG_MAX_MEMORY_MB  Memory limit in MiB; a command that would exceed it exits with 1. The default
                       is 64, and grows with the number of logs, segments and bytes.
@@ -32,7 +37,7 @@ Examples:
   klog report /var/lib/kafka/data -o kafka.html
   klog verify /var/lib/kafka/data
   klog offsets /var/lib/kafka/data orders-0 --timestamp=1700000000000
-  klog retain --config orders:retention.ms=86400000 --dry-run /var/lib/kafka/data
+  klog retain --config orders:retention.ms=1d --dry-run /var/lib/kafka/data
 
 See also:
   Each command has its own page, such as klog-cat(1).
@@ -60,11 +65,11 @@ Examples:
 pub(crate) const OFFSETS: &str = "\
 Examples:
   klog offsets /var/lib/kafka/data orders-0 --timestamp=1700000000000
-  klog offsets /var/lib/kafka/data orders-0 --timestamp=-1 --timestamp=-2";
+  klog offsets /var/lib/kafka/data orders-0 --timestamp 2026-01-31 --timestamp latest";
 
 pub(crate) const TRANSACTIONS: &str = "\
 Output:
-  open producer=P first=F ts=T age_ms=A
+  open producer=P first=F ts=T age_ms=A [transactional_id=ID]
 
 Examples:
   klog transactions /var/lib/kafka/data payments-0
@@ -99,12 +104,13 @@ pub(crate) const CAT: &str = "\
 Examples:
   klog cat /var/lib/kafka/data orders-0 --from -10
   klog cat /var/lib/kafka/data orders-0 --from @2026-01-31T12:00:00Z --format json
-  klog cat /var/lib/kafka/data orders-0 --template '%k %v'
+  klog cat /var/lib/kafka/data orders --from -1h --template '%p %k %v'
   klog cat /var/lib/kafka/data orders-0 --from end --follow";
 
 pub(crate) const APPEND: &str = "\
 Examples:
   printf 'order-7 paid\\n' | klog append data orders-0 --create --template '%k %v'
+  klog append data lines-0 --create --template %V < server.properties
   klog cat a orders-0 --format json | klog append b orders-0 --create --format json
   klog cat a orders-0 --format raw | klog append b orders-0 --create --format raw";
 

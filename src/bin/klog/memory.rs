@@ -63,13 +63,16 @@ pub(crate) fn lift() {
 }
 
 /// Makes room for these logs of directories, or for all if none is named.
-pub(crate) fn allow_logs(dirs: &[&Path], only: &[TopicPartition]) {
+pub(crate) fn allow_logs(dirs: &[PathBuf], only: &[TopicPartition]) {
     let mut bulk = Bulk::default();
     for dir in dirs {
         // What cannot be listed is told by the command.
         for entry in RealFs.list(dir).unwrap_or_default() {
             if let DirKind::Log(of) | DirKind::Future(of) = classify_dir(&entry.name)
-                && (only.is_empty() || only.contains(&of))
+                && (only.is_empty()
+                    || only
+                        .iter()
+                        .any(|name| *name == of || name.to_string() == *of.topic))
             {
                 bulk.add_log(&dir.join(entry.name));
             }
@@ -104,11 +107,11 @@ pub(crate) fn files() -> Arc<dyn FileSystem> {
     Arc::new(UnmappedFs::new(Arc::new(RealFs)))
 }
 
-/// How a directory of [`files`] is opened.
+/// How the comma-separated directories in `dir` are opened.
 pub(crate) fn manager_options(dir: &Path, config: Arc<Resolved>) -> ManagerOptions {
     ManagerOptions {
         fs: files(),
-        ..ManagerOptions::new(vec![PathBuf::from(dir)], config)
+        ..ManagerOptions::new(crate::select::split(dir), config)
     }
 }
 

@@ -3,21 +3,23 @@
 use std::io::Write;
 use std::process::ExitCode;
 
-use klog::inspect::stat::{KEYS_ERROR, LogStat, Share, stat as look};
+use klog::inspect::stat::{KEYS_ERROR, LogStat, Share};
 use klog::io::{Clock, SystemClock};
 use klog::types::TimestampMs;
 use serde_json::{Value, json};
 
 use super::args::StatArgs;
-use super::{Failure, config_args, memory, output_error, progress, tell, units};
+use super::{Failure, config_args, memory, output_error, progress, select, tell, units};
 
 /// Prints what logs are made of and what holds them back from being smaller.
 pub(crate) fn stat(args: &StatArgs) -> std::result::Result<ExitCode, Failure> {
-    let config = config_args::resolve_for_stat(&args.dir.config, args.partition.as_ref())?;
+    let selection = select::logs(args.dir.dirs(), args.name.as_slice())?;
+    let config = config_args::resolve_for_stat(&args.dir.config, selection.only.first())?;
     let fs = memory::files();
     let now = args.now_ms.map_or_else(|| SystemClock.now(), TimestampMs);
-    let (stats, findings) = progress::show("reading", || {
-        look(&fs, &args.dir.dir, args.partition.as_ref(), &config, now)
+    let mut stats = Vec::new();
+    let findings = progress::show("reading", || {
+        selection.stat(&fs, &config, now, &mut |_, stat| stats.push(stat))
     })?;
     let mut out = std::io::BufWriter::new(crate::terminal::stdout());
     let written = if args.json {
@@ -29,6 +31,9 @@ pub(crate) fn stat(args: &StatArgs) -> std::result::Result<ExitCode, Failure> {
     written
         .and_then(|()| out.flush())
         .map_err(|e| output_error(&e))?;
+    if args.name.is_none() {
+        crate::du::mention_strays(&selection.dirs);
+    }
     config_args::warn(&findings);
     Ok(tell(&findings))
 }

@@ -52,3 +52,14 @@ impl<W: Write> Write for Escaping<W> {
         self.0.flush()
     }
 }
+
+/// Prints a warning, unless one on this subject was printed before.
+pub(crate) fn warn_once(subject: &str, text: std::fmt::Arguments<'_>) {
+    const WARNINGS_MAX: usize = 100;
+    static WARNED: parking_lot::Mutex<Vec<String>> = parking_lot::Mutex::new(Vec::new());
+    let mut warned = WARNED.lock();
+    if warned.len() < WARNINGS_MAX && !warned.iter().any(|known| known == subject) {
+        warned.push(subject.to_owned());
+        eprintln!("klog: warning: {text}");
+    }
+}

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use klog::config::{Resolved, Suspension};
 use klog::error::Result;
-use klog::inspect::preview;
+use klog::inspect::Selection;
 use klog::io::{Clock, ManualClock, SystemClock};
 use klog::log::Log;
 use klog::manager::{Manager, ManagerOptions};
@@ -48,14 +48,11 @@ impl Invocation<'_> {
         let dir = &self.args.dir;
         let (done, findings) = if self.dry_run {
             progress::show("reading", || {
-                preview(
-                    &memory::files(),
-                    dir,
-                    self.partition,
-                    &self.config,
-                    now,
-                    work,
+                Selection::new(
+                    self.args.dirs(),
+                    self.partition.into_iter().cloned().collect(),
                 )
+                .preview(&memory::files(), &self.config, now, work)
             })?
         } else {
             progress::show(activity, || -> Result<_> {

@@ -3,21 +3,28 @@
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
+use std::sync::Arc;
 
+use klog::config::Resolved;
 use klog::error::{Error, Result};
 use klog::inspect::repair::{self, Cost, Fate, Method, Plan};
-use klog::inspect::verify::{Flaw, Verdict, verify as look};
+use klog::inspect::verify::{Flaw, Verdict};
 use klog::io::{Clock, FileSystem, RealFs, SystemClock};
 use serde_json::json;
 
 use super::args::{RepairArgs, VerifyArgs};
-use super::{Failure, config_args, memory, output_error, progress};
+use super::{Failure, config_args, memory, output_error, progress, select};
 
 /// Prints what is damaged.
 pub(crate) fn verify(args: &VerifyArgs) -> std::result::Result<ExitCode, Failure> {
-    let verdict = progress::show("verifying", || {
-        look(&RealFs, &args.dir, args.partition.as_ref())
-    })?;
+    let selection = select::logs(
+        select::with_metadata_dir(&args.dir, &args.properties)?,
+        args.name.as_slice(),
+    )?;
+    let verdict = progress::show("verifying", || selection.verify(&RealFs))?;
+    if args.name.is_none() {
+        crate::du::mention_strays(&selection.dirs);
+    }
     let mut out = std::io::BufWriter::new(crate::terminal::stdout());
     let looked = verdict.looked;
     let written = if args.json {
@@ -101,8 +108,23 @@ fn to_json(flaw: &Flaw) -> serde_json::Value {
 /// Says what a repair would do, or does it.
 pub(crate) fn repair(args: &RepairArgs) -> std::result::Result<ExitCode, Failure> {
     let config = config_args::resolve(&args.dir.config, None)?;
+    let dirs = args.dir.dirs();
+    if dirs.len() > 1 && args.quarantine.is_some() {
+        return Err(Failure::Usage(Error::invalid_argument(
+            "--quarantine serves one log directory; omit it, or repair the directories one by one",
+        )));
+    }
+    let mut code = ExitCode::SUCCESS;
+    for dir in dirs {
+        if repair_dir(args, &dir, &config)? != ExitCode::SUCCESS {
+            code = ExitCode::FAILURE;
+        }
+    }
+    Ok(code)
+}
+
+fn repair_dir(args: &RepairArgs, dir: &Path, config: &Arc<Resolved>) -> Result<ExitCode> {
     let fs = memory::files();
-    let dir = &args.dir.dir;
     let quarantine = match &args.quarantine {
         Some(path) => path.clone(),
         None => beside(&*fs, dir)?,
@@ -115,7 +137,7 @@ pub(crate) fn repair(args: &RepairArgs) -> std::result::Result<ExitCode, Failure
     };
     if !args.apply {
         let (plan, costs) =
-            progress::show("planning", || repair::plan_with(&fs, dir, &config, method))?;
+            progress::show("planning", || repair::plan_with(&fs, dir, config, method))?;
         write_plan(&mut out, &plan, &costs, method).map_err(|e| output_error(&e))?;
         if plan.verdict.is_damaged() {
             let place = quarantine.display();
@@ -126,7 +148,7 @@ pub(crate) fn repair(args: &RepairArgs) -> std::result::Result<ExitCode, Failure
         return Ok(ExitCode::SUCCESS);
     }
     let (done, costs) = progress::show("repairing", || {
-        repair::apply_with(&fs, dir, &config, &quarantine, method)
+        repair::apply_with(&fs, dir, config, &quarantine, method)
     })?;
     write_plan(&mut out, &done.plan, &costs, method)
         .and_then(|()| match &done.quarantine {

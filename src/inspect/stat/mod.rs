@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
-use super::Look;
+use super::{Look, Selection};
 use crate::config::Resolved;
 use crate::error::Result;
 use crate::io::{Clock, FileSystem, ManualClock};
@@ -116,34 +116,50 @@ pub fn each(
     now: TimestampMs,
     visit: &mut dyn FnMut(LogStat),
 ) -> Result<Vec<Finding>> {
-    let clock: Arc<dyn Clock> = Arc::new(ManualClock::new(now));
-    let look = Look::at(base, &clock, dir, only, config)?;
-    if let Some(partition) = only {
-        visit(of_log(&look.manager, &look.manager.log(partition)?, now)?);
-        let mut findings = look.findings();
-        findings.retain(|finding| finding.partition.as_ref().is_none_or(|p| p == partition));
-        return Ok(findings);
-    }
-    let mut failed = Vec::new();
-    for log in look.manager.logs() {
-        match of_log(&look.manager, &log, now) {
-            Ok(stat) => visit(stat),
-            Err(e) => failed.push(Finding {
-                kind: if e.is_changed_meanwhile() {
-                    FindingKind::Ignored
-                } else {
-                    FindingKind::Failed
-                },
-                dir: dir.to_path_buf(),
-                partition: Some(log.partition().clone()),
-                status: Some(e.kind()),
-                text: format!("was not read to its end: {e}"),
-            }),
+    Selection::in_dir(dir, only).stat(base, config, now, &mut |_, stat| visit(stat))
+}
+
+impl Selection {
+    /// As [`each`], for the selected logs.
+    pub fn stat(
+        &self,
+        base: &Arc<dyn FileSystem>,
+        config: &Arc<Resolved>,
+        now: TimestampMs,
+        visit: &mut dyn FnMut(&Log, LogStat),
+    ) -> Result<Vec<Finding>> {
+        let clock: Arc<dyn Clock> = Arc::new(ManualClock::new(now));
+        let look = Look::of(base, &clock, self, config)?;
+        if let [partition] = &self.only[..] {
+            let log = look.manager.log(partition)?;
+            visit(&log, of_log(&look.manager, &log, now)?);
+            return Ok(self.relevant(look.findings()));
         }
+        let mut failed = Vec::new();
+        for log in look.manager.logs() {
+            match of_log(&look.manager, &log, now) {
+                Ok(stat) => visit(&log, stat),
+                Err(e) => failed.push(Finding {
+                    kind: if e.is_changed_meanwhile() {
+                        FindingKind::Ignored
+                    } else {
+                        FindingKind::Failed
+                    },
+                    dir: log
+                        .dir()
+                        .parent()
+                        .map(Path::to_path_buf)
+                        .unwrap_or_default(),
+                    partition: Some(log.partition().clone()),
+                    status: Some(e.kind()),
+                    text: format!("was not read to its end: {e}"),
+                }),
+            }
+        }
+        let mut findings = look.findings();
+        findings.extend(failed);
+        Ok(self.relevant(findings))
     }
-    let mut findings = look.findings();
-    findings.extend(failed);
-    Ok(findings)
 }
 
 fn of_log(manager: &Manager, log: &Arc<Log>, now: TimestampMs) -> Result<LogStat> {

@@ -12,19 +12,20 @@ mod txns;
 mod words;
 
 use std::cell::OnceCell;
+use std::collections::BTreeMap;
 use std::fmt;
 use std::path::{Path, PathBuf};
 
-use super::ensure_is_dir;
+use super::{Selection, ensure_is_dir};
 use crate::config::BrokerConfig;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::checkpoint::Offsets;
 use crate::format::meta_properties;
-use crate::format::names::{DirKind, classify_dir};
+use crate::format::names::{DirKind, classify_dir, parse_topic_partition};
 use crate::io::{DirEntry, EntryKind, FileSystem, exists};
 use crate::manager::BrokerView;
 use crate::types::TopicPartition;
-use words::{EPOCHS, FOREIGN, LEFTOVER, UNREADABLE, Words};
+use words::{DUPLICATE, EPOCHS, FOREIGN, LEFTOVER, UNREADABLE, Words};
 
 /// How bad a finding is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -207,37 +208,88 @@ impl Report {
 
 /// Looks at every file of `dir`, or of one log in it.
 pub fn verify(fs: &dyn FileSystem, dir: &Path, only: Option<&TopicPartition>) -> Result<Verdict> {
-    ensure_is_dir(fs, dir)?;
+    Selection::in_dir(dir, only).verify(fs)
+}
+
+impl Selection {
+    /// As [`verify`], for the selected logs. A partition that two directories hold is damage.
+    pub fn verify(&self, fs: &dyn FileSystem) -> Result<Verdict> {
+        let mut report = Report {
+            verdict: Verdict::default(),
+            partition: None,
+            last_path: PathBuf::new(),
+            of_last: 0,
+            is_brokers: false,
+            has_old_index: false,
+        };
+        let mut homes = BTreeMap::new();
+        for dir in &self.dirs {
+            ensure_is_dir(fs, dir)?;
+            for partition in fs
+                .list(dir)?
+                .iter()
+                .filter_map(partition_of)
+                .filter(|partition| self.includes(partition))
+            {
+                if let Some(other) = homes
+                    .insert(partition.clone(), dir)
+                    .filter(|other| *other != dir)
+                {
+                    let path = dir.join(partition.to_string());
+                    report.partition = Some(partition);
+                    report.damage(
+                        &path,
+                        None,
+                        format!("{} holds this partition too", other.display()),
+                        DUPLICATE,
+                    );
+                }
+            }
+        }
+        if let Some(missing) = self
+            .only
+            .iter()
+            .find(|partition| !homes.contains_key(partition))
+        {
+            let dirs: Vec<_> = self.dirs.iter().map(|dir| dir.to_string_lossy()).collect();
+            let text = format!(
+                "{} has no partition {missing}; `klog ls` lists its partitions",
+                dirs.join(",")
+            );
+            return Err(Error::new(ErrorKind::UnknownTopicOrPartition, text));
+        }
+        for dir in &self.dirs {
+            check_dir(fs, dir, self, &mut report)?;
+        }
+        Ok(report.verdict)
+    }
+}
+
+fn partition_of(entry: &DirEntry) -> Option<TopicPartition> {
+    parse_topic_partition(entry.name.to_str()?)
+}
+
+fn check_dir(
+    fs: &dyn FileSystem,
+    dir: &Path,
+    selection: &Selection,
+    report: &mut Report,
+) -> Result<()> {
     let mut entries = fs.list(dir)?;
     entries.sort_by(|a, b| a.name.cmp(&b.name));
     let has_metadata = entries
         .iter()
         .any(|entry| classify_dir(&entry.name) == DirKind::ClusterMetadata);
     let is_wanted = |entry: &DirEntry| {
-        only.is_none_or(|only| {
-            entry.name == *only.to_string()
-                || classify_dir(&entry.name) == DirKind::Log(only.clone())
-        })
+        selection.only.is_empty()
+            || partition_of(entry).is_some_and(|partition| selection.includes(&partition))
     };
-    if let Some(only) = only.filter(|_| !entries.iter().any(is_wanted)) {
-        let text = format!(
-            "{} has no partition {only}; `klog ls` lists its partitions",
-            dir.display()
-        );
-        return Err(Error::new(ErrorKind::UnknownTopicOrPartition, text));
-    }
-    let mut report = Report {
-        verdict: Verdict::default(),
-        partition: None,
-        last_path: PathBuf::new(),
-        of_last: 0,
-        is_brokers: has_metadata || exists(fs, &dir.join(meta_properties::FILE))?,
-        has_old_index: false,
-    };
-    let checkpoints = small_files::checkpoints(fs, dir, &mut report)?;
-    small_files::meta(fs, dir, has_metadata, &mut report)?;
+    report.partition = None;
+    report.is_brokers = has_metadata || exists(fs, &dir.join(meta_properties::FILE))?;
+    let checkpoints = small_files::checkpoints(fs, dir, report)?;
+    small_files::meta(fs, dir, has_metadata, report)?;
     let broker = OnceCell::new();
-    let read_broker = || BrokerView::read(fs, &[dir.to_path_buf()], &BrokerConfig::default());
+    let read_broker = || BrokerView::read(fs, &selection.dirs, &BrokerConfig::default());
     let known = Known {
         is_clean: exists(fs, &dir.join(crate::format::marker::FILE))?,
         is_tiered: &|log, topic| broker.get_or_init(read_broker).is_tiered(fs, log, topic),
@@ -250,14 +302,14 @@ pub fn verify(fs: &dyn FileSystem, dir: &Path, only: Option<&TopicPartition>) ->
         .filter(|entry| entry.kind == EntryKind::File || is_wanted(entry))
     {
         let path = dir.join(&entry.name);
-        match check_entry(fs, dir, entry, &known, &mut report) {
+        match check_entry(fs, dir, entry, &known, report) {
             Ok(()) => {}
             // A running owner has deleted the partition.
             Err(e) if e.is_not_found() && !exists(fs, &path)? => {}
             Err(e) => report.damage(e.path().unwrap_or(&path), None, e.to_string(), UNREADABLE),
         }
     }
-    Ok(report.verdict)
+    Ok(())
 }
 
 fn check_entry(

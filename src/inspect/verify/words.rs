@@ -102,3 +102,7 @@ pub(super) const UNSEEN: Words = Words {
     cost: "its checksum was verified, but its records were not decoded",
     mend: "nothing to do",
 };
+pub(super) const DUPLICATE: Words = Words {
+    cost: "a broker does not start with two copies of a partition",
+    mend: "comparing them with `klog ls`, and moving the outdated one out of the log directories",
+};

@@ -42,7 +42,8 @@ const PEAK_KIB: u64 = 64 * 1024;
 const SEGMENT: &str = "00000000000000000000";
 
 /// Commands as `Q` for a quarantine and `T` for a target that are not there, `D` for the directory, `L` for the files of the log.
-const COMMANDS: [&str; 21] = [
+const COMMANDS: [&str; 22] = [
+    "du D",
     "ls D",
     "dump D",
     "offsets D t-0 --timestamp=5 --timestamp=1700000000001 --timestamp=-3",
@@ -88,9 +89,9 @@ const DESCRIPTORS_MAX: u64 = 1024;
 /// What a command names when it stops at its ceiling.
 const CEILING: &str = "KLOG_MAX_MEMORY_MB";
 
-/// Runs a command that takes no more than so much memory; its exit code and what it said on standard error.
+/// Runs a command that takes no more than so much memory; returns its exit code, standard error and peak in KiB.
 /// A limit above the usual one is told to the command.
-fn run(args: &[String], peak_kib: u64, what: &str) -> (Option<i32>, String) {
+fn run(args: &[String], peak_kib: u64, what: &str) -> (Option<i32>, String, u64) {
     static SHIM: OnceLock<(TempDir, PathBuf)> = OnceLock::new();
     let (_, shim) = SHIM.get_or_init(|| {
         let root = tree::scratch();
@@ -134,7 +135,54 @@ fn run(args: &[String], peak_kib: u64, what: &str) -> (Option<i32>, String) {
         .unwrap_or_else(|e| panic!("{what}: {args:?}: {e}: {status} {said}"));
     let peak: u64 = peak.parse().unwrap();
     assert!(peak <= peak_kib, "{what}: {args:?} took {peak} KiB");
-    (status.code(), said)
+    (status.code(), said, peak)
+}
+
+/// As [`run`], for one of [`COMMANDS`].
+fn run_line(line: &str, peak_kib: u64, home: &Home, what: &str) -> (Option<i32>, String, u64) {
+    let scratch = tree::scratch();
+    let mut dir = home.dir.clone();
+    if WRITING.iter().any(|name| line.starts_with(name)) {
+        dir = scratch.path().join("logs");
+        let copied = Command::new("cp")
+            .args(["-a", "--sparse=always"])
+            .arg(&home.dir)
+            .arg(&dir)
+            .status();
+        assert!(copied.unwrap().success());
+    }
+    let files: Vec<String> = fs::read_dir(dir.join("t-0"))
+        .unwrap()
+        .map(|entry| entry.unwrap().path())
+        .map(|path| path.to_str().unwrap().to_owned())
+        // More do not fit one argument.
+        .take(1500)
+        .collect();
+    let args: Vec<String> = line
+        .split(' ')
+        .map(|word| match word {
+            "D" => dir.to_str().unwrap().to_owned(),
+            "L" => files.join(","),
+            "T" | "Q" => scratch.path().join(word).to_str().unwrap().to_owned(),
+            word => word.to_owned(),
+        })
+        .collect();
+    run(&args, peak_kib, what)
+}
+
+/// The memory of this build of the command itself: the largest peak on a log of one record, and 1 MiB for variation.
+fn baseline_kib() -> u64 {
+    static BASELINE: OnceLock<u64> = OnceLock::new();
+    *BASELINE.get_or_init(|| {
+        let home = small();
+        let peaks = COMMANDS.map(|line| run_line(line, PEAK_KIB, &home, "baseline").2);
+        peaks.into_iter().max().unwrap() + 1024
+    })
+}
+
+/// The limit for data that only just fits into 64 MiB beside the 9 MiB reserved for a release build's code.
+fn tight_peak_kib() -> u64 {
+    PEAK_KIB + baseline_kib().saturating_sub(9 * 1024) / 1024 * 1024
 }
 
 /// Every command on a directory.
@@ -157,34 +205,7 @@ fn stopped_of<'c>(
 ) -> Vec<&'c str> {
     let mut stopped = Vec::new();
     for &line in commands {
-        let scratch = tree::scratch();
-        let mut dir = home.dir.clone();
-        if WRITING.iter().any(|name| line.starts_with(name)) {
-            dir = scratch.path().join("logs");
-            let copied = Command::new("cp")
-                .args(["-a", "--sparse=always"])
-                .arg(&home.dir)
-                .arg(&dir)
-                .status();
-            assert!(copied.unwrap().success());
-        }
-        let files: Vec<String> = fs::read_dir(dir.join("t-0"))
-            .unwrap()
-            .map(|entry| entry.unwrap().path())
-            .map(|path| path.to_str().unwrap().to_owned())
-            // More do not fit one argument.
-            .take(1500)
-            .collect();
-        let args: Vec<String> = line
-            .split(' ')
-            .map(|word| match word {
-                "D" => dir.to_str().unwrap().to_owned(),
-                "L" => files.join(","),
-                "T" | "Q" => scratch.path().join(word).to_str().unwrap().to_owned(),
-                word => word.to_owned(),
-            })
-            .collect();
-        let (code, said) = run(&args, peak_kib(line), what);
+        let (code, said, _) = run_line(line, peak_kib(line), home, what);
         assert!(
             matches!(code, Some(0 | 1)),
             "{what}: {line}: {code:?} {said}"

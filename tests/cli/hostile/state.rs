@@ -33,7 +33,7 @@ fn state_of_hundreds_of_thousands_takes_little_memory() {
     let of_clean = 1_000_000 * CLEAN_BYTES / 1024;
     run_within(
         |line| {
-            PEAK_KIB
+            tight_peak_kib()
                 + if line.starts_with("clean D t") {
                     of_clean
                 } else {
@@ -102,9 +102,6 @@ pub(super) fn snapshot_of(producers: impl Iterator<Item = (i64, bool)>) -> Vec<u
 /// What a pass of the cleaner notes of a producer.
 const CLEAN_BYTES: u64 = 25;
 
-/// The command itself, mostly the code of the test build: up to 8.4 MiB for a log without producers, varying by 0.4.
-const BASE_KIB: u64 = 9 * 1024 + 512;
-
 /// docs/cli.md as one line.
 fn docs_of_cli() -> String {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/cli.md");
@@ -145,7 +142,7 @@ fn producers_cost_what_is_said() {
             } else {
                 0
             };
-            BASE_KIB + PRODUCERS * (cost + of_clean) / 1024
+            baseline_kib() + PRODUCERS * (cost + of_clean) / 1024
         };
         run_within(limit, &home, what);
     }
@@ -160,7 +157,7 @@ fn producers_that_are_replayed_cost_what_is_said() {
     let home = small();
     home.extend("0.log", &batches_of_producers(PRODUCERS as i64));
     home.forget_marker();
-    let limit = |_: &str| BASE_KIB + PRODUCERS * COST / 1024;
+    let limit = |_: &str| baseline_kib() + PRODUCERS * COST / 1024;
     run_within(limit, &home, "replayed");
 }
 

@@ -10,39 +10,85 @@ use klog::format::record::Headers;
 /// Null.
 const NULL: &[u8] = b"\\N";
 
-/// Writes bytes or null. The bytes of `also` are escaped too.
-pub(super) fn write(out: &mut dyn Write, bytes: Option<&[u8]>, also: &[u8]) -> std::io::Result<()> {
-    let Some(bytes) = bytes else {
-        return out.write_all(NULL);
-    };
-    for chunk in bytes.utf8_chunks() {
-        let mut plain = chunk.valid().as_bytes();
-        while let Some(at) = plain
-            .iter()
-            .position(|b| *b < 0x20 || matches!(b, b'\\' | 0x7f | 0xc2) || also.contains(b))
-        {
-            out.write_all(&plain[..at])?;
-            // A character is escaped whole: a stray continuation byte can be a C1 control.
-            let len = plain[at].leading_ones().max(1) as usize;
-            let (character, rest) = plain[at..].split_at(len);
-            match character {
-                b"\t" => out.write_all(b"\\t")?,
-                b"\n" => out.write_all(b"\\n")?,
-                b"\r" => out.write_all(b"\\r")?,
-                b"\\" => out.write_all(b"\\\\")?,
-                [0xc2, 0xa0..=0xff] if !also.contains(&0xc2) => out.write_all(character)?,
-                _ => character
-                    .iter()
-                    .try_for_each(|byte| write!(out, "\\x{byte:02x}"))?,
-            }
-            plain = rest;
-        }
-        out.write_all(plain)?;
-        for byte in chunk.invalid() {
-            write!(out, "\\x{byte:02x}")?;
+/// The number of leading bytes that are printable ASCII, other than the backslash and the bytes of `also`.
+#[inline]
+pub(super) fn plain_len(bytes: &[u8], also: &[u8]) -> usize {
+    let each = |byte: u8| u64::from_le_bytes([byte; 8]);
+    let (words, tail) = bytes.as_chunks::<8>();
+    for (index, word) in words.iter().enumerate() {
+        // Each term sets the top bit of one kind of byte. Carries affect only the bytes after the first match.
+        let word = u64::from_le_bytes(*word);
+        let equal = |byte: u8| (word ^ each(byte)).wrapping_sub(each(1));
+        let fixed =
+            word | word.wrapping_sub(each(b' ')) | word.wrapping_add(each(1)) | equal(b'\\');
+        let ascii = also.iter().filter(|byte| byte.is_ascii());
+        let found = ascii.fold(fixed, |found, byte| found | equal(*byte)) & each(0x80);
+        if found != 0 {
+            return index * 8 + found.trailing_zeros() as usize / 8;
         }
     }
-    Ok(())
+    let is_plain = |byte: &&u8| {
+        matches!(byte, b' '..=b'[' | b']'..=b'~') && also.iter().all(|other| other != *byte)
+    };
+    words.len() * 8 + tail.iter().take_while(is_plain).count()
+}
+
+/// The length of the leading multi-byte character, unless it is invalid UTF-8 or a C1 control.
+#[inline]
+pub(super) fn printable_len(bytes: &[u8]) -> Option<usize> {
+    match bytes {
+        [0xc2, 0xa0..=0xbf, ..] | [0xc3..=0xdf, 0x80..=0xbf, ..] => Some(2),
+        // Overlong forms, surrogates, and values above U+10FFFF.
+        [0xe0, 0..0xa0, ..]
+        | [0xed, 0xa0..=0xff, ..]
+        | [0xf0, 0..0x90, ..]
+        | [0xf4, 0x90..=0xff, ..] => None,
+        [0xe0..=0xef, 0x80..=0xbf, 0x80..=0xbf, ..] => Some(3),
+        [0xf0..=0xf4, 0x80..=0xbf, 0x80..=0xbf, 0x80..=0xbf, ..] => Some(4),
+        _ => None,
+    }
+}
+
+/// The two hexadecimal digits of a byte.
+pub(super) fn hex_digits(byte: u8) -> [u8; 2] {
+    [byte >> 4, byte & 15].map(|digit| b"0123456789abcdef"[usize::from(digit)])
+}
+
+/// Writes bytes or null. The bytes of `also` are escaped too.
+#[inline]
+pub(super) fn write(
+    out: &mut impl Write,
+    bytes: Option<&[u8]>,
+    also: &[u8],
+) -> std::io::Result<()> {
+    let Some(mut rest) = bytes else {
+        return out.write_all(NULL);
+    };
+    let mut at = plain_len(rest, also);
+    while let Some(&byte) = rest.get(at) {
+        if let Some(len) =
+            printable_len(&rest[at..]).filter(|_| also.iter().all(|other| *other != byte))
+        {
+            at += len;
+        } else {
+            if at > 0 {
+                out.write_all(&rest[..at])?;
+            }
+            let [high, low] = hex_digits(byte);
+            match byte {
+                b'\t' => out.write_all(b"\\t")?,
+                b'\n' => out.write_all(b"\\n")?,
+                b'\r' => out.write_all(b"\\r")?,
+                b'\\' => out.write_all(b"\\\\")?,
+                _ => out.write_all(&[b'\\', b'x', high, low])?,
+            }
+            (rest, at) = (&rest[at + 1..], 0);
+        }
+        if rest.get(at).is_some_and(u8::is_ascii) {
+            at += plain_len(&rest[at..], also);
+        }
+    }
+    out.write_all(rest)
 }
 
 /// Reads what [`write`] wrote.
@@ -74,25 +120,24 @@ pub(super) fn read(text: &[u8]) -> Result<Option<Vec<u8>>> {
 
 /// Writes headers: `name=value,name=value`.
 pub(super) fn write_headers(
-    out: &mut dyn Write,
+    out: &mut impl Write,
     headers: Headers<'_>,
-    also: &[u8],
+    separator: Option<u8>,
 ) -> std::io::Result<()> {
-    let name_also: Vec<u8> = [b"=,", also].concat();
-    let value_also: Vec<u8> = [b",", also].concat();
+    let also = [b'=', b',', separator.unwrap_or(b',')];
     for (i, header) in headers.enumerate() {
         if i > 0 {
             out.write_all(b",")?;
         }
-        write(out, Some(header.key), &name_also)?;
+        write(out, Some(header.key), &also)?;
         out.write_all(b"=")?;
-        write(out, header.value, &value_also)?;
+        write(out, header.value, &also[1..])?;
     }
     Ok(())
 }
 
 /// Headers of a line: names with their values.
-type OwnHeaders = Vec<(Vec<u8>, Option<Vec<u8>>)>;
+pub(super) type OwnHeaders = Vec<(Vec<u8>, Option<Vec<u8>>)>;
 
 /// Reads what [`write_headers`] wrote.
 pub(super) fn read_headers(text: &[u8]) -> Result<OwnHeaders> {
@@ -115,14 +160,15 @@ pub(super) fn read_headers(text: &[u8]) -> Result<OwnHeaders> {
 }
 
 fn hex(digits: Option<&[u8]>) -> Option<u8> {
-    let digits = std::str::from_utf8(digits.filter(|d| d.len() == 2)?).ok()?;
+    let digits =
+        std::str::from_utf8(digits.filter(|d| d.iter().all(u8::is_ascii_hexdigit))?).ok()?;
     u8::from_str_radix(digits, 16).ok()
 }
 
 fn bad(text: &[u8], at: usize) -> Error {
     let shown = text.get(at..(at + 4).min(text.len())).unwrap_or_default();
     Error::invalid_argument(format!(
-        "invalid escape {:?}: use \\t \\n \\r \\\\ \\xNN, or \\N alone for null",
+        "invalid escape {:?}: use \\t \\n \\r \\\\ \\xNN, or \\N alone for null; --template %V stores lines verbatim",
         String::from_utf8_lossy(shown)
     ))
 }
@@ -140,6 +186,26 @@ mod tests {
             assert!(std::str::from_utf8(&text).is_ok());
             assert!(!text.iter().any(|b| b"\t\n\r=,".contains(b)));
             assert_eq!(read(&text).unwrap().as_deref(), bytes);
+        }
+    }
+
+    #[test]
+    fn the_fast_scans_agree_with_their_definitions() {
+        for (byte, at) in (0..=255_u8).flat_map(|byte| (0..19).map(move |at| (byte, at))) {
+            let mut text = [b' '; 19];
+            text[at] = byte;
+            let is_plain = (0x20..0x7f).contains(&byte) && !b"\\,".contains(&byte);
+            assert_eq!(plain_len(&text, b",\xc3"), if is_plain { 19 } else { at });
+        }
+        for start in 0x8000..=u16::MAX {
+            for end in [[0x80, 0xbf], [0xbf, 0xc0], [0x7f, 0x80]] {
+                let bytes = [start.to_be_bytes(), end].concat();
+                let first = bytes.utf8_chunks().next().unwrap().valid().chars().next();
+                assert_eq!(
+                    printable_len(&bytes),
+                    first.filter(|c| !c.is_control()).map(char::len_utf8)
+                );
+            }
         }
     }
 

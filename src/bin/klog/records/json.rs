@@ -1,144 +1,112 @@
-//! A JSON object a record. Bytes that are no UTF-8 stand as base64 under the name with `_base64`.
+//! Prints a JSON object per record. Bytes that are not UTF-8 are base64, in a field whose name ends in `_base64`.
 
-use std::io::Write;
+use std::io::{Result, Write};
 
-use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use klog::error::{Error, Result};
-use klog::format::batch::{BatchHeader, TimestampType};
+use base64::write::EncoderWriter;
+use klog::format::batch::BatchHeader;
 use klog::format::codec::Codec;
 use klog::format::record::Record;
-use klog::types::LeaderEpoch;
-use serde_json::{Map, Value};
 
-use super::Incoming;
-use crate::terminal::Escaping;
+use super::escape::{hex_digits, plain_len, printable_len};
+use super::write_number;
 
-pub(super) fn write(
-    out: &mut dyn Write,
-    record: &Record<'_>,
-    batch: &BatchHeader,
-) -> std::io::Result<()> {
-    write!(
-        out,
-        r#"{{"offset":{},"timestamp":{},"timestamp_type":"{}","#,
-        record.offset,
-        record.timestamp,
-        record.timestamp_type.name()
-    )?;
-    write_bytes(out, "key", record.key)?;
-    out.write_all(b",")?;
-    write_bytes(out, "value", record.value)?;
+/// Writes the fields of a record and the closing brace.
+pub(super) fn write(out: &mut impl Write, record: &Record<'_>, batch: &BatchHeader) -> Result<()> {
+    out.write_all(br#""offset":"#)?;
+    write_number(out, record.offset.0)?;
+    out.write_all(br#","timestamp":"#)?;
+    write_number(out, record.timestamp.0)?;
+    out.write_all(br#","timestamp_type":""#)?;
+    out.write_all(record.timestamp_type.name().as_bytes())?;
+    out.write_all(br#"","key"#)?;
+    finish_field(out, record.key)?;
+    out.write_all(br#","value"#)?;
+    finish_field(out, record.value)?;
     out.write_all(br#","headers":["#)?;
     for (i, header) in record.headers.enumerate() {
-        out.write_all(if i == 0 { b"{" } else { b",{" })?;
-        write_bytes(out, "key", Some(header.key))?;
-        out.write_all(b",")?;
-        write_bytes(out, "value", header.value)?;
+        out.write_all(if i == 0 { br#"{"key"# } else { br#",{"key"# })?;
+        finish_field(out, Some(header.key))?;
+        out.write_all(br#","value"#)?;
+        finish_field(out, header.value)?;
         out.write_all(b"}")?;
     }
-    let codec = batch.attributes.codec().unwrap_or(Codec::None).name();
-    write!(
-        out,
-        r#"],"codec":"{codec}","leader_epoch":{}"#,
-        record.leader_epoch
+    out.write_all(br#"],"codec":""#)?;
+    out.write_all(
+        batch
+            .attributes
+            .codec()
+            .unwrap_or(Codec::None)
+            .name()
+            .as_bytes(),
     )?;
+    out.write_all(br#"","leader_epoch":"#)?;
+    write_number(out, record.leader_epoch.0)?;
     if batch.has_producer_id() {
-        write!(
-            out,
-            r#","producer_id":{},"producer_epoch":{},"sequence":{},"transactional":{}"#,
-            batch.producer_id, batch.producer_epoch, record.sequence, record.is_transactional
-        )?;
+        out.write_all(br#","producer_id":"#)?;
+        write_number(out, batch.producer_id.0)?;
+        out.write_all(br#","producer_epoch":"#)?;
+        write_number(out, batch.producer_epoch)?;
+        out.write_all(br#","sequence":"#)?;
+        write_number(out, record.sequence)?;
+        out.write_all(br#","transactional":"#)?;
+        out.write_all(if record.is_transactional {
+            b"true"
+        } else {
+            b"false"
+        })?;
     }
     out.write_all(b"}\n")
 }
 
-fn write_bytes(out: &mut dyn Write, name: &str, bytes: Option<&[u8]>) -> std::io::Result<()> {
-    match bytes.map(std::str::from_utf8) {
-        None => write!(out, r#""{name}":null"#),
-        Some(Ok(text)) => {
-            write!(out, r#""{name}":"#)?;
-            serde_json::to_writer(Escaping(out), text).map_err(std::io::Error::from)
-        }
-        Some(Err(_)) => {
-            let encoded = STANDARD.encode(bytes.unwrap_or_default());
-            write!(out, r#""{name}_base64":"{encoded}""#)
-        }
-    }
-}
-
-pub(super) fn read(line: &[u8]) -> Result<Incoming> {
-    let value: Value = serde_json::from_slice(line)
-        .map_err(|e| Error::invalid_argument(format!("this is not JSON: {e}")))?;
-    let Value::Object(fields) = value else {
-        return Err(wrong("the line", "a JSON object"));
+/// Completes the name of a field, which depends on the encoding, and writes its value.
+fn finish_field(out: &mut impl Write, bytes: Option<&[u8]>) -> Result<()> {
+    let Some(mut rest) = bytes else {
+        return out.write_all(br#"":null"#);
     };
-    let mut headers = Vec::new();
-    match fields.get("headers") {
-        None | Some(Value::Null) => {}
-        Some(Value::Array(list)) => {
-            for header in list {
-                let Value::Object(header) = header else {
-                    return Err(wrong("a header", "an object with key and value"));
-                };
-                let key = bytes(header, "key")?.ok_or_else(|| wrong("a header's key", "text"))?;
-                headers.push((key, bytes(header, "value")?));
+    let mut at = plain_len(rest, b"\"");
+    if at < rest.len() && std::str::from_utf8(&rest[at..]).is_err() {
+        out.write_all(br#"_base64":""#)?;
+        let mut encoder = EncoderWriter::new(out, &STANDARD);
+        encoder.write_all(rest)?;
+        return encoder.finish()?.write_all(b"\"");
+    }
+    out.write_all(br#"":""#)?;
+    while at < rest.len() {
+        if let Some(len) = printable_len(&rest[at..]) {
+            at += len;
+        } else {
+            out.write_all(&rest[..at])?;
+            // The second byte of a C1 control is its code point.
+            at += usize::from(rest[at] == 0xc2);
+            match rest[at] {
+                byte @ (b'"' | b'\\') => out.write_all(&[b'\\', byte])?,
+                byte @ (8..=10 | 12 | 13) => {
+                    out.write_all(&[b'\\', b"btnvfr"[usize::from(byte - 8)]])?;
+                }
+                byte => {
+                    out.write_all(b"\\u00")?;
+                    out.write_all(&hex_digits(byte))?;
+                }
             }
+            (rest, at) = (&rest[at + 1..], 0);
         }
-        Some(_) => return Err(wrong("headers", "an array")),
+        if rest.get(at).is_some_and(u8::is_ascii) {
+            at += plain_len(&rest[at..], b"\"");
+        }
     }
-    let codec = match fields.get("codec") {
-        None | Some(Value::Null) => None,
-        Some(name) => Some(
-            (0..8)
-                .filter_map(Codec::from_id)
-                .find(|codec| name.as_str() == Some(codec.name()))
-                .ok_or_else(|| wrong("codec", "none, gzip, snappy, lz4 or zstd"))?,
-        ),
-    };
-    let epoch = number(&fields, "leader_epoch")?.map(i32::try_from);
-    Ok(Incoming {
-        offset: number(&fields, "offset")?,
-        timestamp: number(&fields, "timestamp")?,
-        is_append_time: fields.get("timestamp_type").and_then(Value::as_str)
-            == Some(TimestampType::LogAppendTime.name()),
-        key: bytes(&fields, "key")?,
-        value: bytes(&fields, "value")?,
-        headers,
-        codec,
-        leader_epoch: match epoch {
-            None => LeaderEpoch::NONE,
-            Some(Ok(epoch)) => LeaderEpoch(epoch),
-            Some(Err(_)) => return Err(wrong("leader_epoch", "a 32-bit integer")),
-        },
-    })
+    out.write_all(rest)?;
+    out.write_all(b"\"")
 }
 
-fn number(fields: &Map<String, Value>, name: &str) -> Result<Option<i64>> {
-    match fields.get(name) {
-        None | Some(Value::Null) => Ok(None),
-        Some(value) => value
-            .as_i64()
-            .map(Some)
-            .ok_or_else(|| wrong(name, "a 64-bit integer")),
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn strings_equal_those_of_serde_json_with_controls_escaped() {
+        let text: String = ('\0'..'\u{900}').chain(['\u{1f600}', '"']).collect();
+        let (mut ours, mut theirs) = (Vec::new(), b"\":".to_vec());
+        super::finish_field(&mut ours, Some(text.as_bytes())).unwrap();
+        serde_json::to_writer(crate::terminal::Escaping(&mut theirs), &text).unwrap();
+        assert_eq!(ours, theirs);
     }
-}
-
-fn bytes(fields: &Map<String, Value>, name: &str) -> Result<Option<Vec<u8>>> {
-    let encoded_name = format!("{name}_base64");
-    match (fields.get(name), fields.get(&encoded_name)) {
-        (None | Some(Value::Null), None | Some(Value::Null)) => Ok(None),
-        (Some(Value::String(text)), None) => Ok(Some(text.clone().into_bytes())),
-        (None, Some(Value::String(text))) => STANDARD
-            .decode(text)
-            .map(Some)
-            .map_err(|e| wrong(&encoded_name, &format!("base64 ({e})"))),
-        (Some(_), Some(_)) => Err(wrong(name, &format!("used without {encoded_name}"))),
-        (Some(_), None) => Err(wrong(name, "text or null")),
-        (None, Some(_)) => Err(wrong(&encoded_name, "text")),
-    }
-}
-
-fn wrong(what: &str, expected: &str) -> Error {
-    Error::invalid_argument(format!("{what} has to be {expected}"))
 }

@@ -4,6 +4,8 @@
 
 mod escape;
 mod json;
+mod json_input;
+mod lines;
 mod template;
 mod text;
 
@@ -13,9 +15,12 @@ use klog::error::{Error, Result};
 use klog::format::batch::BatchHeader;
 use klog::format::codec::Codec;
 use klog::format::record::{Header, Record};
-use klog::types::LeaderEpoch;
+use klog::types::{LeaderEpoch, TopicPartition};
 
 pub(crate) use template::Template;
+
+/// The byte-order mark of UTF-8.
+const BOM: &[u8] = b"\xef\xbb\xbf";
 
 /// How records are written and read.
 #[derive(Clone, Debug)]
@@ -76,30 +81,61 @@ impl Incoming {
 }
 
 impl Format {
-    /// Writes a record as a line.
+    /// What precedes each record of a partition: its name if `is_named`, and the opening brace of JSON.
+    pub(crate) fn prefix(&self, partition: &TopicPartition, is_named: bool) -> String {
+        match (self, is_named) {
+            (Self::Json, true) => {
+                let topic = serde_json::Value::from(&*partition.topic);
+                format!(r#"{{"topic":{topic},"partition":{},"#, partition.partition)
+            }
+            (Self::Json, false) => "{".to_owned(),
+            (_, true) => format!("{}\t", partition.to_string().escape_debug()),
+            (_, false) => String::new(),
+        }
+    }
+
+    /// Writes the rest of a record's line, after [`Self::prefix`].
     pub(crate) fn write(
         &self,
-        out: &mut dyn Write,
+        out: &mut impl Write,
+        partition: &TopicPartition,
         record: &Record<'_>,
         batch: &BatchHeader,
     ) -> std::io::Result<()> {
         match self {
             Self::Text => text::write(out, record),
             Self::Json => json::write(out, record, batch),
-            Self::Template(template) => template.write(out, record),
+            Self::Template(template) => template.write(out, partition, record),
             Self::Raw => Ok(()),
         }
     }
 
-    /// Reads a record of a line, which is without its end.
-    pub(crate) fn read(&self, line: &[u8]) -> Result<Incoming> {
-        match self {
+    /// Reads line `number`, including its line ending. Returns `None` for a blank line that is not a record.
+    pub(crate) fn read(&self, line: &[u8], number: u64) -> Result<Option<Incoming>> {
+        let template = match self {
+            Self::Template(template) => Some(template),
+            _ => None,
+        };
+        let line = lines::content(line, number, template)?;
+        let record = match self {
             Self::Text => text::read(line),
-            Self::Json => json::read(line),
+            Self::Json => json_input::read(line),
             Self::Template(template) => template.read(line),
             Self::Raw => Err(Error::invalid_argument("raw batches are not line-based")),
+        };
+        if record.is_err() && line.trim_ascii().is_empty() {
+            return Ok(None);
         }
+        if record.is_ok() && !matches!(self, Self::Json) {
+            lines::warn_unless_utf8(line, number);
+        }
+        record.map(Some)
     }
+}
+
+#[inline]
+fn write_number(out: &mut impl Write, number: impl itoa::Integer) -> std::io::Result<()> {
+    out.write_all(itoa::Buffer::new().format(number).as_bytes())
 }
 
 fn number(what: &str, text: &[u8]) -> Result<i64> {

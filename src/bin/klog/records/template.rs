@@ -4,8 +4,9 @@ use std::io::Write;
 
 use klog::error::{Error, Result};
 use klog::format::record::Record;
+use klog::types::TopicPartition;
 
-use super::{Incoming, escape, number};
+use super::{BOM, Incoming, escape, number, write_number};
 
 /// A pattern for a line.
 #[derive(Clone, Debug)]
@@ -30,6 +31,8 @@ enum Field {
     Offset,
     Timestamp,
     Headers,
+    Topic,
+    Partition,
 }
 
 impl Template {
@@ -53,6 +56,8 @@ impl Template {
                         Some('o') => Field::Offset,
                         Some('T') => Field::Timestamp,
                         Some('h') => Field::Headers,
+                        Some('t') => Field::Topic,
+                        Some('p') => Field::Partition,
                         other => return Err(unknown(pattern, '%', other)),
                     };
                     if !literal.is_empty() {
@@ -86,22 +91,63 @@ impl Template {
         Ok(Self(parts))
     }
 
-    pub(super) fn write(&self, out: &mut dyn Write, record: &Record<'_>) -> std::io::Result<()> {
-        for part in &self.0 {
+    pub(super) fn write(
+        &self,
+        out: &mut impl Write,
+        partition: &TopicPartition,
+        record: &Record<'_>,
+    ) -> std::io::Result<()> {
+        for (i, part) in self.0.iter().enumerate() {
             match part {
                 Part::Literal(bytes) => out.write_all(bytes)?,
                 Part::Field { field, behind } => match field {
-                    Field::Key => escape::write(out, record.key, behind)?,
-                    Field::Value => escape::write(out, record.value, behind)?,
+                    Field::Key | Field::Value => {
+                        let mut bytes = if *field == Field::Key {
+                            record.key
+                        } else {
+                            record.value
+                        };
+                        // Unescaped, `append` would take it for the byte-order mark of the file.
+                        if i == 0
+                            && let Some(rest) = bytes.and_then(|bytes| bytes.strip_prefix(BOM))
+                        {
+                            out.write_all(br"\xef\xbb\xbf")?;
+                            bytes = Some(rest);
+                        }
+                        escape::write(out, bytes, behind)?;
+                    }
+                    Field::Topic => escape::write(out, Some(partition.topic.as_bytes()), behind)?,
+                    Field::Partition => write_number(out, partition.partition)?,
                     Field::RawKey => out.write_all(record.key.unwrap_or_default())?,
                     Field::RawValue => out.write_all(record.value.unwrap_or_default())?,
-                    Field::Offset => write!(out, "{}", record.offset)?,
-                    Field::Timestamp => write!(out, "{}", record.timestamp)?,
-                    Field::Headers => escape::write_headers(out, record.headers, behind)?,
+                    Field::Offset => write_number(out, record.offset.0)?,
+                    Field::Timestamp => write_number(out, record.timestamp.0)?,
+                    Field::Headers => {
+                        escape::write_headers(out, record.headers, behind.first().copied())?;
+                    }
                 },
             }
         }
         out.write_all(b"\n")
+    }
+
+    /// Whether the pattern has `%K` or `%V`.
+    pub(super) fn is_verbatim(&self) -> bool {
+        self.0.iter().any(|part| {
+            matches!(
+                part,
+                Part::Field {
+                    field: Field::RawKey | Field::RawValue,
+                    ..
+                }
+            )
+        })
+    }
+
+    pub(super) fn has_literal(&self, byte: u8) -> bool {
+        self.0
+            .iter()
+            .any(|part| matches!(part, Part::Literal(bytes) if bytes.contains(&byte)))
     }
 
     /// Whether lines of this pattern can be read back; if not, why.
@@ -118,8 +164,8 @@ impl Template {
                 }
                 Part::Field {
                     field: Field::RawKey | Field::RawValue,
-                    ..
-                } => return refuse("%K and %V are not escaped; use %k and %v"),
+                    behind,
+                } if !behind.is_empty() => {}
                 Part::Field { behind, .. } => match behind.first() {
                     Some(b'\\' | b'-' | b'=' | b',') => {
                         return refuse(r"a field must not be followed by `\`, `-`, `=` or `,`");
@@ -141,7 +187,7 @@ impl Template {
     pub(super) fn read(&self, line: &[u8]) -> Result<Incoming> {
         let mut record = Incoming::new();
         let mut rest = line;
-        for part in &self.0 {
+        for (i, part) in self.0.iter().enumerate() {
             match part {
                 Part::Literal(bytes) => {
                     rest = rest.strip_prefix(&bytes[..]).ok_or_else(|| {
@@ -153,15 +199,26 @@ impl Template {
                     })?;
                 }
                 Part::Field { field, behind } => {
-                    let end = behind
-                        .first()
-                        .and_then(|end| rest.iter().position(|b| b == end))
-                        .unwrap_or(rest.len());
-                    let (text, after) = rest.split_at(end);
+                    let end = match (field, &self.0[i + 1..]) {
+                        (Field::RawKey | Field::RawValue, [Part::Literal(last)]) => {
+                            rest.strip_suffix(&last[..]).map(<[u8]>::len)
+                        }
+                        (Field::RawKey | Field::RawValue, [Part::Literal(next), ..]) => {
+                            rest.windows(next.len()).position(|found| found == next)
+                        }
+                        _ => behind
+                            .first()
+                            .and_then(|end| rest.iter().position(|b| b == end)),
+                    };
+                    let (text, after) = rest.split_at(end.unwrap_or(rest.len()));
                     rest = after;
                     match field {
-                        Field::Key | Field::RawKey => record.key = escape::read(text)?,
-                        Field::Value | Field::RawValue => record.value = escape::read(text)?,
+                        Field::Key => record.key = escape::read(text)?,
+                        Field::Value => record.value = escape::read(text)?,
+                        Field::RawKey => record.key = Some(text.to_vec()),
+                        Field::RawValue => record.value = Some(text.to_vec()),
+                        // The command line names the log.
+                        Field::Topic | Field::Partition => {}
                         Field::Offset => record.offset = Some(number("offset", text)?),
                         Field::Timestamp => record.timestamp = Some(number("timestamp", text)?),
                         Field::Headers => record.headers = escape::read_headers(text)?,
@@ -192,6 +249,6 @@ impl Part {
 fn unknown(pattern: &str, lead: char, got: Option<char>) -> Error {
     let got = got.map(String::from).unwrap_or_default();
     Error::invalid_argument(format!(
-        r"the template {pattern:?} has {lead}{got}: expected %k %v (escaped), %K %V (unescaped), %o %T %h %% or \t \n \r \0 \\"
+        r"the template {pattern:?} has {lead}{got}: expected %k %v (escaped), %K %V (unescaped), %o %T %h %t %p %% or \t \n \r \0 \\"
     ))
 }

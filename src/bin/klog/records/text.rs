@@ -5,16 +5,19 @@ use std::io::Write;
 use klog::error::{Error, Result};
 use klog::format::record::Record;
 
-use super::{Incoming, escape, number};
+use super::{Incoming, escape, number, write_number};
 
-pub(super) fn write(out: &mut dyn Write, record: &Record<'_>) -> std::io::Result<()> {
-    write!(out, "{}\t{}\t", record.offset, record.timestamp)?;
+pub(super) fn write(out: &mut impl Write, record: &Record<'_>) -> std::io::Result<()> {
+    write_number(out, record.offset.0)?;
+    out.write_all(b"\t")?;
+    write_number(out, record.timestamp.0)?;
+    out.write_all(b"\t")?;
     escape::write(out, record.key, b"")?;
     out.write_all(b"\t")?;
     escape::write(out, record.value, b"")?;
     if !record.headers.is_empty() {
         out.write_all(b"\t")?;
-        escape::write_headers(out, record.headers, b"")?;
+        escape::write_headers(out, record.headers, None)?;
     }
     out.write_all(b"\n")
 }
@@ -26,7 +29,7 @@ pub(super) fn read(line: &[u8]) -> Result<Incoming> {
         [offset, timestamp, key, value, headers] => (offset, timestamp, key, value, headers),
         _ => {
             return Err(Error::invalid_argument(format!(
-                "{} fields, expected offset, timestamp, key, value and perhaps headers with tabs between them",
+                "{} fields, expected offset, timestamp, key, value and perhaps headers with tabs between them; --template %V stores lines verbatim",
                 fields.len()
             )));
         }

@@ -4,6 +4,7 @@
 //! page puts them together ([`page`]).
 
 mod charts;
+mod clients;
 mod details;
 mod gather;
 mod html;
@@ -15,14 +16,12 @@ mod sections;
 
 use std::process::ExitCode;
 
-use klog::inspect::disk_use;
-use klog::inspect::stat::each;
-use klog::inspect::verify::verify;
 use klog::io::{Clock, SystemClock};
 use klog::types::TimestampMs;
 
 use crate::args::ReportArgs;
-use crate::{Failure, config_args, memory, progress, tell};
+use crate::{Failure, config_args, memory, progress, select, tell};
+use clients::Clients;
 use gather::Gathered;
 use output::Target;
 use page::Content;
@@ -31,25 +30,27 @@ use page::Content;
 pub(crate) fn report(args: &ReportArgs) -> std::result::Result<ExitCode, Failure> {
     let dir = &args.dir.dir;
     let fs = memory::files();
-    let target = Target::of(&*fs, dir, &args.output)?;
-    let config = config_args::resolve_for_stat(&args.dir.config, args.partition.as_ref())?;
+    let target = Target::of(&*fs, &args.dir.dirs(), &args.output)?;
+    let selection = select::logs(args.dir.dirs(), args.name.as_slice())?;
+    let config = config_args::resolve_for_stat(&args.dir.config, selection.only.first())?;
     let now = args.now_ms.map_or_else(|| SystemClock.now(), TimestampMs);
-    let only = args.partition.as_ref();
     let (content, findings) = progress::show("reading", || -> klog::Result<_> {
-        let mut gathered = Gathered::default();
-        let findings = each(&fs, dir, only, &config, now, &mut |stat| gathered.add(stat))?;
-        let disk = match only {
-            Some(_) => None,
-            None => Some(disk_use(&*fs, dir)?),
-        };
-        let verdict = if args.verify {
-            Some(verify(&*fs, dir, only)?)
-        } else {
-            None
-        };
+        let (mut gathered, mut clients) = (Gathered::default(), Clients::default());
+        let findings = selection.stat(&fs, &config, now, &mut |log, stat| {
+            clients.add(log);
+            gathered.add(stat);
+        })?;
+        clients.read_internal_topics(&selection.dirs, &config)?;
+        let disk = args
+            .name
+            .is_none()
+            .then(|| selection.disk_use(&*fs))
+            .transpose()?;
+        let verdict = args.verify.then(|| selection.verify(&*fs)).transpose()?;
         let content = Content {
             dir: dir.display().to_string(),
-            only: only.map(ToString::to_string),
+            only: args.name.as_ref().map(|name| name.text.clone()),
+            clients,
             now,
             gathered,
             disk,

@@ -28,7 +28,7 @@ impl Target {
     /// Checks what was typed, before long work begins.
     pub(crate) fn of(
         fs: &dyn FileSystem,
-        dir: &Path,
+        dirs: &[PathBuf],
         file: &Path,
     ) -> std::result::Result<Self, Failure> {
         if file == "-" {
@@ -49,9 +49,12 @@ impl Target {
                 .ok_or_else(|| usage(format!("--output {shown}: its directory does not exist")))?,
             Err(e) => return Err(e.into()),
         };
-        let logs = fs.canonicalize(dir).ok();
+        let logs: Vec<_> = dirs
+            .iter()
+            .filter_map(|dir| fs.canonicalize(dir).ok())
+            .collect();
         for above in path.ancestors().skip(1) {
-            let is_of_logs = logs.as_deref() == Some(above)
+            let is_of_logs = logs.iter().any(|dir| dir == above)
                 || OF_LOG_DIRS
                     .iter()
                     .any(|name| fs.stat(&above.join(name)).is_ok());

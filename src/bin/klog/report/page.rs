@@ -8,6 +8,7 @@ use klog::inspect::{FileUse, Taken};
 use klog::log::{Finding, FindingKind};
 use klog::types::TimestampMs;
 
+use super::clients::Clients;
 use super::gather::Gathered;
 use super::html::Text;
 use super::{charts, details, plot, sections};
@@ -25,6 +26,7 @@ pub(crate) struct Content {
     pub(crate) only: Option<String>,
     pub(crate) now: TimestampMs,
     pub(crate) gathered: Gathered,
+    pub(crate) clients: Clients,
     pub(crate) disk: Option<BTreeMap<FileUse, Taken>>,
     pub(crate) verdict: Option<Verdict>,
 }
@@ -57,6 +59,7 @@ pub(crate) fn render(content: &Content, findings: &[Finding]) -> String {
     out.push_str(&glance(content, findings));
     let gathered = &content.gathered;
     if gathered.logs > 0 {
+        out.push_str(&content.clients.sections(content.now));
         if let Some(disk) = &content.disk {
             out.push_str(&sections::room(gathered, disk));
         }

@@ -1,8 +1,8 @@
 //! Why a dump ends early. What Kafka's tool throws has the class and the message of its exception here, because scripts look
 //! for that line on standard error.
 
-use klog::error::Error;
-pub(crate) use klog::format::schema::Thrown;
+use crate::error::{Error, ErrorKind};
+pub(crate) use crate::format::schema::Thrown;
 
 /// Why nothing more is printed.
 #[derive(Debug)]
@@ -26,5 +26,15 @@ impl From<Thrown> for Stop {
 impl From<Error> for Stop {
     fn from(error: Error) -> Self {
         Self::Failed(error)
+    }
+}
+
+/// What is wrong with a batch is what Kafka throws.
+pub(crate) fn thrown(error: Error) -> Stop {
+    match error.kind() {
+        ErrorKind::NoMemory => Stop::Failed(error),
+        ErrorKind::UnsupportedCompressionType => Thrown::illegal_argument(error.message()).into(),
+        ErrorKind::CorruptMessage => Thrown::kafka(error.message()).into(),
+        _ => Thrown::invalid_record(error.message()).into(),
     }
 }

@@ -1,11 +1,10 @@
 //! JSON as Jackson writes it: compact, with Java's numbers, and only what must be escaped.
 
-use base64::Engine;
-use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
-use klog::format::schema::{Bytes, Json, Message, Reading};
-
 use super::java::{self, decode_utf8};
 use super::out::Out;
+use crate::format::schema::{Bytes, Json, Message, Reading};
+use base64::Engine;
+use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 
 /// To the output.
 pub(crate) struct Writer<'o, 'w> {

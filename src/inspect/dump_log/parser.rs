@@ -1,20 +1,19 @@
 //! How keys and values of records are shown.
 
+use super::frame::{Part, ensure_all_read, frame, unknown_metadata, unreadable};
 use super::java::decode_utf8;
 use super::json::Writer;
 use super::out::Out;
-use super::records::number;
 use super::remote;
 use super::stop::{Result, Thrown};
-use klog::format::schema::{self, Bytes, Json, Message, Nothing, Reading};
-use klog::format::schema::{group, metadata, share, transaction};
-
-/// A key or a value; a message of an old format may not have room for it.
-pub(crate) type Part<'a> = std::result::Result<Option<&'a [u8]>, Thrown>;
+use crate::format::bytes::{i32_at, i64_at};
+use crate::format::schema::{self, Bytes, Json, Message, Nothing, Reading};
+use crate::format::schema::{group, metadata, share, transaction};
 
 /// A way to show keys and values.
 #[derive(Clone, Copy)]
-pub(crate) enum Parser {
+#[non_exhaustive]
+pub enum Parser {
     /// Each by a decoder of its own.
     Plain {
         key: Decoder,
@@ -28,14 +27,16 @@ pub(crate) enum Parser {
 
 /// Decoders of Kafka's that klog has.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Decoder {
+#[non_exhaustive]
+pub enum Decoder {
     Text,
     Int,
     Long,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Coordinator {
+#[non_exhaustive]
+pub enum Coordinator {
     Group,
     Transaction,
     Share,
@@ -322,56 +323,14 @@ fn metadata_record(value: &[u8]) -> std::result::Result<MetadataRecord<'_>, Thro
     Ok((name, message, version, body))
 }
 
-/// The type that no record has.
-pub(crate) fn unknown_metadata(id: i16) -> Thrown {
-    parse_error(format!(
-        "org.apache.kafka.common.errors.UnsupportedVersionException: Unknown metadata id {id}"
-    ))
-}
-
-pub(crate) fn unreadable(id: i16) -> Thrown {
-    parse_error(format!("Failed to deserialize record with type {id}"))
-}
-
-pub(crate) fn ensure_all_read(left: usize, id: i16) -> std::result::Result<(), Thrown> {
-    if left > 0 {
-        return Err(parse_error(format!(
-            "Found {left} byte(s) of garbage after {id}"
-        )));
-    }
-    Ok(())
-}
-
-fn parse_error(message: String) -> Thrown {
-    Thrown::new(
-        "org.apache.kafka.server.common.serialization.MetadataParseException",
-        message,
-    )
-}
-
-/// What is in front of each record: the version of that itself, which is 1, the type and the version of the record.
-pub(crate) fn frame(bytes: &mut Bytes<'_>) -> std::result::Result<(i16, i16), Thrown> {
-    let mut number = |what: &str| {
-        let value = bytes
-            .varint()
-            .map_err(|_| parse_error(format!("Error while reading {what}")))?;
-        if value > i32::from(i16::MAX) {
-            return Err(parse_error(format!("Value for {what} was too large.")));
-        }
-        // Java cuts off what does not fit.
-        let [_, _, high, low] = value.to_be_bytes();
-        Ok(i16::from_be_bytes([high, low]))
+/// Reads a number as Kafka's decoders for numbers do.
+fn number(bytes: &[u8], width: usize) -> Result<i64> {
+    let number = if width == 4 {
+        i32_at(bytes, 0).map(i64::from)
+    } else {
+        i64_at(bytes, 0)
     };
-    match number("frame version")? {
-        0 => return Err(parse_error(
-            "Could not deserialize metadata record with frame version 0. Note that upgrades from the preview release of KRaft in 2.8 to newer versions are not supported.".into(),
-        )),
-        1 => {}
-        other => return Err(parse_error(format!(
-            "Could not deserialize metadata record due to unknown frame version {other}(only frame version 1 is supported)"
-        ))),
-    }
-    Ok((number("type")?, number("version")?))
+    Ok(number.ok_or_else(Thrown::underflow)?)
 }
 
 #[cfg(test)]

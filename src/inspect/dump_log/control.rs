@@ -1,16 +1,15 @@
 //! What control records say.
 
-use super::Dump;
-use super::batches::{i16_at, i32_at};
-use super::records::Shown;
+use super::run::Dump;
 use super::stop::{Result, Thrown};
-use klog::format::schema::{self, Message, raft};
+use crate::format::bytes::{i16_at, i32_at};
+use crate::format::schema::{self, Message, raft};
 
 impl Dump<'_> {
     /// Prints what is in a control record.
-    pub(crate) fn control(&mut self, record: &Shown<'_>) -> Result<()> {
-        let id = control_type(record.key)?;
-        let value = || record.value.ok_or_else(null_pointer);
+    pub(crate) fn control(&mut self, key: Option<&[u8]>, value: Option<&[u8]>) -> Result<()> {
+        let id = control_type(key)?;
+        let value = || value.ok_or_else(null_pointer);
         match id {
             0 | 1 => {
                 let value = value()?;

@@ -4,19 +4,18 @@
 use std::io::{self, BufRead};
 use std::sync::Arc;
 
-use klog::format::codec::Codec;
-use klog::io::File;
-
-use super::batches::{BatchAt, V2_HEADER_BYTES};
+use super::batches::{BatchAt, codec, increment_sequence};
 use super::file_name::FileName;
 use super::inflate;
 use super::java::{decode_utf8, undecided_tail};
-use super::log::{V2Header, codec_name, increment_sequence};
 use super::parser::Parser;
-use super::records::Shown;
+use super::record_line::Shown;
+use super::run::{Dump, HELD_BYTES};
 use super::source::Source;
 use super::stop::{Result, Stop, Thrown};
-use super::{Dump, HELD_BYTES};
+use crate::format::batch::{BatchHeader, HEADER_BYTES};
+use crate::format::codec::Codec;
+use crate::io::File;
 
 /// What could be read of a record without its key and value, but for where those are.
 #[derive(Default)]
@@ -39,7 +38,7 @@ struct Place {
 pub(crate) fn print(
     dump: &mut Dump<'_>,
     at: &BatchAt,
-    header: &V2Header,
+    header: &BatchHeader,
     source: &Source,
     name: &FileName,
     last_offset: &mut i64,
@@ -61,7 +60,7 @@ pub(crate) fn print(
             increment_sequence(header.base_sequence, outline.offset_delta)
         };
         let mut of_control = (None, None);
-        if header.is_control() {
+        if header.attributes.is_control() {
             of_control.0 = outline.key.map(|place| contents.take(place)).transpose()?;
             // What has no key is told by its key.
             if let Some(value) = outline.value.filter(|_| outline.key.is_some()) {
@@ -74,7 +73,7 @@ pub(crate) fn print(
         (shown.key, shown.value) = (of_control.0.as_deref(), of_control.1.as_deref());
         let keys = outline.header_keys.iter().map(Vec::as_slice);
         dump.record_head(header, &shown, sequence, keys)?;
-        if dump.options.prints_contents && !header.is_control() {
+        if dump.options.prints_contents && !header.attributes.is_control() {
             print_contents(dump, &outline, &mut contents, shown.offset)?;
         }
         dump.console.out.line_end();
@@ -84,7 +83,7 @@ pub(crate) fn print(
 }
 
 /// The largest time of the records of a batch, at least -1.
-pub(crate) fn max_timestamp(at: &BatchAt, header: &V2Header, source: &Source) -> Result<i64> {
+pub(crate) fn max_timestamp(at: &BatchAt, header: &BatchHeader, source: &Source) -> Result<i64> {
     let mut records = Large::new(at, header, source)?.records()?;
     let mut latest = -1;
     while let Some(outline) = records.next()? {
@@ -143,17 +142,13 @@ struct Large {
 }
 
 impl Large {
-    fn new(at: &BatchAt, header: &V2Header, source: &Source) -> Result<Self> {
-        codec_name(header.attributes)?;
-        let codec = u8::try_from(header.attributes & 0x07)
-            .ok()
-            .and_then(Codec::from_id);
+    fn new(at: &BatchAt, header: &BatchHeader, source: &Source) -> Result<Self> {
         Ok(Self {
             file: source.file(),
-            start: at.position + V2_HEADER_BYTES as u64,
+            start: at.position + HEADER_BYTES as u64,
             end: at.position + at.size,
-            codec: codec.unwrap_or(Codec::None),
-            count: header.count,
+            codec: codec(header.attributes)?,
+            count: header.record_count,
         })
     }
 
@@ -327,15 +322,15 @@ impl Reader {
 }
 
 impl Outline {
-    fn timestamp(&self, header: &V2Header) -> i64 {
-        if header.is_log_append_time() {
-            header.max_timestamp
+    fn timestamp(&self, header: &BatchHeader) -> i64 {
+        if header.attributes.is_log_append_time() {
+            header.max_timestamp.0
         } else {
-            header.base_timestamp.wrapping_add(self.timestamp_delta)
+            header.base_timestamp.0.wrapping_add(self.timestamp_delta)
         }
     }
 
-    fn shown<'a>(&self, header: &V2Header, base_offset: i64) -> Shown<'a> {
+    fn shown<'a>(&self, header: &BatchHeader, base_offset: i64) -> Shown<'a> {
         let size = |place: Option<Place>| {
             place.map_or(-1, |place| i32::try_from(place.len).unwrap_or(i32::MAX))
         };

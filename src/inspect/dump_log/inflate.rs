@@ -3,10 +3,9 @@
 use std::io::{self, BufRead, BufReader, Read};
 use std::sync::Arc;
 
-use klog::format::codec::Codec;
-use klog::io::File;
-
-use super::HELD_BYTES;
+use super::run::HELD_BYTES;
+use crate::format::codec::Codec;
+use crate::io::File;
 
 /// How much is read at once.
 const STEP_BYTES: usize = 64 * 1024;

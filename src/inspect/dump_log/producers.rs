@@ -1,10 +1,13 @@
 //! Snapshots of producers, and indexes of aborted transactions.
 
-use super::Dump;
-use super::batches::{i16_at, i32_at, i64_at, u32_at};
 use super::file_name::FileName;
+use super::run::Dump;
 use super::source::Source;
 use super::stop::{Result, Thrown};
+use crate::format::batch::decrement_sequence;
+use crate::format::bytes::{i16_at, i32_at, u32_at};
+use crate::format::snapshot::StoredEntry;
+use crate::format::txn_index::AbortedTxn;
 
 /// Version, checksum and count.
 const HEAD_BYTES: u64 = 10;
@@ -37,30 +40,24 @@ impl Dump<'_> {
     }
 
     fn producer(&mut self, entry: &[u8]) -> Option<()> {
-        let last_sequence = i32_at(entry, 10)?;
-        let last_offset = i64_at(entry, 14)?;
-        let delta = i32_at(entry, 22)?;
-        let timestamp = i64_at(entry, 26)?;
-        let first_in_transaction = i64_at(entry, 38)?;
+        let entry = StoredEntry(*entry.first_chunk()?).entry();
         let out = &mut self.console.out;
-        out.text("producerId: ").int(i64_at(entry, 0)?);
-        out.text(" producerEpoch: ").int(i16_at(entry, 8)?);
-        out.text(" coordinatorEpoch: ").int(i32_at(entry, 34)?);
-        if first_in_transaction >= 0 {
-            out.text(" currentTxnFirstOffset: OptionalLong[")
-                .int(first_in_transaction)
-                .text("]");
-        } else {
-            out.text(" currentTxnFirstOffset: OptionalLong.empty");
-        }
-        out.text(" lastTimestamp: ").int(timestamp);
-        if last_offset >= 0 {
+        out.text("producerId: ").int(entry.producer_id.0);
+        out.text(" producerEpoch: ").int(entry.epoch);
+        out.text(" coordinatorEpoch: ").int(entry.coordinator_epoch);
+        out.text(" currentTxnFirstOffset: OptionalLong");
+        match entry.txn_first_offset {
+            Some(first) => out.text("[").int(first.0).text("]"),
+            None => out.text(".empty"),
+        };
+        out.text(" lastTimestamp: ").int(entry.timestamp.0);
+        if entry.last_offset.0 >= 0 {
             out.text(" firstSequence: ")
-                .int(first_sequence(last_sequence, delta));
-            out.text(" lastSequence: ").int(last_sequence);
-            out.text(" lastOffset: ").int(last_offset);
-            out.text(" offsetDelta: ").int(delta);
-            out.text(" timestamp: ").int(timestamp);
+                .int(decrement_sequence(entry.last_sequence, entry.offset_delta));
+            out.text(" lastSequence: ").int(entry.last_sequence);
+            out.text(" lastOffset: ").int(entry.last_offset.0);
+            out.text(" offsetDelta: ").int(entry.offset_delta);
+            out.text(" timestamp: ").int(entry.timestamp.0);
         }
         out.line_end();
         Some(())
@@ -95,26 +92,17 @@ impl Dump<'_> {
         }
         for n in 0..entries {
             let entry = source.at(n * ABORTED_BYTES, 34)?;
-            let field = |at| i64_at(entry, at).ok_or_else(Thrown::out_of_bounds);
+            let txn = AbortedTxn::decode(entry).ok_or_else(Thrown::out_of_bounds)?;
             let out = &mut self.console.out;
-            out.text("version: 0 producerId: ").int(field(2)?);
-            out.text(" firstOffset: ").int(field(10)?);
-            out.text(" lastOffset: ").int(field(18)?);
-            out.text(" lastStableOffset: ").int(field(26)?).line_end();
+            out.text("version: 0 producerId: ").int(txn.producer_id.0);
+            out.text(" firstOffset: ").int(txn.first_offset.0);
+            out.text(" lastOffset: ").int(txn.last_offset.0);
+            out.text(" lastStableOffset: ")
+                .int(txn.last_stable_offset.0)
+                .line_end();
             out.check()?;
         }
         Ok(())
-    }
-}
-
-/// The sequence number of the first record of a batch whose last one has `last`.
-fn first_sequence(last: i32, delta: i32) -> i32 {
-    if last < delta {
-        i32::MAX
-            .wrapping_sub(delta.wrapping_sub(last))
-            .wrapping_add(1)
-    } else {
-        last.wrapping_sub(delta)
     }
 }
 
@@ -177,19 +165,8 @@ fn checksum(source: &mut Source) -> Result<u32> {
         if piece.is_empty() {
             break;
         }
-        computed = crc32c::crc32c_append(computed, piece);
+        computed = crate::format::crc::crc32c_append(computed, piece);
         at += piece.len() as u64;
     }
     Ok(computed)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::first_sequence;
-
-    #[test]
-    fn the_first_sequence_wraps_below_zero() {
-        assert_eq!(first_sequence(9, 4), 5);
-        assert_eq!(first_sequence(0, 1), i32::MAX);
-    }
 }

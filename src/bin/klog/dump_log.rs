@@ -2,9 +2,39 @@
 //! arguments), so that command lines go on working; the table for clap is what help and completions are made of.
 
 use std::ffi::OsString;
+use std::io::Write;
 use std::os::unix::ffi::OsStringExt;
+use std::process::ExitCode;
 
-use super::parser::{Coordinator, Decoder, Parser};
+use klog::inspect::dump_log::{Coordinator, Decoder, Options, Parser, dump};
+
+/// The version of Kafka whose output this is.
+const KAFKA_VERSION: &str = "4.4.0";
+
+/// Runs the command with what was typed behind its name.
+pub(crate) fn run(args: impl Iterator<Item = OsString>, help: impl FnOnce()) -> ExitCode {
+    let options = match parse(args) {
+        Ok(Asked::Dump(options)) => options,
+        Ok(Asked::Help) => {
+            help();
+            return ExitCode::SUCCESS;
+        }
+        Ok(Asked::Version) => {
+            let _ = writeln!(std::io::stdout(), "{KAFKA_VERSION}");
+            return ExitCode::SUCCESS;
+        }
+        Err(e) => {
+            let _ = writeln!(std::io::stderr(), "klog: dump-log: {e}");
+            return ExitCode::from(2);
+        }
+    };
+    let (mut stdout, mut stderr) = (std::io::stdout().lock(), std::io::stderr().lock());
+    if dump(&options, &mut stdout, &mut stderr) {
+        ExitCode::SUCCESS
+    } else {
+        ExitCode::FAILURE
+    }
+}
 
 /// As clap shows it.
 #[derive(Debug, clap::Args)]
@@ -67,26 +97,6 @@ pub(crate) enum Asked {
     Dump(Options),
 }
 
-/// What was asked for, where it matters.
-#[allow(clippy::struct_excessive_bools, reason = "each is an option")]
-pub(crate) struct Options {
-    pub(crate) files: Vec<Vec<u8>>,
-    pub(crate) prints_contents: bool,
-    deep: bool,
-    pub(crate) verifies_only: bool,
-    pub(crate) checks_sanity: bool,
-    pub(crate) max_message_size: i32,
-    pub(crate) max_bytes: i32,
-    pub(crate) skips_record_metadata: bool,
-    pub(crate) parser: Parser,
-}
-
-impl Options {
-    pub(crate) fn is_deep(&self) -> bool {
-        self.deep || self.prints_contents
-    }
-}
-
 /// Whether an option has an argument.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Argument {
@@ -141,17 +151,15 @@ pub(crate) fn parse(args: impl Iterator<Item = OsString>) -> Result<Asked, Strin
         "key-decoder-class",
         "share-group-state-decoder",
     ];
-    Ok(Asked::Dump(Options {
-        files: split(files),
-        prints_contents: decodes.iter().any(|name| typed.has(name)),
-        deep: typed.has("deep-iteration"),
-        verifies_only: typed.has("verify-index-only"),
-        checks_sanity: typed.has("index-sanity-check"),
-        max_message_size: typed.number("max-message-size", 5_242_880)?,
-        max_bytes: typed.number("max-bytes", i32::MAX)?,
-        skips_record_metadata: typed.has("skip-record-metadata"),
-        parser,
-    }))
+    let mut options = Options::new(split(files), parser);
+    options.prints_contents = decodes.iter().any(|name| typed.has(name));
+    options.deep = typed.has("deep-iteration");
+    options.verifies_only = typed.has("verify-index-only");
+    options.checks_sanity = typed.has("index-sanity-check");
+    options.max_message_size = typed.number("max-message-size", options.max_message_size)?;
+    options.max_bytes = typed.number("max-bytes", options.max_bytes)?;
+    options.skips_record_metadata = typed.has("skip-record-metadata");
+    Ok(Asked::Dump(options))
 }
 
 fn typed(args: Vec<Vec<u8>>) -> Result<Typed, String> {
@@ -214,6 +222,7 @@ impl Typed {
         };
         let text = String::from_utf8_lossy(text);
         text.parse()
+            .or_else(|_| crate::values::size(&text))
             .map_err(|_| format!("--{name} wants a number of 32 bits, not {text:?}"))
     }
 

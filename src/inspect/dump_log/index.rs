@@ -1,11 +1,12 @@
 //! Offset indexes, held against their log.
 
-use super::Dump;
-use super::batches::{Walk, i32_at};
+use super::batches::Walk;
 use super::file_name::FileName;
 use super::log::ensure_segment;
+use super::run::Dump;
 use super::source::Source;
 use super::stop::{Result, Stop, Thrown};
+use crate::format::bytes::i32_at;
 
 const ENTRY_BYTES: u64 = 8;
 /// The entries at the end that a look-up tries first.

@@ -1,14 +1,13 @@
 //! Log files and metadata snapshots, batch by batch and record by record.
 
-use klog::format::codec::Codec;
-
-use super::batches::{BatchAt, V2_HEADER_BYTES, Walk, i16_at, i32_at, i64_at, u32_at};
+use super::batches::{BatchAt, Walk, codec, increment_sequence, position, size, timestamp_type};
 use super::file_name::{FileName, parse_number};
 use super::legacy;
 use super::records::Records;
+use super::run::{Dump, HELD_BYTES};
 use super::source::Source;
 use super::stop::{Result, Thrown};
-use super::{Dump, HELD_BYTES};
+use crate::format::batch::{BatchHeader, HEADER_BYTES};
 
 /// How much of a batch is held at once for its checksum.
 const STEP_BYTES: usize = 256 * 1024;
@@ -74,38 +73,39 @@ impl Dump<'_> {
         if batch.magic < 2 {
             return legacy::batch(self, batch, source, name);
         }
-        let header: [u8; V2_HEADER_BYTES] = batch
-            .header(source, name, V2_HEADER_BYTES)?
-            .try_into()
-            .unwrap_or([0; V2_HEADER_BYTES]);
-        let header = V2Header::parse(&header).ok_or_else(Thrown::out_of_bounds)?;
+        let header = batch.header(source, name, HEADER_BYTES)?;
+        let header = BatchHeader::parse(header).ok_or_else(Thrown::out_of_bounds)?;
         let is_valid = is_valid_v2(batch, header.crc, source)?;
         let out = &mut self.console.out;
         out.text("baseOffset: ").int(batch.offset);
-        out.text(" lastOffset: ")
-            .int(header.last_offset(batch.offset));
-        out.text(" count: ").int(header.count);
+        out.text(" lastOffset: ").int(header.last_offset.0);
+        out.text(" count: ").int(header.record_count);
         out.text(" baseSequence: ").int(header.base_sequence);
-        out.text(" lastSequence: ").int(header.last_sequence());
-        out.text(" producerId: ").int(header.producer_id);
+        out.text(" lastSequence: ").int(match header.base_sequence {
+            -1 => -1,
+            base => increment_sequence(base, header.last_offset_delta()),
+        });
+        out.text(" producerId: ").int(header.producer_id.0);
         out.text(" producerEpoch: ").int(header.producer_epoch);
-        out.text(" partitionLeaderEpoch: ").int(header.leader_epoch);
+        out.text(" partitionLeaderEpoch: ")
+            .int(header.leader_epoch.0);
         out.text(" isTransactional: ")
-            .bool(header.is_transactional());
-        out.text(" isControl: ").bool(header.is_control());
+            .bool(header.attributes.is_transactional());
+        out.text(" isControl: ")
+            .bool(header.attributes.is_control());
         match header.delete_horizon() {
             Some(time) => out
                 .text(" deleteHorizonMs: OptionalLong[")
-                .int(time)
+                .int(time.0)
                 .text("]"),
             None => out.text(" deleteHorizonMs: OptionalLong.empty"),
         };
-        let codec = codec_name(header.attributes)?;
+        let codec = codec(header.attributes)?.name();
         out.text(" position: ").int(position(batch));
         out.text(" ")
-            .text(header.timestamp_type())
+            .text(timestamp_type(header.attributes))
             .text(": ")
-            .int(header.max_timestamp);
+            .int(header.max_timestamp.0);
         out.text(" size: ").int(size(batch));
         out.text(" magic: ").int(batch.magic);
         out.text(" compresscodec: ").text(codec);
@@ -115,115 +115,8 @@ impl Dump<'_> {
     }
 }
 
-/// The header of a batch of magic 2, or of a larger one.
-pub(crate) struct V2Header {
-    pub(crate) leader_epoch: i32,
-    pub(crate) crc: u32,
-    pub(crate) attributes: i16,
-    last_offset_delta: i32,
-    pub(crate) base_timestamp: i64,
-    pub(crate) max_timestamp: i64,
-    pub(crate) producer_id: i64,
-    pub(crate) producer_epoch: i16,
-    pub(crate) base_sequence: i32,
-    pub(crate) count: i32,
-}
-
-impl V2Header {
-    pub(crate) fn parse(bytes: &[u8]) -> Option<Self> {
-        Some(Self {
-            leader_epoch: i32_at(bytes, 12)?,
-            crc: u32_at(bytes, 17)?,
-            attributes: i16_at(bytes, 21)?,
-            last_offset_delta: i32_at(bytes, 23)?,
-            base_timestamp: i64_at(bytes, 27)?,
-            max_timestamp: i64_at(bytes, 35)?,
-            producer_id: i64_at(bytes, 43)?,
-            producer_epoch: i16_at(bytes, 51)?,
-            base_sequence: i32_at(bytes, 53)?,
-            count: i32_at(bytes, 57)?,
-        })
-    }
-
-    fn last_offset(&self, base: i64) -> i64 {
-        base.wrapping_add(self.last_offset_delta.into())
-    }
-
-    fn last_sequence(&self) -> i32 {
-        if self.base_sequence == -1 {
-            -1
-        } else {
-            increment_sequence(self.base_sequence, self.last_offset_delta)
-        }
-    }
-
-    fn is_transactional(&self) -> bool {
-        self.attributes & 0x10 != 0
-    }
-
-    pub(crate) fn is_control(&self) -> bool {
-        self.attributes & 0x20 != 0
-    }
-
-    fn delete_horizon(&self) -> Option<i64> {
-        (self.attributes & 0x40 != 0).then_some(self.base_timestamp)
-    }
-
-    pub(crate) fn is_log_append_time(&self) -> bool {
-        self.attributes & 0x08 != 0
-    }
-
-    pub(crate) fn timestamp_type(&self) -> &'static str {
-        timestamp_type(self.attributes)
-    }
-}
-
-/// The name of the type that the attributes have.
-pub(crate) fn timestamp_type(attributes: i16) -> &'static str {
-    if attributes & 0x08 == 0 {
-        "CreateTime"
-    } else {
-        "LogAppendTime"
-    }
-}
-
-/// The name of the codec that the attributes have.
-pub(crate) fn codec_name(attributes: i16) -> std::result::Result<&'static str, Thrown> {
-    let id = attributes & 0x07;
-    let codec = u8::try_from(id).ok().and_then(Codec::from_id);
-    match codec {
-        Some(Codec::None) => Ok("none"),
-        Some(Codec::Gzip) => Ok("gzip"),
-        Some(Codec::Snappy) => Ok("snappy"),
-        Some(Codec::Lz4) => Ok("lz4"),
-        Some(Codec::Zstd) => Ok("zstd"),
-        None => Err(Thrown::illegal_argument(format!(
-            "Unknown compression type id: {id}"
-        ))),
-    }
-}
-
-/// Sequence numbers begin again at 0 behind the largest.
-pub(crate) fn increment_sequence(sequence: i32, increment: i32) -> i32 {
-    if sequence > i32::MAX.wrapping_sub(increment) {
-        increment
-            .wrapping_sub(i32::MAX.wrapping_sub(sequence))
-            .wrapping_sub(1)
-    } else {
-        sequence.wrapping_add(increment)
-    }
-}
-
-pub(crate) fn position(batch: &BatchAt) -> i64 {
-    i64::try_from(batch.position).unwrap_or(i64::MAX)
-}
-
-pub(crate) fn size(batch: &BatchAt) -> i64 {
-    i64::try_from(batch.size).unwrap_or(i64::MAX)
-}
-
 fn is_valid_v2(batch: &BatchAt, stored: u32, source: &mut Source) -> Result<bool> {
-    if batch.size < V2_HEADER_BYTES as u64 {
+    if batch.size < HEADER_BYTES as u64 {
         return Ok(false);
     }
     let end = batch.position + batch.size;
@@ -237,7 +130,7 @@ fn is_valid_v2(batch: &BatchAt, stored: u32, source: &mut Source) -> Result<bool
         if piece.is_empty() {
             return Ok(false);
         }
-        computed = crc32c::crc32c_append(computed, piece);
+        computed = crate::format::crc::crc32c_append(computed, piece);
         at += piece.len() as u64;
     }
     Ok(computed == stored)

@@ -1,15 +1,15 @@
 //! Batches of magic 0 and 1: single messages, and compressed wrappers of many.
 
-use klog::format::codec::{Codec, Decompressor, Lz4Header};
-
-use super::batches::{BatchAt, PREFIX_BYTES, i32_at, i64_at, u32_at};
+use super::batches::{BatchAt, codec, position, size, timestamp_type};
 use super::file_name::FileName;
-use super::log::{codec_name, position, size, timestamp_type};
-use super::parser::Part;
-use super::records::{Shown, thrown};
+use super::frame::Part;
+use super::record_line::Shown;
+use super::run::{Dump, HELD_BYTES};
 use super::source::Source;
-use super::stop::{Result, Thrown};
-use super::{Dump, HELD_BYTES};
+use super::stop::{Result, Thrown, thrown};
+use crate::format::batch::{Attributes, PREFIX_BYTES};
+use crate::format::bytes::{i32_at, i64_at, u32_at};
+use crate::format::codec::{Codec, Decompressor, Lz4Header};
 
 const MIN_MESSAGE_BYTES: usize = 14;
 
@@ -33,8 +33,8 @@ impl<'a> Message<'a> {
         Ok(self.byte(4)?.cast_signed())
     }
 
-    fn attributes(&self) -> Result<i16> {
-        Ok(i16::from(self.byte(5)?))
+    fn attributes(&self) -> Result<Attributes> {
+        Ok(Attributes(self.byte(5)?.into()))
     }
 
     fn byte(&self, at: usize) -> Result<u8> {
@@ -108,12 +108,7 @@ impl<'a> Message<'a> {
     }
 
     fn codec(&self) -> Result<Codec> {
-        let attributes = self.attributes()?;
-        codec_name(attributes)?;
-        Ok(u8::try_from(attributes & 0x07)
-            .ok()
-            .and_then(Codec::from_id)
-            .unwrap_or(Codec::None))
+        Ok(codec(self.attributes()?)?)
     }
 }
 
@@ -143,7 +138,7 @@ pub(crate) fn batch(
     let header = at.header(source, name, header_bytes)?;
     let header = Message::new(&header[PREFIX_BYTES..]);
     let (timestamp_type, timestamp) = (header.timestamp_type()?, header.timestamp()?);
-    let codec = codec_name(header.attributes()?)?;
+    let codec = header.codec()?.name();
     let checksum = header.checksum()?;
     let is_valid = is_valid(at, checksum, source)?;
     let out = &mut dump.console.out;

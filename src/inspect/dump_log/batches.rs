@@ -3,14 +3,11 @@
 use super::file_name::FileName;
 use super::source::Source;
 use super::stop::{Result, Thrown};
-
-/// Offset and size.
-pub(crate) const PREFIX_BYTES: usize = 12;
-/// Prefix, and what follows up to the magic.
-const FRONT_BYTES: usize = 17;
-const MIN_SIZE: i32 = 14;
-/// The header of magic 2.
-pub(crate) const V2_HEADER_BYTES: usize = 61;
+use crate::format::batch::{
+    Attributes, HEADER_BYTES, MIN_SIZE_FIELD, PREFIX_AND_MAGIC_BYTES, PREFIX_BYTES,
+};
+use crate::format::bytes::{i32_at, i64_at};
+use crate::format::codec::Codec;
 
 /// Where a batch is, and what its first bytes say.
 #[derive(Clone, Copy, Debug)]
@@ -41,17 +38,17 @@ impl Walk {
 
     /// The next batch; `None` where less than a whole one is left.
     pub(crate) fn next(&mut self, source: &mut Source, name: &FileName) -> Result<Option<BatchAt>> {
-        if self.position + (FRONT_BYTES as u64) >= self.end {
+        if self.position + (PREFIX_AND_MAGIC_BYTES as u64) >= self.end {
             return Ok(None);
         }
-        let front = source.at(self.position, FRONT_BYTES)?;
-        let front: [u8; FRONT_BYTES] = front.try_into().map_err(|_| {
+        let front = source.at(self.position, PREFIX_AND_MAGIC_BYTES)?;
+        let front: [u8; PREFIX_AND_MAGIC_BYTES] = front.try_into().map_err(|_| {
             Thrown::corrupt_record("Unexpected EOF while attempting to read the next batch")
         })?;
         let size = i32_at(&front, 8).unwrap_or_default();
-        if size < MIN_SIZE {
+        if size < MIN_SIZE_FIELD {
             return Err(Thrown::corrupt_record(format!(
-                "Found record size {size} smaller than minimum record overhead ({MIN_SIZE}) in file {name}."
+                "Found record size {size} smaller than minimum record overhead ({MIN_SIZE_FIELD}) in file {name}."
             ))
             .into());
         }
@@ -95,28 +92,41 @@ impl BatchAt {
         if self.magic < 2 {
             return Ok(self.offset);
         }
-        let header = self.header(source, name, V2_HEADER_BYTES)?;
+        let header = self.header(source, name, HEADER_BYTES)?;
         let delta = i32_at(header, 23).unwrap_or_default();
         Ok(self.offset.wrapping_add(delta.into()))
     }
 }
 
-pub(crate) fn i16_at(bytes: &[u8], at: usize) -> Option<i16> {
-    Some(i16::from_be_bytes(array_at(bytes, at)?))
+pub(crate) fn timestamp_type(attributes: Attributes) -> &'static str {
+    if attributes.is_log_append_time() {
+        "LogAppendTime"
+    } else {
+        "CreateTime"
+    }
 }
 
-pub(crate) fn i32_at(bytes: &[u8], at: usize) -> Option<i32> {
-    Some(i32::from_be_bytes(array_at(bytes, at)?))
+pub(crate) fn codec(attributes: Attributes) -> std::result::Result<Codec, Thrown> {
+    attributes.codec().map_err(|_| {
+        Thrown::illegal_argument(format!("Unknown compression type id: {}", attributes.0 & 7))
+    })
 }
 
-pub(crate) fn u32_at(bytes: &[u8], at: usize) -> Option<u32> {
-    Some(u32::from_be_bytes(array_at(bytes, at)?))
+/// Unlike the engine's function, this overflows as Kafka's does for the negative delta of a corrupt batch.
+pub(crate) fn increment_sequence(sequence: i32, increment: i32) -> i32 {
+    if sequence > i32::MAX.wrapping_sub(increment) {
+        increment
+            .wrapping_sub(i32::MAX.wrapping_sub(sequence))
+            .wrapping_sub(1)
+    } else {
+        sequence.wrapping_add(increment)
+    }
 }
 
-pub(crate) fn i64_at(bytes: &[u8], at: usize) -> Option<i64> {
-    Some(i64::from_be_bytes(array_at(bytes, at)?))
+pub(crate) fn position(batch: &BatchAt) -> i64 {
+    i64::try_from(batch.position).unwrap_or(i64::MAX)
 }
 
-fn array_at<const N: usize>(bytes: &[u8], at: usize) -> Option<[u8; N]> {
-    bytes.get(at..)?.first_chunk().copied()
+pub(crate) fn size(batch: &BatchAt) -> i64 {
+    i64::try_from(batch.size).unwrap_or(i64::MAX)
 }

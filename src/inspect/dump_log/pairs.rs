@@ -5,9 +5,8 @@ use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::sync::Arc;
 
-use klog::io::{File, FileSystem, OpenMode, RealFs};
-
 use super::stop::Result;
+use crate::io::{File, FileSystem, OpenMode, RealFs};
 
 /// How many pairs are held.
 const RUN_PAIRS: usize = 256 * 1024;

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use super::frame::{Part, ensure_all_read, frame, unknown_metadata, unreadable};
 use super::json::Writer;
 use super::out::Out;
-use super::parser::{Part, ensure_all_read, frame, unknown_metadata, unreadable};
 use super::stop::Thrown;
-use klog::format::schema::{Bytes, skip_tags};
+use crate::format::schema::{Bytes, skip_tags};
 
 type Result<T> = std::result::Result<T, Thrown>;
 

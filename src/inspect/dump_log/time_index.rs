@@ -1,13 +1,14 @@
 //! Time indexes, held against their log.
 
-use super::Dump;
-use super::batches::{BatchAt, Walk, i32_at, i64_at};
+use super::batches::{BatchAt, Walk};
 use super::file_name::FileName;
 use super::index::{OffsetIndex, corrupt, ensure_multiple, open_index, slice};
 use super::log::ensure_segment;
 use super::records::max_timestamp;
+use super::run::Dump;
 use super::source::Source;
 use super::stop::{Result, Thrown};
+use crate::format::bytes::{i32_at, i64_at};
 
 const ENTRY_BYTES: u64 = 12;
 

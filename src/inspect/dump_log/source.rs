@@ -3,9 +3,8 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use klog::io::{File, FileSystem, OpenMode, RealFs};
-
 use super::stop::{Result, Thrown};
+use crate::io::{File, FileSystem, OpenMode, RealFs};
 
 /// How much is read at once.
 const WINDOW_BYTES: usize = 256 * 1024;

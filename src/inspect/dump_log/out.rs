@@ -40,23 +40,7 @@ impl<'w> Out<'w> {
     }
 
     pub(crate) fn int(&mut self, value: impl Into<i64>) -> &mut Self {
-        let value = value.into();
-        let mut digits = [0; 20];
-        let mut at = digits.len();
-        let mut left = value.unsigned_abs();
-        loop {
-            at -= 1;
-            digits[at] = b'0' + u8::try_from(left % 10).unwrap_or(0);
-            left /= 10;
-            if left == 0 {
-                break;
-            }
-        }
-        if value < 0 {
-            at -= 1;
-            digits[at] = b'-';
-        }
-        self.bytes(&digits[at..])
+        self.text(itoa::Buffer::new().format(value.into()))
     }
 
     pub(crate) fn bool(&mut self, value: bool) -> &mut Self {

@@ -1,0 +1,169 @@
+//! Resolves the directories and the topic or partition names of a command line.
+
+use std::collections::BTreeSet;
+use std::ffi::OsStr;
+use std::os::unix::ffi::OsStrExt;
+use std::path::{Path, PathBuf};
+
+use klog::config::{BrokerConfig, ConfigSet, Purpose, Resolved};
+use klog::error::{Error, ErrorKind, Result};
+use klog::format::names::{DirKind, check_topic, classify_dir, parse_topic_partition};
+use klog::inspect::Selection;
+use klog::io::{FileSystem, RealFs, read_file};
+use klog::types::TopicPartition;
+
+/// Splits a list in the form of `log.dirs`. A comma in the name of an existing directory does not separate.
+pub(crate) fn split(typed: &Path) -> Vec<PathBuf> {
+    let has_comma = |path: &&Path| path.as_os_str().as_bytes().contains(&b',');
+    let parts = typed
+        .as_os_str()
+        .as_bytes()
+        .split(|byte| *byte == b',')
+        .map(<[u8]>::trim_ascii);
+    let dirs: Vec<PathBuf> = parts
+        .filter(|part| !part.is_empty())
+        .map(|part| OsStr::from_bytes(part).into())
+        .collect();
+    if dirs.is_empty() || !has_comma(&typed) || typed.ancestors().filter(has_comma).any(exists) {
+        return vec![typed.to_owned()];
+    }
+    dirs
+}
+
+pub(crate) fn exists(path: &Path) -> bool {
+    RealFs.stat(path).is_ok()
+}
+
+fn is_among(dir: &Path, dirs: &[PathBuf]) -> bool {
+    let resolved = |dir: &Path| RealFs.canonicalize(dir).unwrap_or_else(|_| dir.to_owned());
+    dirs.iter().any(|other| resolved(other) == resolved(dir))
+}
+
+/// Reads properties files for their directories, without printing warnings.
+pub(crate) fn broker_config(files: &[PathBuf]) -> Result<BrokerConfig> {
+    let mut set = ConfigSet::broker_for(Purpose::Report);
+    for path in files {
+        set.load_properties(&read_properties(path)?)
+            .map_err(|e| e.context(path.display()))?;
+    }
+    Ok(set.resolve()?.broker)
+}
+
+pub(crate) fn read_properties(path: &Path) -> Result<Vec<u8>> {
+    read_file(&RealFs, path)?.ok_or_else(|| {
+        Error::new(
+            ErrorKind::KafkaStorage,
+            format!("the properties file {} does not exist", path.display()),
+        )
+    })
+}
+
+/// The directories in `typed`, and the `metadata.log.dir` of the properties files.
+pub(crate) fn with_metadata_dir(typed: &Path, properties: &[PathBuf]) -> Result<Vec<PathBuf>> {
+    let mut dirs = split(typed);
+    let metadata = broker_config(properties)?
+        .metadata_log_dir
+        .filter(|dir| !is_among(dir, &dirs));
+    dirs.extend(metadata);
+    Ok(dirs)
+}
+
+/// The partitions that the directories hold.
+pub(crate) fn partitions(dirs: &[PathBuf]) -> Result<BTreeSet<TopicPartition>> {
+    let mut found = BTreeSet::new();
+    for dir in dirs {
+        // Its error for a missing directory is that of the other commands.
+        let fs = klog::inspect::narrowed(&(std::sync::Arc::new(RealFs) as _), dir, &[])?;
+        for entry in fs.list(dir)? {
+            if let DirKind::Log(partition) = classify_dir(&entry.name) {
+                found.insert(partition);
+            }
+        }
+    }
+    Ok(found)
+}
+
+/// The directory that holds a partition.
+pub(crate) fn holder<'a>(dirs: &'a [PathBuf], partition: &TopicPartition) -> Option<&'a PathBuf> {
+    dirs.iter()
+        .find(|dir| exists(&dir.join(partition.to_string())))
+}
+
+/// Fails if `dirs` are only some of `log.dirs`, and another of those holds one of the partitions.
+pub(crate) fn check_not_elsewhere(
+    dirs: &[PathBuf],
+    partitions: &[TopicPartition],
+    config: &Resolved,
+) -> Result<()> {
+    let all = config.broker.log_dirs.iter().flatten().cloned();
+    let (named, others): (Vec<_>, Vec<_>) = all.partition(|dir| is_among(dir, dirs));
+    for partition in partitions.iter().filter(|_| !named.is_empty()) {
+        if let Some(other) = holder(&others, partition) {
+            return Err(Error::invalid_argument(format!(
+                "{partition} is stored in {}, and a broker does not start with two copies; name that directory, or all of log.dirs separated by commas",
+                other.display()
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// The name of a partition or of a topic. If both exist, it means the partition.
+#[derive(Clone, Debug)]
+pub(crate) struct Name {
+    pub(crate) text: String,
+    partition: Option<TopicPartition>,
+}
+
+impl Name {
+    pub(crate) fn parse(text: &str) -> std::result::Result<Self, String> {
+        let partition = parse_topic_partition(text);
+        if partition.is_none() && check_topic(text).is_err() {
+            return Err(format!(
+                "{text:?} is neither a topic nor of the form TOPIC-PARTITION, as in orders-0"
+            ));
+        }
+        Ok(Self {
+            text: text.to_owned(),
+            partition,
+        })
+    }
+
+    /// The partition that the name may stand for.
+    pub(crate) fn as_partition(&self) -> &[TopicPartition] {
+        self.partition.as_slice()
+    }
+
+    /// Whether the name, resolved to `selection`, is that of a topic.
+    pub(crate) fn is_topic(&self, selection: &Selection) -> bool {
+        selection.only != self.as_partition()
+    }
+}
+
+/// Selects the named logs of the directories, or all logs without names.
+pub(crate) fn logs(dirs: Vec<PathBuf>, names: &[Name]) -> Result<Selection> {
+    let all = partitions(&dirs)?;
+    let mut only = BTreeSet::new();
+    for name in names {
+        let of_topic: Vec<_> = all
+            .iter()
+            .filter(|known| *known.topic == name.text)
+            .cloned()
+            .collect();
+        match &name.partition {
+            // The command reports a partition that does not exist.
+            Some(partition) if of_topic.is_empty() || all.contains(partition) => {
+                only.insert(partition.clone());
+            }
+            None if of_topic.is_empty() => {
+                let text = format!(
+                    "there is no topic or partition {}; `klog ls` lists the logs",
+                    name.text
+                );
+                return Err(Error::new(ErrorKind::UnknownTopicOrPartition, text));
+            }
+            _ => only.extend(of_topic),
+        }
+    }
+    Ok(Selection::new(dirs, only.into_iter().collect()))
+}

@@ -1,0 +1,124 @@
+//! Read-only access to logs across the log directories of a broker.
+
+use std::collections::HashSet;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use super::{Look, ensure_is_dir};
+use crate::config::{OnCorruption, Resolved};
+use crate::error::Result;
+use crate::format::names::{DirKind, classify_dir};
+use crate::io::{Clock, FileSystem, ManualClock, ReadOnlyFs};
+use crate::log::{Finding, Log};
+use crate::manager::{Access, BrokerView, Manager, ManagerOptions};
+use crate::types::{TimestampMs, TopicPartition};
+
+/// Log directories, and the logs in them to inspect. No method writes or takes a lock.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Selection {
+    /// The log directories.
+    pub dirs: Vec<PathBuf>,
+    /// The logs to load; all logs if it is empty.
+    pub only: Vec<TopicPartition>,
+}
+
+impl Selection {
+    /// Selects `only` these logs of `dirs`, or all if none is named.
+    pub fn new(dirs: Vec<PathBuf>, only: Vec<TopicPartition>) -> Self {
+        Self { dirs, only }
+    }
+
+    pub(super) fn in_dir<'a>(
+        dir: &Path,
+        only: impl IntoIterator<Item = &'a TopicPartition>,
+    ) -> Self {
+        Self::new(vec![dir.to_owned()], only.into_iter().cloned().collect())
+    }
+
+    pub(super) fn includes(&self, partition: &TopicPartition) -> bool {
+        self.only.is_empty() || self.only.contains(partition)
+    }
+
+    /// A file system that hides the other logs.
+    pub(super) fn narrow(&self, base: &Arc<dyn FileSystem>) -> Result<Arc<dyn FileSystem>> {
+        self.dirs
+            .iter()
+            .try_for_each(|dir| ensure_is_dir(&**base, dir))?;
+        if self.only.is_empty() {
+            return Ok(Arc::clone(base));
+        }
+        let mut hidden = HashSet::new();
+        for dir in &self.dirs {
+            let names = base.list(dir)?.into_iter().map(|entry| entry.name);
+            hidden.extend(names.filter(|name| {
+                matches!(classify_dir(name), DirKind::Log(of) | DirKind::Future(of) if !self.includes(&of))
+            }));
+        }
+        Ok(Arc::new(ReadOnlyFs::hiding(Arc::clone(base), hidden)))
+    }
+
+    /// Opens a read-only manager. Its logs continue after corrupt ranges, which reads report.
+    pub fn open(&self, base: &Arc<dyn FileSystem>, config: &Resolved) -> Result<Manager> {
+        let mut config = config.clone();
+        config.broker.on_corruption = OnCorruption::Salvage;
+        Manager::open(ManagerOptions {
+            fs: self.narrow(base)?,
+            access: Access::ReadOnly,
+            ..ManagerOptions::new(self.dirs.clone(), Arc::new(config))
+        })
+    }
+
+    /// Runs `work` on a manager whose changes stay in memory, with the clock at `now`. Returns its result and the load
+    /// report.
+    pub fn preview<T>(
+        &self,
+        base: &Arc<dyn FileSystem>,
+        config: &Arc<Resolved>,
+        now: TimestampMs,
+        work: impl FnOnce(&Manager) -> Result<T>,
+    ) -> Result<(T, Vec<Finding>)> {
+        let clock: Arc<dyn Clock> = Arc::new(ManualClock::new(now));
+        let look = Look::of(base, &clock, self, config)?;
+        Ok((work(&look.manager)?, look.findings()))
+    }
+
+    /// Visits each log as recovery would leave it, and returns the load report. Fails if a named log cannot be loaded.
+    pub fn for_each(
+        &self,
+        base: &Arc<dyn FileSystem>,
+        config: &Arc<Resolved>,
+        mut visit: impl FnMut(&Log) -> Result<()>,
+    ) -> Result<Vec<Finding>> {
+        // At time 0 no producer expires.
+        let ((), findings) = self.preview(base, config, TimestampMs(0), |manager| {
+            if self.only.is_empty() {
+                return manager.logs().iter().try_for_each(|log| visit(log));
+            }
+            self.only
+                .iter()
+                .try_for_each(|partition| visit(&*manager.log(partition)?))
+        })?;
+        Ok(self.relevant(findings))
+    }
+
+    /// The ids of the other brokers that replicate a partition, or `None` if the directories' metadata does not say.
+    pub fn other_replicas(
+        &self,
+        fs: &dyn FileSystem,
+        config: &Resolved,
+        partition: &TopicPartition,
+    ) -> Option<Vec<i32>> {
+        BrokerView::read(fs, &self.dirs, &config.broker).other_replicas(fs, &self.dirs, partition)
+    }
+
+    pub(super) fn relevant(&self, mut findings: Vec<Finding>) -> Vec<Finding> {
+        findings.retain(|finding| {
+            finding
+                .partition
+                .as_ref()
+                .is_none_or(|partition| self.includes(partition))
+        });
+        findings
+    }
+}
