@@ -28,7 +28,7 @@ mod header {
     use std::path::PathBuf;
 
     /// The files of the header, in the order of reading.
-    const SOURCES: [&str; 27] = [
+    const SOURCES: [&str; 29] = [
         "constants.rs",
         "types/basics.rs",
         "types/manager.rs",
@@ -44,6 +44,7 @@ mod header {
         "appender.rs",
         "read.rs",
         "cursor.rs",
+        "groups.rs",
         "view.rs",
         "codec.rs",
         "offsets.rs",
@@ -52,6 +53,7 @@ mod header {
         "maintain.rs",
         "clean.rs",
         "moving.rs",
+        "job.rs",
         "cancel.rs",
         "wait.rs",
         "metrics.rs",

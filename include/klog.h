@@ -11,7 +11,7 @@
  * Errors. A function that can fail returns a klog_status: KLOG_OK (0) or a positive KLOG_ERR_ constant. Details are written
  * to the caller's klog_error, which may be null and is untouched on success. errno is unspecified after a call.
  *
- * Handles. klog_config, klog_manager, klog_log, klog_cursor, klog_view, klog_appender, klog_waiter, klog_cancel and
+ * Handles. klog_config, klog_manager, klog_log, klog_cursor, klog_view, klog_appender, klog_waiter, klog_cancel, klog_job and
  * klog_events are opaque values that can be copied; id 0 is null. Close every handle that you open. Using or closing a
  * closed handle returns KLOG_ERR_STALE_HANDLE. Handles of a closed manager return KLOG_ERR_CLOSED.
  *
@@ -47,8 +47,8 @@
  * do not interrupt calls.
  *
  * Process. The library installs no signal handler, prints nothing and reads no environment variable. It runs threads only
- * during a call, for background_threads, and to finish a close that timed out. They block signals, and their names start
- * with klog-.
+ * during a call, for background_threads, for a job, while a waiter is armed for a read-only log, and to finish a close that
+ * timed out. They block signals, and their names start with klog-.
  */
 
 #ifndef KLOG_H
@@ -142,7 +142,7 @@ inline Struct klog_init() {
  * klog_manager_open: open read-only. No lock is taken and nothing is written, so another process, such as a running
  * broker, may own the directories. Recovery happens in memory. Calls that would modify a log return
  * KLOG_ERR_READ_ONLY, and background tasks change no files. Call klog_manager_refresh to see the owner's later
- * changes.
+ * changes. A log is also refreshed, every 20 ms, while a call or a waiter waits for it.
  */
 #define KLOG_OPEN_READ_ONLY 16
 
@@ -161,6 +161,11 @@ inline Struct klog_init() {
  * klog_appender_close: discard records that are still queued.
  */
 #define KLOG_CLOSE_DISCARD 2
+
+/**
+ * klog_appender_close: keep the handle valid for klog_appender_wait. Close it again without this flag to release it.
+ */
+#define KLOG_CLOSE_KEEP_RESULTS 4
 
 /**
  * klog_log_open: create the log if it does not exist.
@@ -366,6 +371,36 @@ inline Struct klog_init() {
  * one KLOG_ERR_UNKNOWN_LEADER_EPOCH.
  */
 #define KLOG_READ_HAS_EPOCH 16
+
+/**
+ * As a cursor's offset: the log start offset.
+ */
+#define KLOG_OFFSET_EARLIEST -101
+
+/**
+ * As a cursor's offset: the end of what its isolation can read, so that it returns only new records.
+ */
+#define KLOG_OFFSET_LATEST -102
+
+/**
+ * As a cursor's offset: the last record that it can return, or else KLOG_OFFSET_LATEST. Finding it reads the log.
+ */
+#define KLOG_OFFSET_LAST -103
+
+/**
+ * klog_cursor_resume without a valid position: start at KLOG_OFFSET_EARLIEST.
+ */
+#define KLOG_RESET_EARLIEST 0
+
+/**
+ * klog_cursor_resume without a valid position: start at KLOG_OFFSET_LATEST.
+ */
+#define KLOG_RESET_LATEST 1
+
+/**
+ * klog_cursor_resume without a valid position: return KLOG_ERR_OFFSET_OUT_OF_RANGE.
+ */
+#define KLOG_RESET_ERROR 2
 
 /**
  * klog_read_result.flags: the first batch is larger than max_bytes.
@@ -885,7 +920,7 @@ inline Struct klog_init() {
 /**
  * Identifies the struct layouts and constants of this header, for klog_abi_check.
  */
-#define KLOG_LAYOUT_HASH 3106880494487818162
+#define KLOG_LAYOUT_HASH 4881513801442910978
 
 /**
  * The result of a call: KLOG_OK or a KLOG_ERR_ constant.
@@ -2035,6 +2070,46 @@ typedef struct {
 } klog_clean_progress;
 
 /**
+ * Handle of a verification or a backup, which runs in a thread of the library.
+ */
+typedef struct {
+    /**
+     * Opaque.
+     */
+    uint64_t id;
+} klog_job;
+
+/**
+ * The progress of a verification or a backup, in bytes of segment files.
+ */
+typedef struct {
+    /**
+     * In: sizeof(klog_job_progress).
+     */
+    uint32_t struct_size;
+    /**
+     * Reserved; must be 0.
+     */
+    uint32_t flags;
+    /**
+     * The size of the source when the job started.
+     */
+    uint64_t bytes_total;
+    /**
+     * A verification reads about bytes_total. A backup reads both sides, partly more than once.
+     */
+    uint64_t bytes_read;
+    /**
+     * A backup writes what the target lacks.
+     */
+    uint64_t bytes_written;
+    /**
+     * Reserved; must be 0.
+     */
+    uint64_t reserved[4];
+} klog_job_progress;
+
+/**
  * Wait options. Every field except struct_size defaults to zero.
  */
 typedef struct {
@@ -2341,7 +2416,7 @@ klog_status klog_manager_open(const klog_manager_options *opts,
 /**
  * Refreshes a read-only manager with the changes that the owning process has made since the last refresh, for one log
  * or, with a null log (id 0), for all. The cost is proportional to the changes. A partly written batch is not yet
- * visible. The only automatic refresh is by a read whose segment has been deleted.
+ * visible. A log is refreshed automatically while it is waited for, and by a read whose segment has been deleted.
  *
  * Handles stay valid and cursors keep their position. Handles of a deleted log return
  * KLOG_ERR_UNKNOWN_TOPIC_OR_PARTITION, even if it was re-created. If one log fails, the others are still refreshed and
@@ -2841,7 +2916,7 @@ klog_status klog_read(klog_log log,
 /**
  * Opens a cursor at start_offset, which may be inside a batch. The offset is checked by the first read. The options
  * apply to every read: with a nonzero timeout_ms the cursor waits for new records. opts->cancel applies for as long as
- * the token is open.
+ * the token is open. start_offset may also be a KLOG_OFFSET_ constant.
  *
  * Thread class T2 (thread-safe, serialized), cost class C1 (no I/O). opts and err are nullable; out is required, null
  * on failure.
@@ -2890,7 +2965,8 @@ klog_status klog_cursor_next_packed(klog_cursor cursor,
                                     klog_error *err);
 
 /**
- * Moves the cursor to offset, which is checked by the next read. Records returned earlier become invalid.
+ * Moves the cursor to offset, which is checked by the next read. Records returned earlier become invalid. offset may
+ * also be a KLOG_OFFSET_ constant.
  *
  * Thread class T1 (one thread at a time), cost class C1 (no I/O). err is nullable.
  */
@@ -2900,11 +2976,120 @@ klog_status klog_cursor_seek(klog_cursor cursor,
                              klog_error *err);
 
 /**
+ * Returns the offset at which the next read continues.
+ *
+ * Thread class T1 (one thread at a time), cost class C1 (no I/O). offset is required; err is nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_cursor_position(klog_cursor cursor,
+                                 int64_t *offset,
+                                 klog_error *err);
+
+/**
+ * Returns the record at offset or, with KLOG_OFFSET_LAST, the last record, without waiting. It is valid until the next
+ * call on the cursor, which continues after it. Returns KLOG_ERR_END at the log end, and if the record was compacted
+ * away or is hidden by the cursor's options. Returns KLOG_ERR_OFFSET_OUT_OF_RANGE outside the log.
+ *
+ * Thread class T1 (one thread at a time), cost class C2 (page cache I/O). record is required; err is nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_cursor_get(klog_cursor cursor,
+                            int64_t offset,
+                            klog_record *record,
+                            klog_error *err);
+
+/**
  * Closes the cursor and invalidates its records. A call waiting on it returns KLOG_ERR_CLOSED.
  *
  * Thread class T2 (thread-safe, serialized), cost class C1 (no I/O).
  */
 klog_status klog_cursor_close(klog_cursor cursor);
+
+/**
+ * Stores the next offset that a consumer group will read from the log. group is any UTF-8 name; group_len may be
+ * KLOG_NTS. durability is a KLOG_DURABILITY_ constant; KLOG_DURABILITY_FSYNC syncs the records below the offset too.
+ * The first commit creates the topic __consumer_offsets, and an occasional one compacts it.
+ *
+ * Returns KLOG_ERR_OFFSET_OUT_OF_RANGE for an offset that is negative or beyond the log end, and KLOG_ERR_UNSUPPORTED
+ * in a directory of a cluster with several brokers.
+ *
+ * Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). group is required; err is nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_group_commit(klog_log log,
+                              const char *group,
+                              size_t group_len,
+                              int64_t offset,
+                              uint32_t durability,
+                              klog_error *err);
+
+/**
+ * Returns a group's committed offset in the log, or -1 if it has none. If a power cut or a truncation has shortened
+ * the log, the offset is lowered with it.
+ *
+ * Thread class T0 (thread-safe), cost class C2 (page cache I/O). group and offset are required; err is nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_group_fetch(klog_log log,
+                             const char *group,
+                             size_t group_len,
+                             int64_t *offset,
+                             klog_error *err);
+
+/**
+ * Durably deletes a group's committed offset in the log, if it has one.
+ *
+ * Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). group is required; err is nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_group_delete(klog_log log,
+                              const char *group,
+                              size_t group_len,
+                              klog_error *err);
+
+/**
+ * Lists all committed offsets, sorted: group TAB topic TAB partition TAB offset TAB log end offset LF. The log end
+ * offset is -1 if the manager does not have the partition. Names are escaped as in klog_manager_report.
+ *
+ * Thread class T0 (thread-safe), cost class C2 (page cache I/O). buf may be null with cap 0; needed and err are
+ * nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_group_list(klog_manager manager,
+                            char *buf,
+                            size_t cap,
+                            size_t *needed,
+                            klog_error *err);
+
+/**
+ * Like klog_cursor_open, but starts at a group's committed offset. reset is the KLOG_RESET_ constant that applies if
+ * the group has none, or retention has deleted it. Reading commits nothing: call klog_group_commit.
+ *
+ * Thread class T2 (thread-safe, serialized), cost class C2 (page cache I/O). opts and err are nullable; group and out
+ * are required; out is null on failure.
+ */
+KLOG_NODISCARD
+klog_status klog_cursor_resume(klog_log log,
+                               const char *group,
+                               size_t group_len,
+                               uint32_t reset,
+                               const klog_read_options *opts,
+                               klog_cursor *out,
+                               klog_error *err);
+
+/**
+ * Returns the partition that Kafka's Java producer chooses for a key in a topic with that many partitions.
+ * Returns KLOG_ERR_INVALID_PARTITIONS if there is not at least one.
+ *
+ * Thread class T0 (thread-safe), cost class C1 (no I/O). key is required unless key_len is 0; out is required; err is
+ * nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_partition_for_key(const void *key,
+                                   size_t key_len,
+                                   int32_t partitions,
+                                   int32_t *out,
+                                   klog_error *err);
 
 /**
  * Opens a zero-copy view of the batches that klog_read would return, up to max_bytes (0: the end of the segment). info
@@ -3312,6 +3497,66 @@ klog_status klog_log_promote(klog_manager manager,
                              size_t topic_len,
                              int32_t partition,
                              klog_error *err);
+
+/**
+ * Starts a job that checks every file of a log directory, as `klog verify` does. It writes nothing and takes no lock,
+ * so the directory may be open. klog_job_wait returns KLOG_ERR_CORRUPT_MESSAGE if any file is corrupt.
+ *
+ * Thread class T0 (thread-safe), cost class C2 (page cache I/O). dir and out are required; err is nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_verify_start(const char *dir,
+                              size_t dir_len,
+                              klog_job *out,
+                              klog_error *err);
+
+/**
+ * Starts a job that backs up a log directory, as `klog copy` does. dir may be open and take appends. target is
+ * created, or brought up to date, and then holds at least the records appended before this call. A log in target that
+ * holds other records is left unchanged, and fails the job. The next backup completes a cancelled one.
+ *
+ * Thread class T0 (thread-safe), cost class C2 (page cache I/O). dir, target and out are required; err is nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_backup_start(const char *dir,
+                              size_t dir_len,
+                              const char *target,
+                              size_t target_len,
+                              klog_job *out,
+                              klog_error *err);
+
+/**
+ * Waits for a job. Returns KLOG_OK only if the directory is intact or the backup is complete, and otherwise the first
+ * failure. Returns KLOG_ERR_TIMED_OUT after timeout_ms (0: do not wait, -1: no limit) while the job continues.
+ * progress is written in all these cases.
+ *
+ * Thread class T0 (thread-safe), cost class C4 (may wait). progress and err are nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_job_wait(klog_job job,
+                          int64_t timeout_ms,
+                          klog_job_progress *progress,
+                          klog_error *err);
+
+/**
+ * Returns everything that a finished job found, in the format of klog_manager_report. The kind is "failed" or, for
+ * harmless findings, "ignored". The text is empty while the job runs.
+ *
+ * Thread class T0 (thread-safe), cost class C1 (no I/O). buf may be null with cap 0; needed and err are nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_job_report(klog_job job,
+                            char *buf,
+                            size_t cap,
+                            size_t *needed,
+                            klog_error *err);
+
+/**
+ * Closes a job. A running job is cancelled first, and calls that wait for it return KLOG_ERR_CANCELLED.
+ *
+ * Thread class T0 (thread-safe), cost class C3 (may block on disk I/O).
+ */
+klog_status klog_job_close(klog_job job);
 
 /**
  * Creates a cancellation token. Once it is fired, calls that were given the token return KLOG_ERR_CANCELLED: blocked

@@ -25,6 +25,8 @@
 //! | Configure | [`ConfigSet`], [`ManagerOptions`], [`Manager::open`] |
 //! | Append with high throughput | [`BatchBuilder`] and [`Log::append`]; [`Appender`] for many threads |
 //! | Read | [`Cursor`] for records, [`Log::read`] for batches, [`Log::view`] for zero-copy access |
+//! | Resume a consumer | [`Manager::resume`], [`Manager::commit_offset`] |
+//! | Verify and back up | [`Job`] |
 //! | Survive power loss | [`Log::flush`], [`WriteDurability`] |
 //! | Remove records | [`Manager::retain`], [`Manager::clean`], [`Manager::delete_records`], [`Manager::truncate_to`] |
 //! | Run background tasks (off by default) | [`Background`], or [`Manager::tick`] |
@@ -89,9 +91,11 @@ pub use {
     format::{
         builder::BatchBuilder,
         codec::Codec,
+        partitioner::partition_for_key,
         record::{Header, Record},
         uuid::Uuid,
     },
+    inspect::{Job, JobProgress},
     io::{Clock, Deadline, FileSystem, ManualClock, RealFs, SystemClock},
     log::{
         AppendOptions, AppendResult, Condition, ControlRecords, Cursor, CursorOptions, Event,
@@ -100,8 +104,9 @@ pub use {
         TimeTarget, TxnMarker, View, WaitKind, WriteDurability,
     },
     manager::{
-        Access, CleanOptions, CleanedLog, CreateOptions, HighWatermarks, Manager, ManagerOptions,
-        MissingDir, OpenProgress, Pass, Retained, Roll, Task, TickResult,
+        Access, CleanOptions, CleanedLog, CreateOptions, GroupOffset, HighWatermarks, Manager,
+        ManagerOptions, MissingDir, OffsetReset, OpenProgress, Pass, Retained, Roll, Task,
+        TickResult,
     },
     service::{
         Appender, AppenderOptions, AppenderThread, Background, CancelToken, Descriptor,

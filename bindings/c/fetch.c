@@ -54,15 +54,10 @@ int main(int argc, char **argv) {
     fflush(stdout);
 
     /* A cursor gives records, many a call; they are lent until the next one. At the end it waits where it is, as long as asked. */
-    tailing.timeout_ms = 10;
-    must(klog_cursor_open(log, 0, &tailing, &cursor, &err), "cursor");
+    tailing.timeout_ms = -1;
+    must(klog_cursor_open(log, KLOG_OFFSET_EARLIEST, &tailing, &cursor, &err), "cursor");
     for (int left = atoi(argv[2]); left > 0;) {
-        klog_status status = klog_cursor_next(cursor, records, left < 100 ? (size_t)left : 100, &result, &err);
-        if (status == KLOG_ERR_TIMED_OUT) {
-            must(klog_manager_refresh(manager, log, &err), "refresh"); /* takes in what another process did; its own needs none */
-            continue;
-        }
-        must(status, "next");
+        must(klog_cursor_next(cursor, records, left < 100 ? (size_t)left : 100, &result, &err), "next");
         for (uint32_t i = 0; i < result.records; i++, left--) {
             printf("%" PRId64 " %.*s=%.*s\n", records[i].offset, (int)records[i].key_len, (const char *)records[i].key,
                    (int)records[i].value_len, (const char *)records[i].value);

@@ -4,7 +4,7 @@
  *     auto manager = klog::Manager::open("data", {KLOG_OPEN_CREATE_DIRS});
  *     auto log = manager->log("orders", 0, {KLOG_LOG_CREATE});
  *     auto offset = log->append("order-7", "paid");
- *     auto cursor = log->cursor(0);
+ *     auto cursor = log->cursor(KLOG_OFFSET_EARLIEST);
  *     for (auto records = cursor->next(); records && !records->empty(); records = cursor->next())
  *         for (klog::RecordRef record : *records) use(record.value_text());
  *
@@ -12,11 +12,11 @@
  * then use `*result`, `result->` or `result.error()`. `result.value()` throws the Error. With -fno-exceptions
  * -fno-rtti, value() is unavailable and an allocation failure terminates the program.
  *
- * Handles. Manager, Log, Cursor, View, Appender, Waiter, Config, Cancel and Events are move-only and close their
+ * Handles. Manager, Log, Cursor, View, Appender, Waiter, Config, Cancel, Job and Events are move-only and close their
  * handle when destroyed. Call close() on a Manager or Appender, because closing flushes and a destructor cannot report
  * errors. Objects may be destroyed in any order; those of a closed manager return KLOG_ERR_CLOSED.
  *
- * Thread safety. Manager, Log, Appender, Waiter, Cancel and Events are thread-safe. Cursor, Batch and Decoder are not.
+ * Thread safety. Manager, Log, Appender, Waiter, Cancel, Job and Events are thread-safe. Cursor, Batch and Decoder are not.
  * No other thread may use an object while it is moved, closed or destroyed. To interrupt a blocked call, fire its
  * Cancel.
  *
@@ -96,6 +96,46 @@ private:
     int fd_ = -1;
 };
 
+/** A verification or an online backup of a log directory. Closing or destroying it cancels it. */
+class Job : public detail::Handle<klog_job, klog_job_close> {
+public:
+    using Handle::Handle;
+
+    static Result<Job> verify(const std::filesystem::path &dir) {
+        return start([&](klog_job *out, klog_error *err) { return klog_verify_start(dir.c_str(), KLOG_NTS, out, err); });
+    }
+    static Result<Job> backup(const std::filesystem::path &dir, const std::filesystem::path &target) {
+        return start([&](klog_job *out, klog_error *err) {
+            return klog_backup_start(dir.c_str(), KLOG_NTS, target.c_str(), KLOG_NTS, out, err);
+        });
+    }
+    /** Succeeds if the directory is intact or the backup is complete. After KLOG_ERR_TIMED_OUT the job continues. */
+    Result<void> wait(std::chrono::milliseconds timeout = std::chrono::milliseconds(-1)) const {
+        return detail::call([&](klog_error *err) { return klog_job_wait(raw(), timeout.count(), nullptr, err); });
+    }
+    /** How far the job is; all zero once it is closed. */
+    klog_job_progress progress() const noexcept {
+        auto now = klog_init<klog_job_progress>();
+        static_cast<void>(klog_job_wait(raw(), 0, &now, nullptr));
+        return now;
+    }
+    /** Returns the findings, one per line. See klog_job_report. */
+    Result<std::string> report() const {
+        return detail::call_for_text([&](char *buf, std::size_t cap, std::size_t *needed, klog_error *err) {
+            return klog_job_report(raw(), buf, cap, needed, err);
+        });
+    }
+    Result<void> close() noexcept { return close_now(); }
+
+private:
+    template <class F>
+    static Result<Job> start(F &&f) {
+        auto started = detail::call_for(klog_job{}, f);
+        if (!started) return started.error();
+        return Job(*started);
+    }
+};
+
 /** Options of Manager::open. See klog_manager_options. */
 struct ManagerOptions {
     std::uint32_t flags = 0;
@@ -168,6 +208,12 @@ public:
     Result<std::string> list() const {
         return detail::call_for_text([&](char *buf, std::size_t cap, std::size_t *needed, klog_error *err) {
             return klog_manager_list(raw(), buf, cap, needed, err);
+        });
+    }
+    /** Lists the committed offsets, one per line. See klog_group_list. */
+    Result<std::string> group_offsets() const {
+        return detail::call_for_text([&](char *buf, std::size_t cap, std::size_t *needed, klog_error *err) {
+            return klog_group_list(raw(), buf, cap, needed, err);
         });
     }
     /** Returns the load report, one finding per line. See klog_manager_report. */
@@ -321,6 +367,13 @@ inline Result<klog_open_progress> open_progress(const std::filesystem::path &dir
 inline Result<klog_metric> describe_metric(std::uint32_t index) {
     return detail::call_for(klog_init<klog_metric>(),
                             [&](klog_metric *out, klog_error *err) { return klog_metric_describe(index, out, err); });
+}
+
+/** Returns the partition that Kafka's Java producer chooses for a key. */
+inline Result<std::int32_t> partition_for_key(bytes_view key, std::int32_t partitions) {
+    return detail::call_for(std::int32_t{-1}, [&](std::int32_t *out, klog_error *err) {
+        return klog_partition_for_key(key.data(), key.size(), partitions, out, err);
+    });
 }
 
 /** Checks that the loaded library supports this header. */

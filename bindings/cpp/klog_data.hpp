@@ -128,6 +128,20 @@ public:
         forget();
         return detail::call([&](klog_error *err) { return klog_cursor_seek(raw(), offset, err); });
     }
+    /** Returns the record at an offset or KLOG_OFFSET_LAST, valid until the next call; std::nullopt if there is none. */
+    Result<std::optional<RecordRef>> get(std::int64_t offset) {
+        forget();
+        detail::ErrorPlace err;
+        const klog_status status = klog_cursor_get(raw(), offset, records_.data(), &err.raw);
+        if (status == KLOG_ERR_END) return std::optional<RecordRef>();
+        if (status != KLOG_OK) return Error(err.raw);
+        return std::optional<RecordRef>(records_.front());
+    }
+    /** The offset at which the next read continues. */
+    Result<std::int64_t> position() const {
+        return detail::call_for(std::int64_t{-1},
+                                [&](std::int64_t *out, klog_error *err) { return klog_cursor_position(raw(), out, err); });
+    }
     /** The result of the last read: the next offset and the log's offsets. */
     const klog_read_result &result() const noexcept { return result_; }
     Result<void> close() noexcept { return close_now(); }

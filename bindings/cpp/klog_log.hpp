@@ -162,7 +162,9 @@ public:
     }
     /** Flushes and closes. KLOG_CLOSE_DISCARD drops the queued records instead. */
     Result<void> close(std::uint32_t flags = 0) {
-        return detail::call([&](klog_error *err) { return klog_appender_close(release(), flags, err); });
+        return detail::call([&](klog_error *err) {
+            return klog_appender_close((flags & KLOG_CLOSE_KEEP_RESULTS) != 0 ? raw() : release(), flags, err);
+        });
     }
 };
 
@@ -244,6 +246,30 @@ public:
         auto made = detail::call([&](klog_error *err) { return klog_cursor_open(raw(), from, &opts, &cursor, err); });
         if (!made) return made.error();
         return Cursor(cursor, options.max_records);
+    }
+    /** Opens a cursor at a group's committed offset. reset is a KLOG_RESET_ constant. */
+    Result<Cursor> resume(std::string_view group, std::uint32_t reset = KLOG_RESET_EARLIEST,
+                          const ReadOptions &options = {}) const {
+        const klog_read_options opts = options.raw();
+        auto opened = detail::call_for(klog_cursor{}, [&](klog_cursor *out, klog_error *err) {
+            return klog_cursor_resume(raw(), group.data(), group.size(), reset, &opts, out, err);
+        });
+        if (!opened) return opened.error();
+        return Cursor(*opened, options.max_records);
+    }
+    /** Stores the next offset that a group will read. */
+    Result<void> commit_offset(std::string_view group, std::int64_t next, std::uint32_t durability = KLOG_DURABILITY_PAGE_CACHE) {
+        return detail::call(
+            [&](klog_error *err) { return klog_group_commit(raw(), group.data(), group.size(), next, durability, err); });
+    }
+    /** Returns a group's committed offset, or -1. */
+    Result<std::int64_t> committed_offset(std::string_view group) const {
+        return detail::call_for(std::int64_t{-1}, [&](std::int64_t *out, klog_error *err) {
+            return klog_group_fetch(raw(), group.data(), group.size(), out, err);
+        });
+    }
+    Result<void> delete_offset(std::string_view group) {
+        return detail::call([&](klog_error *err) { return klog_group_delete(raw(), group.data(), group.size(), err); });
     }
     /** Opens a zero-copy view; empty() at the log end or after a timeout. */
     Result<View> view(std::int64_t from, const ReadOptions &options = {}) const {

@@ -220,7 +220,7 @@ func (l *Log) AppendOne(key, value []byte, timestamp time.Time) (int64, error) {
 	}
 	var offset C.int64_t
 	err := cError()
-	status := C.klog_append_one(l.c, first(key), C.size_t(len(key)), first(value), C.size_t(len(value)), ms, &offset, &err)
+	status := C.klog_go_append_one(l.c, first(key), C.size_t(len(key)), first(value), C.size_t(len(value)), ms, &offset, &err)
 	if status != C.KLOG_OK {
 		return -1, l.failed(status, &err)
 	}

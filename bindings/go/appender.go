@@ -7,7 +7,6 @@ import (
 	"context"
 	"errors"
 	"runtime"
-	"sync/atomic"
 	"time"
 	"unsafe"
 )
@@ -34,7 +33,7 @@ type Appender struct {
 	log     *Log
 	c       C.klog_appender
 	cleanup runtime.Cleanup
-	closed  atomic.Bool
+	tickets *tickets
 	// Who holds it may sleep in the library; the others wait for it without a thread.
 	sleeper chan struct{}
 }
@@ -56,16 +55,16 @@ func (l *Log) Appender(opts *AppenderOptions) (*Appender, error) {
 	if status := C.klog_go_appender_open(l.c, &with, &append, &c, &err); status != C.KLOG_OK {
 		return nil, l.failed(status, &err)
 	}
-	a := &Appender{log: l, c: c, sleeper: make(chan struct{}, 1)}
-	l.manager.appenders.add(handle{uint64(c.id), nil})
+	a := &Appender{log: l, c: c, tickets: &tickets{c: c}, sleeper: make(chan struct{}, 1)}
+	l.manager.appenders.Store(a.tickets, nil)
 	// A forgotten one may hold records: it is counted, and the manager's close appends them.
 	noted, open := noteSite(), &l.manager.appenders
-	a.cleanup = runtime.AddCleanup(a, func(id uint64) {
-		if open.has(id) {
+	a.cleanup = runtime.AddCleanup(a, func(t *tickets) {
+		if _, is := open.Load(t); is {
 			leaked.Add(1)
 			tellLeak(noted)
 		}
-	}, uint64(c.id))
+	}, a.tickets)
 	return a, nil
 }
 
@@ -111,6 +110,9 @@ func (a *Appender) AddBatch(ctx context.Context, b *Batch) (Ticket, error) {
 	if err != nil {
 		return Ticket{}, err
 	}
+	if number != 0 {
+		a.tickets.issued.Add(1)
+	}
 	return Ticket{a, uint64(number)}, nil
 }
 
@@ -138,10 +140,10 @@ func (a *Appender) sleep(ctx context.Context, call func(timeout C.int64_t) error
 
 // Wait blocks until the records are appended and, with Durability Fsync, synced. FirstOffset, LastOffset and Records
 // describe the ticket; the other fields are those of its batch. If ctx is done first, the records stay
-// queued and any goroutine can wait again. At least the last 16,000 results are kept. It returns ErrClosed if a close
-// discarded the records.
+// queued and any goroutine can wait again. At least the last 16,000 results are kept, also after a close. It returns
+// ErrClosed if a close discarded the records.
 func (t Ticket) Wait(ctx context.Context) (AppendResult, error) {
-	if t.appender == nil {
+	if t.number == 0 {
 		return AppendResult{FirstOffset: -1, LastOffset: -1}, nil
 	}
 	return t.appender.wait(ctx, t.number)
@@ -165,6 +167,14 @@ func (a *Appender) wait(ctx context.Context, ticket uint64) (AppendResult, error
 			<-a.sleeper
 		case <-ctx.Done():
 			failed = a.log.named(cancelled(ctx))
+		}
+	}
+	if failed != nil && errors.Is(failed, ErrClosed) {
+		if kept, isClosed := a.tickets.kept(ticket); kept.err == nil {
+			return kept.AppendResult, nil
+		} else if isClosed {
+			own := *kept.err
+			failed = a.log.named(&own)
 		}
 	}
 	if failed != nil {
@@ -198,26 +208,8 @@ func (a *Appender) Close() error { return a.close(0) }
 func (a *Appender) Discard() error { return a.close(C.KLOG_CLOSE_DISCARD) }
 
 func (a *Appender) close(flags C.uint32_t) error {
-	if !a.closed.CompareAndSwap(false, true) {
-		return nil
-	}
 	a.cleanup.Stop()
-	if _, is := a.log.manager.appenders.take(uint64(a.c.id)); !is {
-		return nil
-	}
-	err := cError()
-	return a.log.failed(C.klog_appender_close(a.c, flags, &err), &err)
-}
-
-// closeAppenders ends those that are open, before their manager.
-func (m *Manager) closeAppenders(flags C.uint32_t) error {
-	var failed []error
-	for id := range m.appenders.takeAll() {
-		err := cError()
-		status := C.klog_appender_close(C.klog_appender{id: C.uint64_t(id)}, flags, &err)
-		failed = append(failed, newError(status, &err))
-	}
-	return errors.Join(failed...)
+	return a.log.named(a.tickets.close(a.log.manager, flags))
 }
 
 func (a *Appender) failed(status C.klog_status, err *C.klog_error) error {

@@ -10,10 +10,10 @@ package klog
 #cgo nocallback klog_go_append_packed
 #cgo noescape klog_go_append_batches
 #cgo nocallback klog_go_append_batches
-#cgo noescape klog_append_one
-#cgo nocallback klog_append_one
-#cgo noescape klog_read
-#cgo nocallback klog_read
+#cgo noescape klog_go_append_one
+#cgo nocallback klog_go_append_one
+#cgo noescape klog_go_read
+#cgo nocallback klog_go_read
 #cgo noescape klog_cursor_open
 #cgo nocallback klog_cursor_open
 #cgo noescape klog_cursor_next_packed
@@ -44,9 +44,15 @@ package klog
 #cgo noescape klog_view_open
 #cgo nocallback klog_view_open
 #cgo nocallback klog_view_close
-#cgo noescape klog_decode_packed
-#cgo nocallback klog_decode_packed
-#cgo noescape klog_encode_packed
-#cgo nocallback klog_encode_packed
+#cgo noescape klog_go_decode_packed
+#cgo nocallback klog_go_decode_packed
+#cgo noescape klog_go_encode_packed
+#cgo nocallback klog_go_encode_packed
+#cgo noescape klog_go_partition_for_key
+#cgo nocallback klog_go_partition_for_key
+#cgo noescape klog_group_commit
+#cgo nocallback klog_group_commit
+#cgo noescape klog_cursor_position
+#cgo nocallback klog_cursor_position
 */
 import "C"

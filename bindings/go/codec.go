@@ -28,7 +28,7 @@ func Decode(raw []byte, opts *ReadOptions) iter.Seq2[Record, error] {
 			result := C.klog_read_result{struct_size: C.sizeof_klog_read_result}
 			err := cError()
 			spoil(buf)
-			status := C.klog_decode_packed(first(raw), C.size_t(len(raw)), flags, unsafe.Pointer(unsafe.SliceData(buf)),
+			status := C.klog_go_decode_packed(first(raw), C.size_t(len(raw)), flags, unsafe.Pointer(unsafe.SliceData(buf)),
 				C.size_t(len(buf)), &result, &err)
 			switch status {
 			case C.KLOG_OK:
@@ -76,7 +76,7 @@ func (b *Batch) Encode(dst []byte, base int64, opts *AppendOptions) ([]byte, err
 		var needed C.size_t
 		err := cError()
 		room := dst[len(dst):cap(dst)]
-		status := C.klog_encode_packed(unsafe.Pointer(unsafe.SliceData(packed)), C.size_t(len(packed)), &with, C.int64_t(base),
+		status := C.klog_go_encode_packed(unsafe.Pointer(unsafe.SliceData(packed)), C.size_t(len(packed)), &with, C.int64_t(base),
 			first(room), C.size_t(len(room)), &needed, &err)
 		switch status {
 		case C.KLOG_OK:

@@ -24,7 +24,7 @@ static inline uint64_t klog_go_scan(klog_log log) {
 }
 
 /* Appends the same record count times, packed by nobody: what an append costs from C. */
-static inline klog_status klog_go_append(klog_log log, const void *key, size_t key_len, const void *value, size_t value_len,
+static inline klog_status klog_go_append(klog_log log, const char *key, size_t key_len, const char *value, size_t value_len,
                                          int64_t timestamp_ms, size_t count) {
     klog_record records[1000];
     if (count > 1000) {

@@ -90,7 +90,7 @@ func (c Config) value(kind C.uint32_t, key string) (string, error) {
 	defer C.klog_config_close(config)
 	at, size := chars(key)
 	if at == nil {
-		at = (*C.char)(first([]byte{}))
+		at = first([]byte{})
 	}
 	return text(func(buf *C.char, room C.size_t, needed *C.size_t, err *C.klog_error) C.klog_status {
 		return C.klog_config_get(config, at, size, buf, room, needed, err)
@@ -115,8 +115,12 @@ func ConfigKeys() ([]ConfigKey, error) {
 		if err != nil {
 			return nil, err
 		}
-		of := append(strings.SplitN(told, "\n", 5), "", "", "", "", "")
-		keys = append(keys, ConfigKey{of[0], of[1], of[2], of[3], strings.TrimSpace(of[4])})
+		of := map[string]string{}
+		for _, line := range lines(told) {
+			label, value, _ := strings.Cut(line, ": ")
+			of[label] = value
+		}
+		keys = append(keys, ConfigKey{of["key"], of["type"], of["default"], of["range"], of["doc"]})
 	}
 }
 
@@ -133,7 +137,7 @@ func cConfig(kind C.uint32_t, config Config) (C.klog_config, error) {
 		keyAt, keyLen := chars(key)
 		valueAt, valueLen := chars(value)
 		if value == "" {
-			valueAt = (*C.char)(first([]byte{}))
+			valueAt = first([]byte{})
 		}
 		if status := C.klog_config_set(c, keyAt, keyLen, valueAt, valueLen, &err); status != C.KLOG_OK {
 			C.klog_config_close(c)
@@ -172,7 +176,7 @@ func brokerConfig(opts *Options) (C.klog_config, error) {
 			keyAt, keyLen := chars(key)
 			valueAt, valueLen := chars(value)
 			if value == "" {
-				valueAt = (*C.char)(first([]byte{}))
+				valueAt = first([]byte{})
 			}
 			if !must(C.klog_config_set_topic(c, topicAt, topicLen, keyAt, keyLen, valueAt, valueLen, &err)) {
 				return C.klog_config{}, failed

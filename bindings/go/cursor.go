@@ -16,6 +16,16 @@ import (
 // How large a cursor's buffer is at first. It grows to what the largest record needs.
 const bufferAtFirst = 256 << 10
 
+// Offsets at which a cursor, or an iteration over records, can start.
+const (
+	// FromEarliest is the log start offset.
+	FromEarliest int64 = C.KLOG_OFFSET_EARLIEST
+	// FromLatest is the end of what the isolation can read, so only new records follow.
+	FromLatest int64 = C.KLOG_OFFSET_LATEST
+	// FromLast is the last readable record, or else FromLatest.
+	FromLast int64 = C.KLOG_OFFSET_LAST
+)
+
 // Cursor reads the records of a log in order, with one cgo call per buffer and no allocation per record. It is not
 // safe for concurrent use, except that any goroutine may call Close.
 type Cursor struct {
@@ -50,17 +60,31 @@ func (l *Log) cursor(from int64, opts *ReadOptions, buf []byte) (*Cursor, error)
 	if status := C.klog_cursor_open(l.c, C.int64_t(from), &with, &c, &err); status != C.KLOG_OK {
 		return nil, l.failed(status, &err)
 	}
+	return l.newCursor(c, from, opts, buf), nil
+}
+
+func (l *Log) newCursor(c C.klog_cursor, from int64, opts *ReadOptions, buf []byte) *Cursor {
 	if buf == nil {
 		buf = make([]byte, bufferAtFirst)
 	}
-	cursor := &Cursor{log: l, c: c, next: from, buf: buf}
+	cursor := &Cursor{log: l, c: c, next: position(c, from), buf: buf}
 	if opts != nil && opts.Follow {
 		copied := *opts
 		cursor.follow, cursor.gone = &copied, make(chan struct{})
 	}
 	l.manager.handles.add(handle{uint64(c.id), func(id uint64) { C.klog_cursor_close(C.klog_cursor{id: C.uint64_t(id)}) }})
 	cursor.cleanup = guard(cursor, &l.manager.handles, uint64(c.id))
-	return cursor, nil
+	return cursor
+}
+
+// position is where a cursor is after it was moved to an offset. Only the library knows what a negative one stands for.
+func position(c C.klog_cursor, offset int64) int64 {
+	resolved := C.int64_t(offset)
+	if offset < 0 {
+		// It fails only if the log is gone, which the next read reports.
+		C.klog_cursor_position(c, &resolved, nil)
+	}
+	return int64(resolved)
 }
 
 // Next returns the next record. Its key, value and headers are valid until the next call of Next, SeekTo or Close; use
@@ -70,6 +94,16 @@ func (l *Log) cursor(from int64, opts *ReadOptions, buf []byte) (*Cursor, error)
 // without holding a thread, until a record arrives, ctx is done, or the cursor or log is closed. The cursor keeps its
 // position. Corruption is reported once, and the next call resumes after it.
 func (c *Cursor) Next(ctx context.Context) (*Record, error) {
+	if done := ctx.Done(); done != nil {
+		select {
+		case <-done:
+			return nil, c.log.named(cancelled(ctx))
+		default:
+		}
+	}
+	if c.closed.Load() || c.log.manager.isClosed.Load() {
+		return nil, c.log.named(statusError(C.KLOG_ERR_CLOSED))
+	}
 	if c.packed.left == 0 {
 		if err := c.fill(ctx); err != nil {
 			return nil, err
@@ -85,9 +119,6 @@ func (c *Cursor) Next(ctx context.Context) (*Record, error) {
 // fill fetches as many records as fit the buffer.
 func (c *Cursor) fill(ctx context.Context) error {
 	defer runtime.KeepAlive(c)
-	if ctx.Done() != nil && ctx.Err() != nil {
-		return c.log.named(cancelled(ctx))
-	}
 	spoil(c.buf)
 	for {
 		if c.closed.Load() {
@@ -133,7 +164,7 @@ func (c *Cursor) SeekTo(offset int64) error {
 		return c.log.failed(status, &err)
 	}
 	c.packed.left = 0
-	c.next = offset
+	c.next = position(c.c, offset)
 	return nil
 }
 
@@ -185,9 +216,9 @@ var buffers = sync.Pool{New: func() any {
 }}
 
 // Records yields the records, or errors, from an offset to the log end. A record is valid until the next iteration;
-// use Record.Clone to keep it.
+// OwnedRecords yields records that can be kept.
 //
-//	for record, err := range log.Records(ctx, 0) {
+//	for record, err := range log.Records(ctx, klog.FromEarliest) {
 //		if err != nil {
 //			return err
 //		}
@@ -200,7 +231,7 @@ func (l *Log) Records(ctx context.Context, from int64) iter.Seq2[Record, error] 
 // Follow is like Records, but waits for new records at the log end. It ends with an error when ctx is done or the log
 // is closed.
 //
-//	for record, err := range log.Follow(ctx, 0) {
+//	for record, err := range log.Follow(ctx, klog.FromLatest) {
 //		if errors.Is(err, context.Canceled) {
 //			return nil
 //		}

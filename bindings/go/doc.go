@@ -4,15 +4,16 @@
 //	manager, err := klog.Open(ctx, []string{"data"}, &klog.Options{CreateDirs: true})
 //	log, err := manager.Log("orders", 0, &klog.LogOptions{Create: true})
 //	result, err := log.Append([]klog.Record{{Key: []byte("order-7"), Value: []byte("paid")}}, nil)
-//	for record, err := range log.Records(ctx, result.FirstOffset) {
+//	for record, err := range log.OwnedRecords(ctx, result.FirstOffset, nil) {
 //		...
 //	}
 //	err = manager.Close()
 //
 // # Memory
 //
-// A record that was read points into its cursor's buffer and is valid until the next read; use Record.Clone to keep
-// it. Appended records are copied. A reused Cursor or Batch does not allocate per record. With -tags klog_debug,
+// OwnedRecords, Get and Last return copies. Records, Follow, Cursor.All and Cursor.Next are the fast path: their
+// records point into a reused buffer and are valid only until the next read.
+// Appended records are copied. A reused Cursor or Batch does not allocate per record. With -tags klog_debug,
 // invalidated records are overwritten, so that tests notice a late use.
 //
 // A Fetch is zero-copy: its bytes are a file mapping that Close unmaps.

@@ -29,6 +29,8 @@ type Error struct {
 	Partition int32
 	// Offset is that of the record concerned, -1 if none.
 	Offset int64
+	// ResumeOffset is where to continue after ReadRaw or Batches met a corrupt batch, -1 otherwise.
+	ResumeOffset int64
 	// Position is a byte position in a file or buffer, or -1. With ErrBufferTooSmall it may be the required size.
 	Position int64
 	// RecordIndex is the index in the input, or the line of a text; -1 if none.
@@ -107,19 +109,20 @@ func newError(status C.klog_status, err *C.klog_error) error {
 		return nil
 	}
 	e := &Error{
-		Status:      Status(status),
-		Kafka:       KafkaCode(err.kafka_code),
-		Errno:       syscall.Errno(err.os_errno),
-		Partition:   int32(err.partition),
-		Offset:      int64(err.offset),
-		Position:    int64(err.position),
-		RecordIndex: int32(err.record_index),
-		Msg:         string(unsafe.Slice((*byte)(unsafe.Pointer(&err.message)), err.message_len)),
-		Path:        string(unsafe.Slice((*byte)(unsafe.Pointer(&err.path)), err.path_len)),
-		Retriable:   err.flags&C.KLOG_ERRF_RETRIABLE != 0,
-		Fatal:       err.flags&C.KLOG_ERRF_FATAL != 0,
-		DirOffline:  err.flags&C.KLOG_ERRF_DIR_OFFLINE != 0,
-		Misuse:      err.flags&C.KLOG_ERRF_CALLER_BUG != 0,
+		Status:       Status(status),
+		Kafka:        KafkaCode(err.kafka_code),
+		Errno:        syscall.Errno(err.os_errno),
+		Partition:    int32(err.partition),
+		Offset:       int64(err.offset),
+		ResumeOffset: -1,
+		Position:     int64(err.position),
+		RecordIndex:  int32(err.record_index),
+		Msg:          string(unsafe.Slice((*byte)(unsafe.Pointer(&err.message)), err.message_len)),
+		Path:         string(unsafe.Slice((*byte)(unsafe.Pointer(&err.path)), err.path_len)),
+		Retriable:    err.flags&C.KLOG_ERRF_RETRIABLE != 0,
+		Fatal:        err.flags&C.KLOG_ERRF_FATAL != 0,
+		DirOffline:   err.flags&C.KLOG_ERRF_DIR_OFFLINE != 0,
+		Misuse:       err.flags&C.KLOG_ERRF_CALLER_BUG != 0,
 	}
 	// This package holds the handles, so one that the library no longer knows was closed.
 	if status == C.KLOG_ERR_STALE_HANDLE {

@@ -70,7 +70,7 @@ func (m *Manager) Log(topic string, partition int32, opts *LogOptions) (*Log, er
 	l := &Log{id: LogID{topic, partition}, manager: m}
 	at, size := chars(topic)
 	if at == nil {
-		at = (*C.char)(first([]byte{}))
+		at = first([]byte{})
 	}
 	err := cError()
 	var c C.klog_log

@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 	"unsafe"
 )
@@ -18,7 +19,7 @@ import (
 type Options struct {
 	// CreateDirs creates missing directories instead of returning ErrLogDirNotFound.
 	CreateDirs bool
-	// ReadOnly takes no lock and writes nothing, so a running broker may own the directories. Call Refresh to see its
+	// ReadOnly takes no lock and writes nothing, so a running broker may own the directories. Waits and Refresh show its
 	// changes.
 	ReadOnly bool
 	// NoBackground disables the library threads that run retention, compaction, flushes and checkpoints; call Tick
@@ -51,7 +52,8 @@ type Manager struct {
 	c       C.klog_manager
 	handles handles
 	// What holds records has a close that may fail.
-	appenders handles
+	appenders sync.Map // of *tickets
+	isClosed  atomic.Bool
 	waits     waits
 	once      sync.Once
 	closed    error
@@ -145,6 +147,7 @@ func (m *Manager) close(flags C.uint32_t) error {
 		failed := m.closeAppenders(leftover)
 		err := cError()
 		m.closed = newError(C.klog_manager_close(m.c, flags, -1, &err), &err)
+		m.isClosed.Store(true)
 		// One that was opened meanwhile.
 		m.closeAppenders(C.KLOG_CLOSE_DISCARD)
 		if m.closed == nil {
@@ -230,12 +233,16 @@ func (m *Manager) Report() ([]Finding, error) {
 	if err != nil {
 		return nil, err
 	}
+	return findings(told), nil
+}
+
+func findings(report string) []Finding {
 	var all []Finding
-	for _, line := range lines(told) {
+	for _, line := range lines(report) {
 		of := append(fields(line), "", "", "", "", "")
 		all = append(all, Finding{of[0], of[1], of[2], strings.TrimPrefix(of[3], "KLOG_ERR_"), of[4]})
 	}
-	return all, nil
+	return all
 }
 
 // Info holds a manager's statistics.
@@ -362,7 +369,7 @@ func (m *Manager) Promote(id LogID) error {
 func (m *Manager) WriteMeta(dir int, clusterID string, nodeID int32, directoryID *[16]byte) error {
 	at, size := chars(clusterID)
 	if at == nil {
-		at = (*C.char)(first([]byte{}))
+		at = first([]byte{})
 	}
 	var id *C.uint8_t
 	if directoryID != nil {

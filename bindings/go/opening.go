@@ -32,7 +32,7 @@ type LoadingLog struct {
 func Opening(dir string) (progress OpenProgress, is bool, failed error) {
 	at, size := chars(dir)
 	if at == nil {
-		at = (*C.char)(first([]byte{}))
+		at = first([]byte{})
 	}
 	c := C.klog_open_progress{struct_size: C.sizeof_klog_open_progress}
 	told, failed := text(func(buf *C.char, room C.size_t, needed *C.size_t, err *C.klog_error) C.klog_status {

@@ -152,11 +152,13 @@ func (l *Log) ReadRaw(ctx context.Context, from int64, dst []byte, opts *ReadOpt
 func (l *Log) readRaw(from int64, dst []byte, opts *ReadOptions) (ReadResult, error) {
 	defer runtime.KeepAlive(l)
 	with := opts.c()
-	c := C.klog_read_result{struct_size: C.sizeof_klog_read_result}
+	c := C.klog_read_result{struct_size: C.sizeof_klog_read_result, next_offset: -1}
 	err := cError()
-	status := C.klog_read(l.c, C.int64_t(from), &with, first(dst), C.size_t(len(dst)), &c, &err)
+	status := C.klog_go_read(l.c, C.int64_t(from), &with, first(dst), C.size_t(len(dst)), &c, &err)
 	if status != C.KLOG_OK && status != C.KLOG_ERR_BUFFER_TOO_SMALL {
-		return ReadResult{}, l.failed(status, &err)
+		failed := l.failed(status, &err).(*Error)
+		failed.ResumeOffset = int64(c.next_offset)
+		return ReadResult{}, failed
 	}
 	return ReadResult{
 		Bytes: int(c.bytes), BytesNeeded: int(c.bytes_needed), Batches: int(c.batches),
@@ -223,7 +225,7 @@ func (l *Log) Batches(ctx context.Context, from int64, opts *ReadOptions) iter.S
 			if result.Bytes == 0 {
 				return
 			}
-			for rest := buf[:result.Bytes]; len(rest) > 0; {
+			for rest := buf[:result.Bytes]; len(rest) > 0 && ctx.Err() == nil; {
 				var batch RawBatch
 				if batch, rest = NextBatch(rest); batch != nil && !yield(batch, nil) {
 					return

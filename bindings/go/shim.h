@@ -27,7 +27,7 @@ static inline klog_status klog_go_append_packed(klog_log log, const void *packed
     return klog_append_packed(log, packed, len, &with, out, err);
 }
 
-static inline klog_status klog_go_append_batches(klog_log log, const void *batches, size_t len,
+static inline klog_status klog_go_append_batches(klog_log log, const char *batches, size_t len,
                                                  const klog_append_options *opts, klog_record_error *refused,
                                                  uint64_t refused_cap, klog_append_result *out, klog_error *err) {
     klog_append_options with = *opts;
@@ -41,6 +41,33 @@ static inline klog_status klog_go_appender_open(klog_log log, const klog_appende
     klog_appender_options with = *opts;
     with.append = append;
     return klog_appender_open(log, &with, out, err);
+}
+
+/* These take the caller's slices as char pointers, which cgo does not search for Go pointers. */
+
+static inline klog_status klog_go_append_one(klog_log log, const char *key, size_t key_len, const char *value,
+                                             size_t value_len, int64_t timestamp_ms, int64_t *offset, klog_error *err) {
+    return klog_append_one(log, key, key_len, value, value_len, timestamp_ms, offset, err);
+}
+
+static inline klog_status klog_go_read(klog_log log, int64_t from, const klog_read_options *opts, char *buf, size_t cap,
+                                       klog_read_result *out, klog_error *err) {
+    return klog_read(log, from, opts, buf, cap, out, err);
+}
+
+static inline klog_status klog_go_decode_packed(const char *batches, size_t len, uint32_t flags, void *buf, size_t cap,
+                                                klog_read_result *out, klog_error *err) {
+    return klog_decode_packed(batches, len, flags, buf, cap, out, err);
+}
+
+static inline klog_status klog_go_encode_packed(const void *packed, size_t len, const klog_append_options *opts,
+                                                int64_t base, char *buf, size_t cap, size_t *needed, klog_error *err) {
+    return klog_encode_packed(packed, len, opts, base, buf, cap, needed, err);
+}
+
+static inline klog_status klog_go_partition_for_key(const char *key, size_t len, int32_t partitions, int32_t *out,
+                                                    klog_error *err) {
+    return klog_partition_for_key(key, len, partitions, out, err);
 }
 
 #endif

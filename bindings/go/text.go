@@ -14,14 +14,17 @@ func chars(s string) (*C.char, C.size_t) {
 }
 
 // first is where a slice's bytes are; nil only for nil, as the library tells no value from an empty one by it.
-func first(b []byte) unsafe.Pointer {
+//
+// The result must reach C as a char pointer (see shim.h). For an unsafe.Pointer, cgo checks the whole allocation, and
+// panics if the slice is part of a struct that holds pointers.
+func first(b []byte) *C.char {
 	if b == nil {
 		return nil
 	}
 	if cap(b) == 0 {
-		return unsafe.Pointer(&empty)
+		return (*C.char)(unsafe.Pointer(&empty))
 	}
-	return unsafe.Pointer(unsafe.SliceData(b))
+	return (*C.char)(unsafe.Pointer(unsafe.SliceData(b)))
 }
 
 // empty is where values of no bytes are.

@@ -31,7 +31,7 @@ const (
 //
 // It holds no thread while waiting. It fails when ctx is done, the log or manager is closed (ErrClosed), the log is
 // deleted (ErrUnknownTopicOrPartition) or truncated below the offset (ErrOffsetOutOfRange), or its directory goes
-// offline (ErrDirOffline). A read-only log sees new data only after Refresh.
+// offline (ErrDirOffline). A read-only log is refreshed while it waits.
 func (l *Log) Wait(ctx context.Context, kind WaitKind, offset int64) (int64, error) {
 	return l.wait(ctx, wanted{kind: kind, offset: offset}, nil)
 }

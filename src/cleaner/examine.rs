@@ -47,7 +47,7 @@ pub fn examine(
     let bounds = LogBounds {
         start: log.start_offset(),
         end: end.offset,
-        last_stable: watermarks.last_stable_offset(),
+        last_stable: watermarks.last_stable_offset().min(log.first_unconsumed()),
     };
     let dirty = first_dirty(checkpoint, &bounds);
     let needs_times = config.min_compaction_lag_ms > 0;

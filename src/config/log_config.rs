@@ -81,6 +81,8 @@ pub struct LogConfig {
     pub overrides: TopicOverrides,
     /// Whether the log uses a broker's tiered storage. klog never deletes or compacts its segments.
     pub tiered: bool,
+    /// `klog.retention.groups`.
+    pub(crate) retention_groups: Vec<String>,
     pub(crate) stated: Stated,
     pub(crate) rules: DeletionRules,
 }
@@ -195,6 +197,7 @@ impl LogConfig {
             segment_jitter_ms: values.read(&keys::SEGMENT_JITTER_MS),
             segment_ms: values.read(&keys::SEGMENT_MS),
             tiered: false,
+            retention_groups: values.read(&keys::RETENTION_GROUPS).unwrap_or_default(),
             stated: [
                 overrides.0.stated_by(ConfigSource::Topic),
                 values.stated_by(ConfigSource::StaticBroker),

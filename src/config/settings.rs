@@ -6,7 +6,7 @@
 use super::choices::CleanupPolicy;
 use super::key::{Key, Scope};
 use super::log_config::TopicOverrides;
-use super::topic_keys::{CLEANUP_POLICY, RETENTION_BYTES, RETENTION_MS};
+use super::topic_keys::{CLEANUP_POLICY, RETENTION_BYTES, RETENTION_GROUPS, RETENTION_MS};
 use super::value::parse_recorded;
 use super::values::{Values, find};
 use super::{ConfigSet, TopicDefaults};
@@ -54,8 +54,16 @@ impl TopicSettings {
             let was_longer = before.has(key) && (old < 0 || (0..old).contains(&default));
             !after.has(key) && (was_longer || !is_restated && (was_protected || omits_policy))
         };
+        // Omitting the groups must not release the records that they have not consumed.
+        let mut overrides = new.clone();
+        if let Some(groups) = before
+            .get(RETENTION_GROUPS.def.name)
+            .filter(|_| !after.has(&RETENTION_GROUPS))
+        {
+            overrides.0.set(&RETENTION_GROUPS.def, groups.clone());
+        }
         Self {
-            overrides: new.clone(),
+            overrides,
             protects_age: protects(&RETENTION_MS, self.protects_age),
             protects_size: protects(&RETENTION_BYTES, self.protects_size),
         }

@@ -1,4 +1,4 @@
-//! The topic keys: Kafka's 38 of config.md 3, each with the broker keys that give its default.
+//! The topic keys: Kafka's 38 of config.md 3, each with the broker keys that give its default, and one of klog's.
 
 use super::broker_keys::{INDEX_HINT, MAX_DECOMPRESSED, MIN_INDEX, MIN_SEGMENT, SEGMENT_HINT};
 use super::choices::{CleanupPolicy, Compression, TimestampType};
@@ -62,6 +62,9 @@ keys! {
         .at_least(0).from(&[same("log.index.interval.bytes")]);
     INTERNAL_SEGMENT_BYTES: Option<i32> = Key::int_or_null("internal.segment.bytes",
         "For tests: the segment size, with no minimum. Overrides segment.bytes.").internal();
+    RETENTION_GROUPS: Option<Vec<String>> = Key::list_or_null("klog.retention.groups",
+        "Consumer groups that must have consumed a record before retention.ms or compaction removes it. retention.bytes \
+         still applies.").rule(Rule::Items);
     LEADER_THROTTLED_REPLICAS: Vec<String> = Key::list("leader.replication.throttled.replicas", &[], THROTTLE)
         .rule(Rule::Replicas).stored();
     LOCAL_RETENTION_BYTES: i64 = Key::long("local.retention.bytes", -2, TIERED)

@@ -160,6 +160,11 @@ fn check_list(key: &KeyDef, items: &[String]) -> Result<()> {
         if item.is_empty() {
             return Err(of_list("values must not be empty."));
         }
+        if key.name == super::topic_keys::RETENTION_GROUPS.def.name
+            && item.contains(char::is_control)
+        {
+            return Err(of_list("values must not contain control characters."));
+        }
         if let Rule::ItemsOf(names) = key.rule
             && !names.contains(&item.as_str())
         {

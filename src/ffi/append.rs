@@ -343,15 +343,7 @@ pub(crate) fn append_options(options: &klog_append_options) -> Result<AppendOpti
         }
     };
     let codec = codec_of(options.compression)?;
-    let durability = match options.durability {
-        KLOG_DURABILITY_PAGE_CACHE => WriteDurability::PageCache,
-        KLOG_DURABILITY_FSYNC => WriteDurability::Synced,
-        other => {
-            return Err(Error::invalid_argument(format!(
-                "durability {other} is not a KLOG_DURABILITY_ constant"
-            )));
-        }
-    };
+    let durability = write_durability(options.durability)?;
     let has_epoch = options.flags & KLOG_APPEND_HAS_EPOCH != 0;
     let any_epoch = options.flags & KLOG_APPEND_ANY_EPOCH != 0;
     let has = |flag| options.flags & flag != 0;
@@ -501,4 +493,17 @@ pub(crate) fn give_result(out: *mut klog_append_result, result: &AppendResult, r
             reserved: [0; 4],
         },
     );
+}
+
+/// A KLOG_DURABILITY_ constant.
+pub(super) fn write_durability(durability: u32) -> Result<WriteDurability> {
+    Ok(match durability {
+        KLOG_DURABILITY_PAGE_CACHE => WriteDurability::PageCache,
+        KLOG_DURABILITY_FSYNC => WriteDurability::Synced,
+        other => {
+            return Err(Error::invalid_argument(format!(
+                "durability {other} is not a KLOG_DURABILITY_ constant"
+            )));
+        }
+    })
 }

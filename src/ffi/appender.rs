@@ -279,8 +279,13 @@ pub extern "C" fn klog_appender_close(
     err: *mut klog_error,
 ) -> klog_status {
     guard("klog_appender_close", err, |call| {
-        check_flags(flags, KLOG_CLOSE_DISCARD, "flags")?;
-        match handles::remove(Kind::Appender, appender.id)? {
+        check_flags(flags, KLOG_CLOSE_DISCARD | KLOG_CLOSE_KEEP_RESULTS, "flags")?;
+        let closing = if flags & KLOG_CLOSE_KEEP_RESULTS == 0 {
+            handles::remove(Kind::Appender, appender.id)?
+        } else {
+            Removed::Own(handles::hold(Kind::Appender, appender.id)?)
+        };
+        match closing {
             Removed::Inherited => Ok(()),
             Removed::Own(taken) => match taken.object() {
                 Object::Appender(appender, poison) => {

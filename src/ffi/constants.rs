@@ -20,7 +20,7 @@ pub const KLOG_OPEN_HW_FROM_CHECKPOINT: u32 = 8;
 /// klog_manager_open: open read-only. No lock is taken and nothing is written, so another process, such as a running
 /// broker, may own the directories. Recovery happens in memory. Calls that would modify a log return
 /// KLOG_ERR_READ_ONLY, and background tasks change no files. Call klog_manager_refresh to see the owner's later
-/// changes.
+/// changes. A log is also refreshed, every 20 ms, while a call or a waiter waits for it.
 pub const KLOG_OPEN_READ_ONLY: u32 = 16;
 /// klog_manager_open: never memory-map files; views become copies. Use it on network file systems, or if another
 /// process may truncate the files: accessing a mapping beyond the end of its file raises SIGBUS.
@@ -30,6 +30,8 @@ pub const KLOG_OPEN_NO_MMAP: u32 = 32;
 pub const KLOG_CLOSE_ABANDON: u32 = 1;
 /// klog_appender_close: discard records that are still queued.
 pub const KLOG_CLOSE_DISCARD: u32 = 2;
+/// klog_appender_close: keep the handle valid for klog_appender_wait. Close it again without this flag to release it.
+pub const KLOG_CLOSE_KEEP_RESULTS: u32 = 4;
 
 /// klog_log_open: create the log if it does not exist.
 pub const KLOG_LOG_CREATE: u32 = 1;
@@ -125,6 +127,20 @@ pub const KLOG_READ_BATCH_INFO: u32 = 8;
 /// Read: check leader_epoch against the log's latest epoch. An older one returns KLOG_ERR_FENCED_LEADER_EPOCH, a newer
 /// one KLOG_ERR_UNKNOWN_LEADER_EPOCH.
 pub const KLOG_READ_HAS_EPOCH: u32 = 16;
+
+/// As a cursor's offset: the log start offset.
+pub const KLOG_OFFSET_EARLIEST: i64 = -101;
+/// As a cursor's offset: the end of what its isolation can read, so that it returns only new records.
+pub const KLOG_OFFSET_LATEST: i64 = -102;
+/// As a cursor's offset: the last record that it can return, or else KLOG_OFFSET_LATEST. Finding it reads the log.
+pub const KLOG_OFFSET_LAST: i64 = -103;
+
+/// klog_cursor_resume without a valid position: start at KLOG_OFFSET_EARLIEST.
+pub const KLOG_RESET_EARLIEST: u32 = 0;
+/// klog_cursor_resume without a valid position: start at KLOG_OFFSET_LATEST.
+pub const KLOG_RESET_LATEST: u32 = 1;
+/// klog_cursor_resume without a valid position: return KLOG_ERR_OFFSET_OUT_OF_RANGE.
+pub const KLOG_RESET_ERROR: u32 = 2;
 
 /// klog_read_result.flags: the first batch is larger than max_bytes.
 pub const KLOG_READF_FIRST_INCOMPLETE: u32 = 1;

@@ -8,8 +8,8 @@ use super::args::{
 };
 use super::config::put_handle;
 use super::constants::*;
-use super::guard::guard;
-use super::handles::{self, Access, Kind, Object, OpenCursor, Removed};
+use super::guard::{Call, guard};
+use super::handles::{self, Access, Kind, Object, OpenCursor, OpenLog, Removed};
 use super::read::{Waits, check_read_options, expected_epoch, offsets_of};
 use super::types::{
     klog_cursor, klog_error, klog_header, klog_log, klog_read_options, klog_read_result,
@@ -19,7 +19,7 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::format::batch::{BatchHeader, TimestampType};
 use crate::format::packed::{BATCH_ENTRY_BYTES, HEAD_BYTES, PackedWriter};
 use crate::format::record::Record;
-use crate::log::{ControlRecords, CursorOptions, RecordSlice};
+use crate::log::{ControlRecords, Cursor, CursorOptions, RecordSlice};
 use crate::service::{Ending, next_records_waiting};
 use crate::types::{Offset, to_usize};
 
@@ -28,7 +28,7 @@ const PACKED_RECORDS_MAX: usize = 4096;
 
 /// Opens a cursor at start_offset, which may be inside a batch. The offset is checked by the first read. The options
 /// apply to every read: with a nonzero timeout_ms the cursor waits for new records. opts->cancel applies for as long as
-/// the token is open.
+/// the token is open. start_offset may also be a KLOG_OFFSET_ constant.
 ///
 /// Thread class T2 (thread-safe, serialized), cost class C1 (no I/O). opts and err are nullable; out is required, null
 /// on failure.
@@ -42,44 +42,70 @@ pub extern "C" fn klog_cursor_open(
     err: *mut klog_error,
 ) -> klog_status {
     guard("klog_cursor_open", err, |call| {
-        check_required(out, "out")?;
-        let made = (|| {
-            let options = read_input(opts)?;
-            check_read_options(&options, KLOG_READ_CONTROL | KLOG_READ_BATCH_INFO)?;
-            let waits = Waits::new(&options)?;
-            handles::with_log(call, log, Access::Look, |open| {
-                open.log.check_open()?;
-                let cursor = open.log.cursor(
-                    Offset(start_offset),
-                    CursorOptions {
-                        read_bytes: to_usize(options.max_bytes),
-                        control_records: if options.flags & KLOG_READ_CONTROL == 0 {
-                            ControlRecords::Hide
-                        } else {
-                            ControlRecords::Show
-                        },
-                        isolation: isolation(options.isolation)?,
-                        ..CursorOptions::default()
-                    },
-                );
-                let max_records = match options.max_records {
-                    0 => usize::MAX,
-                    limit => limit as usize,
-                };
-                let open_cursor = OpenCursor {
-                    cursor,
-                    log: Arc::clone(&open.log),
-                    max_records,
-                    batches: (options.flags & KLOG_READ_BATCH_INFO != 0).then(ToldBatches::default),
-                    waits,
-                    epoch: expected_epoch(&options),
-                    headers: Vec::new(),
-                };
-                handles::add_cursor(open_cursor, Arc::clone(&open.poison))
-            })
-        })();
-        put_handle(out, made, klog_cursor { id: 0 })
+        open_cursor(call, log, opts, out, |open, options| {
+            let mut cursor = open.log.cursor(Offset::ZERO, options);
+            seek(&mut cursor, start_offset)?;
+            Ok(cursor)
+        })
     })
+}
+
+/// Moves to an offset or a KLOG_OFFSET_ constant.
+fn seek(cursor: &mut Cursor, offset: i64) -> Result<()> {
+    match offset {
+        KLOG_OFFSET_EARLIEST => cursor.seek_to_earliest(),
+        KLOG_OFFSET_LATEST => cursor.seek_to_latest(),
+        KLOG_OFFSET_LAST => cursor.seek_to_last()?,
+        _ => cursor.seek(Offset(offset)),
+    }
+    Ok(())
+}
+
+/// Opens a handle for the cursor that `start` returns.
+pub(super) fn open_cursor(
+    call: &Call,
+    log: klog_log,
+    opts: *const klog_read_options,
+    out: *mut klog_cursor,
+    start: impl FnOnce(&OpenLog, CursorOptions) -> Result<Cursor>,
+) -> Result<()> {
+    check_required(out, "out")?;
+    let made = (|| {
+        let options = read_input(opts)?;
+        check_read_options(&options, KLOG_READ_CONTROL | KLOG_READ_BATCH_INFO)?;
+        let waits = Waits::new(&options)?;
+        handles::with_log(call, log, Access::Look, |open| {
+            open.log.check_open()?;
+            let cursor = start(
+                open,
+                CursorOptions {
+                    read_bytes: to_usize(options.max_bytes),
+                    control_records: if options.flags & KLOG_READ_CONTROL == 0 {
+                        ControlRecords::Hide
+                    } else {
+                        ControlRecords::Show
+                    },
+                    isolation: isolation(options.isolation)?,
+                    ..CursorOptions::default()
+                },
+            )?;
+            let max_records = match options.max_records {
+                0 => usize::MAX,
+                limit => limit as usize,
+            };
+            let open_cursor = OpenCursor {
+                cursor,
+                log: Arc::clone(&open.log),
+                max_records,
+                batches: (options.flags & KLOG_READ_BATCH_INFO != 0).then(ToldBatches::default),
+                waits,
+                epoch: expected_epoch(&options),
+                headers: Vec::new(),
+            };
+            handles::add_cursor(open_cursor, Arc::clone(&open.poison))
+        })
+    })();
+    put_handle(out, made, klog_cursor { id: 0 })
 }
 
 /// Returns up to min(cap, max_records) records. Their keys, values and headers are valid until the next call on the
@@ -331,7 +357,8 @@ pub(super) fn lend(record: &Record<'_>, headers: &[klog_header]) -> klog_record 
     }
 }
 
-/// Moves the cursor to offset, which is checked by the next read. Records returned earlier become invalid.
+/// Moves the cursor to offset, which is checked by the next read. Records returned earlier become invalid. offset may
+/// also be a KLOG_OFFSET_ constant.
 ///
 /// Thread class T1 (one thread at a time), cost class C1 (no I/O). err is nullable.
 #[unsafe(no_mangle)]
@@ -344,10 +371,66 @@ pub extern "C" fn klog_cursor_seek(
     guard("klog_cursor_seek", err, |call| {
         handles::with_cursor(call, cursor, |open, _| {
             open.log.check_open()?;
-            open.cursor.seek(Offset(offset));
+            seek(&mut open.cursor, offset)?;
             if let Some(told) = &mut open.batches {
                 *told = ToldBatches::default();
             }
+            Ok(())
+        })
+    })
+}
+
+/// Returns the offset at which the next read continues.
+///
+/// Thread class T1 (one thread at a time), cost class C1 (no I/O). offset is required; err is nullable.
+#[unsafe(no_mangle)]
+#[must_use]
+pub extern "C" fn klog_cursor_position(
+    cursor: klog_cursor,
+    offset: *mut i64,
+    err: *mut klog_error,
+) -> klog_status {
+    guard("klog_cursor_position", err, |call| {
+        check_required(offset, "offset")?;
+        handles::with_cursor(call, cursor, |open, _| {
+            open.log.check_open()?;
+            // SAFETY: not null, and the header requires an int64_t there.
+            unsafe { offset.write_unaligned(open.cursor.position().0) };
+            Ok(())
+        })
+    })
+}
+
+/// Returns the record at offset or, with KLOG_OFFSET_LAST, the last record, without waiting. It is valid until the next
+/// call on the cursor, which continues after it. Returns KLOG_ERR_END at the log end, and if the record was compacted
+/// away or is hidden by the cursor's options. Returns KLOG_ERR_OFFSET_OUT_OF_RANGE outside the log.
+///
+/// Thread class T1 (one thread at a time), cost class C2 (page cache I/O). record is required; err is nullable.
+#[unsafe(no_mangle)]
+#[must_use]
+pub extern "C" fn klog_cursor_get(
+    cursor: klog_cursor,
+    offset: i64,
+    record: *mut klog_record,
+    err: *mut klog_error,
+) -> klog_status {
+    guard("klog_cursor_get", err, |call| {
+        check_required(record, "record")?;
+        handles::with_cursor(call, cursor, |open, _| {
+            open.log.check_open()?;
+            open.log.check_leader_epoch(open.epoch)?;
+            seek(&mut open.cursor, offset)?;
+            let offset = open.cursor.position();
+            let Some(found) = open.cursor.get(offset)? else {
+                return Err(Error::new(
+                    ErrorKind::End,
+                    format!("no record has offset {offset}"),
+                ));
+            };
+            open.headers.clear();
+            open.headers.extend(found.headers.map(lend_header));
+            // SAFETY: not null, and the header requires a klog_record there.
+            unsafe { record.write_unaligned(lend(&found, &open.headers)) };
             Ok(())
         })
     })

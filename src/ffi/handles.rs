@@ -15,11 +15,12 @@ use parking_lot::Mutex;
 use super::appender::Appending;
 use super::guard::Call;
 use super::types::{
-    klog_appender, klog_config, klog_cursor, klog_events, klog_log, klog_manager, klog_view,
-    klog_waiter,
+    klog_appender, klog_config, klog_cursor, klog_events, klog_job, klog_log, klog_manager,
+    klog_view, klog_waiter,
 };
 use crate::config::ConfigSet;
 use crate::error::{Error, ErrorKind, Result};
+use crate::inspect::Job;
 use crate::io::fork::{PerProcess, forks};
 use crate::log::{Cursor, Log, View};
 use crate::manager::Manager;
@@ -44,6 +45,7 @@ pub(crate) enum Kind {
     Appender = 6,
     Waiter = 7,
     Events = 9,
+    Job = 10,
 }
 
 /// An object behind a handle.
@@ -55,6 +57,7 @@ pub(crate) enum Object {
     Events(EventStream, Arc<AtomicBool>),
     /// Held until it is taken out: nothing else is done with one.
     View(#[allow(dead_code)] View),
+    Job(Job),
     Waiter(OpenWaiter, Arc<AtomicBool>),
     Appender(Appender, Arc<AtomicBool>),
 }
@@ -232,6 +235,13 @@ impl Taken {
         &self.0.object
     }
 
+    pub(crate) fn job(&self) -> Result<&Job> {
+        match &self.0.object {
+            Object::Job(job) => Ok(job),
+            _ => Err(wrong_object()),
+        }
+    }
+
     pub(crate) fn manager(&self) -> Result<&OpenManager> {
         match &self.0.object {
             Object::Manager(open) => Ok(open),
@@ -341,6 +351,12 @@ pub(crate) fn add_cursor(cursor: OpenCursor, poison: Arc<AtomicBool>) -> Result<
 pub(crate) fn add_events(events: EventStream, poison: Arc<AtomicBool>) -> Result<klog_events> {
     Ok(klog_events {
         id: add(Kind::Events, Object::Events(events, poison))?,
+    })
+}
+
+pub(crate) fn add_job(job: Job) -> Result<klog_job> {
+    Ok(klog_job {
+        id: add(Kind::Job, Object::Job(job))?,
     })
 }
 

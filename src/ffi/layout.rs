@@ -43,6 +43,7 @@ layout! {
     klog_view { id }
     klog_waiter { id }
     klog_appender { id }
+    klog_job { id }
     klog_error {
         struct_size, status, kafka_code, os_errno, flags, partition, offset, position, record_index, message_len,
         path_len, reserved0, reserved1, message, path,
@@ -117,6 +118,7 @@ layout! {
     klog_open_progress {
         struct_size, flags, logs_total, logs_left, segments_left, bytes_total, bytes_done, reserved,
     }
+    klog_job_progress { struct_size, flags, bytes_total, bytes_read, bytes_written, reserved }
 }
 
 /// FNV-1a over all names and numbers, cut to 63 bits so that it is a plain constant in C.

@@ -153,7 +153,7 @@ fn resolve(options: &klog_manager_options) -> Result<Arc<Resolved>> {
 
 /// Refreshes a read-only manager with the changes that the owning process has made since the last refresh, for one log
 /// or, with a null log (id 0), for all. The cost is proportional to the changes. A partly written batch is not yet
-/// visible. The only automatic refresh is by a read whose segment has been deleted.
+/// visible. A log is refreshed automatically while it is waited for, and by a read whose segment has been deleted.
 ///
 /// Handles stay valid and cursors keep their position. Handles of a deleted log return
 /// KLOG_ERR_UNKNOWN_TOPIC_OR_PARTITION, even if it was re-created. If one log fails, the others are still refreshed and

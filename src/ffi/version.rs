@@ -9,7 +9,7 @@ use super::types::{klog_error, klog_status};
 use crate::error::{Error, ErrorKind};
 
 /// Identifies the struct layouts and constants of this header, for klog_abi_check.
-pub const KLOG_LAYOUT_HASH: u64 = 3_106_880_494_487_818_162;
+pub const KLOG_LAYOUT_HASH: u64 = 4_881_513_801_442_910_978;
 
 /// The layout hash of every released header of this ABI. The C interface gate checks that the current header only adds to
 /// them.

@@ -1,6 +1,6 @@
 //! Replays KRaft metadata records into the topics and configurations that they describe.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use super::schema::{self, Bytes, Thrown, metadata};
 use super::uuid::Uuid;
@@ -21,6 +21,9 @@ pub(crate) type Configs = BTreeMap<String, BTreeMap<String, String>>;
 #[derive(Default)]
 pub(crate) struct ClusterMetadata {
     pub(crate) topics: HashMap<Uuid, String>,
+    pub(crate) partition_counts: HashMap<Uuid, i32>,
+    /// The node ids of the registered brokers.
+    pub(crate) brokers: BTreeSet<i32>,
     pub(crate) topic_configs: Configs,
     /// By node id. The empty name holds the cluster-wide defaults.
     pub(crate) broker_configs: Configs,
@@ -35,6 +38,8 @@ pub(crate) struct ClusterMetadata {
 enum Change {
     Topic(String, Uuid),
     RemoveTopic(Uuid),
+    Broker(i32),
+    RemoveBroker(i32),
     Config {
         kind: i8,
         resource: String,
@@ -87,8 +92,17 @@ impl ClusterMetadata {
                 if self.watched.as_ref().is_some_and(is_watched) {
                     self.replicas = replicas;
                 }
+                let count = self.partition_counts.entry(id).or_default();
+                *count = index.saturating_add(1).max(*count);
+            }
+            (Change::Broker(id), None) => {
+                self.brokers.insert(id);
+            }
+            (Change::RemoveBroker(id), None) => {
+                self.brokers.remove(&id);
             }
             (Change::RemoveTopic(id), None) => {
+                self.partition_counts.remove(&id);
                 if let Some(name) = self.topics.remove(&id) {
                     self.topic_configs.remove(&name);
                 }
@@ -137,6 +151,8 @@ fn decode(value: &[u8]) -> std::result::Result<Option<Change>, Thrown> {
     Ok(Some(match name {
         "TOPIC_RECORD" => Change::Topic(text(&mut bytes)?.unwrap_or_default(), Uuid(bytes.uuid()?)),
         "REMOVE_TOPIC_RECORD" => Change::RemoveTopic(Uuid(bytes.uuid()?)),
+        "REGISTER_BROKER_RECORD" => Change::Broker(bytes.int32()?),
+        "UNREGISTER_BROKER_RECORD" => Change::RemoveBroker(bytes.int32()?),
         "CONFIG_RECORD" => Change::Config {
             kind: bytes.int8()?,
             resource: text(&mut bytes)?.unwrap_or_default(),

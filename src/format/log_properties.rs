@@ -51,13 +51,21 @@ pub(crate) fn write(properties: &LogProperties) -> Vec<u8> {
         lines.push(format!("config.revision={revision}"));
         lines.push(format!("protected.age={}", settings.protects_age));
         lines.push(format!("protected.size={}", settings.protects_size));
-        // Valid values of topic keys need no escapes.
         let overrides = &settings.overrides;
-        let line = |key| Some(format!("{OVERRIDE}{key}={}", overrides.get(key)?));
+        let line = |key| Some(format!("{OVERRIDE}{key}={}", escape(&overrides.get(key)?)));
         lines.extend(overrides.keys().filter_map(line));
     }
     let text = lines.join("\n") + "\n";
     [text.as_bytes(), checksum_line(text.as_bytes()).as_bytes()].concat()
+}
+
+/// Escapes a value, which may hold the names of groups.
+fn escape(value: &str) -> String {
+    let escaped = value.encode_utf16().map(|unit| match u8::try_from(unit) {
+        Ok(byte @ b' '..=b'~') if byte != b'\\' => char::from(byte).to_string(),
+        _ => format!("\\u{unit:04x}"),
+    });
+    escaped.collect()
 }
 
 fn checksum_line(body: &[u8]) -> String {

@@ -22,9 +22,11 @@ pub(crate) mod log_properties;
 pub mod marker;
 pub mod meta_properties;
 pub mod names;
+pub(crate) mod offset_commit;
 pub mod offset_index;
 pub mod packed;
 pub mod partition_metadata;
+pub(crate) mod partitioner;
 pub mod record;
 #[doc(hidden)]
 pub mod schema;

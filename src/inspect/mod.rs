@@ -10,6 +10,8 @@ mod dump;
 #[cfg(feature = "cli")]
 #[doc(hidden)]
 pub mod dump_log;
+mod job;
+mod level;
 mod list;
 mod preview;
 pub mod repair;
@@ -22,6 +24,8 @@ pub mod verify;
 pub use batch_text::Print;
 pub use disk_use::{FileUse, Taken, disk_use};
 pub use dump::{DumpOptions, dump, log_text};
+pub use job::{Job, JobProgress};
+pub use level::check_level;
 pub use list::{LogLine, list_logs};
 pub use preview::{explain_retention, preview};
 pub use selection::Selection;
@@ -70,6 +74,22 @@ impl Look {
     }
 
     fn of(
+        base: &Arc<dyn FileSystem>,
+        clock: &Arc<dyn Clock>,
+        selection: &Selection,
+        config: &Arc<Resolved>,
+    ) -> Result<Self> {
+        let look = Self::settled(base, clock, selection, config)?;
+        let has_groups = |log: &Arc<Log>| !log.config().retention_groups.is_empty();
+        if selection.only.is_empty() || !look.manager.logs().iter().any(has_groups) {
+            return Ok(look);
+        }
+        // What may be deleted from these logs depends on committed offsets.
+        drop(look);
+        Self::settled(base, clock, &selection.with_offsets(&**base)?, config)
+    }
+
+    fn settled(
         base: &Arc<dyn FileSystem>,
         clock: &Arc<dyn Clock>,
         selection: &Selection,

@@ -65,6 +65,10 @@ pub fn explain_retention(log: &Log) -> Result<String> {
         }
         counted += more;
     }
+    causes.extend(
+        log.unconsumed_below(log.expired()?.log_start)
+            .or_else(|| log.describe_hold()),
+    );
     Ok(if !causes.is_empty() {
         causes.join(", ")
     } else if config.cleanup_policy.delete {

@@ -8,6 +8,7 @@ use super::{Look, ensure_is_dir};
 use crate::config::{OnCorruption, Resolved};
 use crate::error::Result;
 use crate::format::names::{DirKind, classify_dir};
+use crate::format::offset_commit::OFFSETS_TOPIC;
 use crate::io::{Clock, FileSystem, ManualClock, ReadOnlyFs};
 use crate::log::{Finding, Log};
 use crate::manager::{Access, BrokerView, Manager, ManagerOptions};
@@ -38,6 +39,21 @@ impl Selection {
 
     pub(super) fn includes(&self, partition: &TopicPartition) -> bool {
         self.only.is_empty() || self.only.contains(partition)
+    }
+
+    /// Adds the logs that hold committed offsets.
+    pub(super) fn with_offsets(&self, fs: &dyn FileSystem) -> Result<Self> {
+        let mut wider = self.clone();
+        for dir in &self.dirs {
+            for entry in fs.list(dir)? {
+                if let DirKind::Log(partition) = classify_dir(&entry.name)
+                    && &*partition.topic == OFFSETS_TOPIC
+                {
+                    wider.only.push(partition);
+                }
+            }
+        }
+        Ok(wider)
     }
 
     /// A file system that hides the other logs.

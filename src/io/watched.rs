@@ -91,6 +91,9 @@ pub trait FileWatch: Debug + Send + Sync {
     fn before_truncation(&self, _path: &Path, _len: u64) -> Result<()> {
         Ok(())
     }
+
+    /// Called after a successful read or write, with its size.
+    fn transferred(&self, _operation: FileOperation, _path: &Path, _bytes: usize) {}
 }
 
 /// Another file system, and who is told of what is done to it.
@@ -124,12 +127,18 @@ impl WatchedFile {
 impl File for WatchedFile {
     fn read_at(&self, buf: &mut [u8], position: u64) -> Result<usize> {
         self.tell(FileOperation::Read)?;
-        self.base.read_at(buf, position)
+        let bytes = self.base.read_at(buf, position)?;
+        self.watch
+            .transferred(FileOperation::Read, &self.path, bytes);
+        Ok(bytes)
     }
 
     fn write_at(&self, buf: &[u8], position: u64) -> Result<()> {
         self.tell(FileOperation::Write)?;
-        self.base.write_at(buf, position)
+        self.base.write_at(buf, position)?;
+        self.watch
+            .transferred(FileOperation::Write, &self.path, buf.len());
+        Ok(())
     }
 
     fn len(&self) -> Result<u64> {

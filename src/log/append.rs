@@ -334,6 +334,7 @@ impl Log {
         config: &LogConfig,
         options: &AppendOptions,
     ) -> Result<AppendResult> {
+        self.check_positions()?;
         let version = options
             .txn_version
             .map(TxnVersion::from_number)

@@ -30,6 +30,7 @@ mod full_disk;
 mod health;
 mod info;
 mod leader_epochs;
+mod link;
 mod load;
 mod lock_order;
 mod lookup;
@@ -85,6 +86,7 @@ pub use follow::{Refreshed, Stored};
 pub use freeze::Frozen;
 pub use health::{DirHealth, NewName};
 pub use info::LogInfo;
+pub(crate) use link::{Consumers, OwnerCheckpoints};
 pub(crate) use load::{CorruptionRules, Custody, check_link, copy_quarantine, open_all};
 pub use load::{LoadOptions, RecoveryProgress, SpareThreads};
 pub use lookup::TimeTarget;
@@ -176,6 +178,7 @@ pub struct Log {
     counters: LogCounters,
     txn_audit: Mutex<txn_audit::TxnAudit>,
     waits: Arc<WaitList>,
+    link: link::Link,
     /// If another process owns it.
     follower: Option<Box<Follower>>,
 }
@@ -301,6 +304,7 @@ impl Log {
             counters: LogCounters::default(),
             txn_audit: Mutex::new(txn_audit::TxnAudit::below(end.offset)),
             waits: Arc::default(),
+            link: link::Link::default(),
             follower: None,
         }
     }

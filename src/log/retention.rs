@@ -170,7 +170,13 @@ impl Log {
                     break;
                 }
             }
-            count = expired_segments(&ages, &input);
+            let by_age = expired_segments(&ages, &input);
+            if by_age > count {
+                let unconsumed = self.first_unconsumed();
+                count = ages
+                    .partition_point(|age| age.upper <= unconsumed)
+                    .clamp(count, by_age);
+            }
         }
         let gone = ages.get(..count).unwrap_or_default();
         Ok(Expired {
@@ -197,6 +203,7 @@ impl Log {
         if expired.segments == 0 {
             return Ok(false);
         }
+        self.warn_of_unconsumed(expired.log_start);
         if expired.is_all {
             // What is appended meanwhile lies behind it and stays.
             self.roll()?;

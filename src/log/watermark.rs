@@ -5,7 +5,7 @@
 
 use super::end::{LogEnd, Watermarks};
 use super::producer_log::ProducerLog;
-use super::{Log, Writer};
+use super::{Isolation, Log, Writer};
 use crate::error::{Error, ErrorKind, Result};
 use crate::types::Offset;
 
@@ -76,6 +76,15 @@ impl Log {
     #[must_use]
     pub fn last_stable_offset(&self) -> Offset {
         self.end.load_all().1.last_stable_offset()
+    }
+
+    /// The offset at which readers with this isolation stop.
+    pub(crate) fn readable_end(&self, isolation: Isolation) -> Offset {
+        match isolation {
+            Isolation::LogEnd => self.end_offset(),
+            Isolation::HighWatermark => self.high_watermark(),
+            Isolation::TxnCommitted => self.last_stable_offset(),
+        }
     }
 
     /// Leaves the high watermark to the caller from now on. It stays where it is.

@@ -4,11 +4,13 @@ use std::cell::OnceCell;
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 
+use super::groups::BrokerOffsets;
 use super::metadata_log;
 use crate::config::{BrokerConfig, DynamicDefaults, Provenance, TopicOverrides};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::cluster_metadata::ClusterMetadata;
 use crate::format::names::{CLUSTER_METADATA_TOPIC, REMOTE_INDEX_CACHE};
+use crate::format::offset_commit::OFFSETS_TOPIC;
 use crate::format::uuid::Uuid;
 use crate::format::{meta_properties, partition_metadata};
 use crate::io::{FileSystem, exists, read_file};
@@ -33,6 +35,7 @@ enum Metadata {
     Intact {
         topics: HashMap<String, (Uuid, Result<TopicOverrides>)>,
         defaults: DynamicDefaults,
+        offsets: Option<BrokerOffsets>,
     },
 }
 
@@ -101,6 +104,13 @@ impl BrokerView {
         }
     }
 
+    pub(super) fn offsets(&self) -> Option<BrokerOffsets> {
+        match self.metadata {
+            Metadata::Intact { offsets, .. } => offsets,
+            _ => None,
+        }
+    }
+
     /// Reads a log's topic id, if there is metadata to compare it with.
     pub(super) fn topic_id(&self, fs: &dyn FileSystem, partition_dir: &Path) -> Option<Uuid> {
         if matches!(self.metadata, Metadata::NoBroker | Metadata::Absent) {
@@ -123,7 +133,9 @@ impl BrokerView {
             // A broker never takes over a log without a topic id.
             Metadata::Unusable(_) if is_created && topic_id.is_none() => Provenance::Created,
             Metadata::Unusable(_) => Provenance::MetadataDisagrees,
-            Metadata::Intact { topics, defaults } => match topics.get(topic) {
+            Metadata::Intact {
+                topics, defaults, ..
+            } => match topics.get(topic) {
                 Some((id, Ok(overrides))) if topic_id == Some(*id) => {
                     Provenance::Broker(overrides, defaults)
                 }
@@ -186,7 +198,16 @@ fn parse(metadata: &ClusterMetadata, node_id: Option<i32>) -> Result<Metadata> {
         .topics
         .iter()
         .map(|(id, name)| (name.clone(), (*id, overrides(name))));
+    let offsets = metadata
+        .topics
+        .iter()
+        .find(|(_, name)| *name == OFFSETS_TOPIC);
+    let partitions = offsets.and_then(|(id, _)| metadata.partition_counts.get(id));
     Ok(Metadata::Intact {
+        offsets: partitions.map(|&partitions| BrokerOffsets {
+            partitions,
+            is_shared: metadata.brokers.len() > 1,
+        }),
         topics: topics.collect(),
         defaults,
     })

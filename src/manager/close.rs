@@ -21,6 +21,7 @@ impl Manager {
     /// the rest is closed all the same, and what failed is recovered by the next open. Closing twice does nothing. A manager
     /// that only reads writes nothing.
     pub fn close(&self) -> Result<()> {
+        self.compact_offsets_for_close();
         if self.closed.swap(true, Ordering::SeqCst) {
             return Ok(());
         }

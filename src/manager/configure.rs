@@ -141,7 +141,8 @@ impl Manager {
     }
 
     /// Configures a log that is about to be served. The caller holds the write lock of the list of logs.
-    pub(super) fn admit(&self, log: &Log) {
+    pub(super) fn admit(&self, log: &Arc<Log>) {
+        self.link(log);
         log.listen_to_rolls(self.on_roll.clone());
         let mut topics = self.topics.lock();
         log.set_config(topics.config(log.partition(), &self.config()));

@@ -59,6 +59,7 @@ impl Manager {
             Err(e) => return Err(e),
         }
         self.check_owned()?;
+        let _none_is_swapped_now = self.swapping.read();
         // Held while the log is made: two callers must not make it twice, nor may it be made behind a close.
         let mut logs = self.logs.write();
         self.check_open()?;
@@ -75,6 +76,7 @@ impl Manager {
             )
             .in_partition(partition.partition));
         }
+        self.forget_positions(partition)?;
         let create = |dir: &LogDir| self.create_in(dir, partition, options, overrides);
         let log = Arc::new(self.create_somewhere(options, logs.values(), create)?);
         logs.insert(partition.clone(), Arc::clone(&log));

@@ -127,6 +127,8 @@ impl Manager {
                 });
                 return Err(error);
             }
+            // Deleting must work on a full disk. If this fails, creating the partition again repeats it.
+            let _ = self.forget_positions(partition);
         }
         Ok(())
     }

@@ -15,7 +15,9 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::format::checkpoint::{HIGH_WATERMARK_FILE, LOG_START_FILE, RECOVERY_POINT_FILE};
 use crate::format::names::{DirKind, classify_dir};
 use crate::io::{EntryKind, FileIdentity, FileSystem, exists};
-use crate::log::{HighWatermark, LoadOptions, Log, LogPlace, Refreshed, Shutdown, Stored};
+use crate::log::{
+    HighWatermark, LoadOptions, Log, LogPlace, OwnerCheckpoints, Refreshed, Shutdown, Stored,
+};
 use crate::types::{TimestampMs, TopicPartition};
 
 /// What a manager may do with its directories.
@@ -26,16 +28,36 @@ pub enum Access {
     Own,
     /// They may be another process's, such as a live broker's: no lock is taken, and nothing in them is created, written,
     /// renamed, removed or synced. What a load would change is held in memory. Calls that would change a log answer READ_ONLY.
-    /// What the owner does meanwhile is seen after [`Manager::refresh`].
+    /// What the owner does meanwhile is seen after [`Manager::refresh`], and by calls that wait for a log.
     ReadOnly,
 }
 
 /// What a read-only manager knows of its directories, one by one.
 #[derive(Debug)]
 pub(super) struct Following {
-    dirs: Vec<Mutex<Known>>,
+    dirs: Vec<Arc<FollowedDir>>,
     /// The wall time at which producers were last expired.
     expired_at: Mutex<TimestampMs>,
+}
+
+/// A directory of a read-only manager, shared with its logs.
+#[derive(Debug)]
+struct FollowedDir {
+    fs: Arc<dyn FileSystem>,
+    path: PathBuf,
+    known: Mutex<Known>,
+}
+
+impl FollowedDir {
+    fn checkpoints(&self) -> Result<Arc<Checkpoints>> {
+        self.known.lock().look(&*self.fs, &self.path)
+    }
+}
+
+impl OwnerCheckpoints for FollowedDir {
+    fn stored(&self, log: &Log) -> Result<Stored> {
+        Ok(stored(&*self.checkpoints()?, log.partition()))
+    }
 }
 
 /// A directory's checkpoints as they were read last.
@@ -47,9 +69,14 @@ struct Known {
 }
 
 impl Following {
-    pub(super) fn new(dirs: &[LogDir], now: TimestampMs) -> Self {
+    pub(super) fn new(fs: &Arc<dyn FileSystem>, dirs: &[LogDir], now: TimestampMs) -> Self {
+        let follow = |dir: &LogDir| FollowedDir {
+            fs: Arc::clone(fs),
+            path: dir.path.clone(),
+            known: Mutex::default(),
+        };
         Self {
-            dirs: dirs.iter().map(|_| Mutex::default()).collect(),
+            dirs: dirs.iter().map(follow).map(Arc::new).collect(),
             expired_at: Mutex::new(now),
         }
     }
@@ -192,7 +219,7 @@ impl Manager {
         dir: &'d LogDir,
         first: &mut First,
     ) -> Result<Vec<Found<'d>>> {
-        let checkpoints = self.checkpoints_of(index, dir)?;
+        let checkpoints = self.checkpoints_of(index)?;
         for log in self.logs().iter().filter(|log| dir.holds(log)) {
             first.note(self.refresh_one(log, &stored(&checkpoints, log.partition())));
         }
@@ -224,7 +251,7 @@ impl Manager {
             let message = format!("the log {} belongs to another manager", log.partition());
             return Err(self.unknown(log.partition(), message));
         };
-        let checkpoints = self.checkpoints_of(index, dir)?;
+        let checkpoints = self.checkpoints_of(index)?;
         let stored = stored(&checkpoints, log.partition());
         self.refresh_one(log, &stored)?;
         if log.check_open().is_ok() {
@@ -244,9 +271,17 @@ impl Manager {
         Ok(())
     }
 
-    fn checkpoints_of(&self, index: usize, dir: &LogDir) -> Result<Arc<Checkpoints>> {
+    /// Lets a read-only log refresh itself while a caller waits for it.
+    pub(super) fn link_checkpoints(&self, log: &Log) {
+        let followed = self.following.iter().flat_map(|following| &following.dirs);
+        if let Some((dir, _)) = followed.zip(&self.dirs).find(|(_, dir)| dir.holds(log)) {
+            log.link_checkpoints(dir.clone());
+        }
+    }
+
+    fn checkpoints_of(&self, index: usize) -> Result<Arc<Checkpoints>> {
         match self.following.as_ref().and_then(|f| f.dirs.get(index)) {
-            Some(known) => known.lock().look(&*self.fs, &dir.path),
+            Some(dir) => dir.checkpoints(),
             None => Ok(Arc::default()),
         }
     }
@@ -298,8 +333,9 @@ impl Manager {
     fn take_up(&self, found: &Found<'_>) {
         match self.follow_log(found) {
             Ok(log) => {
-                let mut logs = self.logs.write();
-                logs.insert(found.partition.clone(), Arc::new(log));
+                let log = Arc::new(log);
+                self.link(&log);
+                self.logs.write().insert(found.partition.clone(), log);
             }
             Err(_) if matches!(exists(&*self.fs, &found.path), Ok(false)) => {}
             Err(error) => self.note_failed(found, error),

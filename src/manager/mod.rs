@@ -25,6 +25,7 @@ mod delete;
 mod dirs;
 mod follow;
 mod full_disk;
+mod groups;
 mod loading;
 mod meta;
 mod metadata_log;
@@ -71,6 +72,7 @@ use dirs::LogDir;
 pub use dirs::MissingDir;
 pub use follow::Access;
 use follow::Following;
+pub use groups::{GroupOffset, OffsetReset};
 pub use opening::{DirOpening, LogOpening, OpenProgress};
 pub use retain::{Pass, Retained};
 use stats::Stats;
@@ -169,6 +171,7 @@ pub struct Manager {
     closed: AtomicBool,
     /// Locked after the list of logs, and before the locks of a log.
     topics: Mutex<Topics>,
+    groups: Arc<groups::Store>,
     config_at_open: Arc<Resolved>,
     /// The configuration warnings that were published, as topic and text.
     warned: Mutex<BTreeSet<(String, String)>>,

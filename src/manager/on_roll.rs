@@ -93,6 +93,7 @@ impl RollListener for OnRoll {
 
 fn remove_expired(log: &Log) -> Result<()> {
     let expired = log.expired_under(&log.config().in_background())?;
+    log.warn_of_unconsumed(expired.log_start);
     for _ in 0..expired.segments {
         log.deferring(|| remove_oldest(log, expired.log_start))?;
     }

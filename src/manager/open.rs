@@ -100,7 +100,7 @@ impl Manager {
         let cleaning = Arc::new(Cleaning::new(&options.config.broker, &options.clock));
         let on_roll = OnRoll::new(options.config.broker.retention_on_roll, &cleaning, &monitor);
         let mut opened = Self {
-            following: (!is_owner).then(|| Following::new(&dirs, options.clock.now())),
+            following: (!is_owner).then(|| Following::new(&options.fs, &dirs, options.clock.now())),
             fs: options.fs,
             pool,
             clock: options.clock,
@@ -122,6 +122,7 @@ impl Manager {
             counts,
             closed: AtomicBool::new(false),
             topics: Mutex::new(topics),
+            groups: Arc::default(),
             warned: Mutex::default(),
             deletions: Mutex::new(deletions),
             schedule: Mutex::new(schedule),
@@ -129,6 +130,7 @@ impl Manager {
             on_roll,
             stats: Stats::new(monitor, opening.own()),
         };
+        opened.link_loaded();
         if is_owner {
             opened.lower_checkpoints(&says_too_much)?;
             opened.admit_loaded();

@@ -8,6 +8,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::broker::BrokerView;
+use super::groups::BrokerOffsets;
 use crate::config::{
     LogConfig, LogFacts, Provenance, Purpose, Resolved, TopicOverrides, TopicSettings,
 };
@@ -158,6 +159,10 @@ impl Topics {
             broker,
             by_name: HashMap::new(),
         }
+    }
+
+    pub(super) fn broker_offsets(&self) -> Option<BrokerOffsets> {
+        self.broker.offsets()
     }
 
     pub(super) fn get_mut(&mut self, topic: &str) -> Option<&mut Topic> {

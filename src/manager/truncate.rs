@@ -91,7 +91,9 @@ impl Manager {
     }
 
     fn cut<T>(&self, log: &Arc<Log>, target: Offset, cut: impl FnOnce() -> Result<T>) -> Result<T> {
-        self.change(log, Limit::NoneAbove(target), cut)
+        self.change(log, Limit::NoneAbove(target), || {
+            self.rewinding(log, target, cut)
+        })
     }
 
     /// Changes where a log starts or ends, with what is stored about it on the safe side meanwhile.

@@ -9,6 +9,7 @@ mod cancel;
 mod events;
 pub mod metrics;
 mod patience;
+mod seek;
 mod shortcuts;
 mod sleepers;
 mod wait;

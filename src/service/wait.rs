@@ -1,15 +1,21 @@
 //! Waiting until something is in a log: for an offset, or for enough bytes to read.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::patience::{Look, Patience, wait_for};
 use crate::error::{Error, ErrorKind, Result};
+use crate::io::Deadline;
 use crate::log::{
     Condition, Cursor, Isolation, Log, ReadOptions, ReadResult, RecordSlice, View, WaitKind,
 };
 use crate::types::Offset;
 
-/// Waits until a condition holds, and answers where the end is then that was waited for.
+/// How often a read-only log is refreshed while a caller waits for it.
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+/// Waits until a condition holds, and answers where the end is then that was waited for. A read-only log is refreshed
+/// meanwhile.
 ///
 /// TIMED_OUT, CANCELLED, CLOSED by `patience`. CLOSED and UNKNOWN_TOPIC_OR_PARTITION once the log is closed or deleted,
 /// OFFSET_OUT_OF_RANGE once it is cut below the offset, DIR_OFFLINE once its directory is out of use and the condition does not
@@ -52,6 +58,11 @@ pub fn wait(log: &Log, condition: Condition, patience: &Patience<'_>) -> Result<
         |bell| log.enlist(&watched, Arc::clone(bell) as _),
         || {
             let found = log.look_for(&mut watch)?;
+            if found.is_none() && log.is_followed() && !patience.is_none() {
+                log.poll_owner()?;
+                let again = Look::NotBefore(Deadline::within(POLL_INTERVAL));
+                return Ok(log.look_for(&mut watch)?.map_or(again, Look::There));
+            }
             Ok(found.map_or(Look::NotYet, Look::There))
         },
     )

@@ -2,7 +2,8 @@
 //! a thread that waits or by a program that waits on a descriptor.
 //!
 //! Being armed costs an entry in the list of those who wait for that log; nothing is scanned. What is taken was looked at
-//! then and there: an entry that was woken for nothing is armed again, and never given.
+//! then and there: an entry that was woken for nothing is armed again, and never given. Only while read-only
+//! logs are armed does a thread run, which refreshes them.
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::fmt::Debug;
@@ -10,13 +11,15 @@ use std::os::fd::RawFd;
 use std::sync::Arc;
 use std::sync::Weak;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use parking_lot::Mutex;
 
 use super::patience::{Ending, Look, Patience, wait_for};
 use super::sleepers::Sleepers;
+use super::wait::POLL_INTERVAL;
 use crate::error::{Error, ErrorKind, Result};
-use crate::io::{Deadline, WaitFd};
+use crate::io::{Bell, Deadline, Stopwatch, WaitFd, thread};
 use crate::log::{Condition, Enlisted, Event, EventListener, Log, Monitor, Wake, Watch};
 use crate::manager::Manager;
 use crate::types::Offset;
@@ -92,6 +95,7 @@ struct State<T: Tag> {
     /// What the descriptor's timer is set to.
     timer: Deadline,
     is_closed: bool,
+    is_refreshing: bool,
 }
 
 #[derive(Debug)]
@@ -103,6 +107,8 @@ struct Armed<T: Tag> {
     ending: Option<Arc<Ending>>,
     watch: Mutex<Watch>,
     is_woken: AtomicBool,
+    /// Why its read-only log could not be refreshed.
+    failure: Mutex<Option<Error>>,
     places: Mutex<Places>,
     shared: Weak<Shared<T>>,
 }
@@ -169,7 +175,9 @@ impl<T: Tag> Armed<T> {
     fn look(&self) -> Option<Result<Offset>> {
         let ended = self.ending.as_ref().map_or(Ok(()), |ending| ending.check());
         match ended.and_then(|()| self.log.look_for(&mut self.watch.lock())) {
-            Ok(found) => found.map(Ok),
+            Ok(found) => found
+                .map(Ok)
+                .or_else(|| self.failure.lock().clone().map(Err)),
             Err(e) => Some(Err(e)),
         }
     }
@@ -246,12 +254,48 @@ impl<T: Tag> Shared<T> {
         Ok(taken)
     }
 
+    /// Refreshes the read-only logs that are armed. Returns the pause before the next round, if there were any.
+    fn refresh(&self) -> Option<Duration> {
+        let mut state = self.state.lock();
+        let mut followed: Vec<_> = state
+            .armed
+            .values()
+            .filter(|armed| armed.log.is_followed())
+            .cloned()
+            .collect();
+        state.is_refreshing = !followed.is_empty();
+        drop(state);
+        let stopwatch = Stopwatch::start();
+        followed.sort_by_key(|armed| Arc::as_ptr(&armed.log));
+        for entries in followed.chunk_by(|a, b| Arc::ptr_eq(&a.log, &b.log)) {
+            if let Err(error) = entries[0].log.poll_owner() {
+                for armed in entries {
+                    *armed.failure.lock() = Some(error.clone());
+                    armed.wake();
+                }
+            }
+        }
+        // Thousands of logs must not keep a core busy.
+        let pause = Duration::from_nanos(stopwatch.elapsed_ns()) * 4;
+        (!followed.is_empty()).then(|| pause.clamp(POLL_INTERVAL, Duration::from_secs(1)))
+    }
+
     /// Arms an entry, for the first time or again.
     fn arm(&self, armed: &Arc<Armed<T>>) -> Result<()> {
         {
             let mut state = self.state.lock();
             if state.is_closed {
                 return Err(closed());
+            }
+            if armed.log.is_followed() && !state.is_refreshing {
+                let shared = Weak::clone(&armed.shared);
+                thread::spawn("klog-refresh", move || {
+                    while let Some(pause) = shared.upgrade().and_then(|shared| shared.refresh()) {
+                        let bell = Bell::default();
+                        bell.sleep(bell.listen(), Deadline::within(pause));
+                    }
+                })?;
+                state.is_refreshing = true;
             }
             armed.is_woken.store(false, Ordering::SeqCst);
             state.armed.insert(armed.id, Arc::clone(armed));
@@ -322,6 +366,7 @@ impl<T: Tag> Waiter<T> {
                 timeouts: BTreeSet::new(),
                 timer: Deadline::NEVER,
                 is_closed: false,
+                is_refreshing: false,
             }),
             fd: WaitFd::new()?,
             pollers: Sleepers::default(),
@@ -358,6 +403,7 @@ impl<T: Tag> Waiter<T> {
             ending,
             watch: Mutex::new(watch),
             is_woken: AtomicBool::new(false),
+            failure: Mutex::default(),
             places: Mutex::default(),
             shared: Arc::downgrade(&self.shared),
         }))

@@ -114,6 +114,12 @@ fn an_appender_collects_and_tells_each_its_offsets() {
     assert_eq!(closed, KLOG_ERR_CLOSED);
     assert_eq!(end_offset(t), 5);
     let appender = open_appender(t, hour);
+    let kept = add(appender, b"k");
+    ok(|e| klog_appender_close(appender, KLOG_CLOSE_KEEP_RESULTS, e));
+    assert_eq!(got(appender, kept, 0), (KLOG_OK, 5));
+    ok(|e| klog_appender_close(appender, 0, e));
+    assert_eq!(got(appender, kept, 0).0, KLOG_ERR_STALE_HANDLE);
+    let appender = open_appender(t, hour);
     let lost = add(appender, b"e");
     let ended = woken(|| got(appender, lost, -1).0, || close(owner));
     assert_eq!(ended, KLOG_ERR_CLOSED);

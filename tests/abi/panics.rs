@@ -11,6 +11,8 @@ use klog::ffi::config::*;
 use klog::ffi::constants::*;
 use klog::ffi::cursor::*;
 use klog::ffi::events::*;
+use klog::ffi::groups::*;
+use klog::ffi::job::*;
 use klog::ffi::log::*;
 use klog::ffi::maintain::*;
 use klog::ffi::manager::*;
@@ -225,6 +227,19 @@ fn call_by_name(name: &str, owner: klog_manager, t: klog_log) -> (klog_status, S
         "klog_appender_wait" => klog_appender_wait(appender, 0, 0, never, null_mut(), e),
         "klog_appender_flush" => klog_appender_flush(appender, 0, e),
         "klog_appender_close" => klog_appender_close(appender, 0, e),
+        "klog_cursor_position" => klog_cursor_position(cur, null_mut(), e),
+        "klog_cursor_get" => klog_cursor_get(cur, 0, null_mut(), e),
+        "klog_cursor_resume" => klog_cursor_resume(t, null(), 0, 0, null(), null_mut(), e),
+        "klog_group_commit" => klog_group_commit(t, null(), 0, 0, 0, e),
+        "klog_group_fetch" => klog_group_fetch(t, null(), 0, null_mut(), e),
+        "klog_group_delete" => klog_group_delete(t, null(), 0, e),
+        "klog_group_list" => klog_group_list(owner, null_mut(), 0, null_mut(), e),
+        "klog_partition_for_key" => klog_partition_for_key(null(), 0, 1, null_mut(), e),
+        "klog_verify_start" => klog_verify_start(null(), 0, null_mut(), e),
+        "klog_backup_start" => klog_backup_start(null(), 0, null(), 0, null_mut(), e),
+        "klog_job_wait" => klog_job_wait(klog_job { id: 0 }, 0, null_mut(), e),
+        "klog_job_report" => klog_job_report(klog_job { id: 0 }, null_mut(), 0, null_mut(), e),
+        "klog_job_close" => klog_job_close(klog_job { id: 0 }),
         other => panic!("no call of {other} here"),
     });
     (status, message)

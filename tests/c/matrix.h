@@ -30,6 +30,7 @@ static klog_view view;
 static klog_cancel cancel;
 static klog_waiter waiter;
 static klog_events events;
+static klog_job job, started_job;
 
 static char path[512], second_path[512];
 static const char *dirs[1], *second_dirs[1];
@@ -101,6 +102,8 @@ static void begin(void) {
     MUST(klog_config_set(topic_overrides, "retention.ms", KLOG_NTS, "604800000", KLOG_NTS, &err));
     create.config = topic_overrides;
     MUST(klog_manager_open(&options, &manager, &err));
+    MUST(klog_verify_start(path, KLOG_NTS, &job, &err));
+    MUST(klog_job_wait(job, -1, NULL, &err));
     MUST(klog_log_open(manager, "t", 1, 0, &create, &opened_log, &err));
     MUST(klog_append(opened_log, records, 2, NULL, NULL, &err));
     MUST(klog_appender_open(opened_log, NULL, &appender, &err));
@@ -141,6 +144,8 @@ static void end(void) {
     klog_cursor_close(cursor);
     klog_view_close(view);
     klog_cancel_close(cancel);
+    klog_job_close(job);
+    klog_job_close(started_job);
     klog_events_close(events);
     klog_log_close(opened_log);
     klog_manager_close(manager, KLOG_CLOSE_ABANDON, -1, NULL);

@@ -17,6 +17,7 @@ mod contract;
 mod copy;
 mod dump_log;
 mod examples;
+mod groups;
 mod hostile;
 mod live_directory;
 mod manual;

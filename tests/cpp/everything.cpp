@@ -45,6 +45,40 @@ static_assert(std::is_same_v<klog::result<int>, klog::Result<int>>);
 
 constexpr std::int64_t base_time = 1700000000000;
 
+void queue(const std::filesystem::path &dir) {
+    klog::Manager manager = MUST(klog::Manager::open(dir / "queue", {KLOG_OPEN_CREATE_DIRS}));
+    klog::Log log = MUST(manager.log("q", 0, {KLOG_LOG_CREATE}));
+    klog::Batch batch;
+    batch.add("k", "first");
+    batch.add(std::nullopt, klog::bytes("last"), KLOG_TIMESTAMP_NOW, {{"source", std::nullopt}});
+    klog::Appender appender = MUST(log.appender());
+    const auto ticket = MUST(appender.add(batch));
+    MUST(appender.close(KLOG_CLOSE_KEEP_RESULTS));
+    CHECK(MUST(appender.wait(ticket)).last_offset == 1 && appender.add(batch).status() == KLOG_ERR_CLOSED);
+
+    MUST(log.commit_offset("g", 1));
+    CHECK(MUST(log.committed_offset("g")) == 1 && MUST(manager.group_offsets()) == "g\tq\t0\t1\t2\n");
+    klog::Cursor cursor = MUST(log.resume("g"));
+    CHECK(MUST(cursor.position()) == 1);
+    CHECK(MUST(cursor.get(KLOG_OFFSET_LAST))->headers()[0].key() == "source");
+    CHECK(MUST(cursor.get(0))->value_text() == "first" && !MUST(cursor.get(2)));
+    MUST(log.delete_offset("g"));
+    CHECK(MUST(MUST(log.resume("g", KLOG_RESET_LATEST)).position()) == 2);
+    CHECK(log.resume("g", KLOG_RESET_ERROR).status() == KLOG_ERR_OFFSET_OUT_OF_RANGE);
+    CHECK(log.resume("g", 9).status() == KLOG_ERR_INVALID_ARGUMENT);
+    CHECK(MUST(klog::partition_for_key(klog::bytes("abc"), 1000)) == 107);
+    CHECK(klog::partition_for_key({}, 0).status() == KLOG_ERR_INVALID_PARTITIONS);
+}
+
+void jobs(const std::filesystem::path &dir) {
+    klog::Job job = MUST(klog::Job::backup(dir / "queue", dir / "backup"));
+    MUST(job.wait());
+    CHECK(job.progress().bytes_written > 0 && job.progress().bytes_written == job.progress().bytes_total);
+    job = MUST(klog::Job::verify(dir / "backup"));
+    MUST(job.wait());
+    CHECK(MUST(job.report()).empty() && klog::Job::verify(dir / "missing").status() == KLOG_ERR_LOG_DIR_NOT_FOUND);
+}
+
 void append(klog::Log &log) {
     CHECK(MUST(log.append("k0", "v0", base_time)) == 0);
     CHECK(MUST(log.append(std::nullopt, klog::bytes("v1"), base_time + 1)) == 1);
@@ -440,6 +474,8 @@ int main(int argc, char **argv) {
     klog::Log found = MUST(again.log("orders", 0));
     CHECK(MUST(found.end_offset()) == 101);
     MUST(found.delete_log());
+    queue(dir);
+    jobs(dir);
     std::printf("%d checks\n", checks);
     return 0;
 }

@@ -32,6 +32,7 @@ mod dump_tool;
 mod followed;
 mod framings;
 mod from_go;
+mod groups;
 mod killed;
 mod reads;
 mod recovered;

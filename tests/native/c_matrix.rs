@@ -27,7 +27,7 @@ struct Parameter {
     name: String,
 }
 
-const HANDLES: [&str; 9] = [
+const HANDLES: [&str; 10] = [
     "klog_config",
     "klog_manager",
     "klog_log",
@@ -37,6 +37,7 @@ const HANDLES: [&str; 9] = [
     "klog_cancel",
     "klog_waiter",
     "klog_events",
+    "klog_job",
 ];
 
 /// Structs that grow, which have a size field.
@@ -205,6 +206,10 @@ fn argument(function: &Function, parameter: &Parameter) -> String {
         "append_packed.len" | "appender_add_packed.len" | "encode_packed.len" => "packed_len",
         "append_batches.len" | "decode.len" | "decode_packed.len" => "batches_len",
         "meta_create.directory_id" => "(const uint8_t *)\"0123456789abcdef\"",
+        "partition_for_key.key_len" | "partition_for_key.partitions" => "3",
+        "verify_start.dir" | "backup_start.dir" => "path",
+        "verify_start.out" | "backup_start.out" => "&started_job",
+        "backup_start.target" => "second_path",
         "metrics_read.cap" => "512",
         "metrics_text.cap" => "65536",
         _ => "",
@@ -216,13 +221,15 @@ fn argument(function: &Function, parameter: &Parameter) -> String {
         (_, "klog_manager_options *" | "const klog_manager_options *") => {
             "&manager_options".to_owned()
         }
-        ("topic_name", _) => "\"t\"".to_owned(),
+        ("topic_name" | "group", _) => "\"t\"".to_owned(),
         ("key", _) => "\"log.retention.ms\"".to_owned(),
         ("value", _) => "\"5\"".to_owned(),
         ("cluster_id", _) => "\"cluster\"".to_owned(),
-        ("topic_len" | "key_len" | "value_len" | "cluster_id_len" | "dir_len", _) => {
-            "KLOG_NTS".to_owned()
-        }
+        (
+            "topic_len" | "key_len" | "value_len" | "cluster_id_len" | "dir_len" | "group_len"
+            | "target_len",
+            _,
+        ) => "KLOG_NTS".to_owned(),
         ("records", _) => "records".to_owned(),
         ("packed", _) => "packed".to_owned(),
         ("batches", _) => "batches".to_owned(),
@@ -448,7 +455,7 @@ fn handles(program: &mut Program, function: &Function) {
 fn after_the_manager(program: &mut Program, function: &Function) {
     let needs_manager = function
         .handles()
-        .any(|p| !["klog_config", "klog_view", "klog_cancel"].contains(&p.of.as_str()));
+        .any(|p| !["klog_config", "klog_view", "klog_cancel", "klog_job"].contains(&p.of.as_str()));
     if !needs_manager {
         return;
     }

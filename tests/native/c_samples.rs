@@ -9,7 +9,7 @@ use std::process::{Command, Stdio};
 
 use native::{Linking, ROOT, compile_c, data_dir, printed, run_watched, run_watched_with, scratch};
 
-fn sample(scratch: &Path, name: &str) -> PathBuf {
+pub(crate) fn sample(scratch: &Path, name: &str) -> PathBuf {
     let source = format!("{ROOT}/bindings/c/{name}.c");
     compile_c(scratch, Path::new(&source), name, Linking::Shared, &[])
 }
@@ -42,6 +42,7 @@ fn every_sample_is_short_and_tested_here() {
         "compaction",
         "epoll",
         "fetch",
+        "outbox",
         "retention",
         "sendfile",
     ];
@@ -132,6 +133,10 @@ fn samples_say_what_those_in_other_languages_say() {
             ][..],
         ),
         ("append", &["java/examples/Append.out"]),
+        (
+            "outbox",
+            &["go/examples/outbox/output.txt", "java/examples/Outbox.out"],
+        ),
         ("retention", &["java/examples/Retention.out"]),
     ] {
         let said = said(name);

@@ -16,4 +16,5 @@ mod c_programs;
 mod c_samples;
 mod cpp_programs;
 mod guide;
+mod outbox;
 mod packaging;

@@ -63,15 +63,17 @@ impl Broker {
     /// # Panics
     /// If it does not start.
     pub(crate) fn start(dir: &Path) -> Self {
+        Self::start_with(dir, &[])
+    }
+
+    /// Starts a broker with additional `KEY=VALUE` properties.
+    pub(crate) fn start_with(dir: &Path, properties: &[&str]) -> Self {
+        let mut arguments = vec![dir.as_os_str()];
+        arguments.extend(properties.iter().map(std::ffi::OsStr::new));
         let log = dir.with_extension("broker-log");
         let errors = File::create(&log)
             .unwrap_or_else(|error| panic!("cannot write {}: {error}", log.display()));
-        let jvm = Jvm::start(
-            MAIN_CLASS,
-            HEAP_MIB,
-            &[dir.as_os_str()],
-            Stdio::from(errors),
-        );
+        let jvm = Jvm::start(MAIN_CLASS, HEAP_MIB, &arguments, Stdio::from(errors));
         let mut broker = Self {
             jvm,
             dir: dir.to_path_buf(),

@@ -8,7 +8,6 @@ import io.klog.TopicPartition;
 import java.nio.ByteBuffer;
 import java.nio.charset.StandardCharsets;
 import java.nio.file.Paths;
-import java.time.Duration;
 
 /**
  * Fetches whole batches, as a broker sends them, then tails the log while somebody else appends to it: the directory is opened
@@ -46,14 +45,9 @@ public final class Fetch {
             fetch(log, 0);
 
             // A cursor gives always the same view, copy() makes a record that stays. At the end it waits as long as it is told to.
-            try (Cursor cursor = log.cursor(0)) {
+            try (Cursor cursor = log.cursor(Cursor.FROM_EARLIEST)) {
                 for (int left = Integer.parseInt(args[1]); left > 0;) {
-                    RecordView record = cursor.next(Duration.ofMillis(10));
-                    if (record == null) {
-                        // Takes in what another process did; with a log of its own a program needs none.
-                        manager.refresh();
-                        continue;
-                    }
+                    RecordView record = cursor.next(null);
                     System.out.println(record.offset() + " " + text(record.keyBytes()) + "=" + text(record.valueBytes()));
                     left--;
                 }

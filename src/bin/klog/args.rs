@@ -82,6 +82,9 @@ pub(crate) enum Command {
     /// DIR holds it, and prints the command that aborts the transaction to standard error.
     #[command(after_long_help = manual::TRANSACTIONS)]
     Transactions(TransactionsArgs),
+    /// Print the committed offsets and the lag of consumer groups (read-only).
+    #[command(after_long_help = manual::GROUPS)]
+    Groups(super::groups::GroupsArgs),
     /// Print the state of each producer (read-only).
     #[command(after_long_help = manual::PRODUCERS)]
     Producers(LogArgs),
@@ -215,6 +218,7 @@ impl Command {
             | Self::Retain { dir, .. }
             | Self::Clean { dir, .. }
             | Self::Repair(RepairArgs { dir, .. }) => (vec![&dir.dir], &[]),
+            Self::Groups(args) => (vec![&args.dir.dir], &[]),
             Self::Config(args) => (vec![&args.dir.dir], &[]),
             Self::Append(args) => (vec![&args.log.dir.dir], &[]),
             Self::Du(args) => (vec![&args.dir], &[]),

@@ -20,9 +20,9 @@ mod du;
 mod dump_log;
 mod expiry;
 mod findings;
+mod groups;
 mod manual;
 mod memory;
-mod paths;
 mod progress;
 mod records;
 mod report;
@@ -96,7 +96,8 @@ fn run(command: &Command) -> std::result::Result<ExitCode, Failure> {
     let (lists, only) = command.loads();
     let dirs: Vec<_> = lists.into_iter().flat_map(select::split).collect();
     memory::allow_logs(&dirs, only);
-    dirs.iter().try_for_each(|dir| paths::check_level(dir))?;
+    dirs.iter()
+        .try_for_each(|dir| klog::inspect::check_level(&klog::RealFs, dir))?;
     match command {
         Command::Ls(dir) => Ok(ls(dir)?),
         Command::Dump { dir, partition } => Ok(dump_dir(dir, partition.as_ref())?),
@@ -139,6 +140,7 @@ fn run(command: &Command) -> std::result::Result<ExitCode, Failure> {
             })
         }
         Command::Transactions(args) => transactions::transactions(args),
+        Command::Groups(args) => groups::groups(args),
         Command::Copy(args) => copy::copy(args),
         Command::Config(args) => config::config(args),
         Command::Stat(args) => stat::stat(args),

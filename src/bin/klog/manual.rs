@@ -67,6 +67,15 @@ Examples:
   klog offsets /var/lib/kafka/data orders-0 --timestamp=1700000000000
   klog offsets /var/lib/kafka/data orders-0 --timestamp 2026-01-31 --timestamp latest";
 
+pub(crate) const GROUPS: &str = "\
+Output:
+  GROUP TOPIC PARTITION CURRENT-OFFSET LOG-END-OFFSET LAG
+  The last two are - for a partition that is not in DIR.
+
+Examples:
+  klog groups /var/lib/kafka/data
+  klog groups /var/lib/kafka/data --json";
+
 pub(crate) const TRANSACTIONS: &str = "\
 Output:
   open producer=P first=F ts=T age_ms=A [transactional_id=ID]

@@ -119,6 +119,7 @@ const TOPIC: &str = "
     follower.replication.throttled.replicas LIST - - - dyn
     index.interval.bytes INT 4096 0 - dyn
     internal.segment.bytes INT null - - dyn internal
+    klog.retention.groups LIST null - - dyn
     leader.replication.throttled.replicas LIST - - - dyn
     local.retention.bytes LONG -2 -2 - dyn
     local.retention.ms LONG -2 -2 - dyn
@@ -201,7 +202,9 @@ fn set(row: &Row, value: &str) -> crate::Result<()> {
 fn every_key_has_the_type_default_and_marks_of_kafka() {
     let rows = rows();
     assert_eq!(
-        rows.iter().filter(|row| row.scope == Scope::Topic).count(),
+        rows.iter()
+            .filter(|row| row.scope == Scope::Topic && !row.key.starts_with("klog."))
+            .count(),
         38
     );
     for row in &rows {

@@ -77,6 +77,14 @@ pub struct klog_appender {
     pub id: u64,
 }
 
+/// Handle of a verification or a backup, which runs in a thread of the library.
+#[repr(C)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct klog_job {
+    /// Opaque.
+    pub id: u64,
+}
+
 /// Error details. The caller allocates the struct and sets struct_size. It is written only when a call does not return
 /// KLOG_OK. It contains no pointers and needs no cleanup.
 #[repr(C)]

@@ -169,3 +169,21 @@ pub struct klog_open_progress {
     /// Reserved; must be 0.
     pub reserved: [u64; 4],
 }
+
+/// The progress of a verification or a backup, in bytes of segment files.
+#[repr(C)]
+#[derive(Clone, Copy, Debug)]
+pub struct klog_job_progress {
+    /// In: sizeof(klog_job_progress).
+    pub struct_size: u32,
+    /// Reserved; must be 0.
+    pub flags: u32,
+    /// The size of the source when the job started.
+    pub bytes_total: u64,
+    /// A verification reads about bytes_total. A backup reads both sides, partly more than once.
+    pub bytes_read: u64,
+    /// A backup writes what the target lacks.
+    pub bytes_written: u64,
+    /// Reserved; must be 0.
+    pub reserved: [u64; 4],
+}

@@ -16,7 +16,7 @@ pub enum Cleaning {
     Off,
     /// Only the active segment is dirty.
     ActiveOnly,
-    /// An open transaction, or the high watermark.
+    /// An open transaction, the high watermark, or `klog.retention.groups`.
     Unstable,
     /// `min.compaction.lag.ms`.
     TooYoung,
@@ -71,6 +71,12 @@ fn cleaning_state(
             .segment_list()
             .last()
             .map_or(Offset::ZERO, |segment| segment.base_offset());
+        if let Some(hold) = log
+            .describe_hold()
+            .filter(|_| dirty < active && log.first_unconsumed() < active)
+        {
+            return Ok((Cleaning::Unstable, hold, None));
+        }
         let stable = log.last_stable_offset();
         let state = if dirty >= active {
             Cleaning::ActiveOnly
@@ -221,6 +227,7 @@ pub(super) fn retention(log: &Log, now: TimestampMs, stat: &mut LogStat) -> Resu
             log.size_bytes()
         )),
     }
+    parts.extend(log.describe_hold());
     stat.retention = parts.join("; ");
     Ok(())
 }

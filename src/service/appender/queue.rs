@@ -216,16 +216,17 @@ impl Queue {
         if ticket == 0 || ticket > self.tickets {
             return Err(wrong("was not issued by this appender"));
         }
-        let mut pending: Vec<_> = self.pending().collect();
-        let at = pending.partition_point(|batch| batch.first_ticket <= ticket);
-        if at > 0 {
-            return Ok(Arc::clone(pending.swap_remove(at - 1)));
-        }
+        let pending = self
+            .pending()
+            .take_while(|batch| batch.first_ticket <= ticket)
+            .last();
         let at = self
             .done
             .partition_point(|batch| batch.first_ticket <= ticket);
-        at.checked_sub(1)
-            .and_then(|at| self.done.get(at))
+        let done = at.checked_sub(1).and_then(|at| self.done.get(at));
+        // A dropped batch is done while an earlier one may still be in work.
+        (pending.into_iter().chain(done))
+            .max_by_key(|batch| batch.first_ticket)
             .cloned()
             .ok_or_else(|| wrong("has expired: its result is no longer kept"))
     }

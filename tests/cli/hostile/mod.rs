@@ -42,7 +42,7 @@ const PEAK_KIB: u64 = 64 * 1024;
 const SEGMENT: &str = "00000000000000000000";
 
 /// Commands as `Q` for a quarantine and `T` for a target that are not there, `D` for the directory, `L` for the files of the log.
-const COMMANDS: [&str; 22] = [
+const COMMANDS: [&str; 23] = [
     "du D",
     "ls D",
     "dump D",
@@ -53,6 +53,7 @@ const COMMANDS: [&str; 22] = [
     "cat D t-0 --format=raw",
     "verify D",
     "stat D",
+    "groups D",
     "report D -o T",
     "config D",
     "retain D --dry-run",

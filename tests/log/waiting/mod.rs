@@ -513,7 +513,8 @@ fn a_follower_is_woken_by_its_refresh() {
     let got = woken(
         || waits(&seen, end_above(1)),
         || {
-            fill(&t, 2);
+            // One batch, because the wait may refresh between two.
+            support::engine::append(&t, &support::engine::five(support::engine::NOW)[..2]);
             follower.refresh().unwrap();
         },
     );

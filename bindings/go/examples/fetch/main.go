@@ -6,12 +6,10 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log"
 	"os"
 	"strconv"
-	"time"
 
 	klog "klog/bindings/go"
 )
@@ -40,23 +38,14 @@ func run(ctx context.Context, dir string, count int) error {
 		return err
 	}
 
-	// A cursor gives records, each valid until the next one. With Follow it waits at the end, as long as it may; other
-	// goroutines go on. What another process did Refresh takes in. In the directory's own manager, where nothing has to be
-	// taken in, it is simpler: for record, err := range orders.Follow(ctx, 0).
-	cursor, err := orders.Cursor(0, &klog.ReadOptions{Follow: true, MaxWait: 10 * time.Millisecond})
+	// Each record is valid until the next one. With Follow the cursor waits for what the owner appends.
+	cursor, err := orders.Cursor(klog.FromEarliest, &klog.ReadOptions{Follow: true})
 	if err != nil {
 		return err
 	}
 	defer cursor.Close()
 	for count > 0 {
 		record, err := cursor.Next(ctx)
-		if errors.Is(err, klog.ErrTimedOut) {
-			err = orders.Refresh()
-			if err != nil {
-				return err
-			}
-			continue
-		}
 		if err != nil {
 			return err
 		}

@@ -32,10 +32,10 @@ static void print_field(const char *type, const char *field, size_t offset) {
     printf(" = %zu;\n", offset);
 }
 
-static void print_constant(const char *name, uint64_t value) {
+static void print_constant(const char *name, int64_t value) {
     printf("    static final int ");
     print_name(name);
-    printf(" = %" PRIu64 ";\n", value);
+    printf(" = %" PRId64 ";\n", value);
 }
 
 #define SIZE(type) print_size(#type, sizeof(type))

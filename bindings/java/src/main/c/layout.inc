@@ -243,3 +243,13 @@
     CONSTANT(KLOG_ERRF_CALLER_BUG);
     CONSTANT(KLOG_ERRF_MESSAGE_CUT);
     CONSTANT(KLOG_ERRF_PATH_CUT);
+    CONSTANT(KLOG_OFFSET_EARLIEST);
+    CONSTANT(KLOG_OFFSET_LATEST);
+    CONSTANT(KLOG_OFFSET_LAST);
+    CONSTANT(KLOG_RESET_EARLIEST);
+    CONSTANT(KLOG_RESET_LATEST);
+    CONSTANT(KLOG_RESET_ERROR);
+    SIZE(klog_job_progress);
+    FIELD(klog_job_progress, bytes_total);
+    FIELD(klog_job_progress, bytes_read);
+    FIELD(klog_job_progress, bytes_written);

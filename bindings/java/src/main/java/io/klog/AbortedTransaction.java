@@ -19,13 +19,13 @@ public final class AbortedTransaction {
     }
 
     /** Those of a log that begin below upto and end at or above from. */
-    static List<AbortedTransaction> list(long log, long from, long upto) {
+    static List<AbortedTransaction> list(KlogLog log, long from, long upto) {
         Frame frame = Frame.take();
         try {
             DirectBuffer buffer = frame.bulk(64 * Layout.ABORTED_TXN_SIZE);
             for (;;) {
                 int status = Library.calls().abortedTxns(
-                        log, from, upto, buffer.address, buffer.capacity() / Layout.ABORTED_TXN_SIZE, frame.number(), frame.error());
+                        log.id(frame), from, upto, buffer.address, buffer.capacity() / Layout.ABORTED_TXN_SIZE, frame.number(), frame.error());
                 int count = (int) frame.numberValue();
                 if (status == Status.BUFFER_TOO_SMALL.code()) {
                     buffer = frame.bulk(DirectBuffer.grown(buffer.capacity(), (long) count * Layout.ABORTED_TXN_SIZE));

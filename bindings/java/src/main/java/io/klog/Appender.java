@@ -21,6 +21,7 @@ public final class Appender implements AutoCloseable {
     private final Tickets tickets;
     /** Held while a future is made, so that a close knows of all of them. */
     private final ReadWriteLock closing = new ReentrantReadWriteLock();
+    private final CloseLock closeLock = new CloseLock();
     private boolean closed;
 
     Appender(KlogManager manager, long id) {
@@ -48,12 +49,10 @@ public final class Appender implements AutoCloseable {
      * @throws io.klog.errors.KlogTimeoutException if the queue stayed full
      */
     public long add(RecordBatchBuilder batch, Duration wait) {
-        DirectBuffer packed = batch.packed();
         Frame frame = Frame.take();
         try {
             int status = Library.calls().appenderAddPacked(
-                    id, packed.address, batch.sizeInBytes(), Deadline.in(wait).leftMs(), frame.number(), frame.error());
-            Reachability.fence(packed.bytes);
+                    id, batch.packed(frame), batch.sizeInBytes(), Deadline.in(wait).leftMs(), frame.number(), frame.error());
             frame.check(status);
             return frame.numberValue();
         } finally {
@@ -117,26 +116,39 @@ public final class Appender implements AutoCloseable {
     /** Flushes and closes the appender. It is closed even if {@link #flush()} throws. Closing twice does nothing. */
     @Override
     public void close() {
-        if (shut()) {
+        closeOnce(() -> {
             tickets.finish();
             end(0);
-        }
+        });
     }
 
     /** Closes the appender and drops the queued records. Their futures and tickets fail as closed. */
     public void discard() {
-        if (shut()) {
+        closeOnce(() -> {
             try {
                 end(Layout.CLOSE_DISCARD);
             } finally {
                 tickets.finish();
             }
-        }
+        });
+    }
+
+    private void closeOnce(Runnable close) {
+        closeLock.run(Deadline.in(null), () -> {
+            if (shut()) {
+                close.run();
+            }
+            return true;
+        });
     }
 
     private void end(int flags) {
-        manager.forget(this);
-        Call.run((calls, frame) -> calls.appenderClose(id, flags, frame.error()));
+        try {
+            Call.run((calls, frame) -> calls.appenderClose(id, flags, frame.error()));
+        } finally {
+            // Only now, so that a concurrent close of the manager waits for the queued records.
+            manager.forget(this);
+        }
     }
 
     private boolean shut() {

@@ -5,7 +5,9 @@ import java.time.Duration;
 import java.util.ConcurrentModificationException;
 import java.util.Iterator;
 import java.util.NoSuchElementException;
+import java.util.Optional;
 import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.function.Function;
 
 /**
  * Reads the records of a log in order. {@link #next()} returns null at the log end, and newer records on later calls.
@@ -15,38 +17,56 @@ import java.util.concurrent.atomic.AtomicBoolean;
  * #close()}.
  */
 public final class Cursor implements Iterable<RecordView>, AutoCloseable {
+    /** As a cursor's offset: the log start offset. */
+    public static final long FROM_EARLIEST = Layout.OFFSET_EARLIEST;
+    /** As a cursor's offset: the end of what its isolation can read, so only new records follow. */
+    public static final long FROM_LATEST = Layout.OFFSET_LATEST;
+    /** As a cursor's offset: the last readable record, or else {@link #FROM_LATEST}. */
+    public static final long FROM_LAST = Layout.OFFSET_LAST;
+
     /** It begins small, for the cursor that reads one record, and grows for the one that reads on. */
     private static final int FIRST_BYTES = 16 << 10;
     private static final int FULL_BYTES = 256 << 10;
 
     private final Waits waits;
-    private final long log;
+    private final KlogLog log;
     private final Handle handle;
     /** What {@link #next(Duration)} waits for. */
     private final OffsetKind endKind;
     private volatile Wait waiting;
     private final AtomicBoolean busy = new AtomicBoolean();
     private final RecordView view = new RecordView();
-    private DirectBuffer memory;
+    private RecordBuffer memory;
     /** Entries that are not given yet lie from here to the end. */
     private int at;
     private int end;
     private long position;
 
-    Cursor(Handle.Children siblings, Waits waits, long log, long id, OffsetKind endKind, long offset) {
+    Cursor(Handle.Children siblings, Waits waits, KlogLog log, long id, OffsetKind endKind, long offset) {
         this.waits = waits;
         this.log = log;
         handle = new Handle(this, id, siblings, cursor -> Library.calls().cursorClose(cursor));
         this.endKind = endKind;
-        this.position = offset;
-        lend(DirectBuffer.allocate(FIRST_BYTES));
+        this.position = resolve(offset);
+        lend(new RecordBuffer(FIRST_BYTES));
+    }
+
+    /** The position after a move to an offset. Only the library knows what a negative one stands for. */
+    private long resolve(long offset) {
+        return offset >= 0 ? offset : Call.number((calls, frame) -> calls.cursorPosition(handle.id, frame.number(), frame.error()));
+    }
+
+    /** Copies the next record, if it is exactly at the position. */
+    Optional<RecordCopy> atPosition() {
+        long wanted = position;
+        return Optional.ofNullable(next()).filter(record -> record.offset() == wanted).map(RecordView::copy);
     }
 
     long id() {
         return handle.id;
     }
 
-    private void lend(DirectBuffer buffer) {
+    private void lend(RecordBuffer buffer) {
         memory = buffer;
         view.open(buffer.bytes);
     }
@@ -113,7 +133,7 @@ public final class Cursor implements Iterable<RecordView>, AutoCloseable {
         Frame frame = Frame.take();
         try {
             if (end > memory.capacity() / 2 && memory.capacity() < FULL_BYTES) {
-                lend(DirectBuffer.allocate(memory.capacity() * 4));
+                lend(new RecordBuffer(memory.capacity() * 4));
             }
             at = 0;
             end = 0;
@@ -122,15 +142,16 @@ public final class Cursor implements Iterable<RecordView>, AutoCloseable {
                     spoil(memory.bytes);
                 }
                 long out = frame.out(Layout.READ_RESULT_SIZE);
-                int status = Library.calls().cursorNextPacked(handle.id, memory.address, memory.capacity(), out, frame.error());
-                Reachability.fence(memory.bytes);
+                DirectBuffer output = memory.output(frame);
+                int status = Library.calls().cursorNextPacked(handle.id, output.address, memory.capacity(), out, frame.error());
                 if (status == 0 && frame.outInt(Layout.READ_RESULT_RECORDS) > 0) {
                     end = (int) frame.outLong(Layout.READ_RESULT_BYTES);
+                    memory.receive(output, end);
                     at = memory.bytes.getShort(Packed.HEAD_LENGTH) & 0xffff;
                     return true;
                 }
                 if (status == Status.BUFFER_TOO_SMALL.code()) {
-                    lend(DirectBuffer.allocate(
+                    lend(new RecordBuffer(
                             DirectBuffer.grown(memory.capacity(), frame.outLong(Layout.READ_RESULT_BYTES_NEEDED))));
                 } else if (status == 0 || status == Status.END.code()) {
                     position = Math.max(position, frame.outLong(Layout.READ_RESULT_NEXT_OFFSET));
@@ -172,7 +193,7 @@ public final class Cursor implements Iterable<RecordView>, AutoCloseable {
             frame.check(Library.calls().cursorSeek(handle.id, offset, frame.error()));
             at = 0;
             end = 0;
-            position = offset;
+            position = resolve(offset);
         } finally {
             frame.give();
             busy.set(false);
@@ -189,29 +210,43 @@ public final class Cursor implements Iterable<RecordView>, AutoCloseable {
     }
 
     /**
-     * Iterates up to the log end. Every element is the same reused view.
+     * Iterates up to the log end over copies, which the caller may keep.
+     *
+     * @return the records; iterating advances this cursor
+     */
+    public Iterable<RecordCopy> copies() {
+        return () -> iterator(RecordView::copy);
+    }
+
+    /**
+     * Iterates up to the log end without copying. Every element is the same reused view; to keep records, use {@link #copies()}.
      *
      * @return an iterator that advances this cursor
      */
     @Override
     public Iterator<RecordView> iterator() {
-        return new Iterator<RecordView>() {
-            private RecordView ahead;
+        return iterator(Function.identity());
+    }
+
+    private <T> Iterator<T> iterator(Function<RecordView, T> convert) {
+        return new Iterator<T>() {
+            private T ahead;
 
             @Override
             public boolean hasNext() {
                 if (ahead == null) {
-                    ahead = Cursor.this.next();
+                    RecordView record = Cursor.this.next();
+                    ahead = record == null ? null : convert.apply(record);
                 }
                 return ahead != null;
             }
 
             @Override
-            public RecordView next() {
+            public T next() {
                 if (!hasNext()) {
                     throw new NoSuchElementException();
                 }
-                RecordView given = ahead;
+                T given = ahead;
                 ahead = null;
                 return given;
             }

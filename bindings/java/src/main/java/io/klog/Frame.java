@@ -32,9 +32,10 @@ final class Frame {
         int into(long buffer, long capacity, long needed);
     }
 
-    private final DirectBuffer memory = DirectBuffer.allocate(CAPACITY);
+    private final DirectBuffer memory = DirectBuffer.borrow(CAPACITY);
     private final ByteBuffer bytes = memory.bytes;
     private final List<DirectBuffer> overflow = new ArrayList<>();
+    private final List<Object> kept = new ArrayList<>();
     private int textsEnd = TEXTS;
     /** Of the struct that goes in: the one begun last. */
     private int in = IN;
@@ -56,8 +57,21 @@ final class Frame {
     void give() {
         textsEnd = TEXTS;
         inEnd = IN;
-        overflow.clear();
-        POOL.lazySet(slot(), this);
+        kept.clear();
+        while (!overflow.isEmpty()) {
+            overflow.remove(overflow.size() - 1).release();
+        }
+        if (!POOL.compareAndSet(slot(), null, this)) {
+            memory.release();
+            if (bulk != null) {
+                bulk.release();
+            }
+        }
+    }
+
+    /** Keeps an object from being collected until the call is over. */
+    void keep(Object used) {
+        kept.add(used);
     }
 
     private static int slot() {
@@ -203,18 +217,23 @@ final class Frame {
             length = 0;
             return 0;
         }
-        length = data.length;
+        return put(data, data.length);
+    }
+
+    /** Copies the first bytes of an array in. */
+    long put(byte[] data, int count) {
+        length = count;
         long room = (length + 8L) & ~7L;
         if (textsEnd + room > CAPACITY) {
-            DirectBuffer more = DirectBuffer.allocate(DirectBuffer.grown(0, room));
+            DirectBuffer more = DirectBuffer.borrow(DirectBuffer.grown(0, room));
             overflow.add(more);
-            more.bytes.duplicate().put(data);
+            more.bytes.duplicate().put(data, 0, count).put((byte) 0);
             return more.address;
         }
         int at = textsEnd;
         ByteBuffer target = bytes.duplicate();
         target.position(at);
-        target.put(data);
+        target.put(data, 0, count);
         // A NUL, for what is not given by its length.
         bytes.put(at + length, (byte) 0);
         textsEnd += (int) room;
@@ -232,7 +251,7 @@ final class Frame {
 
     /** A list of addresses, as of char *const *. */
     long putAddresses(long[] addresses) {
-        DirectBuffer list = DirectBuffer.allocate(Math.max(8, addresses.length * 8));
+        DirectBuffer list = DirectBuffer.borrow(Math.max(8, addresses.length * 8));
         overflow.add(list);
         for (int i = 0; i < addresses.length; i++) {
             list.bytes.putLong(i * 8, addresses[i]);
@@ -245,8 +264,11 @@ final class Frame {
         if (bulk != null && bulk.capacity() >= capacity) {
             return bulk;
         }
-        DirectBuffer made = DirectBuffer.allocate(DirectBuffer.grown(4096, capacity));
+        DirectBuffer made = DirectBuffer.borrow(DirectBuffer.grown(4096, capacity));
         if (made.capacity() <= BULK_KEPT) {
+            if (bulk != null) {
+                overflow.add(bulk);
+            }
             bulk = made;
         } else {
             overflow.add(made);

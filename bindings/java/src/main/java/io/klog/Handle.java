@@ -15,7 +15,7 @@ import java.util.logging.Logger;
  * A handle of the library, and the object of Java's that has it. It is closed once, by the object or with its manager.
  *
  * <p>Where the garbage collector takes an object whose handle is open that is an alarm: it is counted, and the first one is
- * logged. Nothing is closed then: a program whose logs close whenever the collector runs would be worse off.
+ * logged. A log's handle is also closed then, which has no effect on the log. Other handles stay open.
  */
 final class Handle extends PhantomReference<Object> {
     private static final ReferenceQueue<Object> COLLECTED = new ReferenceQueue<>();
@@ -25,6 +25,7 @@ final class Handle extends PhantomReference<Object> {
 
     final long id;
     private final String what;
+    private final boolean isReclaimed;
     private final Children parent;
     private final LongConsumer closer;
     private final AtomicBoolean closed = new AtomicBoolean();
@@ -50,6 +51,7 @@ final class Handle extends PhantomReference<Object> {
         super(owner, COLLECTED);
         this.id = id;
         this.what = owner.getClass().getSimpleName();
+        this.isReclaimed = owner instanceof KlogLog;
         this.parent = parent;
         this.closer = closer;
         opened = Klog.DEBUG ? new Throwable(what + " was opened here") : null;
@@ -89,6 +91,9 @@ final class Handle extends PhantomReference<Object> {
                 Logger.getLogger("io.klog").log(Level.WARNING, "a " + handle.what + " was not closed before it was collected; "
                         + (handle.opened == null ? "-Dklog.debug=true tells where it was opened; " : "")
                         + "further ones are only counted (Klog.leaks())", handle.opened);
+            }
+            if (handle.isReclaimed) {
+                handle.close();
             }
         }
         return LEAKED.get();

@@ -50,6 +50,18 @@ public final class Klog {
         return Handle.leaked();
     }
 
+    /**
+     * Returns the partition that Kafka's Java producer chooses for a key.
+     *
+     * @param key the key; null counts as empty
+     * @param partitions the topic's partition count
+     * @return a number from 0 to partitions - 1
+     */
+    public static int partitionForKey(byte[] key, int partitions) {
+        return (int) Call.number((calls, frame) ->
+                calls.partitionForKey(frame.put(key), frame.length(), partitions, frame.number(), frame.error()));
+    }
+
     private static void add(EnumSet<Compression> codecs, Compression codec, long built) {
         if (built != 0) {
             codecs.add(codec);

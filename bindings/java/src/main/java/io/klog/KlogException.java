@@ -23,6 +23,7 @@ public class KlogException extends RuntimeException {
         int partition = -1;
         int recordIndex = -1;
         long offset = -1;
+        long resumeOffset = -1;
         long position = -1;
         List<RecordError> recordErrors = Collections.emptyList();
 
@@ -116,6 +117,21 @@ public class KlogException extends RuntimeException {
      */
     public long offset() {
         return details().offset;
+    }
+
+    /**
+     * Where to continue after {@link KlogLog#read(long, java.nio.ByteBuffer)} met a corrupt batch.
+     *
+     * @return the offset after the corruption; -1 for other errors
+     */
+    public long resumeOffset() {
+        return details().resumeOffset;
+    }
+
+    /** Takes the next offset of a failed read, which is 0 unless the library set it. */
+    KlogException resumingAt(long nextOffset) {
+        details.resumeOffset = nextOffset > 0 ? nextOffset : -1;
+        return this;
     }
 
     /**

@@ -35,7 +35,9 @@ public final class KlogLog implements AutoCloseable {
         handle = new Handle(this, id, manager.children, log -> Library.calls().logClose(log));
     }
 
-    long id() {
+    /** The handle, which is not reclaimed during the frame's call. */
+    long id(Frame frame) {
+        frame.keep(this);
         return id;
     }
 
@@ -66,13 +68,11 @@ public final class KlogLog implements AutoCloseable {
      * @return the assigned offsets
      */
     public AppendResult append(RecordBatchBuilder batch, AppendOptions options) {
-        DirectBuffer packed = batch.packed();
         Frame frame = Frame.take();
         try {
             long in = AppendOptions.in(frame, options);
             int status = Library.calls().appendPacked(
-                    id, packed.address, batch.sizeInBytes(), in, frame.out(Layout.APPEND_RESULT_SIZE), frame.error());
-            Reachability.fence(packed.bytes);
+                    id(frame), batch.packed(frame), batch.sizeInBytes(), in, frame.out(Layout.APPEND_RESULT_SIZE), frame.error());
             return appended(status, frame);
         } finally {
             frame.give();
@@ -94,11 +94,11 @@ public final class KlogLog implements AutoCloseable {
             long in = AppendOptions.in(frame, options);
             long out = frame.out(Layout.APPEND_RESULT_SIZE);
             if (batches.isDirect()) {
-                return appended(Library.calls().appendFrom(id, batches, in, out, frame.error()), frame);
+                return appended(Library.calls().appendFrom(id(frame), batches, in, out, frame.error()), frame);
             }
             DirectBuffer copy = frame.bulk(length);
             copy.bytes.duplicate().put(batches.duplicate());
-            return appended(Library.calls().appendBatches(id, copy.address, length, in, out, frame.error()), frame);
+            return appended(Library.calls().appendBatches(id(frame), copy.address, length, in, out, frame.error()), frame);
         } finally {
             frame.give();
         }
@@ -137,7 +137,7 @@ public final class KlogLog implements AutoCloseable {
             long keyLength = frame.length();
             long valueAt = frame.put(value);
             frame.check(Library.calls().appendOne(
-                    id, keyAt, keyLength, valueAt, frame.length(), timestamp, frame.number(), frame.error()));
+                    id(frame), keyAt, keyLength, valueAt, frame.length(), timestamp, frame.number(), frame.error()));
             return frame.numberValue();
         } finally {
             frame.give();
@@ -152,7 +152,7 @@ public final class KlogLog implements AutoCloseable {
      */
     public Appender appender(AppenderOptions options) {
         return manager.keep(new Appender(manager, Call.number((calls, frame) ->
-                calls.appenderOpen(id, AppenderOptions.in(frame, options), frame.number(), frame.error()))));
+                calls.appenderOpen(id(frame), AppenderOptions.in(frame, options), frame.number(), frame.error()))));
     }
 
     /**
@@ -167,7 +167,7 @@ public final class KlogLog implements AutoCloseable {
     public AppendResult endTransaction(long producerId, int producerEpoch, boolean commit, int coordinatorEpoch) {
         Frame frame = Frame.take();
         try {
-            frame.check(Library.calls().appendMarker(id, producerId, producerEpoch, commit ? 1 : 0, coordinatorEpoch,
+            frame.check(Library.calls().appendMarker(id(frame), producerId, producerEpoch, commit ? 1 : 0, coordinatorEpoch,
                     frame.out(Layout.APPEND_RESULT_SIZE), frame.error()));
             return new AppendResult(frame);
         } finally {
@@ -195,12 +195,14 @@ public final class KlogLog implements AutoCloseable {
             DirectBuffer own = direct ? null : frame.bulk(room);
             long in = ReadOptions.in(frame, options);
             long out = frame.out(Layout.READ_RESULT_SIZE);
-            int status = direct ? Library.calls().readInto(id, offset, in, to, out, frame.error())
-                    : Library.calls().read(id, offset, in, own.address, room, out, frame.error());
+            int status = direct ? Library.calls().readInto(id(frame), offset, in, to, out, frame.error())
+                    : Library.calls().read(id(frame), offset, in, own.address, room, out, frame.error());
             if (status == Status.BUFFER_TOO_SMALL.code()) {
                 throw Failure.tooSmall(frame.outLong(Layout.READ_RESULT_BYTES_NEEDED));
             }
-            frame.check(status);
+            if (status != 0) {
+                throw Failure.of(status, frame).resumingAt(frame.outLong(Layout.READ_RESULT_NEXT_OFFSET));
+            }
             int bytes = (int) frame.outLong(Layout.READ_RESULT_BYTES);
             if (direct) {
                 to.position(to.position() + bytes);
@@ -239,7 +241,7 @@ public final class KlogLog implements AutoCloseable {
      */
     public ReadResult read(long offset, ByteBuffer to, ReadOptions options, Duration wait) throws InterruptedException {
         ReadOptions o = options == null ? ReadOptions.DEFAULT : options;
-        manager.waits.await(new Wait(id, o.end(), offset, o.minBytes(), Deadline.in(wait)));
+        manager.waits.await(new Wait(this, o.end(), offset, o.minBytes(), Deadline.in(wait)));
         return read(offset, to, options);
     }
 
@@ -253,7 +255,7 @@ public final class KlogLog implements AutoCloseable {
      * @throws UnsupportedOperationException over JNI
      */
     public View view(long offset, ReadOptions options) {
-        return View.open(id, offset, options);
+        return View.open(this, offset, options);
     }
 
     /**
@@ -269,7 +271,7 @@ public final class KlogLog implements AutoCloseable {
      * @throws InterruptedException if the thread was interrupted
      */
     public long await(OffsetKind kind, long offset, Duration timeout) throws InterruptedException {
-        Wait wait = new Wait(id, kind, offset, 0, Deadline.in(timeout));
+        Wait wait = new Wait(this, kind, offset, 0, Deadline.in(timeout));
         if (!manager.waits.await(wait)) {
             throw (KlogTimeoutException) Failure.of(Status.TIMED_OUT.code());
         }
@@ -285,7 +287,7 @@ public final class KlogLog implements AutoCloseable {
      * @return a cancellable future of the watched offset
      */
     public CompletableFuture<Long> whenReached(OffsetKind kind, long offset) {
-        Wait wait = new Wait(id, kind, offset, 0, Deadline.in(null));
+        Wait wait = new Wait(this, kind, offset, 0, Deadline.in(null));
         manager.waits.tell(wait);
         return wait.future;
     }
@@ -293,7 +295,7 @@ public final class KlogLog implements AutoCloseable {
     /**
      * Opens a cursor at an offset.
      *
-     * @param offset the start offset, which the first read checks
+     * @param offset the start offset, which the first read checks, or a constant such as {@link Cursor#FROM_EARLIEST}
      * @return the new object, which the caller must close
      */
     public Cursor cursor(long offset) {
@@ -303,20 +305,40 @@ public final class KlogLog implements AutoCloseable {
     /**
      * Opens a cursor at an offset.
      *
-     * @param offset the start offset, which the first read checks
+     * @param offset the start offset, which the first read checks, or a constant such as {@link Cursor#FROM_EARLIEST}
      * @param options the options; null for the defaults
      * @return the new object, which the caller must close
      */
     public Cursor cursor(long offset, ReadOptions options) {
-        Frame frame = Frame.take();
-        try {
-            long in = ReadOptions.in(frame, options);
-            frame.check(Library.calls().cursorOpen(id, offset, in, frame.number(), frame.error()));
-            OffsetKind end = (options == null ? ReadOptions.DEFAULT : options).end();
-            return new Cursor(manager.children, manager.waits, id, frame.numberValue(), end, offset);
-        } finally {
-            frame.give();
+        return newCursor(Call.number((calls, frame) ->
+                calls.cursorOpen(id(frame), offset, ReadOptions.in(frame, options), frame.number(), frame.error())), options, offset);
+    }
+
+    Cursor newCursor(long cursor, ReadOptions options, long offset) {
+        return new Cursor(manager.children, manager.waits, this, cursor, (options == null ? ReadOptions.DEFAULT : options).end(), offset);
+    }
+
+    /**
+     * Returns one record.
+     *
+     * @param offset an offset in the log, or {@link Cursor#FROM_LAST} for the last record
+     * @param isolation which records are visible
+     * @return empty at the log end, and if the record was compacted away or is not visible
+     */
+    public Optional<RecordCopy> get(long offset, Isolation isolation) {
+        try (Cursor cursor = cursor(offset, new ReadOptions().isolation(isolation).maxRecords(1))) {
+            return cursor.atPosition();
         }
+    }
+
+    /**
+     * Names a consumer group, to commit its position in this log or resume from it.
+     *
+     * @param name any text that is not empty
+     * @return an object that needs no closing
+     */
+    public KlogGroup group(String name) {
+        return new KlogGroup(this, name);
     }
 
     /**
@@ -327,7 +349,7 @@ public final class KlogLog implements AutoCloseable {
     public long endOffset() {
         Frame frame = Frame.take();
         try {
-            Frame.checkPlain(Library.calls().logEndOffset(id, frame.number()));
+            Frame.checkPlain(Library.calls().logEndOffset(id(frame), frame.number()));
             return frame.numberValue();
         } finally {
             frame.give();
@@ -342,7 +364,7 @@ public final class KlogLog implements AutoCloseable {
     public LogInfo info() {
         Frame frame = Frame.take();
         try {
-            frame.check(Library.calls().logGetInfo(id, frame.out(Layout.LOG_INFO_SIZE), frame.error()));
+            frame.check(Library.calls().logGetInfo(id(frame), frame.out(Layout.LOG_INFO_SIZE), frame.error()));
             return new LogInfo(frame);
         } finally {
             frame.give();
@@ -359,7 +381,7 @@ public final class KlogLog implements AutoCloseable {
         Frame frame = Frame.take();
         try {
             long out = frame.out(Layout.TIMESTAMP_OFFSET_SIZE);
-            frame.check(Library.calls().offsetForTimestamp(id, timestamp, out, frame.error()));
+            frame.check(Library.calls().offsetForTimestamp(id(frame), timestamp, out, frame.error()));
             OffsetAndTimestamp found = new OffsetAndTimestamp(frame);
             return found.offset() < 0 ? Optional.<OffsetAndTimestamp>empty() : Optional.of(found);
         } finally {
@@ -376,7 +398,7 @@ public final class KlogLog implements AutoCloseable {
     public EpochEndOffset endOffsetForEpoch(int epoch) {
         Frame frame = Frame.take();
         try {
-            frame.check(Library.calls().offsetForEpoch(id, epoch, frame.out(Layout.EPOCH_OFFSET_SIZE), frame.error()));
+            frame.check(Library.calls().offsetForEpoch(id(frame), epoch, frame.out(Layout.EPOCH_OFFSET_SIZE), frame.error()));
             return new EpochEndOffset(frame);
         } finally {
             frame.give();
@@ -390,7 +412,7 @@ public final class KlogLog implements AutoCloseable {
      * @param startOffset where it begins
      */
     public void assignEpoch(int epoch, long startOffset) {
-        Call.run((calls, frame) -> calls.epochAssign(id, epoch, startOffset, frame.error()));
+        Call.run((calls, frame) -> calls.epochAssign(id(frame), epoch, startOffset, frame.error()));
     }
 
     /**
@@ -400,7 +422,7 @@ public final class KlogLog implements AutoCloseable {
      * @return the value after clamping to the valid range
      */
     public long setHighWatermark(long offset) {
-        return Call.number((calls, frame) -> calls.highWatermarkSet(id, offset, frame.number(), frame.error()));
+        return Call.number((calls, frame) -> calls.highWatermarkSet(id(frame), offset, frame.number(), frame.error()));
     }
 
     /** Makes all of the log durable. A failure takes the log's directory offline. */
@@ -414,7 +436,7 @@ public final class KlogLog implements AutoCloseable {
      * @param uptoOffset sync the records below this offset; -1 for all
      */
     public void flush(long uptoOffset) {
-        Call.run((calls, frame) -> calls.flush(id, uptoOffset, 0, frame.error()));
+        Call.run((calls, frame) -> calls.flush(id(frame), uptoOffset, 0, frame.error()));
     }
 
     /**
@@ -433,7 +455,7 @@ public final class KlogLog implements AutoCloseable {
      * @return its base offset
      */
     public long roll() {
-        return Call.number((calls, frame) -> calls.roll(id, frame.number(), frame.error()));
+        return Call.number((calls, frame) -> calls.roll(id(frame), frame.number(), frame.error()));
     }
 
     /**
@@ -443,7 +465,7 @@ public final class KlogLog implements AutoCloseable {
      * @return whether anything was removed
      */
     public boolean truncateTo(long offset) {
-        return Call.number((calls, frame) -> calls.truncateTo(id, offset, frame.number(), frame.error())) != 0;
+        return Call.number((calls, frame) -> calls.truncateTo(id(frame), offset, frame.number(), frame.error())) != 0;
     }
 
     /**
@@ -452,7 +474,7 @@ public final class KlogLog implements AutoCloseable {
      * @param newOffset the offset at which the log restarts
      */
     public void truncateFully(long newOffset) {
-        Call.run((calls, frame) -> calls.truncateFully(id, newOffset, -1, frame.error()));
+        Call.run((calls, frame) -> calls.truncateFully(id(frame), newOffset, -1, frame.error()));
     }
 
     /**
@@ -462,7 +484,7 @@ public final class KlogLog implements AutoCloseable {
      * @return the new log start offset
      */
     public long deleteRecords(long beforeOffset) {
-        return Call.number((calls, frame) -> calls.deleteRecords(id, beforeOffset, frame.number(), frame.error()));
+        return Call.number((calls, frame) -> calls.deleteRecords(id(frame), beforeOffset, frame.number(), frame.error()));
     }
 
     /**
@@ -512,7 +534,7 @@ public final class KlogLog implements AutoCloseable {
     public CleanProgress cleanProgress() {
         Frame frame = Frame.take();
         try {
-            frame.check(Library.calls().cleanGetProgress(id, frame.out(Layout.CLEAN_PROGRESS_SIZE), frame.error()));
+            frame.check(Library.calls().cleanGetProgress(id(frame), frame.out(Layout.CLEAN_PROGRESS_SIZE), frame.error()));
             return new CleanProgress(frame);
         } finally {
             frame.give();
@@ -521,12 +543,12 @@ public final class KlogLog implements AutoCloseable {
 
     /** Pauses compaction of this log and aborts a running pass. Each call needs a {@link #resumeCleaning()}. */
     public void pauseCleaning() {
-        Call.run((calls, frame) -> calls.cleanPause(id, frame.error()));
+        Call.run((calls, frame) -> calls.cleanPause(id(frame), frame.error()));
     }
 
     /** Undoes one {@link #pauseCleaning()}. */
     public void resumeCleaning() {
-        Call.run((calls, frame) -> calls.cleanResume(id, frame.error()));
+        Call.run((calls, frame) -> calls.cleanResume(id(frame), frame.error()));
     }
 
     /**
@@ -538,7 +560,7 @@ public final class KlogLog implements AutoCloseable {
     public boolean isCleanedTo(long offset) {
         Frame frame = Frame.take();
         try {
-            int status = Library.calls().cleanAwait(id, offset, 0, 0, frame.error());
+            int status = Library.calls().cleanAwait(id(frame), offset, 0, 0, frame.error());
             if (status == Status.TIMED_OUT.code()) {
                 return false;
             }
@@ -557,12 +579,12 @@ public final class KlogLog implements AutoCloseable {
      * @param cancel ends it as the timeout does; null for none
      */
     public void moveTo(int dir, long timeoutMs, CancelToken cancel) {
-        Call.run((calls, frame) -> calls.logMove(id, dir, timeoutMs, CancelToken.id(cancel), frame.error()));
+        Call.run((calls, frame) -> calls.logMove(id(frame), dir, timeoutMs, CancelToken.id(cancel), frame.error()));
     }
 
     /** Deletes the log immediately. Its files are removed later. */
     public void delete() {
-        Call.run((calls, frame) -> calls.logDelete(id, 0, frame.error()));
+        Call.run((calls, frame) -> calls.logDelete(id(frame), 0, frame.error()));
     }
 
     /**
@@ -577,7 +599,7 @@ public final class KlogLog implements AutoCloseable {
         try {
             Call.run((calls, frame) -> {
                 long keys = frame.put(String.join(",", deleteKeys));
-                return calls.logAlterConfig(id, config, keys, frame.length(), frame.error());
+                return calls.logAlterConfig(id(frame), config, keys, frame.length(), frame.error());
             });
         } finally {
             KlogConfig.close(config);
@@ -594,7 +616,7 @@ public final class KlogLog implements AutoCloseable {
         try {
             Map<String, ConfigEntry> entries = new TreeMap<>();
             for (String[] line : Lines.of(frame.read((buffer, capacity, needed) ->
-                    Library.calls().logDescribeConfig(id, buffer, capacity, needed, frame.error())))) {
+                    Library.calls().logDescribeConfig(id(frame), buffer, capacity, needed, frame.error())))) {
                 entries.put(line[0], new ConfigEntry(line[1], line[2], line[3]));
             }
             return entries;
@@ -611,7 +633,7 @@ public final class KlogLog implements AutoCloseable {
     public void configure(KlogConfig overrides) {
         long config = overrides.open();
         try {
-            Call.run((calls, frame) -> calls.logSetConfig(id, config, frame.error()));
+            Call.run((calls, frame) -> calls.logSetConfig(id(frame), config, frame.error()));
         } finally {
             KlogConfig.close(config);
         }
@@ -631,7 +653,7 @@ public final class KlogLog implements AutoCloseable {
         Frame frame = Frame.take();
         try {
             return frame.read((buffer, capacity, needed) ->
-                    Library.calls().producers(id, buffer, capacity, needed, frame.error()));
+                    Library.calls().producers(id(frame), buffer, capacity, needed, frame.error()));
         } finally {
             frame.give();
         }
@@ -645,7 +667,7 @@ public final class KlogLog implements AutoCloseable {
      * @return in the order of the index
      */
     public List<AbortedTransaction> abortedTransactions(long from, long upto) {
-        return AbortedTransaction.list(id, from, upto);
+        return AbortedTransaction.list(this, from, upto);
     }
 
     /**

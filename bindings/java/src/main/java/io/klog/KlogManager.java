@@ -24,6 +24,7 @@ public final class KlogManager implements AutoCloseable {
     /** Logs, cursors and event streams that are open. */
     final Handle.Children children = new Handle.Children();
     private final Handle handle;
+    private final CloseLock closeLock = new CloseLock();
     /** Whether a close that was limited has not ended. */
     private final AtomicBoolean isEnding = new AtomicBoolean();
 
@@ -182,7 +183,7 @@ public final class KlogManager implements AutoCloseable {
         return PackedItems.append(id, items, options);
     }
 
-    private String text(TextOf call) {
+    static String text(TextOf call) {
         Frame frame = Frame.take();
         try {
             return frame.read((buffer, capacity, needed) -> call.into(buffer, capacity, needed, frame.error()));
@@ -192,7 +193,7 @@ public final class KlogManager implements AutoCloseable {
     }
 
     /** A call whose output is a text. */
-    private interface TextOf {
+    interface TextOf {
         int into(long buffer, long capacity, long needed, long error);
     }
 
@@ -215,11 +216,20 @@ public final class KlogManager implements AutoCloseable {
      * @return sorted by directory and log
      */
     public List<ReportLine> report() {
-        List<ReportLine> lines = new ArrayList<>();
-        for (String[] f : Lines.of(text((b, cap, n, err) -> Library.calls().managerReport(id, b, cap, n, err)))) {
-            lines.add(new ReportLine(f[0], f[1], Lines.partition(f[2]), f[3], f[4]));
+        return ReportLine.parse(text((b, cap, n, err) -> Library.calls().managerReport(id, b, cap, n, err)));
+    }
+
+    /**
+     * Lists the committed offsets of all consumer groups.
+     *
+     * @return sorted by group and partition
+     */
+    public List<GroupOffset> groupOffsets() {
+        List<GroupOffset> offsets = new ArrayList<>();
+        for (String[] fields : Lines.of(text((b, cap, n, err) -> Library.calls().groupList(id, b, cap, n, err)))) {
+            offsets.add(new GroupOffset(fields));
         }
-        return lines;
+        return offsets;
     }
 
     /**
@@ -274,7 +284,7 @@ public final class KlogManager implements AutoCloseable {
     }
 
     void refresh(KlogLog only) {
-        Call.run((calls, frame) -> calls.managerRefresh(id, only == null ? 0 : only.id(), frame.error()));
+        Call.run((calls, frame) -> calls.managerRefresh(id, only == null ? 0 : only.id(frame), frame.error()));
     }
 
     /**
@@ -287,7 +297,7 @@ public final class KlogManager implements AutoCloseable {
     public RetainResult retain(KlogLog only, boolean dryRun) {
         Frame frame = Frame.take();
         try {
-            frame.check(Library.calls().retain(id, only == null ? 0 : only.id(), dryRun ? Layout.DRY_RUN : 0,
+            frame.check(Library.calls().retain(id, only == null ? 0 : only.id(frame), dryRun ? Layout.DRY_RUN : 0,
                     frame.out(Layout.RETAIN_RESULT_SIZE), frame.error()));
             return new RetainResult(frame);
         } finally {
@@ -307,7 +317,7 @@ public final class KlogManager implements AutoCloseable {
         try {
             long in = CleanOptions.in(frame, options);
             frame.check(Library.calls().clean(
-                    id, only == null ? 0 : only.id(), in, frame.out(Layout.CLEAN_RESULT_SIZE), frame.error()));
+                    id, only == null ? 0 : only.id(frame), in, frame.out(Layout.CLEAN_RESULT_SIZE), frame.error()));
             return new CleanResult(frame);
         } finally {
             frame.give();
@@ -369,7 +379,7 @@ public final class KlogManager implements AutoCloseable {
         Frame frame = Frame.take();
         try {
             DirectBuffer values = frame.bulk(512 * 8);
-            frame.check(calls.metricsRead(id, only == null ? 0 : only.id(), values.address, values.capacity() / 8,
+            frame.check(calls.metricsRead(id, only == null ? 0 : only.id(frame), values.address, values.capacity() / 8,
                     frame.number(), frame.error()));
             int count = (int) frame.numberValue();
             List<Metric> metrics = new ArrayList<>(count);
@@ -483,11 +493,11 @@ public final class KlogManager implements AutoCloseable {
     /**
      * Shuts down cleanly: drains appenders, flushes logs, writes checkpoints and unlocks the directories. Running
      * calls finish first, and waiting calls fail. Open logs, cursors and event streams are closed. The manager is
-     * closed even if this throws. Closing twice does nothing.
+     * closed even if this throws. A second close waits for the first, and does nothing.
      */
     @Override
     public void close() {
-        close(-1);
+        closeLock.run(Deadline.in(null), () -> close(-1));
     }
 
     /**
@@ -498,7 +508,8 @@ public final class KlogManager implements AutoCloseable {
      * @return whether the shutdown is complete
      */
     public boolean close(Duration timeout) {
-        return close(Math.max(0, timeout.toMillis()));
+        Deadline deadline = Deadline.in(timeout.isNegative() ? Duration.ZERO : timeout);
+        return closeLock.run(deadline, () -> close(deadline.leftMs()));
     }
 
     private boolean close(long timeoutMs) {
@@ -526,12 +537,15 @@ public final class KlogManager implements AutoCloseable {
      * dropped.
      */
     public void abandon() {
-        if (handle.close()) {
+        closeLock.run(Deadline.in(null), () -> {
+            if (!handle.close()) {
+                return true;
+            }
             for (Appender appender : appenders) {
                 appender.discard();
             }
-            end(Layout.CLOSE_ABANDON, -1);
-        }
+            return end(Layout.CLOSE_ABANDON, -1);
+        });
     }
 
     private boolean end(int flags, long timeoutMs) {

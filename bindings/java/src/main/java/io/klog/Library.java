@@ -25,7 +25,7 @@ final class Library {
             Backend calls = null;
             Throwable failure = null;
             try {
-                calls = check(NativeLoader.load());
+                calls = check(loadUninterruptibly());
             } catch (UnsatisfiedLinkError | RuntimeException error) {
                 failure = error;
             }
@@ -34,6 +34,27 @@ final class Library {
         }
 
         private Loaded() {
+        }
+
+        /** An interrupt closes the file that the library is extracted to, and a failure here is final. */
+        private static Backend loadUninterruptibly() {
+            boolean interrupted = Thread.interrupted();
+            try {
+                for (;;) {
+                    try {
+                        return NativeLoader.load();
+                    } catch (UnsatisfiedLinkError error) {
+                        if (!Thread.interrupted()) {
+                            throw error;
+                        }
+                        interrupted = true;
+                    }
+                }
+            } finally {
+                if (interrupted) {
+                    Thread.currentThread().interrupt();
+                }
+            }
         }
 
         /** The offsets in {@link Layout} must be those of the library. No buffer is asked for: there is no frame yet. */

@@ -18,12 +18,9 @@ final class PackedItems {
             long in = AppendOptions.inOfMany(frame, options);
             DirectBuffer list = frame.bulk(Math.max(1, items.size()) * Layout.PACKED_ITEM_SIZE);
             for (int i = 0; i < items.size(); i++) {
-                put(list.bytes, i * Layout.PACKED_ITEM_SIZE, items.get(i));
+                put(frame, list.bytes, i * Layout.PACKED_ITEM_SIZE, items.get(i));
             }
             int status = Library.calls().appendManyPacked(manager, list.address, items.size(), in, frame.error());
-            for (AppendItem item : items) {
-                Reachability.fence(item.batch.packed().bytes);
-            }
             if (status != 0 && (items.isEmpty() || statusOf(list.bytes, 0) == UNWRITTEN)) {
                 frame.check(status);
             }
@@ -45,12 +42,12 @@ final class PackedItems {
         }
     }
 
-    private static void put(ByteBuffer list, int at, AppendItem item) {
+    private static void put(Frame frame, ByteBuffer list, int at, AppendItem item) {
         for (int i = 0; i < Layout.PACKED_ITEM_SIZE; i += 8) {
             list.putLong(at + i, 0);
         }
-        list.putLong(at + Layout.PACKED_ITEM_LOG, item.log.id());
-        list.putLong(at + Layout.PACKED_ITEM_PACKED, item.batch.packed().address);
+        list.putLong(at + Layout.PACKED_ITEM_LOG, item.log.id(frame));
+        list.putLong(at + Layout.PACKED_ITEM_PACKED, item.batch.packed(frame));
         list.putLong(at + Layout.PACKED_ITEM_LEN, item.batch.sizeInBytes());
         list.putInt(at + Layout.PACKED_ITEM_STATUS, UNWRITTEN);
     }

@@ -5,14 +5,14 @@ import java.nio.charset.StandardCharsets;
 import java.util.Collections;
 import java.util.List;
 
-/** Collects the records of one batch off-heap. {@link #clear()} keeps the memory for reuse. Not thread-safe. */
+/** Collects the records of one batch. {@link #clear()} keeps the memory for reuse. Not thread-safe. */
 public final class RecordBatchBuilder {
     /** As a record's timestamp: none. */
     public static final long TIMESTAMP_NONE = -1;
     /** As a record's timestamp: the time of the append. */
     public static final long TIMESTAMP_NOW = Long.MIN_VALUE;
 
-    private DirectBuffer memory;
+    private RecordBuffer memory;
     private int end;
     private int count;
 
@@ -27,7 +27,7 @@ public final class RecordBatchBuilder {
      * @param capacity in bytes
      */
     public RecordBatchBuilder(int capacity) {
-        memory = DirectBuffer.allocate(Math.max(capacity, Packed.HEAD));
+        memory = new RecordBuffer(Math.max(capacity, Packed.HEAD));
         clear();
     }
 
@@ -169,7 +169,7 @@ public final class RecordBatchBuilder {
     }
 
     private void grow(long needed) {
-        DirectBuffer larger = DirectBuffer.allocate(DirectBuffer.grown(memory.capacity(), needed));
+        RecordBuffer larger = new RecordBuffer(DirectBuffer.grown(memory.capacity(), needed));
         ByteBuffer from = memory.bytes.duplicate();
         from.position(0);
         from.limit(end);
@@ -195,10 +195,10 @@ public final class RecordBatchBuilder {
         return end;
     }
 
-    /** The records as a packed buffer of {@link #sizeInBytes()} bytes. */
-    DirectBuffer packed() {
+    /** The address of the records as a packed buffer of {@link #sizeInBytes()} bytes. */
+    long packed(Frame frame) {
         memory.bytes.putInt(Packed.HEAD_ENTRIES, count);
         memory.bytes.putLong(Packed.HEAD_BYTES, end);
-        return memory;
+        return memory.input(frame, end);
     }
 }

@@ -1,6 +1,9 @@
 package io.klog;
 
-/** An entry of the load report. */
+import java.util.ArrayList;
+import java.util.List;
+
+/** An entry of the load report, or of a job's report. */
 public final class ReportLine {
     private final String kind;
     private final String dir;
@@ -15,6 +18,14 @@ public final class ReportLine {
         this.topicPartition = topicPartition;
         this.status = status;
         this.text = text;
+    }
+
+    static List<ReportLine> parse(String report) {
+        List<ReportLine> lines = new ArrayList<>();
+        for (String[] f : Lines.of(report)) {
+            lines.add(new ReportLine(f[0], f[1], Lines.partition(f[2]), f[3], f[4]));
+        }
+        return lines;
     }
 
     /**

@@ -41,6 +41,17 @@ final class Tickets implements Runnable {
         }
     }
 
+    private static final class Completer extends Thread {
+        Completer(Tickets tickets) {
+            super(tickets, "klog-appender");
+        }
+    }
+
+    /** Whether the current thread completes the futures of an appender. */
+    static boolean isOwnThread() {
+        return Thread.currentThread() instanceof Completer;
+    }
+
     Tickets(long appender) {
         this.appender = appender;
     }
@@ -79,7 +90,7 @@ final class Tickets implements Runnable {
 
     private synchronized void begin() {
         if (thread == null) {
-            thread = new Thread(this, "klog-appender");
+            thread = new Completer(this);
             thread.setDaemon(true);
             thread.setContextClassLoader(null);
             thread.start();

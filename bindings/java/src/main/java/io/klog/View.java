@@ -27,7 +27,7 @@ public final class View implements AutoCloseable {
         position = frame.outLong(Layout.VIEW_INFO_POSITION);
     }
 
-    static View open(long log, long offset, ReadOptions options) {
+    static View open(KlogLog log, long offset, ReadOptions options) {
         Backend calls = Library.calls();
         if (!calls.pins()) {
             throw new UnsupportedOperationException("views need java.lang.foreign, which this run has not: take Java 22 or later"
@@ -36,7 +36,7 @@ public final class View implements AutoCloseable {
         Frame frame = Frame.take();
         try {
             long in = ReadOptions.in(frame, options);
-            frame.check(calls.viewOpen(log, offset, in, frame.number(), frame.out(Layout.VIEW_INFO_SIZE), frame.error()));
+            frame.check(calls.viewOpen(log.id(frame), offset, in, frame.number(), frame.out(Layout.VIEW_INFO_SIZE), frame.error()));
             long id = frame.numberValue();
             Pinned pinned = calls.pin(frame.outLong(Layout.VIEW_INFO_DATA), frame.outLong(Layout.VIEW_INFO_LEN));
             return new View(id, pinned, frame);

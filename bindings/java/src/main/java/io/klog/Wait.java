@@ -5,7 +5,7 @@ import java.util.concurrent.ExecutionException;
 
 /** One who waits for an end of a log to come somewhere. The waiter's thread, or a close, ends it, once. */
 final class Wait {
-    final long log;
+    final KlogLog log;
     final OffsetKind kind;
     final long offset;
     final long minBytes;
@@ -13,7 +13,7 @@ final class Wait {
     /** Where the end is, or why it did not come. */
     final CompletableFuture<Long> future = new CompletableFuture<>();
 
-    Wait(long log, OffsetKind kind, long offset, long minBytes, Deadline deadline) {
+    Wait(KlogLog log, OffsetKind kind, long offset, long minBytes, Deadline deadline) {
         this.log = log;
         this.kind = kind;
         this.offset = offset;
@@ -35,7 +35,7 @@ final class Wait {
     boolean look() {
         Frame frame = Frame.take();
         try {
-            int status = Library.calls().wait(log, in(frame, 0), frame.number(), frame.error());
+            int status = Library.calls().wait(log.id(frame), in(frame, 0), frame.number(), frame.error());
             if (status == Status.TIMED_OUT.code()) {
                 return false;
             }

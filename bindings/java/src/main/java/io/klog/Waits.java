@@ -89,7 +89,7 @@ final class Waits {
 
     private static int arm(Frame frame, long waiter, long key, Wait wait) {
         long in = wait.in(frame, wait.deadline.leftMs(armedMs));
-        return Library.calls().waiterArm(waiter, wait.log, in, key, frame.error());
+        return Library.calls().waiterArm(waiter, wait.log.id(frame), in, key, frame.error());
     }
 
     private synchronized long waiter() {

@@ -5,6 +5,7 @@ import java.io.FileOutputStream;
 import java.io.IOException;
 import java.io.OutputStream;
 import java.io.PrintStream;
+import java.io.StringReader;
 import java.net.InetAddress;
 import java.net.ServerSocket;
 import java.nio.charset.StandardCharsets;
@@ -40,12 +41,14 @@ public final class BrokerHost {
     private final Clients clients;
     private boolean stopped;
 
-    private BrokerHost(Path dir) throws Exception {
+    private BrokerHost(Path dir, List<String> overrides) throws Exception {
         this.dir = dir;
         if (!Files.exists(dir.resolve("meta.properties"))) format(dir);
         int[] ports = freePorts();
         clients = new Clients(LOOPBACK + ":" + ports[0]);
-        broker = new KafkaRaftServer(new KafkaConfig(properties(dir, ports[0], ports[1])), Time.SYSTEM);
+        Properties properties = properties(dir, ports[0], ports[1]);
+        properties.load(new StringReader(String.join("\n", overrides)));
+        broker = new KafkaRaftServer(new KafkaConfig(properties), Time.SYSTEM);
         broker.startup();
     }
 
@@ -54,12 +57,13 @@ public final class BrokerHost {
         PrintStream answers = new PrintStream(new FileOutputStream(FileDescriptor.out), false, StandardCharsets.UTF_8);
         // Only answers may go to standard output.
         System.setOut(System.err);
-        if (arguments.length != 1) {
-            System.err.println("usage: BrokerHost DIR");
+        if (arguments.length == 0) {
+            System.err.println("usage: BrokerHost DIR [KEY=VALUE...]");
             System.exit(2);
         }
         LogCapture.echoTo(System.err);
-        BrokerHost host = new BrokerHost(Path.of(arguments[0]).toAbsolutePath().normalize());
+        BrokerHost host = new BrokerHost(Path.of(arguments[0]).toAbsolutePath().normalize(),
+            List.of(arguments).subList(1, arguments.length));
         host.server().serve(System.in, answers);
         // Without a request to stop there is no need for order.
         Runtime.getRuntime().halt(0);

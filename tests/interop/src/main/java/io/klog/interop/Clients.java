@@ -49,6 +49,8 @@ final class Clients {
             new Command("calm", "", this::calm),
             new Command("acknowledged", "TOPIC-PARTITION COUNT", this::awaitAcknowledged),
             new Command("consume", "TOPIC-PARTITION read_uncommitted|read_committed [GROUP]", this::consume),
+            new Command("resume", "GROUP classic|consumer TOPIC", this::resume),
+            new Command("route", "TOPIC KEY...", this::route),
             new Command("position", "GROUP TOPIC-PARTITION", this::position));
     }
 
@@ -181,6 +183,33 @@ final class Clients {
             if (inGroup) consumer.commitSync();
             return lines.toString();
         }
+    }
+
+    /** Joins a group, consumes one record, commits, and returns the record's offset. */
+    private String resume(Arguments arguments) {
+        Map<String, Object> settings = Map.of("bootstrap.servers", servers, "group.id", arguments.text("GROUP"),
+            "group.protocol", arguments.text("classic|consumer"), "auto.offset.reset", "earliest",
+            "enable.auto.commit", "false", "max.poll.records", "1");
+        String topic = arguments.text("TOPIC");
+        arguments.end();
+        try (var consumer = new KafkaConsumer<>(settings, new StringDeserializer(), new StringDeserializer())) {
+            consumer.subscribe(List.of(topic));
+            long offset = consumer.poll(Duration.ofSeconds(PATIENCE_S)).iterator().next().offset();
+            consumer.commitSync();
+            return offset + "\n";
+        }
+    }
+
+    /** Produces one record per key and returns the partitions that the producer chose. */
+    private String route(Arguments arguments) throws Exception {
+        String topic = arguments.text("TOPIC");
+        List<Future<RecordMetadata>> answers = new ArrayList<>();
+        try (KafkaProducer<String, String> producer = producer(Map.of("batch.size", "65536"))) {
+            while (arguments.more()) answers.add(producer.send(new ProducerRecord<>(topic, arguments.text("KEY"), "")));
+        }
+        StringBuilder lines = new StringBuilder();
+        for (Future<RecordMetadata> answer : answers) lines.append(answer.get().partition()).append('\n');
+        return lines.toString();
     }
 
     /** Where a group goes on. */

@@ -2,23 +2,23 @@
 
 use std::path::Path;
 
-use klog::error::{Error, Result};
-use klog::format::checkpoint::RECOVERY_POINT_FILE;
-use klog::format::meta_properties;
-use klog::format::names::{DirKind, SegmentFile, SegmentFileKind, classify_dir};
-use klog::io::{DirEntry, EntryKind, FileSystem, RealFs};
+use crate::error::{Error, Result};
+use crate::format::checkpoint::RECOVERY_POINT_FILE;
+use crate::format::meta_properties;
+use crate::format::names::{DirKind, SegmentFile, SegmentFileKind, classify_dir};
+use crate::io::{DirEntry, EntryKind, FileSystem};
 
 /// Fails with the right path if `dir` is a partition directory or the parent of log directories.
-pub(crate) fn check_level(dir: &Path) -> Result<()> {
+pub fn check_level(fs: &dyn FileSystem, dir: &Path) -> Result<()> {
     // The command itself reports a directory that cannot be listed.
-    let entries = RealFs.list(dir).unwrap_or_default();
-    if entries.iter().any(|entry| is_partition(dir, entry)) {
+    let entries = fs.list(dir).unwrap_or_default();
+    if entries.iter().any(|entry| is_partition(fs, dir, entry)) {
         return Ok(());
     }
     if entries.iter().any(is_segment) {
         let full = match dir.file_name() {
             Some(_) => std::path::absolute(dir).map_err(|e| Error::from_io("resolve", dir, &e))?,
-            None => RealFs.canonicalize(dir)?,
+            None => fs.canonicalize(dir)?,
         };
         return Err(Error::invalid_argument(format!(
             "{} is a partition directory; pass its log directory {} instead, and {} where the command takes a partition",
@@ -36,8 +36,8 @@ pub(crate) fn check_level(dir: &Path) -> Result<()> {
         .map(|entry| dir.join(&entry.name));
     let mut found: Vec<String> = children
         .filter(|child| {
-            holds(child, |entry| {
-                is_root_file(entry) || is_partition(child, entry)
+            holds(fs, child, |entry| {
+                is_root_file(entry) || is_partition(fs, child, entry)
             })
         })
         .map(|child| child.display().to_string())
@@ -53,8 +53,8 @@ pub(crate) fn check_level(dir: &Path) -> Result<()> {
     )))
 }
 
-fn holds(dir: &Path, is_wanted: impl Fn(&DirEntry) -> bool) -> bool {
-    RealFs.list(dir).unwrap_or_default().iter().any(is_wanted)
+fn holds(fs: &dyn FileSystem, dir: &Path, is_wanted: impl Fn(&DirEntry) -> bool) -> bool {
+    fs.list(dir).unwrap_or_default().iter().any(is_wanted)
 }
 
 fn is_segment(entry: &DirEntry) -> bool {
@@ -66,7 +66,7 @@ fn is_root_file(entry: &DirEntry) -> bool {
 }
 
 /// The name alone is not enough: a log directory may be called `kafka-0`.
-fn is_partition(dir: &Path, entry: &DirEntry) -> bool {
+fn is_partition(fs: &dyn FileSystem, dir: &Path, entry: &DirEntry) -> bool {
     matches!(classify_dir(&entry.name), DirKind::Log(_))
-        && holds(&dir.join(&entry.name), is_segment)
+        && holds(fs, &dir.join(&entry.name), is_segment)
 }

@@ -1,0 +1,65 @@
+package klog
+
+// #include "shim.h"
+import "C"
+
+import (
+	"cmp"
+	"context"
+)
+
+// JobProgress says how far Verify or Backup is, in bytes of segment files.
+type JobProgress struct {
+	// BytesTotal is the size of the source at the start.
+	BytesTotal uint64
+	// BytesRead reaches about BytesTotal in Verify. Backup reads both sides, partly more than once.
+	BytesRead uint64
+	// BytesWritten counts what the target of Backup lacked.
+	BytesWritten uint64
+}
+
+// Verify checks every file of a log directory, which may be open. If any is corrupt, it returns ErrCorruptMessage
+// together with all findings. progress may be nil; it is called periodically and at the end, in the caller's goroutine.
+func Verify(ctx context.Context, dir string, progress func(JobProgress)) ([]Finding, error) {
+	at, size := chars(dir)
+	return runJob(ctx, progress, func(job *C.klog_job, err *C.klog_error) C.klog_status {
+		return C.klog_verify_start(at, size, job, err)
+	})
+}
+
+// Backup copies a log directory, which may be open, to target, or brings an earlier backup there up to date. Without an
+// error, target holds at least the records appended before the call. A log in target that holds other records is left
+// unchanged, and is an error. The next backup completes a cancelled one. progress is as in Verify.
+func Backup(ctx context.Context, dir, target string, progress func(JobProgress)) ([]Finding, error) {
+	at, size := chars(dir)
+	targetAt, targetSize := chars(target)
+	return runJob(ctx, progress, func(job *C.klog_job, err *C.klog_error) C.klog_status {
+		return C.klog_backup_start(at, size, targetAt, targetSize, job, err)
+	})
+}
+
+func runJob(ctx context.Context, progress func(JobProgress), start func(*C.klog_job, *C.klog_error) C.klog_status) ([]Finding, error) {
+	if ctx.Err() != nil {
+		return nil, cancelled(ctx)
+	}
+	var job C.klog_job
+	err := cError()
+	if status := start(&job, &err); status != C.KLOG_OK {
+		return nil, newError(status, &err)
+	}
+	defer C.klog_job_close(job)
+	for ctx.Err() == nil {
+		now := C.klog_job_progress{struct_size: C.sizeof_klog_job_progress}
+		status := C.klog_job_wait(job, sleepMS, &now, &err)
+		if progress != nil {
+			progress(JobProgress{uint64(now.bytes_total), uint64(now.bytes_read), uint64(now.bytes_written)})
+		}
+		if status != C.KLOG_ERR_TIMED_OUT {
+			report, failed := text(func(buf *C.char, size C.size_t, needed *C.size_t, err *C.klog_error) C.klog_status {
+				return C.klog_job_report(job, buf, size, needed, err)
+			})
+			return findings(report), cmp.Or(newError(status, &err), failed)
+		}
+	}
+	return nil, cancelled(ctx)
+}

@@ -1,0 +1,111 @@
+//! `klog groups`.
+
+use std::io::Write;
+use std::process::ExitCode;
+
+use klog::GroupOffset;
+use klog::inspect::Selection;
+use klog::log::{FindingKind, escape};
+use serde_json::json;
+
+use super::args::DirArgs;
+use super::{Failure, config_args, memory, output_error, progress, tell};
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct GroupsArgs {
+    #[command(flatten)]
+    pub(crate) dir: DirArgs,
+    /// Show only this group.
+    #[arg(long, value_name = "NAME")]
+    group: Option<String>,
+    /// Print one JSON object per row.
+    #[arg(long)]
+    json: bool,
+}
+
+/// Prints the committed offsets and the lag of consumer groups.
+pub(crate) fn groups(args: &GroupsArgs) -> Result<ExitCode, Failure> {
+    let config = config_args::resolve(&args.dir.config, None)?;
+    let (rows, mut findings) = progress::show("reading", || -> klog::Result<_> {
+        let manager =
+            Selection::new(args.dir.dirs(), Vec::new()).open(&memory::files(), &config)?;
+        Ok((
+            manager.group_offsets(args.group.as_deref())?,
+            manager.report().to_vec(),
+        ))
+    })?;
+    if let Some(group) = args.group.as_ref().filter(|_| rows.is_empty()) {
+        let text = format!(
+            "group {group} has no committed offset in {}",
+            args.dir.dir.display()
+        );
+        return Err(klog::Error::invalid_argument(text).into());
+    }
+    let mut out = std::io::BufWriter::new(crate::terminal::stdout());
+    let written = if args.json {
+        rows.iter()
+            .try_for_each(|row| writeln!(out, "{}", to_json(row)))
+    } else {
+        write_table(&mut out, &rows)
+    };
+    written
+        .and_then(|()| out.flush())
+        .map_err(|e| output_error(&e))?;
+    findings.retain(|finding| finding.kind == FindingKind::Failed);
+    Ok(tell(&findings))
+}
+
+fn to_json(row: &GroupOffset) -> serde_json::Value {
+    json!({
+        "group": row.group,
+        "topic": &*row.partition.topic,
+        "partition": row.partition.partition,
+        "current_offset": row.offset.0,
+        "log_end_offset": row.log_end.map(|end| end.0),
+        "lag": row.lag(),
+        "commit_timestamp": row.commit_time.0,
+        "metadata": row.metadata,
+    })
+}
+
+fn write_table(out: &mut dyn Write, rows: &[GroupOffset]) -> std::io::Result<()> {
+    let number =
+        |value: Option<i64>| value.map_or_else(|| "-".to_owned(), |value| value.to_string());
+    let mut lines = vec![
+        [
+            "GROUP",
+            "TOPIC",
+            "PARTITION",
+            "CURRENT-OFFSET",
+            "LOG-END-OFFSET",
+            "LAG",
+        ]
+        .map(String::from),
+    ];
+    lines.extend(rows.iter().map(|row| {
+        [
+            escape(&row.group),
+            escape(&row.partition.topic),
+            row.partition.partition.to_string(),
+            row.offset.to_string(),
+            number(row.log_end.map(|end| end.0)),
+            number(row.lag()),
+        ]
+    }));
+    // One very long name must not widen every row.
+    let widths: [usize; 5] = std::array::from_fn(|column| {
+        lines
+            .iter()
+            .map(|line| line[column].chars().count())
+            .max()
+            .unwrap_or(0)
+            .min(80)
+    });
+    for [cells @ .., lag] in &lines {
+        for (cell, width) in cells.iter().zip(widths) {
+            write!(out, "{cell:width$} ")?;
+        }
+        writeln!(out, "{lag}")?;
+    }
+    Ok(())
+}

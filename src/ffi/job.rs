@@ -1,0 +1,128 @@
+//! Verification and online backup.
+
+use std::ffi::c_char;
+use std::sync::Arc;
+
+use super::args::{check_output, check_required, copy_growable, give_text, path};
+use super::config::put_handle;
+use super::guard::guard;
+use super::handles::{self, Kind, Removed};
+use super::manager::lines;
+use super::types::{klog_error, klog_job, klog_job_progress, klog_status};
+use crate::inspect::Job;
+use crate::io::{Deadline, RealFs};
+
+/// Starts a job that checks every file of a log directory, as `klog verify` does. It writes nothing and takes no lock,
+/// so the directory may be open. klog_job_wait returns KLOG_ERR_CORRUPT_MESSAGE if any file is corrupt.
+///
+/// Thread class T0 (thread-safe), cost class C2 (page cache I/O). dir and out are required; err is nullable.
+#[unsafe(no_mangle)]
+#[must_use]
+pub extern "C" fn klog_verify_start(
+    dir: *const c_char,
+    dir_len: usize,
+    out: *mut klog_job,
+    err: *mut klog_error,
+) -> klog_status {
+    guard("klog_verify_start", err, |_| {
+        check_required(out, "out")?;
+        let job = path(dir, dir_len, "dir").and_then(|dir| Job::verify(Arc::new(RealFs), &dir));
+        put_handle(out, job.and_then(handles::add_job), klog_job { id: 0 })
+    })
+}
+
+/// Starts a job that backs up a log directory, as `klog copy` does. dir may be open and take appends. target is
+/// created, or brought up to date, and then holds at least the records appended before this call. A log in target that
+/// holds other records is left unchanged, and fails the job. The next backup completes a cancelled one.
+///
+/// Thread class T0 (thread-safe), cost class C2 (page cache I/O). dir, target and out are required; err is nullable.
+#[unsafe(no_mangle)]
+#[must_use]
+pub extern "C" fn klog_backup_start(
+    dir: *const c_char,
+    dir_len: usize,
+    target: *const c_char,
+    target_len: usize,
+    out: *mut klog_job,
+    err: *mut klog_error,
+) -> klog_status {
+    guard("klog_backup_start", err, |_| {
+        check_required(out, "out")?;
+        let job = path(dir, dir_len, "dir").and_then(|dir| {
+            Job::backup(Arc::new(RealFs), &dir, &path(target, target_len, "target")?)
+        });
+        put_handle(out, job.and_then(handles::add_job), klog_job { id: 0 })
+    })
+}
+
+/// Waits for a job. Returns KLOG_OK only if the directory is intact or the backup is complete, and otherwise the first
+/// failure. Returns KLOG_ERR_TIMED_OUT after timeout_ms (0: do not wait, -1: no limit) while the job continues.
+/// progress is written in all these cases.
+///
+/// Thread class T0 (thread-safe), cost class C4 (may wait). progress and err are nullable.
+#[unsafe(no_mangle)]
+#[must_use]
+pub extern "C" fn klog_job_wait(
+    job: klog_job,
+    timeout_ms: i64,
+    progress: *mut klog_job_progress,
+    err: *mut klog_error,
+) -> klog_status {
+    guard("klog_job_wait", err, |_| {
+        if !progress.is_null() {
+            check_output(progress, "progress")?;
+        }
+        let deadline = Deadline::after(timeout_ms)?;
+        let held = handles::hold(Kind::Job, job.id)?;
+        let (outcome, now) = (held.job()?.wait(deadline), held.job()?.progress());
+        if !progress.is_null() {
+            let now = klog_job_progress {
+                struct_size: 0,
+                flags: 0,
+                bytes_total: now.total_bytes,
+                bytes_read: now.read_bytes,
+                bytes_written: now.written_bytes,
+                reserved: [0; 4],
+            };
+            copy_growable(progress, now);
+        }
+        outcome
+    })
+}
+
+/// Returns everything that a finished job found, in the format of klog_manager_report. The kind is "failed" or, for
+/// harmless findings, "ignored". The text is empty while the job runs.
+///
+/// Thread class T0 (thread-safe), cost class C1 (no I/O). buf may be null with cap 0; needed and err are nullable.
+#[unsafe(no_mangle)]
+#[must_use]
+pub extern "C" fn klog_job_report(
+    job: klog_job,
+    buf: *mut c_char,
+    cap: usize,
+    needed: *mut usize,
+    err: *mut klog_error,
+) -> klog_status {
+    guard("klog_job_report", err, |_| {
+        let held = handles::hold(Kind::Job, job.id)?;
+        give_text(
+            &lines(held.job()?.findings().iter().map(ToString::to_string)),
+            buf,
+            cap,
+            needed,
+        )
+    })
+}
+
+/// Closes a job. A running job is cancelled first, and calls that wait for it return KLOG_ERR_CANCELLED.
+///
+/// Thread class T0 (thread-safe), cost class C3 (may block on disk I/O).
+#[unsafe(no_mangle)]
+pub extern "C" fn klog_job_close(job: klog_job) -> klog_status {
+    guard("klog_job_close", std::ptr::null_mut(), |_| {
+        if let Removed::Own(taken) = handles::remove(Kind::Job, job.id)? {
+            taken.job()?.cancel();
+        }
+        Ok(())
+    })
+}

@@ -1,0 +1,112 @@
+//! The offset commits in `__consumer_offsets`. The topic's other records describe group membership and are ignored.
+
+use super::schema::{self, Bytes, Thrown, group};
+use super::uuid::Uuid;
+use crate::error::{Error, Result};
+use crate::types::{Offset, TimestampMs, TopicPartition};
+
+pub(crate) const OFFSETS_TOPIC: &str = "__consumer_offsets";
+
+/// The type of a commit's key. Type 0 is an older name for the same fields.
+const KEY_TYPE: i16 = 1;
+/// The last version without a topic id, which a broker would compare with its own.
+const VALUE_VERSION: i16 = 3;
+
+/// The value of a commit.
+#[derive(Clone, Debug)]
+pub(crate) struct Commit {
+    pub(crate) offset: Offset,
+    pub(crate) metadata: String,
+    pub(crate) time: TimestampMs,
+    pub(crate) topic_id: Option<Uuid>,
+}
+
+/// Fails unless `group` is a name that a key can hold.
+pub(crate) fn check_group(group: &str) -> Result<()> {
+    if group.is_empty() || i16::try_from(group.len()).is_err() {
+        return Err(Error::invalid_argument(format!(
+            "invalid group name of {} bytes: it must have 1 to 32767",
+            group.len()
+        )));
+    }
+    Ok(())
+}
+
+pub(crate) fn write_key(out: &mut Vec<u8>, group: &str, partition: &TopicPartition) {
+    out.extend(KEY_TYPE.to_be_bytes());
+    for text in [group, &partition.topic] {
+        out.extend(i16::try_from(text.len()).unwrap_or(i16::MAX).to_be_bytes());
+        out.extend(text.as_bytes());
+    }
+    out.extend(partition.partition.to_be_bytes());
+}
+
+/// Writes a value without a leader epoch and with empty metadata.
+pub(crate) fn write_value(out: &mut Vec<u8>, offset: Offset, time: TimestampMs) {
+    out.extend(VALUE_VERSION.to_be_bytes());
+    out.extend(offset.0.to_be_bytes());
+    out.extend((-1_i32).to_be_bytes());
+    out.extend(0_i16.to_be_bytes());
+    out.extend(time.0.to_be_bytes());
+}
+
+/// Returns the group and the partition, or `None` for another type of record.
+pub(crate) fn parse_key(key: &[u8]) -> Result<Option<(String, TopicPartition)>> {
+    parse(key, |bytes| {
+        if !(0..=KEY_TYPE).contains(&bytes.int16()?) {
+            return Ok(None);
+        }
+        let (group, topic) = (text(bytes, false)?, text(bytes, false)?);
+        Ok(Some((group, TopicPartition::new(topic, bytes.int32()?))))
+    })
+}
+
+pub(crate) fn parse_value(value: &[u8]) -> Result<Commit> {
+    parse(value, |bytes| {
+        let (message, version) = (&group::OFFSET_COMMIT_VALUE, bytes.int16()?);
+        if !(message.lowest..=message.highest).contains(&version) {
+            return Err(Thrown::runtime(format!("unknown version {version}")));
+        }
+        schema::check(
+            message,
+            value.get(2..).unwrap_or_default(),
+            version,
+            version,
+        )?;
+        let (offset, is_flexible) = (Offset(bytes.int64()?), version >= message.flexible);
+        if version >= 3 {
+            let _leader_epoch = bytes.int32()?;
+        }
+        let (metadata, time) = (text(bytes, is_flexible)?, TimestampMs(bytes.int64()?));
+        let mut topic_id = None;
+        // Tags are sorted, and the topic id has tag 0.
+        if is_flexible && bytes.tag_count()? > 0 && bytes.varint()? == 0 {
+            let _size = bytes.varint()?;
+            topic_id = Some(Uuid(bytes.uuid()?)).filter(|id| *id != Uuid::ZERO);
+        }
+        Ok(Commit {
+            offset,
+            metadata,
+            time,
+            topic_id,
+        })
+    })
+}
+
+type Parsed<T> = std::result::Result<T, Thrown>;
+
+fn parse<T>(bytes: &[u8], read: impl FnOnce(&mut Bytes<'_>) -> Parsed<T>) -> Result<T> {
+    read(&mut Bytes::new(bytes)).map_err(|thrown| {
+        let what = thrown.message.as_deref().unwrap_or("it is truncated");
+        Error::invalid_record(format!("invalid offset commit: {what}"))
+    })
+}
+
+fn text(bytes: &mut Bytes<'_>, is_compact: bool) -> Parsed<String> {
+    let len = if is_compact {
+        bytes.varint()?.wrapping_sub(1)
+    } else {
+        bytes.int16()?.into()
+    };
+    Ok(String::from_utf8_lossy(bytes.slice(len)?).into_owned())
+}

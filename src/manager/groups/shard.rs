@@ -1,0 +1,231 @@
+//! One partition of `__consumer_offsets`, and the positions that replaying it yields.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::{Arc, Weak};
+
+use crate::error::{Error, Result};
+use crate::format::builder::BatchBuilder;
+use crate::format::control;
+use crate::format::offset_commit::{self, Commit};
+use crate::format::record::{Header, Record};
+use crate::log::{AppendOptions, ControlRecords, CursorOptions, Log};
+use crate::types::{Offset, ProducerId, TopicPartition};
+
+/// Marks the records that klog wrote. Brokers ignore headers in this topic.
+const LOCAL: Header<'static> = Header {
+    key: b"klog",
+    value: None,
+};
+
+/// The bytes of a stored commit, apart from its key.
+const COMMIT_BYTES: usize = 100;
+
+#[derive(Debug)]
+pub(super) struct Entry {
+    pub(super) commit: Commit,
+    /// The offset of its record in the offsets log.
+    pub(super) at: Offset,
+}
+
+/// Entries by partition and group.
+type Table = BTreeMap<TopicPartition, BTreeMap<String, Entry>>;
+
+#[derive(Default)]
+pub(super) struct Shard {
+    /// The log and its truncation count, to notice when the table is void.
+    source: (Weak<Log>, u64),
+    /// Where the replay continues.
+    next: i64,
+    pub(super) table: Table,
+    /// The commits of open transactions.
+    pending: HashMap<ProducerId, Table>,
+    /// The last corruption and the offset after it. It may hide a commit that replaced any earlier entry.
+    pub(super) corruption: Option<(Offset, Error)>,
+    /// Whether klog has written to this log, which proves that it is not a replica.
+    pub(super) is_local: bool,
+    /// The offset after the last record that lowered or deleted a position.
+    pub(super) rewound_upto: i64,
+    /// Roughly how many bytes klog's commits have made obsolete since the last compaction.
+    pub(super) obsolete_bytes: u64,
+    /// Whether this manager has written to the log.
+    pub(super) is_written: bool,
+    builder: BatchBuilder,
+    scratch: Vec<u8>,
+}
+
+impl Shard {
+    pub(super) fn get(&self, partition: &TopicPartition, group: &str) -> Option<&Entry> {
+        self.table.get(partition)?.get(group)
+    }
+
+    /// Replays the records that the table does not reflect yet.
+    pub(super) fn catch_up(&mut self, log: &Arc<Log>) -> Result<()> {
+        let is_same =
+            self.source.0.as_ptr() == Arc::as_ptr(log) && self.source.1 == log.cut_count();
+        if is_same && self.next >= log.end_offset().0 {
+            return Ok(());
+        }
+        // Below the active segment, compaction may have removed a tombstone that was not replayed.
+        if !is_same || self.next < log.ends().0.segment_base.max(log.start_offset()).0 {
+            *self = Self {
+                source: (Arc::downgrade(log), log.cut_count()),
+                next: log.start_offset().0,
+                ..Self::default()
+            };
+        }
+        let options = CursorOptions {
+            control_records: ControlRecords::Show,
+            ..CursorOptions::default()
+        };
+        let mut cursor = log.cursor(Offset(self.next), options);
+        loop {
+            match cursor.next_records(1024) {
+                Ok(records) if records.is_empty() => break,
+                Ok(records) => {
+                    for (index, record) in records.iter().enumerate() {
+                        let producer = records
+                            .batch_of(index)
+                            .map_or(ProducerId::NONE, |b| b.producer_id);
+                        if let Err(e) = self.replay(&record, producer) {
+                            let place = format!("{} at offset {}", log.partition(), record.offset);
+                            self.corruption = Some((record.offset, e.context(place)));
+                        }
+                    }
+                }
+                Err(e) => match e.resume_offset().filter(|&resume| resume > self.next) {
+                    Some(resume) => self.corruption = Some((Offset(resume), e)),
+                    None => return Err(e),
+                },
+            }
+            self.next = cursor.position().0;
+        }
+        self.next = cursor.position().0;
+        Ok(())
+    }
+
+    fn replay(&mut self, record: &Record<'_>, producer: ProducerId) -> Result<()> {
+        if record.is_control {
+            let commits = self.pending.remove(&producer).unwrap_or_default();
+            if control::parse_key(record.key)?.control_type == control::COMMIT {
+                self.complete(commits);
+            }
+            return Ok(());
+        }
+        let key = record.key.unwrap_or_default();
+        let Some((group, partition)) = offset_commit::parse_key(key)? else {
+            return Ok(());
+        };
+        let at = record.offset;
+        match record.value.map(offset_commit::parse_value).transpose()? {
+            Some(commit) if record.is_transactional => {
+                let groups = self.pending.entry(producer).or_default().entry(partition);
+                groups.or_default().insert(group, Entry { commit, at });
+            }
+            commit => {
+                let has_replaced = self.set(&partition, &group, commit, at);
+                if record.headers.eq([LOCAL]) {
+                    self.count_local(key.len(), has_replaced);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Applies a committed transaction. The order of the records decides, not that of the markers, as in compaction.
+    fn complete(&mut self, commits: Table) {
+        for (partition, groups) in commits {
+            for (group, Entry { commit, at }) in groups {
+                if self
+                    .get(&partition, &group)
+                    .is_none_or(|known| known.at < at)
+                {
+                    self.set(&partition, &group, Some(commit), at);
+                }
+            }
+        }
+    }
+
+    /// Sets or deletes an entry. Returns whether there was one.
+    fn set(
+        &mut self,
+        partition: &TopicPartition,
+        group: &str,
+        commit: Option<Commit>,
+        at: Offset,
+    ) -> bool {
+        let known = self
+            .table
+            .get_mut(partition)
+            .and_then(|groups| groups.get_mut(group));
+        let before = known.as_ref().map(|entry| entry.commit.offset);
+        if commit.as_ref().map(|commit| commit.offset) < before {
+            self.rewound_upto = self.rewound_upto.max(at.saturating_next().0);
+        }
+        match (commit, known) {
+            (Some(commit), Some(known)) => *known = Entry { commit, at },
+            (Some(commit), None) => {
+                let groups = self.table.entry(partition.clone()).or_default();
+                groups.insert(group.to_owned(), Entry { commit, at });
+            }
+            (None, _) => {
+                for table in self.pending.values_mut().chain([&mut self.table]) {
+                    if let Some(groups) = table.get_mut(partition)
+                        && groups.remove(group).is_some()
+                        && groups.is_empty()
+                    {
+                        table.remove(partition);
+                    }
+                }
+            }
+        }
+        before.is_some()
+    }
+
+    fn count_local(&mut self, key_bytes: usize, has_replaced: bool) {
+        self.is_local = true;
+        if has_replaced {
+            self.obsolete_bytes += (key_bytes + COMMIT_BYTES) as u64;
+        }
+    }
+
+    /// Appends a commit, or a tombstone for `None`, without syncing it.
+    pub(super) fn write(
+        &mut self,
+        log: &Log,
+        partition: &TopicPartition,
+        group: &str,
+        offset: Option<Offset>,
+    ) -> Result<()> {
+        let time = log.now();
+        self.scratch.clear();
+        offset_commit::write_key(&mut self.scratch, group, partition);
+        let key_bytes = self.scratch.len();
+        if let Some(offset) = offset {
+            offset_commit::write_value(&mut self.scratch, offset, time);
+        }
+        let (key, value) = self.scratch.split_at(key_bytes);
+        self.builder.clear();
+        self.builder
+            .push(time, Some(key), offset.map(|_| value), [LOCAL].into_iter())?;
+        let at = log
+            .append(&mut self.builder, &AppendOptions::default())?
+            .last_offset;
+        self.is_written = true;
+        // Otherwise the program has appended to the log itself, and the next replay finds both.
+        if at.0 == self.next {
+            self.next += 1;
+            let commit = offset.map(|offset| Commit {
+                offset,
+                metadata: String::new(),
+                time,
+                topic_id: None,
+            });
+            let has_replaced = self.set(partition, group, commit, at);
+            self.count_local(key_bytes, has_replaced);
+        }
+        if log.high_watermark() <= at {
+            log.raise_high_watermark(at.next())?;
+        }
+        Ok(())
+    }
+}

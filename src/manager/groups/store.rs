@@ -1,0 +1,279 @@
+//! The positions in all partitions of `__consumer_offsets`, which are replayed at first use.
+//!
+//! The store is locked after the manager's locks and before those of a log.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::{Arc, Weak};
+
+use parking_lot::{Mutex, MutexGuard};
+
+use super::GroupOffset;
+use super::shard::{Entry, Shard};
+use crate::error::{Error, ErrorKind, Result};
+use crate::format::offset_commit::OFFSETS_TOPIC;
+use crate::format::partitioner::partition_for_group;
+use crate::log::{Consumers, Log};
+use crate::types::{Offset, TopicPartition};
+
+/// What a broker's metadata says about `__consumer_offsets`.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::manager) struct BrokerOffsets {
+    pub(in crate::manager) partitions: i32,
+    /// Whether the cluster has other brokers, which may hold replicas.
+    pub(in crate::manager) is_shared: bool,
+}
+
+#[derive(Default)]
+pub(in crate::manager) struct Store {
+    state: Mutex<State>,
+    /// Offsets logs that were loaded or created since the state was last locked.
+    arrived: Mutex<BTreeMap<i32, Weak<Log>>>,
+}
+
+#[derive(Default)]
+pub(super) struct State {
+    pub(super) broker: Option<BrokerOffsets>,
+    /// The offsets partitions that failed to load, and whether klog created them.
+    pub(super) failed: BTreeMap<i32, (Error, bool)>,
+    shards: BTreeMap<i32, (Weak<Log>, Shard)>,
+    /// The partition count that was inferred without metadata.
+    inferred: Option<i32>,
+}
+
+impl fmt::Debug for Store {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Store").finish_non_exhaustive()
+    }
+}
+
+impl Store {
+    /// Adds a partition of the offsets topic. Never waits for a commit.
+    pub(super) fn add(&self, log: &Arc<Log>) {
+        self.arrived
+            .lock()
+            .insert(log.partition().partition, Arc::downgrade(log));
+    }
+
+    pub(super) fn lock(&self) -> MutexGuard<'_, State> {
+        let mut state = self.state.lock();
+        while let Some((number, log)) = self.arrived.lock().pop_first() {
+            state.failed.remove(&number);
+            state.shards.insert(number, (log, Shard::default()));
+            state.inferred = None;
+        }
+        state
+    }
+}
+
+impl Consumers for Store {
+    fn rewind_to_end(&self, log: &Log) -> Result<()> {
+        let mut state = self.lock();
+        state.rewind(log.partition(), Some(log.end_offset()))
+    }
+
+    fn durable_position(&self, log: &Log, group: &str) -> Result<Option<Offset>> {
+        let mut state = self.lock();
+        let position = state.position(log, group)?;
+        if position.is_some() && !log.is_followed() {
+            let (offsets, _) = state.home(group)?;
+            drop(state);
+            offsets.flush()?;
+        }
+        Ok(position)
+    }
+}
+
+impl State {
+    /// Whether no partition of the offsets topic is known.
+    pub(super) fn is_empty(&self) -> bool {
+        self.shards.is_empty() && self.failed.is_empty() && self.broker.is_none()
+    }
+
+    /// Forgets a deleted partition of the offsets topic.
+    pub(super) fn prune(&mut self) {
+        self.shards
+            .retain(|_, (log, _)| log.upgrade().is_some_and(|log| !log.is_deleted()));
+        self.inferred = None;
+    }
+
+    /// The partitions that are still open, not yet brought up to date.
+    pub(super) fn shards(&mut self) -> impl Iterator<Item = (Arc<Log>, &mut Shard)> {
+        let all = self.shards.values_mut();
+        all.filter_map(|(log, shard)| Some((log.upgrade().filter(|log| !log.is_deleted())?, shard)))
+    }
+
+    /// The partition count. Without metadata, every stored group must confirm it.
+    fn partitions(&mut self) -> Result<i32> {
+        if let Some(count) = self
+            .broker
+            .map(|broker| broker.partitions)
+            .or(self.inferred)
+        {
+            return Ok(count);
+        }
+        let count = i32::try_from(self.shards.len() + self.failed.len()).unwrap_or(i32::MAX);
+        for (log, shard) in self.shards() {
+            shard.catch_up(&log)?;
+            let number = log.partition().partition;
+            let mut groups = shard.table.values().flat_map(BTreeMap::keys);
+            if number >= count || groups.any(|group| partition_for_group(group, count) != number) {
+                return Err(Error::new(
+                    ErrorKind::InvalidPartitions,
+                    format!(
+                        "{} does not belong to a topic of {count} partitions; open all log directories, with the \
+                         broker's metadata",
+                        log.partition()
+                    ),
+                ));
+            }
+        }
+        self.inferred = Some(count);
+        Ok(count)
+    }
+
+    /// The up-to-date partition that stores a group.
+    pub(super) fn home(&mut self, group: &str) -> Result<(Arc<Log>, &mut Shard)> {
+        let number = partition_for_group(group, self.partitions()?);
+        let place = || format!("group {group} is stored in {OFFSETS_TOPIC}-{number}");
+        if let Some((error, _)) = self.failed.get(&number) {
+            return Err(error.clone().context(place()));
+        }
+        let found = self.shards.get_mut(&number);
+        let Some((log, shard)) = found.and_then(|(log, shard)| Some((log.upgrade()?, shard)))
+        else {
+            let text = format!("{}, which is not in the open log directories", place());
+            return Err(Error::new(ErrorKind::UnknownTopicOrPartition, text));
+        };
+        log.check_open()?;
+        shard.catch_up(&log)?;
+        Ok((log, shard))
+    }
+
+    pub(super) fn position(&mut self, log: &Log, group: &str) -> Result<Option<Offset>> {
+        if self.is_empty() {
+            return Ok(None);
+        }
+        let broker = self.broker;
+        let (_, shard) = self.home(group)?;
+        let entry = shard.get(log.partition(), group);
+        check_intact(shard, entry)?;
+        Ok(entry.and_then(|entry| effective(entry, Some(log), is_only_copy(broker, shard))))
+    }
+
+    /// All positions, or those of one group. `logs` is sorted by partition.
+    pub(super) fn list(
+        &mut self,
+        only: Option<&str>,
+        logs: &[Arc<Log>],
+    ) -> Result<Vec<GroupOffset>> {
+        let broker = self.broker;
+        // A broker ignores the records of a group in any other partition.
+        let may_store = |number, group: Option<&str>| {
+            broker.zip(group).is_none_or(|(broker, group)| {
+                partition_for_group(group, broker.partitions) == number
+            })
+        };
+        if let Some((_, (error, _))) = self
+            .failed
+            .iter()
+            .find(|(number, _)| may_store(**number, only))
+        {
+            return Err(error.clone());
+        }
+        let mut found = Vec::new();
+        for (offsets, shard) in self.shards() {
+            let number = offsets.partition().partition;
+            if !may_store(number, only) {
+                continue;
+            }
+            shard.catch_up(&offsets)?;
+            check_intact(shard, None)?;
+            for (partition, groups) in &shard.table {
+                let index = logs.binary_search_by(|log| log.partition().cmp(partition));
+                let log = index.ok().map(|index| &*logs[index]);
+                for (group, entry) in groups {
+                    if only.is_none_or(|only| only == group)
+                        && may_store(number, Some(group))
+                        && let Some(offset) = effective(entry, log, is_only_copy(broker, shard))
+                    {
+                        found.push(GroupOffset {
+                            group: group.clone(),
+                            partition: partition.clone(),
+                            offset,
+                            log_end: log.map(Log::end_offset),
+                            commit_time: entry.commit.time,
+                            metadata: entry.commit.metadata.clone(),
+                        });
+                    }
+                }
+            }
+        }
+        found.sort_by(|a, b| (&a.group, &a.partition).cmp(&(&b.group, &b.partition)));
+        Ok(found)
+    }
+
+    /// Durably lowers a partition's positions to `limit`, or deletes them for `None`.
+    pub(super) fn rewind(
+        &mut self,
+        partition: &TopicPartition,
+        limit: Option<Offset>,
+    ) -> Result<()> {
+        let explain = |e: Error| {
+            e.context(format_args!(
+                "cannot check the positions of {partition} in {OFFSETS_TOPIC}"
+            ))
+        };
+        if let Some((error, _)) = self.failed.values().find(|(_, is_created)| *is_created) {
+            return Err(explain(error.clone()));
+        }
+        let broker = self.broker;
+        if broker.is_some_and(|broker| broker.is_shared) {
+            return Ok(());
+        }
+        let rewind = |(log, shard): (Arc<Log>, &mut Shard)| {
+            shard.catch_up(&log)?;
+            if !is_only_copy(broker, shard) {
+                return Ok(());
+            }
+            let entries = shard.table.get(partition).into_iter().flatten();
+            let beyond = entries.filter(|(_, entry)| Some(entry.commit.offset) > limit);
+            for group in beyond.map(|(group, _)| group.clone()).collect::<Vec<_>>() {
+                shard.write(&log, partition, &group, limit)?;
+            }
+            shard.catch_up(&log)?;
+            // This covers earlier rewinds too: if a power cut undid one, the higher position would return.
+            if shard.rewound_upto > log.recovery_point().0 {
+                log.flush()?;
+            }
+            Ok(())
+        };
+        self.shards().try_for_each(rewind).map_err(explain)
+    }
+}
+
+/// Whether klog corrects the positions in this partition. In a replica they may be valid beyond the local log end.
+fn is_only_copy(broker: Option<BrokerOffsets>, shard: &Shard) -> bool {
+    broker.map_or(shard.is_local, |broker| !broker.is_shared)
+}
+
+/// Fails if corruption may hide a commit that is newer than `entry`.
+fn check_intact(shard: &Shard, entry: Option<&Entry>) -> Result<()> {
+    match &shard.corruption {
+        Some((upto, error)) if entry.is_none_or(|entry| entry.at < *upto) => Err(error
+            .clone()
+            .context("a committed offset may be lost; run `klog repair --salvage`")),
+        _ => Ok(()),
+    }
+}
+
+/// The position that an entry stands for, including a correction that the next append will store.
+fn effective(entry: &Entry, log: Option<&Log>, is_only_copy: bool) -> Option<Offset> {
+    let ids = entry.commit.topic_id.zip(log.and_then(Log::topic_id));
+    let end = log
+        .filter(|_| is_only_copy)
+        .map_or(Offset::MAX, Log::end_offset);
+    let is_valid =
+        entry.commit.offset >= Offset::ZERO && ids.is_none_or(|(stored, own)| stored == own);
+    is_valid.then_some(entry.commit.offset.min(end))
+}

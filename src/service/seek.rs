@@ -1,0 +1,62 @@
+//! Moves a cursor to either end of its log, and reads single records.
+
+use crate::error::{ErrorKind, Result};
+use crate::format::record::Record;
+use crate::log::Cursor;
+use crate::types::Offset;
+
+impl Cursor {
+    /// Moves to the log start offset.
+    pub fn seek_to_earliest(&mut self) {
+        self.seek(self.log().start_offset());
+    }
+
+    /// Moves to the end of what the cursor's isolation can read, so that it returns only new records.
+    pub fn seek_to_latest(&mut self) {
+        self.seek(self.log().readable_end(self.isolation()));
+    }
+
+    /// Moves to the last record that the cursor can return. Without one, acts as [`Self::seek_to_latest`].
+    pub fn seek_to_last(&mut self) -> Result<()> {
+        let end = self.log().readable_end(self.isolation());
+        // Markers, aborted records and gaps may precede the end, so ever longer ranges are searched.
+        let (mut upto, mut length, mut last) = (end, 1_i64, None);
+        while last.is_none() && upto > self.log().start_offset() {
+            let from = (upto + -length).max(self.log().start_offset());
+            match self.last_between(from, upto) {
+                // Retention ran meanwhile.
+                Err(e)
+                    if e.kind() == ErrorKind::OffsetOutOfRange
+                        && from < self.log().start_offset() => {}
+                found => (last, upto, length) = (found?, from, length.saturating_mul(4)),
+            }
+        }
+        self.seek(last.unwrap_or(end));
+        Ok(())
+    }
+
+    fn last_between(&mut self, from: Offset, upto: Offset) -> Result<Option<Offset>> {
+        self.seek(from);
+        let mut last = None;
+        while self.position() < upto
+            && let Some(record) = self.next_records(1)?.get(0)
+        {
+            last = Some(record.offset);
+        }
+        Ok(last)
+    }
+
+    /// Returns the record at `offset`; the cursor continues after it. Returns `None` at the log end, and if the record
+    /// was compacted away or is hidden by the cursor's options. Fails with OFFSET_OUT_OF_RANGE outside the log.
+    pub fn get(&mut self, offset: Offset) -> Result<Option<Record<'_>>> {
+        self.seek(offset);
+        if self
+            .next_records(1)?
+            .get(0)
+            .is_some_and(|record| record.offset != offset)
+        {
+            self.give_back(0);
+        }
+        Ok(self.given_last().get(0))
+    }
+}

@@ -1,0 +1,71 @@
+//! `klog groups`.
+
+use std::path::Path;
+
+use klog::{Offset, WriteDurability};
+
+use crate::support::command::{Run, klog};
+use crate::support::engine::{Home, fill, t0};
+use crate::support::{fixture, tree};
+
+fn groups(dir: &Path, options: &[&str]) -> Run {
+    klog([&["groups", dir.to_str().unwrap()], options].concat())
+}
+
+/// The first six columns of every row that has a partition number.
+fn rows(table: &str) -> Vec<Vec<&str>> {
+    table
+        .lines()
+        .map(|line| line.split_whitespace().take(6).collect::<Vec<_>>())
+        .filter(|cells| cells.get(2).is_some_and(|cell| cell.parse::<u32>().is_ok()))
+        .collect()
+}
+
+#[test]
+fn the_table_agrees_with_kafka_consumer_groups() {
+    let expected =
+        std::fs::read_to_string(fixture::path("configured-broker.expected.txt")).unwrap();
+    let described = expected
+        .split("## ")
+        .find(|part| part.starts_with("kafka-consumer-groups --describe"));
+    let broker = fixture::extract("configured-broker");
+    let before = tree::content(&broker.dir);
+    let run = groups(&broker.dir, &[]);
+    assert_eq!(
+        (run.code, rows(&run.stdout).len()),
+        (0, 5),
+        "{}",
+        run.stderr
+    );
+    assert_eq!(rows(&run.stdout), rows(described.unwrap()));
+    assert!(tree::content(&broker.dir) == before);
+}
+
+#[test]
+fn one_group_of_a_live_directory_is_printed_as_json() {
+    let home = Home::new();
+    let manager = home.open();
+    let log = t0(&manager);
+    fill(&log, 5);
+    let none = groups(&home.dir, &[]);
+    assert_eq!((none.code, none.stdout.lines().count()), (0, 1));
+    for group in ["a", "b\x1b[2J"] {
+        manager
+            .commit_offset(&log, group, Offset(2), WriteDurability::PageCache)
+            .unwrap();
+    }
+    let run = groups(&home.dir, &["--group", "a", "--json"]);
+    let row: serde_json::Value = serde_json::from_str(&run.stdout).unwrap();
+    assert_eq!(
+        ["current_offset", "log_end_offset", "lag"].map(|key| row[key].as_i64().unwrap()),
+        [2, 5, 3]
+    );
+    assert!(!groups(&home.dir, &[]).stdout.contains('\x1b'));
+    let unknown = groups(&home.dir, &["--group", "c"]);
+    assert_ne!(unknown.code, 0);
+    assert!(
+        unknown.stderr.contains("group c has no committed offset"),
+        "{}",
+        unknown.stderr
+    );
+}
