@@ -69,9 +69,9 @@ def check(*plant):
     return missing((RELEASED / "cli.txt").read_text().splitlines(), set(describe(*plant)))
 
 
-for name, fixture in (("good", "klog-0.1.0"), ("torn", "kafka-4.4.0-torn")):
-    run("tar", "xzf", ROOT / f"tests/fixtures/{fixture}.tar.gz", "--no-same-owner", cwd=WORK)
-    (WORK / fixture).rename(WORK / name)
+for name, fixture in (("good", "data/klog-0.1.0"), ("torn", "fixtures/kafka-4.4.0-torn")):
+    run("tar", "xzf", ROOT / f"tests/{fixture}.tar.gz", "--no-same-owner", cwd=WORK)
+    (WORK / fixture.split("/")[1]).rename(WORK / name)
 main(lambda _: write_lines(RELEASED / "cli.txt", set(describe())), check, check, breaks={
     "renamed flag": ("--dry-run", "--planted"),
     "new required argument": ("Usage: klog ls", "Usage: klog ls <PLANTED>"),

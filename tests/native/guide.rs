@@ -55,7 +55,7 @@ fn the_guide_builds_a_bounded_buffer_that_survives_restarts() {
 #[test]
 fn a_program_compiled_with_the_released_header_runs() {
     let scratch = scratch();
-    let source = Path::new(ROOT).join("tests/fixtures/write_release.c");
+    let source = Path::new(ROOT).join("tests/data/write_release.c");
     let released = format!("-iquote{ROOT}/tests/gates/released");
     let program = compile_c(
         scratch.path(),

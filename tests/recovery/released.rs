@@ -4,7 +4,7 @@ use klog::{Manager, Pass};
 
 use crate::support::{command, fixture};
 
-pub(crate) const RELEASES: [&str; 1] = ["klog-0.1.0"];
+const RELEASES: [&str; 1] = ["klog-0.1.0"];
 
 #[test]
 fn released_directories_dump_as_they_did_in_their_release() {
