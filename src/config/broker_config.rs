@@ -62,6 +62,12 @@ pub struct BrokerConfig {
     pub on_corruption: OnCorruption,
     /// `klog.retention.on.roll`.
     pub retention_on_roll: bool,
+    /// `klog.roll.max.unsynced.segments`.
+    pub roll_max_unsynced_segments: u32,
+    /// `klog.roll.defer.min.bytes`.
+    pub roll_defer_min_bytes: u32,
+    /// `klog.read.mmap`.
+    pub read_mmap: bool,
 }
 
 /// The keys of the cleaner, for all of its threads together.
@@ -138,6 +144,11 @@ impl BrokerConfig {
             unmanaged_topics: UnmanagedTopics::from_name(&unmanaged_topics).unwrap_or_default(),
             verify_on_open: values.read(&keys::VERIFY_ON_OPEN),
             retention_on_roll: values.read(&keys::RETENTION_ON_ROLL),
+            roll_max_unsynced_segments: values
+                .read(&keys::ROLL_MAX_UNSYNCED_SEGMENTS)
+                .unsigned_abs(),
+            roll_defer_min_bytes: values.read(&keys::ROLL_DEFER_MIN_BYTES).unsigned_abs(),
+            read_mmap: values.read(&keys::READ_MMAP),
             on_corruption: OnCorruption::from_name(&values.read(&keys::ON_CORRUPTION))
                 .unwrap_or_default(),
         }

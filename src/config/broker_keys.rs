@@ -231,6 +231,14 @@ keys! {
          fail the partition unchanged, or salvage every intact batch.").rule(Rule::OneOf(OnCorruption::NAMES));
     RETENTION_ON_ROLL: bool = Key::boolean("klog.retention.on.roll", false,
         "Whether retention also runs at open and after each roll, in the calling thread, and frees the space at once.");
+    ROLL_MAX_UNSYNCED_SEGMENTS: i32 = Key::int("klog.roll.max.unsynced.segments", 16,
+        "How many rolled segments of a log may wait for the background thread, a tick, a flush or the close to sync them. \
+         At the limit an append syncs the oldest. With 0 every roll syncs the old segment first.").at_least(0);
+    ROLL_DEFER_MIN_BYTES: i32 = Key::int("klog.roll.defer.min.bytes", 262_144,
+        "The segment size from which a log starts to defer the sync at a roll. Starting costs a few small syncs.").at_least(0);
+    READ_MMAP: bool = Key::boolean("klog.read.mmap", false,
+        "Whether reads and cursors copy from memory mappings instead of calling pread. A disk error, or another process \
+         truncating a file, then raises SIGBUS. Read-only managers and KLOG_OPEN_NO_MMAP never map.");
 }
 
 /// The text of keys that only matter with tiered storage.

@@ -28,6 +28,7 @@ pub mod packed;
 pub mod partition_metadata;
 pub(crate) mod partitioner;
 pub mod record;
+pub(crate) mod roll_marker;
 #[doc(hidden)]
 pub mod schema;
 pub mod skim;

@@ -126,6 +126,13 @@ enum Incoming<'b> {
     },
 }
 
+/// The outcome of one attempt under the append lock.
+enum Attempt {
+    Appended(AppendResult),
+    /// Nothing was appended yet, because of this step of a roll.
+    Again(Rolled),
+}
+
 /// Batches with their final offsets.
 struct Stamped<'b> {
     bytes: &'b [u8],
@@ -341,17 +348,19 @@ impl Log {
             .transpose()?;
         let mut may_have_rolled = false;
         let (result, unflushed) = loop {
-            let appended = {
-                let mut writer = self.lock_writer();
-                let appended =
-                    self.append_locked(&mut writer, &mut incoming, version, config, options);
-                appended.map(|done| done.map(|result| (result, writer.end - self.recovery_point())))
-            };
-            match appended {
-                Ok(Some(done)) => break done,
-                Ok(None) => {
+            let mut writer = self.lock_writer();
+            let attempt = self.append_locked(&mut writer, &mut incoming, version, config, options);
+            let unflushed = writer.end - self.recovery_point();
+            drop(writer);
+            match attempt {
+                Ok(Attempt::Appended(result)) => break (result, unflushed),
+                Ok(Attempt::Again(step)) => {
                     may_have_rolled = true;
-                    self.flush_for_append()?;
+                    match step {
+                        Rolled::FlushFirst => self.flush_for_append()?,
+                        Rolled::PrepareFirst => self.prepare_roll()?,
+                        Rolled::Done | Rolled::Deferred => {}
+                    }
                 }
                 Err(error) => return Err(self.sync_cut(error)),
             }
@@ -373,7 +382,7 @@ impl Log {
         })
     }
 
-    /// Appends under the append lock; `None` if [`Log::flush_for_append`] has to come first.
+    /// Appends under the append lock.
     fn append_locked(
         &self,
         writer: &mut Writer,
@@ -381,7 +390,7 @@ impl Log {
         version: Option<TxnVersion>,
         config: &LogConfig,
         options: &AppendOptions,
-    ) -> Result<Option<AppendResult>> {
+    ) -> Result<Attempt> {
         self.check_writable(writer)?;
         self.check_expected_end(writer.end, options)?;
         let assigned;
@@ -422,7 +431,7 @@ impl Log {
         )? {
             Outcome::Changes(changes) => changes,
             Outcome::Duplicate(repeated) => {
-                return Ok(Some(AppendResult {
+                return Ok(Attempt::Appended(AppendResult {
                     first_offset: repeated.first_offset(),
                     last_offset: repeated.last_offset,
                     log_start_offset: self.start_offset(),
@@ -433,15 +442,21 @@ impl Log {
                 }));
             }
         };
-        let rolled = self.maybe_roll(writer, &stamped, config)?;
         let is_flushed =
             options.durability == WriteDurability::Synced || config.flush_messages < i64::MAX;
-        if rolled == Rolled::FlushFirst || writer.names.come_first(is_flushed) {
-            return Ok(None);
+        let rolled = self.maybe_roll(writer, &stamped, config, is_flushed)?;
+        if rolled != Rolled::Done {
+            return Ok(Attempt::Again(rolled));
+        }
+        if writer.names.come_first(is_flushed) || is_flushed && writer.rolls.has_unsynced() {
+            return Ok(Attempt::Again(Rolled::FlushFirst));
+        }
+        if !is_flushed {
+            self.request_marker(writer, config);
         }
         let first_offset = stamped.known_first_offset().unwrap_or(Offset::NONE);
         self.write(writer, &stamped, changes)?;
-        Ok(Some(AppendResult {
+        Ok(Attempt::Appended(AppendResult {
             first_offset,
             last_offset: stamped.last_offset(),
             log_start_offset: self.start_offset(),
@@ -457,6 +472,7 @@ impl Log {
         writer: &mut Writer,
         stamped: &Stamped<'_>,
         config: &LogConfig,
+        is_flushed: bool,
     ) -> Result<Rolled> {
         let rolling_timestamp = writer.active.rolling_timestamp()?;
         let active = writer.active.segment();
@@ -480,7 +496,7 @@ impl Log {
             // A follower's offsets may begin above the log end (log.md 3.5).
             let lowest = stamped.last_offset() + -i64::from(MAX_RELATIVE_OFFSET);
             let base = stamped.known_first_offset().unwrap_or(lowest);
-            self.roll_at(writer, base.max(writer.end))
+            self.roll_for_append(writer, base.max(writer.end), is_flushed)
         } else {
             Ok(Rolled::Done)
         }

@@ -1,9 +1,7 @@
 //! Making a log durable, and how far it is. Implements log.md 7, W1, W2.
 //!
-//! All but the bytes of the active segment is durable before anything is appended to it: the segments before it with
-//! their indexes, its own name, the snapshot at its base. So making records durable is one sync of one open file. Only of a
-//! log that was made since the last flush nothing is: a power cut may take it whole, and the first flush makes its names
-//! durable with its bytes.
+//! Most flushes are one sync of the active segment's file. The first flush of a new log also syncs its directory entries, and
+//! the first after a deferred roll also syncs the earlier segments ([`super::deferred_roll`]).
 //!
 //! One flush runs at a time, outside the append lock; who waited for one meanwhile finds its bytes covered by it or by the
 //! next ([`super::flush_group`]): so concurrent synchronous appends share an fsync.
@@ -89,6 +87,8 @@ impl Log {
             return Ok(());
         }
         let end = self.sync_active(Files::Log)?;
+        // The segment may have rolled at `end` during the sync.
+        let _writer = self.sync_rolled(end)?;
         self.raise_recovery_point(match reach {
             Reach::Exactly => upto.min(end),
             Reach::AtLeast => end,
@@ -101,8 +101,9 @@ impl Log {
     pub(super) fn flush_for_append(&self) -> Result<()> {
         let _flush = Locked::new(Level::Flush, || self.flush.lock());
         self.sync_names()?;
+        self.check_open()?;
         let finished = {
-            let mut writer = self.lock_writer();
+            let mut writer = self.sync_rolled(self.end_offset())?;
             self.check_writable(&writer)?;
             if writer.pending_roll != PendingRoll::Waits {
                 return Ok(());
@@ -110,6 +111,7 @@ impl Log {
             writer.active.finish().map_err(|e| self.judge_flush(e))
         };
         let synced = finished
+            .and_then(|()| self.stop_deferring())
             .and_then(|()| self.sync_active(Files::All))
             .and_then(|end| self.sync_txn_index_name().map(|()| end));
         if let Ok(end) = synced {
@@ -128,8 +130,21 @@ impl Log {
         self.health().check()?;
         self.sync_names()?;
         self.sync_properties()?;
+        self.stop_deferring()?;
         let end = self.sync_active(Files::All)?;
         self.raise_recovery_point(end);
+        Ok(())
+    }
+
+    /// Makes the transaction markers in the log durable before compaction acts on them. Otherwise power loss could undo the
+    /// commit of a record that has already replaced a flushed one.
+    pub(crate) fn sync_markers(&self) -> Result<()> {
+        let _flush = Locked::new(Level::Flush, || self.flush.lock());
+        self.check_open()?;
+        self.health().check()?;
+        if self.recovery_point() < self.end_offset() {
+            self.sync_rolled(self.sync_active(Files::Log)?)?;
+        }
         Ok(())
     }
 
@@ -165,7 +180,7 @@ impl Log {
             .map_err(|e| self.judge_flush(e))
     }
 
-    fn raise_recovery_point(&self, to: Offset) {
+    pub(super) fn raise_recovery_point(&self, to: Offset) {
         if self.recovery_point.fetch_max(to.0, Ordering::SeqCst) < to.0 {
             self.last_flush
                 .store(self.clock.monotonic().0, Ordering::SeqCst);
@@ -201,7 +216,7 @@ impl Log {
     }
 
     /// Makes the names durable that are not yet, with the snapshot that a roll made, under the flush lock.
-    fn sync_names(&self) -> Result<()> {
+    pub(super) fn sync_names(&self) -> Result<()> {
         if self.is_deleted() {
             // Its directory has another name: that it is not found is no failure of the disk.
             return self.check_open();
@@ -253,7 +268,7 @@ impl Log {
         }
     }
 
-    fn judge_flush(&self, error: Error) -> Error {
+    pub(super) fn judge_flush(&self, error: Error) -> Error {
         self.health()
             .judge(error)
             .context(format_args!("flush of {}", self.partition))

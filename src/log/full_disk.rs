@@ -105,9 +105,7 @@ impl Log {
     /// This needs no checkpoint: a log never starts below its first segment. Each removal is durable before the next, so a
     /// power failure leaves no gap.
     pub(crate) fn remove_oldest(&self, limit: Offset) -> Result<Option<Deleted>> {
-        self.ensure_named()?;
-        let mut writer = self.lock_writer();
-        self.check_writable(&writer)?;
+        let (_flush, mut writer) = self.lock_for_deletion(limit)?;
         let (list, dir) = (self.segments(), self.dir());
         let [oldest, next, ..] = list.as_slice() else {
             return Ok(None);

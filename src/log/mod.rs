@@ -19,6 +19,7 @@ mod copy;
 mod counters;
 mod cursor;
 mod deferred;
+mod deferred_roll;
 mod end;
 mod epoch_file;
 mod events;
@@ -79,6 +80,7 @@ pub(crate) use checkpoint_files::Urgency;
 pub use counters::LogCounts;
 pub use cursor::{ControlRecords, Cursor, CursorOptions, RecordSlice};
 pub(crate) use deferred::has_deferred;
+pub(crate) use deferred_roll::RollSyncs;
 pub use end::{LogEnd, Watermarks};
 pub(crate) use events::EventListener;
 pub use events::{Event, EventKind};
@@ -206,6 +208,7 @@ struct Writer {
     broken: Option<Error>,
     names: Names,
     pending_roll: PendingRoll,
+    rolls: deferred_roll::DeferredRolls,
     /// Whether a failed append was cut off and that is not durable yet.
     unsynced_cut: bool,
 }
@@ -214,7 +217,7 @@ struct Writer {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Names {
     Durable,
-    /// A roll made a segment: its name is durable before anything is appended to it, since what lies before it is.
+    /// A synchronous roll made a segment: its name is durable before anything is appended to it, since what lies before it is.
     OfNewSegment,
     /// The log was made since the last flush, and no power cut has to spare anything of it: the name of its directory, and
     /// those in it, become durable with the first bytes.
@@ -329,6 +332,7 @@ impl Log {
             broken: None,
             names: options.new_name.map_or(Names::Durable, Names::OfNewLog),
             pending_roll: PendingRoll::None,
+            rolls: deferred_roll::DeferredRolls::default(),
             unsynced_cut: false,
         };
         writer.settle_at(high_watermark);

@@ -20,6 +20,7 @@ pub(crate) struct Monitor {
     pub(super) deferred: Arc<DeferredFiles>,
     /// How the logs treat corruption when they load.
     pub(crate) corruption: CorruptionRules,
+    pub(crate) rolls: super::RollSyncs,
     flush_count: AtomicU64,
     flush_ns: AtomicU64,
     /// Shared with the views, which outlive everything else.
@@ -52,6 +53,7 @@ impl Monitor {
             events: EventHub::default(),
             deferred: Arc::default(),
             corruption: CorruptionRules::default(),
+            rolls: super::RollSyncs::default(),
             flush_count: AtomicU64::new(0),
             flush_ns: AtomicU64::new(0),
             pinned_bytes: Arc::default(),

@@ -111,17 +111,18 @@ impl Log {
         old: &[Arc<Segment>],
         shape: Shape,
     ) -> Result<()> {
-        let mut writer = self.lock_writer();
-        self.check_writable(&writer)?;
+        // The flush lock excludes truncation, retention and moves. Appends only touch later segments, so they continue.
+        let (_flush, writer) = self.lock_for_deletion(Offset::ZERO)?;
         self.check_replaceable(&writer, old, shape)?;
+        drop(writer);
         // What cannot be read of them shows before anything has changed.
         old.iter()
             .try_for_each(|segment| segment.detach())
             .and_then(|()| self.swap_in(new))
-            .map_err(|e| self.undo_swap(&mut writer, new, e))?;
-        let done = self.finish_swap(&mut writer, new, old);
+            .map_err(|e| self.undo_swap(new, e))?;
+        let done = self.finish_swap(new, old);
         done.map_err(|error| {
-            writer.broken = Some(error.clone());
+            self.lock_writer().broken = Some(error.clone());
             self.health().judge(error).context(format_args!(
                 "replacement of segments of {}",
                 self.partition
@@ -164,9 +165,9 @@ impl Log {
 
     /// Takes back what was renamed. Files that stay would replace at the next load whatever the log is by then: if they
     /// cannot be removed nothing may change any more.
-    fn undo_swap(&self, writer: &mut Writer, new: &[Arc<Segment>], error: Error) -> Error {
+    fn undo_swap(&self, new: &[Arc<Segment>], error: Error) -> Error {
         if self.remove_swaps(new).is_err() {
-            writer.broken = Some(error.clone());
+            self.lock_writer().broken = Some(error.clone());
         }
         self.health().judge(error)
     }
@@ -194,12 +195,7 @@ impl Log {
         remove_all(FileState::Cleaned)
     }
 
-    fn finish_swap(
-        &self,
-        writer: &mut Writer,
-        new: &[Arc<Segment>],
-        old: &[Arc<Segment>],
-    ) -> Result<()> {
+    fn finish_swap(&self, new: &[Arc<Segment>], old: &[Arc<Segment>]) -> Result<()> {
         let old_bases: BTreeSet<Offset> = old.iter().map(|old| old.base_offset()).collect();
         let is_old = |segment: &Arc<Segment>| old_bases.contains(&segment.base_offset());
         let mut end = Offset::ZERO;
@@ -225,6 +221,7 @@ impl Log {
             // A load takes the last .swap files for all that there is to do, and what lies between two of them for old.
             self.fs.sync_dir(&self.dir())?;
         }
+        let mut writer = self.lock_writer();
         let list = self.segments();
         let kept = list.iter().filter(|segment| !is_old(segment)).cloned();
         self.segments

@@ -217,8 +217,7 @@ impl Log {
     /// are removed by [`Log::remove_retired`] after `file.delete.delay.ms`.
     #[doc(hidden)]
     pub fn delete_below_start(&self) -> Result<Deleted> {
-        let mut writer = self.lock_writer();
-        self.check_writable(&writer)?;
+        let (_flush, mut writer) = self.lock_for_deletion(self.start_offset())?;
         let start = self.start_offset();
         let list = self.segments();
         let kept = list.from_floor(start);

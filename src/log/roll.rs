@@ -1,8 +1,8 @@
 //! When a new segment begins, and how. Implements log.md 2.9, 2.10 and 4, W1, W2.
 //!
-//! A segment begins when all before it is durable: bytes, indexes, names. Else a power cut could take the end of one
-//! segment and leave the next, a hole that no load can tell from one that compaction left. The flush comes first, without
-//! the append lock; appends wait for it, so that nothing is written behind it.
+//! A synchronous roll starts the new segment once everything before it is durable: bytes, indexes and directory entries.
+//! The flush runs without the append lock, but appends wait for it. Most rolls of an append avoid that wait
+//! ([`super::deferred_roll`]).
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -75,6 +75,10 @@ pub(super) enum Rolled {
     Done,
     /// [`Log::flush_for_append`] has to come first, without the append lock.
     FlushFirst,
+    /// [`Log::prepare_roll`] has to come first, without the append lock.
+    PrepareFirst,
+    /// It began, and the old segment is not synced yet.
+    Deferred,
 }
 
 /// Whether a new segment must begin before the data is appended; the first reason in Kafka's order.
@@ -164,7 +168,9 @@ impl Log {
             .at_offset(base));
         }
         // What is appended may begin above the log end; what was flushed goes up to that.
-        if base != active_base && writer.pending_roll != PendingRoll::Ready(writer.end) {
+        if (base != active_base || writer.rolls.has_unsynced())
+            && writer.pending_roll != PendingRoll::Ready(writer.end)
+        {
             writer.pending_roll = PendingRoll::Waits;
             return Ok(Rolled::FlushFirst);
         }
@@ -178,7 +184,7 @@ impl Log {
     }
 
     /// An empty active segment of the same base is begun anew in its place: its indexes are full (KAFKA-6388).
-    fn begin_segment(&self, writer: &mut Writer, base: Offset) -> Result<()> {
+    pub(super) fn begin_segment(&self, writer: &mut Writer, base: Offset) -> Result<()> {
         let config = self.config();
         let is_new = base != writer.active.segment().base_offset();
         for kind in SegmentFileKind::OF_SEGMENT {

@@ -35,10 +35,7 @@ impl Log {
         start: Offset,
         prepare: impl FnOnce(&mut Writer) -> Result<()>,
     ) -> Result<()> {
-        // What a checkpoint says of a log that a power cut took would be believed of the next one of its name.
-        self.ensure_named()?;
-        let mut writer = self.lock_writer();
-        self.check_writable(&writer)?;
+        let (_flush, mut writer) = self.lock_for_deletion(start)?;
         if start > writer.high_watermark {
             return Err(Error::new(
                 ErrorKind::OffsetOutOfRange,

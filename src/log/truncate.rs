@@ -35,6 +35,8 @@ impl Log {
         }
         let _flush = Locked::new(Level::Flush, || self.flush.lock());
         self.sync_new_log()?;
+        self.check_open()?;
+        self.stop_deferring()?;
         let mut writer = self.lock_writer();
         self.check_writable(&writer)?;
         let end = writer.end;
@@ -92,6 +94,8 @@ impl Log {
         }
         let _flush = Locked::new(Level::Flush, || self.flush.lock());
         self.sync_new_log()?;
+        self.check_open()?;
+        self.stop_deferring()?;
         let mut writer = self.lock_writer();
         self.check_writable(&writer)?;
         self.begin_anew(&mut writer, target, start)

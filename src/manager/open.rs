@@ -344,6 +344,7 @@ fn config_findings(options: &ManagerOptions) -> Vec<Finding> {
 
 fn monitor_of(options: &ManagerOptions, custody: Custody) -> Arc<Monitor> {
     let mut monitor = Monitor::new(Arc::clone(&options.clock));
+    monitor.rolls = crate::log::RollSyncs::new(&options.config.broker);
     monitor.corruption = CorruptionRules {
         policy: options.config.broker.on_corruption,
         verifies: options.config.broker.verify_on_open,

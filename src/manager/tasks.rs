@@ -4,6 +4,7 @@
 //! can be run by its own call as well.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use super::{Access, Manager, Pass};
 use crate::config::BrokerConfig;
@@ -174,7 +175,7 @@ pub struct TickResult {
 }
 
 impl Manager {
-    /// Runs what is due by now, in this thread. A task that fails is due again in its time; the first failure is answered
+    /// Syncs rolled segments and runs what is due by now, in this thread. A task that fails is due again in its time; the first failure is answered
     /// after all were run. A manager that only reads just expires producers.
     pub fn tick(&self) -> Result<TickResult> {
         self.check_open()?;
@@ -185,7 +186,9 @@ impl Manager {
         let now = self.clock.monotonic();
         self.on_roll.note_upkeep();
         let mut done = TickResult::default();
-        let mut first = Ok(());
+        let mut first = self
+            .sync_deferred_rolls()
+            .inspect_err(|e| self.tell_failed(Task::Flusher, e));
         loop {
             let due = self.schedule.lock().take_due(now);
             let Some(task) = due else { break };
@@ -198,6 +201,18 @@ impl Manager {
         let next_due = self.schedule.lock().next_due();
         done.next_due = next_due.map(|due| wall_time(&*self.clock, due));
         first.map(|()| done)
+    }
+
+    fn sync_deferred_rolls(&self) -> Result<()> {
+        let is_due = &self.monitor().rolls.is_due;
+        if !is_due.swap(false, Ordering::SeqCst) {
+            return Ok(());
+        }
+        self.for_each_log(|log| {
+            log.sync_deferred_rolls().inspect_err(|e| {
+                is_due.fetch_or(!e.took_dir_offline(), Ordering::SeqCst);
+            })
+        })
     }
 
     /// Milliseconds until the next task is due.

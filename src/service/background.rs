@@ -28,6 +28,8 @@ struct Shared {
     is_stopped: AtomicBool,
     /// Not a condition variable: parking_lot lists sleeping threads in a global table, which a forked child inherits.
     wake: Bell,
+    /// Wakes only the thread that ticks. A roll rings it too.
+    wake_tasks: Arc<Bell>,
     /// The failure of the last tick that failed.
     failure: Mutex<Option<Error>>,
     has_panicked: Arc<AtomicBool>,
@@ -41,6 +43,7 @@ impl Background {
     pub fn start(manager: &Arc<Manager>, has_panicked: Arc<AtomicBool>) -> Result<Self> {
         let shared = Arc::new(Shared {
             has_panicked,
+            wake_tasks: Arc::clone(&manager.monitor().rolls.wake),
             ..Shared::default()
         });
         let mut started = Self {
@@ -77,6 +80,7 @@ impl Drop for Background {
     fn drop(&mut self) {
         self.shared.is_stopped.store(true, Ordering::SeqCst);
         self.shared.wake.ring();
+        self.shared.wake_tasks.ring();
         if let Some(thread) = self.thread.take() {
             let _ = thread.join();
         }
@@ -179,6 +183,7 @@ fn clean(manager: &Weak<Manager>, shared: &Shared, number: usize) {
 
 fn run(manager: &Weak<Manager>, shared: &Arc<Shared>) {
     loop {
+        let heard = shared.wake_tasks.listen();
         let wait_ms = {
             let Some(manager) = manager.upgrade() else {
                 return;
@@ -197,7 +202,12 @@ fn run(manager: &Weak<Manager>, shared: &Arc<Shared>) {
             manager.next_task_in_ms().unwrap_or(LONGEST_WAIT_MS)
         };
         let wait_ms = u64::try_from(wait_ms.clamp(1, LONGEST_WAIT_MS)).unwrap_or(1);
-        if shared.is_over_after(wait_ms) {
+        if !shared.is_stopped.load(Ordering::SeqCst) {
+            shared
+                .wake_tasks
+                .sleep(heard, Deadline::within(Duration::from_millis(wait_ms)));
+        }
+        if shared.is_stopped.load(Ordering::SeqCst) {
             return;
         }
     }

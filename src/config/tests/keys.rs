@@ -102,6 +102,9 @@ const BROKER: &str = "
     klog.verify.on.open BOOLEAN false - -
     klog.on.corruption STRING truncate - -
     klog.retention.on.roll BOOLEAN false - -
+    klog.roll.max.unsynced.segments INT 16 0 -
+    klog.roll.defer.min.bytes INT 262144 0 -
+    klog.read.mmap BOOLEAN false - -
 ";
 
 /// config.md 3, in the same way.

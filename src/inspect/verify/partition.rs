@@ -16,7 +16,8 @@ use crate::state::epochs::EpochCache;
 use crate::types::{Offset, TopicPartition};
 
 /// Names of a partition's directory besides those of segments.
-const NAMES: [&str; 5] = [
+const NAMES: [&str; 6] = [
+    crate::format::roll_marker::FILE,
     crate::format::log_properties::FILE,
     crate::format::log_properties::NEW_FILE,
     epoch_checkpoint::FILE,

@@ -65,6 +65,11 @@ impl Log {
             }
             match view.listing.base_above(active.base_offset()) {
                 Some(_) if behind == Behind::Unfinished => break,
+                Some(base)
+                    if base > self.end_offset() && self.may_lack_tail(active.base_offset())? =>
+                {
+                    break;
+                }
                 Some(base) if base >= self.end_offset() => {
                     self.go_on_in(base)?;
                     view.last = None;
@@ -132,6 +137,13 @@ impl Log {
                 }
                 Step::Batch(_) => return Ok(Behind::Overflow),
                 Step::Corrupt(lost) => {
+                    let is_unsynced =
+                        lost.is_tail && next_base.is_some() && self.may_lack_tail(base)?;
+                    let written = if is_unsynced {
+                        view.stored.recovery_point
+                    } else {
+                        written
+                    };
                     if !self.pass_corruption(segment, *lost, written)? {
                         return Ok(Behind::Unfinished);
                     }

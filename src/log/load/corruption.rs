@@ -58,7 +58,9 @@ impl Loader<'_> {
             .iter()
             .rev()
             .take_while(|s| s.base_offset() > segment.base_offset());
-        let has_intact = !lost.is_tail || later.any(|s| s.size_bytes() > 0);
+        // After a deferred roll, later segments do not prove that this tail ever reached the disk.
+        let was_synced = segment.base_offset() < self.unsynced_from;
+        let has_intact = !lost.is_tail || was_synced && later.any(|s| s.size_bytes() > 0);
         let is_flushed = lost.offsets.start < self.options.recovery_point
             || (has_intact && self.options.shutdown == Shutdown::Clean);
         // Anything else is the torn write of a crash.
@@ -101,8 +103,13 @@ impl Loader<'_> {
 
     /// Takes a segment that follows a truncation out of the log.
     pub(super) fn retire_after_truncation(&mut self, segment: &Arc<Segment>) -> Result<()> {
+        let cause = if segment.base_offset() > self.unsynced_from {
+            "lost records"
+        } else {
+            "corrupt batch"
+        };
         let mut text = format!(
-            "retired segment {}: it follows the corrupt batch",
+            "retired segment {}: it follows the {cause}",
             segment.base_offset()
         );
         if matches!(self.rules.custody, Custody::Quarantine) && segment.size_bytes() > 0 {

@@ -52,6 +52,7 @@ fn is_fixed_name(name: &std::ffi::OsStr) -> bool {
         || plain == partition_metadata::FILE
         || plain == log_properties::FILE
         || name == log_properties::NEW_FILE
+        || name == crate::format::roll_marker::FILE
         || name == partition_metadata::CORRUPT_FILE
 }
 

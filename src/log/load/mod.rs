@@ -28,17 +28,17 @@ pub(crate) use layout::open_all;
 pub(crate) use quarantine::copy_quarantine;
 pub use threads::SpareThreads;
 
-use super::NewName;
 use super::epoch_file::{EpochFile, EpochFileState};
 use super::producer_log::{ProducerLog, RebuildRange, Shutdown};
 use super::report::{FindingKind, LoadNotes};
 use super::segments::{SegmentList, with_limits};
 use super::watermark::HighWatermark;
+use super::{NewName, deferred_roll};
 use crate::config::LogConfig;
 use crate::error::{ErrorKind, Result};
-use crate::format::epoch_checkpoint;
 use crate::format::names::{FileState, SegmentFile, SegmentFileKind};
 use crate::format::uuid::Uuid;
+use crate::format::{epoch_checkpoint, roll_marker};
 use crate::io::{Clock, FileSystem};
 use crate::segment::{
     Consumer, IndexFiles, Scanned, Segment, SegmentOptions, SegmentWriter, rename_files,
@@ -188,11 +188,21 @@ fn load_once(
         outdated: BTreeSet::new(),
         had_segments: false,
         recovered_below: Offset::ZERO,
+        unsynced_from: Offset::MAX,
         rules,
         restart,
     };
     changed |= loader.open_segments(files)?;
+    let has_marker = entries.iter().any(|entry| entry.name == roll_marker::FILE);
+    if has_marker && options.shutdown == Shutdown::Unclean {
+        loader.unsynced_from = deferred_roll::unsynced_from(&**fs, dir)?.unwrap_or(Offset::MAX);
+        // A killed process leaves segment names that are not durable, and the recovery point is about to pass them.
+        fs.sync_dir(dir)?;
+    }
     let (writer, segments) = loader.recover_log(&mut changed)?;
+    if has_marker {
+        deferred_roll::remove_marker(&**fs, dir)?;
+    }
     loader.finish(segments, writer, topic_id, &epoch_state, changed)
 }
 
@@ -218,6 +228,8 @@ struct Loader<'a> {
     had_segments: bool,
     /// See [`Loaded::recovered_below`].
     recovered_below: Offset,
+    /// From this segment on, a gap before the next segment is a lost tail.
+    unsynced_from: Offset,
     rules: &'a CorruptionRules,
     /// Set together with an error that starting again can get past.
     restart: &'a mut Option<Restart>,

@@ -135,7 +135,7 @@ impl Loader<'_> {
                 .map_or(Offset::MAX, |next| next.base_offset());
             let (mut writer, truncated) =
                 self.recover_segment(segment, limit, "not known to be flushed", looked_at)?;
-            if truncated > 0 {
+            if truncated > 0 || self.has_lost_tail(writer.segment(), limit)? {
                 // What comes behind a gap can never be reached in order. It goes before the bytes do: after a crash in
                 // between nothing would tell the gap.
                 for behind in queue.by_ref() {
@@ -161,6 +161,22 @@ impl Loader<'_> {
             }
         }
         Ok(active)
+    }
+
+    /// Whether a segment with a deferred sync ends before `limit`, the base offset of the next one.
+    fn has_lost_tail(&mut self, segment: &Arc<Segment>, limit: Offset) -> Result<bool> {
+        let base = segment.base_offset();
+        if base < self.unsynced_from || limit == Offset::MAX {
+            return Ok(false);
+        }
+        let end = segment.read_next_offset()?;
+        if end < limit {
+            self.notes.note(
+                FindingKind::Recovered,
+                format!("segment {base}: offsets {end}..{limit} were lost before they were synced; the log ends at {end}"),
+            );
+        }
+        Ok(end < limit)
     }
 
     /// All in front of `next` is durable: so must be the leader epochs that were found there, before anybody relies on it.
