@@ -14,6 +14,7 @@ mod support;
 mod cleaner_cuts;
 mod crashed_cuts;
 mod crashed_loads;
+mod deferred_rolls;
 mod faults;
 mod full_disk;
 mod full_files;

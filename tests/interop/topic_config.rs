@@ -132,7 +132,10 @@ fn config_agrees_with_a_live_broker_after_random_changes() {
         )
         .unwrap();
     }
+    let marker = home.dir.join("kept-0/09223372036854775807.index.deleted");
+    fs::write(&marker, fixture::text("roll-marker-v1")).unwrap();
     let mut broker = Broker::start(&home.dir);
+    assert!(!marker.exists(), "a broker must delete the roll marker");
     let remarks = broker.remarks_at_start();
     assert!(
         !remarks.iter().any(|remark| remark.contains("kept-0")),

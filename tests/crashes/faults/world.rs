@@ -107,6 +107,9 @@ pub(crate) fn config(random: &mut Random) -> Arc<Resolved> {
             keys.push(key);
         }
     }
+    if keys[1].1 == "0" {
+        keys.push(("klog.roll.defer.min.bytes", "0"));
+    }
     crash::config(&keys)
 }
 

@@ -54,6 +54,13 @@ impl Crash<'_> {
                 failed.partition, failed.error
             ));
         }
+        if manager
+            .report()
+            .iter()
+            .any(|finding| finding.text.contains("lost before they were synced"))
+        {
+            count(&self.history.covered.lost_tails);
+        }
         let was_clean = manager.dirs()[0].was_clean;
         // A log whose start lies behind all that a cut left begins anew there. A cut takes the whole batch that holds its
         // offset, so that what is left may end in front of a start below the cut.

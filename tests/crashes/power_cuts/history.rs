@@ -29,6 +29,8 @@ pub(crate) struct History {
     /// Whether the directory was closed in order.
     pub(crate) clean: bool,
     pub(crate) next_id: u64,
+    /// Unsynced appends before each random step.
+    extra_appends: usize,
     pub(crate) told: Vec<String>,
     pub(crate) covered: Covered,
 }
@@ -59,8 +61,28 @@ impl History {
             models: Vec::new(),
             clean: false,
             next_id: 0,
+            extra_appends: 0,
             covered: Covered::default(),
         }
+    }
+
+    /// A history of short segments whose rolls defer their sync.
+    pub(crate) fn deferring(seed: u64) -> Self {
+        let mut history = Self::new(seed);
+        let (_, mut keys) = random_config(&mut history.random);
+        keys.retain(|(key, _)| *key != "flush.messages");
+        keys.extend([
+            ("internal.segment.bytes", "700"),
+            ("klog.roll.defer.min.bytes", "0"),
+            (
+                "klog.roll.max.unsynced.segments",
+                *history.random.pick(&["1", "2", "16"]),
+            ),
+        ]);
+        history.told.push(format!("config replaced by {keys:?}"));
+        history.config = crash::config(&keys);
+        history.extra_appends = 3;
+        history
     }
 
     pub(crate) fn run(&mut self) -> Checked {
@@ -69,6 +91,17 @@ impl History {
         for _ in 0..9 + self.random.below(6) {
             if self.models.is_empty() {
                 self.step("create a again", |h| h.create("a"))?;
+            }
+            for _ in 0..self.extra_appends {
+                self.step("append", |h| h.append(WriteDurability::PageCache))?;
+            }
+            if self.extra_appends > 0 && self.random.one_in(6) {
+                self.step("tick", |h| {
+                    h.manager()
+                        .tick()
+                        .map(|_| String::new())
+                        .map_err(|e| format!("{e:?}"))
+                })?;
             }
             if self.random.one_in(5) {
                 let is_manual = self.is_manual();

@@ -51,6 +51,23 @@ fn the_durability_contract_holds_at_every_moment() {
     }
 }
 
+#[test]
+fn the_contract_holds_across_deferred_rolls() {
+    let (seeds, lost_tails) = (Seeds::from_env(SEEDS / 10), AtomicU64::new(0));
+    seeds.run("crashes across_deferred_rolls", |seed| {
+        let mut history = History::deferring(seed);
+        let outcome = history.run();
+        lost_tails.fetch_add(history.covered.lost_tails.into_inner(), Ordering::SeqCst);
+        outcome.map_err(|problem| format!("{problem}\nhistory:\n  {}", history.told.join("\n  ")))
+    });
+    let lost_tails = lost_tails.into_inner();
+    println!("power_cuts: {lost_tails} tails lost at a batch boundary");
+    assert!(
+        lost_tails >= seeds.count() || !seeds.are_all_of(SEEDS / 10),
+        "too little is covered"
+    );
+}
+
 /// How much was covered.
 #[derive(Default)]
 struct Covered {
@@ -58,6 +75,7 @@ struct Covered {
     kills: AtomicU64,
     second: AtomicU64,
     clean: AtomicU64,
+    lost_tails: AtomicU64,
 }
 
 impl Covered {

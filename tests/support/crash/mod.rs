@@ -154,7 +154,11 @@ pub(crate) fn config(keys: &[(&str, &str)]) -> Arc<Resolved> {
     let mut set = ConfigSet::broker();
     for topic in ["a", "b"] {
         for (key, value) in keys {
-            set.set_topic(topic, key, value).unwrap();
+            if key.starts_with("klog.") {
+                set.set(key, value).unwrap();
+            } else {
+                set.set_topic(topic, key, value).unwrap();
+            }
         }
     }
     Arc::new(set.resolve().unwrap())
