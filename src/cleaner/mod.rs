@@ -19,6 +19,7 @@ mod rewrite;
 mod source;
 pub mod state;
 pub mod stats;
+mod superseded;
 pub mod throttle;
 pub mod transactions;
 pub mod watch;

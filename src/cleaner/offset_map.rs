@@ -172,7 +172,9 @@ impl OffsetMap {
     pub fn warm(&self, hashes: impl Iterator<Item = KeyHash>) {
         let homes = hashes.map(|hash| self.home_of(hash.high));
         let seen = homes.fold(0, |seen, home| {
-            seen ^ self.slots.get(home).map_or(0, |slot| slot.high)
+            // A probe often continues into the next cache line.
+            let high = |at| self.slots.get(at).map_or(0, |slot: &Slot| slot.high);
+            seen ^ high(home) ^ high(home + 2)
         });
         std::hint::black_box(seen);
     }
@@ -188,6 +190,12 @@ impl OffsetMap {
 
     /// Maps a key to an offset, which replaces an earlier one also if it is smaller. A full map must not be asked to.
     pub fn put(&mut self, hash: KeyHash, offset: Offset) -> Result<()> {
+        self.replace(hash, offset).map(drop)
+    }
+
+    /// As [`Self::put`]. Returns the key's previous offset.
+    #[inline]
+    pub(super) fn replace(&mut self, hash: KeyHash, offset: Offset) -> Result<Option<Offset>> {
         if self.is_full() {
             return Err(Error::new(
                 ErrorKind::Bug,
@@ -197,11 +205,13 @@ impl OffsetMap {
         self.latest_offset = offset;
         let place = self.place_of(hash);
         if let Place::Taken(at) = place {
-            if let Some(slot) = self.slots.get_mut(at) {
-                slot.offset = offset.0;
-            }
-            return Ok(());
+            let slot = self.slots.get_mut(at);
+            return Ok(slot.map(|slot| Offset(std::mem::replace(&mut slot.offset, offset.0))));
         }
+        self.insert(hash, offset, place).map(|()| None)
+    }
+
+    fn insert(&mut self, hash: KeyHash, offset: Offset, place: Place) -> Result<()> {
         let (used, of) = USED_BEFORE_GROWTH;
         let place = if self.homes < self.slots_max && (self.keys + 1) * of > self.homes * used {
             self.grow()?;

@@ -18,6 +18,7 @@ use super::output::{Files, Output};
 use super::rewrite::{Decided, Rewriter};
 use super::source::Source;
 use super::stats::{Cleaned, Stats};
+use super::superseded::Superseded;
 use super::throttle::Throttle;
 use super::transactions::{CleanedTransactions, Marker};
 use super::watch::{CancelCheck, Phase, Steps, Watch};
@@ -187,7 +188,7 @@ impl Pass<'_> {
             }
         }
         let legacy_horizon = self.legacy_horizon()?;
-        self.map_dirty()?;
+        let superseded = self.map_dirty()?;
         let end = self.map.latest_offset().next();
         self.stats.map_slots = self.map.slots();
         self.stats.map_keys = self.map.len();
@@ -200,6 +201,7 @@ impl Pass<'_> {
             rewriter: Rewriter::new(
                 to_usize(u64::from(self.config.max_decompressed_message_bytes)),
                 self.options.held_bytes_max,
+                superseded,
             ),
             legacy_horizon,
         };
@@ -278,7 +280,7 @@ impl Pass<'_> {
     }
 
     /// Learns the last offset of each key of the dirty part, as far as the map has room (cleaner.md 5).
-    fn map_dirty(&mut self) -> Result<()> {
+    fn map_dirty(&mut self) -> Result<Superseded> {
         let Cleanable {
             first_dirty,
             first_uncleanable,
@@ -291,6 +293,8 @@ impl Pass<'_> {
             transactions: CleanedTransactions::bounded(self.options.held_bytes_max),
             decoder: RecordDecoder::new(),
             keys: Vec::new(),
+            superseded: Superseded::new(first_dirty, first_uncleanable, self.options.map_bytes),
+            has_txns: false,
         };
         let aborted = self.collect_aborted(first_dirty, first_uncleanable);
         mapping.transactions.add(&aborted);
@@ -312,7 +316,10 @@ impl Pass<'_> {
             // Also over a gap at the segment's end (KAFKA-8764).
             self.map.set_latest_offset(next + -1);
         }
-        self.steps.settle()
+        if mapping.has_txns && self.options.purpose == Purpose::Clean {
+            self.log.sync_markers()?;
+        }
+        self.steps.settle().map(|()| mapping.superseded)
     }
 
     fn map_segment(&mut self, segment: &Arc<Segment>, mapping: &mut Mapping) -> Result<Room> {
@@ -334,6 +341,7 @@ impl Pass<'_> {
             if mapped == Room::Full {
                 return Ok(Room::Full);
             }
+            mapping.superseded.note_batch_end(&header);
             if header.last_offset >= start {
                 self.map.set_latest_offset(header.last_offset);
             }
@@ -470,6 +478,8 @@ struct Mapping {
     decoder: RecordDecoder,
     /// Of some records of the batch that is mapped: each one's offset, and the hash of its key if that counts.
     keys: Vec<(Offset, Option<KeyHash>)>,
+    superseded: Superseded,
+    has_txns: bool,
 }
 
 /// Whether the map has room for a further key.
@@ -490,8 +500,11 @@ fn map_batch(
         transactions,
         decoder,
         keys,
+        superseded,
+        has_txns,
     } = mapping;
     let header = batch.header();
+    *has_txns |= header.attributes.is_transactional();
     if header.attributes.is_control() {
         transactions.on_control(batch)?;
         stats.mapped_records += 1;
@@ -504,6 +517,15 @@ fn map_batch(
     decoder.begin(batch)?;
     loop {
         keys.clear();
+        if !decoder.is_inflating() {
+            decoder.give_usual(batch, RECORDS_TOGETHER, |parts| {
+                let key = parts
+                    .key
+                    .of(batch.bytes())
+                    .filter(|_| parts.offset >= start);
+                keys.push((parts.offset, key.map(|key| map.hash(key))));
+            });
+        }
         while keys.len() < RECORDS_TOGETHER
             && let Some(record) = decoder.next(batch)?
         {
@@ -519,7 +541,7 @@ fn map_batch(
                 if map.is_full() {
                     return Ok(Room::Full);
                 }
-                map.put(hash, offset)?;
+                superseded.note(offset, map.replace(hash, offset)?);
             }
             stats.mapped_records += 1;
         }

@@ -8,6 +8,7 @@ use super::filter::{self, BatchRule, Fate, Kept, Outcome, RecordFacts, Retention
 use super::offset_map::{KeyHash, OffsetMap};
 use super::pass::RECORDS_TOGETHER;
 use super::stats::{BatchFate, Stats};
+use super::superseded::Superseded;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::batch::{Batch, BatchHeader};
 use crate::format::builder::{BatchBuilder, BatchOptions};
@@ -22,6 +23,7 @@ pub(super) struct Rewriter {
     /// Some records of the batch: all of them, if they are not many.
     judged: Vec<Judged>,
     verdicts: Verdicts,
+    superseded: Superseded,
     held_bytes_max: Option<usize>,
 }
 
@@ -62,7 +64,7 @@ struct Judged {
     /// Where its bytes are in the batch, if that is not compressed.
     parts: RecordParts,
     facts: RecordFacts,
-    /// Of its key, if there is one.
+    /// Of its key, if there is one and the offset map has to be asked.
     hash: Option<KeyHash>,
 }
 
@@ -76,7 +78,11 @@ pub(super) struct Decided {
 }
 
 impl Rewriter {
-    pub(super) fn new(max_body_bytes: usize, held_bytes_max: Option<usize>) -> Self {
+    pub(super) fn new(
+        max_body_bytes: usize,
+        held_bytes_max: Option<usize>,
+        superseded: Superseded,
+    ) -> Self {
         let mut decoder = RecordDecoder::new();
         decoder.set_max_body_bytes(max_body_bytes);
         if let Some(bytes) = held_bytes_max {
@@ -88,6 +94,7 @@ impl Rewriter {
             builder: BatchBuilder::new(),
             judged: Vec::new(),
             verdicts: Verdicts::default(),
+            superseded,
             held_bytes_max,
         }
     }
@@ -145,8 +152,23 @@ impl Rewriter {
         self.verdicts.clear();
         self.decoder.begin(batch)?;
         let mut kept = Kept::default();
+        let is_known = self.superseded.covers(batch.header());
         loop {
             self.judged.clear();
+            if is_known && !self.decoder.is_inflating() {
+                self.decoder.give_usual(batch, RECORDS_TOGETHER, |parts| {
+                    let facts = RecordFacts {
+                        offset: parts.offset,
+                        has_key: parts.key.of(batch.bytes()).is_some(),
+                        has_value: parts.value.of(batch.bytes()).is_some(),
+                    };
+                    self.judged.push(Judged {
+                        parts,
+                        facts,
+                        hash: None,
+                    });
+                });
+            }
             while self.judged.len() < RECORDS_TOGETHER
                 && let Some(parts) = self.decoder.advance(batch)?
             {
@@ -157,13 +179,19 @@ impl Rewriter {
                         has_key: record.key.is_some(),
                         has_value: record.value.is_some(),
                     },
-                    hash: record.key.map(|key| map.hash(key)),
+                    hash: record.key.filter(|_| !is_known).map(|key| map.hash(key)),
                     parts,
                 });
             }
             map.warm(self.judged.iter().filter_map(|judged| judged.hash));
             for judged in &self.judged {
-                let latest = || judged.hash.and_then(|hash| map.get(hash));
+                let latest = || match judged.hash {
+                    Some(hash) => map.get(hash),
+                    None => self
+                        .superseded
+                        .contains(judged.facts.offset)
+                        .then_some(Offset::MAX),
+                };
                 let fate = filter::fate_of(&decided.rule, &judged.facts, latest);
                 stats.count(fate, 1);
                 kept.of += 1;
@@ -206,6 +234,7 @@ impl Rewriter {
             judged,
             verdicts,
             held_bytes_max,
+            ..
         } = self;
         if decoder.is_inflating() || judged.len() < verdicts.len {
             // What was decompressed is gone: it may be more than fits memory.
