@@ -30,24 +30,19 @@ use crate::types::{LeaderEpoch, Offset, ProducerId, TimestampMs};
 pub(super) const TIMESTAMP_NOW: i64 = i64::MIN;
 
 /// Builders that wait for the next append, with their memory.
-#[allow(
-    clippy::vec_box,
-    reason = "each call takes one out and puts it back: moving it was a fifth of a small append"
-)]
-static BUILDERS: PerProcess<Mutex<Vec<Box<BatchBuilder>>>> = PerProcess::new();
+static BUILDERS: PerProcess<[Mutex<Option<Box<BatchBuilder>>>; BUILDERS_MAX]> = PerProcess::new();
 const BUILDERS_MAX: usize = 16;
 /// A builder with more memory than this is given up.
 const KEPT_BYTES: usize = 4 * 1024 * 1024;
 
 pub(crate) fn with_builder<T>(work: impl FnOnce(&mut BatchBuilder) -> Result<T>) -> Result<T> {
-    let mut builder = BUILDERS.lock().pop().unwrap_or_default();
+    let (mut free, mut own) = (BUILDERS.iter().find_map(Mutex::try_lock), None);
+    let slot = free.as_deref_mut().unwrap_or(&mut own);
+    let mut builder = slot.take().unwrap_or_default();
     builder.clear();
     let answer = work(&mut builder);
     if builder.capacity_bytes() <= KEPT_BYTES {
-        let mut kept = BUILDERS.lock();
-        if kept.len() < BUILDERS_MAX {
-            kept.push(builder);
-        }
+        *slot = Some(builder);
     }
     answer
 }
@@ -83,10 +78,8 @@ pub extern "C" fn klog_append(
             panic_if_told("klog_append: inside");
             let now = open.log.now();
             let appended = with_builder(|builder| {
-                for (index, record) in records.iter().enumerate() {
-                    push_record(builder, record, index, now)?;
-                }
-                open.log.append(builder, &prepared.options)
+                push_records(builder, records, now)?;
+                open.log.append_at(builder, &prepared.options, now)
             });
             prepared.give(out, appended)
         })
@@ -117,7 +110,7 @@ pub extern "C" fn klog_append_packed(
             let now = open.log.now();
             let appended = with_builder(|builder| {
                 push_packed(builder, &mut reader, now)?;
-                open.log.append(builder, &prepared.options)
+                open.log.append_at(builder, &prepared.options, now)
             });
             prepared.give(out, appended)
         })
@@ -180,14 +173,15 @@ pub extern "C" fn klog_append_one(
         let key = nullable(key, key_len as u64, "key", 0)?;
         let value = nullable(value, value_len as u64, "value", 0)?;
         handles::with_log(call, log, Access::Change, |open| {
+            let now = open.log.now();
             let timestamp = if timestamp_ms == TIMESTAMP_NOW {
-                open.log.now()
+                now
             } else {
                 TimestampMs(timestamp_ms)
             };
             let result = with_builder(|builder| {
                 builder.push(timestamp, key, value, [].into_iter())?;
-                open.log.append(builder, &AppendOptions::default())
+                open.log.append_at(builder, &AppendOptions::default(), now)
             })?;
             if !offset.is_null() {
                 // SAFETY: not null, and the header requires an int64_t there.
@@ -259,6 +253,16 @@ fn prepare<'c>(
 ) -> Result<Prepared<'c>> {
     if !out.is_null() {
         check_output(out, "out")?;
+    }
+    if opts.is_null() {
+        let options = AppendOptions {
+            txn_version: Some(1),
+            ..AppendOptions::default()
+        };
+        return Ok(Prepared {
+            options,
+            record_errors: &mut [],
+        });
     }
     let given = read_input(opts)?;
     Ok(Prepared {
@@ -373,21 +377,13 @@ pub(crate) fn append_options(options: &klog_append_options) -> Result<AppendOpti
     })
 }
 
-pub(crate) fn push_record(
+fn push_record(
     builder: &mut BatchBuilder,
     record: &klog_record,
     index: usize,
     now: TimestampMs,
 ) -> Result<()> {
-    let read_bits = KLOG_RECORD_TRANSACTIONAL | KLOG_RECORD_LOG_APPEND_TIME;
-    let unknown_bits = record.flags & !(KLOG_RECORD_HAS_TIMESTAMP | read_bits);
-    let has_timestamp = record.flags & KLOG_RECORD_HAS_TIMESTAMP != 0;
-    let timestamp = match (has_timestamp, record.timestamp_ms) {
-        (true, TIMESTAMP_NOW) | (false, 0 | TIMESTAMP_NOW) => Some(now),
-        (true, timestamp) => Some(TimestampMs(timestamp)),
-        (false, _) => None,
-    };
-    let Some(timestamp) = timestamp.filter(|_| unknown_bits == 0 && record.reserved == 0) else {
+    let Some(timestamp) = timestamp_of(record, now) else {
         return Err(not_to_be_appended(record, index));
     };
     let key = nullable(record.key, record.key_len, "key", index)?;
@@ -402,6 +398,64 @@ pub(crate) fn push_record(
         nullable(header.value, header.value_len, "header value", index)?;
     }
     builder.push(timestamp, key, value, headers.iter().map(header))
+}
+
+/// Adds a caller's records.
+#[inline]
+pub(crate) fn push_records(
+    builder: &mut BatchBuilder,
+    records: &[klog_record],
+    now: TimestampMs,
+) -> Result<()> {
+    let mut index = 0;
+    while let Some(record) = records.get(index) {
+        push_record(builder, record, index, now)?;
+        index += 1;
+        if records
+            .get(index)
+            .is_some_and(|next| next.header_count == 0)
+        {
+            index += push_plain(builder, records.get(index..).unwrap_or_default(), now);
+        }
+    }
+    Ok(())
+}
+
+/// Adds the leading records that are valid, small and without headers. Returns how many.
+#[inline(never)]
+fn push_plain(builder: &mut BatchBuilder, records: &[klog_record], now: TimestampMs) -> usize {
+    let part = |pointer: *const c_void, len: u64| {
+        let len = usize::from(u16::try_from(len).ok()?);
+        if pointer.is_null() {
+            return (len == 0).then_some(None);
+        }
+        // SAFETY: not null, and the header requires `len` readable bytes there for the duration of the call.
+        Some(Some(unsafe {
+            std::slice::from_raw_parts(pointer.cast::<u8>(), len)
+        }))
+    };
+    builder.push_usual(records.iter().map_while(|record| {
+        let timestamp = timestamp_of(record, now).filter(|_| record.header_count == 0)?;
+        Some((
+            timestamp,
+            part(record.key, record.key_len)?,
+            part(record.value, record.value_len)?,
+        ))
+    }))
+}
+
+/// Returns the timestamp to store, or `None` if the flags or the reserved field are invalid.
+#[inline]
+fn timestamp_of(record: &klog_record, now: TimestampMs) -> Option<TimestampMs> {
+    let read_bits = KLOG_RECORD_TRANSACTIONAL | KLOG_RECORD_LOG_APPEND_TIME;
+    let unknown_bits = record.flags & !(KLOG_RECORD_HAS_TIMESTAMP | read_bits);
+    let has_timestamp = record.flags & KLOG_RECORD_HAS_TIMESTAMP != 0;
+    let timestamp = match (has_timestamp, record.timestamp_ms) {
+        (true, TIMESTAMP_NOW) | (false, 0 | TIMESTAMP_NOW) => Some(now),
+        (true, timestamp) => Some(TimestampMs(timestamp)),
+        (false, _) => None,
+    };
+    timestamp.filter(|_| unknown_bits == 0 && record.reserved == 0)
 }
 
 #[cold]

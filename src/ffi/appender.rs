@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
-use super::append::{give_result, push_packed, push_record};
+use super::append::{give_result, push_packed, push_records};
 use super::args::{
     array, bytes, check_flags, check_output, check_required, check_reserved, read_input, size,
 };
@@ -165,12 +165,7 @@ pub extern "C" fn klog_appender_add(
         let patience = patience(Deadline::after(timeout_ms)?, None);
         let added = handles::with_appender(call, appender, |appender| {
             let now = appender.now();
-            appender.add(&patience, |builder| {
-                records
-                    .iter()
-                    .enumerate()
-                    .try_for_each(|(index, record)| push_record(builder, record, index, now))
-            })
+            appender.add(&patience, |builder| push_records(builder, records, now))
         })?;
         give_ticket(ticket, added);
         Ok(())

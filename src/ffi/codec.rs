@@ -2,7 +2,7 @@
 
 use std::ffi::c_void;
 
-use super::append::{TIMESTAMP_NOW, codec_of, producer_epoch_of, push_record, with_builder};
+use super::append::{TIMESTAMP_NOW, codec_of, producer_epoch_of, push_records, with_builder};
 use super::args::{
     array, array_mut, buffer, bytes, check_flags, check_output, check_required, check_reserved,
     copy_growable, read_input,
@@ -344,9 +344,7 @@ pub extern "C" fn klog_encode(
         let room = buffer(buf, cap, "buf")?;
         let now = SystemClock.now();
         with_builder(|builder| {
-            for (index, record) in records.iter().enumerate() {
-                push_record(builder, record, index, now)?;
-            }
+            push_records(builder, records, now)?;
             give_batch(builder, &options, room, needed)
         })
     })

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
-use arc_swap::ArcSwapOption;
+use arc_swap::{ArcSwapOption, Guard};
 use once_cell::race::OnceBox;
 use once_cell::sync::OnceCell;
 use parking_lot::Mutex;
@@ -182,7 +182,37 @@ fn add(kind: Kind, object: Object) -> Result<u64> {
 }
 
 /// The object of an id, as long as the caller holds it. Errors in the order of c-abi.md.
-fn find(kind: Kind, id: u64) -> Result<Arc<Entry>> {
+#[inline]
+fn find(kind: Kind, id: u64) -> Result<Found> {
+    match slot_of(id & 0xffff_ffff).map(|slot| slot.entry.load()) {
+        Some(entry)
+            if id >> 56 == kind as u64
+                && entry
+                    .as_ref()
+                    .is_some_and(|entry| entry.id == id && entry.forks == forks()) =>
+        {
+            Ok(Found(entry))
+        }
+        _ => find_owned(kind, id).map(|entry| Found(Guard::from_inner(Some(entry)))),
+    }
+}
+
+/// An entry that is borrowed from its slot, so that concurrent calls share no reference count.
+struct Found(Guard<Option<Arc<Entry>>>);
+
+impl std::ops::Deref for Found {
+    type Target = Entry;
+
+    fn deref(&self) -> &Entry {
+        let Some(entry) = &*self.0 else {
+            unreachable!("`find` has checked it")
+        };
+        entry
+    }
+}
+
+#[cold]
+fn find_owned(kind: Kind, id: u64) -> Result<Arc<Entry>> {
     check_kind(kind, id)?;
     let entry = slot_of(id & 0xffff_ffff)
         .and_then(|slot| slot.entry.load_full())
@@ -252,7 +282,7 @@ impl Taken {
 
 /// Holds the object of an open handle.
 pub(crate) fn hold(kind: Kind, id: u64) -> Result<Taken> {
-    find(kind, id).map(Taken)
+    find_owned(kind, id).map(Taken)
 }
 
 /// Ends a handle: later calls with it are STALE_HANDLE.
@@ -302,15 +332,32 @@ pub(crate) enum Access {
 }
 
 /// KLOG_ERR_POISONED for a change of a poisoned manager.
-fn check_poison(call: &Call, poison: &Arc<AtomicBool>, access: Access) -> Result<()> {
-    call.works_on(poison);
+#[inline]
+fn check_poison<'c>(
+    call: &'c Call,
+    poison: &'c Arc<AtomicBool>,
+    access: Access,
+) -> Result<PoisonOnPanic<'c>> {
     if access == Access::Change && poison.load(Ordering::SeqCst) {
         return Err(Error::new(
             ErrorKind::Poisoned,
             "an earlier internal error poisoned this manager; close it, and the next open recovers",
         ));
     }
-    Ok(())
+    Ok(PoisonOnPanic(call, poison))
+}
+
+/// Tells the call which manager to poison if a panic unwinds past it.
+#[must_use]
+struct PoisonOnPanic<'c>(&'c Call, &'c Arc<AtomicBool>);
+
+impl Drop for PoisonOnPanic<'_> {
+    #[inline]
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            self.0.works_on(self.1);
+        }
+    }
 }
 
 pub(crate) fn wrong_object() -> Error {
@@ -380,7 +427,7 @@ pub(crate) fn with_waiter<T>(
     let entry = find(Kind::Waiter, waiter.id)?;
     match &entry.object {
         Object::Waiter(open, poison) => {
-            check_poison(call, poison, Access::Look)?;
+            let _poison = check_poison(call, poison, Access::Look)?;
             work(open)
         }
         _ => Err(wrong_object()),
@@ -401,7 +448,7 @@ pub(crate) fn with_appender<T>(
     let entry = find(Kind::Appender, appender.id)?;
     match &entry.object {
         Object::Appender(open, poison) => {
-            check_poison(call, poison, Access::Change)?;
+            let _poison = check_poison(call, poison, Access::Change)?;
             work(open)
         }
         _ => Err(wrong_object()),
@@ -436,7 +483,9 @@ pub(crate) fn with_manager<T>(
     let entry = find(Kind::Manager, manager.id)?;
     match &entry.object {
         Object::Manager(open) => {
-            check_poison(call, &open.poison, access)?;
+            // These calls may continue with the manager after `work`.
+            call.works_on(&open.poison);
+            let _poison = check_poison(call, &open.poison, access)?;
             if open.closing.get().is_some() {
                 return Err(Error::new(ErrorKind::Closed, "the manager is closing"));
             }
@@ -455,7 +504,7 @@ pub(crate) fn with_log<T>(
     let entry = find(Kind::Log, log.id)?;
     match &entry.object {
         Object::Log(open) => {
-            check_poison(call, &open.poison, access)?;
+            let _poison = check_poison(call, &open.poison, access)?;
             work(open)
         }
         _ => Err(wrong_object()),
@@ -470,7 +519,7 @@ pub(crate) fn with_cursor<T>(
     let entry = find(Kind::Cursor, cursor.id)?;
     match &entry.object {
         Object::Cursor(slot) => {
-            check_poison(call, &slot.poison, Access::Look)?;
+            let _poison = check_poison(call, &slot.poison, Access::Look)?;
             let mut open = slot.cursor.try_lock().ok_or_else(|| busy(Kind::Cursor))?;
             work(&mut open, &slot.ending)
         }
@@ -486,7 +535,7 @@ pub(crate) fn with_events<T>(
     let entry = find(Kind::Events, events.id)?;
     match &entry.object {
         Object::Events(stream, poison) => {
-            check_poison(call, poison, Access::Look)?;
+            let _poison = check_poison(call, poison, Access::Look)?;
             work(stream)
         }
         _ => Err(wrong_object()),

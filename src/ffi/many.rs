@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::append::{append_options, push_packed, push_record, with_builder};
+use super::append::{append_options, push_packed, push_records, with_builder};
 use super::args::{array, array_mut, bytes, read_input, size};
 use super::constants::*;
 use super::guard::{Call, guard};
@@ -97,9 +97,7 @@ impl Item for klog_append_item {
         let records = array(self.records, count, "an item's records")?;
         let now = open.log.now();
         with_builder(|builder| {
-            for (index, record) in records.iter().enumerate() {
-                push_record(builder, record, index, now)?;
-            }
+            push_records(builder, records, now)?;
             open.log.append(builder, options)
         })
     }

@@ -230,6 +230,8 @@ impl BatchHeader {
         })
     }
 
+    #[inline(always)]
+    #[allow(clippy::inline_always)] // a call would force every header through memory
     fn parse_legacy(bytes: &[u8], magic: i8, offset: Offset, size_bytes: u32) -> Option<Self> {
         let [attributes] = array(bytes, LEGACY_ATTRIBUTES_AT)?;
         // Kafka reads what is neither magic 0 nor 2 as magic 1, also the negative ones that only damage makes.

@@ -298,6 +298,51 @@ impl BatchBuilder {
         Ok(())
     }
 
+    /// Adds records without headers for as long as they take the fast path, and returns how many. [`Self::push`] continues
+    /// from there. This loop keeps the builder's state in registers.
+    #[inline(always)]
+    pub(crate) fn push_usual<'a>(
+        &mut self,
+        records: impl Iterator<Item = (TimestampMs, Option<&'a [u8]>, Option<&'a [u8]>)>,
+    ) -> usize {
+        let (Some(mut min), Some(mut room)) =
+            (self.min_timestamp, self.buffer.get_mut(self.used..))
+        else {
+            return 0;
+        };
+        let (base, mut max, mut delta, free) = (
+            self.base_timestamp,
+            self.max_timestamp,
+            self.last_offset_delta,
+            room.len(),
+        );
+        for (timestamp, key, value) in records.take_while(|record| record.0.0 >= 0) {
+            let Some(bytes) = usual::write(
+                room,
+                timestamp.0.wrapping_sub(base.0),
+                delta.wrapping_add(1),
+                key,
+                value,
+            ) else {
+                break;
+            };
+            room = room.get_mut(bytes..).unwrap_or_default();
+            (min, max, delta) = (min.min(timestamp), max.max(timestamp), delta + 1);
+            if key.is_none() {
+                self.has_null_key = true;
+            }
+        }
+        let count = delta - self.last_offset_delta;
+        self.used += free - room.len();
+        self.record_count += count;
+        (
+            self.min_timestamp,
+            self.max_timestamp,
+            self.last_offset_delta,
+        ) = (Some(min), max, delta);
+        count.unsigned_abs() as usize
+    }
+
     /// Writes a record behind the last one; its size.
     #[inline(never)]
     fn write_any<'a>(

@@ -6,8 +6,9 @@
 
 #![allow(clippy::inline_always)] // a scan spends its time here: copies between the steps cost a fifth of it
 
-use super::batch::{Batch, BatchHeader, TimestampType, increment_sequence};
+use super::batch::{Batch, BatchHeader, HEADER_BYTES, TimestampType, increment_sequence};
 use super::codec::{Codec, Decompressor, Lz4Header};
+use super::crc::{CRC_COVERS_FROM, crc32c};
 use super::legacy::{self, InnerMessage};
 use super::record::{BatchFacts, Body, Record, RecordParts, parse_body};
 use super::usual;
@@ -145,12 +146,7 @@ impl RecordDecoder {
         } else {
             0
         };
-        self.facts = BatchFacts {
-            timestamp_type: header.timestamp_type(),
-            leader_epoch: header.leader_epoch,
-            is_control: header.attributes.is_control(),
-            is_transactional: header.attributes.is_transactional(),
-        };
+        self.facts = BatchFacts::of(header);
         self.left = if header.is_v2() {
             self.begin_v2(batch)?
         } else {
@@ -301,6 +297,22 @@ impl RecordDecoder {
         }
         self.at = at;
         self.left = Left::Records(left);
+    }
+
+    /// As [`Self::give_usual`], but checks and skips the records below `offset`.
+    #[inline(never)]
+    pub(crate) fn skip_usual(&mut self, batch: &Batch<'_>, offset: Offset) {
+        let Left::Records(mut left) = self.left else {
+            return;
+        };
+        let (bytes, base, mut at) = (self.at_hand(batch), batch.header().base_offset, self.at);
+        while left > 1
+            && let Some((body, end)) = usual::read(bytes, at)
+            && base + i64::from(body.offset_delta) < offset
+        {
+            (at, left) = (end, left - 1);
+        }
+        (self.at, self.left) = (at, Left::Records(left));
     }
 
     /// The bytes of which a usual record may be taken without a further question.
@@ -511,6 +523,36 @@ impl Places {
             sequence,
         )
     }
+}
+
+/// Decodes a whole uncompressed data batch of magic 2 that belongs to no transaction, and checks its CRC. Returns false for
+/// any other batch, and for one with a record outside the fast path; the caller then discards what `take` has received.
+#[inline(always)]
+pub(crate) fn decode_plain(
+    header: &BatchHeader,
+    bytes: &[u8],
+    mut take: impl FnMut(RecordParts),
+) -> bool {
+    let flags = header.attributes;
+    if header.magic != 2
+        || header.record_count < 1
+        || flags.is_compressed()
+        || flags.is_control()
+        || flags.is_transactional()
+    {
+        return false;
+    }
+    let (places, mut at) = (Places::of(header), HEADER_BYTES);
+    for _ in 0..header.record_count {
+        match usual::read(bytes, at) {
+            Some((body, end)) if body.offset_delta >= 0 => {
+                take(places.parts(body));
+                at = end;
+            }
+            _ => return false,
+        }
+    }
+    at == bytes.len() && bytes.get(CRC_COVERS_FROM..).map(crc32c) == Some(header.crc)
 }
 
 /// The body of the record at `at` of a batch that is not compressed; `at` is behind it then.

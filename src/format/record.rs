@@ -2,7 +2,7 @@
 
 #![allow(clippy::inline_always)] // as in the decoder
 
-use super::batch::TimestampType;
+use super::batch::{BatchHeader, TimestampType};
 use super::varint::{read_varint, read_varlong};
 use crate::error::{Error, Result};
 use crate::types::{LeaderEpoch, Offset, TimestampMs};
@@ -143,6 +143,18 @@ pub struct BatchFacts {
     pub is_control: bool,
     /// Whether the records belong to a transaction.
     pub is_transactional: bool,
+}
+
+impl BatchFacts {
+    #[inline]
+    pub(crate) fn of(header: &BatchHeader) -> Self {
+        Self {
+            timestamp_type: header.timestamp_type(),
+            leader_epoch: header.leader_epoch,
+            is_control: header.attributes.is_control(),
+            is_transactional: header.attributes.is_transactional(),
+        }
+    }
 }
 
 impl RecordParts {

@@ -145,8 +145,23 @@ fn put(out: &mut [u8], at: &mut usize, number: u64) -> Option<()> {
 
 #[inline(always)]
 fn put_bytes(out: &mut [u8], at: &mut usize, bytes: &[u8]) -> Option<()> {
-    out.get_mut(*at..*at + bytes.len())?.copy_from_slice(bytes);
+    let place = out.get_mut(*at..*at + bytes.len())?;
+    // For short keys and values, two overlapping moves are cheaper than a call.
+    match bytes.len() {
+        8..=16 => copy_ends::<8>(place, bytes)?,
+        17..=32 => copy_ends::<16>(place, bytes)?,
+        33..=64 => copy_ends::<32>(place, bytes)?,
+        65..=128 => copy_ends::<64>(place, bytes)?,
+        _ => place.copy_from_slice(bytes),
+    }
     *at += bytes.len();
+    Some(())
+}
+
+#[inline(always)]
+fn copy_ends<const N: usize>(to: &mut [u8], from: &[u8]) -> Option<()> {
+    *to.first_chunk_mut::<N>()? = *from.first_chunk()?;
+    *to.last_chunk_mut::<N>()? = *from.last_chunk()?;
     Some(())
 }
 

@@ -2,7 +2,7 @@
 
 use std::fmt::Debug;
 use std::sync::atomic::{AtomicI64, Ordering};
-use std::time::{Instant, SystemTime, UNIX_EPOCH};
+use std::time::Instant;
 
 use once_cell::race::OnceBox;
 
@@ -36,11 +36,20 @@ pub struct SystemClock;
 
 impl Clock for SystemClock {
     fn now(&self) -> TimestampMs {
+        // Every append reads the clock, and `SystemTime` doubles the cost with its conversions.
+        let mut time = libc::timespec {
+            tv_sec: 0,
+            tv_nsec: 0,
+        };
+        // SAFETY: the call only writes the struct, and cannot fail for this clock.
+        unsafe { libc::clock_gettime(libc::CLOCK_REALTIME, &raw mut time) };
         // A clock before 1970 reads as 0: record timestamps below 0 do not exist.
-        let since = SystemTime::now()
-            .duration_since(UNIX_EPOCH)
-            .unwrap_or_default();
-        TimestampMs(i64::try_from(since.as_millis()).unwrap_or(i64::MAX))
+        TimestampMs(
+            time.tv_sec
+                .saturating_mul(1000)
+                .saturating_add(time.tv_nsec / 1_000_000)
+                .max(0),
+        )
     }
 
     fn monotonic(&self) -> TimestampMs {

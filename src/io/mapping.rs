@@ -7,7 +7,7 @@ use std::ops::Deref;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 
-/// The most index files that a process maps: a sixteenth of the default `vm.max_map_count`. Others are read page by page.
+/// The most indexes and segments that a process maps: a sixteenth of the default `vm.max_map_count`. Others use pread.
 const MAPPINGS_MAX: usize = 4096;
 
 static MAPPINGS: AtomicUsize = AtomicUsize::new(0);
@@ -44,6 +44,11 @@ impl Mapping {
     #[must_use]
     pub fn from_bytes(bytes: Vec<u8>) -> Self {
         Self(Inner::Heap(bytes.into()))
+    }
+
+    /// Whether it shows later writes to the file, unlike a copy.
+    pub(super) fn is_of_file(&self) -> bool {
+        matches!(self.0, Inner::Mapped(_))
     }
 
     pub(super) fn from_mmap(map: memmap2::Mmap, permit: Permit) -> Self {

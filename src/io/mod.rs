@@ -125,6 +125,14 @@ pub struct FileIdentity {
 pub trait File: Send + Sync + Debug {
     /// Reads at `position` until `buf` is full or the file ends; the number of bytes read.
     fn read_at(&self, buf: &mut [u8], position: u64) -> Result<usize>;
+    /// As [`Self::read_at`], but may copy from a mapping if the user has accepted SIGBUS in place of an error.
+    fn read_mapped(&self, buf: &mut [u8], position: u64) -> Result<usize> {
+        self.read_at(buf, position)
+    }
+    /// Whether the user has accepted that, so that mappings need no check of the file's length.
+    fn trusts_mappings(&self) -> bool {
+        false
+    }
     /// Writes all of `buf` at `position`. On an error any prefix of it may have been stored.
     fn write_at(&self, buf: &[u8], position: u64) -> Result<()>;
     /// The length in bytes.

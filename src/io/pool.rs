@@ -5,6 +5,7 @@
 //! goes keeps its descriptor: it could not be opened again.
 
 mod evict;
+mod mapped;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ffi::{OsStr, OsString};
@@ -42,6 +43,8 @@ pub fn default_max_open() -> usize {
 pub struct PooledFs {
     inner: Arc<dyn FileSystem>,
     pool: Arc<Pool>,
+    /// `klog.read.mmap`.
+    pub(crate) maps_reads: bool,
 }
 
 #[derive(Debug)]
@@ -91,6 +94,16 @@ struct Slot {
 #[derive(Debug)]
 struct Handle {
     file: Arc<dyn File>,
+    mapped: mapped::MappedReads,
+}
+
+impl Handle {
+    fn new(file: Arc<dyn File>) -> Arc<Self> {
+        Arc::new(Self {
+            file,
+            mapped: mapped::MappedReads::default(),
+        })
+    }
 }
 
 impl PooledFs {
@@ -99,6 +112,7 @@ impl PooledFs {
     pub fn new(inner: Arc<dyn FileSystem>, max_open: usize) -> Self {
         Self {
             inner,
+            maps_reads: false,
             pool: Arc::new(Pool {
                 max_open: max_open.max(1),
                 state: Mutex::default(),
@@ -232,7 +246,7 @@ impl Pool {
         }
         let file = fs.open(&path, slot.mode)?;
         slot.check_same(&*file)?;
-        let handle = Arc::new(Handle { file });
+        let handle = Handle::new(file);
         slot.handle.store(Some(Arc::clone(&handle)));
         state.open += 1;
         state.ring.push_back(Arc::downgrade(slot));
@@ -260,7 +274,7 @@ impl Pool {
             state.open = state.open.saturating_sub(1);
             return;
         }
-        slot.handle.store(Some(Arc::new(Handle { file })));
+        slot.handle.store(Some(Handle::new(file)));
         state.ring.push_back(Arc::downgrade(slot));
     }
 
@@ -380,9 +394,32 @@ struct PooledFile {
     slot: Arc<Slot>,
     pool: Arc<Pool>,
     fs: Arc<dyn FileSystem>,
+    maps_reads: bool,
 }
 
 impl PooledFile {
+    /// As [`Self::handle`], without touching the reference count of an open file.
+    #[inline]
+    fn with_handle<T>(&self, work: impl FnOnce(&Handle) -> Result<T>) -> Result<T> {
+        let (loaded, reopened);
+        loaded = self.slot.handle.load();
+        let handle = if let Some(handle) = &*loaded {
+            self.slot.is_touched.store(true, Ordering::Relaxed);
+            handle
+        } else {
+            reopened = self.handle()?;
+            &reopened
+        };
+        work(handle)
+    }
+
+    #[inline]
+    fn mark_dirty(&self) {
+        if !self.slot.is_dirty.load(Ordering::SeqCst) {
+            self.slot.is_dirty.store(true, Ordering::SeqCst);
+        }
+    }
+
     fn handle(&self) -> Result<Arc<Handle>> {
         self.pool.handle_of(&self.slot, &*self.fs)
     }
@@ -416,20 +453,32 @@ impl Drop for PooledFile {
 
 impl File for PooledFile {
     fn ready(&self) -> Result<()> {
-        self.handle().map(|_| ())
+        self.with_handle(|_| Ok(()))
     }
 
     fn read_at(&self, buf: &mut [u8], position: u64) -> Result<usize> {
-        self.handle()?.file.read_at(buf, position)
+        self.with_handle(|handle| handle.file.read_at(buf, position))
+    }
+
+    fn read_mapped(&self, buf: &mut [u8], position: u64) -> Result<usize> {
+        if !self.maps_reads {
+            return self.read_at(buf, position);
+        }
+        self.with_handle(|handle| handle.mapped.read_at(&*handle.file, buf, position))
+    }
+
+    fn trusts_mappings(&self) -> bool {
+        self.maps_reads
     }
 
     fn write_at(&self, buf: &[u8], position: u64) -> Result<()> {
-        let handle = self.handle()?;
-        self.slot.is_dirty.store(true, Ordering::SeqCst);
-        let written = handle.file.write_at(buf, position);
-        // A concurrent sync may have cleared the flag without covering this write.
-        self.slot.is_dirty.store(true, Ordering::SeqCst);
-        written
+        self.with_handle(|handle| {
+            self.mark_dirty();
+            let written = handle.file.write_at(buf, position);
+            // A concurrent sync may have cleared the flag without covering this write.
+            self.mark_dirty();
+            written
+        })
     }
 
     fn len(&self) -> Result<u64> {
@@ -451,7 +500,7 @@ impl File for PooledFile {
     fn set_len(&self, len: u64) -> Result<()> {
         let handle = self.handle()?;
         self.slot.is_dirty.store(true, Ordering::SeqCst);
-        let cut = handle.file.set_len(len);
+        let cut = handle.mapped.set_len(&*handle.file, len);
         self.slot.is_dirty.store(true, Ordering::SeqCst);
         cut
     }
@@ -515,6 +564,7 @@ impl FileSystem for PooledFs {
                     slot,
                     pool: Arc::clone(&self.pool),
                     fs: Arc::clone(&self.inner),
+                    maps_reads: self.maps_reads,
                 }))
             }
             Err(e) => {

@@ -11,7 +11,10 @@ use super::leader_epochs::note_epochs;
 use super::roll::{PendingRoll, RollInput, Rolled, should_roll};
 use super::staging::{self, Changes, Outcome};
 use super::validation::{self, Origin};
-use super::{Log, Writer};
+use super::{
+    AppendOptions, AppendResult, LeaderEpochRule, Log, ProducerStamp, TxnMarker, WriteDurability,
+    Writer,
+};
 use crate::config::{LogConfig, TimestampType};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::batch::{self, Batch, BatchHeader};
@@ -19,98 +22,7 @@ use crate::format::builder::{BatchBuilder, BatchOptions};
 use crate::format::codec::Codec;
 use crate::format::control;
 use crate::state::append_rules::TxnVersion;
-use crate::types::{LeaderEpoch, MAX_RELATIVE_OFFSET, Offset, ProducerId, TimestampMs};
-
-/// When an append counts as stored.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
-pub enum WriteDurability {
-    /// When the operating system has it, as in Kafka: it survives a crash of the process.
-    #[default]
-    PageCache,
-    /// When the disk has it: it survives a power cut.
-    Synced,
-}
-
-/// What a leader epoch below the log's latest means.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
-pub enum LeaderEpochRule {
-    /// FENCED_LEADER_EPOCH: an old leader writes.
-    #[default]
-    RefuseOlder,
-    /// As Kafka's log: later epochs are forgotten (state.md 7.3).
-    TakeAny,
-}
-
-/// Whose batch it is that records are appended as.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ProducerStamp {
-    /// The producer, at least 0.
-    pub id: ProducerId,
-    /// Its epoch, at least 0.
-    pub epoch: i16,
-    /// Sequence of the first record, at least 0.
-    pub base_sequence: i32,
-    /// Whether the records belong to its transaction.
-    pub is_transactional: bool,
-}
-
-/// The end of a producer's transaction, as its coordinator writes it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct TxnMarker {
-    /// The producer.
-    pub producer_id: ProducerId,
-    /// Its epoch.
-    pub producer_epoch: i16,
-    /// Whether the transaction is committed, not aborted.
-    pub commit: bool,
-    /// Epoch of the coordinator: one that is older than the last is fenced.
-    pub coordinator_epoch: i32,
-}
-
-/// How to append.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct AppendOptions {
-    /// Who appends. Records that are not in batches yet are always a client's.
-    pub origin: Origin,
-    /// Whose batch the records are; ready batches say it themselves.
-    pub producer: Option<ProducerStamp>,
-    /// Appends only if this is the log end: LOG_END_MISMATCH, with the log end as its offset, if it is not. So several
-    /// writers that each build on what they read are safe.
-    pub expected_log_end: Option<Offset>,
-    /// By which version of the transaction protocol markers among ready batches are written: 0, 1 or 2. A follower needs to
-    /// say none.
-    pub txn_version: Option<i16>,
-    /// The leader epoch to stamp; `None` is the log's latest, 0 if it has none. For a follower, the epoch of its leader:
-    /// batches of a later one are left out.
-    pub leader_epoch: Option<LeaderEpoch>,
-    /// What an epoch below the latest means.
-    pub epoch_rule: LeaderEpochRule,
-    /// How records are compressed; `None` is the topic's `compression.type`. Ready batches keep their own.
-    pub codec: Option<Codec>,
-    /// The codec's level; `None` is the topic's, where its `compression.type` is this codec, else the codec's default.
-    pub level: Option<i32>,
-    /// When the append counts as stored.
-    pub durability: WriteDurability,
-}
-
-/// What an append did.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct AppendResult {
-    /// First offset assigned; -1 if nothing was appended, and for a follower's batches of an old format, which do not say.
-    pub first_offset: Offset,
-    /// Last offset assigned; -1 if nothing was appended.
-    pub last_offset: Offset,
-    /// The first offset that can be read.
-    pub log_start_offset: Offset,
-    /// The time of the append if the topic's timestamps are that; else -1.
-    pub log_append_time: TimestampMs,
-    /// The largest timestamp; -1 for none.
-    pub max_timestamp: TimestampMs,
-    /// Bytes written.
-    pub bytes_appended: u64,
-    /// How many records.
-    pub records: u32,
-}
+use crate::types::{LeaderEpoch, MAX_RELATIVE_OFFSET, Offset, TimestampMs};
 
 /// Batches that passed what can be checked without the log's state.
 enum Incoming<'b> {
@@ -178,6 +90,16 @@ impl Log {
         builder: &mut BatchBuilder,
         options: &AppendOptions,
     ) -> Result<AppendResult> {
+        self.append_at(builder, options, self.clock.now())
+    }
+
+    /// As [`Self::append`], for a caller that has just read the clock.
+    pub(crate) fn append_at(
+        &self,
+        builder: &mut BatchBuilder,
+        options: &AppendOptions,
+        now: TimestampMs,
+    ) -> Result<AppendResult> {
         self.check_open()?;
         self.check_owned()?;
         if options.origin != Origin::Client {
@@ -186,11 +108,10 @@ impl Log {
             ));
         }
         self.check_expected_end(self.end_offset(), options)?;
-        let config = self.config();
+        let config = self.config.load();
         if builder.record_count() == 0 {
             return Ok(self.nothing_appended());
         }
-        let now = self.clock.now();
         validation::check_built(builder, &config, now)
             .inspect_err(|e| self.counters.refused(e, 0))?;
         let log_append_time =
@@ -237,7 +158,7 @@ impl Log {
         self.check_open()?;
         self.check_owned()?;
         self.check_expected_end(self.end_offset(), options)?;
-        let config = self.config();
+        let config = self.config.load();
         let (origin, epoch) = (options.origin, options.leader_epoch);
         let size_bytes = bytes.len() as u64;
         let analysis = validation::analyze(
@@ -488,7 +409,10 @@ impl Log {
                 .saturating_sub(writer.roll_jitter_ms),
             rolling_timestamp,
             created: active.created(),
-            now: self.clock.now(),
+            // The clock only matters for a segment without timestamps.
+            now: rolling_timestamp
+                .filter(|first| first.is_some())
+                .unwrap_or_else(|| self.clock.now()),
             is_index_full: writer.active.is_index_full(),
         });
         // What is appended now would lie behind the flush that a roll waits for.
@@ -506,7 +430,7 @@ impl Log {
     /// opened again: no append ever lands behind garbage.
     fn write(&self, writer: &mut Writer, stamped: &Stamped<'_>, changes: Changes) -> Result<()> {
         let aborted = changes.aborted(writer.producers.producers());
-        let segment = writer.active.segment().clone();
+        let segment = writer.active.segment();
         let had_aborted = if aborted.is_empty() {
             0
         } else {
@@ -519,7 +443,7 @@ impl Log {
             .and_then(|()| {
                 aborted
                     .iter()
-                    .try_for_each(|txn| segment.append_aborted(txn))
+                    .try_for_each(|txn| writer.active.segment().append_aborted(txn))
             })
             .and_then(|()| note_epochs(writer, stamped.headers));
         if let Err(error) = stored {
@@ -529,7 +453,7 @@ impl Log {
                 if aborted.is_empty() {
                     Ok(())
                 } else {
-                    segment.keep_aborted(had_aborted)
+                    writer.active.segment().keep_aborted(had_aborted)
                 }
             });
             if let Err(cut) = cut {
@@ -572,7 +496,7 @@ impl Log {
     pub(super) fn check_writable(&self, writer: &Writer) -> Result<()> {
         self.check_open()?;
         self.check_owned()?;
-        let health = self.health();
+        let health = &self.home.load().health;
         health.check()?;
         match &writer.broken {
             None if health.has_postponed() || self.has_deferred_files() => self.write_deferred(),

@@ -1,8 +1,8 @@
 //! A log as the copy of another one in this process: how far both are the same, and what the copy takes next. Implements
 //! manager.md 9.2.
 
-use super::append::{AppendOptions, LeaderEpochRule};
 use super::read::{FirstBatch, Isolation, ReadCut, ReadOptions};
+use super::{AppendOptions, LeaderEpochRule};
 use super::{Log, Origin};
 use crate::error::{ErrorKind, Result};
 use crate::format::batch::BatchHeader;

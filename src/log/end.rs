@@ -2,10 +2,11 @@
 //! them, published without a lock.
 //!
 //! A sequence lock: the version is odd while the one writer, under the append lock, changes the values; a reader that
-//! saw it odd, or different before and after, looks again. Every access is sequentially consistent, so a reader that
+//! saw it odd, or different before and after, looks again. Stores release and loads acquire, so a reader that
 //! sees an end also sees the segment list and the sizes that were stored before it was published.
 
-use std::sync::atomic::{AtomicI64, AtomicU64, Ordering::SeqCst};
+use std::sync::atomic::Ordering::{Release, SeqCst};
+use std::sync::atomic::{AtomicI64, AtomicU64, fence};
 
 use crate::types::Offset;
 
@@ -67,15 +68,17 @@ impl PublishedEnd {
     /// Publishes an end. One thread at a time: the holder of the append lock.
     pub(super) fn publish(&self, end: LogEnd, watermarks: Watermarks) {
         let version = self.version.load(SeqCst);
-        self.version.store(version + 1, SeqCst);
-        self.offset.store(end.offset.0, SeqCst);
-        self.segment_base.store(end.segment_base.0, SeqCst);
-        self.position.store(end.position, SeqCst);
+        self.version.store(version + 1, Release);
+        self.offset.store(end.offset.0, Release);
+        self.segment_base.store(end.segment_base.0, Release);
+        self.position.store(end.position, Release);
         self.high_watermark
-            .store(watermarks.high_watermark.0, SeqCst);
+            .store(watermarks.high_watermark.0, Release);
         self.first_unstable
-            .store(watermarks.first_unstable.unwrap_or(Offset::NONE).0, SeqCst);
-        self.version.store(version + 2, SeqCst);
+            .store(watermarks.first_unstable.unwrap_or(Offset::NONE).0, Release);
+        self.version.store(version + 2, Release);
+        // Orders the stores before the check for waiting readers.
+        fence(SeqCst);
     }
 
     /// The end published last.

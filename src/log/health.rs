@@ -5,7 +5,8 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
-use parking_lot::{Mutex, RwLock};
+use once_cell::race::OnceBox;
+use parking_lot::Mutex;
 
 use super::checkpoint_files::CheckpointFiles;
 use super::events::{Event, EventKind};
@@ -22,7 +23,7 @@ const FULL_FOR_MS: i64 = 600_000;
 #[derive(Debug)]
 pub struct DirHealth {
     path: PathBuf,
-    failure: RwLock<Option<Error>>,
+    failure: OnceBox<Error>,
     /// Where it, and the logs in it, tell what happens.
     monitor: Arc<Monitor>,
     /// Who waits for logs in it.
@@ -55,7 +56,7 @@ impl DirHealth {
     pub(crate) fn watched(path: PathBuf, monitor: Arc<Monitor>) -> Self {
         Self {
             path,
-            failure: RwLock::new(None),
+            failure: OnceBox::new(),
             monitor,
             waits: Mutex::default(),
             names: NewNames::default(),
@@ -99,7 +100,7 @@ impl DirHealth {
     /// The failure that took it offline.
     #[must_use]
     pub fn failure(&self) -> Option<Error> {
-        self.failure.read().clone()
+        self.failure.get().cloned()
     }
 
     /// Whether an operation has recently failed for lack of space.
@@ -111,7 +112,7 @@ impl DirHealth {
 
     /// DIR_OFFLINE if it does not work any more.
     pub fn check(&self) -> Result<()> {
-        match &*self.failure.read() {
+        match self.failure.get() {
             None => Ok(()),
             Some(failure) => Err(Error::new(
                 ErrorKind::DirOffline,
@@ -128,15 +129,7 @@ impl DirHealth {
     /// Takes the directory offline for this failure and gives it back, marked. The first failure is remembered.
     #[must_use]
     pub fn fail(&self, error: Error) -> Error {
-        let is_first = {
-            let mut failure = self.failure.write();
-            let is_first = failure.is_none();
-            if is_first {
-                *failure = Some(error.clone());
-            }
-            is_first
-        };
-        if is_first {
+        if self.failure.set(Box::new(error.clone())).is_ok() {
             self.monitor.events().publish_standing(Event {
                 dir: Some(self.path.clone()),
                 ..Event::new(EventKind::DirOffline, self.monitor.now()).with_error(&error)

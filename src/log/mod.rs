@@ -11,6 +11,7 @@
 //! failed one changes nothing; what a flush covered survives a power cut. Implements log.md 1 and 3-10.
 
 mod append;
+mod append_options;
 mod catch_up;
 mod checkpoint_files;
 mod close;
@@ -72,7 +73,7 @@ use crate::io::{Clock, FileSystem, replace_file};
 use crate::segment::SegmentWriter;
 use crate::types::{Offset, TopicPartition};
 
-pub use append::{
+pub use append_options::{
     AppendOptions, AppendResult, LeaderEpochRule, ProducerStamp, TxnMarker, WriteDurability,
 };
 pub use catch_up::CopyStep;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use super::end::LogEnd;
+use super::end::{LogEnd, Watermarks};
 use super::segments::SegmentList;
 use super::{Log, committed};
 use crate::error::{Error, ErrorKind, Result};
@@ -49,6 +49,18 @@ pub enum Isolation {
     /// To the last stable offset: transactions below it have ended. Those that were aborted are in what is read; the list of
     /// them comes with it.
     TxnCommitted,
+}
+
+impl Isolation {
+    /// The offset before which a reader stops.
+    #[inline]
+    pub(super) fn limit(self, end: LogEnd, watermarks: Watermarks) -> Offset {
+        match self {
+            Self::LogEnd => end.offset,
+            Self::HighWatermark => watermarks.high_watermark,
+            Self::TxnCommitted => watermarks.last_stable_offset(),
+        }
+    }
 }
 
 /// What a limit on bytes means for the first batch.
@@ -156,7 +168,7 @@ impl Log {
         let mut refreshes = 0;
         loop {
             let cuts = self.cuts.load(Ordering::SeqCst);
-            let list = self.segments();
+            let list = self.segments.load();
             let seen = look();
             let has_vanished = matches!(&seen, Err(e) if e.is_not_found() || e.is_corrupt_data())
                 && !Arc::ptr_eq(&list, &self.segments());
@@ -239,7 +251,7 @@ impl Log {
         self.check_open()?;
         let (end, watermarks) = self.end.load_all();
         let log_start = self.start_offset();
-        let segments = self.segments();
+        let segments = self.segments.load();
         // A log may start below its first segment (log.md 9.3); what lies between is no gap to step over.
         let is_below_all = segments
             .first()
@@ -255,11 +267,7 @@ impl Log {
             .in_partition(self.partition.partition)
             .at_offset(start));
         }
-        let upper = match options.isolation {
-            Isolation::LogEnd => end.offset,
-            Isolation::HighWatermark => watermarks.high_watermark,
-            Isolation::TxnCommitted => watermarks.last_stable_offset(),
-        };
+        let upper = options.isolation.limit(end, watermarks);
         let nothing = ReadResult {
             bytes: 0,
             batches: 0,
@@ -429,7 +437,7 @@ fn fill(place: &Place, buffer: &mut [u8]) -> Result<usize> {
     match buffer.get_mut(held..) {
         Some(rest) if !rest.is_empty() => {
             let at = place.first.position + held as u64;
-            Ok(held + place.segment.file().read_at(rest, at)?)
+            Ok(held + place.segment.file().read_mapped(rest, at)?)
         }
         _ => Ok(held),
     }

@@ -161,7 +161,9 @@ fn descriptor_pool(options: &ManagerOptions, monitor: &Arc<Monitor>) -> Arc<Pool
             "raise RLIMIT_NOFILE (ulimit -n), from which klog.max.open.files takes its default",
         ),
     };
-    let pool = PooledFs::new(Arc::clone(&options.fs), limit);
+    let mut pool = PooledFs::new(Arc::clone(&options.fs), limit);
+    // The owner may truncate the files of a read-only manager at any time.
+    pool.maps_reads = options.config.broker.read_mmap && options.access == Access::Own;
     let monitor = Arc::clone(monitor);
     pool.warn_of_limit(move || {
         monitor.events().publish_standing(Event {

@@ -82,7 +82,7 @@ impl<const N: usize> IndexFile<N> {
 /// The bytes, after a look whether the file still has them: another process may have cut it, and touching a page behind its
 /// end would kill this one (hard-cases.md HC42 (b)).
 fn still_mapped<'m>(mapping: &'m Mapping, file: &dyn File) -> Result<&'m [u8]> {
-    if file.len()? >= mapping.len() as u64 {
+    if file.trusts_mappings() || file.len()? >= mapping.len() as u64 {
         return Ok(mapping);
     }
     Err(Error::new(

@@ -259,7 +259,11 @@ impl Segment {
     }
 
     /// The stretch of the first index entry at or above an offset, if its batch is likely to hold the offset.
-    fn likely_stretch(&self, around: &OffsetSurroundings, end: u64) -> Option<Range<u64>> {
+    pub(super) fn likely_stretch(
+        &self,
+        around: &OffsetSurroundings,
+        end: u64,
+    ) -> Option<Range<u64>> {
         let below = around.below(end);
         let is_next = below.is_empty() || self.is_of_one_batch(around, &below);
         around.above(end).filter(|_| is_next)
@@ -277,7 +281,7 @@ impl Segment {
     /// A walk over headers from the last index entry at or below an offset on.
     fn headers_below(&self, around: &OffsetSurroundings, end: u64) -> BatchScan {
         let below = around.below(end);
-        let scan = BatchScan::headers(Arc::clone(&self.file), below.start..end);
+        let scan = BatchScan::headers(Arc::clone(&self.file), below.start..end).mapped();
         // All of them, and the one of the next entry.
         let bytes = below.end.saturating_sub(below.start) + HEADER_BYTES as u64;
         if self.is_of_one_batch(around, &below) || bytes > HEADERS_CHUNK_BYTES as u64 {
@@ -307,7 +311,7 @@ impl Segment {
                 .get_mut(..to_usize(rest).min(HEADER_BYTES))
                 .unwrap_or_default(),
         };
-        let read = self.file.read_at(place, stretch.start)?;
+        let read = self.file.read_mapped(place, stretch.start)?;
         let read_bytes = place.get(..read).unwrap_or_default();
         // What is wrong there is told by who comes there from below.
         let Ok(header) = check::frame(read_bytes, rest) else {
@@ -388,6 +392,7 @@ impl Segment {
     /// Continues a run over gaps, old formats and compacted batches, up to a corrupt range.
     fn extend_run(&self, mut run: Run, upto: u64, extent: Extent) -> Result<Run> {
         let scan = BatchScan::headers(Arc::clone(&self.file), run.end..extent.bytes)
+            .mapped()
             .expecting(upto - run.end + 8);
         let mut reader = BatchReader::new(scan, run.next_offset..extent.limit, Consumer::Read)
             .with_index_of(self);

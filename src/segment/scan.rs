@@ -73,6 +73,7 @@ pub struct BatchScan {
     buffer: Vec<u8>,
     buffer_at: u64,
     held: usize,
+    is_mapped: bool,
 }
 
 impl BatchScan {
@@ -106,6 +107,12 @@ impl BatchScan {
         self
     }
 
+    /// The same, with [`File::read_mapped`].
+    pub(super) fn mapped(mut self) -> Self {
+        self.is_mapped = true;
+        self
+    }
+
     /// A walk that reads so many bytes at a time.
     #[must_use]
     pub fn reading(file: Arc<dyn File>, range: Range<u64>, chunk_bytes: usize) -> Self {
@@ -118,6 +125,7 @@ impl BatchScan {
             buffer: Vec::new(),
             buffer_at: range.start,
             held: 0,
+            is_mapped: false,
         }
     }
 
@@ -358,7 +366,12 @@ impl BatchScan {
             self.buffer.resize(target, 0);
         }
         if let Some(free) = self.buffer.get_mut(kept..target) {
-            self.held = kept + self.file.read_at(free, position + kept as u64)?;
+            let read = if self.is_mapped {
+                File::read_mapped
+            } else {
+                File::read_at
+            };
+            self.held = kept + read(&*self.file, free, position + kept as u64)?;
         }
         Ok(())
     }

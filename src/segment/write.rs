@@ -121,7 +121,7 @@ impl SegmentWriter {
         }
         self.files_are_current = false;
         // Stored last: whoever sees the size sees the bytes.
-        self.segment.size_bytes.store(position, Ordering::SeqCst);
+        self.segment.size_bytes.store(position, Ordering::Release);
     }
 
     /// Makes the corrupt bytes up to `position` part of the segment, so that readers meet and report them.

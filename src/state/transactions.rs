@@ -51,8 +51,10 @@ impl Transactions {
 
     /// The high watermark moved: transactions whose markers lie below it are settled (state.md 5.1).
     pub fn on_high_watermark(&mut self, high_watermark: Offset) {
-        self.unreplicated
-            .retain(|_, marker| *marker >= high_watermark);
+        if !self.unreplicated.is_empty() {
+            self.unreplicated
+                .retain(|_, marker| *marker >= high_watermark);
+        }
     }
 
     /// The log starts later: transactions whose markers lie below it are gone.

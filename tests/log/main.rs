@@ -16,6 +16,7 @@ mod cursor_batches;
 mod cut_files;
 mod cut_readers;
 mod durability;
+mod fast_reads;
 mod gathered_flushes;
 mod holes;
 mod log_start;

@@ -32,6 +32,10 @@ use crate::types::TimestampMs;
 use queue::{Batch, Filling, Queue, dropped, nothing_added};
 pub use thread::AppenderThread;
 
+/// When adds arrive faster than the thread appends them one by one, it waits this long between batches that are not full.
+/// Otherwise it would write tiny batches and keep taking the lock from the adders. A caller that waits is not delayed.
+const THREAD_PAUSE: Duration = Duration::from_micros(500);
+
 /// How an appender works.
 #[derive(Clone, Debug)]
 pub struct AppenderOptions {
@@ -141,6 +145,10 @@ struct State {
     is_closed: bool,
     /// When the thread was asked to come, if it has not come since.
     called_for: Option<Deadline>,
+    /// See [`THREAD_PAUSE`].
+    paused_until: Option<Deadline>,
+    /// The size at which the current batch is full.
+    batch_limit: usize,
     /// The next sequence number of the producer.
     sequence: i32,
     /// The first failure that no flush has answered.
@@ -296,8 +304,17 @@ impl Core {
         state: &mut State,
         fill: &mut impl FnMut(&mut BatchBuilder) -> Result<()>,
     ) -> Result<Ticket> {
-        let allowed = usize::try_from(self.log.config().max_message_bytes).unwrap_or(usize::MAX);
-        let limit = self.options.batch_bytes.min(allowed);
+        if state
+            .queue
+            .filling
+            .as_ref()
+            .is_none_or(|filling| filling.starts.is_empty())
+        {
+            let allowed =
+                usize::try_from(self.log.config().max_message_bytes).unwrap_or(usize::MAX);
+            state.batch_limit = self.options.batch_bytes.min(allowed);
+        }
+        let limit = state.batch_limit;
         let filling = state.queue.filling();
         let mark = filling.builder.mark();
         let is_first = mark.record_count() == 0;
@@ -311,6 +328,7 @@ impl Core {
             }
             // It is too much for this batch; the next one is empty, whatever it holds then.
             state.queue.close_filling();
+            self.call_thread(state);
             return self.put(state, fill);
         }
         if filled.is_err() || filling.builder.record_count() == mark.record_count() {
@@ -330,7 +348,9 @@ impl Core {
         if bytes >= limit {
             state.queue.close_filling();
         }
-        self.call_thread(state);
+        if is_first || bytes >= limit {
+            self.call_thread(state);
+        }
         Ok(Ticket(ticket))
     }
 
@@ -340,7 +360,12 @@ impl Core {
             return;
         };
         let next = if state.queue.full.is_empty() {
-            state.queue.filling.as_ref().map(|filling| filling.due)
+            let pause = state.paused_until.unwrap_or(Deadline::AT_ONCE);
+            state
+                .queue
+                .filling
+                .as_ref()
+                .map(|filling| filling.due.max(pause))
         } else {
             Some(Deadline::AT_ONCE)
         };
@@ -386,14 +411,25 @@ impl Core {
     }
 
     /// What the thread does when it comes.
-    fn come(&self) {
+    fn come(&self, called_for: Deadline) {
         let mut state = self.state.lock();
+        if state.called_for != Some(called_for) {
+            // An earlier call has replaced this one.
+            return;
+        }
         state.called_for = None;
         if !state.is_working {
             let is_due = !state.queue.full.is_empty()
                 || (state.queue.filling.as_ref())
                     .is_some_and(|filling| self.is_due(filling, state.is_closed));
             if is_due {
+                let is_busy = state
+                    .queue
+                    .full
+                    .iter()
+                    .chain(&state.queue.filling)
+                    .any(|batch| batch.starts.len() > 1);
+                state.paused_until = is_busy.then(|| Deadline::within(THREAD_PAUSE));
                 state = self.work(state);
             }
         }

@@ -101,6 +101,7 @@ pub(super) struct Queue {
 
 impl Queue {
     /// The batch that is being filled: a new one, if there is none, with nothing in it.
+    #[inline]
     pub(super) fn filling(&mut self) -> &mut Filling {
         let (first_ticket, spare) = (self.tickets + 1, &mut self.spare);
         self.filling.get_or_insert_with(|| Filling {

@@ -96,8 +96,11 @@ impl Shared {
                 return;
             }
             let (due, next) = self.take_due();
-            for core in due.iter().filter_map(Weak::upgrade) {
-                if catch_unwind(AssertUnwindSafe(|| core.come())).is_err() {
+            for (at, core) in due
+                .iter()
+                .filter_map(|(at, core)| Some((*at, core.upgrade()?)))
+            {
+                if catch_unwind(AssertUnwindSafe(|| core.come(at))).is_err() {
                     self.has_panicked.store(true, Ordering::SeqCst);
                 }
             }
@@ -108,12 +111,14 @@ impl Shared {
     }
 
     /// Those whose time has come, and when the next one's does.
-    fn take_due(&self) -> (Vec<Weak<Core>>, Deadline) {
+    fn take_due(&self) -> (Vec<(Deadline, Weak<Core>)>, Deadline) {
         let mut calls = self.calls.lock();
         let mut due = Vec::new();
         loop {
             match calls.waiting.first_entry() {
-                Some(first) if first.key().0.has_passed() => due.push(first.remove()),
+                Some(first) if first.key().0.has_passed() => {
+                    due.push((first.key().0, first.remove()));
+                }
                 Some(first) => return (due, first.key().0),
                 None => return (due, Deadline::NEVER),
             }

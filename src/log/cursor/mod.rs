@@ -3,6 +3,8 @@
 //! It reads a stretch of whole batches into its buffer and hands out records that point there, or into what was
 //! decompressed. What a call lends is good until the next one. The place is kept inside a batch too.
 
+mod fast;
+
 use std::sync::Arc;
 
 use super::Log;
@@ -62,6 +64,8 @@ pub struct Cursor {
     filled: usize,
     /// How much was asked for last since the place was set.
     last_read_bytes: usize,
+    /// The size of the last batch that was read alone.
+    point_bytes: usize,
     /// Where the next batch begins in `buffer`.
     batch_at: usize,
     decoder: RecordDecoder,
@@ -208,6 +212,7 @@ impl Log {
             buffer: Vec::new(),
             filled: 0,
             last_read_bytes: 0,
+            point_bytes: 512,
             batch_at: 0,
             decoder,
             aborted: Aborted::default(),
@@ -312,8 +317,13 @@ impl Cursor {
         while self.given.len() < max && self.decoder.inflated().len() < INFLATED_BYTES_MAX {
             // What was given points into the buffer, so it is not read anew before the next call.
             let at_end_of_buffer = self.current.is_none() && self.batch_at >= self.filled;
-            if at_end_of_buffer && (!self.given.is_empty() || !self.read_on()?) {
+            if at_end_of_buffer
+                && (!self.given.is_empty() || !(self.read_one_batch(max)? || self.read_on()?))
+            {
                 break;
+            }
+            if self.current.is_none() && self.give_plain_batches(max) {
+                continue;
             }
             if let Err(error) = self.give(max) {
                 if self.given.is_empty() {
@@ -561,6 +571,7 @@ fn give_usual(
     group: u32,
     given: &mut Vec<Given>,
 ) {
+    decoder.skip_usual(batch, wanted_from);
     decoder.give_usual(batch, max, |parts| {
         if parts.offset >= wanted_from {
             given.push(Given { parts, group });

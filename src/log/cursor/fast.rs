@@ -1,0 +1,87 @@
+//! The fast paths of a cursor. They make the same checks as the general code, and leave it every batch that fails one.
+
+use std::sync::atomic::Ordering;
+
+use super::{Cursor, Given, Group};
+use crate::error::Result;
+use crate::format::batch::BatchHeader;
+use crate::format::decoder;
+use crate::format::record::BatchFacts;
+use crate::log::read::{Isolation, extent_of};
+use crate::segment::POINT_BYTES_MAX;
+
+impl Cursor {
+    /// Fills the buffer with only the batch at the position, if the caller is unlikely to want more. Returns whether it did.
+    pub(super) fn read_one_batch(&mut self, max_records: usize) -> Result<bool> {
+        let is_wanted = match self.options.read_bytes {
+            0 => max_records == 1 && self.last_read_bytes == 0,
+            bytes => bytes == 1,
+        };
+        if !is_wanted || (1..POINT_BYTES_MAX).contains(&self.options.batch_bytes_max) {
+            return Ok(false);
+        }
+        let log = &*self.log;
+        let cuts = log.cuts.load(Ordering::SeqCst);
+        log.check_open()?;
+        let (end, watermarks) = log.end.load_all();
+        let upper = self.options.isolation.limit(end, watermarks);
+        let segments = log.segments.load();
+        let [segment, later @ ..] = segments.from_floor(self.next) else {
+            return Ok(false);
+        };
+        if !(log.start_offset().max(segment.base_offset())..upper).contains(&self.next) {
+            return Ok(false);
+        }
+        let mut extent = extent_of(segment, later.first(), end);
+        extent.limit = extent.limit.min(upper);
+        let found = segment.read_point(self.next, extent, self.point_bytes, &mut self.buffer);
+        let point = match found {
+            _ if !cuts.is_multiple_of(2) || log.cuts.load(Ordering::SeqCst) != cuts => {
+                return Ok(false);
+            }
+            Ok(Some(point))
+                if !point.is_transactional || self.options.isolation != Isolation::TxnCommitted =>
+            {
+                point
+            }
+            Err(e) if !e.is_not_found() && !e.is_corrupt_data() => return Err(e),
+            _ => return Ok(false),
+        };
+        log.counters.gave(point.bytes.len());
+        self.point_bytes = point.bytes.len();
+        self.origin = (segment.base_offset(), point.position);
+        (self.batch_at, self.filled) = (point.bytes.start, point.bytes.end);
+        self.last_read_bytes = 1;
+        self.has_reported_end = false;
+        Ok(true)
+    }
+
+    /// Returns whole plain batches from the buffer while they fit into `max` records. Returns whether there was one.
+    #[inline(never)]
+    pub(super) fn give_plain_batches(&mut self, max: usize) -> bool {
+        let (first, buffer, given) = (self.batch_at, &self.buffer[..self.filled], &mut self.given);
+        let mut next = self.next.max(self.wanted_from);
+        while let Some(rest) = buffer.get(self.batch_at..)
+            && let Some(header) = BatchHeader::parse(rest)
+            && header.base_offset >= next
+            && usize::try_from(header.record_count).is_ok_and(|count| count <= max - given.len())
+            && let Some(bytes) = rest.get(..header.size_bytes as usize)
+            && let Ok(group) = u32::try_from(self.groups.len())
+        {
+            let before = given.len();
+            if !decoder::decode_plain(&header, bytes, |parts| given.push(Given { parts, group })) {
+                given.truncate(before);
+                break;
+            }
+            self.groups.push(Group {
+                header,
+                facts: BatchFacts::of(&header),
+                batch_start: Some(self.batch_at),
+            });
+            self.batch_at += bytes.len();
+            next = next.max(header.last_offset.saturating_next());
+            self.next = next;
+        }
+        self.batch_at > first
+    }
+}
