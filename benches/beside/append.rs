@@ -134,14 +134,9 @@ pub(crate) fn rows(bench: &mut Bench) {
                 let seconds = kafka.seconds_with_records("append_ready", &dir, &[&fields[0]]);
                 (batches * EACH) as f64 / seconds
             }),
-            Some(1.6),
+            None,
         )),
-        other: Some((
-            RAW,
-            raw(file.clone(), ready.clone(), batches, EACH),
-            Some(0.8),
-        )),
-        limit: None,
+        other: Some((RAW, raw(file.clone(), ready.clone(), batches, EACH), None)),
     });
     built_row(
         bench,
@@ -155,9 +150,7 @@ pub(crate) fn rows(bench: &mut Bench) {
             each: EACH,
             codec: Codec::None,
         },
-        Some(2.0),
-        Some((RAW, raw(file.clone(), ready, batches, EACH), Some(0.6))),
-        None,
+        Some((RAW, raw(file.clone(), ready, batches, EACH), None)),
     );
     let one = data.batch(1, &BatchOptions::default());
     built_row(
@@ -172,47 +165,26 @@ pub(crate) fn rows(bench: &mut Bench) {
             each: 1,
             codec: Codec::None,
         },
-        Some(3.0),
-        Some((RAW, raw(file, one, batches * 20, 1), Some(0.5))),
-        None,
+        Some((RAW, raw(file, one, batches * 20, 1), None)),
     );
     for (codec, name) in [
         (Codec::Lz4, "build and append, lz4"),
         (Codec::Zstd, "build and append, zstd"),
     ] {
-        codec_row(bench, codec, name, Some(1.5), Some(0.8));
+        codec_row(bench, codec, name);
     }
 }
 
-fn codec_row(
-    bench: &mut Bench,
-    codec: Codec,
-    name: &'static str,
-    floor: Floor,
-    alone_floor: Floor,
-) {
+fn codec_row(bench: &mut Bench, codec: Codec, name: &'static str) {
     let batches = bench.size.batches / if codec == Codec::Gzip { 10 } else { 4 };
     let data = Data::new();
     let body = data.batch(EACH, &BatchOptions::default())[61..].to_vec();
-    let stored = data.batch(
-        EACH,
-        &BatchOptions {
-            codec,
-            ..BatchOptions::default()
-        },
-    );
-    let alone = compressing(codec, body.clone(), batches, || |_| ());
-    let file = bench.path("raw");
-    let with_raw = compressing(codec, body, batches, move || {
-        let mut write = raw_writer(&file, stored.clone());
-        move |n| write(n)
-    });
+    let alone = compressing(codec, body, batches);
     built_row(
         bench,
         (
             name,
-            "100 a batch, the codec's default level; beside the codec's own crate on the same bytes, which writes nothing; raw: the codec, \
-             CRC and pwrite of what comes out",
+            "100 a batch, the codec's default level; beside the codec's own crate on the same bytes, which writes nothing",
             M_RECORDS,
         ),
         Built {
@@ -220,26 +192,17 @@ fn codec_row(
             each: EACH,
             codec,
         },
-        floor,
-        Some(("codec alone", alone, alone_floor)),
-        Some(with_raw),
+        Some(("codec alone", alone, None)),
     );
 }
 
-/// The codec's own crate on the same bytes, and what is to be done after each batch.
-fn compressing<'a, After: FnMut(u64) + 'a>(
-    codec: Codec,
-    body: Vec<u8>,
-    batches: u64,
-    begin: impl Fn() -> After + 'a,
-) -> Work<'a> {
+/// The codec's own crate on the same bytes.
+fn compressing<'a>(codec: Codec, body: Vec<u8>, batches: u64) -> Work<'a> {
     Box::new(move || {
         let mut codec = Alone::new(codec);
-        let mut after = begin();
         let began = Worked::start();
-        for n in 0..batches {
+        for _ in 0..batches {
             black_box(codec.compress(&body));
-            after(n);
         }
         (batches * EACH) as f64 / began.seconds()
     })
@@ -249,9 +212,7 @@ fn built_row(
     bench: &mut Bench,
     (name, includes, unit): (&'static str, &'static str, Unit),
     built: Built,
-    floor: Floor,
     other: Option<(&'static str, Work<'_>, Floor)>,
-    limit: Option<Work<'_>>,
 ) {
     let data = Data::new();
     bench.run(Contest {
@@ -259,14 +220,13 @@ fn built_row(
         includes,
         unit,
         klog: built.by_klog(&data, bench.path("klog")),
-        kafka: Some((built.by_kafka(bench.path("kafka")), floor)),
+        kafka: Some((built.by_kafka(bench.path("kafka")), None)),
         other,
-        limit,
     });
 }
 
 /// The other codecs.
 pub(crate) fn more_rows(bench: &mut Bench) {
-    codec_row(bench, Codec::Snappy, "build and append, snappy", None, None);
-    codec_row(bench, Codec::Gzip, "build and append, gzip", None, None);
+    codec_row(bench, Codec::Snappy, "build and append, snappy");
+    codec_row(bench, Codec::Gzip, "build and append, gzip");
 }

@@ -48,7 +48,7 @@ fn by_klog(source: PathBuf, dir: PathBuf, records: u64) -> Work<'static> {
     })
 }
 
-fn by_kafka(source: PathBuf, dir: PathBuf, records: u64) -> KafkaWork<'static> {
+pub(crate) fn by_kafka(source: PathBuf, dir: PathBuf, records: u64) -> KafkaWork<'static> {
     Box::new(move |kafka| {
         copy(&source, &dir);
         let fields = [
@@ -90,7 +90,6 @@ fn row(bench: &mut Bench, name: &'static str, filling: Filling, floor: Floor) {
             floor,
         )),
         other: None,
-        limit: None,
     });
 }
 
@@ -101,7 +100,7 @@ pub(crate) fn rows(bench: &mut Bench) {
         keys: Keys::Of(bench.size.cleaned / 10),
         codec: Codec::None,
     };
-    row(bench, "clean 2 M records, 200 k keys", filling, Some(4.0));
+    row(bench, "clean 2 M records, 200 k keys", filling, Some(5.0));
 }
 
 /// The codecs, and other keys.

@@ -2,10 +2,10 @@
 //!
 //! Each row is a contest of its own. Its contestants do the same work in turns, round by round, in one run, and the first
 //! round is thrown away: so all see the same machine, and the JVM is warm. What a contestant does beside the work (making and
-//! removing files, opening, closing) is not measured. The table is printed and put into docs/benchmarks.md.
+//! removing files, opening, closing) is not measured. The table is printed and written to target/bench-beside.txt.
 //!
-//! Where one thread works without waiting, its processor time is taken (of the JVM only that of the thread that calls, which
-//! leaves its compilers and collectors out); else the time on the wall.
+//! The rows named "C ABI" and "rolls" use the wall clock. The others use the CPU time of the calling thread where one thread
+//! works without waiting, which leaves out the compilers and collectors of the JVM.
 //!
 //! Words on the command line choose rows whose names have one of them, and nothing is written then; `--long` takes more rounds
 //! and larger logs; `--smoke` runs every row once with next to nothing and without Kafka, and writes nothing: a test that the
@@ -22,6 +22,7 @@
     reason = "a benchmark"
 )]
 
+mod abi;
 mod append;
 mod bindings;
 mod buffer;
@@ -35,6 +36,7 @@ mod preallocated;
 mod read;
 mod recovery;
 mod rounds;
+mod sustained;
 mod synced;
 mod table;
 mod tail;
@@ -57,7 +59,7 @@ use std::time::{Duration, Instant};
 
 use data::Data;
 use kafka::Kafka;
-use rounds::{Contest, Row, Verdict};
+use rounds::{Contest, Row};
 
 /// How much is measured.
 struct Size {
@@ -86,7 +88,7 @@ struct Size {
 
 const USUAL: Size = Size {
     rounds: 15,
-    rounds_of_slow: 3,
+    rounds_of_slow: 5,
     batches: 10_000,
     partitions: 1000,
     look_ups: 50_000,
@@ -95,7 +97,7 @@ const USUAL: Size = Size {
     cleaned: 2_000_000,
     tail_records: 2000,
     patience: Duration::from_secs(20),
-    budget: Duration::from_mins(6),
+    budget: Duration::from_mins(8),
 };
 
 const LONG: Size = Size {
@@ -177,7 +179,7 @@ impl Bench {
     }
 
     fn add(&mut self, row: Row) {
-        table::print(&row);
+        println!("{}", table::line(&row));
         self.rows.push(row);
     }
 }
@@ -233,6 +235,7 @@ fn main() {
         began: Instant::now(),
     };
     table::print_head();
+    through_abi::rows(&mut bench);
     append::rows(&mut bench);
     read::rows(&mut bench);
     synced::rows(&mut bench);
@@ -247,21 +250,16 @@ fn main() {
     synced::more_rows(&mut bench);
     recovery::more_rows(&mut bench);
     clean::more_rows(&mut bench);
-    through_abi::rows(&mut bench);
+    sustained::rows(&mut bench);
     if has("--smoke") {
         println!("{} rows ran", bench.rows.len());
         return;
     }
     bindings::rows(&mut bench);
-    let count = |is_it: fn(Verdict) -> bool| {
-        let verdicts = bench.rows.iter().map(Row::verdict);
-        verdicts.filter(|verdict| is_it(*verdict)).count()
-    };
-    let missed = count(|verdict| verdict == Verdict::Missed);
-    let beyond = count(|verdict| matches!(verdict, Verdict::BeyondRaw(..)));
+    let missed = bench.rows.iter().filter(|row| !row.meets_targets()).count();
     let took = bench.began.elapsed();
     println!(
-        "{} rows in {} s, {missed} missed, {beyond} beyond what raw reads and writes reach",
+        "{} rows in {} s, {missed} below their target",
         bench.rows.len(),
         took.as_secs()
     );

@@ -103,7 +103,6 @@ pub(crate) fn rows(bench: &mut Bench) {
         klog: create_by_klog(&data, by_klog, logs, false),
         kafka: Some((create_by_kafka(by_kafka, logs, false), Some(3.0))),
         other: None,
-        limit: None,
     });
     let few = (logs / 10).max(1);
     bench.run_slow(Contest {
@@ -113,7 +112,6 @@ pub(crate) fn rows(bench: &mut Bench) {
         klog: create_by_klog(&data, each_by_klog, few, true),
         kafka: Some((create_by_kafka(each_by_kafka, few, true), None)),
         other: None,
-        limit: None,
     });
     // The inodes of what the rows above made go before anything else is made.
     let _ = fs::remove_dir_all(bench.path("made"));
@@ -132,7 +130,6 @@ pub(crate) fn rows(bench: &mut Bench) {
         klog: open_by_klog(klog.clone(), logs),
         kafka: Some((open_by_kafka(kafka.clone(), logs), Some(8.0))),
         other: None,
-        limit: None,
     });
     bench.run_slow(Contest {
         name: CLOSE,
@@ -141,7 +138,6 @@ pub(crate) fn rows(bench: &mut Bench) {
         klog: close_by_klog(klog.clone(), logs),
         kafka: Some((close_by_kafka(kafka.clone(), logs), None)),
         other: None,
-        limit: None,
     });
     if bench.wants(IDLE[0].0) {
         idle(bench, &klog, &kafka);
@@ -167,7 +163,7 @@ fn idle(bench: &mut Bench, klog: &Path, kafka: &Path) {
     for (n, (name, unit, most)) in IDLE.into_iter().enumerate() {
         let each = (after[n] - before[n]) / logs;
         let by_kafka = answer.as_ref().map(|answer| number(answer, keys[n]) / logs);
-        let floor = by_kafka.map(|each| if most > 0.0 { each / most } else { 20.0 });
+        let floor = by_kafka.filter(|_| most > 0.0).map(|each| each / most);
         bench.add(Row::new(
             (
                 name,

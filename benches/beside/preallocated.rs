@@ -52,7 +52,6 @@ pub(crate) fn rows(bench: &mut Bench) {
             klog: by_klog(&data, bench.path("klog"), true, appends),
             kafka: None,
             other: Some(("growing file", growing, None)),
-            limit: None,
         });
     }
 }

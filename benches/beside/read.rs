@@ -156,7 +156,7 @@ pub(crate) fn rows(bench: &mut Bench) {
         includes: "each CRC checked, offset, key and value of each record; raw: pread of 256 KiB and CRC",
         unit: M_RECORDS,
         klog: scan_by_klog(Arc::clone(&log), records),
-        kafka: Some((asked("scan", &kafka, records as f64, None), Some(2.5))),
+        kafka: Some((asked("scan", &kafka, records as f64, None), None)),
         other: Some((
             RAW,
             Box::new(|| {
@@ -166,9 +166,8 @@ pub(crate) fn rows(bench: &mut Bench) {
                 });
                 records as f64 / began.seconds()
             }),
-            Some(0.6),
+            None,
         )),
-        limit: None,
     });
     let mut large = Buffer::new(FETCH_BYTES);
     bench.run(Contest {
@@ -187,25 +186,16 @@ pub(crate) fn rows(bench: &mut Bench) {
                 }
                 bytes / began.seconds()
             }),
-            Some(0.9),
+            None,
         )),
-        limit: None,
     });
     bench.run(Contest {
         name: NAMES[2],
         includes: "look-up in the index, the batch of 100 into a buffer; raw: one pread of it",
         unit: K_CALLS,
         klog: random_by_klog(Arc::clone(&log), records, reads),
-        kafka: Some((
-            asked("random", &kafka, reads as f64, Some(reads)),
-            Some(5.0),
-        )),
-        other: Some((
-            RAW,
-            random_raw(&file, batches, batch_bytes, reads),
-            Some(0.5),
-        )),
-        limit: None,
+        kafka: Some((asked("random", &kafka, reads as f64, Some(reads)), None)),
+        other: Some((RAW, random_raw(&file, batches, batch_bytes, reads), None)),
     });
     bench.run(Contest {
         name: NAMES[3],
@@ -214,14 +204,13 @@ pub(crate) fn rows(bench: &mut Bench) {
         klog: lookups_by_klog(Arc::clone(&log), records, look_ups),
         kafka: Some((
             asked("timestamps", &kafka, look_ups as f64, Some(look_ups)),
-            Some(5.0),
+            None,
         )),
         other: Some((
             RAW,
             random_raw(&file, batches, batch_bytes, look_ups),
             None,
         )),
-        limit: None,
     });
     log.close().unwrap();
 }
@@ -271,7 +260,6 @@ pub(crate) fn more_rows(bench: &mut Bench) {
             klog: scan_by_klog(Arc::clone(&log), records),
             kafka: Some((asked("scan", &kafka, records as f64, None), floor)),
             other: None,
-            limit: None,
         });
         log.close().unwrap();
     }

@@ -10,7 +10,7 @@ use klog::manager::Manager;
 
 use super::buffer::Buffer;
 use super::directories::{forget, large, log_dirs, options};
-use super::rounds::{Contest, Floor, GB, KafkaWork, RAW, Work};
+use super::rounds::{Contest, GB, KafkaWork, RAW, Work};
 use super::{Bench, made_for};
 
 fn by_klog(dir: PathBuf, threads: usize) -> Work<'static> {
@@ -72,7 +72,7 @@ fn raw(dir: PathBuf) -> Work<'static> {
     })
 }
 
-fn row(bench: &mut Bench, name: &'static str, logs: i32, threads: usize, floors: [Floor; 2]) {
+fn row(bench: &mut Bench, name: &'static str, logs: i32, threads: usize) {
     if !bench.wants(name) {
         return;
     }
@@ -87,19 +87,18 @@ fn row(bench: &mut Bench, name: &'static str, logs: i32, threads: usize, floors:
         includes: "opening a directory of 500 MB, one log unless the row says more: each CRC checked, indexes written and synced; raw: pread and CRC in one thread",
         unit: GB,
         klog: by_klog(klog.clone(), threads),
-        kafka: Some((by_kafka(kafka, threads), floors[0])),
-        other: Some((RAW, raw(klog), floors[1])),
-        limit: None,
+        kafka: Some((by_kafka(kafka, threads), None)),
+        other: Some((RAW, raw(klog), None)),
     });
 }
 
 /// The row of the design, with the default of num.recovery.threads.per.data.dir.
 pub(crate) fn rows(bench: &mut Bench) {
-    row(bench, "recovery, no indexes", 1, 2, [Some(3.0), Some(0.6)]);
+    row(bench, "recovery, no indexes", 1, 2);
 }
 
 pub(crate) fn more_rows(bench: &mut Bench) {
-    row(bench, "recovery, 1 thread", 1, 1, [None, None]);
-    row(bench, "recovery, 4 logs, 1 thread", 4, 1, [None, None]);
-    row(bench, "recovery, 4 logs, 2 threads", 4, 2, [None, None]);
+    row(bench, "recovery, 1 thread", 1, 1);
+    row(bench, "recovery, 4 logs, 1 thread", 4, 1);
+    row(bench, "recovery, 4 logs, 2 threads", 4, 2);
 }

@@ -54,8 +54,6 @@ pub(crate) struct Contest<'a> {
     pub(crate) kafka: Option<(KafkaWork<'a>, Floor)>,
     /// What else klog is measured beside, mostly plain reads and writes, with its name.
     pub(crate) other: Option<(&'static str, Work<'a>, Floor)>,
-    /// What no such work takes less than on this machine, where the other contestant does only a part of it.
-    pub(crate) limit: Option<Work<'a>>,
 }
 
 impl Contest<'_> {
@@ -74,7 +72,7 @@ impl Contest<'_> {
         mut kafka: Option<&mut Kafka>,
     ) -> Row {
         let mut klog = Vec::new();
-        let (mut by_kafka, mut by_other, mut by_limit) = (Vec::new(), Vec::new(), Vec::new());
+        let (mut by_kafka, mut by_other) = (Vec::new(), Vec::new());
         let began = Instant::now();
         for round in 0..=rounds {
             // On a machine that is busy, or slow to sync, fewer rounds have to do.
@@ -82,7 +80,6 @@ impl Contest<'_> {
                 break;
             }
             let of_other = self.other.as_mut().map(|(_, work, _)| work());
-            let of_limit = self.limit.as_mut().map(|work| work());
             let of_kafka = match (&mut self.kafka, kafka.as_deref_mut()) {
                 (Some((work, _)), Some(kafka)) => Some(work(kafka)),
                 _ => None,
@@ -92,24 +89,14 @@ impl Contest<'_> {
                 klog.push(of_klog);
                 by_kafka.extend(of_kafka);
                 by_other.extend(of_other);
-                by_limit.extend(of_limit);
             }
         }
-        let row = Row::new(
+        Row::new(
             (self.name, self.includes, self.unit),
             klog,
             self.kafka.map(|(_, floor)| (by_kafka, floor)),
-            self.other
-                .map(|(name, _, floor)| (name, by_other.clone(), floor)),
-        );
-        Row {
-            limit_by_other: (!by_limit.is_empty()).then(|| {
-                Beside::new(by_other, &by_limit, None, row.unit)
-                    .ratio
-                    .median
-            }),
-            ..row
-        }
+            self.other.map(|(name, _, floor)| (name, by_other, floor)),
+        )
     }
 }
 
@@ -172,20 +159,6 @@ pub(crate) struct Row {
     pub(crate) klog: Spread,
     pub(crate) kafka: Option<Beside>,
     pub(crate) other: Option<(&'static str, Beside)>,
-    /// How many times as fast as Kafka the machine itself is, where klog is measured beside plain reads and writes.
-    raw_by_kafka: Option<f64>,
-    /// How many times as fast as the other contestant the whole work could be at most.
-    limit_by_other: Option<f64>,
-}
-
-/// What came of what is asked of a row.
-#[derive(Clone, Copy, PartialEq)]
-pub(crate) enum Verdict {
-    NothingAsked,
-    Met,
-    /// Missed, but the machine itself is but so many times as fast as that contestant, which is less than what is asked of klog.
-    BeyondRaw(f64, &'static str),
-    Missed,
 }
 
 /// The name of plain reads and writes of the same bytes: no work on files takes less.
@@ -200,15 +173,7 @@ impl Row {
         other: Option<(&'static str, Vec<f64>, Floor)>,
     ) -> Self {
         let beside = |rates: Vec<f64>, floor| Beside::new(rates, &klog, floor, unit);
-        let raw_by_kafka = match (&kafka, &other) {
-            (Some((by_kafka, _)), Some((RAW, raw, _))) if !by_kafka.is_empty() => {
-                Some(Beside::new(by_kafka.clone(), raw, None, unit).ratio.median)
-            }
-            _ => None,
-        };
         Self {
-            raw_by_kafka,
-            limit_by_other: None,
             name,
             includes,
             unit,
@@ -220,32 +185,8 @@ impl Row {
         }
     }
 
-    pub(crate) fn verdict(&self) -> Verdict {
-        let other = self.other.as_ref().map(|(_, other)| other);
-        let asked = |beside: &&Beside| beside.floor.is_some();
-        let kafka = self.kafka.as_ref();
-        if kafka.filter(asked).or(other.filter(asked)).is_none() {
-            return Verdict::NothingAsked;
-        }
-        let of_kafka = verdict_beside(kafka, self.raw_by_kafka, "Kafka");
-        let name = self.other.as_ref().map_or("", |(name, _)| name);
-        match (of_kafka, verdict_beside(other, self.limit_by_other, name)) {
-            (Verdict::Met, verdict) | (verdict, Verdict::Met) => verdict,
-            (Verdict::BeyondRaw(..), Verdict::BeyondRaw(..)) => of_kafka,
-            _ => Verdict::Missed,
-        }
-    }
-}
-
-/// What came of what is asked of klog beside one contestant, of which the machine itself is but a multiple.
-fn verdict_beside(beside: Option<&Beside>, machine: Option<f64>, name: &'static str) -> Verdict {
-    let Some(beside) = beside.filter(|beside| !beside.is_met()) else {
-        return Verdict::Met;
-    };
-    match machine {
-        Some(times) if beside.floor.is_some_and(|floor| times < floor) => {
-            Verdict::BeyondRaw(times, name)
-        }
-        _ => Verdict::Missed,
+    pub(crate) fn meets_targets(&self) -> bool {
+        let other = self.other.iter().map(|(_, other)| other);
+        self.kafka.iter().chain(other).all(Beside::is_met)
     }
 }

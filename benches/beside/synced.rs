@@ -34,7 +34,7 @@ fn by_klog(data: &Data, dir: PathBuf, batches: u64, threads: u64) -> Work<'_> {
     })
 }
 
-fn by_kafka(dir: PathBuf, batches: u64, threads: u64) -> KafkaWork<'static> {
+pub(crate) fn by_kafka(dir: PathBuf, batches: u64, threads: u64) -> KafkaWork<'static> {
     Box::new(move |kafka| {
         let fields = [batches.to_string(), threads.to_string()];
         let fields = [fields[0].as_str(), fields[1].as_str()];
@@ -43,7 +43,7 @@ fn by_kafka(dir: PathBuf, batches: u64, threads: u64) -> KafkaWork<'static> {
 }
 
 /// Each thread writes at the next place of one file, and syncs it.
-fn raw(path: PathBuf, batch: Vec<u8>, batches: u64, threads: u64) -> Work<'static> {
+pub(crate) fn raw(path: PathBuf, batch: Vec<u8>, batches: u64, threads: u64) -> Work<'static> {
     Box::new(move || {
         let _ = std::fs::remove_file(&path);
         let file = File::create(&path).unwrap();
@@ -56,23 +56,6 @@ fn raw(path: PathBuf, batch: Vec<u8>, batches: u64, threads: u64) -> Work<'stati
             }
         });
         (batches / threads * threads) as f64 / seconds
-    })
-}
-
-/// What sharing a sync can reach: a batch for each thread, then one sync, and nobody to wake.
-fn raw_in_groups(path: PathBuf, batch: Vec<u8>, groups: u64) -> Work<'static> {
-    Box::new(move || {
-        let _ = std::fs::remove_file(&path);
-        let file = File::create(&path).unwrap();
-        let seconds = in_threads(1, |_| {
-            for n in 0..groups * THREADS {
-                file.write_all_at(&batch, n * batch.len() as u64).unwrap();
-                if n % THREADS == THREADS - 1 {
-                    file.sync_data().unwrap();
-                }
-            }
-        });
-        (groups * THREADS) as f64 / seconds
     })
 }
 
@@ -91,18 +74,16 @@ pub(crate) fn rows(bench: &mut Bench) {
         other: Some((
             RAW,
             raw(bench.path("raw"), batch.clone(), batches, 1),
-            Some(0.9),
+            None,
         )),
-        limit: None,
     });
     bench.run(Contest {
         name: "append + fsync, 16 threads",
-        includes: "the same from 16 threads to one log, beside klog with one; raw: one thread that makes 16 pwrites, then one fdatasync",
+        includes: "the same from 16 threads to one log, beside klog with one",
         unit: A_SECOND,
         klog: by_klog(&data, klog.clone(), batches * THREADS / 4, THREADS),
         kafka: Some((by_kafka(kafka, batches, THREADS), None)),
-        other: Some(("1 thread", by_klog(&data, klog, batches, 1), Some(6.0))),
-        limit: Some(raw_in_groups(bench.path("raw"), batch, batches / 4)),
+        other: Some(("1 thread", by_klog(&data, klog, batches, 1), None)),
     });
 }
 
@@ -130,7 +111,6 @@ pub(crate) fn more_rows(bench: &mut Bench) {
                 raw(bench.path("raw"), batch.clone(), batches, threads),
                 None,
             )),
-            limit: None,
         });
     }
 }

@@ -1,200 +1,306 @@
-//! Rows of the same work through the functions of the C ABI, beside the same from Rust.
+//! The headline rows: the C ABI by the wall clock, beside Kafka and beside system calls without a checksum.
 
-use std::ffi::CString;
-use std::path::{Path, PathBuf};
+use std::fs::File;
+use std::os::unix::fs::FileExt;
+use std::path::Path;
 use std::ptr::{null, null_mut};
+use std::time::Instant;
 
-use klog::ffi::append::klog_append;
-use klog::ffi::constants::{
-    KLOG_CLOSE_ABANDON, KLOG_ERR_END, KLOG_LOG_CREATE, KLOG_OK, KLOG_RECORD_HAS_TIMESTAMP,
-};
-use klog::ffi::cursor::{klog_cursor_next, klog_cursor_open};
-use klog::ffi::log::klog_log_open;
-use klog::ffi::manager::{klog_manager_close, klog_manager_open};
-use klog::ffi::types::{
-    klog_cursor, klog_log, klog_log_options, klog_manager, klog_manager_options, klog_read_result,
-    klog_record, klog_status,
-};
+use klog::ffi::appender::{klog_appender_add, klog_appender_close, klog_appender_open};
+use klog::ffi::clean::klog_clean;
+use klog::ffi::constants::KLOG_DURABILITY_FSYNC;
+use klog::ffi::types::{klog_append_options, klog_appender, klog_clean_result};
+use klog::format::builder::BatchOptions;
+use klog::format::codec::Codec;
 
-use super::append::append_by_klog;
-use super::clock::Worked;
-use super::data::{Data, EACH, TIME};
-use super::read::{asked, open as open_by_rust, scan_by_klog};
-use super::rounds::{Contest, KafkaWork, M_RECORDS, Work};
-use super::{Bench, fresh};
+use super::abi::{Opened, must, records, sized};
+use super::buffer::Buffer;
+use super::compacted::{self, Filling, Keys};
+use super::data::{Data, EACH, next};
+use super::read::asked;
+use super::rounds::{A_SECOND, Contest, K_CALLS, KafkaWork, M_RECORDS, RAW, Work};
+use super::{Bench, append, clean, fresh, in_memory, synced};
 
-/// How many records a call of the cursor may give.
-const SCANNED_AT_ONCE: usize = 1000;
-
-/// A struct of the ABI with its size, all else zero.
-fn sized<T: Copy>() -> T {
-    // SAFETY: integers and pointers, for which zero is a value; each begins with its size.
-    unsafe {
-        let mut made: T = std::mem::zeroed();
-        (&raw mut made).cast::<u32>().write(size_of::<T>() as u32);
-        made
-    }
+/// Calls `step` with each number below `count`, and returns the calls per second.
+fn rate(count: u64, step: impl FnMut(u64)) -> f64 {
+    let began = Instant::now();
+    (0..count).for_each(step);
+    count as f64 / began.elapsed().as_secs_f64()
 }
 
-fn must(status: klog_status) {
-    assert_eq!(status, KLOG_OK);
-}
-
-/// A log as a program in C opens it.
-struct Opened {
-    manager: klog_manager,
-    log: klog_log,
-}
-
-impl Opened {
-    /// The partition t-0 of the directory, made if it is not there.
-    fn at(dir: &Path) -> Self {
-        let path = CString::new(dir.to_str().unwrap()).unwrap();
-        let paths = [path.as_ptr()];
-        let mut options: klog_manager_options = sized();
-        options.dirs = paths.as_ptr();
-        options.dir_count = 1;
-        let mut manager = klog_manager { id: 0 };
-        must(klog_manager_open(
-            &raw const options,
-            &raw mut manager,
-            null_mut(),
-        ));
-        let mut options: klog_log_options = sized();
-        options.flags = KLOG_LOG_CREATE;
-        let mut log = klog_log { id: 0 };
-        must(klog_log_open(
-            manager,
-            c"t".as_ptr(),
-            1,
-            0,
-            &raw const options,
-            &raw mut log,
-            null_mut(),
-        ));
-        Self { manager, log }
-    }
-}
-
-impl Drop for Opened {
-    fn drop(&mut self) {
-        must(klog_manager_close(
-            self.manager,
-            KLOG_CLOSE_ABANDON,
-            -1,
-            null_mut(),
-        ));
-    }
-}
-
-fn append(data: &Data, dir: PathBuf, batches: u64) -> Work<'_> {
-    Box::new(move || {
-        let opened = Opened::at(&fresh(&dir));
-        // SAFETY: integers and pointers, for which zero is a value.
-        let empty: klog_record = unsafe { std::mem::zeroed() };
-        let mut records = vec![empty; EACH as usize];
-        let began = Worked::start();
-        for _ in 0..batches {
-            for (n, (record, (key, value))) in records.iter_mut().zip(data.records()).enumerate() {
-                record.key = key.as_ptr().cast();
-                record.key_len = key.len() as u64;
-                record.value = value.as_ptr().cast();
-                record.value_len = value.len() as u64;
-                record.flags = KLOG_RECORD_HAS_TIMESTAMP;
-                record.timestamp_ms = TIME + n as i64;
-            }
-            must(klog_append(
-                opened.log,
-                records.as_ptr(),
-                records.len(),
-                null(),
-                null_mut(),
-                null_mut(),
-            ));
-        }
-        (batches * EACH) as f64 / began.seconds()
+/// As [`rate`], with random numbers below `end`.
+fn random_rate(count: u64, end: u64, mut step: impl FnMut(u64)) -> f64 {
+    let mut state = 1;
+    rate(count, |_| {
+        state = next(state);
+        step((state >> 33) % end);
     })
 }
 
-fn scan(dir: PathBuf, records: u64) -> Work<'static> {
-    Box::new(move || {
-        let opened = Opened::at(&dir);
-        let mut cursor = klog_cursor { id: 0 };
-        must(klog_cursor_open(
-            opened.log,
-            0,
-            null(),
-            &raw mut cursor,
-            null_mut(),
-        ));
-        // SAFETY: integers and pointers, for which zero is a value.
-        let empty: klog_record = unsafe { std::mem::zeroed() };
-        let mut places = vec![empty; SCANNED_AT_ONCE];
-        let mut result: klog_read_result = sized();
-        let mut count = 0;
-        let began = Worked::start();
-        loop {
-            let status = klog_cursor_next(
-                cursor,
-                places.as_mut_ptr(),
-                places.len(),
-                &raw mut result,
-                null_mut(),
-            );
-            if status == KLOG_ERR_END {
-                break;
-            }
-            must(status);
-            let given = u64::from(result.records);
-            for place in &places[..given as usize] {
-                std::hint::black_box((place.offset, place.key, place.value));
-            }
-            count += given;
-        }
-        let seconds = began.seconds();
-        assert_eq!(count, records);
-        records as f64 / seconds
-    })
+#[derive(Clone, Copy)]
+struct Shape {
+    batches: u64,
+    each: u64,
 }
 
-pub(crate) fn rows(bench: &mut Bench) {
-    let data = Data::new();
-    let batches = bench.size.batches;
-    let kafka_dir = bench.path("kafka");
-    let by_kafka: KafkaWork<'_> = Box::new(move |kafka| {
-        let fields = [&batches.to_string(), "100", "none"];
-        let dir = fresh(&kafka_dir);
-        (batches * EACH) as f64 / kafka.seconds_with_records("append_built", &dir, &fields)
+impl Shape {
+    fn by_klog(self, dir: &Path, options: *const klog_append_options) -> f64 {
+        let (data, opened) = (Data::new(), Opened::at(&fresh(dir), &[]));
+        let records = records(&data);
+        rate(self.batches, |_| {
+            opened.append(&records[..self.each as usize], options);
+        }) * self.each as f64
+    }
+
+    fn raw(self, bench: &Bench) -> Work<'static> {
+        let (dir, batch) = (
+            bench.path("abi-raw"),
+            bench.data.batch(self.each, &BatchOptions::default()),
+        );
+        Box::new(move || {
+            let file = File::create(fresh(&dir).join("file")).unwrap();
+            rate(self.batches, |n| {
+                file.write_all_at(&batch, n * batch.len() as u64).unwrap();
+            }) * self.each as f64
+        })
+    }
+
+    fn by_kafka(self, bench: &Bench) -> KafkaWork<'static> {
+        let dir = bench.path("kafka");
+        Box::new(move |kafka| {
+            let fields = [&self.batches.to_string(), &self.each.to_string(), "none"];
+            (self.batches * self.each) as f64
+                / kafka.seconds_with_records("append_built", &fresh(&dir), &fields)
+        })
+    }
+}
+
+fn append_rows(bench: &mut Bench, ones: Shape, hundreds: Shape) {
+    let (data, dir) = (Data::new(), bench.path("klog"));
+    for (name, shape, target) in [
+        ("C ABI: append 1", ones, 0.75),
+        ("C ABI: append 100", hundreds, 0.8),
+    ] {
+        bench.run(Contest {
+            name,
+            includes: "klog_append; raw: one pwrite per batch",
+            unit: M_RECORDS,
+            klog: Box::new(|| shape.by_klog(&dir, null())),
+            kafka: Some((shape.by_kafka(bench), None)),
+            other: Some((RAW, shape.raw(bench), Some(target))),
+        });
+    }
+    bench.run(Contest {
+        name: "C ABI: append 100, beside Rust",
+        includes: "the Rust loop is compiled for constant key and value lengths, and timed by CPU time",
+        unit: M_RECORDS,
+        klog: Box::new(|| hundreds.by_klog(&dir, null())),
+        kafka: None,
+        other: Some(("Rust", append::append_by_klog(&data, bench.path("rust"), hundreds.batches), None)),
     });
     bench.run(Contest {
-        name: "build and append, C ABI",
-        includes: "klog_append of 100 structs that are filled each time, beside the same from Rust",
+        name: "C ABI: appender",
+        includes: "klog_appender_add of one record, until all are appended; raw: one pwrite per 100 records",
         unit: M_RECORDS,
-        klog: append(&data, bench.path("klog"), batches),
-        kafka: Some((by_kafka, None)),
+        klog: Box::new(|| {
+            let (opened, records, mut appender) = (Opened::at(&fresh(&dir), &[]), records(&data), klog_appender { id: 0 });
+            must(klog_appender_open(opened.log, null(), &raw mut appender, null_mut()));
+            let add: extern "C" fn(_, _, _, _, _, _) -> _ = klog_appender_add;
+            let count = hundreds.batches * EACH;
+            rate(count, |n| {
+                must(std::hint::black_box(add)(appender, records.as_ptr(), 1, -1, null_mut(), null_mut()));
+                if n + 1 == count {
+                    must(klog_appender_close(appender, 0, null_mut()));
+                }
+            })
+        }),
+        kafka: None,
+        other: Some((RAW, hundreds.raw(bench), Some(0.6))),
+    });
+    let (batches, options) = (
+        bench.size.synced,
+        klog_append_options {
+            durability: KLOG_DURABILITY_FSYNC,
+            ..sized()
+        },
+    );
+    bench.run(Contest {
+        name: "C ABI: append 100 + fsync",
+        includes: "batches per second; Kafka: flush.messages=1; raw: pwrite and fdatasync",
+        unit: A_SECOND,
+        klog: Box::new(|| {
+            Shape {
+                batches,
+                each: EACH,
+            }
+            .by_klog(&dir, &raw const options)
+                / EACH as f64
+        }),
+        kafka: Some((synced::by_kafka(bench.path("kafka"), batches, 1), None)),
         other: Some((
-            "Rust",
-            append_by_klog(&data, bench.path("klog-rust"), batches),
+            RAW,
+            synced::raw(
+                bench.path("raw"),
+                data.batch(EACH, &BatchOptions::default()),
+                batches,
+                1,
+            ),
             None,
         )),
-        limit: None,
     });
-    let name = "scan, C ABI";
+}
+
+fn read_rows(bench: &mut Bench, shape: Shape, names: [&'static str; 3], targets: [f64; 2]) {
+    if !names.iter().any(|name| bench.wants(name)) {
+        return;
+    }
+    let (dir, kafka) = (bench.path("klog"), bench.path("kafka"));
+    shape.by_klog(&dir, null());
+    shape.by_klog(&kafka, null());
+    let file = File::open(dir.join("t-0/00000000000000000000.log")).unwrap();
+    let (bytes, count, reads) = (
+        file.metadata().unwrap().len(),
+        shape.batches * shape.each,
+        bench.size.look_ups,
+    );
+    let (mut places, mut buffer) = (records(&bench.data).repeat(10), Buffer::new(1 << 18));
+    let opened = Opened::at(&dir, &[]);
+    let mut scan = |_| {
+        opened.seek(0);
+        assert_eq!(
+            std::iter::repeat_with(|| opened.read(&mut places))
+                .take_while(|n| *n > 0)
+                .sum::<u64>(),
+            count
+        );
+    };
+    let mut read_all = |_| {
+        (0..bytes)
+            .step_by(1 << 18)
+            .for_each(|at| assert!(file.read_at(&mut buffer, at).unwrap() > 0));
+    };
+    bench.run(Contest {
+        name: names[0],
+        includes: "klog_cursor_next of 1,000 records, each CRC checked; raw: pread of 256 KiB",
+        unit: M_RECORDS,
+        klog: Box::new(|| rate(1, &mut scan) * count as f64),
+        kafka: Some((asked("scan", &kafka, count as f64, None), None)),
+        other: Some((
+            RAW,
+            Box::new(|| rate(1, &mut read_all) * count as f64),
+            Some(targets[0]),
+        )),
+    });
+    drop(opened);
+    let size = bytes / shape.batches;
+    for (name, mmap) in [(names[1], "false"), (names[2], "true")] {
+        let opened = Opened::at(&dir, &[("klog.read.mmap", mmap)]);
+        let mut get = |offset| {
+            opened.seek(offset);
+            assert_eq!(
+                (opened.read(&mut places[..1]), places[0].offset as u64),
+                (1, offset)
+            );
+        };
+        let mut pread = |n| {
+            file.read_exact_at(&mut buffer[..size as usize], n * size)
+                .unwrap();
+        };
+        bench.run(Contest {
+            name,
+            includes: "seek, check the CRC and decode one record; Kafka only fetches the batch; raw: one pread of it",
+            unit: K_CALLS,
+            klog: Box::new(|| random_rate(reads, count, &mut get)),
+            kafka: Some((asked("random", &kafka, reads as f64, Some(reads)), None)),
+            other: Some((RAW, Box::new(|| random_rate(reads, shape.batches, &mut pread)), Some(targets[1]))),
+        });
+    }
+}
+
+fn clean_row(bench: &mut Bench) {
+    let name = "C ABI: clean";
     if !bench.wants(name) {
         return;
     }
-    let dirs = ["read-klog", "read-kafka", "read-rust"].map(|name| bench.path(name));
-    for dir in &dirs {
-        data.write_log(&fresh(dir), batches, &klog::log::AppendOptions::default());
-    }
-    let records = batches * EACH;
-    bench.run(Contest {
+    let root = in_memory().unwrap_or_else(|| tempfile::tempdir_in(bench.root.path()).unwrap());
+    let (source, dir, records) = (
+        root.path().join("source"),
+        root.path().join("copy"),
+        bench.size.cleaned,
+    );
+    compacted::write_log(
+        &source,
+        Filling {
+            records,
+            keys: Keys::Of(records / 10),
+            codec: Codec::None,
+        },
+        &[[b'v'; 100]],
+    );
+    bench.run_slow(Contest {
         name,
-        includes: "klog_cursor_next, 1,000 structs a call, beside the same from Rust",
+        includes: "klog_clean of 2 M records with 200 k keys, on a file system in memory",
         unit: M_RECORDS,
-        klog: scan(dirs[0].clone(), records),
-        kafka: Some((asked("scan", &dirs[1], records as f64, None), None)),
-        other: Some(("Rust", scan_by_klog(open_by_rust(&dirs[2]), records), None)),
-        limit: None,
+        klog: Box::new(|| {
+            compacted::copy(&source, &dir);
+            let (opened, mut result) = (Opened::at(&dir, &[]), sized::<klog_clean_result>());
+            let passes = rate(1, |_| {
+                must(klog_clean(
+                    opened.manager,
+                    opened.log,
+                    null(),
+                    &raw mut result,
+                    null_mut(),
+                ));
+            });
+            assert_eq!(result.records_read, records);
+            passes * records as f64
+        }),
+        kafka: Some((
+            clean::by_kafka(source.clone(), dir.clone(), records),
+            Some(5.0),
+        )),
+        other: None,
     });
+}
+
+pub(crate) fn rows(bench: &mut Bench) {
+    let set_clock = |bench: &mut Bench, clock| {
+        bench
+            .kafka
+            .as_mut()
+            .map(|kafka| kafka.ask(&["clock", clock]))
+    };
+    set_clock(bench, "wall");
+    let ones = Shape {
+        batches: bench.size.batches * 15,
+        each: 1,
+    };
+    let hundreds = Shape {
+        batches: bench.size.batches / 2,
+        each: EACH,
+    };
+    append_rows(bench, ones, hundreds);
+    read_rows(
+        bench,
+        ones,
+        [
+            "C ABI: scan 1",
+            "C ABI: random 1",
+            "C ABI: random 1, mapped",
+        ],
+        [0.25, 0.35],
+    );
+    read_rows(
+        bench,
+        hundreds,
+        [
+            "C ABI: scan 100",
+            "C ABI: random 100",
+            "C ABI: random 100, mapped",
+        ],
+        [0.35, 0.5],
+    );
+    clean_row(bench);
+    set_clock(bench, "cpu");
 }

@@ -3,7 +3,7 @@
 //! Each piece of work is measured at sizes ten times as large as the one before, the shortest of some times, since what others
 //! do on the machine only adds. Over the sizes an exponent is fitted: 1 is linear. A curve that is worse than linear fails, and so
 //! does a look-up that takes much longer in a large log than in a small one. The curves go to docs/growth as pictures, the figures
-//! to docs/benchmarks.md. `tests/manager/growth` counts the same at the file system, whatever the machine is doing.
+//! to target/bench-growth.txt. `tests/manager/growth` counts the same at the file system, whatever the machine is doing.
 //!
 //! `--long` takes ten times as much; `--smoke` next to nothing, and writes nothing: a test that all of it works.
 #![allow(
@@ -41,9 +41,6 @@ use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 use curve::{Chart, Curve};
-
-const BEGIN: &str = "<!-- made by `make growth`: begin -->";
-const END: &str = "<!-- made by `make growth`: end -->";
 
 /// The sizes that are measured.
 struct Sizes {
@@ -186,7 +183,7 @@ fn main() {
     }
 }
 
-/// The pictures, and the table between its marks.
+/// The pictures, and the table.
 fn write(charts: &[Chart], table: &str) {
     let docs = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs");
     fs::create_dir_all(docs.join("growth")).unwrap();
@@ -194,9 +191,9 @@ fn write(charts: &[Chart], table: &str) {
         let path = docs.join("growth").join(format!("{}.svg", chart.file));
         fs::write(path, picture::draw(chart)).unwrap();
     }
-    let path = docs.join("benchmarks.md");
-    let old = fs::read_to_string(&path).unwrap();
-    let (before, rest) = old.split_once(BEGIN).unwrap();
-    let (_, after) = rest.split_once(END).unwrap();
-    fs::write(&path, format!("{before}{BEGIN}\n{table}{END}{after}")).unwrap();
+    fs::write(
+        docs.with_file_name("target").join("bench-growth.txt"),
+        table,
+    )
+    .unwrap();
 }

@@ -12,28 +12,25 @@ use klog::types::{Offset, TimestampMs, TopicPartition};
 use super::peer::{EACH, Job, Peer, Result, Work, at_random, in_threads, timed};
 
 pub struct Klog {
-    pub preallocate: bool,
+    pub is_tuned: bool,
 }
 
 impl Peer for Klog {
     fn name(&self) -> &'static str {
-        if self.preallocate {
-            "klog, preallocated"
-        } else {
-            "klog"
-        }
+        if self.is_tuned { "klog, tuned" } else { "klog" }
     }
 
     fn does(&self) -> &'static str {
-        if self.preallocate {
-            return "the same with `preallocate=true`: files have their length beforehand, as those of raft-engine and fjall";
+        if self.is_tuned {
+            return "the same with `klog.read.mmap=true` and `preallocate=true`: files have their length beforehand, as those of raft-engine and fjall";
         }
         "CRC-32C made and checked; copied once in, lent out; a batch is one pwrite; a sync is an fdatasync"
     }
 
     fn run(&mut self, job: &Job<'_>) -> Result<f64> {
         let mut config = ConfigSet::broker();
-        config.set("log.preallocate", &self.preallocate.to_string())?;
+        config.set("log.preallocate", &self.is_tuned.to_string())?;
+        config.set("klog.read.mmap", &self.is_tuned.to_string())?;
         let config = Arc::new(config.resolve()?);
         let manager = Manager::open(ManagerOptions::new(vec![job.dir.to_path_buf()], config))?;
         let partition = TopicPartition::new("t", 0);

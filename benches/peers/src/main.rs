@@ -2,7 +2,7 @@
 //!
 //! Each piece of work is done by all, round by round, with the same records; the first round is thrown away. Time is that on the
 //! wall: some have threads of their own. Opening, closing and removing is not counted. A peer that is not there, or fails, is said
-//! in a line, and the others go on. The table goes to docs/benchmarks.md.
+//! in a line, and the others go on. The table goes to target/bench-peers.txt.
 //!
 //! Arguments: `--long`, and the program in Go and the class path in Java where they could be built: `--go=FILE`, `--java=PATH`.
 #![allow(clippy::cast_precision_loss, clippy::cast_possible_truncation)]
@@ -23,9 +23,6 @@ use std::time::Instant;
 use std::{env, fs};
 
 use peer::{Data, Job, Peer, Result, Work};
-
-const BEGIN: &str = "<!-- made by `make peers`: begin -->";
-const END: &str = "<!-- made by `make peers`: end -->";
 
 /// What Chronicle Queue needs of a JVM.
 const OPENED: [&str; 12] = [
@@ -69,8 +66,8 @@ fn rows(scale: u64) -> [Row; 7] {
         row("append, 100 a batch", Work::Append, 200_000 * scale, 1),
         row("random read, 100 a batch", Work::Random, 20_000 * scale, 1),
         row("scan, 100 a batch", Work::Scan, 200_000 * scale, 1),
-        row("append and sync, 1 thread", Work::Synced, 100 * scale, 1),
-        row("append and sync, 16 threads", Work::Synced, 640 * scale, 16),
+        row("append and sync, 1 thread", Work::Synced, 2000, 1),
+        row("append and sync, 16 threads", Work::Synced, 3200, 16),
     ]
 }
 
@@ -109,8 +106,8 @@ fn peers(args: &[String], records: &Path) -> Vec<Box<dyn Peer>> {
             None => println!("{name}: left out: it could not be built"),
         }
     }
-    for preallocate in [false, true] {
-        peers.push(Box::new(klog_side::Klog { preallocate }));
+    for is_tuned in [false, true] {
+        peers.push(Box::new(klog_side::Klog { is_tuned }));
     }
     peers
 }
@@ -172,7 +169,7 @@ fn run(row: &Row, rounds: usize, data: &Data, all: &mut [Turns]) -> String {
             }
         }
     }
-    let (peers, [klog, preallocated]) = all.split_last_chunk().unwrap();
+    let (peers, [klog, tuned]) = all.split_last_chunk().unwrap();
     let mut text = String::new();
     for peer in peers {
         let name = peer.peer.name();
@@ -180,14 +177,14 @@ fn run(row: &Row, rounds: usize, data: &Data, all: &mut [Turns]) -> String {
             println!("{}, {name}: left out: {failure}", row.name);
             continue;
         }
-        let [ratio, if_preallocated] = [klog, preallocated].map(|klog| {
+        let [ratio, if_tuned] = [klog, tuned].map(|klog| {
             let rounds = klog.rates.iter().zip(&peer.rates);
             median(rounds.map(|(klog, peer)| klog / peer).collect())
         });
         let [of_klog, of_peer] =
             [&klog.rates, &peer.rates].map(|rates| median(rates.clone()) / 1000.0);
         println!(
-            "{:<34} {name:<16} {of_peer:>10.2} k/s; klog {of_klog:>10.2} k/s: {ratio:.2}, preallocated {if_preallocated:.2}",
+            "{:<34} {name:<16} {of_peer:>10.2} k/s; klog {of_klog:>10.2} k/s: {ratio:.2}, tuned {if_tuned:.2}",
             row.name
         );
         let verdict = if ratio < 1.0 {
@@ -197,7 +194,7 @@ fn run(row: &Row, rounds: usize, data: &Data, all: &mut [Turns]) -> String {
         };
         writeln!(
             text,
-            "| {} | {name} | {of_peer:.2} | {of_klog:.2} | {ratio:.2} | {if_preallocated:.2} | {verdict} |",
+            "| {} | {name} | {of_peer:.2} | {of_klog:.2} | {ratio:.2} | {if_tuned:.2} | {verdict} |",
             row.name
         )
         .unwrap();
@@ -225,9 +222,9 @@ fn main() {
             failure: None,
         })
         .collect();
-    let (scale, rounds) = if is_long { (10, 7) } else { (1, 3) };
+    let (scale, rounds) = if is_long { (10, 7) } else { (1, 5) };
     let mut table = String::from(
-        "| work | peer | its k rec/s | klog's k rec/s | klog / peer | preallocated / peer | |\n|---|---|---|---|---|---|---|\n",
+        "| work | peer | its k rec/s | klog's k rec/s | klog / peer | tuned / peer | |\n|---|---|---|---|---|---|---|\n",
     );
     // Rows that read do so from what the row in front of them left.
     for row in &rows(scale) {
@@ -238,9 +235,5 @@ fn main() {
         writeln!(table, "- {}: {}.", turns.peer.name(), turns.peer.does()).unwrap();
     }
     println!("{} s", began.elapsed().as_secs());
-    let path = here.join("../../docs/benchmarks.md");
-    let old = fs::read_to_string(&path).unwrap();
-    let (before, rest) = old.split_once(BEGIN).unwrap();
-    let (_, after) = rest.split_once(END).unwrap();
-    fs::write(&path, format!("{before}{BEGIN}\n{table}{END}{after}")).unwrap();
+    fs::write(place.join("bench-peers.txt"), table).unwrap();
 }

@@ -4,6 +4,7 @@ import java.io.IOException;
 import java.nio.file.Path;
 import java.util.Optional;
 import org.apache.kafka.common.utils.Time;
+import org.apache.kafka.server.util.Scheduler;
 import org.apache.kafka.storage.internals.log.LogConfig;
 import org.apache.kafka.storage.internals.log.LogDirFailureChannel;
 import org.apache.kafka.storage.internals.log.ProducerStateManagerConfig;
@@ -24,7 +25,12 @@ final class Logs {
     /** Each log gets a failure channel of its own, so that an error in one leaves the others of its directory alone. */
     static UnifiedLog open(Path dir, LogConfig config, long start, long recoveryPoint, boolean clean, Time time)
             throws IOException {
-        return UnifiedLog.create(dir.toFile(), config, start, recoveryPoint, new InlineScheduler(), STATS, time,
+        return open(dir, config, start, recoveryPoint, clean, time, new InlineScheduler());
+    }
+
+    static UnifiedLog open(Path dir, LogConfig config, long start, long recoveryPoint, boolean clean, Time time,
+            Scheduler scheduler) throws IOException {
+        return UnifiedLog.create(dir.toFile(), config, start, recoveryPoint, scheduler, STATS, time,
             MAX_TRANSACTION_TIMEOUT_MS, producerConfig(), PRODUCER_EXPIRATION_CHECK_MS,
             new LogDirFailureChannel(FAILURE_QUEUE), clean, Optional.empty());
     }

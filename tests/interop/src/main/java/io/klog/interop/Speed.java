@@ -14,6 +14,7 @@ import org.apache.kafka.common.utils.internals.AppInfoParser;
  */
 public final class Speed {
     private static final ThreadMXBean THREADS = ManagementFactory.getThreadMXBean();
+    private static volatile boolean usesWallClock;
 
     private Speed() { }
 
@@ -29,6 +30,11 @@ public final class Speed {
             .add(new Command("append_ready", "DIR RECORDS-FILE BATCHES", AppendSpeed::ready))
             .add(new Command("append_built", "DIR RECORDS-FILE BATCHES EACH CODEC [THREADS LOGS]", AppendSpeed::built))
             .add(new Command("append_synced", "DIR RECORDS-FILE BATCHES THREADS", AppendSpeed::synced))
+            .add(new Command("clock", "wall|cpu", given -> {
+                usesWallClock = given.text("wall|cpu").equals("wall");
+                return "";
+            }))
+            .add(new Command("sustained", "DIR RECORDS-FILE BATCHES SEGMENT-BYTES", SustainedSpeed::run))
             .add(new Command("tail", "DIR RECORDS-FILE RECORDS PERIOD-NS", TailSpeed::run))
             .add(new Command("scan", "DIR", ReadSpeed::scan))
             .add(new Command("fetch", "DIR", ReadSpeed::fetch))
@@ -42,9 +48,9 @@ public final class Speed {
             .serve(System.in, answers);
     }
 
-    /** Processor time of this thread, for work that one thread does without waiting. */
+    /** The chosen clock, by default the CPU time of this thread, for work that one thread does without waiting. */
     static long worked() {
-        return THREADS.getCurrentThreadCpuTime();
+        return usesWallClock ? System.nanoTime() : THREADS.getCurrentThreadCpuTime();
     }
 
     /** What every piece of work answers. */
