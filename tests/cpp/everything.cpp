@@ -76,7 +76,9 @@ void jobs(const std::filesystem::path &dir) {
     CHECK(job.progress().bytes_written > 0 && job.progress().bytes_written == job.progress().bytes_total);
     job = MUST(klog::Job::verify(dir / "backup"));
     MUST(job.wait());
-    CHECK(MUST(job.report()).empty() && klog::Job::verify(dir / "missing").status() == KLOG_ERR_LOG_DIR_NOT_FOUND);
+    const std::string report = MUST(job.report());
+    CHECK(report.find("no topic id") != report.npos && report.find("failed") == report.npos);
+    CHECK(klog::Job::verify(dir / "missing").status() == KLOG_ERR_LOG_DIR_NOT_FOUND);
 }
 
 void append(klog::Log &log) {
