@@ -114,6 +114,7 @@ fn files_from_windows_give_the_same_records_or_name_the_cause() {
         let latin1: Vec<u8> = line.chars().map(|c| c.try_into().unwrap()).collect();
         assert!(append(option, latin1).1.contains("not valid UTF-8"));
     }
+    assert_stored("--template=%k %v", " \n", "||\n", "only white space");
     assert_stored("--template=%v", "a\r\n\r\n", "\\N|a|\n\\N||\n", "");
     assert_stored(
         "--template=%k:%v",

@@ -107,7 +107,13 @@ fn a_partition_is_never_created_twice() {
         "klog copy backup data,more",
         "ledger-0 start=0 end=102 ",
     );
-    shell.run("test ! -e data/ledger-0; cp -r more/ledger-0 data");
+    shell.run("test ! -e data/ledger-0");
+    // Nothing names the other directory here.
+    assert_prints(
+        &shell,
+        &format!("{append} data ledger-0"),
+        "the cluster already has ledger-0",
+    );
     assert_prints(
         &shell,
         "klog verify data,more # exits with 1",

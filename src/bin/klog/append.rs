@@ -28,6 +28,9 @@ pub(crate) fn append(args: &AppendArgs) -> std::result::Result<ExitCode, Failure
     let config = config_args::resolve(&args.log.dir.config, Some(&args.log.partition))?;
     let dirs = args.log.dir.dirs();
     select::check_not_elsewhere(&dirs, std::slice::from_ref(&args.log.partition), &config)?;
+    if args.create {
+        select::warn_if_known(dirs, &args.log.partition, &config);
+    }
     let mut options = memory::manager_options(&args.log.dir.dir, config);
     if args.create {
         options.missing_dir = klog::manager::MissingDir::Create;

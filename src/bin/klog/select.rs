@@ -108,6 +108,19 @@ pub(crate) fn check_not_elsewhere(
     Ok(())
 }
 
+/// Warns before a partition is created that the broker's metadata knows, but `dirs` do not hold.
+pub(crate) fn warn_if_known(dirs: Vec<PathBuf>, partition: &TopicPartition, config: &Resolved) {
+    if holder(&dirs, partition).is_none()
+        && Selection::new(dirs, Vec::new())
+            .other_replicas(&RealFs, config, partition)
+            .is_some()
+    {
+        eprintln!(
+            "klog: warning: the cluster already has {partition}; if it is in another of this broker's log.dirs, remove the new copy, or the broker will not start"
+        );
+    }
+}
+
 /// The name of a partition or of a topic. If both exist, it means the partition.
 #[derive(Clone, Debug)]
 pub(crate) struct Name {

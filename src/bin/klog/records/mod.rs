@@ -123,8 +123,18 @@ impl Format {
             Self::Template(template) => template.read(line),
             Self::Raw => Err(Error::invalid_argument("raw batches are not line-based")),
         };
-        if record.is_err() && line.trim_ascii().is_empty() {
-            return Ok(None);
+        if line.trim_ascii().is_empty() {
+            if record.is_err() {
+                return Ok(None);
+            }
+            if !line.is_empty() && !template.is_some_and(Template::is_verbatim) {
+                crate::terminal::warn_once(
+                    "blank line",
+                    format_args!(
+                        "line {number} has only white space, but matches the template and is stored"
+                    ),
+                );
+            }
         }
         if record.is_ok() && !matches!(self, Self::Json) {
             lines::warn_unless_utf8(line, number);
