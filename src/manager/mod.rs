@@ -62,6 +62,7 @@ use crate::log::{DirHealth, Finding, Log};
 use crate::types::TopicPartition;
 
 pub use adopt::Adopted;
+pub(crate) use broker::BrokerView;
 pub(crate) use case_folding::check_topic_case;
 pub use clean::{CleanOptions, CleanedLog, Roll, total};
 pub use cleaner_gauges::{CleanerGauges, Uncleanable};
@@ -80,7 +81,7 @@ pub use stats::{DirStats, Snapshot};
 use tasks::Schedule;
 pub use tasks::{Task, TickResult};
 use topics::Topics;
-pub(crate) use {broker::BrokerView, topics::stored_log_id};
+pub use topics::stored_log_id;
 
 /// How a manager is opened.
 #[derive(Clone, Debug)]

@@ -20,7 +20,7 @@ use crate::log::PropertiesFile;
 use crate::types::TopicPartition;
 
 /// The random id of the log in `partition_dir`, or `None` if klog did not create the log.
-pub(crate) fn stored_log_id(fs: &dyn FileSystem, partition_dir: &Path) -> Result<Option<Uuid>> {
+pub fn stored_log_id(fs: &dyn FileSystem, partition_dir: &Path) -> Result<Option<Uuid>> {
     let Some(file) = PropertiesFile::read(fs, partition_dir)? else {
         return Ok(None);
     };

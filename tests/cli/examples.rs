@@ -128,7 +128,17 @@ fn the_help_examples_run() {
             if example.contains("klog adopt") {
                 shell.run(EMPTY_TOPIC);
             }
-            if example.contains("--follow") {
+            if example.contains("--bootstrap-server") {
+                // tests/cluster has the brokers. Here the example must get as far as connecting.
+                let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+                let (before, after) = example.split_once("broker:9092").unwrap();
+                let (address, after) =
+                    (silent.local_addr().unwrap(), after.replace(" --follow", ""));
+                let said = shell.run(&format!(
+                    "{before}{address}{after} --timeout 1s 2>&1 # exits with 1"
+                ));
+                assert!(said.contains(&format!("cannot reach {address}")), "{said}");
+            } else if example.contains("--follow") {
                 shell.run(&format!("timeout 1 {example} # exits with 124"));
             } else if !(example.contains("| man") && skip::is_skipped("man")) {
                 shell.run(&example);

@@ -144,7 +144,7 @@ pub(crate) fn java_with_kafka() -> Command {
     command
 }
 
-fn java() -> PathBuf {
+pub(crate) fn java() -> PathBuf {
     env::var_os("JAVA_HOME").map_or_else(
         || PathBuf::from("java"),
         |home| Path::new(&home).join("bin/java"),

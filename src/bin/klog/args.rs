@@ -177,6 +177,19 @@ pub(crate) enum Command {
     /// source is corrupt, or if a log in DST would lose records that retention or compaction did not delete.
     #[command(after_long_help = manual::COPY)]
     Copy(CopyArgs),
+    /// Send committed records to a running Kafka cluster, exactly once (read-only).
+    ///
+    /// Keys, values, headers, timestamps and partitions are kept. Progress is stored in the cluster, in the same
+    /// transaction as the records, so the command can be killed and run again at any time.
+    #[cfg(feature = "cluster")]
+    #[command(after_long_help = crate::cluster::args::PUSH)]
+    Push(crate::cluster::args::PushArgs),
+    /// Copy topics from a running Kafka cluster, with their offsets and configuration.
+    ///
+    /// Only committed records are copied. Run it again to continue where it stopped.
+    #[cfg(feature = "cluster")]
+    #[command(after_long_help = crate::cluster::args::PULL)]
+    Pull(crate::cluster::args::PullArgs),
     /// Print log statistics, and what holds back retention or compaction (read-only).
     ///
     /// Counts batches, records and bytes by codec and by day, and estimates the number of distinct keys. Shows how much
@@ -221,6 +234,10 @@ impl Command {
             Self::Groups(args) => (vec![&args.dir.dir], &[]),
             Self::Config(args) => (vec![&args.dir.dir], &[]),
             Self::Append(args) => (vec![&args.log.dir.dir], &[]),
+            #[cfg(feature = "cluster")]
+            Self::Push(args) => (vec![&args.dir], &[]),
+            #[cfg(feature = "cluster")]
+            Self::Pull(args) => (vec![&args.dir], &[]),
             Self::Du(args) => (vec![&args.dir], &[]),
             Self::Dump { dir, partition } => (vec![&dir.dir], partition.as_slice()),
             Self::Transactions(TransactionsArgs { dir, name, .. })

@@ -12,6 +12,8 @@ mod append;
 mod args;
 mod cat;
 mod clean;
+#[cfg(feature = "cluster")]
+mod cluster;
 mod command_line;
 mod config;
 mod config_args;
@@ -54,7 +56,14 @@ fn main() -> ExitCode {
     }
     // Command lines for Kafka's tool are not read as clap would.
     let mut typed = std::env::args_os().skip(1);
-    if typed.next().is_some_and(|command| command == "dump-log") {
+    let name = typed.next().unwrap_or_default();
+    if !cfg!(feature = "cluster") && (name == "push" || name == "pull") {
+        eprintln!(
+            "klog: this build has no push and pull; build it with `--features cluster`, or use `make install`"
+        );
+        return ExitCode::from(2);
+    }
+    if name == "dump-log" {
         return dump_log::run(typed, || args::print_help_of("dump-log"));
     }
     // clap answers --help and --version with 0, and wrong usage with 2.
@@ -141,6 +150,10 @@ fn run(command: &Command) -> std::result::Result<ExitCode, Failure> {
         }
         Command::Transactions(args) => transactions::transactions(args),
         Command::Groups(args) => groups::groups(args),
+        #[cfg(feature = "cluster")]
+        Command::Push(args) => cluster::push(args),
+        #[cfg(feature = "cluster")]
+        Command::Pull(args) => cluster::pull(args),
         Command::Copy(args) => copy::copy(args),
         Command::Config(args) => config::config(args),
         Command::Stat(args) => stat::stat(args),

@@ -209,6 +209,15 @@ impl<'d, 'r, 'i> Reader<'d, 'r, 'i> {
 
     /// Decodes up to `max` bytes, of one frame at most.
     fn decode_step(&mut self, out: &mut Vec<u8>, max: usize) -> Result<usize> {
+        // Another crate in the same build can enable zstd's decoders for these, which ignore the window limit.
+        if self.state.between_frames
+            && matches!(
+                self.input,
+                [0x22..=0x27, 0xb5, 0x2f, 0xfd, ..] | [0xfd, 0x2f, 0xb5, 0x1e, ..]
+            )
+        {
+            return Err(corrupt(Codec::Zstd, "the frame predates zstd 0.8"));
+        }
         let start = out.len();
         let given = self.state.pace.room(max);
         let mut target = OutBuffer::around(grow(out, given)?);

@@ -43,11 +43,11 @@ public final class BrokerHost {
 
     private BrokerHost(Path dir, List<String> overrides) throws Exception {
         this.dir = dir;
-        if (!Files.exists(dir.resolve("meta.properties"))) format(dir);
         int[] ports = freePorts();
-        clients = new Clients(LOOPBACK + ":" + ports[0]);
         Properties properties = properties(dir, ports[0], ports[1]);
         properties.load(new StringReader(String.join("\n", overrides)));
+        if (!Files.exists(dir.resolve("meta.properties"))) format(dir, Integer.parseInt(properties.getProperty("node.id")));
+        clients = new Clients(properties.getProperty("advertised.listeners").split(",")[0]);
         broker = new KafkaRaftServer(new KafkaConfig(properties), Time.SYSTEM);
         broker.startup();
     }
@@ -118,13 +118,13 @@ public final class BrokerHost {
         return "";
     }
 
-    private static void format(Path dir) throws Exception {
+    private static void format(Path dir, int nodeId) throws Exception {
         new Formatter()
             .setPrintStream(new PrintStream(OutputStream.nullOutputStream()))
             .setSupportedFeatures(Feature.PRODUCTION_FEATURES)
             .setReleaseVersion(MetadataVersion.latestProduction())
             .setClusterId(CLUSTER_ID)
-            .setNodeId(NODE_ID)
+            .setNodeId(nodeId)
             .setControllerListenerName("CONTROLLER")
             .setMetadataLogDirectory(dir.toString())
             .addDirectory(dir.toString())

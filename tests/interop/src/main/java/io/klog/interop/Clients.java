@@ -48,7 +48,7 @@ final class Clients {
             new Command("flood", "TOPIC-PARTITION [TRANSACTIONAL_ID]", this::flood),
             new Command("calm", "", this::calm),
             new Command("acknowledged", "TOPIC-PARTITION COUNT", this::awaitAcknowledged),
-            new Command("consume", "TOPIC-PARTITION read_uncommitted|read_committed [GROUP]", this::consume),
+            new Command("consume", "TOPIC-PARTITION read_uncommitted|read_committed [GROUP [resume]]", this::consume),
             new Command("resume", "GROUP classic|consumer TOPIC", this::resume),
             new Command("route", "TOPIC KEY...", this::route),
             new Command("position", "GROUP TOPIC-PARTITION", this::position));
@@ -162,10 +162,11 @@ final class Clients {
             "check.crcs", "true"));
         boolean inGroup = arguments.more();
         if (inGroup) settings.put("group.id", arguments.text("GROUP"));
+        boolean resumes = arguments.more() && "resume".equals(arguments.text("resume"));
         arguments.end();
         try (var consumer = new KafkaConsumer<>(settings, new StringDeserializer(), new StringDeserializer())) {
             consumer.assign(only);
-            consumer.seekToBeginning(only);
+            if (!resumes) consumer.seekToBeginning(only);
             long end = consumer.endOffsets(only).get(partition);
             StringBuilder lines = new StringBuilder();
             long deadline = System.nanoTime() + TimeUnit.SECONDS.toNanos(PATIENCE_S);

@@ -7,10 +7,17 @@ import java.util.TreeSet;
 import org.apache.kafka.clients.admin.Admin;
 import org.apache.kafka.clients.admin.AlterConfigOp;
 import org.apache.kafka.clients.admin.ConfigEntry;
+import org.apache.kafka.clients.admin.RecordsToDelete;
+import org.apache.kafka.clients.admin.ScramCredentialInfo;
+import org.apache.kafka.clients.admin.ScramMechanism;
+import org.apache.kafka.clients.admin.UserScramCredentialUpsertion;
+import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.config.ConfigResource;
 
 /** Changes and describes configurations with the requests that kafka-configs sends. */
 final class ConfigAdmin {
+    private static final int SCRAM_ITERATIONS = 4096;
+
     private final Clients clients;
 
     ConfigAdmin(Clients clients) {
@@ -21,6 +28,8 @@ final class ConfigAdmin {
         return List.of(
             new Command("alter", "TOPIC|BROKER NAME|default KEY [VALUE]", this::alter),
             new Command("delete", "TOPIC", this::delete),
+            new Command("trim", "TOPIC PARTITION OFFSET", this::trim),
+            new Command("scram", "USER PASSWORD", this::scram),
             new Command("configs", "", this::describe));
     }
 
@@ -43,6 +52,28 @@ final class ConfigAdmin {
         arguments.end();
         try (Admin admin = clients.admin()) {
             admin.deleteTopics(List.of(topic)).all().get();
+        }
+        return "";
+    }
+
+    /** Deletes the records before an offset. */
+    private String trim(Arguments arguments) throws Exception {
+        var partition = new TopicPartition(arguments.text("TOPIC"), arguments.int32("PARTITION"));
+        var before = RecordsToDelete.beforeOffset(arguments.int64("OFFSET"));
+        arguments.end();
+        try (Admin admin = clients.admin()) {
+            admin.deleteRecords(Map.of(partition, before)).all().get();
+        }
+        return "";
+    }
+
+    /** Creates a SCRAM-SHA-512 user. */
+    private String scram(Arguments arguments) throws Exception {
+        var mechanism = new ScramCredentialInfo(ScramMechanism.SCRAM_SHA_512, SCRAM_ITERATIONS);
+        var user = new UserScramCredentialUpsertion(arguments.text("USER"), mechanism, arguments.text("PASSWORD"));
+        arguments.end();
+        try (Admin admin = clients.admin()) {
+            admin.alterUserScramCredentials(List.of(user)).all().get();
         }
         return "";
     }

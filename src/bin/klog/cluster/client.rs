@@ -1,0 +1,194 @@
+//! Connecting to the cluster, and reading offsets and records from it.
+
+use std::time::Duration;
+
+use klog::error::ErrorKind;
+use klog::types::TopicPartition;
+use rdkafka::consumer::{BaseConsumer, Consumer};
+use rdkafka::error::{KafkaError, RDKafkaErrorCode as Code};
+use rdkafka::message::BorrowedMessage;
+use rdkafka::{Offset, TopicPartitionList};
+
+use super::fault::{Fault, Outcome, Stopwatch, fatal};
+use super::settings::{Observer, Settings};
+
+pub(super) const POLL: Duration = Duration::from_millis(100);
+
+/// What a poll returned.
+pub(super) enum Event<'a> {
+    Record(BorrowedMessage<'a>),
+    /// The partition with this number has no more records for now.
+    End(i32),
+    Nothing,
+}
+
+/// A consumer that joins no group. It reads committed records unless told otherwise.
+pub(super) struct Client {
+    pub(super) consumer: BaseConsumer<Observer>,
+    pub(super) timeout: Duration,
+}
+
+impl Client {
+    /// Creates a client, which connects when it is first used.
+    pub(super) fn new(settings: &Settings, fixed: &[(&str, &str)]) -> Outcome<Self> {
+        let defaults = [
+            ("group.id", "klog"),
+            ("enable.auto.commit", "false"),
+            ("enable.partition.eof", "true"),
+            ("auto.offset.reset", "error"),
+            ("isolation.level", "read_committed"),
+            ("check.crcs", "true"),
+            ("fetch.wait.max.ms", "100"),
+            ("fetch.queue.backoff.ms", "10"),
+            ("queued.max.messages.kbytes", "16384"),
+        ];
+        Ok(Self {
+            consumer: settings.client(settings.observer(), &defaults, fixed)?,
+            timeout: settings.timeout,
+        })
+    }
+
+    /// Creates a client and waits until a broker answers a request about `topic`.
+    pub(super) fn connect(
+        settings: &Settings,
+        topic: &str,
+        fixed: &[(&str, &str)],
+    ) -> Outcome<Self> {
+        let client = Self::new(settings, fixed)?;
+        let waiting = Stopwatch::start();
+        // Short attempts report a wrong password early. They grow, so that a slow link gets through.
+        let attempt = || {
+            waiting
+                .elapsed()
+                .min(client.timeout.saturating_sub(waiting.elapsed()))
+                .max(5 * POLL)
+        };
+        while client
+            .consumer
+            .fetch_metadata(Some(topic), attempt())
+            .is_err()
+        {
+            let draining = Stopwatch::start();
+            while draining.elapsed() < POLL {
+                client.consumer.poll(POLL);
+            }
+            let last = client.consumer.context().last_error.lock().clone();
+            let (code, why) = last.unwrap_or((Code::OperationTimedOut, "no answer".to_owned()));
+            // A connection that breaks during the login is reported as an authentication error too.
+            let is_refused = code == Code::Authentication && !why.contains("Local: ");
+            if is_refused || why.contains("certificate verify failed") {
+                return fatal(
+                    ErrorKind::InvalidConfig,
+                    format!("cannot log in: {why}; check the sasl.* and ssl.* properties"),
+                );
+            }
+            if waiting.elapsed() >= client.timeout {
+                return Err(Fault::Transient(format!(
+                    "cannot reach {}: {why}",
+                    settings.servers()
+                )));
+            }
+        }
+        Ok(client)
+    }
+
+    /// The partition count of a topic, or `None` if it does not exist.
+    pub(super) fn partitions(&self, topic: &str) -> Outcome<Option<i32>> {
+        let fault = |e| Fault::of(format_args!("describe topic {topic}"), &e);
+        let metadata = self
+            .consumer
+            .fetch_metadata(Some(topic), self.timeout)
+            .map_err(fault)?;
+        let Some(found) = metadata.topics().first() else {
+            return Ok(None);
+        };
+        match found.error().map(Code::from) {
+            None => Ok(found.partitions().len().try_into().ok()),
+            Some(Code::UnknownTopicOrPartition) => Ok(None),
+            Some(code) => Err(fault(KafkaError::MetadataFetch(code))),
+        }
+    }
+
+    /// The log start offset, and the end that this client's isolation level allows.
+    pub(super) fn range(&self, partition: &TopicPartition) -> Outcome<(i64, i64)> {
+        let waiting = Stopwatch::start();
+        loop {
+            match self.consumer.fetch_watermarks(
+                &partition.topic,
+                partition.partition,
+                self.timeout,
+            ) {
+                // A new partition has a leader in the metadata before that broker has opened it.
+                Err(KafkaError::MetadataFetch(Code::NotLeaderForPartition))
+                    if waiting.elapsed() < 20 * POLL =>
+                {
+                    std::thread::park_timeout(POLL);
+                }
+                range => {
+                    return range.map_err(|e| {
+                        Fault::of(format_args!("get the offsets of {partition}"), &e)
+                    });
+                }
+            }
+        }
+    }
+
+    pub(super) fn assign(&self, starts: &[(&TopicPartition, Offset)]) -> Outcome<()> {
+        self.consumer
+            .assign(&offset_list(starts)?)
+            .map_err(|e| Fault::of("start reading", &e))
+    }
+
+    pub(super) fn poll(&self, wait: Duration) -> Outcome<Event<'_>> {
+        match self.consumer.poll(wait) {
+            Some(Ok(record)) => Ok(Event::Record(record)),
+            Some(Err(KafkaError::PartitionEOF(partition))) => Ok(Event::End(partition)),
+            // librdkafka works around a single lost broker, and the group is never used.
+            None
+            | Some(Err(KafkaError::MessageConsumption(
+                Code::BrokerTransportFailure | Code::Resolve | Code::GroupAuthorizationFailed,
+            ))) => Ok(Event::Nothing),
+            Some(Err(error)) => {
+                let detail = self
+                    .consumer
+                    .context()
+                    .last_error
+                    .lock()
+                    .take()
+                    .map(|(_, why)| format!(" ({why})"));
+                Err(Fault::of(
+                    format_args!("read from the cluster{}", detail.unwrap_or_default()),
+                    &error,
+                ))
+            }
+        }
+    }
+
+    /// Reads a partition until `visit` returns false, or to its end.
+    pub(super) fn scan(
+        &self,
+        partition: &TopicPartition,
+        from: Offset,
+        mut visit: impl FnMut(&BorrowedMessage<'_>) -> Outcome<bool>,
+    ) -> Outcome<()> {
+        self.assign(&[(partition, from)])?;
+        let mut idle = Stopwatch::start();
+        while idle.elapsed() < self.timeout {
+            match self.poll(POLL)? {
+                Event::Record(record) if visit(&record)? => idle = Stopwatch::start(),
+                Event::Record(_) | Event::End(_) => return self.assign(&[]),
+                Event::Nothing => {}
+            }
+        }
+        Err(Fault::Transient(format!("timed out reading {partition}")))
+    }
+}
+
+pub(super) fn offset_list(offsets: &[(&TopicPartition, Offset)]) -> Outcome<TopicPartitionList> {
+    let mut list = TopicPartitionList::new();
+    for (partition, offset) in offsets {
+        list.add_partition_offset(&partition.topic, partition.partition, *offset)
+            .map_err(|e| Fault::of(format_args!("seek in {partition}"), &e))?;
+    }
+    Ok(list)
+}

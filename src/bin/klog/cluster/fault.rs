@@ -1,0 +1,159 @@
+//! Separates faults that pass from those that need the operator, and retries the former.
+
+use std::cell::Cell;
+use std::fmt::Display;
+use std::time::Duration;
+
+use indicatif::ProgressBar;
+use klog::error::{Error, ErrorKind};
+use klog::io::{Clock, SystemClock};
+use rdkafka::error::{KafkaError, RDKafkaErrorCode as Code};
+
+use super::args::ConnectArgs;
+use crate::units;
+
+const BACKOFF_MIN: Duration = Duration::from_millis(250);
+const BACKOFF_MAX: Duration = Duration::from_secs(15);
+
+pub(super) enum Fault {
+    /// A new session may succeed.
+    Transient(String),
+    Fatal(Error),
+}
+
+pub(super) type Outcome<T> = Result<T, Fault>;
+
+impl From<Error> for Fault {
+    fn from(error: Error) -> Self {
+        Self::Fatal(error)
+    }
+}
+
+pub(super) fn fatal<T>(kind: ErrorKind, text: String) -> Outcome<T> {
+    Err(Error::new(kind, text).into())
+}
+
+impl Fault {
+    /// Classifies the error of an `action` such as "create topic orders".
+    pub(super) fn of(action: impl Display, error: &KafkaError) -> Self {
+        let code = match error {
+            KafkaError::AdminOp(code) => Some(*code),
+            other => other.rdkafka_error_code(),
+        };
+        let text = format!("cannot {action}: {error}");
+        let (kind, remedy) = match code.unwrap_or(Code::Unknown) {
+            Code::MessageSizeTooLarge | Code::MessageBatchTooLarge => (
+                ErrorKind::MessageTooLarge,
+                "raise max.message.bytes of the target topic",
+            ),
+            Code::InvalidTimestamp => (
+                ErrorKind::InvalidTimestamp,
+                "raise the target topic's message.timestamp.before.max.ms or after.max.ms",
+            ),
+            Code::InvalidRecord => (
+                ErrorKind::InvalidRecord,
+                "a compacted topic needs a key in every record of the batch",
+            ),
+            Code::BadMessage | Code::BadCompression | Code::NotImplemented => (
+                ErrorKind::CorruptMessage,
+                "check the broker's log with `klog verify`",
+            ),
+            Code::TransactionalIdAuthorizationFailed
+            | Code::UnsupportedFeature
+            | Code::UnsupportedVersion => (
+                ErrorKind::Unsupported,
+                "if the cluster does not allow transactions, push with --at-least-once",
+            ),
+            Code::TopicAuthorizationFailed
+            | Code::GroupAuthorizationFailed
+            | Code::ClusterAuthorizationFailed => {
+                (ErrorKind::InvalidConfig, "check the user's ACLs")
+            }
+            Code::UnknownMemberId | Code::IllegalGeneration | Code::RebalanceInProgress => {
+                (ErrorKind::Busy, "stop the group's consumers first")
+            }
+            Code::InvalidTransactionTimeout => {
+                (ErrorKind::InvalidConfig, "lower -X transaction.timeout.ms")
+            }
+            Code::InvalidReplicationFactor
+            | Code::InvalidConfig
+            | Code::InvalidPartitions
+            | Code::InvalidTopic
+            | Code::PolicyViolation => (
+                ErrorKind::InvalidConfig,
+                "check --replication-factor, or create the topic with kafka-topics.sh",
+            ),
+            // Including fencing, which a timed-out transaction causes too. The next session finds out which it was.
+            _ => return Self::Transient(text),
+        };
+        Self::Fatal(Error::new(kind, format!("{text}; {remedy}")))
+    }
+}
+
+/// Measures monotonic time.
+#[derive(Clone, Copy)]
+pub(super) struct Stopwatch(i64);
+
+impl Stopwatch {
+    pub(super) fn start() -> Self {
+        Self(SystemClock.monotonic().0)
+    }
+
+    pub(super) fn elapsed(self) -> Duration {
+        Duration::from_millis(SystemClock.monotonic().0.abs_diff(self.0))
+    }
+}
+
+/// Tracks the progress of all sessions, and shows it on a terminal.
+pub(super) struct Activity {
+    spinner: ProgressBar,
+    since_progress: Cell<Stopwatch>,
+    backoff: Cell<Duration>,
+}
+
+impl Activity {
+    /// Records that the session works, has copied more `records`, and has `left` offsets to go.
+    pub(super) fn advance(&self, records: u64, left: i64) {
+        self.since_progress.set(Stopwatch::start());
+        if self.backoff.replace(BACKOFF_MIN) > BACKOFF_MIN {
+            self.spinner.suspend(|| eprintln!("klog: resumed"));
+        }
+        self.spinner.inc(records);
+        self.spinner.set_message(format!(
+            "{} records copied, {} offsets left",
+            units::count(self.spinner.position()),
+            units::signed(left.max(0))
+        ));
+    }
+}
+
+/// Runs sessions until one succeeds or fails for good.
+pub(super) fn with_retries<T>(
+    args: &ConnectArgs,
+    mut session: impl FnMut(&Activity) -> Outcome<T>,
+) -> Result<T, Error> {
+    let activity = Activity {
+        spinner: ProgressBar::new_spinner(),
+        since_progress: Cell::new(Stopwatch::start()),
+        backoff: Cell::new(BACKOFF_MIN),
+    };
+    loop {
+        let text = match session(&activity) {
+            Ok(done) => return Ok(done),
+            Err(Fault::Fatal(error)) => return Err(error),
+            Err(Fault::Transient(text)) => text,
+        };
+        if !args.follow && activity.since_progress.get().elapsed() >= args.timeout {
+            return Err(Error::new(
+                ErrorKind::TimedOut,
+                format!("{text}; run the command again to resume"),
+            ));
+        }
+        let pause = activity.backoff.get();
+        activity.backoff.set(BACKOFF_MAX.min(pause * 2));
+        activity
+            .spinner
+            .suspend(|| eprintln!("klog: {text}; retrying in {pause:?}"));
+        std::thread::park_timeout(pause);
+    }
+}

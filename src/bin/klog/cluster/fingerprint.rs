@@ -1,0 +1,124 @@
+//! Recognises a record by its content, in a local log and in the cluster.
+
+use std::hash::Hasher;
+use std::ops::Range;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+
+use klog::error::{Error, ErrorKind, Result};
+use klog::format::record::{Header, Record};
+use klog::log::{Cursor, CursorOptions, Isolation, Log};
+use klog::types::Offset;
+use rdkafka::message::{BorrowedMessage, Headers, Message};
+use siphasher::sip::SipHasher13;
+
+/// A record's offset, timestamp and content hash. The progress topic stores it, so the hash must not change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Fingerprint {
+    pub(super) offset: Offset,
+    pub(super) timestamp: i64,
+    pub(super) hash: u64,
+}
+
+impl Fingerprint {
+    pub(super) fn local(record: &Record<'_>) -> Self {
+        Self {
+            offset: record.offset,
+            timestamp: record.timestamp.0,
+            hash: hash(record.key, record.value, record.headers),
+        }
+    }
+
+    pub(super) fn remote(record: &BorrowedMessage<'_>) -> Result<Self> {
+        Ok(Self {
+            offset: Offset(record.offset()),
+            timestamp: record.timestamp().to_millis().unwrap_or(-1),
+            hash: hash(record.key(), record.payload(), headers_of(record)?),
+        })
+    }
+}
+
+fn hash<'a>(
+    key: Option<&'a [u8]>,
+    value: Option<&'a [u8]>,
+    headers: impl IntoIterator<Item = Header<'a>>,
+) -> u64 {
+    let mut hasher = SipHasher13::new();
+    for part in [key, value].into_iter().chain(
+        headers
+            .into_iter()
+            .flat_map(|header| [Some(header.key), header.value]),
+    ) {
+        hasher.write(
+            &part
+                .map_or(u64::MAX, |bytes| bytes.len() as u64)
+                .to_be_bytes(),
+        );
+        hasher.write(part.unwrap_or_default());
+    }
+    hasher.finish()
+}
+
+pub(super) fn headers_of<'a>(record: &'a BorrowedMessage<'_>) -> Result<Vec<Header<'a>>> {
+    let headers = record.headers().into_iter().flat_map(Headers::iter);
+    let headers = headers.map(|header| Header {
+        key: header.key.as_bytes(),
+        value: header.value,
+    });
+    // rdkafka panics on such a name.
+    catch_unwind(AssertUnwindSafe(|| headers.collect())).map_err(|_| {
+        let text = format!(
+            "{}-{} offset {}: a header name is not UTF-8",
+            record.topic(),
+            record.partition(),
+            record.offset()
+        );
+        Error::new(ErrorKind::InvalidRecord, text)
+    })
+}
+
+pub(super) fn committed_cursor(log: &Arc<Log>, from: Offset) -> Cursor {
+    log.cursor(
+        from,
+        CursorOptions {
+            isolation: Isolation::TxnCommitted,
+            ..CursorOptions::default()
+        },
+    )
+}
+
+/// The fingerprints of the committed records in a range of a local log.
+pub(super) fn in_range(
+    log: &Arc<Log>,
+    range: Range<Offset>,
+) -> impl Iterator<Item = Result<Fingerprint>> {
+    let mut cursor = committed_cursor(log, range.start.max(log.start_offset()));
+    let next = move || {
+        cursor
+            .next_records(1)
+            .map(|records| records.get(0).as_ref().map(Fingerprint::local))
+            .transpose()
+    };
+    std::iter::from_fn(next)
+        .take_while(move |found| !found.as_ref().is_ok_and(|found| found.offset >= range.end))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_stored_hash_is_stable() {
+        assert_eq!(
+            hash(
+                None,
+                Some(b"v"),
+                [Header {
+                    key: b"h",
+                    value: Some(b"")
+                }]
+            ),
+            0xe529_195b_1ea2_0418
+        );
+    }
+}

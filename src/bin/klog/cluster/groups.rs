@@ -1,0 +1,215 @@
+//! `klog push --groups`: commits the positions of local consumer groups in the cluster.
+//!
+//! Markers, aborted attempts and other sources shift the cluster's offsets. Instead of keeping an ever-growing map, a
+//! position is translated by finding the group's next record in the cluster.
+
+use std::collections::BTreeMap;
+use std::io::Write;
+
+use klog::error::ErrorKind;
+use klog::log::TimeTarget;
+use klog::manager::Manager;
+use klog::types::{Offset, TimestampMs, TopicPartition};
+use rdkafka::Offset as Remote;
+use rdkafka::consumer::{CommitMode, Consumer};
+
+use super::client::{Client, POLL, offset_list};
+use super::fault::{Fault, Outcome, Stopwatch, fatal};
+use super::fingerprint::{Fingerprint, in_range};
+use super::settings::Settings;
+use super::stream::Stream;
+use super::topics::TopicConfig;
+
+#[derive(Default)]
+pub(super) struct Groups {
+    /// The local positions that were carried over.
+    carried: BTreeMap<(String, TopicPartition), Offset>,
+}
+
+impl Groups {
+    /// Carries over the positions that have changed. While following, a group that refuses is only warned about.
+    pub(super) fn carry(
+        &mut self,
+        settings: &Settings,
+        manager: &Manager,
+        streams: &[Stream],
+        configs: &BTreeMap<String, TopicConfig>,
+        follows: bool,
+    ) -> Outcome<()> {
+        for positions in manager
+            .group_offsets(None)?
+            .chunk_by(|a, b| a.group == b.group)
+        {
+            let (group, mut client) = (&positions[0].group, None);
+            for position in positions {
+                let Some(stream) = streams
+                    .iter()
+                    .find(|stream| *stream.log.partition() == position.partition)
+                else {
+                    continue;
+                };
+                let (key, local) = (
+                    (group.clone(), position.partition.clone()),
+                    position.offset.min(stream.progress.next),
+                );
+                if self.carried.get(&key) == Some(&local) {
+                    continue;
+                }
+                let client = match &mut client {
+                    Some(client) => client,
+                    none => none.insert(Client::new(settings, &[("group.id", group)])?),
+                };
+                let offset = translate(client, stream, &configs[&*stream.target.topic], local);
+                match offset.and_then(|offset| commit(client, group, &stream.target, offset)) {
+                    Err(Fault::Fatal(e)) if follows => {
+                        crate::terminal::warn_once(&format!("group {group}"), format_args!("{e}"));
+                    }
+                    committed => {
+                        // A closed standard output must not end the push.
+                        let _ = writeln!(
+                            crate::terminal::stdout(),
+                            "group {group} {} offset={}",
+                            stream.target,
+                            committed?
+                        );
+                        self.carried.insert(key, local);
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+fn translate(
+    client: &Client,
+    stream: &Stream,
+    config: &TopicConfig,
+    position: Offset,
+) -> Outcome<i64> {
+    let Stream {
+        log,
+        target,
+        progress,
+        ..
+    } = stream;
+    let (start, mut end) = client.range(target)?;
+    let Some(wanted) = in_range(log, position..progress.next)
+        .next()
+        .transpose()?
+        .or(progress.last.filter(|last| position <= last.offset))
+    else {
+        return Ok(progress.target_next.max(start));
+    };
+    // The broker writes the markers after it has answered the commit.
+    let waiting = Stopwatch::start();
+    while end < progress.target_next {
+        if waiting.elapsed() >= client.timeout {
+            return fatal(
+                ErrorKind::TimedOut,
+                format!(
+                    "an open transaction in {target} prevents the translation of group positions"
+                ),
+            );
+        }
+        std::thread::park_timeout(POLL);
+        end = client.range(target)?.1;
+    }
+    // If the group's next record was deleted locally, nothing is known to search for.
+    let found = if position < log.start_offset() {
+        None
+    } else {
+        find(client, stream, config, wanted)?
+    };
+    Ok(found.unwrap_or_else(|| {
+        eprintln!("klog: warning: offset {position} of {} was deleted or compacted away; its group reads {target} from the start", log.partition());
+        start
+    }))
+}
+
+/// The cluster's offset of a pushed record.
+fn find(
+    client: &Client,
+    stream: &Stream,
+    config: &TopicConfig,
+    wanted: Fingerprint,
+) -> Outcome<Option<i64>> {
+    let Stream {
+        log,
+        target,
+        progress,
+        ..
+    } = stream;
+    let has_time = wanted.timestamp > 0
+        && config
+            .get("message.timestamp.type")
+            .is_none_or(|kind| kind == "CreateTime");
+    let is_alike = |other: Fingerprint| {
+        other.hash == wanted.hash && (!has_time || other.timestamp == wanted.timestamp)
+    };
+    let (mut local_from, mut from) = (Offset::ZERO, Remote::Beginning);
+    if has_time {
+        local_from = log
+            .offset_for_timestamp(TimeTarget::At(TimestampMs(wanted.timestamp)))?
+            .map_or(local_from, |found| found.offset);
+        let found = client.consumer.offsets_for_times(
+            offset_list(&[(target, Remote::Offset(wanted.timestamp))])?,
+            client.timeout,
+        );
+        let found = found.map_err(|e| Fault::of(format_args!("search {target}"), &e))?;
+        from = found
+            .elements()
+            .first()
+            .filter(|entry| entry.error().is_ok())
+            .map_or(
+                from,
+                rdkafka::topic_partition_list::TopicPartitionListElem::offset,
+            );
+    }
+    // Identical records are told apart by counting.
+    let mut earlier = 0_u64;
+    for record in in_range(log, local_from..wanted.offset) {
+        earlier += u64::from(is_alike(record?));
+    }
+    let (mut seen, mut found) = (0, None);
+    client.scan(target, from, |record| {
+        let record = Fingerprint::remote(record)?;
+        if is_alike(record) {
+            if seen == 0 || seen == earlier {
+                found = Some(record.offset.0);
+            }
+            seen += 1;
+        }
+        Ok(seen <= earlier && record.offset.0 + 1 < progress.target_next)
+    })?;
+    Ok(found)
+}
+
+/// Commits `offset`, unless the group has already read further in the cluster. Returns its position there.
+fn commit(client: &Client, group: &str, target: &TopicPartition, offset: i64) -> Outcome<i64> {
+    let fault = |e| {
+        Fault::of(
+            format_args!("set the position of group {group} in {target}"),
+            &e,
+        )
+    };
+    let list = offset_list(&[(target, Remote::Offset(offset))])?;
+    for current in client
+        .consumer
+        .committed_offsets(list.clone(), client.timeout)
+        .map_err(fault)?
+        .elements()
+    {
+        current.error().map_err(fault)?;
+        if let Remote::Offset(current) = current.offset()
+            && current >= offset
+        {
+            return Ok(current);
+        }
+    }
+    client
+        .consumer
+        .commit(&list, CommitMode::Sync)
+        .map_err(fault)?;
+    Ok(offset)
+}

@@ -1,0 +1,186 @@
+//! The local copy of one partition of the cluster.
+//!
+//! As after compaction, batches span the offsets that hold no committed record. The log end offset is therefore the
+//! position in the cluster, and no other state is needed to resume.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use klog::error::{Error, ErrorKind, Result};
+use klog::format::builder::{BatchBuilder, BatchOptions};
+use klog::format::codec::Codec;
+use klog::log::{AppendOptions, Log, Origin};
+use klog::types::{LeaderEpoch, Offset, TimestampMs};
+use rdkafka::message::{BorrowedMessage, Message, Timestamp};
+
+use super::fingerprint::{Fingerprint, headers_of, in_range};
+
+const BATCH_BYTES: u32 = 64 << 10;
+
+pub(super) struct LocalCopy {
+    pub(super) log: Arc<Log>,
+    /// The cluster's last stable offset when this pass began.
+    pub(super) goal: Offset,
+    /// The offset after the last record in the log or in `builder`.
+    pub(super) next: Offset,
+    /// The records appended to the log.
+    pub(super) records: u64,
+    /// Whether the cluster reported that it has no more records.
+    pub(super) is_at_end: bool,
+    may_compact: bool,
+    /// The last local record, until the cluster has shown the same one.
+    expected: Option<Fingerprint>,
+    builder: BatchBuilder,
+    append_time: Option<TimestampMs>,
+    batch_bytes: usize,
+    codec: Codec,
+}
+
+impl LocalCopy {
+    /// Prepares to continue from a partition that holds `range`. Returns the offset to fetch from too.
+    pub(super) fn new(
+        log: Arc<Log>,
+        range: Range<Offset>,
+        may_compact: bool,
+        codec: Codec,
+    ) -> Result<(Self, Offset)> {
+        let Range { start, end: goal } = range;
+        let (next, config) = (log.end_offset(), log.config());
+        let expected = last_record(&log)?.filter(|last| last.offset >= start);
+        let batch_bytes = BATCH_BYTES
+            .min(config.max_message_bytes / 2)
+            .min(config.segment_bytes / 2) as usize;
+        let copy = Self {
+            log,
+            goal,
+            next,
+            records: 0,
+            is_at_end: false,
+            may_compact,
+            expected,
+            builder: BatchBuilder::new(),
+            append_time: None,
+            batch_bytes,
+            codec,
+        };
+        Ok((copy, expected.map_or(next.max(start), |last| last.offset)))
+    }
+
+    pub(super) fn is_verified(&self) -> bool {
+        self.expected.is_none()
+    }
+
+    /// Compares the first fetched record, or the lack of one, with the last local record.
+    pub(super) fn verify(&mut self, first: Option<Fingerprint>) -> Result<()> {
+        if let Some(expected) = self.expected {
+            let is_compacted_away =
+                self.may_compact && first.is_none_or(|first| first.offset >= self.next);
+            if first != Some(expected) && !is_compacted_away {
+                return Err(diverged(
+                    &self.log,
+                    &format!("offset {} holds another record", expected.offset),
+                ));
+            }
+        }
+        self.expected = None;
+        Ok(())
+    }
+
+    pub(super) fn add(&mut self, record: &BorrowedMessage<'_>) -> Result<()> {
+        let offset = Offset(record.offset());
+        if !self.is_verified() {
+            self.verify(Some(Fingerprint::remote(record)?))?;
+            if offset < self.next {
+                return Ok(());
+            }
+        }
+        if offset < self.next {
+            return Err(diverged(
+                &self.log,
+                &format!("offset {offset} holds another record"),
+            ));
+        }
+        let timestamp = TimestampMs(record.timestamp().to_millis().unwrap_or(-1));
+        let append_time =
+            matches!(record.timestamp(), Timestamp::LogAppendTime(_)).then_some(timestamp);
+        let bytes = self.builder.uncompressed_bytes() + record.key_len() + record.payload_len();
+        if append_time != self.append_time
+            || bytes > self.batch_bytes
+            || self.delta(offset).is_none()
+        {
+            self.write_to(offset)?;
+            self.append_time = append_time;
+        }
+        let delta = self.delta(offset).unwrap_or_default();
+        self.builder
+            .push_at(
+                delta,
+                timestamp,
+                record.key(),
+                record.payload(),
+                headers_of(record)?.into_iter(),
+            )
+            .map_err(|e| e.context(format_args!("{} offset {offset}", self.log.partition())))?;
+        self.next = offset.next();
+        Ok(())
+    }
+
+    fn delta(&self, offset: Offset) -> Option<i32> {
+        i32::try_from(offset - self.log.end_offset())
+            .ok()
+            .filter(|delta| *delta < i32::MAX)
+    }
+
+    /// Appends the collected records. The cluster has no other committed record before `end`.
+    pub(super) fn write_to(&mut self, end: Offset) -> Result<()> {
+        self.next = self.next.max(end);
+        while self.log.end_offset() < self.next {
+            let has_records = self.builder.record_count() > 0;
+            let options = BatchOptions {
+                base_offset: self.log.end_offset(),
+                last_offset_delta: self.delta(self.next + -1).or(Some(i32::MAX - 1)),
+                leader_epoch: LeaderEpoch(0),
+                codec: self.codec,
+                log_append_time: self.append_time.filter(|_| has_records),
+                ..BatchOptions::default()
+            };
+            let as_follower = AppendOptions {
+                origin: Origin::Replication,
+                ..AppendOptions::default()
+            };
+            let appended = self
+                .log
+                .append_batches(self.builder.finish(&options)?, &as_follower);
+            let appended = appended.map_err(|e| {
+                e.context(format_args!(
+                    "{} offset {}",
+                    self.log.partition(),
+                    options.base_offset
+                ))
+            })?;
+            self.records += u64::from(appended.records);
+            self.builder.clear();
+        }
+        Ok(())
+    }
+}
+
+pub(super) fn diverged(log: &Log, why: &str) -> Error {
+    let text = format!(
+        "{} in the cluster does not continue the local log: {why}. The topic was re-created or truncated, or the local log has other writers; pull into a new directory",
+        log.partition()
+    );
+    Error::new(ErrorKind::LogEndMismatch, text)
+}
+
+fn last_record(log: &Arc<Log>) -> Result<Option<Fingerprint>> {
+    let (mut end, mut step) = (log.end_offset(), 16_i64);
+    while end > log.start_offset() {
+        let from = Offset(end.0.saturating_sub(step));
+        if let Some(last) = in_range(log, from..end).try_fold(None, |_, found| found.map(Some))? {
+            return Ok(Some(last));
+        }
+        (end, step) = (from, step.saturating_mul(2));
+    }
+    Ok(None)
+}

@@ -1,0 +1,21 @@
+//! `klog push` and `klog pull`: copying records to and from a running Kafka cluster, through librdkafka.
+//!
+//! Both work in sessions. A session connects, finds its position from what is durably stored, and copies. After a
+//! transient fault it is dropped and a new one starts, so an outage takes the same path as a restart of the command.
+
+pub(crate) mod args;
+mod client;
+mod fault;
+mod fingerprint;
+mod groups;
+mod ledger;
+mod local_copy;
+mod pull;
+mod push;
+mod sender;
+mod settings;
+mod stream;
+mod topics;
+
+pub(crate) use pull::pull;
+pub(crate) use push::push;

@@ -1,0 +1,327 @@
+//! `klog pull`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::Write;
+use std::process::ExitCode;
+use std::sync::Arc;
+use std::time::Duration;
+
+use klog::config::{ConfigSet, Purpose};
+use klog::error::{Error, ErrorKind, Result};
+use klog::format::meta_properties;
+use klog::log::Log;
+use klog::manager::{CreateOptions, Manager, MissingDir};
+use klog::types::{Offset, TopicPartition};
+use rdkafka::admin::ConfigSource;
+use rdkafka::consumer::Consumer;
+use rdkafka::message::Message;
+
+use super::args::PullArgs;
+use super::client::{Client, Event, POLL};
+use super::fault::{Activity, Fault, Outcome, Stopwatch, fatal, with_retries};
+use super::local_copy::{LocalCopy, diverged};
+use super::settings::Settings;
+use super::topics::{TopicConfig, Topics, is_portable};
+use crate::{Failure, memory, output_error, select, tell_done};
+
+/// How often `--follow` syncs, and looks for new partitions, changed configurations and re-created topics.
+const PASS: Duration = Duration::from_secs(15);
+/// These keys decide which records a topic keeps, so they are copied even where a broker key sets them.
+const INHERITED: [&str; 4] = [
+    "cleanup.policy",
+    "retention.ms",
+    "retention.bytes",
+    "max.message.bytes",
+];
+
+/// The partitions of each topic, in order.
+type Copies<'a> = BTreeMap<&'a str, Vec<LocalCopy>>;
+
+pub(crate) fn pull(args: &PullArgs) -> std::result::Result<ExitCode, Failure> {
+    let settings = Settings::read(&args.connect).map_err(Failure::Usage)?;
+    if select::split(&args.dir)
+        .iter()
+        .any(|dir| select::exists(&dir.join(meta_properties::FILE)))
+    {
+        return Err(Error::invalid_argument(format!(
+            "{} belongs to a broker; pull into another directory, then use `klog adopt`",
+            args.dir.display()
+        ))
+        .into());
+    }
+    let mut options = memory::manager_options(
+        &args.dir,
+        Arc::new(ConfigSet::broker_for(Purpose::Command).resolve()?),
+    );
+    options.missing_dir = MissingDir::Create;
+    let mut puller = Puller {
+        args,
+        settings,
+        manager: Manager::open(options)?,
+        pulled: BTreeMap::new(),
+    };
+    tell_done(puller.manager.report());
+    // From here on, librdkafka's queue bounds the memory.
+    memory::lift();
+    let outcome = with_retries(&args.connect, |activity| puller.session(activity));
+    let line = |(partition, records)| {
+        let log = puller.manager.log(partition).ok()?;
+        Some(format!(
+            "pulled {partition} records={records} start={} end={}\n",
+            log.start_offset(),
+            log.end_offset()
+        ))
+    };
+    let lines: String = puller.pulled.iter().filter_map(line).collect();
+    let closed = puller
+        .manager
+        .close()
+        .and_then(|()| write!(crate::terminal::stdout(), "{lines}").map_err(|e| output_error(&e)));
+    outcome.and(closed)?;
+    Ok(ExitCode::SUCCESS)
+}
+
+struct Puller<'a> {
+    args: &'a PullArgs,
+    settings: Settings,
+    manager: Manager,
+    pulled: BTreeMap<TopicPartition, u64>,
+}
+
+impl Puller<'_> {
+    fn session(&mut self, activity: &Activity) -> Outcome<()> {
+        let names = Vec::from_iter(
+            self.args
+                .topics
+                .iter()
+                .map(String::as_str)
+                .collect::<BTreeSet<_>>(),
+        );
+        let client = Client::connect(&self.settings, names[0], &[])?;
+        let topics = Topics::new(&self.settings)?;
+        if !self.args.connect.follow {
+            // One topic at a time, because rdkafka reports the end of a partition without its topic.
+            return names
+                .chunks(1)
+                .try_for_each(|name| self.pass(&client, &topics, name, activity));
+        }
+        loop {
+            self.pass(&client, &topics, &names, activity)?;
+        }
+    }
+
+    fn pass(
+        &mut self,
+        client: &Client,
+        topics: &Topics,
+        names: &[&str],
+        activity: &Activity,
+    ) -> Outcome<()> {
+        let (mut copies, mut starts, mut configs) = (Copies::new(), Vec::new(), Vec::new());
+        for &name in names {
+            let logs = self.logs_of(client, name)?;
+            let config = topics.config(name)?;
+            if logs.iter().all(|log| log.end_offset() == Offset::ZERO) {
+                self.configure(&logs[0], &config)?;
+            }
+            for log in logs {
+                let (copy, from) = self.open(client, log, &config)?;
+                starts.push((
+                    copy.log.partition().clone(),
+                    rdkafka::Offset::Offset(from.0),
+                ));
+                copies.entry(name).or_default().push(copy);
+            }
+            configs.push((name, config));
+        }
+        client.assign(
+            &starts
+                .iter()
+                .map(|(partition, from)| (partition, *from))
+                .collect::<Vec<_>>(),
+        )?;
+        let outcome = self.fetch(client, &mut copies, activity);
+        for copy in copies.values().flatten() {
+            *self.pulled.entry(copy.log.partition().clone()).or_default() += copy.records;
+        }
+        let flushed = self
+            .manager
+            .flush_all()
+            .and_then(|()| self.manager.checkpoint());
+        outcome?;
+        flushed?;
+        // Only now is it known that this is still the same topic.
+        for (name, config) in configs
+            .iter()
+            .filter(|(name, _)| copies[name].iter().all(LocalCopy::is_verified))
+        {
+            self.configure(&copies[name][0].log, config)?;
+        }
+        client.assign(&[])
+    }
+
+    fn logs_of(&self, client: &Client, name: &str) -> Outcome<Vec<Arc<Log>>> {
+        let Some(count) = client.partitions(name)?.filter(|count| *count > 0) else {
+            return fatal(
+                ErrorKind::UnknownTopicOrPartition,
+                format!("the cluster has no topic {name}"),
+            );
+        };
+        if let Ok(extra) = self.manager.log(&TopicPartition::new(name, count)) {
+            return Err(diverged(&extra, "the partition does not exist").into());
+        }
+        (0..count)
+            .map(|index| {
+                Ok(self.manager.get_or_create_log(
+                    &TopicPartition::new(name, index),
+                    &CreateOptions::default(),
+                )?)
+            })
+            .collect()
+    }
+
+    fn open(
+        &self,
+        client: &Client,
+        log: Arc<Log>,
+        config: &TopicConfig,
+    ) -> Outcome<(LocalCopy, Offset)> {
+        let (name, local_end) = (log.partition(), log.end_offset());
+        let (start, end) = client
+            .range(name)
+            .map(|(start, end)| (Offset(start), Offset(end)))?;
+        if end < local_end {
+            return Err(diverged(
+                &log,
+                &format!("it ends at offset {end}, before the local end {local_end}"),
+            )
+            .into());
+        }
+        if start > local_end && local_end == Offset::ZERO {
+            eprintln!(
+                "klog: warning: {name}: the cluster has already deleted the offsets before {start}"
+            );
+            self.manager.truncate_fully(&log, start, None)?;
+        } else if start > local_end {
+            let gap = format!(
+                "{name} has a gap: the cluster deleted offsets {local_end}..{} before they were pulled",
+                start.0 - 1
+            );
+            if !self.args.skip_gaps {
+                return fatal(
+                    ErrorKind::OffsetOutOfRange,
+                    format!("{gap}; --skip-gaps continues after them"),
+                );
+            }
+            eprintln!("klog: warning: {gap}");
+        }
+        let may_compact = config
+            .get("cleanup.policy")
+            .is_none_or(|policy| policy.contains("compact"));
+        let (mut copy, from) =
+            LocalCopy::new(log, start..end, may_compact, self.args.codec.into())?;
+        copy.write_to(start)?;
+        Ok((copy, from))
+    }
+
+    /// Makes the overrides of the log's topic equal to the cluster's.
+    fn configure(&self, log: &Log, config: &TopicConfig) -> Result<()> {
+        let (topic, mut set) = (&log.partition().topic, ConfigSet::topic());
+        for entry in config.0.iter().filter(|entry| is_portable(&entry.name)) {
+            let is_set = entry.source == ConfigSource::DynamicTopic
+                || (entry.source != ConfigSource::Default && INHERITED.contains(&&*entry.name));
+            if let Some(value) = entry.value.as_ref().filter(|_| is_set)
+                && let Err(e) = set.set(&entry.name, value)
+            {
+                crate::terminal::warn_once(
+                    &entry.name,
+                    format_args!("a key of topic {topic} is not copied: {e}"),
+                );
+            }
+        }
+        let (wanted, current) = (set.topic_overrides()?, &log.config().overrides);
+        let removed: Vec<_> = current
+            .keys()
+            .filter(|key| {
+                is_portable(key) && config.get(key).is_some() && wanted.get(key).is_none()
+            })
+            .collect();
+        if removed.is_empty() && wanted.keys().all(|key| wanted.get(key) == current.get(key)) {
+            return Ok(());
+        }
+        self.manager.alter_topic_config(topic, &wanted, &removed)
+    }
+
+    /// Copies until each partition has reached its goal or, with `--follow`, for one [`PASS`].
+    fn fetch(&self, client: &Client, copies: &mut Copies<'_>, activity: &Activity) -> Outcome<()> {
+        let (follows, began) = (self.args.connect.follow, Stopwatch::start());
+        let mut idle = began;
+        loop {
+            let (tick, mut records) = (Stopwatch::start(), 0);
+            while tick.elapsed() < POLL {
+                let index = |partition: i32| usize::try_from(partition).unwrap_or(usize::MAX);
+                match client.poll(POLL)? {
+                    Event::Record(record) => {
+                        if let Some(copy) = copies
+                            .get_mut(record.topic())
+                            .and_then(|all| all.get_mut(index(record.partition())))
+                        {
+                            copy.add(&record)?;
+                            records += 1;
+                        }
+                    }
+                    Event::End(partition) if !follows => {
+                        if let Some(copy) = copies.values_mut().flatten().nth(index(partition)) {
+                            copy.verify(None)?;
+                            copy.is_at_end = true;
+                        }
+                    }
+                    Event::End(_) | Event::Nothing => {}
+                }
+            }
+            // A position also passes markers and aborted records.
+            let positions = client
+                .consumer
+                .position()
+                .map_err(|e| Fault::of("get the positions", &e))?
+                .to_topic_map();
+            let (mut left, mut is_done) = (0, true);
+            for copy in copies.values_mut().flatten() {
+                let (before, name) = (copy.log.end_offset(), copy.log.partition());
+                match positions.get(&(name.topic.to_string(), name.partition)) {
+                    Some(rdkafka::Offset::Offset(position)) if copy.is_verified() => {
+                        copy.write_to(Offset(*position))?;
+                    }
+                    _ => copy.write_to(before)?,
+                }
+                if records > 0 || copy.next > before {
+                    idle = Stopwatch::start();
+                }
+                left += (copy.goal - copy.next).max(0);
+                is_done &= copy.is_at_end || (copy.is_verified() && copy.next >= copy.goal);
+            }
+            if records > 0 || is_done {
+                activity.advance(records, left);
+            }
+            // On a slow link, a pass lasts until it has fetched something new.
+            let has_copied = || {
+                is_done
+                    || idle.elapsed() >= client.timeout
+                    || copies.values().flatten().any(|copy| copy.records > 0)
+            };
+            let is_over = if follows {
+                began.elapsed() >= PASS && has_copied()
+            } else {
+                is_done
+            };
+            if is_over {
+                return Ok(());
+            }
+            if !follows && idle.elapsed() >= client.timeout {
+                return Err(Fault::Transient(
+                    "the cluster does not deliver records".to_owned(),
+                ));
+            }
+        }
+    }
+}

@@ -1,0 +1,523 @@
+//! `klog push`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::Write;
+use std::process::ExitCode;
+use std::sync::Arc;
+use std::time::Duration;
+
+use klog::config::{ConfigSet, ConfigSource, Purpose};
+use klog::error::{Error, ErrorKind, Result};
+use klog::format::uuid::Uuid;
+use klog::inspect::Selection;
+use klog::io::{FileSystem, RealFs};
+use klog::log::Log;
+use klog::manager::Manager;
+use klog::types::{Offset, TimestampMs, TopicPartition};
+use rdkafka::consumer::Consumer;
+
+use super::args::PushArgs;
+use super::client::{Client, Event, POLL};
+use super::fault::{Activity, Fault, Outcome, Stopwatch, fatal, with_retries};
+use super::groups::Groups;
+use super::ledger::{Ledger, encode_claim};
+use super::sender::Sender;
+use super::settings::Settings;
+use super::stream::Stream;
+use super::topics::{TopicConfig, Topics, is_portable};
+use crate::terminal::warn_once;
+use crate::{Failure, expiry, memory, output_error, select};
+
+/// The size of a transaction adapts within these bounds, so that it commits in time on a slow link too.
+const TRANSACTION_BYTES_MIN: usize = 128 << 10;
+const TRANSACTION_BYTES_MAX: usize = 128 << 20;
+/// How often `--follow` checks idle logs and carries group positions over.
+const UPKEEP: Duration = Duration::from_secs(5);
+
+pub(crate) fn push(args: &PushArgs) -> std::result::Result<ExitCode, Failure> {
+    let settings = Settings::read(&args.connect).map_err(Failure::Usage)?;
+    let config = ConfigSet::broker_for(Purpose::Report).resolve()?;
+    let dirs = select::split(&args.dir);
+    let manager = Selection::new(dirs.clone(), Vec::new()).open(&memory::files(), &config)?;
+    // From here on, librdkafka's queue bounds the memory.
+    memory::lift();
+    let place = format!(
+        "{}:{}",
+        hostname::get().unwrap_or_default().display(),
+        RealFs.canonicalize(&dirs[0])?.display()
+    );
+    let mut pusher = Pusher {
+        args,
+        settings,
+        manager,
+        progress_log: TopicPartition::new(args.progress_topic.as_str(), 0),
+        id: format!("{place} {}", Uuid::random()?),
+        place,
+        claimed: None,
+        resume_at: &args.resume_at,
+        pushed: BTreeMap::new(),
+        groups: Groups::default(),
+        followed: BTreeSet::new(),
+    };
+    pusher.check_names()?;
+    if args.status {
+        return Ok(with_retries(&args.connect, |_| pusher.status())?);
+    }
+    let outcome = with_retries(&args.connect, |activity| {
+        loop {
+            pusher.session(activity)?;
+            if !args.connect.follow {
+                return Ok(ExitCode::SUCCESS);
+            }
+        }
+    });
+    let printed = pusher
+        .pushed
+        .iter()
+        .try_for_each(|(partition, (records, next))| {
+            writeln!(
+                crate::terminal::stdout(),
+                "pushed {partition} records={records} next={next}"
+            )
+        });
+    Ok(outcome.and_then(|code| printed.map(|()| code).map_err(|e| output_error(&e)))?)
+}
+
+/// What outlives a session.
+struct Pusher<'a> {
+    args: &'a PushArgs,
+    settings: Settings,
+    manager: Manager,
+    progress_log: TopicPartition,
+    /// The host and path of the directory.
+    place: String,
+    /// Identifies this process in its claim.
+    id: String,
+    /// The source, once this process has claimed it.
+    claimed: Option<String>,
+    /// Empty after the first commit: it does not cover later losses.
+    resume_at: &'a [(Option<TopicPartition>, Offset)],
+    /// The committed records and next offset of each log.
+    pushed: BTreeMap<TopicPartition, (u64, Offset)>,
+    groups: Groups,
+    /// The target topics that had enough partitions in an earlier session.
+    followed: BTreeSet<String>,
+}
+
+impl Pusher<'_> {
+    fn logs(&self) -> Result<Vec<Arc<Log>>> {
+        let is_wanted = |topic: &str| match &self.args.topics[..] {
+            [] => !topic.starts_with("__") && topic != self.args.progress_topic,
+            named => named.iter().any(|name| name == topic),
+        };
+        if let Some(failed) = self
+            .manager
+            .failed_logs()
+            .into_iter()
+            .find(|failed| is_wanted(&failed.partition.topic))
+        {
+            return Err(failed.error.context(failed.partition));
+        }
+        Ok(self
+            .manager
+            .logs()
+            .into_iter()
+            .filter(|log| is_wanted(&log.partition().topic))
+            .collect())
+    }
+
+    fn refreshed_logs(&self) -> Outcome<Vec<Arc<Log>>> {
+        // The owner may be creating, deleting or truncating a log just now.
+        self.manager
+            .refresh()
+            .and_then(|()| self.logs())
+            .map_err(|e| {
+                if e.is_changed_meanwhile() {
+                    Fault::Transient(e.to_string())
+                } else {
+                    Fault::Fatal(e)
+                }
+            })
+    }
+
+    fn check_names(&self) -> Result<()> {
+        let (args, logs) = (self.args, self.logs()?);
+        let mut named = args
+            .topics
+            .iter()
+            .chain(args.rename.iter().map(|(topic, _)| topic));
+        let text =
+            match named.find(|topic| !logs.iter().any(|log| *log.partition().topic == ***topic)) {
+                Some(topic) => format!("{} has no topic {topic} to push", args.dir.display()),
+                None if logs.is_empty() => format!("{} has no topic to push", args.dir.display()),
+                None => return Ok(()),
+            };
+        if !args.connect.follow {
+            return Err(Error::new(
+                ErrorKind::UnknownTopicOrPartition,
+                format!("{text}; `klog ls` lists the logs"),
+            ));
+        }
+        eprintln!("klog: warning: {text} yet");
+        Ok(())
+    }
+
+    fn streams(&self) -> Outcome<Vec<Stream>> {
+        self.refreshed_logs()?
+            .into_iter()
+            .map(|log| Ok(Stream::new(log, self.args)?))
+            .collect()
+    }
+
+    /// This client sees past open transactions, such as the one that a killed pusher left.
+    fn connect(&self) -> Outcome<Client> {
+        Client::connect(
+            &self.settings,
+            &self.args.progress_topic,
+            &[("isolation.level", "read_uncommitted")],
+        )
+    }
+
+    /// Names the source. Two pushers that start together on new logs derive the same name.
+    fn source(&self, ledger: &Ledger) -> Result<String> {
+        if let Some(source) = self.claimed.as_ref().or(self.args.source.as_ref()) {
+            return Ok(source.clone());
+        }
+        let id_of = |log| Stream::new(log, self.args).ok()?.progress.log_id;
+        let ids: Vec<_> = self.manager.logs().into_iter().filter_map(id_of).collect();
+        let ids: BTreeSet<_> = ids.iter().collect();
+        let known = ledger
+            .source_of(&ids, &self.place)?
+            .or_else(|| ids.first().map(ToString::to_string));
+        Ok(known.unwrap_or_else(|| {
+            format!(
+                "{:016x}",
+                siphasher::sip::SipHasher13::new().hash(self.place.as_bytes())
+            )
+        }))
+    }
+
+    fn status(&self) -> Outcome<ExitCode> {
+        let client = self.connect()?;
+        let ledger = match client.partitions(&self.args.progress_topic)? {
+            Some(_) => Ledger::read(&Client::new(&self.settings, &[])?, &self.progress_log)?,
+            None => Ledger::default(),
+        };
+        let (source, mut code, mut lines) = (self.source(&ledger)?, ExitCode::SUCCESS, Vec::new());
+        for mut stream in self.streams()? {
+            match resume(&client, &ledger, &source, &mut stream, &[]) {
+                Err(Fault::Fatal(e)) => {
+                    eprintln!("klog: {e}");
+                    code = ExitCode::FAILURE;
+                }
+                other => {
+                    other?;
+                    let (next, end) = (stream.progress.next, stream.log.end_offset());
+                    lines.push(format!(
+                        "status {} next={next} end={end} unsent={}\n",
+                        stream.log.partition(),
+                        end - next
+                    ));
+                }
+            }
+        }
+        write!(crate::terminal::stdout(), "{}", lines.concat()).map_err(|e| output_error(&e))?;
+        Ok(code)
+    }
+
+    /// Pushes until all is sent or, with `--follow`, until the set of logs changes.
+    fn session(&mut self, activity: &Activity) -> Outcome<()> {
+        let client = self.connect()?;
+        while self.args.connect.follow && self.refreshed_logs()?.is_empty() {
+            std::thread::park_timeout(POLL);
+        }
+        let mut streams = self.streams()?;
+        let configs = self.prepare_topics(&client, &streams)?;
+        self.followed.extend(configs.keys().cloned());
+        let ledger = Ledger::read(&client, &self.progress_log)?;
+        let source = self.source(&ledger)?;
+        if self.claimed.is_some() {
+            ledger.check_claim(&source, &self.id)?;
+        }
+        // librdkafka does not split a batch that is too large. A sixteenth is left for incompressible data.
+        let limits = configs
+            .values()
+            .filter_map(|config| config.get("max.message.bytes")?.parse().ok());
+        let batch_bytes = (limits.fold(1 << 20, u32::min) / 16 * 15).max(1);
+        let transactional_id = (!self.args.at_least_once).then(|| format!("klog-push-{source}"));
+        let sender = Sender::new(&self.settings, transactional_id.as_deref(), batch_bytes)?;
+        sender.transaction(|| {
+            sender.send_text(&self.progress_log, &source, &encode_claim(&self.id))
+        })?;
+        self.claimed = Some(source.clone());
+        let claim_offset = sender.end_of(&self.progress_log) - 1;
+        if claim_offset < 0 {
+            return Err(Fault::Transient(
+                "the broker acknowledged a record without its offset".to_owned(),
+            ));
+        }
+        let reader = Client::new(&self.settings, &[])?;
+        let mut ledger = Ledger::read_to(&reader, &self.progress_log, claim_offset)?;
+        // The previous pusher may have sent records that were appended since the last refresh.
+        self.refreshed_logs()?;
+        for stream in &mut streams {
+            resume(&client, &ledger, &source, stream, self.resume_at)?;
+            warn_of_retention(stream, &configs[&*stream.target.topic]);
+        }
+        drop(client);
+        // Without transactions the broker fences nobody, so the pusher watches for a later claim.
+        let watcher = self.args.at_least_once.then_some(reader);
+        let (mut budget, mut upkeep) = (TRANSACTION_BYTES_MIN, Stopwatch::start());
+        loop {
+            while let Some(Event::Record(record)) = watcher
+                .as_ref()
+                .map(|watcher| watcher.poll(Duration::ZERO))
+                .transpose()?
+            {
+                ledger.replay(&record)?;
+            }
+            ledger.check_claim(&source, &self.id)?;
+            let records = self.round(&sender, &source, &mut streams, &mut budget)?;
+            let unsent = streams.iter().map(Stream::unsent).sum();
+            if records > 0 || self.args.connect.follow {
+                activity.advance(records, unsent);
+            }
+            let is_done = unsent == 0 && !self.args.connect.follow;
+            if is_done || (self.args.connect.follow && upkeep.elapsed() >= UPKEEP) {
+                streams.iter_mut().try_for_each(Stream::check_idle)?;
+                if self.args.groups {
+                    self.groups.carry(
+                        &self.settings,
+                        &self.manager,
+                        &streams,
+                        &configs,
+                        self.args.connect.follow,
+                    )?;
+                }
+                upkeep = Stopwatch::start();
+            }
+            if is_done {
+                streams.iter().for_each(warn_of_open_transaction);
+                return Ok(());
+            }
+            if unsent == 0 {
+                sender.poll();
+                std::thread::park_timeout(POLL);
+            }
+            if self.args.connect.follow && self.have_logs_changed(&streams)? {
+                return Ok(());
+            }
+        }
+    }
+
+    fn have_logs_changed(&self, streams: &[Stream]) -> Outcome<bool> {
+        let logs = self.refreshed_logs()?;
+        if logs
+            .iter()
+            .map(Arc::as_ptr)
+            .eq(streams.iter().map(|stream| Arc::as_ptr(&stream.log)))
+        {
+            return Ok(false);
+        }
+        for stream in streams
+            .iter()
+            .filter(|stream| self.manager.log(stream.log.partition()).is_err())
+        {
+            eprintln!(
+                "klog: warning: {} was deleted; it was pushed up to offset {}",
+                stream.log.partition(),
+                stream.progress.next
+            );
+        }
+        Ok(true)
+    }
+
+    /// Commits about `budget` bytes of records together with their progress. Returns the number of records.
+    fn round(
+        &mut self,
+        sender: &Sender,
+        source: &str,
+        streams: &mut [Stream],
+        budget: &mut usize,
+    ) -> Outcome<u64> {
+        let busy = streams.iter().filter(|stream| stream.unsent() > 0).count();
+        if busy > 0 || streams.iter().any(|stream| stream.is_dirty) {
+            let (took, mut bytes) = (Stopwatch::start(), 0);
+            sender.transaction(|| {
+                for stream in streams.iter_mut().filter(|stream| stream.unsent() > 0) {
+                    bytes = bytes.max(stream.send(sender, *budget / busy.max(1))? * busy);
+                }
+                // Progress holds the acknowledged offsets. Without a transaction it also must not overtake the records.
+                sender.flush()?;
+                for stream in streams.iter_mut().filter(|stream| stream.is_dirty) {
+                    stream.progress.target_next = stream
+                        .progress
+                        .target_next
+                        .max(sender.end_of(&stream.target));
+                    sender.send_text(
+                        &self.progress_log,
+                        &stream.key(source),
+                        &stream.progress.encode(&self.place),
+                    )?;
+                }
+                Ok(())
+            })?;
+            *budget = match took.elapsed().as_secs() {
+                0..2 if bytes >= *budget => TRANSACTION_BYTES_MAX.min(*budget * 4),
+                0..8 => *budget,
+                _ => TRANSACTION_BYTES_MIN.max(*budget / 2),
+            };
+        }
+        self.resume_at = &[];
+        let records = streams.iter().map(|stream| stream.records).sum();
+        for stream in streams {
+            let pushed = self
+                .pushed
+                .entry(stream.log.partition().clone())
+                .or_insert((0, Offset::ZERO));
+            *pushed = (
+                pushed.0 + std::mem::take(&mut stream.records),
+                stream.progress.next,
+            );
+            stream.is_dirty = false;
+        }
+        Ok(records)
+    }
+
+    /// Checks or creates the target topics and the progress topic. Returns the configurations of the targets.
+    fn prepare_topics(
+        &self,
+        client: &Client,
+        streams: &[Stream],
+    ) -> Outcome<BTreeMap<String, TopicConfig>> {
+        let (args, topics, mut configs) =
+            (self.args, Topics::new(&self.settings)?, BTreeMap::new());
+        let mut highest_first: Vec<_> = streams.iter().collect();
+        highest_first.sort_by_key(|stream| std::cmp::Reverse(stream.target.partition));
+        for Stream { log, target, .. } in highest_first {
+            let (name, needed) = (&*target.topic, target.partition.saturating_add(1));
+            if configs.contains_key(name) {
+                continue;
+            }
+            let count = match client.partitions(name)? {
+                Some(count) => count,
+                None if args.create => {
+                    let stored = log.config().entries().into_iter().filter(|entry| {
+                        entry.source == ConfigSource::Topic && is_portable(entry.key)
+                    });
+                    let stored: Vec<_> = stored.map(|entry| (entry.key, entry.value)).collect();
+                    topics.create(client, name, needed, args.replication_factor, &stored)?
+                }
+                None => {
+                    return fatal(
+                        ErrorKind::UnknownTopicOrPartition,
+                        format!("the cluster has no topic {name}; --create creates it"),
+                    );
+                }
+            };
+            // More partitions move keys, so a topic grows only for a partition that appears while following.
+            if count < needed && args.create && self.followed.contains(name) {
+                topics.grow(client, name, needed)?;
+            } else if count < needed {
+                let text = format!(
+                    "cannot push {}: topic {name} has too few partitions ({count}); run `kafka-topics.sh --alter --topic {name} --partitions {needed}`",
+                    log.partition()
+                );
+                return fatal(ErrorKind::InvalidPartitions, text);
+            }
+            configs.insert(name.to_owned(), topics.config(name)?);
+        }
+        let name = &*args.progress_topic;
+        if client.partitions(name)?.is_none() {
+            let metadata = client
+                .consumer
+                .fetch_metadata(Some(name), client.timeout)
+                .map_err(|e| Fault::of("list the brokers", &e))?;
+            let replicas =
+                args.replication_factor
+                    .or(metadata.brokers().len().min(3).try_into().ok());
+            let config = [
+                ("cleanup.policy", "compact".to_owned()),
+                ("segment.bytes", (50 << 20).to_string()),
+            ];
+            topics.create(client, name, 1, replicas, &config)?;
+        }
+        match topics
+            .config(name)?
+            .get("cleanup.policy")
+            .filter(|policy| policy != "compact")
+        {
+            Some(policy) => fatal(
+                ErrorKind::InvalidConfig,
+                format!(
+                    "progress would expire: topic {name} has cleanup.policy={policy}, expected compact"
+                ),
+            ),
+            None => Ok(configs),
+        }
+    }
+}
+
+fn resume(
+    client: &Client,
+    ledger: &Ledger,
+    source: &str,
+    stream: &mut Stream,
+    resume_at: &[(Option<TopicPartition>, Offset)],
+) -> Outcome<()> {
+    let Some(stored) = ledger.progress(&stream.key(source)) else {
+        let (name, start) = (stream.log.partition(), stream.progress.next);
+        if start > Offset::ZERO {
+            eprintln!(
+                "klog: warning: {name}: the offsets before {start} were deleted locally before the first push"
+            );
+        }
+        return Ok(());
+    };
+    Ok(stream.resume(stored, client.range(&stream.target)?.1, resume_at)?)
+}
+
+fn warn_of_retention(stream: &Stream, config: &TopicConfig) {
+    let (topic, log) = (&stream.target.topic, &stream.log);
+    let Some(Ok(first)) =
+        super::fingerprint::in_range(log, stream.progress.next..Offset::MAX).next()
+    else {
+        return;
+    };
+    let keeps_time = config
+        .get("message.timestamp.type")
+        .is_none_or(|kind| kind == "CreateTime");
+    if !keeps_time {
+        warn_once(
+            &format!("{topic} time"),
+            format_args!(
+                "topic {topic} uses LogAppendTime, so the cluster replaces the timestamps"
+            ),
+        );
+    }
+    let bytes = if stream.progress.last.is_none() {
+        log.info().bytes
+    } else {
+        0
+    };
+    if let Some(why) = expiry::exceeded(
+        |key| config.get(key),
+        keeps_time.then_some(TimestampMs(first.timestamp)),
+        bytes,
+    ) {
+        eprintln!(
+            "klog: warning: the cluster will soon delete records pushed to {}: {why}. To keep them, run: {}",
+            stream.target,
+            expiry::remedy(topic)
+        );
+    }
+}
+
+fn warn_of_open_transaction(stream: &Stream) {
+    let (name, next) = (stream.log.partition(), stream.progress.next);
+    if next < stream.log.end_offset() {
+        eprintln!(
+            "klog: warning: {name}: an open transaction holds back the records from offset {next} on"
+        );
+    }
+}

@@ -1,0 +1,151 @@
+//! Creating and describing the cluster's topics.
+
+use std::sync::Arc;
+use std::task::{Context, Poll, Wake, Waker};
+
+use rdkafka::admin::{
+    AdminClient, AdminOptions, ConfigEntry, NewPartitions, NewTopic, ResourceSpecifier,
+    TopicReplication,
+};
+use rdkafka::error::{KafkaError, RDKafkaErrorCode as Code};
+
+use super::client::{Client, POLL};
+use super::fault::{Fault, Outcome, Stopwatch};
+use super::settings::{Observer, Settings};
+
+/// Whether a topic key means the same on another cluster or in a local directory.
+pub(super) fn is_portable(key: &str) -> bool {
+    let is_local = ["klog.", "internal.", "remote.", "local."]
+        .iter()
+        .any(|prefix| key.starts_with(prefix));
+    !is_local && !key.ends_with(".replicas")
+}
+
+/// A topic's configuration. It is empty if the user may not describe it.
+pub(super) struct TopicConfig(pub(super) Vec<ConfigEntry>);
+
+impl TopicConfig {
+    pub(super) fn get(&self, key: &str) -> Option<String> {
+        self.0.iter().find(|entry| entry.name == key)?.value.clone()
+    }
+}
+
+pub(super) struct Topics {
+    admin: AdminClient<Observer>,
+    options: AdminOptions,
+}
+
+impl Topics {
+    pub(super) fn new(settings: &Settings) -> Outcome<Self> {
+        let timeout = Some(settings.timeout);
+        Ok(Self {
+            admin: settings.client(settings.observer(), &[], &[])?,
+            options: AdminOptions::new()
+                .request_timeout(timeout)
+                .operation_timeout(timeout),
+        })
+    }
+
+    /// Creates a topic unless it exists, and waits until `client` sees it. Returns its partition count.
+    pub(super) fn create(
+        &self,
+        client: &Client,
+        name: &str,
+        partitions: i32,
+        replicas: Option<i32>,
+        config: &[(&str, String)],
+    ) -> Outcome<i32> {
+        let fault = |e| Fault::of(format_args!("create topic {name}"), &e);
+        let topic = NewTopic::new(
+            name,
+            partitions,
+            TopicReplication::Fixed(replicas.unwrap_or(-1)),
+        );
+        let topic = config
+            .iter()
+            .fold(topic, |topic, (key, value)| topic.set(key, value));
+        match block_on(self.admin.create_topics([&topic], &self.options))
+            .map_err(fault)?
+            .pop()
+        {
+            Some(Err((_, Code::TopicAlreadyExists))) => {}
+            Some(Err((_, code))) => return Err(fault(KafkaError::AdminOp(code))),
+            _ => eprintln!("klog: created topic {name}"),
+        }
+        wait_for(client, name, 1)
+    }
+
+    pub(super) fn grow(&self, client: &Client, name: &str, partitions: i32) -> Outcome<i32> {
+        let fault = |e| Fault::of(format_args!("add partitions to topic {name}"), &e);
+        let request = NewPartitions::new(name, partitions.unsigned_abs() as usize);
+        match block_on(self.admin.create_partitions([&request], &self.options))
+            .map_err(fault)?
+            .pop()
+        {
+            // Another source was faster.
+            Some(Err((_, Code::InvalidPartitions))) => {}
+            Some(Err((_, code))) => return Err(fault(KafkaError::AdminOp(code))),
+            _ => eprintln!("klog: topic {name} now has {partitions} partitions"),
+        }
+        wait_for(client, name, partitions)
+    }
+
+    pub(super) fn config(&self, name: &str) -> Outcome<TopicConfig> {
+        // The result is also empty while a broker has not learnt of a new topic.
+        for _ in 0..10 {
+            let described = block_on(
+                self.admin
+                    .describe_configs([&ResourceSpecifier::Topic(name)], &self.options),
+            );
+            match described
+                .map_err(|e| Fault::of(format_args!("describe topic {name}"), &e))?
+                .pop()
+            {
+                Some(Ok(found)) if !found.entries.is_empty() => {
+                    return Ok(TopicConfig(found.entries));
+                }
+                _ => std::thread::park_timeout(POLL),
+            }
+        }
+        crate::terminal::warn_once(
+            name,
+            format_args!(
+                "the configuration of topic {name} is neither checked nor copied: it needs the DescribeConfigs permission"
+            ),
+        );
+        Ok(TopicConfig(Vec::new()))
+    }
+}
+
+fn wait_for(client: &Client, name: &str, partitions: i32) -> Outcome<i32> {
+    let waiting = Stopwatch::start();
+    while waiting.elapsed() < client.timeout {
+        if let Some(count) = client
+            .partitions(name)?
+            .filter(|count| *count >= partitions)
+        {
+            return Ok(count);
+        }
+        std::thread::park_timeout(POLL);
+    }
+    Err(Fault::Transient(format!(
+        "topic {name} is not available yet"
+    )))
+}
+
+fn block_on<T>(future: impl Future<Output = T>) -> T {
+    struct Unpark(std::thread::Thread);
+    impl Wake for Unpark {
+        fn wake(self: Arc<Self>) {
+            self.0.unpark();
+        }
+    }
+    let waker = Waker::from(Arc::new(Unpark(std::thread::current())));
+    let mut future = std::pin::pin!(future);
+    loop {
+        match future.as_mut().poll(&mut Context::from_waker(&waker)) {
+            Poll::Ready(result) => return result,
+            Poll::Pending => std::thread::park(),
+        }
+    }
+}

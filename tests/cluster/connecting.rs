@@ -1,0 +1,46 @@
+//! Addresses, properties, TLS and SASL.
+
+use std::net::TcpListener;
+
+use crate::site::{PASSWORD, Site};
+
+#[test]
+fn an_unreachable_broker_and_invalid_properties_are_named() {
+    let silent = TcpListener::bind("127.0.0.1:0").unwrap();
+    let site = Site::of(&silent.local_addr().unwrap().to_string());
+    site.append("d", "t-0", "a");
+    site.expect("push d", 2, "--bootstrap-server HOST:PORT");
+    site.expect("push d -b --timeout 1s", 1, "cannot reach 127.0.0.1:");
+    site.expect("push d typo -b", 1, "no topic typo");
+    site.expect(
+        &format!("push d -b -X sasl.pasword={PASSWORD}"),
+        2,
+        "sasl.pasword",
+    );
+    site.expect(
+        &format!("push d -b -X security.protocol={PASSWORD}"),
+        2,
+        "security.protocol",
+    );
+    std::fs::write(site.path("file"), format!("\nsasl.password {PASSWORD}=\n")).unwrap();
+    site.expect("pull e t -b -F file", 2, "file, line 2");
+}
+
+#[test]
+fn the_library_contains_no_kafka_client() {
+    let deps = std::env::current_exe().unwrap();
+    for name in ["libklog.a", "libklog.so"] {
+        let symbols = std::process::Command::new("nm")
+            .arg(deps.with_file_name(name))
+            .output()
+            .unwrap()
+            .stdout;
+        let symbols = String::from_utf8_lossy(&symbols);
+        assert!(
+            symbols.contains("klog_append")
+                && !symbols.contains("rd_kafka")
+                && !symbols.contains(" SSL_"),
+            "{name}"
+        );
+    }
+}

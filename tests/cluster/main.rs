@@ -1,0 +1,17 @@
+//! `klog push` and `klog pull` against stock Kafka 4.4.0 brokers on loopback.
+#![allow(
+    clippy::unwrap_used,
+    clippy::panic,
+    clippy::disallowed_methods,
+    reason = "a failure fails the test"
+)]
+
+#[path = "../support/mod.rs"]
+mod support;
+
+mod connecting;
+mod harness;
+mod kills;
+mod pull;
+mod push;
+mod site;

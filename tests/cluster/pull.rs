@@ -1,0 +1,115 @@
+//! `klog pull` with one broker, and kcat's output as input of `klog append`.
+
+use std::process::Command;
+
+use crate::harness::wait_until;
+use crate::site::Site;
+use crate::support::command::{dump, klog_fed};
+use crate::support::{referee, skip};
+
+#[test]
+fn pull_keeps_offsets_resumes_and_reports_gaps_and_re_creation() {
+    let site = Site::new();
+    let local = || {
+        site.run("cat d origin --template %o|%k|%v")
+            .replace('|', " ")
+            .lines()
+            .map(str::to_owned)
+            .collect::<Vec<_>>()
+    };
+    let pull_to = |end: i64| {
+        wait_until(|| {
+            site.run("pull d origin -b")
+                .ends_with(&format!(" end={end}\n"))
+        });
+    };
+    site.expect("pull d origin -b", 1, "the cluster has no topic origin");
+    site.kafka("create origin 1 retention.ms=123456789");
+    for codec in ["none", "gzip", "snappy", "lz4", "zstd"] {
+        site.kafka(&format!("produce origin-0 {codec} plain 0 20"));
+    }
+    site.kafka("trim origin 0 3");
+    site.expect(
+        "pull d origin -b",
+        0,
+        "pulled origin-0 records=97 start=3 end=100",
+    );
+    site.expect("config d origin", 0, "\nretention.ms=123456789 ");
+    for (outcome, end) in [("abort", 130), ("commit", 160), ("abort", 190)] {
+        site.kafka(&format!("transact origin-0 till {outcome} 0 29"));
+        pull_to(end);
+    }
+    let mut expected = site.kafka("consume origin-0 read_committed");
+    assert_eq!(local(), expected);
+
+    // Deleted markers and aborted records are no gap.
+    site.kafka("trim origin 0 190");
+    let mut follower = site.spawn("pull d origin -b --follow");
+    expected.extend(site.kafka("produce origin-0 none plain 0 5"));
+    site.wait_for(&mut follower, "ls d", " end=195 ");
+    drop(follower);
+    expected.extend(site.kafka("produce origin-0 none plain 0 5").split_off(2));
+    site.kafka("trim origin 0 197");
+    site.expect("pull d origin -b", 1, "deleted offsets 195..196");
+    site.expect("pull d origin -b --skip-gaps", 0, " records=3 ");
+
+    site.kafka("delete origin");
+    site.kafka("create origin 1 retention.ms=5");
+    site.kafka("produce origin-0 none plain 0 1");
+    site.expect(
+        "pull d origin -b",
+        1,
+        "it ends at offset 1, before the local end 200",
+    );
+    site.kafka("produce origin-0 none plain 0 300");
+    site.expect("pull d origin -b", 1, "offset 199 holds another record");
+    site.expect("config d origin", 0, "\nretention.ms=123456789 ");
+    assert_eq!(local(), expected);
+    site.run("verify d");
+    assert_eq!(
+        referee::Referee::start().dump(&site.path("d")),
+        dump(&site.path("d"))
+    );
+}
+
+#[test]
+fn the_json_of_kcat_round_trips() {
+    const TEXT: &str = "0\t1767000000001\tk\t\"\u{e9}\"\\n\\\\\tz=1,a=\\N,z=\n1\t5\t\\N\t\n2\t7\t\t\\N\n3\t9\t\\xff\\x00\t\u{e9}\\x80\\x01\th=\\xfe\n";
+    if skip::is_skipped("kcat") {
+        return;
+    }
+    let site = Site::new();
+    let append = |dir, format, input: &[u8]| {
+        let output = klog_fed(
+            &[
+                "append",
+                site.path(dir).to_str().unwrap(),
+                "piped-0",
+                "--create",
+                format,
+            ],
+            input,
+        );
+        assert!(
+            output.status.success() && output.stderr.is_empty(),
+            "{output:?}"
+        );
+    };
+    append("d", "--format=text", TEXT.as_bytes());
+    site.run("push d -b --create --at-least-once");
+    let kcat = Command::new("kcat")
+        .args([
+            "-F",
+            "/dev/null",
+            "-CJe",
+            "-t",
+            "piped",
+            "-b",
+            &site.servers,
+        ])
+        .output()
+        .unwrap();
+    assert!(kcat.status.success(), "{kcat:?}");
+    append("e", "--format=json", &kcat.stdout);
+    assert_eq!(site.run("cat e piped"), TEXT);
+}

@@ -1,0 +1,209 @@
+//! `klog push` with one broker.
+
+use std::fs;
+
+use klog::WriteDurability;
+use klog::types::Offset;
+
+use crate::harness::wait_until;
+use crate::site::{PASSWORD, Site};
+use crate::support::engine::log;
+use crate::support::{fixture, tree};
+
+#[test]
+fn push_then_pull_over_sasl_ssl_gives_the_same_records() {
+    const TOPICS: &str = "codec-gzip codec-lz4 codec-none codec-snappy codec-zstd compacted edge empty payments spread trimmed";
+    let site = Site::new();
+    fs::rename(&fixture::extract("kafka-4.4.0-broker").dir, site.path("d")).unwrap();
+    // Compaction in the cluster would change the records before they are compared.
+    site.kafka("create compacted 1");
+    let before = tree::times(&site.path("d"));
+    site.expect(
+        &format!("push d {TOPICS} -F secure --create"),
+        0,
+        "payments-0: an open transaction holds back",
+    );
+    assert!(
+        site.run(&format!("push d {TOPICS} -F secure"))
+            .lines()
+            .all(|line| line.contains(" records=0 "))
+    );
+    assert_eq!(tree::times(&site.path("d")), before);
+    site.run(&format!(
+        "pull e {TOPICS} -F secure -X sasl.mechanism=PLAIN"
+    ));
+    for topic in TOPICS.split(' ') {
+        let [sent, pulled] = ["d", "e"].map(|dir| {
+            site.run(&format!(
+                "cat {dir} {topic} --committed --template %T|%p|%k|%v|%h"
+            ))
+        });
+        assert_eq!(sent.lines().count(), pulled.lines().count(), "{topic}");
+        for (sent, pulled) in sent.lines().zip(pulled.lines()) {
+            // librdkafka cannot send the timestamp 0.
+            let sent = sent
+                .strip_prefix("0|")
+                .map_or_else(|| sent.to_owned(), |rest| format!("1|{rest}"));
+            assert!(sent == pulled, "{topic}: {sent:.200} became {pulled:.200}");
+        }
+    }
+    site.run("verify e");
+    site.run("push d empty -F secure --status -X debug=all");
+    site.expect(
+        &format!("push d -F secure --follow -X sasl.password={PASSWORD}2"),
+        1,
+        "cannot log in",
+    );
+    site.expect(
+        "pull e edge -F secure -X ssl.ca.location=.",
+        1,
+        "certificate verify failed",
+    );
+}
+
+#[test]
+fn sources_share_a_topic_and_groups_resume_at_the_right_record() {
+    let site = Site::new();
+    site.append("other", "shops-0", "x y");
+    site.run("config other shops --set retention.ms=1d");
+    site.expect("push other -b --create", 0, "retention.ms is 1 d");
+    site.append("d", "shop-0", "a same");
+    site.run("push d -b --rename shop=shops");
+    site.append("d", "shop-0", "same same b");
+    let manager = site.home("d").open();
+    for (group, offset) in [("early", 0), ("middle", 3), ("late", 5)] {
+        manager
+            .commit_offset(
+                &log(&manager, "shop-0"),
+                group,
+                Offset(offset),
+                WriteDurability::default(),
+            )
+            .unwrap();
+    }
+    manager.close().unwrap();
+    fs::rename(site.path("d"), site.path("moved")).unwrap();
+    site.assert_committed("shops-0", "x y a same");
+    wait_until(|| {
+        site.run("push moved -b --rename shop=shops --status")
+            == "status shop-0 next=2 end=5 unsent=3\n"
+    });
+    site.expect(
+        "push moved -b --rename shop=shops --groups",
+        0,
+        "pushed shop-0 records=3 next=5",
+    );
+    site.assert_committed("shops-0", "x y a same same same b");
+    let resume = |group| site.consume(&format!("shops-0 read_committed {group} resume"));
+    assert_eq!(
+        ["early", "middle", "late"].map(resume),
+        ["a same same same b", "same b", ""]
+    );
+    site.run("push moved -b --rename shop=shops --groups");
+    assert_eq!(resume("early"), "", "a group was moved back");
+}
+
+#[test]
+fn a_source_that_lost_records_stops_the_push() {
+    let site = Site::new();
+    site.append("d", "lossy-0", "a b c");
+    site.run("push d -b --create");
+    let manager = site.home("d").open();
+    manager
+        .truncate_to(&log(&manager, "lossy-0"), Offset(1))
+        .unwrap();
+    manager.close().unwrap();
+    site.expect(
+        "push d -b",
+        1,
+        "it ends at offset 1, but was pushed up to 3",
+    );
+    site.append("d", "lossy-0", "B C D");
+    site.expect("push d -b", 1, "offset 2 is no longer the record");
+    site.run("push d -b --resume-at lossy-0=1");
+
+    site.append("d", "lossy-0", "e f g");
+    let manager = site.home("d").open();
+    manager
+        .delete_records(&log(&manager, "lossy-0"), Offset(6))
+        .unwrap();
+    manager.close().unwrap();
+    site.expect("push d -b", 1, "offsets 4..5 were deleted locally");
+    site.run("push d -b --resume-at start");
+
+    fs::remove_dir_all(site.path("d")).unwrap();
+    site.append("d", "lossy-0", "new");
+    site.expect("push d -b", 1, "the log was re-created");
+    site.expect("push d -b --resume-at start", 0, " records=1 ");
+    site.expect("push d -b --resume-at start", 0, " records=0 ");
+    site.assert_committed("lossy-0", "a b c B C D g new");
+
+    site.kafka("delete lossy");
+    site.kafka("create lossy 1");
+    site.expect("push d -b", 1, "re-created or truncated in the cluster");
+}
+
+#[test]
+fn a_refused_or_corrupt_record_is_named_and_not_skipped() {
+    let site = Site::new();
+    let values = format!("a {} c", "b".repeat(3000));
+    site.append("d", "strict-0", &values);
+    site.expect("push d -b", 1, "--create");
+    site.kafka("create strict 1 max.message.bytes=2000");
+    site.expect(
+        "push d -b -X compression.codec=none",
+        1,
+        "MESSAGE_TOO_LARGE: cannot send offset 1 to strict-0",
+    );
+    site.expect(
+        "push d -b --progress-topic strict strict",
+        1,
+        "progress would expire",
+    );
+    site.run("push d -b");
+    site.assert_committed("strict-0", &values);
+
+    site.append("d", "strict-0", "d @@@@ f");
+    let segment = site.path("d/strict-0/00000000000000000000.log");
+    let mut bytes = fs::read(&segment).unwrap();
+    let at = bytes.windows(4).position(|found| found == b"@@@@").unwrap();
+    bytes[at] ^= 1;
+    fs::write(segment, bytes).unwrap();
+    site.expect("push d -b", 1, "CORRUPT_MESSAGE: strict-0");
+    site.append("wide", "strict-2", "a");
+    site.expect(
+        "push wide -b --create",
+        1,
+        "cannot push strict-2: topic strict has too few partitions",
+    );
+}
+
+#[test]
+fn following_picks_up_partitions_until_a_second_pusher_fences_it() {
+    let site = Site::new();
+    for (topic, mode) in [("once", ""), ("least", " --at-least-once")] {
+        let (push, first, second) = (
+            format!("push {topic} -b{mode}"),
+            format!("{topic}-0"),
+            format!("{topic}-1"),
+        );
+        let status = format!("{push} --status");
+        site.append(topic, &first, "a");
+        let mut follower = site.spawn(&format!("{push} --create --follow"));
+        site.wait_for(&mut follower, &status, "-0 next=1 ");
+        site.append(topic, &first, "b");
+        site.append(topic, &second, "c");
+        site.wait_for(&mut follower, &status, "-1 next=1 ");
+        site.run(&push);
+        site.append(topic, &first, "d");
+        wait_until(|| follower.0.try_wait().unwrap().is_some());
+        assert!(
+            site.errors().contains("PRODUCER_FENCED"),
+            "{}",
+            site.errors()
+        );
+        site.run(&push);
+        site.assert_committed(&first, "a b d");
+        site.assert_committed(&second, "c");
+    }
+}

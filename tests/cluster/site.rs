@@ -1,0 +1,205 @@
+//! A working directory for commands, and one broker that the tests share.
+
+use std::path::PathBuf;
+use std::process::{Command, Stdio};
+use std::sync::{Arc, Weak};
+
+use parking_lot::Mutex;
+use tempfile::TempDir;
+
+use crate::harness::{Background, Cluster, free_address, wait_until};
+use crate::support::command::binary;
+use crate::support::engine::{Home, NOW, append, log, rec};
+use crate::support::{jvm, tree};
+
+pub(crate) const PASSWORD: &str = "correct-horse";
+
+/// A broker with a PLAINTEXT and a SASL_SSL listener. It runs while a test uses it.
+struct Shared {
+    cluster: Mutex<Cluster>,
+    secure_address: String,
+    keys: TempDir,
+}
+
+impl Shared {
+    fn get() -> Arc<Self> {
+        static RUNNING: Mutex<Weak<Shared>> = Mutex::new(Weak::new());
+        let mut running = RUNNING.lock();
+        let shared = running.upgrade().unwrap_or_else(|| Arc::new(Self::start()));
+        *running = Arc::downgrade(&shared);
+        shared
+    }
+
+    fn start() -> Self {
+        let (keys, secure_address) = (tree::scratch(), free_address());
+        for action in [
+            "-genkeypair -keyalg EC -dname CN=broker -ext san=ip:127.0.0.1",
+            "-exportcert -rfc -file ca.pem",
+        ] {
+            let arguments = format!("{action} -keystore keys.p12 -storepass {PASSWORD}");
+            let made = Command::new(jvm::java().with_file_name("keytool"))
+                .args(arguments.split(' '))
+                .current_dir(&keys)
+                .output()
+                .unwrap();
+            assert!(made.status.success(), "{made:?}");
+        }
+        let module = "sasl.jaas.config=org.apache.kafka.common.security";
+        let properties = [
+            "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,SASL_SSL:SASL_SSL".to_owned(),
+            "sasl.enabled.mechanisms=SCRAM-SHA-512,PLAIN".to_owned(),
+            format!("listener.name.sasl_ssl.scram-sha-512.{module}.scram.ScramLoginModule required;"),
+            format!("listener.name.sasl_ssl.plain.{module}.plain.PlainLoginModule required user_app=\"{PASSWORD}\";"),
+            format!("ssl.keystore.location={}/keys.p12", keys.path().display()),
+            format!("ssl.keystore.password={PASSWORD}"),
+        ];
+        let mut cluster = Cluster::start(1, &format!(",SASL_SSL://{secure_address}"), &properties);
+        cluster.broker().lines(&["scram", "app", PASSWORD]);
+        Self {
+            cluster: Mutex::new(cluster),
+            secure_address,
+            keys,
+        }
+    }
+}
+
+/// In its command lines, `-b` connects to the broker, and the file `secure` has the properties for SASL_SSL.
+pub(crate) struct Site {
+    root: TempDir,
+    pub(crate) servers: String,
+    shared: Option<Arc<Shared>>,
+}
+
+impl Site {
+    pub(crate) fn of(servers: &str) -> Self {
+        Self {
+            root: tree::scratch(),
+            servers: servers.to_owned(),
+            shared: None,
+        }
+    }
+
+    pub(crate) fn new() -> Self {
+        let shared = Shared::get();
+        let site = Self::of(&shared.cluster.lock().servers);
+        let properties = format!(
+            "\u{feff}# As saved on Windows\r\nbootstrap.servers={}\r\nsecurity.protocol = SASL_SSL\r\n\r\nssl.ca.location={}/ca.pem\r\n\
+             sasl.mechanism=SCRAM-SHA-512\r\nsasl.username=app\r\nsasl.password={PASSWORD}\r\n",
+            shared.secure_address,
+            shared.keys.path().display()
+        );
+        std::fs::write(site.path("secure"), properties).unwrap();
+        Self {
+            shared: Some(shared),
+            ..site
+        }
+    }
+
+    pub(crate) fn path(&self, name: &str) -> PathBuf {
+        self.root.path().join(name)
+    }
+
+    pub(crate) fn home(&self, dir: &str) -> Home {
+        std::fs::create_dir_all(self.path(dir)).unwrap();
+        Home::at(&self.path(dir))
+    }
+
+    /// Appends a batch for each word of `values`.
+    pub(crate) fn append(&self, dir: &str, partition: &str, values: &str) {
+        let manager = self.home(dir).open();
+        for value in values.split(' ') {
+            append(&log(&manager, partition), &[rec(NOW, "k", value)]);
+        }
+        manager.close().unwrap();
+    }
+
+    fn command(&self, line: &str) -> Command {
+        let mut command = Command::new(binary());
+        command
+            .args(
+                line.replace(" -b", &format!(" -b {}", self.servers))
+                    .split(' '),
+            )
+            .current_dir(&self.root);
+        command
+    }
+
+    /// Checks the exit status, and that standard output or error contains `part`. Returns standard output.
+    #[track_caller]
+    pub(crate) fn expect(&self, line: &str, code: i32, part: &str) -> String {
+        let output = self.command(line).output().unwrap();
+        let stdout = String::from_utf8(output.stdout).unwrap();
+        let all = format!("{stdout}{}", String::from_utf8_lossy(&output.stderr));
+        assert!(
+            output.status.code() == Some(code) && all.contains(part),
+            "{line}: {}, expected {part:?}:\n{all}",
+            output.status
+        );
+        assert!(!all.contains(PASSWORD), "{all}");
+        stdout
+    }
+
+    #[track_caller]
+    pub(crate) fn run(&self, line: &str) -> String {
+        self.expect(line, 0, "")
+    }
+
+    /// Standard error goes to the file `errors`.
+    pub(crate) fn spawn(&self, line: &str) -> Background {
+        let errors = std::fs::File::create(self.path("errors")).unwrap();
+        Background(
+            self.command(line)
+                .stdout(Stdio::null())
+                .stderr(errors)
+                .spawn()
+                .unwrap(),
+        )
+    }
+
+    pub(crate) fn errors(&self) -> String {
+        std::fs::read_to_string(self.path("errors")).unwrap()
+    }
+
+    /// Repeats a command until it prints `part`, while `other` keeps running.
+    #[track_caller]
+    pub(crate) fn wait_for(&self, other: &mut Background, line: &str, part: &str) {
+        wait_until(|| {
+            assert!(other.0.try_wait().unwrap().is_none(), "{}", self.errors());
+            String::from_utf8_lossy(&self.command(line).output().unwrap().stdout).contains(part)
+        });
+    }
+
+    /// Sends a request to the shared broker's Java clients.
+    pub(crate) fn kafka(&self, request: &str) -> Vec<String> {
+        self.shared
+            .as_ref()
+            .unwrap()
+            .cluster
+            .lock()
+            .broker()
+            .lines(&request.split(' ').collect::<Vec<_>>())
+    }
+
+    /// The values that a request of the Java consumer returns.
+    pub(crate) fn consume(&self, request: &str) -> String {
+        let lines = self.kafka(&format!("consume {request}"));
+        lines
+            .iter()
+            .filter_map(|line| line.rsplit(' ').next())
+            .collect::<Vec<_>>()
+            .join(" ")
+    }
+
+    /// A commit returns before its markers are written, so this waits while records are only missing.
+    #[track_caller]
+    pub(crate) fn assert_committed(&self, partition: &str, values: &str) {
+        wait_until(|| {
+            let found = self.consume(&format!("{partition} read_committed"));
+            assert!(
+                values.starts_with(&found),
+                "{partition} has {found:?}, expected {values:?}"
+            );
+            found == values
+        });
+    }
+}
