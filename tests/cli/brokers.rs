@@ -3,6 +3,7 @@
 use std::fs;
 
 use crate::examples::Shell;
+use crate::support::engine::{Home, log};
 
 /// The configured broker in `data`, with `clicks-1` and `ledger-0` moved to a second directory `more`.
 fn two_disks() -> Shell {
@@ -222,4 +223,28 @@ fn adopt_warns_about_other_replicas_and_about_retention() {
         said.contains("retention.ms is 60 d") && said.contains("--topic plain"),
         "{said}"
     );
+}
+
+#[test]
+fn the_report_shows_consumer_lag() {
+    let shell = Shell::on("klog-0.1.0");
+    let manager = Home::at(&shell.path().join("data")).open();
+    let orders = log(&manager, "orders-0");
+    manager
+        .commit_offset(
+            &orders,
+            "<billing>",
+            orders.end_offset() + -7,
+            klog::WriteDurability::PageCache,
+        )
+        .unwrap();
+    let row = format!("&lt;billing&gt; orders-0 {} 7 ", orders.end_offset() + -7);
+    manager.close().unwrap();
+    for name in ["", "orders-0"] {
+        assert_prints(
+            &shell,
+            &format!("klog report data {name} -o - | sed -E 's/(<[^>]*>)+/ /g'"),
+            &row,
+        );
+    }
 }

@@ -1,17 +1,18 @@
 //! The sections about clients: open transactions and consumer lag.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::sync::Arc;
 
+use klog::GroupOffset;
 use klog::config::Resolved;
 use klog::error::Result;
-use klog::inspect::{OpenTransaction, open_transactions};
+use klog::inspect::{OpenTransaction, Selection, open_transactions};
 use klog::log::Log;
 use klog::types::{Offset, ProducerId, TimestampMs, TopicPartition};
 
 use super::gather::ROWS_MAX;
 use super::html::{Table, cell};
-use crate::{transactions, units};
+use crate::{memory, select, transactions, units};
 
 #[derive(Default)]
 pub(crate) struct Clients {
@@ -20,6 +21,9 @@ pub(crate) struct Clients {
     open: Vec<(TopicPartition, OpenTransaction)>,
     open_count: usize,
     ids: BTreeMap<ProducerId, String>,
+    /// The largest lag first.
+    positions: Vec<GroupOffset>,
+    positions_error: Option<klog::Error>,
 }
 
 impl Clients {
@@ -41,17 +45,66 @@ impl Clients {
     /// Looks up what Kafka's internal topics hold about the logs that were added.
     pub(crate) fn read_internal_topics(
         &mut self,
-        dirs: &[PathBuf],
-        config: &Resolved,
+        selection: &Selection,
+        config: &Arc<Resolved>,
     ) -> Result<()> {
         let producers = self.open.iter().map(|(_, open)| open.producer_id).collect();
-        self.ids = transactions::ids_of(dirs, config, &producers)?;
+        self.ids = transactions::ids_of(&selection.dirs, config, &producers)?;
+        let mut logs = Vec::from_iter(select::partitions(&selection.dirs)?);
+        logs.retain(|partition| &*partition.topic == "__consumer_offsets");
+        if logs.is_empty() {
+            return Ok(());
+        }
+        memory::allow_logs(&selection.dirs, &logs);
+        let mut with_offsets = selection.clone();
+        if !selection.only.is_empty() {
+            with_offsets.only.extend(logs);
+        }
+        match with_offsets.preview(&memory::files(), config, TimestampMs(0), |manager| {
+            manager.group_offsets(None)
+        }) {
+            Ok((positions, _)) => self.positions = positions,
+            Err(e) => self.positions_error = Some(e),
+        }
+        self.positions.retain(|position| {
+            selection.only.is_empty() || selection.only.contains(&position.partition)
+        });
+        self.positions
+            .sort_by_key(|position| std::cmp::Reverse(position.lag()));
         Ok(())
     }
 
     /// The sections that have content.
     pub(crate) fn sections(&self, now: TimestampMs) -> String {
-        self.transactions(now)
+        self.transactions(now) + &self.lag()
+    }
+
+    fn lag(&self) -> String {
+        let mut table = Table::new(&[
+            ("Group", "t"),
+            ("Log", "t"),
+            ("Position", "n"),
+            ("Lag", "n"),
+            ("Last commit", "n"),
+        ]);
+        match &self.positions_error {
+            Some(error) => table.rest(&format!("The positions cannot be read: {error}")),
+            None if self.positions.is_empty() => return String::new(),
+            None => {}
+        }
+        for position in self.positions.iter().take(ROWS_MAX) {
+            table.row(&[
+                cell(&position.group),
+                cell(position.partition.to_string()),
+                units::signed(position.offset.0),
+                position
+                    .lag()
+                    .map_or_else(|| "unknown".to_owned(), units::signed),
+                units::time(position.commit_time.0),
+            ]);
+        }
+        let text = "Lag is counted in offsets. It is known where this directory holds both the position and the log.";
+        section("lag", "Consumer lag", text, table, self.positions.len())
     }
 
     fn transactions(&self, now: TimestampMs) -> String {

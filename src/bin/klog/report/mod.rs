@@ -40,7 +40,7 @@ pub(crate) fn report(args: &ReportArgs) -> std::result::Result<ExitCode, Failure
             clients.add(log);
             gathered.add(stat);
         })?;
-        clients.read_internal_topics(&selection.dirs, &config)?;
+        clients.read_internal_topics(&selection, &config)?;
         let disk = args
             .name
             .is_none()
