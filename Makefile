@@ -72,6 +72,7 @@ bench-long: interop ## The same with more rounds and larger logs; then other que
 	$(BENCH) --bench groups
 	$(BENCH) --bench calls --features sim,test-hooks
 	$(CARGO) bench --bench dump_log
+	$(CARGO) bench --bench push --features cluster
 
 go-bench: go-lib ## Benchmark the Go binding against C.
 	cd bindings/go && go test -run none -bench BesideC -benchtime 60x .

@@ -6,6 +6,7 @@ field, variant or required method is a break. Types are identified by name, so a
 """
 
 import json
+import os
 
 from gate import RELEASED, ROOT, TARGET, edited, main, missing, run, scratch, write_lines
 
@@ -136,7 +137,8 @@ def crate(root):
     rustdoc.chmod(0o755)
     for stale in ("doc/klog.json", "doc/klog/index.html"):
         (TARGET / stale).unlink(missing_ok=True)
-    run("cargo", "rustdoc", "--lib", "--features=sim,test-hooks,header", "--target-dir", TARGET, "--", *JSON,
+    features = (root == ROOT and os.environ.get("FEATURES")) or "sim,test-hooks,header"
+    run("cargo", "rustdoc", "--lib", "--features", features, "--target-dir", TARGET, "--", *JSON,
         cwd=root, RUSTDOC=str(rustdoc))
     return {line for line in Api(TARGET / "doc/klog.json").lines if not line.startswith("klog::ffi::testing")}
 
