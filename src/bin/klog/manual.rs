@@ -29,7 +29,7 @@ Values:
 
 Environment:
   KLOG_MAX_MEMORY_MB  Memory limit in MiB; a command that would exceed it exits with 1. The default
-                      is 64, and grows with the number of logs, segments and bytes.
+                      is 64 (68 if built with push), and grows with the logs, segments and bytes.
 
 Examples:
   klog ls /var/lib/kafka/data

@@ -14,8 +14,14 @@ use parking_lot::Mutex;
 
 const MIB: u64 = 1 << 20;
 /// What every command may take.
-const BASE_BYTES: u64 = 64 * MIB;
-/// Of that, what a map of the cleaner may have.
+const BASE_BYTES: u64 = 64 * MIB + CLIENT_BYTES;
+/// The code of OpenSSL and librdkafka, which is resident in every command and must not displace data.
+const CLIENT_BYTES: u64 = if cfg!(feature = "cluster") {
+    4 * MIB
+} else {
+    0
+};
+/// Of the base, what a map of the cleaner may have.
 pub(crate) const MAP_BYTES: u64 = 24 * MIB;
 /// And the largest batch, of which a few copies are held.
 pub(crate) const BATCH_BYTES: usize = 16 << 20;

@@ -289,7 +289,7 @@ fn millions_of_headers_and_of_empty_batches_take_little_memory() {
     }
     home.write("0.log", &log);
     home.forget_marker();
-    run_within(|_| PEAK_KIB / 2, &home, "empty batches");
+    run_within(|_| baseline_kib() + 23_040, &home, "empty batches");
 }
 
 /// A batch that fills a window of zstd, which the C library allocates.

@@ -45,7 +45,12 @@ fn transactions_that_ended_and_odd_batches_are_not_held() {
         let home = small();
         home.extend("0.log", &repeated(&batches, 1_000_000));
         home.forget_marker();
-        let stopped = stopped_of(&["ls D", "recover D"], |_| PEAK_KIB / 4, &home, what);
+        let stopped = stopped_of(
+            &["ls D", "recover D"],
+            |_| baseline_kib() + 6656,
+            &home,
+            what,
+        );
         assert!(stopped.is_empty());
     }
 }
@@ -116,7 +121,15 @@ fn a_question_about_one_log_loads_no_other() {
         "clean D t-0 --dry-run --config cleanup.policy=compact",
         "copy D T t-0",
     ];
-    assert!(stopped_of(&commands, |_| PEAK_KIB / 4, &home, "beside a large log").is_empty());
+    assert!(
+        stopped_of(
+            &commands,
+            |_| baseline_kib() + 6656,
+            &home,
+            "beside a large log"
+        )
+        .is_empty()
+    );
 }
 
 /// As many entries as a segment of 2 GiB has.

@@ -77,7 +77,7 @@ fn an_append_that_has_begun_is_not_stopped() {
         .arg(&home.dir)
         .args(["t-0", "--format=raw"]);
     let done = append
-        .env(CEILING, "16")
+        .env(CEILING, (baseline_kib() / 1024 + 7).max(16).to_string())
         .stdin(File::open(input).unwrap())
         .output()
         .unwrap();

@@ -38,7 +38,9 @@ use support::engine::{CLEAN_MARKER, Home, fill, t0, v2};
 use support::{fixture, shim, tree};
 
 /// The largest peak of resident memory.
-const PEAK_KIB: u64 = 64 * 1024;
+const PEAK_KIB: u64 = 64 * 1024 + CLIENT_KIB;
+/// What docs/cli.md adds for the code of `push` and `pull`.
+const CLIENT_KIB: u64 = if cfg!(feature = "cluster") { 4096 } else { 0 };
 const SEGMENT: &str = "00000000000000000000";
 
 /// Commands as `Q` for a quarantine and `T` for a target that are not there, `D` for the directory, `L` for the files of the log.
@@ -183,7 +185,7 @@ fn baseline_kib() -> u64 {
 
 /// The limit for data that only just fits into 64 MiB beside the 9 MiB reserved for a release build's code.
 fn tight_peak_kib() -> u64 {
-    PEAK_KIB + baseline_kib().saturating_sub(9 * 1024) / 1024 * 1024
+    PEAK_KIB + baseline_kib().saturating_sub(9 * 1024 + CLIENT_KIB) / 1024 * 1024
 }
 
 /// Every command on a directory.
