@@ -6,6 +6,7 @@ use std::sync::{Arc, Barrier};
 use klog::ErrorKind;
 use klog::config::ConfigSet;
 use klog::format::builder::{BatchBuilder, BatchOptions};
+use klog::inspect::copy::{OnConflict, copy_with};
 use klog::io::sim::{Fault, OpKind};
 use klog::io::{
     FileOperation, FileSystem, FileWatch, OpenMode, SimFs, WatchedFs, read_file, replace_file,
@@ -216,6 +217,33 @@ fn legal_gaps_survive_a_kill() {
         let _ = disk.remove_file("/data/recovery-point-offset-checkpoint".as_ref());
         assert_eq!(keys(&open(&disk, "").1), format!("{expected}stuvwxyz"));
     }
+}
+
+#[test]
+fn a_copy_onto_a_crashed_directory_keeps_the_gaps_of_its_source() {
+    let disk = SimFs::new();
+    let options = || options(&disk, "cleanup.policy=compact");
+    let (crashed, log) = open_with(options());
+    append(&log, "wxyz");
+    crashed.abandon();
+    let (source, log) = open_with(ManagerOptions {
+        dirs: vec!["/source".into()],
+        ..options()
+    });
+    append(&log, "abccdefgh");
+    source.clean(&log, &CleanOptions::default()).unwrap();
+    source.close().unwrap();
+    let ManagerOptions { fs, config, .. } = options();
+    copy_with(
+        &fs,
+        "/source".as_ref(),
+        "/data".as_ref(),
+        &[],
+        &config,
+        OnConflict::Overwrite,
+    )
+    .unwrap();
+    assert_eq!(keys(&open_with(options()).1), "abcdefgh");
 }
 
 /// Cuts the power at every moment of `work`, and checks the committed keys that are left.

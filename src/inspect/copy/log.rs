@@ -8,7 +8,7 @@ use super::{Copied, OnConflict, Run};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::checkpoint::{CLEANER_FILE, LOG_START_FILE};
 use crate::format::names::{FileState, SegmentFile, SegmentFileKind};
-use crate::format::{epoch_checkpoint, partition_metadata};
+use crate::format::{epoch_checkpoint, partition_metadata, roll_marker};
 use crate::io::{
     OpenMode, SMALL_FILE_BYTES_MAX, append_range, copy_to_file, create_dir_all, exists,
     read_parsed, remove_file_if_exists, replace_file,
@@ -99,6 +99,10 @@ impl Run<'_> {
         }
         self.begin_writing()?;
         create_dir_all(fs, &to)?;
+        // The marker of a crashed owner would make recovery take the source's legal gaps for lost tails.
+        if remove_file_if_exists(fs, &to.join(roll_marker::FILE))? {
+            fs.sync_dir(&to)?;
+        }
         // The ids come first, so that an interrupted copy is recognised.
         if let Some(id) = log.topic_id() {
             replace_file(
