@@ -2,11 +2,12 @@
  * Sends stored batches to a socket without copying them through the program, as a broker answers a fetch: a view says where they
  * lie in which file, sendfile does the rest. The other end decodes what came. Usage: sendfile DIR
  */
-#include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#ifdef __linux__
 #include <sys/sendfile.h>
+#endif
 #include <sys/socket.h>
 #include <unistd.h>
 
@@ -25,14 +26,16 @@ static void send_from(klog_log log, int64_t from, int to) {
     klog_read_options options = KLOG_INIT(klog_read_options);
     klog_view_info info = KLOG_INIT(klog_view_info);
     klog_view view;
-    off_t position;
     options.max_bytes = 16 * 1024; /* what a socket takes at once */
     must(klog_view_open(log, from, &options, &view, &info, &err) == KLOG_OK, "view");
-    position = (off_t)info.position;
-    for (uint64_t left = info.len; left > 0;) {
-        ssize_t sent = sendfile(to, info.fd, &position, (size_t)left); /* moves position on */
-        must(sent > 0, "sendfile");
-        left -= (uint64_t)sent;
+    for (off_t at = (off_t)info.position, end = at + (off_t)info.len; at < end;) {
+#ifdef __APPLE__
+        off_t len = end - at;
+        must(sendfile(info.fd, to, at, &len, NULL, 0) == 0 && len > 0, "sendfile");
+        at += len;
+#else
+        must(sendfile(to, info.fd, &at, (size_t)(end - at)) > 0, "sendfile"); /* advances at */
+#endif
     }
     must(klog_view_close(view) == KLOG_OK, "close the view");
 }
@@ -45,7 +48,7 @@ static void receive(int from) {
     must(len > 0, "recv");
     must(klog_decode(bytes, (size_t)len, 0, records, 100, memory, sizeof memory, &result, &err) == KLOG_OK, "decode");
     for (uint32_t i = 0; i < result.records; i++) {
-        printf("%" PRId64 " %.*s\n", records[i].offset, (int)records[i].value_len, (const char *)records[i].value);
+        printf("%lld %.*s\n", (long long)records[i].offset, (int)records[i].value_len, (const char *)records[i].value);
     }
 }
 
@@ -56,9 +59,7 @@ int main(int argc, char **argv) {
     klog_log log;
     int sockets[2];
 
-    if (argc != 2) {
-        return 2;
-    }
+    must(argc == 2, "Usage: sendfile DIR");
     options.dirs = (const char *const *)&argv[1];
     options.dir_count = 1;
     options.flags = KLOG_OPEN_CREATE_DIRS;

@@ -26,6 +26,9 @@ func Armed(l *Log) int {
 	return len(w.byID)
 }
 
+// SystemSendfile points to the system call that WriteTo uses.
+var SystemSendfile = &systemSendfile
+
 // Sent is how many bytes went by sendfile.
 func Sent() uint64 { return sentByKernel.Load() }
 

@@ -5,6 +5,7 @@ import "C"
 
 import (
 	"context"
+	"errors"
 	"io"
 	"iter"
 	"os"
@@ -219,15 +220,19 @@ func kernelWriter(w io.Writer) syscall.RawConn {
 // sentByKernel counts bytes, for tests.
 var sentByKernel atomic.Uint64
 
+// systemSendfile is replaced in tests.
+var systemSendfile = syscall.Sendfile
+
 // sendfileMax is how much is sent by one call of the system's.
 const sendfileMax = 4 << 20
 
 // sendfile sends as much as the system takes: all of it, or nothing where it does not do that with this kind of file.
 func (f *Fetch) sendfile(to syscall.RawConn) (sent int, failed error) {
-	at := f.position
 	conn := to.Write(func(fd uintptr) bool {
 		for sent < len(f.data) {
-			n, err := syscall.Sendfile(int(fd), f.fd, &at, min(len(f.data)-sent, sendfileMax))
+			// Linux advances the offset, but macOS does not.
+			at := f.position + int64(sent)
+			n, err := systemSendfile(int(fd), f.fd, &at, min(len(f.data)-sent, sendfileMax))
 			switch {
 			case n > 0:
 				sent += n
@@ -240,7 +245,7 @@ func (f *Fetch) sendfile(to syscall.RawConn) (sent int, failed error) {
 				return true
 			default:
 				// Files that are appended to, and others that the system does not send to.
-				if sent > 0 || err != syscall.EINVAL && err != syscall.ENOSYS && err != syscall.EOPNOTSUPP {
+				if sent > 0 || err != syscall.EINVAL && err != syscall.ENOTSOCK && !errors.Is(err, errors.ErrUnsupported) {
 					failed = os.NewSyscallError("sendfile", err)
 				}
 				return true

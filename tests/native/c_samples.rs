@@ -43,6 +43,7 @@ fn every_sample_is_short_and_tested_here() {
         "epoll",
         "fetch",
         "outbox",
+        "poll",
         "retention",
         "sendfile",
     ];
@@ -119,6 +120,7 @@ fn retention_tells_first_and_then_does_it() {
 #[test]
 fn epoll_hears_of_what_comes() {
     assert_eq!(said("epoll"), "0: tick\n1: tick\n2: tick\n");
+    assert_eq!(said("poll"), said("epoll"));
 }
 
 /// What samples in other languages print for the same.

@@ -55,7 +55,7 @@ final class NativeCache {
         ownDirectory(directory);
         Path folder = directory.resolve(hash.substring(0, 16));
         ownDirectory(folder);
-        Path file = folder.resolve("libklogjni.so");
+        Path file = folder.resolve(System.mapLibraryName("klogjni"));
         if (!holds(file, hash)) {
             Path whole = folder.resolve("." + UUID.randomUUID());
             try {
@@ -70,7 +70,7 @@ final class NativeCache {
 
     /** The same file under another name. */
     static Path sibling(Path file, int number) throws IOException {
-        Path other = file.resolveSibling("libklogjni-" + number + ".so");
+        Path other = file.resolveSibling(System.mapLibraryName("klogjni-" + number));
         if (!Files.exists(other, LinkOption.NOFOLLOW_LINKS)) {
             try {
                 Files.createLink(other, file);
@@ -106,9 +106,22 @@ final class NativeCache {
             throw new IOException("others may write to it; its rights must be rwxr-xr-x or less");
         }
         Object owner = Files.getAttribute(directory, "unix:uid", LinkOption.NOFOLLOW_LINKS);
-        Object self = Files.getAttribute(Paths.get("/proc/self"), "unix:uid");
-        if (!owner.equals(self) && !owner.equals(0)) {
+        if (!owner.equals(0) && !owner.equals(ownUid(Paths.get("/proc/self")))) {
             throw new IOException("it is another user's");
+        }
+    }
+
+    /** Returns the user id of this process. Where {@code procSelf} does not exist, that is the owner of a new file. */
+    static Object ownUid(Path procSelf) throws IOException {
+        if (Files.exists(procSelf)) {
+            return Files.getAttribute(procSelf, "unix:uid");
+        }
+        // Not in the directory being checked, whose owner could replace the file.
+        Path probe = Files.createTempFile("klog", null);
+        try {
+            return Files.getAttribute(probe, "unix:uid", LinkOption.NOFOLLOW_LINKS);
+        } finally {
+            Files.deleteIfExists(probe);
         }
     }
 

@@ -91,7 +91,7 @@ final class NativeLoader {
     }
 
     private Backend fromJar() {
-        String resource = "/META-INF/native/" + platform() + "/lib" + NAME + ".so";
+        String resource = "/META-INF/native/" + platform() + "/" + System.mapLibraryName(NAME);
         byte[] library;
         String hash;
         try {
@@ -146,8 +146,12 @@ final class NativeLoader {
 
     /** As in the jar's folders: linux-x86_64-gnu. */
     static String platform() {
-        String os = System.getProperty("os.name", "").toLowerCase(Locale.ROOT);
-        String arch = System.getProperty("os.arch", "").toLowerCase(Locale.ROOT);
+        return platform(System.getProperty("os.name", ""), System.getProperty("os.arch", ""));
+    }
+
+    static String platform(String osName, String osArch) {
+        String os = osName.startsWith("Mac") ? "macos" : osName.toLowerCase(Locale.ROOT);
+        String arch = osArch.toLowerCase(Locale.ROOT);
         arch = arch.equals("amd64") || arch.equals("x86-64") ? "x86_64" : arch.equals("arm64") ? "aarch64" : arch;
         return os.startsWith("linux") ? "linux-" + arch + (isMusl() ? "-musl" : "-gnu") : os.replace(' ', '_') + "-" + arch;
     }
