@@ -7,11 +7,20 @@ TARGET := $(or $(CARGO_TARGET_DIR),target)
 QUICK := $(TARGET)/quick
 SHOW := target/quickstart
 PREFIX ?= /usr/local
-VERSION := $(shell sed -n '/^version = /{s/.*"\(.*\)"/\1/p;q}' Cargo.toml)
+VERSION := $(shell sed -n '/^version = /{s/.*"\(.*\)"/\1/p;q;}' Cargo.toml)
 FIXTURE := tests/fixtures/kafka-4.4.0-broker.tar.gz
+ifeq ($(shell uname -s),Darwin)
+SHARED := libklog.dylib
+SONAME := libklog.0.dylib
+ORIGIN := @loader_path
+else
+SHARED := libklog.so
+SONAME := libklog.so.0
+ORIGIN := $$ORIGIN
+endif
 
 .DEFAULT_GOAL := help
-.PHONY: help quickstart install go-lib go-bench check test gates test-long header config-docs bench bench-long growth peers interop java java-install java-bench tools clean
+.PHONY: help quickstart install dist go-lib go-bench check test gates test-long header config-docs bench bench-long growth peers interop java java-install java-bench tools clean
 
 help: ## List these commands.
 	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/  make \1\t\2/p' Makefile | expand -t 20
@@ -20,19 +29,27 @@ quickstart: ## Build the library, and run the C example on a directory that a Ka
 	$(CARGO) rustc --profile quick --lib --crate-type cdylib --no-default-features
 	@rm -rf $(SHOW)
 	@mkdir -p $(SHOW)/lib $(SHOW)/data
-	@cp $(QUICK)/libklog.so $(SHOW)/lib/libklog.so.0
-	@ln -s libklog.so.0 $(SHOW)/lib/libklog.so
+	@cp $(QUICK)/$(SHARED) $(SHOW)/lib/$(SONAME)
+	@ln -s $(SONAME) $(SHOW)/lib/$(SHARED)
 	@gzip -dc $(FIXTURE) | tar -xf - -C $(SHOW)/data
 	@$(CC) $(STRICT) $(CFLAGS) -Iinclude examples/quickstart.c -o $(SHOW)/quickstart \
-		-L$(SHOW)/lib -lklog -Wl,-rpath,'$$ORIGIN/lib'
+		-L$(SHOW)/lib -lklog -Wl,-rpath,'$(ORIGIN)/lib'
 	@$(SHOW)/quickstart $(SHOW)/data/kafka-4.4.0-broker
+
+PROFILE := release
+BUILT := $(TARGET)/$(PROFILE:dev=debug)
+install dist: export KLOG_PROFILE := $(PROFILE)
 
 # The command first: what it leaves as the library was not optimised as a whole.
 install: ## Build and install libraries, headers, pkg-config and CMake files, command and its manual: PREFIX=, DESTDIR=.
-	packaging/build --command
+	@packaging/build --command --features cluster || { packaging/build --command && \
+		echo 'Installing without `klog push` and `klog pull`, which need a C++ compiler, pkg-config, and the OpenSSL and zlib headers.'; }
 	packaging/build
-	ARCHIVE=$(TARGET)/release/libklog.a COMMAND=$(TARGET)/release/klog VERSION=$(VERSION) \
+	ARCHIVE=$(BUILT)/libklog.a COMMAND=$(BUILT)/klog VERSION=$(VERSION) \
 		PREFIX=$(PREFIX) DESTDIR=$(DESTDIR) packaging/install
+
+dist: ## Build release archives, jars and a Go module in target/dist: TARGETS=, GO_MODULE=, PROFILE=.
+	@packaging/dist $(TARGETS)
 
 go-lib: ## Build the static library, and put it where bindings/go looks for it. GO_LIBRARY=FILE takes a built one.
 	@tests/run/go-lib "$(GO_LIBRARY)"

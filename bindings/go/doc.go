@@ -38,6 +38,6 @@
 //
 // # Linking
 //
-// Run `make go-lib` in the root of the repository to build the static library; the go command then needs no flags.
+// A module from `make dist` contains the static library. In klog's repository, run `make go-lib` to build it.
 // -tags klog_dynamic links the installed library through pkg-config. -tags musl links the one in lib/GOOS_GOARCH_musl.
 package klog

@@ -2,11 +2,10 @@
 
 package klog
 
-// With -tags musl: the library as it was built for a system with musl, such as Alpine, put there by hand. `make go-lib` builds
-// for the system that it runs on, which must be one with glibc.
+// With -tags musl: the library for systems with musl, such as Alpine.
 
 /*
-#cgo CFLAGS: -I${SRCDIR}/../../include
+#cgo CFLAGS: -I${SRCDIR}/../../include -I${SRCDIR}/lib
 #cgo linux,amd64 LDFLAGS: ${SRCDIR}/lib/linux_amd64_musl/libklog.a
 #cgo linux,arm64 LDFLAGS: ${SRCDIR}/lib/linux_arm64_musl/libklog.a
 #cgo LDFLAGS: -lpthread -ldl -lm

@@ -7,10 +7,17 @@ package klog
 // the library has changed.
 
 /*
-#cgo CFLAGS: -I${SRCDIR}/../../include
+#cgo CFLAGS: -I${SRCDIR}/../../include -I${SRCDIR}/lib
 #cgo linux,amd64 LDFLAGS: ${SRCDIR}/lib/linux_amd64/libklog.a
 #cgo linux,arm64 LDFLAGS: ${SRCDIR}/lib/linux_arm64/libklog.a
-#cgo LDFLAGS: -lpthread -ldl -lm
+#cgo darwin,amd64 LDFLAGS: ${SRCDIR}/lib/darwin_amd64/libklog.a
+#cgo darwin,arm64 LDFLAGS: ${SRCDIR}/lib/darwin_arm64/libklog.a
+#cgo linux LDFLAGS: -lpthread -ldl -lm
+
+#include <limits.h>
+#if defined(__linux__) && !defined(__GLIBC__) && !defined(__ANDROID__)
+#error "this system has musl: build with -tags musl"
+#endif
 
 #if !__has_include("klog_library.h")
 #error "klog's library is not built: run `make go-lib` at the root of klog's repository, or build with -tags klog_dynamic"

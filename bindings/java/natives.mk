@@ -3,29 +3,43 @@
 #
 #   KLOG_ARCHIVE   libklog.a, where it is built elsewhere; else cargo builds one
 #   JAVA_HOME      a JDK, for its jni.h
+#   KLOG_NATIVES_BUILT   set by `make dist`, which has already built the target `library` for each platform
 CC ?= cc
 CARGO ?= cargo
 ROOT := ../..
 OUT := target
 CARGO_OUT := $(or $(CARGO_TARGET_DIR),$(ROOT)/target)
 KLOG_ARCHIVE ?= $(CARGO_OUT)/quick/libklog.a
-JAVA_HOME ?= $(shell dirname $$(dirname $$(readlink -f $$(command -v javac))))
+JAVA_HOME ?= $(shell /usr/libexec/java_home 2>/dev/null || dirname $$(dirname $$(readlink -f $$(command -v javac))))
 STRICT := -std=c99 -Wall -Wextra -Werror
 
-# x86_64-linux-gnu -> linux-x86_64-gnu
-MACHINE := $(subst -, ,$(shell $(CC) -dumpmachine))
-PLATFORM := linux-$(firstword $(MACHINE))-$(lastword $(MACHINE))
+PLATFORM := $(shell $(dir $(lastword $(MAKEFILE_LIST)))$(ROOT)/packaging/platform $(CC))
 NATIVE := $(OUT)/classes/META-INF/native/$(PLATFORM)
+OBJECT := $(OUT)/klogjni-$(PLATFORM).o
+ifeq ($(filter macos-%,$(PLATFORM)),)
 LIBRARY := $(NATIVE)/libklogjni.so
+EXPORTS := src/main/c/klogjni.map
+LINK := -s -Wl,--version-script=$(EXPORTS) -Wl,--gc-sections -Wl,--no-undefined -Wl,-z,nodelete -lpthread -ldl -lm
+else
+LIBRARY := $(NATIVE)/libklogjni.dylib
+EXPORTS := src/main/c/klogjni.symbols
+LINK := -Wl,-dead_strip
+# Zig has no export lists.
+ifneq ($(firstword $(CC)),zig)
+LINK += -Wl,-exported_symbols_list,$(EXPORTS)
+endif
+endif
 # What is made of klog.h: its layout, and what calls its functions.
 MADE := $(OUT)/generated-sources/header/io/klog
 LAYOUT := $(MADE)/Layout.java
 FUNCTIONS := $(MADE)/Functions.java $(MADE)/JniFunctions.java $(OUT)/generated-sources/ffm/io/klog/FfmFunctions.java
 
-.PHONY: all archive always
-all: $(LIBRARY).sha256 $(LAYOUT) $(FUNCTIONS)
+.PHONY: all library archive always
+all: $(if $(KLOG_NATIVES_BUILT),,library) $(LAYOUT) $(FUNCTIONS)
 	@# Else the summary of the next run counts the failures of the last one.
 	@rm -rf $(OUT)/failsafe-reports
+
+library: $(LIBRARY).sha256
 
 ifeq ($(origin KLOG_ARCHIVE),file)
 # cargo knows whether there is something to do.
@@ -43,8 +57,9 @@ $(FUNCTIONS) $(OUT)/functions.inc: src/main/c/functions.awk $(ROOT)/include/klog
 	awk -v as=$(AS) -f src/main/c/functions.awk $(ROOT)/include/klog.h > $@.new
 	mv $@.new $@
 
-$(OUT)/klogjni.o: src/main/c/klogjni.c $(OUT)/functions.inc $(ROOT)/include/klog.h
-	$(CC) $(STRICT) -O2 -fPIC -I$(OUT) -I$(ROOT)/include -I$(JAVA_HOME)/include -I$(JAVA_HOME)/include/linux -c $< -o $@
+$(OBJECT): src/main/c/klogjni.c $(OUT)/functions.inc $(ROOT)/include/klog.h
+	$(CC) $(STRICT) -O2 -fPIC -I$(OUT) -I$(ROOT)/include -I$(JAVA_HOME)/include \
+		-I$(JAVA_HOME)/include/linux -I$(JAVA_HOME)/include/darwin -c $< -o $@
 
 # Relinks when another archive is chosen, so that the test build never ends up in an installed jar.
 $(OUT)/archive-path: always
@@ -52,13 +67,12 @@ $(OUT)/archive-path: always
 	@echo '$(KLOG_ARCHIVE)' | cmp -s - $@ || echo '$(KLOG_ARCHIVE)' > $@
 
 # Never unloaded: the library's threads, and destructors of thread locals, run until the process ends.
-$(LIBRARY): $(OUT)/klogjni.o src/main/c/klogjni.map $(KLOG_ARCHIVE) $(OUT)/archive-path
+$(LIBRARY): $(OBJECT) $(EXPORTS) $(KLOG_ARCHIVE) $(OUT)/archive-path
 	mkdir -p $(NATIVE)
-	$(CC) -shared -s -o $@ $(OUT)/klogjni.o $(KLOG_ARCHIVE) -Wl,--version-script=src/main/c/klogjni.map \
-		-Wl,--gc-sections -Wl,--no-undefined -Wl,-z,nodelete -lpthread -ldl -lm
+	$(CC) -shared -o $@ $(OBJECT) $(KLOG_ARCHIVE) $(LINK) $(LDFLAGS)
 
 $(LIBRARY).sha256: $(LIBRARY)
-	sha256sum < $< | cut -d ' ' -f 1 > $@
+	{ sha256sum 2>/dev/null || shasum -a 256; } < $< | cut -d ' ' -f 1 > $@
 
 $(LAYOUT): src/main/c/layout.c src/main/c/layout.inc $(ROOT)/include/klog.h
 	mkdir -p $(dir $@)

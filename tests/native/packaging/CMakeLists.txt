@@ -1,8 +1,16 @@
-# A consumer of an installed klog. ROOT is klog's source directory.
+# A consumer of klog. ROOT is klog's source directory.
 cmake_minimum_required(VERSION 3.16)
 project(consumer LANGUAGES C CXX)
 
-find_package(klog ${WANTED} REQUIRED)
+if(GIT_URL)
+    include(FetchContent)
+    FetchContent_Declare(klog GIT_REPOSITORY ${GIT_URL} GIT_TAG main)
+    FetchContent_MakeAvailable(klog)
+elseif(SUBDIRECTORY)
+    add_subdirectory(${SUBDIRECTORY} _deps/klog-build)
+else()
+    find_package(klog ${WANTED} REQUIRED)
+endif()
 
 add_executable(shared ${ROOT}/examples/quickstart.c)
 target_link_libraries(shared PRIVATE klog::klog)
