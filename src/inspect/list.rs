@@ -64,7 +64,7 @@ impl Selection {
     ) -> Result<(Vec<LogLine>, Vec<Finding>)> {
         let clock: Arc<dyn Clock> = Arc::new(SystemClock);
         let look = Look::of(base, &clock, self, config)?;
-        let lines = look.manager.logs().into_iter().map(|log| {
+        let lines = self.logs_of(&look).into_iter().map(|log| {
             let info = log.info();
             LogLine {
                 partition: log.partition().clone(),

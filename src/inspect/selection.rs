@@ -41,6 +41,13 @@ impl Selection {
         self.only.is_empty() || self.only.contains(partition)
     }
 
+    /// The selected logs. A look may also have loaded those with committed offsets.
+    pub(super) fn logs_of(&self, look: &Look) -> Vec<Arc<Log>> {
+        let mut logs = look.manager.logs();
+        logs.retain(|log| self.includes(log.partition()));
+        logs
+    }
+
     /// Adds the logs that hold committed offsets.
     pub(super) fn with_offsets(&self, fs: &dyn FileSystem) -> Result<Self> {
         let mut wider = self.clone();

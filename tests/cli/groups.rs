@@ -5,7 +5,7 @@ use std::path::Path;
 use klog::{Offset, WriteDurability};
 
 use crate::support::command::{Run, klog};
-use crate::support::engine::{Home, fill, t0};
+use crate::support::engine::{Home, fill, log, t0};
 use crate::support::{fixture, tree};
 
 fn groups(dir: &Path, options: &[&str]) -> Run {
@@ -67,5 +67,24 @@ fn one_group_of_a_live_directory_is_printed_as_json() {
         unknown.stderr.contains("group c has no committed offset"),
         "{}",
         unknown.stderr
+    );
+}
+
+#[test]
+fn stat_of_a_topic_that_groups_hold_shows_no_other_log() {
+    let home = Home::new().set("klog.retention.groups", "a");
+    let manager = home.open();
+    for partition in ["t-0", "t-1"] {
+        let log = log(&manager, partition);
+        fill(&log, 5);
+        manager
+            .commit_offset(&log, "a", Offset(2), WriteDurability::PageCache)
+            .unwrap();
+    }
+    manager.close().unwrap();
+    let shown = klog(["stat", home.dir.to_str().unwrap(), "t"]).stdout;
+    assert!(
+        shown.contains("t-1") && !shown.contains("__consumer_offsets"),
+        "{shown}"
     );
 }

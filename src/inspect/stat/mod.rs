@@ -136,7 +136,7 @@ impl Selection {
             return Ok(self.relevant(look.findings()));
         }
         let mut failed = Vec::new();
-        for log in look.manager.logs() {
+        for log in self.logs_of(&look) {
             match of_log(&look.manager, &log, now) {
                 Ok(stat) => visit(&log, stat),
                 Err(e) => failed.push(Finding {
