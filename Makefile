@@ -78,7 +78,7 @@ config-docs: ## Generate docs/configuration.md from the key table.
 # Without the command, which the benchmarks do not need and which takes long to link.
 BENCH := $(CARGO) bench --no-default-features
 
-bench: interop ## Benchmark against Kafka's storage classes and raw I/O; writes docs/benchmarks.md.
+bench: interop ## Benchmark against Kafka's storage classes and raw I/O; writes target/bench-*.txt.
 	$(BENCH) --bench beside
 	$(BENCH) --bench growth
 
@@ -94,10 +94,10 @@ bench-long: interop ## The same with more rounds and larger logs; then other que
 go-bench: go-lib ## Benchmark the Go binding against C.
 	cd bindings/go && go test -run none -bench BesideC -benchtime 60x .
 
-growth: ## Measure how time and memory grow with bytes, segments and partitions; writes docs/benchmarks.md and docs/growth.
+growth: ## Measure how time and memory grow with bytes, segments and partitions; writes docs/growth.
 	$(BENCH) --bench growth
 
-peers: ## Benchmark against other embeddable queues and logs; writes docs/benchmarks.md.
+peers: ## Benchmark against other embeddable queues and logs; writes target/bench-peers.txt.
 	benches/peers/run
 
 interop: tests/interop/target/klog-interop.jar ## Build the test driver for Kafka's storage classes.
