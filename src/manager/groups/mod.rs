@@ -208,6 +208,13 @@ impl Manager {
         // Again, now that the lock excludes truncation.
         check_range()?;
         let (offsets, shard) = state.home(group)?;
+        if let Some(offset) = offset
+            && self.dirs.len() > 1
+            && offsets.dir().parent() != log.dir().parent()
+        {
+            // That directory may be offline after a power cut, when a position beyond the log end would have to be lowered.
+            log.flush_appended(offset)?;
+        }
         shard.write(&offsets, log.partition(), group, offset)?;
         let is_due = take_if_due(&mut shard.obsolete_bytes, OBSOLETE_BYTES_MAX, &offsets);
         drop(state);

@@ -271,3 +271,22 @@ fn a_brokers_positions_are_read_and_changed_with_or_without_its_metadata() {
         assert!(commit(&manager, &log(&manager, "ledger-0"), "billing", 80).is_err());
     }
 }
+
+#[test]
+fn a_position_in_another_directory_never_passes_the_durable_records() {
+    let manager = Manager::open(ManagerOptions {
+        dirs: vec!["/a".into(), "/b".into()],
+        fs: Arc::new(SimFs::new()),
+        missing_dir: klog::MissingDir::Create,
+        ..Home::new().options()
+    })
+    .unwrap();
+    let t = t0(&manager);
+    fill(&t, 5);
+    commit(&manager, &t, "g", 5).unwrap();
+    assert_ne!(
+        manager.log(&offsets_partition()).unwrap().dir().parent(),
+        t.dir().parent()
+    );
+    assert_eq!(t.recovery_point(), Offset(5));
+}
