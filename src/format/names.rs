@@ -139,9 +139,7 @@ impl SegmentFile {
     /// is left alone (hard-cases.md HC21).
     #[must_use]
     pub fn parse(name: &OsStr) -> Option<Self> {
-        let name = name
-            .to_str()
-            .filter(|name| *name != super::roll_marker::FILE)?;
+        let name = name.to_str()?;
         let (digits, rest) = name.split_at_checked(OFFSET_DIGITS)?;
         if !digits.bytes().all(|b| b.is_ascii_digit()) {
             return None;

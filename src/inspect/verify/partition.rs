@@ -16,8 +16,7 @@ use crate::state::epochs::EpochCache;
 use crate::types::{Offset, TopicPartition};
 
 /// Names of a partition's directory besides those of segments.
-const NAMES: [&str; 6] = [
-    crate::format::roll_marker::FILE,
+const NAMES: [&str; 5] = [
     crate::format::log_properties::FILE,
     crate::format::log_properties::NEW_FILE,
     epoch_checkpoint::FILE,
@@ -231,6 +230,7 @@ fn sort(
     for entry in entries {
         let path = dir.join(&entry.name);
         match SegmentFile::parse(&entry.name) {
+            _ if entry.name == crate::format::roll_marker::FILE => {}
             Some(file) if entry.kind == EntryKind::File => match file.state {
                 FileState::Live => files.entry(file.offset).or_default().push(file.kind),
                 FileState::Cleaned | FileState::Swap => {

@@ -22,7 +22,10 @@ pub(in crate::log) fn list_segment_files(
 pub(super) fn segment_files(entries: &[DirEntry]) -> Vec<SegmentFile> {
     let mut files: Vec<SegmentFile> = entries
         .iter()
-        .filter(|entry| entry.kind == EntryKind::File)
+        // The roll marker looks like a deleted index, but must outlast recovery.
+        .filter(|entry| {
+            entry.kind == EntryKind::File && entry.name != crate::format::roll_marker::FILE
+        })
         .filter_map(|entry| SegmentFile::parse(&entry.name))
         .collect();
     files.sort();
@@ -52,7 +55,6 @@ fn is_fixed_name(name: &std::ffi::OsStr) -> bool {
         || plain == partition_metadata::FILE
         || plain == log_properties::FILE
         || name == log_properties::NEW_FILE
-        || name == crate::format::roll_marker::FILE
         || name == partition_metadata::CORRUPT_FILE
 }
 
