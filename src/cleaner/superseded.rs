@@ -50,9 +50,11 @@ impl Superseded {
         self.mapped_end = header.last_offset.saturating_next();
     }
 
-    /// Whether the bitmap answers for the records of a batch.
+    /// Whether the bitmap answers for the records of a batch. As in Kafka, the mapping phase can skip a transactional
+    /// batch that the copy phase keeps.
     pub(super) fn covers(&self, header: &BatchHeader) -> bool {
         header.is_v2()
+            && !header.attributes.is_transactional()
             && header.base_offset >= self.first
             && header.last_offset < self.mapped_end
             && self.place(header.last_offset).0 < self.words.len()
