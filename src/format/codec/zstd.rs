@@ -216,7 +216,10 @@ impl<'d, 'r, 'i> Reader<'d, 'r, 'i> {
                 [0x22..=0x27, 0xb5, 0x2f, 0xfd, ..] | [0xfd, 0x2f, 0xb5, 0x1e, ..]
             )
         {
-            return Err(corrupt(Codec::Zstd, "the frame predates zstd 0.8"));
+            return Err(corrupt(
+                Codec::Zstd,
+                "the frame descriptor predates zstd 0.8",
+            ));
         }
         let start = out.len();
         let given = self.state.pace.room(max);
