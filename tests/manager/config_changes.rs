@@ -304,6 +304,22 @@ fn rows() -> BTreeMap<&'static str, Where> {
             }),
         ),
         (
+            "klog.retention.groups",
+            AtOnce(|o| {
+                o.fill(1);
+                o.log.roll().unwrap();
+                o.home.clock.advance(11);
+                let set = |groups| {
+                    o.try_set(&[("retention.ms", "10"), ("klog.retention.groups", groups)])
+                        .unwrap();
+                };
+                set("reader");
+                assert_eq!(o.retain(), 0);
+                set("");
+                assert_eq!(o.retain(), 1);
+            }),
+        ),
+        (
             "retention.ms",
             AtOnce(|o| {
                 o.fill(1);

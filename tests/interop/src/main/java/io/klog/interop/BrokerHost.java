@@ -86,7 +86,17 @@ public final class BrokerHost {
         try (Admin admin = clients.admin()) {
             var created = admin.createTopics(List.of(topic));
             created.all().get(PATIENCE_S, TimeUnit.SECONDS);
+            awaitTopic(admin, topic.name(), true);
             return created.topicId(topic.name()).get() + "\n";
+        }
+    }
+
+    /** The controller acknowledges a change before the broker's metadata shows it. */
+    static void awaitTopic(Admin admin, String topic, boolean exists) throws Exception {
+        var all = new org.apache.kafka.clients.admin.ListTopicsOptions().listInternal(true);
+        for (long waited = 0; admin.listTopics(all).names().get().contains(topic) != exists; waited += POLL_MS) {
+            if (waited > TimeUnit.SECONDS.toMillis(PATIENCE_S)) throw new IllegalStateException("no change of " + topic);
+            Thread.sleep(POLL_MS);
         }
     }
 

@@ -52,6 +52,7 @@ final class ConfigAdmin {
         arguments.end();
         try (Admin admin = clients.admin()) {
             admin.deleteTopics(List.of(topic)).all().get();
+            BrokerHost.awaitTopic(admin, topic, false);
         }
         return "";
     }
