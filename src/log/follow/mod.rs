@@ -78,7 +78,7 @@ pub(super) struct Follower {
 struct View {
     dir: FileIdentity,
     /// When the directory was listed, unless it must be again.
-    listed: Option<Listed>,
+    listed: Listed,
     listing: Listing,
     /// Whether it was loaded and not compared with the directory since: what changed under the load may be missing.
     is_new: bool,
@@ -98,6 +98,13 @@ struct Listed {
 }
 
 impl Listed {
+    /// Never current. With an `Option`, the optimiser compares the unset fields of `None`, which valgrind reports.
+    const NEVER: Self = Self {
+        modified: TimestampMs::NONE,
+        first: TimestampMs::NONE,
+        last: TimestampMs::NONE,
+    };
+
     /// Listed once more, with what was known of earlier times.
     fn again(before: Option<Self>, modified: TimestampMs, now: TimestampMs) -> Self {
         let before = before.filter(|before| before.modified == modified);
@@ -148,7 +155,7 @@ impl Log {
         let last = loaded.writer.segment().last_batch()?;
         let view = View {
             dir: identity,
-            listed: None,
+            listed: Listed::NEVER,
             listing,
             is_new: true,
             last,
@@ -231,7 +238,7 @@ impl Log {
                 Look::Done => Ok(true),
                 Look::Again => Ok(false),
                 Look::Reload(good_below) => {
-                    view.listed = None;
+                    view.listed = Listed::NEVER;
                     self.reload(&mut view, follower, good_below).map(|()| false)
                 }
             });
@@ -240,7 +247,9 @@ impl Log {
                 // What has not settled by now is taken in next time.
                 Ok(false) if looks >= LOOKS_MAX => return Ok(Refreshed::UpToDate),
                 Ok(false) => {}
-                Err(e) if e.is_changed_meanwhile() && looks < LOOKS_MAX => view.listed = None,
+                Err(e) if e.is_changed_meanwhile() && looks < LOOKS_MAX => {
+                    view.listed = Listed::NEVER
+                }
                 Err(e) => return Err(e),
             }
         }
@@ -257,9 +266,7 @@ impl Log {
 
     fn look(&self, view: &mut View, dir: &Stat) -> Result<Look> {
         let mut is_listed_anew = false;
-        let is_current = view
-            .listed
-            .is_some_and(|listed| listed.is_current(dir.modified));
+        let is_current = view.listed.is_current(dir.modified);
         if !is_current {
             let now = SystemClock.monotonic();
             self.look_at_topic_id()?;
@@ -269,7 +276,7 @@ impl Log {
             if let Some(look) = self.compare(view, &listing)? {
                 return Ok(look);
             }
-            view.listed = Some(Listed::again(view.listed, dir.modified, now));
+            view.listed = Listed::again(Some(view.listed), dir.modified, now);
             view.listing = listing;
             is_listed_anew = true;
         }
@@ -285,7 +292,7 @@ impl Log {
         Ok(match progress {
             Progress::AtEnd => Look::Done,
             Progress::Rolled => {
-                view.listed = None;
+                view.listed = Listed::NEVER;
                 Look::Again
             }
             Progress::Odd => Look::Reload(Offset::ZERO),
