@@ -248,7 +248,7 @@ impl Log {
                 Ok(false) if looks >= LOOKS_MAX => return Ok(Refreshed::UpToDate),
                 Ok(false) => {}
                 Err(e) if e.is_changed_meanwhile() && looks < LOOKS_MAX => {
-                    view.listed = Listed::NEVER
+                    view.listed = Listed::NEVER;
                 }
                 Err(e) => return Err(e),
             }
