@@ -13,7 +13,7 @@ use crate::support;
 
 use std::path::Path;
 use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering};
-use std::sync::{Arc, Barrier, OnceLock};
+use std::sync::{Arc, Barrier, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
 use klog::error::Result;
@@ -32,7 +32,8 @@ const PATIENCE: Duration = Duration::from_mins(1);
 /// What syncs of the log's file wait for.
 #[derive(Default)]
 struct Gate {
-    log: OnceLock<Arc<Log>>,
+    /// Weak, because the log holds the gate through its file system.
+    log: OnceLock<Weak<Log>>,
     opens_at: AtomicI64,
     syncs: AtomicUsize,
 }
@@ -56,7 +57,9 @@ impl FileWatch for Gate {
 impl Gate {
     fn pass(&self) {
         self.syncs.fetch_add(1, Ordering::SeqCst);
-        let Some(log) = self.log.get() else { return };
+        let Some(log) = self.log.get().and_then(Weak::upgrade) else {
+            return;
+        };
         let began = Instant::now();
         while log.end_offset().0 < self.opens_at.load(Ordering::SeqCst) {
             assert!(began.elapsed() < PATIENCE, "appends wait for a sync");
@@ -89,7 +92,7 @@ fn appends_that_are_synced_at_the_same_time_share_an_fsync() {
     let log = t0(&manager);
     // The first append into a segment makes its names durable too.
     append_synced(&log);
-    assert!(gate.log.set(Arc::clone(&log)).is_ok());
+    assert!(gate.log.set(Arc::downgrade(&log)).is_ok());
     let before = gate.syncs.load(Ordering::SeqCst);
     let barrier = Barrier::new(THREADS);
     std::thread::scope(|scope| {
