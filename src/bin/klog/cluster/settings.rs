@@ -164,6 +164,14 @@ impl Settings {
             .set("allow.auto.create.topics", "false");
         // Keeps librdkafka from writing to standard error itself.
         config.set("log.queue", "true");
+        // A statically linked OpenSSL does not know where this system keeps its CA certificates.
+        if cfg!(feature = "cluster-static")
+            && ["SSL_CERT_FILE", "SSL_CERT_DIR"]
+                .iter()
+                .all(|name| std::env::var_os(name).is_none())
+        {
+            config.set("ssl.ca.location", "probe");
+        }
         let own = self
             .properties
             .iter()
