@@ -10,22 +10,21 @@ mod harness;
 mod support;
 
 use std::fs;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 use std::time::{Duration, Instant};
 
 use harness::{Background, Cluster, wait_until};
 use klog::log::AppendOptions;
 use support::engine::{Home, NOW, Rec, batch, log};
+use support::jvm;
 use support::random::Random;
-use support::{command, jvm};
 
 const RATIO_MIN: f64 = 0.8;
 const PEAK_KIB_MAX: u64 = 250_000;
 const VALUES: u32 = 10_000;
 
 fn push(home: &Home, cluster: &Cluster, arguments: &str) -> Background {
-    let binary = std::env::var("KLOG_COMMAND").unwrap_or_else(|_| command::binary().to_owned());
-    let mut command = Command::new(binary);
+    let mut command = harness::klog();
     command
         .arg("push")
         .arg(&home.dir)

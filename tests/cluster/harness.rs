@@ -2,14 +2,19 @@
 #![allow(dead_code, reason = "each binary uses the part it needs")]
 
 use std::net::TcpListener;
-use std::process::Child;
+use std::process::{Child, Command};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
 use tempfile::TempDir;
 
 use crate::support::broker::Broker;
-use crate::support::tree;
+use crate::support::{command, tree};
+
+/// The command under test. `KLOG_COMMAND` selects another build, such as that of a release archive.
+pub(crate) fn klog() -> Command {
+    Command::new(std::env::var_os("KLOG_COMMAND").unwrap_or_else(|| command::binary().into()))
+}
 
 /// An unused loopback address. Its port is below the ephemeral range, so no connection takes it while a broker is down.
 pub(crate) fn free_address() -> String {

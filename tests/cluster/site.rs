@@ -7,8 +7,7 @@ use std::sync::{Arc, Weak};
 use parking_lot::Mutex;
 use tempfile::TempDir;
 
-use crate::harness::{Background, Cluster, free_address, wait_until};
-use crate::support::command::binary;
+use crate::harness::{Background, Cluster, free_address, klog, wait_until};
 use crate::support::engine::{Home, NOW, append, log, rec};
 use crate::support::{jvm, tree};
 
@@ -114,7 +113,7 @@ impl Site {
     }
 
     fn command(&self, line: &str) -> Command {
-        let mut command = Command::new(binary());
+        let mut command = klog();
         command
             .args(
                 line.replace(" -b", &format!(" -b {}", self.servers))
