@@ -12,6 +12,12 @@ fn an_unreachable_broker_and_invalid_properties_are_named() {
     site.expect("push d", 2, "--bootstrap-server HOST:PORT");
     site.expect("push d -b --timeout 1s", 1, "cannot reach 127.0.0.1:");
     site.expect("push d typo -b", 1, "no topic typo");
+    site.expect("push d -b --rename t=x --rename t=y", 1, "names t twice");
+    site.expect(
+        "push d -b -X security.protocol=SASL_SSL",
+        1,
+        "set sasl.mechanism",
+    );
     site.expect(
         &format!("push d -b -X sasl.pasword={PASSWORD}"),
         2,

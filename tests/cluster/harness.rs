@@ -116,6 +116,19 @@ impl Cluster {
 /// A child process that is killed when this is dropped.
 pub(crate) struct Background(pub(crate) Child);
 
+impl Background {
+    pub(crate) fn signal(&self, name: &str) {
+        let kill = format!("kill -{name} {}", self.0.id());
+        assert!(
+            Command::new("sh")
+                .args(["-c", &kill])
+                .status()
+                .unwrap()
+                .success()
+        );
+    }
+}
+
 impl Drop for Background {
     fn drop(&mut self) {
         let _ = self.0.kill();

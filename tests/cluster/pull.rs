@@ -1,8 +1,9 @@
 //! `klog pull` with one broker, and kcat's output as input of `klog append`.
 
-use std::process::Command;
+use std::io::Write;
+use std::process::{Command, Stdio};
 
-use crate::harness::wait_until;
+use crate::harness::{Background, wait_until};
 use crate::site::Site;
 use crate::support::command::{dump, klog_fed};
 use crate::support::{referee, skip};
@@ -56,6 +57,9 @@ fn pull_keeps_offsets_resumes_and_reports_gaps_and_re_creation() {
     site.kafka("delete origin");
     site.kafka("create origin 1 retention.ms=5");
     site.kafka("produce origin-0 none plain 0 1");
+    site.expect("pull d origin -b", 1, "its topic id is ");
+    // As after a pull from a broker without topic ids.
+    std::fs::remove_file(site.path("d/origin-0/partition.metadata")).unwrap();
     site.expect(
         "pull d origin -b",
         1,
@@ -63,12 +67,41 @@ fn pull_keeps_offsets_resumes_and_reports_gaps_and_re_creation() {
     );
     site.kafka("produce origin-0 none plain 0 300");
     site.expect("pull d origin -b", 1, "offset 199 holds another record");
+    site.kafka("trim origin 0 200");
+    site.expect("pull d origin -b", 1, "no record in common");
     site.expect("config d origin", 0, "\nretention.ms=123456789 ");
     assert_eq!(local(), expected);
     site.run("verify d");
     assert_eq!(
         referee::Referee::start().dump(&site.path("d")),
         dump(&site.path("d"))
+    );
+}
+
+#[test]
+fn pull_warns_of_an_open_transaction() {
+    if skip::is_skipped("kcat") {
+        return;
+    }
+    let site = Site::new();
+    site.kafka("create pending 1");
+    let arguments = "-F /dev/null -P -t pending -X transactional.id=pending -m 60 -b";
+    let mut kcat = Command::new("kcat");
+    kcat.args(arguments.split(' ')).arg(&site.servers);
+    // It commits at the end of its input.
+    let kcat = Background(kcat.stdin(Stdio::piped()).spawn().unwrap());
+    let lines = format!("{:999}\n", "v").repeat(20);
+    kcat.0
+        .stdin
+        .as_ref()
+        .unwrap()
+        .write_all(lines.as_bytes())
+        .unwrap();
+    wait_until(|| !site.kafka("consume pending-0 read_uncommitted").is_empty());
+    site.expect(
+        "pull d pending -b",
+        0,
+        "an open transaction holds back the records from offset 0 on",
     );
 }
 

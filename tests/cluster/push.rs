@@ -120,6 +120,12 @@ fn a_source_that_lost_records_stops_the_push() {
     );
     site.append("d", "lossy-0", "B C D");
     site.expect("push d -b", 1, "offset 2 is no longer the record");
+    site.expect(
+        "push d -b --resume-at lossy-0=9",
+        1,
+        "9 is beyond the log end",
+    );
+    site.expect("push d -b --resume-at lossy-1=1", 1, "not among the logs");
     site.run("push d -b --resume-at lossy-0=1");
 
     site.append("d", "lossy-0", "e f g");
@@ -141,6 +147,69 @@ fn a_source_that_lost_records_stops_the_push() {
     site.kafka("delete lossy");
     site.kafka("create lossy 1");
     site.expect("push d -b", 1, "re-created or truncated in the cluster");
+}
+
+#[test]
+fn a_re_created_target_is_reported_even_if_others_have_refilled_it() {
+    const GONE: &str = "the original topic no longer exists";
+    let site = Site::new();
+    site.append("d", "refilled-0", "a");
+    let mut follower = site.spawn("push d -b --create --follow");
+    site.wait_for(&mut follower, "push d -b --status", " next=1 ");
+    // Stopped, so that it finds the topic refilled and not missing.
+    follower.signal("STOP");
+    site.kafka("delete refilled");
+    wait_until(|| !site.succeeds("push d -b --status"));
+    site.expect("push d -b --status", 1, GONE);
+    site.kafka("create refilled 1");
+    site.append("other", "refilled-0", "x y z");
+    site.run("push other -b");
+    site.append("d", "refilled-0", "b");
+    follower.signal("CONT");
+    wait_until(|| follower.0.try_wait().unwrap().is_some());
+    assert!(site.errors().contains(GONE), "{}", site.errors());
+    site.expect("push d -b", 1, GONE);
+    site.run("push d -b --resume-at start");
+    site.assert_committed("refilled-0", "x y z a b");
+}
+
+#[test]
+fn a_log_that_joins_another_directory_is_not_sent_twice() {
+    let site = Site::new();
+    site.append("d", "home-0", "a");
+    site.append("e", "guest-0", "b");
+    site.run("push d -b --create --source first");
+    site.run("push e -b --create --source second");
+    site.expect("push d,e -b", 1, "separately with --source second");
+    fs::rename(site.path("e/guest-0"), site.path("d/guest-0")).unwrap();
+    site.append("d", "guest-0", "c");
+    site.expect("push d -b", 1, "separately with --source second");
+    site.run("push d guest -b --source second");
+    site.assert_committed("guest-0", "b c");
+}
+
+#[test]
+fn a_deleted_progress_topic_is_restored_by_a_running_pusher_or_by_hand() {
+    const PUSH: &str = "push d -b --create --progress-topic fragile";
+    const STATUS: &str = "push d -b --status --progress-topic fragile";
+    let site = Site::new();
+    site.append("d", "kept-0", "a b");
+    site.run(PUSH);
+    // A partition that appears between two runs is added too.
+    site.append("d", "kept-1", "x");
+    let mut follower = site.spawn(&format!("{PUSH} --follow --timeout 5s"));
+    site.wait_for(&mut follower, STATUS, "kept-1 next=1 ");
+    site.kafka("delete fragile");
+    site.append("d", "kept-0", "c");
+    wait_until(|| site.errors().contains("has lost the progress of kept-1"));
+    site.wait_for(&mut follower, STATUS, "kept-0 next=3 ");
+    drop(follower);
+    site.append("d", "kept-0", "d");
+    site.run(&format!(
+        "{PUSH}2 --resume-at kept-0=3 --resume-at kept-1=1"
+    ));
+    site.assert_committed("kept-0", "a b c d");
+    site.assert_committed("kept-1", "x");
 }
 
 #[test]

@@ -143,6 +143,10 @@ impl Site {
         self.expect(line, 0, "")
     }
 
+    pub(crate) fn succeeds(&self, line: &str) -> bool {
+        self.command(line).output().unwrap().status.success()
+    }
+
     /// Standard error goes to the file `errors`.
     pub(crate) fn spawn(&self, line: &str) -> Background {
         let errors = std::fs::File::create(self.path("errors")).unwrap();

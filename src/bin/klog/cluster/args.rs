@@ -58,8 +58,8 @@ pub(crate) struct PushArgs {
     pub(super) topics: Vec<String>,
     #[command(flatten)]
     pub(super) connect: ConnectArgs,
-    /// Create missing topics with the source's partition count and stored configuration. With --follow, also add
-    /// the partitions that appear later.
+    /// Create missing topics with the source's partition count and stored configuration, and add the
+    /// partitions that appear after the first push.
     #[arg(long)]
     pub(super) create: bool,
     /// Create topics with this many replicas [default: the cluster's default; up to 3 for the progress topic].
@@ -77,7 +77,8 @@ pub(crate) struct PushArgs {
     /// Only print what is still unsent.
     #[arg(long, conflicts_with_all = ["follow", "create", "groups", "resume_at"])]
     pub(super) status: bool,
-    /// Where a log does not match the recorded progress, continue at this offset or at `start`. May be repeated.
+    /// Where a log does not match the recorded progress, continue at this offset or at `start`. With a log's name,
+    /// it also applies if there is no progress. May be repeated.
     #[arg(long, value_name = "[TOPIC-PARTITION=]OFFSET", value_parser = resume_at)]
     pub(super) resume_at: Vec<(Option<TopicPartition>, Offset)>,
     /// Record progress under this name; a new name sends everything again [default: derived from the log ids].

@@ -11,6 +11,7 @@ use rdkafka::{Offset, TopicPartitionList};
 
 use super::fault::{Fault, Outcome, Stopwatch, fatal};
 use super::settings::{Observer, Settings};
+use super::topic_ids::{TopicIds, topic_ids};
 
 pub(super) const POLL: Duration = Duration::from_millis(100);
 
@@ -107,6 +108,13 @@ impl Client {
             Some(Code::UnknownTopicOrPartition) => Ok(None),
             Some(code) => Err(fault(KafkaError::MetadataFetch(code))),
         }
+    }
+
+    pub(super) fn topic_ids<'a>(
+        &self,
+        names: impl IntoIterator<Item = &'a str>,
+    ) -> Outcome<TopicIds> {
+        topic_ids(self.consumer.client(), names, self.timeout)
     }
 
     /// The log start offset, and the end that this client's isolation level allows.

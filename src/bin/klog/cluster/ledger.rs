@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use klog::error::{Error, ErrorKind, Result};
+use klog::format::uuid::Uuid;
 use klog::types::{Offset, TopicPartition};
 use rdkafka::message::{BorrowedMessage, Message};
 use serde_json::{Value, json};
@@ -29,6 +30,8 @@ pub(super) struct Progress {
     pub(super) last: Option<Fingerprint>,
     /// The offset after that record in the cluster.
     pub(super) target_next: i64,
+    /// The id of the cluster's topic.
+    pub(super) target_id: Option<Uuid>,
 }
 
 impl Progress {
@@ -37,7 +40,11 @@ impl Progress {
         let last = self.last.map(
             |last| json!({"offset": last.offset.0, "timestamp": last.timestamp, "hash": last.hash}),
         );
-        json!({"version": VERSION, "place": place, "log_id": self.log_id, "next": self.next.0, "last": last, "target_next": self.target_next}).to_string()
+        let mut value = json!({"version": VERSION, "place": place, "log_id": self.log_id, "next": self.next.0, "last": last, "target_next": self.target_next});
+        if let Some(id) = self.target_id {
+            value["target_id"] = id.to_string().into();
+        }
+        value.to_string()
     }
 
     fn decode(value: &Value) -> Option<(Self, String)> {
@@ -54,6 +61,11 @@ impl Progress {
             next: Offset(value["next"].as_i64()?),
             last,
             target_next: value["target_next"].as_i64()?,
+            target_id: value["target_id"]
+                .as_str()
+                .map(Uuid::parse)
+                .transpose()
+                .ok()?,
         };
         Some((progress, value["place"].as_str()?.to_owned()))
     }
@@ -134,6 +146,29 @@ impl Ledger {
         self.progress.get(key).map(|(progress, _)| progress)
     }
 
+    /// The source, the target topic and the progress of everything that was pushed.
+    fn entries(&self) -> impl Iterator<Item = (&str, &str, &Progress)> {
+        self.progress.iter().filter_map(|(key, (progress, _))| {
+            Some((key.split_once(' ')?.0, key.rsplit_once(' ')?.1, progress))
+        })
+    }
+
+    /// The topics that `source` has pushed to.
+    pub(super) fn targets_of(&self, source: &str) -> BTreeSet<&str> {
+        let own = self.entries().filter(|entry| entry.0 == source);
+        own.map(|(_, target, _)| target).collect()
+    }
+
+    /// A source that has sent records of this log to `target`.
+    pub(super) fn sender_of(&self, log_id: &str, target: &str) -> Option<&str> {
+        let found = self.entries().find(|(_, topic, progress)| {
+            *topic == target
+                && progress.last.is_some()
+                && progress.log_id.as_deref() == Some(log_id)
+        });
+        found.map(|(source, ..)| source)
+    }
+
     /// Fails if another pusher has claimed the source since `pusher` did.
     pub(super) fn check_claim(&self, source: &str, pusher: &str) -> Result<()> {
         match self.claims.get(source).filter(|latest| *latest != pusher) {
@@ -201,6 +236,12 @@ mod tests {
         assert!(
             stored.contains(&progress.encode("host:/data")) && stored.contains(&encode_claim("a"))
         );
+        let with_id = ledger.progress("shop orders-1 all").unwrap();
+        assert_eq!(
+            [progress, with_id].map(|progress| progress.target_id),
+            [None, Some(Uuid([0xff; 16]))]
+        );
+        assert!(stored.contains(&with_id.encode("host:/data")));
         assert!(
             ledger.check_claim("shop", "a").is_ok() && ledger.check_claim("shop", "b").is_err()
         );

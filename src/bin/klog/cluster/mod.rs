@@ -15,6 +15,8 @@ mod push;
 mod sender;
 mod settings;
 mod stream;
+mod targets;
+mod topic_ids;
 mod topics;
 
 pub(crate) use pull::pull;

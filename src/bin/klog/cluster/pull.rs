@@ -9,6 +9,7 @@ use std::time::Duration;
 use klog::config::{ConfigSet, Purpose};
 use klog::error::{Error, ErrorKind, Result};
 use klog::format::meta_properties;
+use klog::format::uuid::Uuid;
 use klog::log::Log;
 use klog::manager::{CreateOptions, Manager, MissingDir};
 use klog::types::{Offset, TopicPartition};
@@ -118,14 +119,19 @@ impl Puller<'_> {
         activity: &Activity,
     ) -> Outcome<()> {
         let (mut copies, mut starts, mut configs) = (Copies::new(), Vec::new(), Vec::new());
+        let ids = client.topic_ids(names.iter().copied())?;
         for &name in names {
             let logs = self.logs_of(client, name)?;
+            let Some(&id) = ids.get(name) else {
+                return Err(Fault::Transient(format!("topic {name} is not available")));
+            };
+            logs.iter().try_for_each(|log| check_topic_id(log, id))?;
             let config = topics.config(name)?;
             if logs.iter().all(|log| log.end_offset() == Offset::ZERO) {
                 self.configure(&logs[0], &config)?;
             }
             for log in logs {
-                let (copy, from) = self.open(client, log, &config)?;
+                let (copy, from) = self.open(client, log, &config, id)?;
                 starts.push((
                     copy.log.partition().clone(),
                     rdkafka::Offset::Offset(from.0),
@@ -150,14 +156,40 @@ impl Puller<'_> {
             .and_then(|()| self.manager.checkpoint());
         outcome?;
         flushed?;
+        if client.topic_ids(names.iter().copied())? != ids {
+            return Err(Fault::Transient(
+                "a topic was deleted or re-created".to_owned(),
+            ));
+        }
         // Only now is it known that this is still the same topic.
         for (name, config) in configs
             .iter()
             .filter(|(name, _)| copies[name].iter().all(LocalCopy::is_verified))
         {
             self.configure(&copies[name][0].log, config)?;
+            if let Some(id) = ids[*name] {
+                copies[name]
+                    .iter()
+                    .try_for_each(|copy| copy.log.assign_topic_id(id))?;
+            }
+        }
+        if !self.args.connect.follow {
+            self.warn_of_open_transactions(client, &copies)?;
         }
         client.assign(&[])
+    }
+
+    fn warn_of_open_transactions(&self, client: &Client, copies: &Copies<'_>) -> Outcome<()> {
+        let uncommitted = Client::new(&self.settings, &[("isolation.level", "read_uncommitted")])?;
+        for copy in copies.values().flatten() {
+            let (name, next) = (copy.log.partition(), copy.next);
+            if uncommitted.range(name)?.1 > next.0 && client.range(name)?.1 <= next.0 {
+                eprintln!(
+                    "klog: warning: {name}: an open transaction holds back the records from offset {next} on"
+                );
+            }
+        }
+        Ok(())
     }
 
     fn logs_of(&self, client: &Client, name: &str) -> Outcome<Vec<Arc<Log>>> {
@@ -185,6 +217,7 @@ impl Puller<'_> {
         client: &Client,
         log: Arc<Log>,
         config: &TopicConfig,
+        id: Option<Uuid>,
     ) -> Outcome<(LocalCopy, Offset)> {
         let (name, local_end) = (log.partition(), log.end_offset());
         let (start, end) = client
@@ -220,6 +253,10 @@ impl Puller<'_> {
             .is_none_or(|policy| policy.contains("compact"));
         let (mut copy, from) =
             LocalCopy::new(log, start..end, may_compact, self.args.codec.into())?;
+        if id.is_some() && copy.log.topic_id().is_none() && copy.is_verified() {
+            let why = "the local log has no topic id, and no record in common with it";
+            return Err(diverged(&copy.log, why).into());
+        }
         copy.write_to(start)?;
         Ok((copy, from))
     }
@@ -323,5 +360,16 @@ impl Puller<'_> {
                 ));
             }
         }
+    }
+}
+
+/// Fails if `log` is a copy of another topic than the one with `id`. An empty log takes the id.
+fn check_topic_id(log: &Log, id: Option<Uuid>) -> Result<()> {
+    match (log.topic_id(), id) {
+        (Some(own), Some(id)) if own != id => {
+            Err(diverged(log, &format!("its topic id is {id}, not {own}")))
+        }
+        (None, Some(id)) if log.end_offset() == Offset::ZERO => log.assign_topic_id(id),
+        _ => Ok(()),
     }
 }

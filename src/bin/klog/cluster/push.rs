@@ -6,27 +6,27 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
-use klog::config::{ConfigSet, ConfigSource, Purpose};
+use klog::config::{ConfigSet, Purpose};
 use klog::error::{Error, ErrorKind, Result};
 use klog::format::uuid::Uuid;
 use klog::inspect::Selection;
 use klog::io::{FileSystem, RealFs};
 use klog::log::Log;
 use klog::manager::Manager;
-use klog::types::{Offset, TimestampMs, TopicPartition};
-use rdkafka::consumer::Consumer;
+use klog::types::TopicPartition;
 
 use super::args::PushArgs;
 use super::client::{Client, Event, POLL};
-use super::fault::{Activity, Fault, Outcome, Stopwatch, fatal, with_retries};
+use super::fault::{Activity, Fault, Outcome, Stopwatch, with_retries};
 use super::groups::Groups;
-use super::ledger::{Ledger, encode_claim};
+use super::ledger::{Ledger, Progress, encode_claim};
 use super::sender::Sender;
 use super::settings::Settings;
-use super::stream::Stream;
-use super::topics::{TopicConfig, Topics, is_portable};
-use crate::terminal::warn_once;
-use crate::{Failure, expiry, memory, output_error, select};
+use super::stream::{ResumeAt, Stream};
+use super::targets;
+use super::topic_ids::TopicIds;
+use super::topics::Topics;
+use crate::{Failure, memory, output_error, select};
 
 /// The size of a transaction adapts within these bounds, so that it commits in time on a slow link too.
 const TRANSACTION_BYTES_MIN: usize = 128 << 10;
@@ -57,7 +57,6 @@ pub(crate) fn push(args: &PushArgs) -> std::result::Result<ExitCode, Failure> {
         resume_at: &args.resume_at,
         pushed: BTreeMap::new(),
         groups: Groups::default(),
-        followed: BTreeSet::new(),
     };
     pusher.check_names()?;
     if args.status {
@@ -74,10 +73,11 @@ pub(crate) fn push(args: &PushArgs) -> std::result::Result<ExitCode, Failure> {
     let printed = pusher
         .pushed
         .iter()
-        .try_for_each(|(partition, (records, next))| {
+        .try_for_each(|(partition, (records, progress))| {
             writeln!(
                 crate::terminal::stdout(),
-                "pushed {partition} records={records} next={next}"
+                "pushed {partition} records={records} next={}",
+                progress.next
             )
         });
     Ok(outcome.and_then(|code| printed.map(|()| code).map_err(|e| output_error(&e)))?)
@@ -96,12 +96,10 @@ struct Pusher<'a> {
     /// The source, once this process has claimed it.
     claimed: Option<String>,
     /// Empty after the first commit: it does not cover later losses.
-    resume_at: &'a [(Option<TopicPartition>, Offset)],
-    /// The committed records and next offset of each log.
-    pushed: BTreeMap<TopicPartition, (u64, Offset)>,
+    resume_at: &'a ResumeAt,
+    /// The committed records and progress of each log.
+    pushed: BTreeMap<TopicPartition, (u64, Progress)>,
     groups: Groups,
-    /// The target topics that had enough partitions in an earlier session.
-    followed: BTreeSet<String>,
 }
 
 impl Pusher<'_> {
@@ -142,6 +140,22 @@ impl Pusher<'_> {
 
     fn check_names(&self) -> Result<()> {
         let (args, logs) = (self.args, self.logs()?);
+        for (index, (topic, _)) in args.rename.iter().enumerate() {
+            if args.rename[..index].iter().any(|(other, _)| other == topic) {
+                return Err(Error::invalid_argument(format!(
+                    "--rename names {topic} twice; run one push for each target"
+                )));
+            }
+        }
+        let mut resumed = args.resume_at.iter().filter_map(|(only, _)| only.as_ref());
+        if let Some(name) = resumed.find(|name| !logs.iter().any(|log| log.partition() == *name)) {
+            return Err(Error::new(
+                ErrorKind::UnknownTopicOrPartition,
+                format!(
+                    "--resume-at names {name}, which is not among the logs to push; `klog ls` lists them"
+                ),
+            ));
+        }
         let mut named = args
             .topics
             .iter()
@@ -167,6 +181,16 @@ impl Pusher<'_> {
             .into_iter()
             .map(|log| Ok(Stream::new(log, self.args)?))
             .collect()
+    }
+
+    /// The cluster's topics that a push of these streams writes to.
+    fn topics_of<'a>(
+        &'a self,
+        streams: impl Iterator<Item = &'a Stream> + Clone,
+    ) -> impl Iterator<Item = &'a str> + Clone {
+        streams
+            .map(|stream| &*stream.target.topic)
+            .chain([&*self.args.progress_topic])
     }
 
     /// This client sees past open transactions, such as the one that a killed pusher left.
@@ -197,29 +221,32 @@ impl Pusher<'_> {
         }))
     }
 
+    /// Reads the progress topic with `reader`, if `client` finds it.
+    fn ledger(&self, client: &Client, reader: &Client) -> Outcome<Ledger> {
+        match client.partitions(&self.args.progress_topic)? {
+            Some(_) => Ledger::read(reader, &self.progress_log),
+            None => Ok(Ledger::default()),
+        }
+    }
+
     fn status(&self) -> Outcome<ExitCode> {
         let client = self.connect()?;
-        let ledger = match client.partitions(&self.args.progress_topic)? {
-            Some(_) => Ledger::read(&Client::new(&self.settings, &[])?, &self.progress_log)?,
-            None => Ledger::default(),
-        };
-        let (source, mut code, mut lines) = (self.source(&ledger)?, ExitCode::SUCCESS, Vec::new());
-        for mut stream in self.streams()? {
-            match resume(&client, &ledger, &source, &mut stream, &[]) {
-                Err(Fault::Fatal(e)) => {
-                    eprintln!("klog: {e}");
-                    code = ExitCode::FAILURE;
-                }
-                other => {
-                    other?;
-                    let (next, end) = (stream.progress.next, stream.log.end_offset());
-                    lines.push(format!(
-                        "status {} next={next} end={end} unsent={}\n",
-                        stream.log.partition(),
-                        end - next
-                    ));
-                }
+        let ledger = self.ledger(&client, &Client::new(&self.settings, &[])?)?;
+        let (mut streams, mut code, mut lines) = (self.streams()?, ExitCode::SUCCESS, Vec::new());
+        let ids = client.topic_ids(self.topics_of(streams.iter()))?;
+        let outcomes = self.resume(&client, &ledger, &self.source(&ledger)?, &ids, &mut streams)?;
+        for (stream, outcome) in streams.iter().zip(outcomes) {
+            if let Err(e) = outcome {
+                eprintln!("klog: {e}");
+                code = ExitCode::FAILURE;
+                continue;
             }
+            let (next, end) = (stream.progress.next, stream.log.end_offset());
+            lines.push(format!(
+                "status {} next={next} end={end} unsent={}\n",
+                stream.log.partition(),
+                end - next
+            ));
         }
         write!(crate::terminal::stdout(), "{}", lines.concat()).map_err(|e| output_error(&e))?;
         Ok(code)
@@ -232,20 +259,29 @@ impl Pusher<'_> {
             std::thread::park_timeout(POLL);
         }
         let mut streams = self.streams()?;
-        let configs = self.prepare_topics(&client, &streams)?;
-        self.followed.extend(configs.keys().cloned());
-        let ledger = Ledger::read(&client, &self.progress_log)?;
+        let topics = Topics::new(&self.settings)?;
+        targets::check_progress_topic(&topics, &client, &self.args.progress_topic)?;
+        let ledger = self.ledger(&client, &client)?;
         let source = self.source(&ledger)?;
         if self.claimed.is_some() {
             ledger.check_claim(&source, &self.id)?;
         }
+        let fed = ledger.targets_of(&source);
+        let configs = targets::prepare(self.args, &topics, &client, &streams, &fed)?;
+        drop(topics);
+        let ids = targets::ids_of(&client, self.topics_of(streams.iter()))?;
         // librdkafka does not split a batch that is too large. A sixteenth is left for incompressible data.
         let limits = configs
             .values()
             .filter_map(|config| config.get("max.message.bytes")?.parse().ok());
         let batch_bytes = (limits.fold(1 << 20, u32::min) / 16 * 15).max(1);
         let transactional_id = (!self.args.at_least_once).then(|| format!("klog-push-{source}"));
-        let sender = Sender::new(&self.settings, transactional_id.as_deref(), batch_bytes)?;
+        let sender = Sender::new(
+            &self.settings,
+            transactional_id.as_deref(),
+            batch_bytes,
+            ids,
+        )?;
         sender.transaction(|| {
             sender.send_text(&self.progress_log, &source, &encode_claim(&self.id))
         })?;
@@ -260,9 +296,10 @@ impl Pusher<'_> {
         let mut ledger = Ledger::read_to(&reader, &self.progress_log, claim_offset)?;
         // The previous pusher may have sent records that were appended since the last refresh.
         self.refreshed_logs()?;
-        for stream in &mut streams {
-            resume(&client, &ledger, &source, stream, self.resume_at)?;
-            warn_of_retention(stream, &configs[&*stream.target.topic]);
+        let outcomes = self.resume(&client, &ledger, &source, &sender.ids, &mut streams)?;
+        for (stream, outcome) in streams.iter().zip(outcomes) {
+            outcome?;
+            targets::warn_of_retention(stream, &configs[&*stream.target.topic]);
         }
         drop(client);
         // Without transactions the broker fences nobody, so the pusher watches for a later claim.
@@ -285,6 +322,7 @@ impl Pusher<'_> {
             let is_done = unsent == 0 && !self.args.connect.follow;
             if is_done || (self.args.connect.follow && upkeep.elapsed() >= UPKEEP) {
                 streams.iter_mut().try_for_each(Stream::check_idle)?;
+                sender.check_unchanged(self.topics_of(streams.iter()))?;
                 if self.args.groups {
                     self.groups.carry(
                         &self.settings,
@@ -349,6 +387,9 @@ impl Pusher<'_> {
                 }
                 // Progress holds the acknowledged offsets. Without a transaction it also must not overtake the records.
                 sender.flush()?;
+                sender.check_unchanged(
+                    self.topics_of(streams.iter().filter(|stream| stream.is_dirty)),
+                )?;
                 for stream in streams.iter_mut().filter(|stream| stream.is_dirty) {
                     stream.progress.target_next = stream
                         .progress
@@ -371,145 +412,74 @@ impl Pusher<'_> {
         self.resume_at = &[];
         let records = streams.iter().map(|stream| stream.records).sum();
         for stream in streams {
-            let pushed = self
-                .pushed
-                .entry(stream.log.partition().clone())
-                .or_insert((0, Offset::ZERO));
-            *pushed = (
-                pushed.0 + std::mem::take(&mut stream.records),
-                stream.progress.next,
-            );
+            let name = stream.log.partition();
+            let earlier = self.pushed.get(name).map_or(0, |(records, _)| *records);
+            let total = earlier + std::mem::take(&mut stream.records);
+            self.pushed
+                .insert(name.clone(), (total, stream.progress.clone()));
             stream.is_dirty = false;
         }
         Ok(records)
     }
 
-    /// Checks or creates the target topics and the progress topic. Returns the configurations of the targets.
-    fn prepare_topics(
+    /// Sets the position of each stream. Returns the streams' errors, in order.
+    fn resume(
         &self,
         client: &Client,
-        streams: &[Stream],
-    ) -> Outcome<BTreeMap<String, TopicConfig>> {
-        let (args, topics, mut configs) =
-            (self.args, Topics::new(&self.settings)?, BTreeMap::new());
-        let mut highest_first: Vec<_> = streams.iter().collect();
-        highest_first.sort_by_key(|stream| std::cmp::Reverse(stream.target.partition));
-        for Stream { log, target, .. } in highest_first {
-            let (name, needed) = (&*target.topic, target.partition.saturating_add(1));
-            if configs.contains_key(name) {
-                continue;
-            }
-            let count = match client.partitions(name)? {
-                Some(count) => count,
-                None if args.create => {
-                    let stored = log.config().entries().into_iter().filter(|entry| {
-                        entry.source == ConfigSource::Topic && is_portable(entry.key)
-                    });
-                    let stored: Vec<_> = stored.map(|entry| (entry.key, entry.value)).collect();
-                    topics.create(client, name, needed, args.replication_factor, &stored)?
-                }
-                None => {
-                    return fatal(
-                        ErrorKind::UnknownTopicOrPartition,
-                        format!("the cluster has no topic {name}; --create creates it"),
-                    );
-                }
+        ledger: &Ledger,
+        source: &str,
+        ids: &TopicIds,
+        streams: &mut [Stream],
+    ) -> Outcome<Vec<Result<()>>> {
+        let resume = |stream: &mut Stream| {
+            let id = ids.get(&*stream.target.topic).copied();
+            stream.progress.target_id = id.flatten();
+            let stored = ledger.progress(&stream.key(source));
+            let remembered = self
+                .pushed
+                .get(stream.log.partition())
+                .map(|(_, progress)| progress);
+            let Some(progress) = stored.or(remembered) else {
+                return Ok(self
+                    .check_other_sources(ledger, source, stream)
+                    .and_then(|()| stream.begin(self.resume_at)));
             };
-            // More partitions move keys, so a topic grows only for a partition that appears while following.
-            if count < needed && args.create && self.followed.contains(name) {
-                topics.grow(client, name, needed)?;
-            } else if count < needed {
-                let text = format!(
-                    "cannot push {}: topic {name} has too few partitions ({count}); run `kafka-topics.sh --alter --topic {name} --partitions {needed}`",
-                    log.partition()
+            let is_same_topic = id.is_some_and(|id| {
+                id.zip(progress.target_id)
+                    .is_none_or(|(now, then)| now == then)
+            });
+            let end = is_same_topic
+                .then(|| client.range(&stream.target))
+                .transpose()?;
+            let resumed = stream.resume(progress, end.map(|(_, end)| end), self.resume_at);
+            if stored.is_none() && resumed.is_ok() {
+                eprintln!(
+                    "klog: warning: {} has lost the progress of {}; continuing at offset {}",
+                    self.args.progress_topic,
+                    stream.log.partition(),
+                    stream.progress.next
                 );
-                return fatal(ErrorKind::InvalidPartitions, text);
+                stream.is_dirty = true;
             }
-            configs.insert(name.to_owned(), topics.config(name)?);
-        }
-        let name = &*args.progress_topic;
-        if client.partitions(name)?.is_none() {
-            let metadata = client
-                .consumer
-                .fetch_metadata(Some(name), client.timeout)
-                .map_err(|e| Fault::of("list the brokers", &e))?;
-            let replicas =
-                args.replication_factor
-                    .or(metadata.brokers().len().min(3).try_into().ok());
-            let config = [
-                ("cleanup.policy", "compact".to_owned()),
-                ("segment.bytes", (50 << 20).to_string()),
-            ];
-            topics.create(client, name, 1, replicas, &config)?;
-        }
-        match topics
-            .config(name)?
-            .get("cleanup.policy")
-            .filter(|policy| policy != "compact")
-        {
-            Some(policy) => fatal(
-                ErrorKind::InvalidConfig,
-                format!(
-                    "progress would expire: topic {name} has cleanup.policy={policy}, expected compact"
-                ),
-            ),
-            None => Ok(configs),
-        }
+            Ok(resumed)
+        };
+        streams.iter_mut().map(resume).collect()
     }
-}
 
-fn resume(
-    client: &Client,
-    ledger: &Ledger,
-    source: &str,
-    stream: &mut Stream,
-    resume_at: &[(Option<TopicPartition>, Offset)],
-) -> Outcome<()> {
-    let Some(stored) = ledger.progress(&stream.key(source)) else {
-        let (name, start) = (stream.log.partition(), stream.progress.next);
-        if start > Offset::ZERO {
-            eprintln!(
-                "klog: warning: {name}: the offsets before {start} were deleted locally before the first push"
-            );
+    /// Fails if a log that is new to this source would be sent a second time, unless the user chose the source.
+    fn check_other_sources(&self, ledger: &Ledger, source: &str, stream: &Stream) -> Result<()> {
+        let (name, target) = (stream.log.partition(), &stream.target.topic);
+        let log_id = stream
+            .progress
+            .log_id
+            .as_ref()
+            .filter(|_| self.args.source.is_none());
+        match log_id.and_then(|id| ledger.sender_of(id, target)) {
+            Some(other) => Err(Error::invalid_argument(format!(
+                "{name} was already pushed to {target} by the source {other}, but the other logs belong to the source {source}. To continue it, push it separately with --source {other}; to send it again, pass --source {source}"
+            ))),
+            None => Ok(()),
         }
-        return Ok(());
-    };
-    Ok(stream.resume(stored, client.range(&stream.target)?.1, resume_at)?)
-}
-
-fn warn_of_retention(stream: &Stream, config: &TopicConfig) {
-    let (topic, log) = (&stream.target.topic, &stream.log);
-    let Some(Ok(first)) =
-        super::fingerprint::in_range(log, stream.progress.next..Offset::MAX).next()
-    else {
-        return;
-    };
-    let keeps_time = config
-        .get("message.timestamp.type")
-        .is_none_or(|kind| kind == "CreateTime");
-    if !keeps_time {
-        warn_once(
-            &format!("{topic} time"),
-            format_args!(
-                "topic {topic} uses LogAppendTime, so the cluster replaces the timestamps"
-            ),
-        );
-    }
-    let bytes = if stream.progress.last.is_none() {
-        log.info().bytes
-    } else {
-        0
-    };
-    if let Some(why) = expiry::exceeded(
-        |key| config.get(key),
-        keeps_time.then_some(TimestampMs(first.timestamp)),
-        bytes,
-    ) {
-        eprintln!(
-            "klog: warning: the cluster will soon delete records pushed to {}: {why}. To keep them, run: {}",
-            stream.target,
-            expiry::remedy(topic)
-        );
     }
 }
 

@@ -18,6 +18,7 @@ use rdkafka::producer::{
 
 use super::fault::{Fault, Outcome, Stopwatch, fatal};
 use super::settings::{Observer, Settings};
+use super::topic_ids::{TopicIds, topic_ids};
 
 /// rdkafka's own `flush` waits in steps of 100 ms, which would dominate a small transaction.
 const STEP: Duration = Duration::from_millis(2);
@@ -78,6 +79,8 @@ impl ProducerContext for Reports {
 
 pub(super) struct Sender {
     producer: BaseProducer<Reports>,
+    /// The topics that it writes to, as they were at the start.
+    pub(super) ids: TopicIds,
     is_transactional: bool,
     /// Bytes of keys and headers since the last flush.
     uncounted: Cell<usize>,
@@ -90,6 +93,7 @@ impl Sender {
         settings: &Settings,
         transactional_id: Option<&str>,
         batch_bytes: u32,
+        ids: TopicIds,
     ) -> Outcome<Self> {
         let batch_bytes = batch_bytes.to_string();
         let defaults = [
@@ -123,6 +127,7 @@ impl Sender {
         }
         Ok(Self {
             producer,
+            ids,
             uncounted: Cell::new(0),
             is_transactional: transactional_id.is_some(),
             timeout: settings.timeout,
@@ -259,6 +264,21 @@ impl Sender {
                 _ => std::thread::park_timeout(STEP),
             }
             self.poll();
+        }
+    }
+
+    /// Ends the session if one of these topics was deleted or re-created, which librdkafka does not report. The next
+    /// session finds out what was lost.
+    pub(super) fn check_unchanged<'a>(
+        &self,
+        mut names: impl Iterator<Item = &'a str> + Clone,
+    ) -> Outcome<()> {
+        let now = topic_ids(self.producer.client(), names.clone(), self.timeout)?;
+        match names.find(|name| now.get(*name) != self.ids.get(*name)) {
+            Some(name) => Err(Fault::Transient(format!(
+                "topic {name} was deleted or re-created"
+            ))),
+            None => Ok(()),
         }
     }
 

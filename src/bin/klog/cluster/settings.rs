@@ -188,10 +188,12 @@ impl Settings {
             config.set_log_level(RDKafkaLogLevel::Debug);
         }
         config.create_with_context(context).map_err(|e| {
-            Error::new(
-                ErrorKind::InvalidConfig,
-                self.observer().redact(&e.to_string()),
-            )
+            let mut text = self.observer().redact(&e.to_string());
+            // It is librdkafka's default mechanism.
+            if text.contains("mechanism GSSAPI") {
+                "set sasl.mechanism to PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512; GSSAPI is not supported".clone_into(&mut text);
+            }
+            Error::new(ErrorKind::InvalidConfig, text)
         })
     }
 }

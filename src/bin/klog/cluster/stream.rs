@@ -17,6 +17,9 @@ const RECORDS_AT_ONCE: usize = 1000;
 /// What a record counts for besides its key, value and headers.
 const RECORD_BYTES: usize = 32;
 
+/// The values of `--resume-at`: an offset for one log, or for all.
+pub(super) type ResumeAt = [(Option<TopicPartition>, Offset)];
+
 pub(super) struct Stream {
     pub(super) log: Arc<Log>,
     pub(super) target: TopicPartition,
@@ -38,6 +41,7 @@ impl Stream {
             next: log.start_offset(),
             last: None,
             target_next: 0,
+            target_id: None,
         };
         Ok(Self {
             log,
@@ -58,22 +62,25 @@ impl Stream {
         (self.log.last_stable_offset() - self.progress.next).max(0)
     }
 
-    /// Continues from stored progress, provided that the log and the target, which ends at `target_end`, still match it.
+    /// Continues from stored progress, provided that the log and the target still match it. `target_end` is `None` if the
+    /// topic that the log was pushed to no longer exists.
     pub(super) fn resume(
         &mut self,
         stored: &Progress,
-        target_end: i64,
-        resume_at: &[(Option<TopicPartition>, Offset)],
+        target_end: Option<i64>,
+        resume_at: &ResumeAt,
     ) -> Result<()> {
-        let (own_id, name) = (self.progress.log_id.clone(), self.log.partition());
-        let why = if stored.log_id.is_some() && stored.log_id != own_id {
+        let why = if stored.log_id.is_some() && stored.log_id != self.progress.log_id {
             Some(format!(
-                "the log was re-created after it was pushed up to offset {} (if this is another machine with the same host name and path, pass --source NAME)",
+                "the log was re-created after it was pushed up to offset {} (if this is another directory or machine, give it its own --source NAME)",
                 stored.next
             ))
-        } else if target_end < stored.target_next {
+        } else if target_end.unwrap_or(0) < stored.target_next {
+            let now = target_end.map_or("the original topic no longer exists".to_owned(), |end| {
+                format!("it ends at offset {end}")
+            });
             Some(format!(
-                "{} was re-created or truncated in the cluster: it ends at offset {target_end}, but had reached {}",
+                "{} was re-created or truncated in the cluster: {now}, but had reached offset {}",
                 self.target, stored.target_next
             ))
         } else {
@@ -81,24 +88,53 @@ impl Stream {
         };
         let Some(why) = why else {
             self.progress = Progress {
-                log_id: own_id,
+                log_id: self.progress.log_id.take(),
+                target_id: self.progress.target_id,
                 ..stored.clone()
             };
-            self.is_dirty = false;
+            self.is_dirty = self.progress != *stored;
             return self.rewind_to_unsent();
         };
-        let chosen = resume_at
-            .iter()
-            .filter(|(only, _)| only.as_ref().is_none_or(|only| only == name));
-        let Some((_, offset)) = chosen
-            .max_by_key(|(only, _)| only.is_some())
-            .filter(|(_, offset)| *offset <= self.log.end_offset())
-        else {
-            return Err(self.refusal(&why));
-        };
-        self.progress.next = self.progress.next.max(*offset);
+        let for_all = resume_at.iter().rfind(|(only, _)| only.is_none());
+        match self
+            .named_in(resume_at)
+            .or(for_all.map(|(_, offset)| *offset))
+        {
+            Some(offset) => self.continue_at(offset, &why),
+            None => Err(self.refusal(&why)),
+        }
+    }
+
+    /// Starts a log for which the cluster has no progress.
+    pub(super) fn begin(&mut self, resume_at: &ResumeAt) -> Result<()> {
+        let (name, start) = (self.log.partition(), self.progress.next);
+        if let Some(offset) = self.named_in(resume_at) {
+            return self.continue_at(offset, "the cluster has no progress for it");
+        }
+        if start > Offset::ZERO {
+            eprintln!(
+                "klog: warning: {name}: the offsets before {start} were deleted locally before the first push"
+            );
+        }
+        Ok(())
+    }
+
+    fn named_in(&self, resume_at: &ResumeAt) -> Option<Offset> {
+        let name = Some(self.log.partition());
+        let found = resume_at.iter().rfind(|(only, _)| only.as_ref() == name);
+        found.map(|(_, offset)| *offset)
+    }
+
+    fn continue_at(&mut self, offset: Offset, why: &str) -> Result<()> {
+        if offset > self.log.end_offset() {
+            return Err(self.refusal(&format!(
+                "{why}; --resume-at {offset} is beyond the log end"
+            )));
+        }
+        self.progress.next = self.progress.next.max(offset);
         eprintln!(
-            "klog: warning: {name}: {why}; continuing at offset {}",
+            "klog: warning: {}: {why}; continuing at offset {}",
+            self.log.partition(),
             self.progress.next
         );
         Ok(())
