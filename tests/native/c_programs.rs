@@ -177,7 +177,12 @@ fn programs_are_clean_under_valgrind() {
     for (source, name) in PROGRAMS {
         let program = compile(scratch.path(), source, name, Linking::Shared, &["-pthread"]);
         let data = data_dir(scratch.path(), &format!("{name}-data"));
-        run_watched(&program, &[&data]);
+        if cfg!(feature = "portable") && name == "misuse" {
+            let forked = format!("--suppressions={ROOT}/tests/native/forked-timer.supp");
+            run_watched_with(&[&forked], &program, &[&data]);
+        } else {
+            run_watched(&program, &[&data]);
+        }
     }
 }
 
