@@ -51,6 +51,8 @@ fn segments(dir: &Path) -> tree::Content {
 fn edit(path: PathBuf, change: impl FnOnce(&mut Vec<u8>)) {
     let mut content = fs::read(&path).unwrap();
     change(&mut content);
+    // Kafka's snapshots are read-only.
+    fs::remove_file(&path).unwrap();
     fs::write(path, content).unwrap();
 }
 

@@ -17,6 +17,7 @@ middle=ledger-0/00000000000000000025.log
 first=00000000000000000000
 metadata=d/__cluster_metadata-0
 mv configured-broker d
+chmod -R u+w d
 "#;
 
 /// Runs a bash script beside `d`, a stopped broker's directory. Every line must succeed.
