@@ -237,7 +237,7 @@ impl Pass<'_> {
             if txn.last_offset >= log_start && txn.first_offset < upper {
                 found.push(*txn);
             }
-            if txn.last_stable_offset >= upper {
+            if txn.completes(upper) {
                 break;
             }
         }

@@ -21,6 +21,16 @@ pub struct AbortedTxn {
 }
 
 impl AbortedTxn {
+    /// Whether no later entry can describe a transaction that starts before `offset`.
+    ///
+    /// A follower's append can store a last stable offset beyond the marker. That part is not trusted: a transaction may
+    /// start there, for example after a truncation.
+    pub(crate) fn completes(&self, offset: Offset) -> bool {
+        self.last_stable_offset
+            .min(self.last_offset.saturating_next())
+            >= offset
+    }
+
     /// The bytes of the entry.
     #[must_use]
     pub fn encode(&self) -> [u8; ENTRY_BYTES] {
@@ -103,7 +113,7 @@ pub fn collect(entries: &[AbortedTxn], from: Offset, upto: Offset) -> Collected 
         if entry.last_offset >= from && entry.first_offset < upto {
             found.aborted.push(*entry);
         }
-        if entry.last_stable_offset >= upto {
+        if entry.completes(upto) {
             found.is_complete = true;
             break;
         }

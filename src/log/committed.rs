@@ -93,8 +93,7 @@ pub(super) fn overlapping(
             if txn.last_offset >= from && txn.first_offset < upto {
                 found.push(*txn);
             }
-            // All transactions that began below had ended when this one did.
-            if txn.last_stable_offset >= upto {
+            if txn.completes(upto) {
                 return Ok(found);
             }
         }

@@ -157,7 +157,9 @@ pub(super) fn txn_index(data: &[u8]) {
     );
     assert!(bytes.len() - whole < txn_index::ENTRY_BYTES);
     let collected = txn_index::collect(&entries, from, upto);
-    let until = entries.iter().position(|e| e.last_stable_offset >= upto);
+    let is_last =
+        |e: &AbortedTxn| e.last_stable_offset >= upto && e.last_offset.saturating_next() >= upto;
+    let until = entries.iter().position(is_last);
     let looked_at = &entries[..until.map_or(entries.len(), |i| i + 1)];
     let touching = looked_at
         .iter()

@@ -17,6 +17,7 @@ mod cut_files;
 mod cut_readers;
 mod durability;
 mod fast_reads;
+mod follower_aborts;
 mod gathered_flushes;
 mod holes;
 mod log_start;

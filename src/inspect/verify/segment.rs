@@ -329,6 +329,7 @@ impl Checks {
         if header.is_v2() && header.attributes.is_transactional() && !header.attributes.is_control()
         {
             walk.txns.data(header);
+            self.txns.data(header, report);
         }
         let batch = scan.bytes_of(scanned)?;
         let mut marker = None;

@@ -11,6 +11,8 @@ use crate::types::Offset;
 
 /// Beyond so many open transactions none is followed any more: a hostile log opens one a batch.
 const OPEN_MAX: usize = 50_000;
+/// Further entries that point ahead are accepted unchecked, which bounds the work per batch.
+const AHEAD_MAX: usize = 256;
 
 /// The open transactions while a log is walked.
 pub(super) struct Transactions {
@@ -45,6 +47,9 @@ pub(super) struct TxnCheck {
     last: Option<Offset>,
     /// Whether compaction may have taken markers.
     is_compacted: bool,
+    /// Entries whose last stable offset is beyond their marker. A follower writes one if another producer starts a
+    /// transaction at that offset in the same append.
+    ahead: Vec<(u64, AbortedTxn)>,
 }
 
 impl TxnCheck {
@@ -61,6 +66,17 @@ impl TxnCheck {
             next: None,
             last: None,
             is_compacted,
+            ahead: Vec::new(),
+        }
+    }
+
+    /// Checks the entries that point ahead against a batch of transactional data.
+    pub(super) fn data(&mut self, header: &BatchHeader, report: &mut Report) {
+        let of_others = |(_, txn): &mut (u64, AbortedTxn)| txn.producer_id != header.producer_id;
+        for (position, txn) in self.ahead.extract_if(.., of_others) {
+            if txn.last_stable_offset != header.base_offset {
+                report.damage(&self.path, Some(position), wrong_stable(&txn), ABORTED);
+            }
         }
     }
 
@@ -146,12 +162,15 @@ impl TxnCheck {
                         || (Offset::ZERO..txns.known_from).contains(&txn.first_offset);
                     first != txn.first_offset && !(may_be_unseen && txn.first_offset < first)
                 });
+                let is_stable_known = txns.known_from == Offset::ZERO && !self.is_compacted;
+                let is_ahead = is_stable_known && stable > at && txn.last_stable_offset > stable;
+                if is_ahead && self.ahead.len() < AHEAD_MAX {
+                    self.ahead.push((position, txn));
+                }
                 let is_wrong = txn.producer_id != header.producer_id
                     || is_first_wrong
                     || txn.last_stable_offset.0 < 0
-                    || (txns.known_from == Offset::ZERO
-                        && !self.is_compacted
-                        && txn.last_stable_offset != stable);
+                    || (is_stable_known && !is_ahead && txn.last_stable_offset != stable);
                 if is_wrong {
                     let what = format!(
                         "the entry says producer {} {}..{} stable {}, the log producer {} {}..{at} stable {stable}",
@@ -172,6 +191,7 @@ impl TxnCheck {
 
     /// Passes the entries of a corrupt range that ends before `offset`.
     pub(super) fn skip_to(&mut self, offset: Offset, report: &mut Report) -> Result<()> {
+        self.ahead.clear();
         while self.next.is_some_and(|(_, txn)| txn.last_offset < offset) {
             self.step(report)?;
         }
@@ -194,6 +214,9 @@ impl TxnCheck {
         if !is_whole {
             return Ok(());
         }
+        for (position, txn) in self.ahead.drain(..) {
+            report.damage(&self.path, Some(position), wrong_stable(&txn), ABORTED);
+        }
         self.pass_below(next, report)?;
         while let Some((position, txn)) = self.next {
             let what = format!(
@@ -205,6 +228,15 @@ impl TxnCheck {
         }
         Ok(())
     }
+}
+
+fn wrong_stable(txn: &AbortedTxn) -> String {
+    format!(
+        "the transaction aborted at {} has the last stable offset {}, expected {} or the start of the next transaction",
+        txn.last_offset,
+        txn.last_stable_offset,
+        txn.last_offset.saturating_next()
+    )
 }
 
 /// Opens a transaction index.
