@@ -121,7 +121,10 @@ impl World {
             }
             12 => {
                 self.manager.close().map_err(|e| format!("{e:?}"))?;
-                let begins_anew = self.model.was_cut && self.model.start == self.model.end;
+                // A truncation inside a batch removes all of it, and can leave no record from the start offset on.
+                let last = self.model.batches.last();
+                let begins_anew =
+                    self.model.was_cut && last.is_none_or(|batch| batch.last < self.model.start);
                 let high_watermark = self.log.high_watermark();
                 self.reopen()?;
                 if !begins_anew {

@@ -106,6 +106,7 @@ pub(super) fn stored(
         stamp,
         marker: None,
         append,
+        begun_later: None,
     }
 }
 
@@ -240,6 +241,7 @@ pub(super) fn marker_batch(
         stamp: Some(stamp),
         marker: Some(marker),
         append: model.appends,
+        begun_later: None,
     }
 }
 

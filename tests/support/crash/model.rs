@@ -36,6 +36,8 @@ pub(crate) struct Stored {
     pub(crate) marker: Option<Marker>,
     /// Number of the append that brought it.
     pub(crate) append: u64,
+    /// For a marker: where that append next had transactional data of another producer, even if it was truncated since.
+    pub(crate) begun_later: Option<i64>,
 }
 
 /// What is known of a log.
@@ -110,13 +112,13 @@ pub(crate) struct State {
 impl State {
     pub(crate) fn of(batches: &[Stored]) -> Self {
         let mut state = Self::default();
-        for (i, batch) in batches.iter().enumerate() {
-            state.take_in(batch, &batches[i + 1..]);
+        for batch in batches {
+            state.take_in(batch);
         }
         state
     }
 
-    fn take_in(&mut self, batch: &Stored, behind: &[Stored]) {
+    fn take_in(&mut self, batch: &Stored) {
         let Some(stamp) = batch.stamp else { return };
         let known = self.producers.entry(stamp.id).or_insert(Known {
             epoch: -1,
@@ -158,23 +160,13 @@ impl State {
             .filter(|(id, _)| **id != stamp.id)
             .filter_map(|(_, known)| known.open_from)
             .min();
-        let begun_later = behind
-            .iter()
-            .take_while(|later| later.append == batch.append)
-            .find(|later| {
-                later
-                    .stamp
-                    .is_some_and(|s| s.transactional && s.id != stamp.id)
-                    && later.marker.is_none()
-            })
-            .map(|later| later.base);
         let stable = open.unwrap_or(batch.base + 1);
         self.ended.push(Ended {
             id: stamp.id,
             first,
             last: batch.base,
             commit: marker.commit,
-            stable: [stable, open.or(begun_later).unwrap_or(stable)],
+            stable: [stable, open.or(batch.begun_later).unwrap_or(stable)],
         });
     }
 
@@ -232,6 +224,14 @@ impl Model {
 
     pub(crate) fn push(&mut self, batch: Stored) {
         self.end = batch.last + 1;
+        if let (Some(stamp), None) = (batch.stamp.filter(|s| s.transactional), batch.marker) {
+            let earlier = self.batches.iter_mut().rev();
+            for other in earlier.take_while(|other| other.append == batch.append) {
+                if other.marker.is_some() && other.stamp.is_some_and(|s| s.id != stamp.id) {
+                    other.begun_later.get_or_insert(batch.base);
+                }
+            }
+        }
         self.batches.push(batch);
     }
 
