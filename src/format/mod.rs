@@ -38,6 +38,8 @@ pub mod txn_index;
 mod usual;
 pub mod uuid;
 pub mod varint;
+#[doc(hidden)]
+pub mod writer_history;
 
 #[cfg(test)]
 pub(crate) mod goldens;

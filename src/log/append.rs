@@ -372,6 +372,9 @@ impl Log {
         if writer.names.come_first(is_flushed) || is_flushed && writer.rolls.has_unsynced() {
             return Ok(Attempt::Again(Rolled::FlushFirst));
         }
+        if !writer.is_recorded {
+            self.record_writer(writer)?;
+        }
         if !is_flushed {
             self.request_marker(writer, config);
         }

@@ -106,6 +106,7 @@ impl Frozen<'_> {
         next.end = next.end.max(writer.end);
         next.high_watermark = writer.high_watermark;
         next.is_watermark_manual = writer.is_watermark_manual;
+        next.is_recorded = writer.is_recorded;
         std::mem::swap(
             next.producers.producers_mut(),
             writer.producers.producers_mut(),

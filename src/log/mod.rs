@@ -57,6 +57,7 @@ mod view;
 mod waits;
 mod watch;
 mod watermark;
+mod writer_history;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -113,6 +114,7 @@ pub(crate) use waits::{Enlisted, Wake};
 pub(crate) use watch::Watch;
 pub use watch::{Condition, WaitKind};
 pub use watermark::HighWatermark;
+pub(crate) use writer_history::copy_writer_history;
 
 use counters::LogCounters;
 use end::PublishedEnd;
@@ -212,6 +214,8 @@ struct Writer {
     rolls: deferred_roll::DeferredRolls,
     /// Whether a failed append was cut off and that is not durable yet.
     unsynced_cut: bool,
+    /// Whether the writer history already covers the next append.
+    is_recorded: bool,
 }
 
 /// How far the names of the files of a log are durable.
@@ -335,6 +339,7 @@ impl Log {
             pending_roll: PendingRoll::None,
             rolls: deferred_roll::DeferredRolls::default(),
             unsynced_cut: false,
+            is_recorded: options.new_name.is_some(),
         };
         writer.settle_at(high_watermark);
         (loaded.segments, writer)

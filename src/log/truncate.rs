@@ -169,6 +169,7 @@ impl Log {
         if active.is_ok() {
             writer.pending_roll = PendingRoll::None;
             writer.end = end;
+            writer.is_recorded = false;
             self.recovery_point.fetch_min(end.0, Ordering::SeqCst);
             self.recovered_below.fetch_min(end.0, Ordering::SeqCst);
             self.start.store(start.0, Ordering::SeqCst);

@@ -19,7 +19,7 @@ use crate::format::names::{MAX_NAME_BYTES, marked_dir_name};
 use crate::format::uuid::Uuid;
 use crate::log::{
     CopyStep, EventKind, Frozen, LoadOptions, Log, LogPlace, PropertiesFile, Shutdown,
-    copy_quarantine,
+    copy_quarantine, copy_writer_history,
 };
 use crate::types::TopicPartition;
 
@@ -206,6 +206,7 @@ impl Manager {
         frozen
             .write_state(&*self.fs, &future.dir(), future.end_offset())
             .and_then(|()| PropertiesFile::copy(&*self.fs, &log.dir(), &future.dir()))
+            .and_then(|()| copy_writer_history(&*self.fs, &log.dir(), &future.dir()))
             .map_err(|e| to.health.judge(e))?;
         self.checkpoint_dir(to)?;
         self.forget_cleaner_offset_in(to, log.partition())?;

@@ -24,3 +24,4 @@ mod read_only;
 mod resting_files;
 mod retention;
 mod topic_config;
+mod writer_history;

@@ -19,11 +19,8 @@ pub(crate) struct LogLines(pub(crate) Vec<String>);
 impl Text {
     pub(crate) fn parse(text: &str) -> Self {
         let mut parsed = Self::default();
-        // Kafka neither writes klog's own file nor completes its renaming.
-        for line in text
-            .lines()
-            .filter(|line| !line.starts_with("file klog.properties"))
-        {
+        // Kafka neither writes klog's own files nor completes their renaming.
+        for line in text.lines().filter(|line| !line.starts_with("file klog.")) {
             if let Some(rest) = line.strip_prefix("log ") {
                 let partition = rest.split(' ').next().unwrap_or(rest).to_owned();
                 parsed

@@ -13,7 +13,7 @@ use crate::io::{
     OpenMode, SMALL_FILE_BYTES_MAX, append_range, copy_to_file, create_dir_all, exists,
     read_parsed, remove_file_if_exists, replace_file,
 };
-use crate::log::{Log, PropertiesFile, open_all};
+use crate::log::{Log, PropertiesFile, copy_writer_history, open_all};
 use crate::manager::{check_topic_case, stored_log_id};
 use crate::segment::{Segment, path_of, remove_files};
 use crate::types::Offset;
@@ -112,6 +112,7 @@ impl Run<'_> {
             )?;
         }
         PropertiesFile::copy(fs, &log.dir(), &to)?;
+        copy_writer_history(fs, &log.dir(), &to)?;
         let mut is_first_change = true;
         for part in &prefix.parts {
             let base = part.segment.base_offset();

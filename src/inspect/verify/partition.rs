@@ -16,7 +16,8 @@ use crate::state::epochs::EpochCache;
 use crate::types::{Offset, TopicPartition};
 
 /// Names of a partition's directory besides those of segments.
-const NAMES: [&str; 5] = [
+const NAMES: [&str; 6] = [
+    crate::format::writer_history::FILE,
     crate::format::log_properties::FILE,
     crate::format::log_properties::NEW_FILE,
     epoch_checkpoint::FILE,
@@ -37,6 +38,7 @@ pub(super) fn check(
     entries.sort_by(|a, b| a.name.cmp(&b.name));
     entries.retain(|entry| !small_files::is_dangling(fs, dir, entry, report));
     small_files::properties(fs, dir, report)?;
+    small_files::writers(fs, dir, report)?;
     let files = sort(dir, &entries, report);
     let bases: Vec<Offset> = files
         .iter()

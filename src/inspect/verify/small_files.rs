@@ -4,12 +4,13 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::Report;
-use super::words::{EPOCHS, IGNORED, PROPERTIES, SMALL, STARTUP, STATE, UNREADABLE};
+use super::words::{EPOCHS, IGNORED, PROPERTIES, SMALL, STARTUP, STATE, UNREADABLE, WRITERS};
 use crate::error::{ErrorKind, Result};
 use crate::format::checkpoint::{
     self, CLEANER_FILE, HIGH_WATERMARK_FILE, LOG_START_FILE, Offsets, RECOVERY_POINT_FILE,
 };
 use crate::format::epoch_checkpoint::{self, EpochEntry};
+use crate::format::writer_history::{self, WriterHistory};
 use crate::format::{log_properties, marker, meta_properties, partition_metadata, snapshot};
 use crate::io::{DirEntry, File, FileSystem, OpenMode, SMALL_FILE_BYTES_MAX};
 use crate::log::check_link;
@@ -142,6 +143,15 @@ pub(super) fn properties(fs: &dyn FileSystem, dir: &Path, report: &mut Report) -
         }
         Some(Err(e)) => report.damage(&path, None, e.to_string(), PROPERTIES),
         _ => {}
+    }
+    Ok(())
+}
+
+/// Checks the writer history of a partition.
+pub(super) fn writers(fs: &dyn FileSystem, dir: &Path, report: &mut Report) -> Result<()> {
+    let path = dir.join(writer_history::FILE);
+    if let Some(Err(e)) = read_small(fs, &path, report)?.map(|bytes| WriterHistory::parse(&bytes)) {
+        report.note(&path, None, e.to_string(), WRITERS);
     }
     Ok(())
 }

@@ -66,6 +66,10 @@ pub(super) const PROPERTIES: Words = Words {
     cost: "the topic's stored configuration is unknown, so klog deletes none of its records",
     mend: "restoring the file from a backup, or setting the topic's configuration again",
 };
+pub(super) const WRITERS: Words = Words {
+    cost: "no record is lost, but `klog push` cannot prove that it pushed the same records before",
+    mend: "nothing to do: the next writer replaces the file",
+};
 pub(super) const UNREADABLE: Words = Words {
     cost: "the data could not be checked, and the partition may not load",
     mend: "restoring the target of the link, the permissions or the disk",

@@ -7,7 +7,7 @@ use super::super::report::{FindingKind, LoadNotes};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::names::{QUARANTINE_DIR, SegmentFile, SegmentFileKind};
 use crate::format::uuid::Uuid;
-use crate::format::{epoch_checkpoint, log_properties, partition_metadata};
+use crate::format::{epoch_checkpoint, log_properties, partition_metadata, writer_history};
 use crate::io::{DirEntry, EntryKind, FileSystem, SMALL_FILE_BYTES_MAX, read_parsed};
 
 /// The files of a directory whose names are Kafka's, by offset and kind.
@@ -54,6 +54,7 @@ fn is_fixed_name(name: &std::ffi::OsStr) -> bool {
     plain == epoch_checkpoint::FILE
         || plain == partition_metadata::FILE
         || plain == log_properties::FILE
+        || plain == writer_history::FILE
         || name == log_properties::NEW_FILE
         || name == partition_metadata::CORRUPT_FILE
 }

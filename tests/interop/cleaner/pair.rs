@@ -444,7 +444,7 @@ fn is_left_out(line: &str, active: Offset) -> bool {
     line.starts_with("log ")
         || line.starts_with("lso ")
         || line.ends_with(".snapshot")
-        || line.starts_with("file klog.properties")
+        || line.starts_with("file klog.")
         || line == "file partition.metadata"
         || is_index.iter().any(|name| name == line)
 }

@@ -1,0 +1,164 @@
+//! `klog.writers` in a partition directory: the offset at which each writer started to append. Kafka ignores the file.
+//!
+//! A *writer* is one period of appends, from opening or truncating a log to the next. It has a random id and never reuses an
+//! offset. So if an offset has the same writer as before, all records up to it are the same, even after they were deleted.
+//! The writer that created the log has no entry.
+
+use super::crc::crc32c;
+use super::uuid::Uuid;
+use crate::error::{Error, ErrorKind, Result};
+use crate::types::Offset;
+
+/// The name of the file.
+pub(crate) const FILE: &str = "klog.writers";
+
+const HEAD: &str =
+    "# Written by klog. `klog push` uses it to detect replaced records.\nversion=1\n";
+/// Each change rewrites the file, so its size is bounded.
+const ENTRIES_MAX: usize = 1000;
+/// Stands for entries that were dropped or lost.
+const FORGOTTEN: (Offset, Uuid) = (Offset::ZERO, Uuid::ZERO);
+
+/// Who appended at an offset.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum WrittenBy {
+    /// The writer that created the log, or software that keeps no history.
+    Creator,
+    /// The later writer with this id.
+    Writer(Uuid),
+    /// The entry was dropped or lost.
+    Unknown,
+}
+
+/// The first offset and the id of each writer, oldest first. After a truncation the offsets do not ascend.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct WriterHistory(Vec<(Offset, Uuid)>);
+
+impl WriterHistory {
+    /// The history of a log whose file cannot be used.
+    pub(crate) fn forgotten() -> Self {
+        Self(vec![FORGOTTEN])
+    }
+
+    /// The latest writer that started at or before `offset`.
+    #[must_use]
+    pub fn writer_of(&self, offset: Offset) -> WrittenBy {
+        match self.0.iter().rfind(|(start, _)| *start <= offset) {
+            None => WrittenBy::Creator,
+            Some(&FORGOTTEN) => WrittenBy::Unknown,
+            Some(&(_, id)) => WrittenBy::Writer(id),
+        }
+    }
+
+    /// The lowest offset at which a writer started after `writer`. Returns `None` if there is none, or if it is not known.
+    #[must_use]
+    pub fn first_offset_after(&self, writer: WrittenBy) -> Option<Offset> {
+        let skipped = match writer {
+            WrittenBy::Creator if !self.0.contains(&FORGOTTEN) => 0,
+            WrittenBy::Writer(id) => self.0.iter().position(|entry| entry.1 == id)? + 1,
+            _ => return None,
+        };
+        self.0.iter().skip(skipped).map(|(start, _)| *start).min()
+    }
+
+    /// Adds the latest writer, and drops the oldest if there are too many.
+    pub(crate) fn add(&mut self, start: Offset, id: Uuid) {
+        self.0.push((start, id));
+        if self.0.len() > ENTRIES_MAX {
+            self.0.splice(..=self.0.len() - ENTRIES_MAX, [FORGOTTEN]);
+        }
+    }
+
+    /// Encodes the file.
+    pub(crate) fn write(&self) -> Vec<u8> {
+        let lines = self.0.iter().map(|(start, id)| format!("{start} {id}\n"));
+        let body = HEAD.to_owned() + &lines.collect::<Vec<_>>().concat();
+        format!("{body}crc32c={:08x}\n", crc32c(body.as_bytes())).into_bytes()
+    }
+
+    /// Decodes the file. Fails with CORRUPT_STATE if it is corrupt, and with UNSUPPORTED if a later release wrote it.
+    pub(crate) fn parse(content: &[u8]) -> Result<Self> {
+        let text = String::from_utf8_lossy(content);
+        let is_intact =
+            |(body, sum): &(&str, &str)| *sum == format!("{:08x}\n", crc32c(body.as_bytes()));
+        let Some((body, _)) = text.rsplit_once("crc32c=").filter(is_intact) else {
+            return Err(Error::new(
+                ErrorKind::CorruptState,
+                "checksum mismatch: the file is truncated, corrupt or was edited",
+            ));
+        };
+        let entry = |line: &str| {
+            let (start, id) = line.split_once(' ')?;
+            Some((Offset(start.parse().ok()?), Uuid::parse(id).ok()?))
+        };
+        body.strip_prefix(HEAD)
+            .and_then(|lines| lines.lines().map(entry).collect())
+            .map(Self)
+            .ok_or_else(|| Error::new(ErrorKind::Unsupported, "the file is not of version 1"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::WrittenBy::{Creator, Unknown, Writer};
+    use super::*;
+
+    const STORED: &[u8] = include_bytes!("../../tests/data/klog-v1.writers");
+
+    fn id(number: u128) -> Uuid {
+        Uuid(number.to_be_bytes())
+    }
+
+    #[test]
+    fn version_1_is_read_and_written() {
+        let history = WriterHistory::parse(STORED).unwrap();
+        assert_eq!(history.write(), STORED);
+        assert_eq!(
+            [2, 3, 4, 5, 9].map(|offset| history.writer_of(Offset(offset))),
+            [
+                Creator,
+                Writer(id(1)),
+                Writer(id(1)),
+                Writer(id(3)),
+                Writer(id(3))
+            ]
+        );
+        let writers = [1, 2, 3, 4].map(|number| Writer(id(number)));
+        assert_eq!(
+            writers.map(|writer| history.first_offset_after(writer)),
+            [Some(Offset(5)), Some(Offset(5)), None, None]
+        );
+        assert_eq!(history.first_offset_after(Creator), Some(Offset(3)));
+    }
+
+    #[test]
+    fn corruption_and_later_versions_are_refused() {
+        for at in 0..STORED.len() {
+            let mut flipped = STORED.to_vec();
+            *flipped.get_mut(at).unwrap() ^= 1 << (at % 8);
+            for content in [&flipped[..], STORED.get(..at).unwrap()] {
+                let kind = WriterHistory::parse(content).unwrap_err().kind();
+                assert_eq!(kind, ErrorKind::CorruptState, "byte {at}");
+            }
+        }
+        let body = HEAD.replace("=1", "=2");
+        let later = format!("{body}crc32c={:08x}\n", crc32c(body.as_bytes()));
+        let kind = WriterHistory::parse(later.as_bytes()).unwrap_err().kind();
+        assert_eq!(kind, ErrorKind::Unsupported);
+    }
+
+    #[test]
+    fn offsets_of_dropped_writers_are_unknown() {
+        let mut history = WriterHistory::default();
+        for number in 1..=1200 {
+            history.add(Offset(number), id(number.unsigned_abs().into()));
+        }
+        assert_eq!(history.0.len(), ENTRIES_MAX);
+        assert_eq!(
+            [0, 201, 202].map(|offset| history.writer_of(Offset(offset))),
+            [Unknown, Unknown, Writer(id(202))]
+        );
+        assert_eq!(history.first_offset_after(Creator), None);
+        assert_eq!(WriterHistory::parse(&history.write()).unwrap(), history);
+    }
+}
