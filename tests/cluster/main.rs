@@ -14,4 +14,5 @@ mod harness;
 mod kills;
 mod pull;
 mod push;
+mod replaced;
 mod site;

@@ -119,7 +119,11 @@ fn a_source_that_lost_records_stops_the_push() {
         "it ends at offset 1, but was pushed up to 3",
     );
     site.append("d", "lossy-0", "B C D");
-    site.expect("push d -b", 1, "offset 2 is no longer the record");
+    site.expect(
+        "push d -b",
+        1,
+        "offset 2 is no longer the record that was pushed; the new records start at offset 1",
+    );
     site.expect(
         "push d -b --resume-at lossy-0=9",
         1,

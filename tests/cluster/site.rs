@@ -143,6 +143,15 @@ impl Site {
         self.expect(line, 0, "")
     }
 
+    #[track_caller]
+    pub(crate) fn expect_no_warning(&self, line: &str) {
+        let output = self.command(line).output().unwrap();
+        assert!(
+            output.status.success() && !String::from_utf8_lossy(&output.stderr).contains("warning"),
+            "{line}: {output:?}"
+        );
+    }
+
     pub(crate) fn succeeds(&self, line: &str) -> bool {
         self.command(line).output().unwrap().status.success()
     }

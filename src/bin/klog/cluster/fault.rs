@@ -34,6 +34,15 @@ pub(super) fn fatal<T>(kind: ErrorKind, text: String) -> Outcome<T> {
 }
 
 impl Fault {
+    /// Classifies the error of a refresh. The owner may be creating, deleting or truncating a log just now.
+    pub(super) fn of_refresh(error: Error) -> Self {
+        if error.is_changed_meanwhile() {
+            Self::Transient(error.to_string())
+        } else {
+            Self::Fatal(error)
+        }
+    }
+
     /// Classifies the error of an `action` such as "create topic orders".
     pub(super) fn of(action: impl Display, error: &KafkaError) -> Self {
         let code = match error {

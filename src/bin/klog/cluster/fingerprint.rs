@@ -91,7 +91,7 @@ pub(super) fn committed_cursor(log: &Arc<Log>, from: Offset) -> Cursor {
 pub(super) fn in_range(
     log: &Arc<Log>,
     range: Range<Offset>,
-) -> impl Iterator<Item = Result<Fingerprint>> {
+) -> impl Iterator<Item = Result<Fingerprint>> + use<> {
     let mut cursor = committed_cursor(log, range.start.max(log.start_offset()));
     let next = move || {
         cursor

@@ -28,7 +28,11 @@ pub(super) struct Progress {
     pub(super) next: Offset,
     /// The last of them.
     pub(super) last: Option<Fingerprint>,
-    /// The offset after that record in the cluster.
+    /// The leader epoch of that record.
+    pub(super) epoch: Option<i32>,
+    /// The writer of the offset before `next`.
+    pub(super) writer: Option<Uuid>,
+    /// The offset after the last record in the cluster.
     pub(super) target_next: i64,
     /// The id of the cluster's topic.
     pub(super) target_id: Option<Uuid>,
@@ -41,8 +45,13 @@ impl Progress {
             |last| json!({"offset": last.offset.0, "timestamp": last.timestamp, "hash": last.hash}),
         );
         let mut value = json!({"version": VERSION, "place": place, "log_id": self.log_id, "next": self.next.0, "last": last, "target_next": self.target_next});
-        if let Some(id) = self.target_id {
-            value["target_id"] = id.to_string().into();
+        for (key, id) in [("target_id", self.target_id), ("writer", self.writer)] {
+            if let Some(id) = id {
+                value[key] = id.to_string().into();
+            }
+        }
+        if let Some(epoch) = self.epoch {
+            value["epoch"] = epoch.into();
         }
         value.to_string()
     }
@@ -56,16 +65,19 @@ impl Progress {
                 hash: last["hash"].as_u64()?,
             }),
         };
+        let id = |key: &str| value[key].as_str().map(Uuid::parse).transpose().ok();
         let progress = Self {
             log_id: value["log_id"].as_str().map(str::to_owned),
             next: Offset(value["next"].as_i64()?),
             last,
             target_next: value["target_next"].as_i64()?,
-            target_id: value["target_id"]
-                .as_str()
-                .map(Uuid::parse)
+            target_id: id("target_id")?,
+            epoch: value["epoch"]
+                .as_i64()
+                .map(i32::try_from)
                 .transpose()
                 .ok()?,
+            writer: id("writer")?,
         };
         Some((progress, value["place"].as_str()?.to_owned()))
     }
@@ -242,6 +254,12 @@ mod tests {
             [None, Some(Uuid([0xff; 16]))]
         );
         assert!(stored.contains(&with_id.encode("host:/data")));
+        let with_writer = ledger.progress("shop orders-2 all").unwrap();
+        assert_eq!(
+            (with_writer.epoch, with_writer.writer),
+            (Some(7), Some(Uuid([0xff; 16])))
+        );
+        assert!(stored.contains(&with_writer.encode("host:/data")));
         assert!(
             ledger.check_claim("shop", "a").is_ok() && ledger.check_claim("shop", "b").is_err()
         );

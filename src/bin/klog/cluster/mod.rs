@@ -5,6 +5,7 @@
 
 pub(crate) mod args;
 mod client;
+mod continuity;
 mod fault;
 mod fingerprint;
 mod groups;

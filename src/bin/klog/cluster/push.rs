@@ -125,17 +125,10 @@ impl Pusher<'_> {
     }
 
     fn refreshed_logs(&self) -> Outcome<Vec<Arc<Log>>> {
-        // The owner may be creating, deleting or truncating a log just now.
         self.manager
             .refresh()
             .and_then(|()| self.logs())
-            .map_err(|e| {
-                if e.is_changed_meanwhile() {
-                    Fault::Transient(e.to_string())
-                } else {
-                    Fault::Fatal(e)
-                }
-            })
+            .map_err(Fault::of_refresh)
     }
 
     fn check_names(&self) -> Result<()> {
@@ -432,6 +425,7 @@ impl Pusher<'_> {
         streams: &mut [Stream],
     ) -> Outcome<Vec<Result<()>>> {
         let resume = |stream: &mut Stream| {
+            stream.read_writers()?;
             let id = ids.get(&*stream.target.topic).copied();
             stream.progress.target_id = id.flatten();
             let stored = ledger.progress(&stream.key(source));
@@ -463,7 +457,9 @@ impl Pusher<'_> {
             }
             Ok(resumed)
         };
-        streams.iter_mut().map(resume).collect()
+        let outcomes = streams.iter_mut().map(resume).collect();
+        warn_of_unproven(streams, self.args.connect.follow);
+        outcomes
     }
 
     /// Fails if a log that is new to this source would be sent a second time, unless the user chose the source.
@@ -483,8 +479,27 @@ impl Pusher<'_> {
     }
 }
 
+/// Warns of logs that were pushed before, or will be followed, and whose writer history does not cover their records.
+fn warn_of_unproven(streams: &[Stream], follows: bool) {
+    let mut unproven = streams
+        .iter()
+        .filter(|stream| (follows || stream.progress.last.is_some()) && stream.is_unproven())
+        .map(|stream| stream.log.partition());
+    let Some(first) = unproven.next() else { return };
+    let others = match unproven.count() {
+        0 => String::new(),
+        count => format!(" and {count} more"),
+    };
+    crate::terminal::warn_once(
+        "unproven",
+        format_args!(
+            "{first}{others}: the writer history is incomplete, as in a broker's log. Records that replace pushed ones are detected only if the last pushed offset holds a different record"
+        ),
+    );
+}
+
 fn warn_of_open_transaction(stream: &Stream) {
-    let (name, next) = (stream.log.partition(), stream.progress.next);
+    let (name, next) = (stream.log.partition(), stream.log.last_stable_offset());
     if next < stream.log.end_offset() {
         eprintln!(
             "klog: warning: {name}: an open transaction holds back the records from offset {next} on"

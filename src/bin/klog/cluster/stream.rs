@@ -4,11 +4,12 @@ use std::sync::Arc;
 
 use klog::error::{Error, ErrorKind, Result};
 use klog::io::RealFs;
-use klog::log::{ControlRecords, CursorOptions, Log};
+use klog::log::{ControlRecords, CursorOptions, Log, RecordSlice};
 use klog::types::{Offset, TopicPartition};
 
 use super::args::PushArgs;
-use super::fault::Outcome;
+use super::continuity::{Continuity, Writers};
+use super::fault::{Fault, Outcome};
 use super::fingerprint::{Fingerprint, committed_cursor};
 use super::ledger::Progress;
 use super::sender::Sender;
@@ -28,6 +29,7 @@ pub(super) struct Stream {
     pub(super) is_dirty: bool,
     /// The records sent in the current transaction.
     pub(super) records: u64,
+    writers: Writers,
 }
 
 impl Stream {
@@ -35,15 +37,19 @@ impl Stream {
         let TopicPartition { topic, partition } = log.partition();
         let renamed = args.rename.iter().find(|(from, _)| **from == **topic);
         let target = TopicPartition::new(renamed.map_or(&**topic, |(_, to)| to), *partition);
-        let id = klog::manager::stored_log_id(&RealFs, &log.dir())?.or(log.topic_id());
+        let own_id = klog::manager::stored_log_id(&RealFs, &log.dir())?;
+        let id = own_id.or(log.topic_id());
         let progress = Progress {
             log_id: id.map(|id| format!("{id}.{partition}")),
             next: log.start_offset(),
             last: None,
+            epoch: None,
+            writer: None,
             target_next: 0,
             target_id: None,
         };
         Ok(Self {
+            writers: Writers::new(&log, own_id),
             log,
             target,
             progress,
@@ -60,6 +66,27 @@ impl Stream {
     /// The offsets that can be sent now, including markers and aborted records.
     pub(super) fn unsent(&self) -> i64 {
         (self.log.last_stable_offset() - self.progress.next).max(0)
+    }
+
+    /// Reads the writer history, and refreshes the log until both describe the same moment.
+    pub(super) fn read_writers(&mut self) -> Outcome<()> {
+        while self.writers.reload(&self.log)? {
+            self.log.refresh(None).map_err(Fault::of_refresh)?;
+        }
+        Ok(())
+    }
+
+    /// Whether only the last record can show that the log still continues from what was sent.
+    pub(super) fn is_unproven(&self) -> bool {
+        self.continuity(&self.progress) == Continuity::Unproven
+    }
+
+    fn continuity(&self, progress: &Progress) -> Continuity {
+        self.writers.compare(progress.next, progress.writer)
+    }
+
+    fn move_to(&mut self, next: Offset) {
+        (self.progress.next, self.progress.writer) = (next, self.writers.before(next));
     }
 
     /// Continues from stored progress, provided that the log and the target still match it. `target_end` is `None` if the
@@ -107,6 +134,7 @@ impl Stream {
 
     /// Starts a log for which the cluster has no progress.
     pub(super) fn begin(&mut self, resume_at: &ResumeAt) -> Result<()> {
+        self.move_to(self.progress.next);
         let (name, start) = (self.log.partition(), self.progress.next);
         if let Some(offset) = self.named_in(resume_at) {
             return self.continue_at(offset, "the cluster has no progress for it");
@@ -131,7 +159,7 @@ impl Stream {
                 "{why}; --resume-at {offset} is beyond the log end"
             )));
         }
-        self.progress.next = self.progress.next.max(offset);
+        self.move_to(self.progress.next.max(offset));
         eprintln!(
             "klog: warning: {}: {why}; continuing at offset {}",
             self.log.partition(),
@@ -143,6 +171,9 @@ impl Stream {
     /// Only markers and aborted records were passed after the last sent record. If they were lost and their offsets
     /// reused, the records now stored there are unsent.
     fn rewind_to_unsent(&mut self) -> Result<()> {
+        if let Some(reused) = self.reused_after_last(&self.progress) {
+            self.move_to(reused);
+        }
         let from = self
             .progress
             .last
@@ -151,18 +182,27 @@ impl Stream {
             && let Some(found) =
                 super::fingerprint::in_range(&self.log, from..self.progress.next).next()
         {
-            self.progress.next = found?.offset;
+            self.move_to(found?.offset);
         }
         Ok(())
     }
 
+    /// The first reused offset, if every sent record is before it.
+    fn reused_after_last(&self, progress: &Progress) -> Option<Offset> {
+        match (self.continuity(progress), progress.last) {
+            (Continuity::Broken(Some(reused)), Some(last)) if last.offset < reused => Some(reused),
+            _ => None,
+        }
+    }
+
     /// As [`Self::check`]. It also reads on, which fails if corruption hides later records.
-    pub(super) fn check_idle(&mut self) -> Result<()> {
+    pub(super) fn check_idle(&mut self) -> Outcome<()> {
+        self.read_writers()?;
         self.check()?;
         let read = committed_cursor(&self.log, self.progress.next)
             .next_records(1)
             .map(drop);
-        read.map_err(|e| e.context(self.log.partition()))
+        Ok(read.map_err(|e| e.context(self.log.partition()))?)
     }
 
     /// Fails if the log no longer continues from what was sent.
@@ -176,7 +216,7 @@ impl Stream {
     fn mismatch(&self, progress: &Progress) -> Result<Option<String>> {
         let (start, next, end) = (
             self.log.start_offset(),
-            progress.next,
+            self.reused_after_last(progress).unwrap_or(progress.next),
             self.log.end_offset(),
         );
         if next < start {
@@ -190,20 +230,42 @@ impl Stream {
                 "the log was truncated or lost an unflushed tail: it ends at offset {end}, but was pushed up to {next}"
             )));
         }
-        progress.last.map_or(Ok(None), |last| self.replaced(last))
+        let replaced = |last| self.replaced(last, progress.epoch);
+        let why = progress.last.map_or(Ok(None), replaced)?;
+        Ok(self.rewritten(progress, why))
+    }
+
+    /// Adds to `why` what the writer history shows.
+    fn rewritten(&self, progress: &Progress, why: Option<String>) -> Option<String> {
+        let (Continuity::Broken(from), None) =
+            (self.continuity(progress), self.reused_after_last(progress))
+        else {
+            return why;
+        };
+        let why = why.unwrap_or_else(|| {
+            format!(
+                "the log was truncated, restored from a backup or lost an unflushed tail: offset {} was written again after it was pushed",
+                progress.next + -1
+            )
+        });
+        let from = from.map(|from| format!("; the new records start at offset {from}"));
+        Some(why + &from.unwrap_or_default())
     }
 
     /// Reports another record at the offset of `sent`. No record there means retention or compaction.
-    fn replaced(&self, sent: Fingerprint) -> Result<Option<String>> {
+    fn replaced(&self, sent: Fingerprint, epoch: Option<i32>) -> Result<Option<String>> {
         let options = CursorOptions {
             control_records: ControlRecords::Show,
             ..CursorOptions::default()
         };
         let found = match self.log.cursor(sent.offset, options).next_records(1) {
             Err(_) if sent.offset < self.log.start_offset() => None,
-            records => records?.get(0).as_ref().map(Fingerprint::local),
+            records => identify(&records?, 0),
         };
-        let other = found.filter(|found| found.offset == sent.offset && *found != sent);
+        let other = found.filter(|&(found, found_epoch)| {
+            found.offset == sent.offset
+                && (found != sent || epoch.is_some_and(|epoch| epoch != found_epoch))
+        });
         Ok(other.map(|_| format!("the log was truncated or lost an unflushed tail: offset {} is no longer the record that was pushed", sent.offset)))
     }
 
@@ -221,11 +283,12 @@ impl Stream {
 
     /// Sends records until they exceed `quota` bytes. Returns their bytes.
     pub(super) fn send(&mut self, sender: &Sender, quota: usize) -> Outcome<usize> {
+        self.read_writers()?;
         self.check()?;
         let (end, mut bytes) = (self.log.last_stable_offset(), 0);
         let mut cursor = committed_cursor(&self.log, self.progress.next);
         // The last record of each read from the file. The owner may truncate and rewrite the log between two reads.
-        let mut seams = Vec::from_iter(self.progress.last);
+        let mut seams = Vec::from_iter(self.progress.last.map(|last| (last, self.progress.epoch)));
         self.is_dirty = true;
         while bytes <= quota {
             let records = match cursor.next_records(RECORDS_AT_ONCE) {
@@ -238,7 +301,7 @@ impl Stream {
                         .into());
                 }
             };
-            let mut last = None;
+            let mut sent = 0;
             for record in records.iter() {
                 sender.send(&self.target, &record)?;
                 let len = |part: Option<&[u8]>| part.map_or(0, <[u8]>::len);
@@ -250,24 +313,33 @@ impl Stream {
                 bytes += of_headers;
                 sender.account(len(record.key) + of_headers)?;
                 self.records += 1;
-                last = Some(record);
+                sent += 1;
                 if bytes > quota {
                     break;
                 }
             }
-            let Some(last) = last.as_ref().map(Fingerprint::local) else {
-                self.progress.next = self.progress.next.max(end);
+            let Some((last, epoch)) = identify(&records, sent.max(1) - 1) else {
+                self.move_to(self.progress.next.max(end));
                 break;
             };
-            (self.progress.last, self.progress.next) = (Some(last), last.offset.next());
-            seams.extend((!cursor.has_read_ahead()).then_some(last));
+            (self.progress.last, self.progress.epoch) = (Some(last), Some(epoch));
+            self.move_to(last.offset.next());
+            seams.extend((!cursor.has_read_ahead()).then_some((last, Some(epoch))));
             sender.poll();
         }
-        for seam in seams {
-            if let Some(why) = self.replaced(seam)? {
-                return Err(self.refusal(&why).into());
-            }
+        self.read_writers()?;
+        let replaced = seams
+            .into_iter()
+            .find_map(|(seam, epoch)| self.replaced(seam, epoch).transpose());
+        match self.rewritten(&self.progress, replaced.transpose()?) {
+            Some(why) => Err(self.refusal(&why).into()),
+            None => Ok(bytes),
         }
-        Ok(bytes)
     }
+}
+
+/// The fingerprint and the leader epoch of a record.
+fn identify(records: &RecordSlice<'_>, index: usize) -> Option<(Fingerprint, i32)> {
+    let epoch = records.batch_of(index)?.leader_epoch;
+    Some((Fingerprint::local(&records.get(index)?), epoch.0))
 }

@@ -1,0 +1,69 @@
+//! Decides from a log's writer history whether the offsets that were pushed still belong to the same records.
+
+use klog::error::Result;
+use klog::format::meta_properties;
+use klog::format::uuid::Uuid;
+use klog::format::writer_history::{WriterHistory, WrittenBy};
+use klog::log::Log;
+use klog::types::Offset;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Continuity {
+    Proven,
+    /// The history cannot tell.
+    Unproven,
+    /// Offsets that were pushed have been reused, from this one on if that is known.
+    Broken(Option<Offset>),
+}
+
+pub(super) struct Writers {
+    /// The log id, which also names the writer that created the log.
+    creator: Option<Uuid>,
+    /// A broker appends without an entry in the history.
+    may_be_incomplete: bool,
+    history: WriterHistory,
+}
+
+impl Writers {
+    /// Starts with an empty history; [`Self::reload`] reads it.
+    pub(super) fn new(log: &Log, creator: Option<Uuid>) -> Self {
+        Self {
+            creator,
+            may_be_incomplete: log.dir().with_file_name(meta_properties::FILE).exists(),
+            history: WriterHistory::default(),
+        }
+    }
+
+    /// Returns whether the history has changed.
+    pub(super) fn reload(&mut self, log: &Log) -> Result<bool> {
+        let history = log.writer_history()?;
+        Ok(std::mem::replace(&mut self.history, history) != self.history)
+    }
+
+    /// The writer of the offset before `next`.
+    pub(super) fn before(&self, next: Offset) -> Option<Uuid> {
+        match self.history.writer_of(next + -1) {
+            WrittenBy::Creator => self.creator,
+            WrittenBy::Writer(id) => Some(id),
+            WrittenBy::Unknown => None,
+        }
+    }
+
+    /// `then` is what [`Self::before`] returned when the log was pushed up to `next`.
+    pub(super) fn compare(&self, next: Offset, then: Option<Uuid>) -> Continuity {
+        match self.history.writer_of(next + -1) {
+            WrittenBy::Writer(now) if Some(now) != then => {
+                let then = if then == self.creator {
+                    WrittenBy::Creator
+                } else {
+                    then.map_or(WrittenBy::Unknown, WrittenBy::Writer)
+                };
+                Continuity::Broken(self.history.first_offset_after(then))
+            }
+            _ if then.is_some() && then == self.before(next) && !self.may_be_incomplete => {
+                Continuity::Proven
+            }
+            _ => Continuity::Unproven,
+        }
+    }
+}
