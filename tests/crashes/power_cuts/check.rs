@@ -245,6 +245,10 @@ impl Crash<'_> {
             clean: false,
             ..*self
         };
+        let has_lost_snapshot = disk
+            .files_below(crash::DIR.as_ref())
+            .iter()
+            .any(|(path, _)| path.to_string_lossy().ends_with(".snapshot.deleted"));
         let (manager, _) = crash.open_and_compare(disk, &exactly(found), random)?;
         manager.abandon();
         let files = |mut files: crash::Files| {
@@ -252,6 +256,11 @@ impl Crash<'_> {
             // (log.md 8.9).
             if found.iter().any(|model| model.max_start > 0) {
                 files.retain(|(path, _)| !path.ends_with("leader-epoch-checkpoint"));
+                // Recovery deletes a segment's snapshot with it, and rebuilds that from the log start offset. The next
+                // recovery reads the whole last segment, so it also finds the producers before that offset.
+                if has_lost_snapshot {
+                    files.retain(|(path, _)| path.extension().is_none_or(|e| e != "snapshot"));
+                }
             }
             files
         };
