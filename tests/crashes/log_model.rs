@@ -121,10 +121,7 @@ impl World {
             }
             12 => {
                 self.manager.close().map_err(|e| format!("{e:?}"))?;
-                // A truncation inside a batch removes all of it, and can leave no record from the start offset on.
-                let last = self.model.batches.last();
-                let begins_anew =
-                    self.model.was_cut && last.is_none_or(|batch| batch.last < self.model.start);
+                let begins_anew = self.model.may_begin_anew();
                 let high_watermark = self.log.high_watermark();
                 self.reopen()?;
                 if !begins_anew {

@@ -220,8 +220,7 @@ impl History {
     pub(crate) fn open(&mut self) -> Checked<String> {
         let manager = crash::open_with(&self.disk, &self.clock, &self.config, self.high_watermarks)
             .map_err(|e| format!("{e:?}"))?;
-        let begins_anew = |model: &Model| model.was_cut && model.start == model.end;
-        if self.clean && !self.models.iter().any(begins_anew) {
+        if self.clean && !self.models.iter().any(Model::may_begin_anew) {
             crash::check_nothing_done(&manager)?;
         }
         // What a recovery found stays from now on, synced.

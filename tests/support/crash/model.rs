@@ -247,6 +247,12 @@ impl Model {
         self.high_watermark = self.high_watermark.map(|hw| hw.min(end));
     }
 
+    /// Whether a truncation left no record from the start offset on. One inside a batch removes the whole batch.
+    pub(crate) fn may_begin_anew(&self) -> bool {
+        let last = self.batches.last();
+        self.was_cut && last.is_none_or(|batch| batch.last < self.start)
+    }
+
     /// The log was dropped; it goes on at `end`.
     pub(crate) fn begin_anew(&mut self, end: i64, start: i64) {
         self.batches.clear();
