@@ -72,7 +72,8 @@ pub(crate) fn load(page: &str) -> Loaded {
 }
 
 /// Where Chromium asks for its own sake, whatever it is told.
-const OWN: [&str; 3] = [
+const OWN: [&str; 4] = [
+    "//optimizationguide-pa.googleapis.com/",
     "//clients2.google.com/time/",
     "//update.googleapis.com/service/update2/",
     "//accounts.google.com/ListAccounts",
