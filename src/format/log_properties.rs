@@ -3,6 +3,7 @@
 //! The text is a Java properties file. Its last line holds the CRC-32C of all bytes before it, so a truncated or
 //! altered file is never mistaken for a different configuration.
 
+use super::checksum_line;
 use super::uuid::Uuid;
 use crate::config::{TopicSettings, parse_properties};
 use crate::error::{Error, ErrorKind, Result};
@@ -55,8 +56,7 @@ pub(crate) fn write(properties: &LogProperties) -> Vec<u8> {
         let line = |key| Some(format!("{OVERRIDE}{key}={}", escape(&overrides.get(key)?)));
         lines.extend(overrides.keys().filter_map(line));
     }
-    let text = lines.join("\n") + "\n";
-    [text.as_bytes(), checksum_line(text.as_bytes()).as_bytes()].concat()
+    checksum_line::append(&(lines.join("\n") + "\n"))
 }
 
 /// Escapes a value, which may hold the names of groups.
@@ -68,10 +68,6 @@ fn escape(value: &str) -> String {
     escaped.collect()
 }
 
-fn checksum_line(body: &[u8]) -> String {
-    format!("crc32c={:08x}\n", crc32c::crc32c(body))
-}
-
 /// Decodes the file. Fails with CORRUPT_STATE if it is corrupt, and with UNSUPPORTED if a later release wrote it.
 pub(crate) fn parse(content: &[u8]) -> Result<LogProperties> {
     let corrupt = |what: &str| Error::new(ErrorKind::CorruptState, what);
@@ -81,12 +77,7 @@ pub(crate) fn parse(content: &[u8]) -> Result<LogProperties> {
             format!("{what}; use the release of klog that wrote it"),
         )
     };
-    let (body, last) = content.split_at(content.len().saturating_sub("crc32c=00000000\n".len()));
-    if last != checksum_line(body).as_bytes() {
-        return Err(corrupt(
-            "checksum mismatch: the file is truncated, corrupt or was edited",
-        ));
-    }
+    let body = checksum_line::verify(content)?;
     let lines = parse_properties(body).map_err(|e| corrupt(e.message()))?;
     let get = |key: &str| {
         lines

@@ -11,6 +11,7 @@ pub mod builder;
 pub(crate) mod bytes;
 pub(crate) mod check;
 pub mod checkpoint;
+mod checksum_line;
 pub(crate) mod cluster_metadata;
 pub mod codec;
 pub mod control;

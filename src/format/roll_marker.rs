@@ -5,7 +5,7 @@
 //! The name is that of a deleted index which no segment can have. Kafka and klog 0.1.0 therefore remove the file when they
 //! load the log. That matters: they would not update it when compaction creates legal gaps.
 
-use super::crc::crc32c;
+use super::checksum_line;
 use crate::error::{Error, ErrorKind, Result};
 use crate::types::Offset;
 
@@ -18,15 +18,12 @@ const HEAD: &str =
 /// Encodes the file. Its length is constant and less than a sector, so it can be overwritten in place.
 pub(crate) fn write(base: Offset) -> Vec<u8> {
     let body = format!("{HEAD}{:020}\n", base.0);
-    format!("{body}crc32c={:08x}\n", crc32c(body.as_bytes())).into_bytes()
+    checksum_line::append(&body)
 }
 
 /// Decodes the file. Returns `None` if it is incomplete or corrupt, and UNSUPPORTED if a later release wrote it.
 pub(crate) fn parse(content: &[u8]) -> Result<Option<Offset>> {
-    let text = String::from_utf8_lossy(content);
-    let is_intact =
-        |(body, sum): &(&str, &str)| *sum == format!("{:08x}\n", crc32c(body.as_bytes()));
-    let Some((body, _)) = text.rsplit_once("crc32c=").filter(is_intact) else {
+    let Ok(body) = checksum_line::verify(content).map(String::from_utf8_lossy) else {
         return Ok(None);
     };
     match body.strip_prefix(HEAD).map(|base| base.trim_end().parse()) {

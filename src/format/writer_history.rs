@@ -4,7 +4,7 @@
 //! offset. So if an offset has the same writer as before, all records up to it are the same, even after they were deleted.
 //! The writer that created the log has no entry.
 
-use super::crc::crc32c;
+use super::checksum_line;
 use super::uuid::Uuid;
 use crate::error::{Error, ErrorKind, Result};
 use crate::types::Offset;
@@ -73,20 +73,12 @@ impl WriterHistory {
     pub(crate) fn write(&self) -> Vec<u8> {
         let lines = self.0.iter().map(|(start, id)| format!("{start} {id}\n"));
         let body = HEAD.to_owned() + &lines.collect::<Vec<_>>().concat();
-        format!("{body}crc32c={:08x}\n", crc32c(body.as_bytes())).into_bytes()
+        checksum_line::append(&body)
     }
 
     /// Decodes the file. Fails with CORRUPT_STATE if it is corrupt, and with UNSUPPORTED if a later release wrote it.
     pub(crate) fn parse(content: &[u8]) -> Result<Self> {
-        let text = String::from_utf8_lossy(content);
-        let is_intact =
-            |(body, sum): &(&str, &str)| *sum == format!("{:08x}\n", crc32c(body.as_bytes()));
-        let Some((body, _)) = text.rsplit_once("crc32c=").filter(is_intact) else {
-            return Err(Error::new(
-                ErrorKind::CorruptState,
-                "checksum mismatch: the file is truncated, corrupt or was edited",
-            ));
-        };
+        let body = String::from_utf8_lossy(checksum_line::verify(content)?);
         let entry = |line: &str| {
             let (start, id) = line.split_once(' ')?;
             Some((Offset(start.parse().ok()?), Uuid::parse(id).ok()?))
@@ -102,6 +94,7 @@ impl WriterHistory {
 mod tests {
     use super::WrittenBy::{Creator, Unknown, Writer};
     use super::*;
+    use crate::format::crc::crc32c;
 
     const STORED: &[u8] = include_bytes!("../../tests/data/klog-v1.writers");
 
