@@ -246,8 +246,16 @@ fn isolation(wants: Wants) -> &'static str {
     }
 }
 
+/// Kafka flushes an index by its path and renames it without the same lock. If its cleaner or retention renames the index
+/// during a background flush, it logs this warning and continues.
+fn is_flush_of_renamed_index(warning: &str) -> bool {
+    warning.starts_with("Failed to flush file ")
+        && warning.contains("index: java.nio.file.NoSuchFileException")
+}
+
 fn is_remark(line: &str) -> bool {
     match line.split_once(' ') {
+        Some(("warn", text)) if is_flush_of_renamed_index(text) => false,
         Some(("warn", text)) => ABOUT_LOGS.iter().any(|word| text.contains(word)),
         Some(("recovered", text)) => !text.contains(METADATA_LOG),
         _ => true,
