@@ -1,6 +1,10 @@
 //! `klog append` on the output of other tools and on files as editors save them.
 
-use crate::support::command::{klog, klog_fed};
+use std::io::Write;
+use std::process::{Command, Stdio};
+use std::time::{Duration, Instant};
+
+use crate::support::command::{binary, klog, klog_fed};
 use crate::support::tree;
 
 const JSON: &str = "--format=json";
@@ -143,4 +147,28 @@ fn an_error_says_what_was_stored_and_where_to_resume() {
         said.contains("2 records were stored at offsets 0..1; resume at line 4: line 5 "),
         "{said}"
     );
+}
+
+#[test]
+fn lines_are_stored_while_the_input_stays_open() {
+    let root = tree::scratch();
+    let dir = root.path().to_str().unwrap();
+    let mut child = Command::new(binary())
+        .args(["append", dir, "t-0", "--create", "--template=%V"])
+        .stdin(Stdio::piped())
+        .stdout(Stdio::null())
+        .spawn()
+        .unwrap();
+    let mut input = child.stdin.take().unwrap();
+    let stored = || klog(["cat", dir, "t", "--template=%V"]).stdout;
+    input.write_all(b"a\nb\nhalf").unwrap();
+    let deadline = Instant::now() + Duration::from_mins(1);
+    while stored() != "a\nb\n" {
+        assert!(Instant::now() < deadline, "stored: {:?}", stored());
+        std::thread::sleep(Duration::from_millis(50));
+    }
+    input.write_all(b" a line\n").unwrap();
+    drop(input);
+    assert!(child.wait().unwrap().success());
+    assert_eq!(stored(), "a\nb\nhalf a line\n");
 }

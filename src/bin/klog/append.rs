@@ -8,16 +8,20 @@ use klog::error::{Error, ErrorKind, Result};
 use klog::format::batch::{Next, PREFIX_AND_MAGIC_BYTES, next_in_file};
 use klog::format::builder::{BatchBuilder, BatchOptions};
 use klog::format::codec::Codec;
+use klog::io::{Clock, SystemClock};
 use klog::log::{AppendOptions, Log, Origin};
 use klog::manager::{CreateOptions, Manager};
 use klog::types::{LeaderEpoch, Offset, TimestampMs};
 
 use super::args::AppendArgs;
+use super::input::Input;
 use super::records::{Format, Incoming};
 use super::{Failure, config_args, memory, output_error, select, tell_done, units, values};
 
 /// The longest line that is read.
 const LINE_BYTES_MAX: u64 = 16 << 20;
+/// How long a batch waits for more input, as in Kafka's console producer.
+const LINGER_MS: i64 = 1000;
 
 /// Appends what standard input has, and closes the directory in order.
 pub(crate) fn append(args: &AppendArgs) -> std::result::Result<ExitCode, Failure> {
@@ -44,11 +48,10 @@ pub(crate) fn append(args: &AppendArgs) -> std::result::Result<ExitCode, Failure
             eprintln!("klog: warning: {warning}");
         }
         memory::lift();
-        let mut input = std::io::stdin().lock();
         let mut writer = Writer::new(&log, args);
         let fed = match format {
-            Format::Raw => writer.take_raw(&mut input),
-            format => writer.take_lines(&mut input, &format),
+            Format::Raw => writer.take_raw(&mut std::io::stdin().lock()),
+            format => writer.take_lines(&format),
         };
         match fed {
             Ok(()) => Ok(writer.done),
@@ -125,6 +128,8 @@ struct Writer<'a> {
     builder: BatchBuilder,
     /// Of the batch that is collected.
     batch: Option<Batch>,
+    /// When that batch is written if no input is ready; monotonic ms.
+    due: i64,
     last_offset: i64,
     /// The lines that are stored or in `builder`.
     lines: u64,
@@ -147,23 +152,34 @@ impl<'a> Writer<'a> {
             args,
             builder: BatchBuilder::new(),
             batch: None,
+            due: 0,
             last_offset: -1,
             lines: 0,
             done: Done::default(),
         }
     }
 
-    fn take_lines(&mut self, input: &mut impl BufRead, format: &Format) -> Result<()> {
+    /// Reads one line, or more than `LINE_BYTES_MAX` bytes of it. Writes the batch if it becomes due meanwhile.
+    fn read_line(&mut self, input: &mut Input, line: &mut Vec<u8>) -> Result<()> {
+        line.clear();
+        loop {
+            input.deadline = self.batch.map(|_| self.due);
+            let room = (LINE_BYTES_MAX + 1).saturating_sub(line.len() as u64);
+            match input.take(room).read_until(b'\n', line) {
+                Err(e) if e.kind() == std::io::ErrorKind::TimedOut => self.flush()?,
+                read => return read.map(drop).map_err(|e| input_error(&e)),
+            }
+        }
+    }
+
+    fn take_lines(&mut self, format: &Format) -> Result<()> {
+        let mut input = Input::open().map_err(|e| input_error(&e))?;
         let mut line = Vec::new();
         let mut number = 0_u64;
         loop {
-            line.clear();
             number += 1;
-            let read = input
-                .take(LINE_BYTES_MAX + 1)
-                .read_until(b'\n', &mut line)
-                .map_err(|e| input_error(&e))?;
-            if read == 0 {
+            self.read_line(&mut input, &mut line)?;
+            if line.is_empty() {
                 return self.flush();
             }
             if line.len() as u64 > LINE_BYTES_MAX {
@@ -226,6 +242,7 @@ impl<'a> Writer<'a> {
         if !fits {
             self.flush()?;
             self.batch = Some(wanted);
+            self.due = SystemClock.monotonic().0 + LINGER_MS;
         }
         let (key, value) = (record.key.as_deref(), record.value.as_deref());
         if keep {

@@ -23,6 +23,7 @@ mod dump_log;
 mod expiry;
 mod findings;
 mod groups;
+mod input;
 mod manual;
 mod memory;
 mod progress;

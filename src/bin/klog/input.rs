@@ -1,0 +1,70 @@
+//! Standard input with a deadline, so that `klog append` can write a batch while a pipe is idle.
+
+use std::io::{BufRead, Cursor, ErrorKind, Read, Result};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
+use std::time::Duration;
+
+use klog::io::{Clock, SystemClock};
+
+const CHUNK_BYTES: usize = 64 << 10;
+
+pub(crate) struct Input {
+    /// On the monotonic clock, in ms. A read that would wait beyond it fails with `TimedOut`, and may be repeated.
+    pub(crate) deadline: Option<i64>,
+    chunks: Receiver<Result<Vec<u8>>>,
+    chunk: Cursor<Vec<u8>>,
+}
+
+impl Input {
+    /// Starts the thread that reads standard input.
+    pub(crate) fn open() -> Result<Self> {
+        let (sender, chunks) = sync_channel(2);
+        std::thread::Builder::new().spawn(move || {
+            let mut buffer = vec![0; CHUNK_BYTES];
+            loop {
+                let chunk = match std::io::stdin().read(&mut buffer) {
+                    Ok(0) => return,
+                    Err(e) if e.kind() == ErrorKind::Interrupted => continue,
+                    Err(e) => return drop(sender.send(Err(std::io::Error::other(e)))),
+                    Ok(len) => buffer[..len].to_vec(),
+                };
+                if sender.send(Ok(chunk)).is_err() {
+                    return;
+                }
+            }
+        })?;
+        Ok(Self {
+            deadline: None,
+            chunks,
+            chunk: Cursor::default(),
+        })
+    }
+}
+
+impl BufRead for Input {
+    fn fill_buf(&mut self) -> Result<&[u8]> {
+        if self.chunk.fill_buf()?.is_empty() {
+            let timeout = self.deadline.map_or(Duration::MAX, |deadline| {
+                let left = deadline - SystemClock.monotonic().0;
+                Duration::from_millis(left.try_into().unwrap_or(0))
+            });
+            match self.chunks.recv_timeout(timeout) {
+                Ok(chunk) => self.chunk = Cursor::new(chunk?),
+                Err(RecvTimeoutError::Timeout) => return Err(ErrorKind::TimedOut.into()),
+                Err(RecvTimeoutError::Disconnected) => {}
+            }
+        }
+        self.chunk.fill_buf()
+    }
+
+    fn consume(&mut self, amount: usize) {
+        self.chunk.consume(amount);
+    }
+}
+
+impl Read for Input {
+    fn read(&mut self, buffer: &mut [u8]) -> Result<usize> {
+        self.fill_buf()?;
+        self.chunk.read(buffer)
+    }
+}
