@@ -10,6 +10,7 @@
 mod support;
 
 mod connecting;
+mod groups;
 mod harness;
 mod kills;
 mod pull;

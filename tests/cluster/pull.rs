@@ -146,3 +146,17 @@ fn the_json_of_kcat_round_trips() {
     append("e", "--format=json", &kcat.stdout);
     assert_eq!(site.run("cat e piped"), TEXT);
 }
+
+#[test]
+fn a_backup_is_not_pushed_into_the_topic_that_it_came_from() {
+    let site = Site::new();
+    site.append("d", "alive-0", "a b");
+    site.run("push d -b --create --at-least-once");
+    site.expect("pull backup alive -b", 0, " end=2");
+    site.expect("push backup -b --create", 1, "is a copy of alive-0");
+    site.run("push backup -b --create --rename alive=restored");
+    site.assert_committed("restored-0", "a b");
+    site.append("backup", "alive-0", "c");
+    site.run("push backup -b --resume-at alive-0=2");
+    site.assert_committed("alive-0", "a b c");
+}

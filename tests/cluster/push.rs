@@ -172,6 +172,7 @@ fn a_re_created_target_is_reported_even_if_others_have_refilled_it() {
     follower.signal("CONT");
     wait_until(|| follower.0.try_wait().unwrap().is_some());
     assert!(site.errors().contains(GONE), "{}", site.errors());
+    assert!(!site.errors().contains("history"), "{}", site.errors());
     site.expect("push d -b", 1, GONE);
     site.run("push d -b --resume-at start");
     site.assert_committed("refilled-0", "x y z a b");
@@ -242,7 +243,11 @@ fn a_refused_or_corrupt_record_is_named_and_not_skipped() {
     let at = bytes.windows(4).position(|found| found == b"@@@@").unwrap();
     bytes[at] ^= 1;
     fs::write(segment, bytes).unwrap();
-    site.expect("push d -b", 1, "CORRUPT_MESSAGE: strict-0");
+    site.expect(
+        "push d -b",
+        1,
+        "CORRUPT_MESSAGE: strict-0 (run `klog repair --salvage`",
+    );
     site.append("wide", "strict-2", "a");
     site.expect(
         "push wide -b --create",

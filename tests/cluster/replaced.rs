@@ -188,3 +188,43 @@ fn without_a_history_push_warns_and_compares_the_leader_epoch() {
     site.expect("push foreign -b --resume-at foreign-0=1", 0, " records=1 ");
     site.expect("push foreign -b", 0, UNPROVEN);
 }
+
+#[test]
+fn every_mismatch_is_listed_and_one_offset_cannot_answer_them_all() {
+    let site = Site::new();
+    for name in ["pair-0", "pair-1"] {
+        site.append("d", name, "a");
+    }
+    tree::copy(&site.path("d"), &site.path("backup"));
+    for name in ["pair-0", "pair-1"] {
+        site.append("d", name, "b");
+    }
+    site.run("push d -b --create");
+    for name in ["pair-0", "pair-1"] {
+        site.append("backup", name, "B C");
+    }
+    for name in ["pair-0", "pair-1"] {
+        let remedy = format!("--resume-at {name}=OFFSET with the first lost offset");
+        site.expect("push backup -b", 1, &remedy);
+    }
+    site.expect("push backup -b --resume-at 2", 1, "each of 2 logs");
+    site.run("push backup -b --resume-at pair-0=1 --resume-at pair-1=1");
+    site.assert_committed("pair-1", "a b B C");
+}
+
+#[test]
+fn a_resume_offset_that_skips_records_or_is_ignored_gets_a_warning() {
+    let site = Site::new();
+    push_and_lose(&site, "skipping", "truncated");
+    with_log(&site, "skipping", |_, log| add(log, "D E"));
+    site.expect("push skipping -b", 1, "pass --resume-at skipping-0=3");
+    let push = "push skipping -b --resume-at skipping-0=4";
+    site.expect(push, 0, "without sending offsets 3..3");
+    site.expect(push, 0, "--resume-at is ignored");
+    site.expect(
+        &format!("{push} --source again"),
+        0,
+        "without sending offsets 0..3",
+    );
+    site.assert_committed("skipping-0", "a b c d e f E E");
+}

@@ -78,7 +78,7 @@ pub(crate) struct PushArgs {
     #[arg(long, conflicts_with_all = ["follow", "create", "groups", "resume_at"])]
     pub(super) status: bool,
     /// Where a log does not match the recorded progress, continue at this offset or at `start`. With a log's name,
-    /// it also applies if there is no progress. May be repeated.
+    /// it also applies if there is no progress. Among several logs, an offset needs that name. May be repeated.
     #[arg(long, value_name = "[TOPIC-PARTITION=]OFFSET", value_parser = resume_at)]
     pub(super) resume_at: Vec<(Option<TopicPartition>, Offset)>,
     /// Record progress under this name; a new name sends everything again [default: derived from the log ids].

@@ -85,7 +85,7 @@ impl Client {
             }
             if waiting.elapsed() >= client.timeout {
                 return Err(Fault::Transient(format!(
-                    "cannot reach {}: {why}",
+                    "cannot reach {}: {why}; check that a broker listens there",
                     settings.servers()
                 )));
             }

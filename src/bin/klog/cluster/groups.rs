@@ -3,7 +3,7 @@
 //! Markers, aborted attempts and other sources shift the cluster's offsets. Instead of keeping an ever-growing map, a
 //! position is translated by finding the group's next record in the cluster.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 
 use klog::error::ErrorKind;
@@ -19,21 +19,27 @@ use super::fingerprint::{Fingerprint, in_range};
 use super::settings::Settings;
 use super::stream::Stream;
 use super::topics::TopicConfig;
+use crate::terminal::warn_once;
+
+/// A log that feeds a partition of the cluster, and a group's position in that log.
+type Feed<'a> = (&'a Stream, Offset);
 
 #[derive(Default)]
 pub(super) struct Groups {
-    /// The local positions that were carried over.
-    carried: BTreeMap<(String, TopicPartition), Offset>,
+    /// By group and target, the local positions that were carried over.
+    carried: BTreeMap<(String, TopicPartition), Vec<Offset>>,
 }
 
 impl Groups {
-    /// Carries over the positions that have changed. While following, a group that refuses is only warned about.
+    /// Carries over the positions that have changed. While following, a group that refuses is only warned about. `shared`
+    /// has the topics that other sources feed too.
     pub(super) fn carry(
         &mut self,
         settings: &Settings,
         manager: &Manager,
         streams: &[Stream],
         configs: &BTreeMap<String, TopicConfig>,
+        shared: &BTreeSet<&str>,
         follows: bool,
     ) -> Outcome<()> {
         for positions in manager
@@ -41,17 +47,20 @@ impl Groups {
             .chunk_by(|a, b| a.group == b.group)
         {
             let (group, mut client) = (&positions[0].group, None);
+            let mut by_target = BTreeMap::<_, Vec<Feed<'_>>>::new();
             for position in positions {
-                let Some(stream) = streams
-                    .iter()
-                    .find(|stream| *stream.log.partition() == position.partition)
-                else {
-                    continue;
-                };
-                let (key, local) = (
-                    (group.clone(), position.partition.clone()),
-                    position.offset.min(stream.progress.next),
-                );
+                let is_read = |stream: &&Stream| *stream.log.partition() == position.partition;
+                if let Some(stream) = streams.iter().find(is_read) {
+                    let local = position.offset.min(stream.progress.next);
+                    by_target
+                        .entry(&stream.target)
+                        .or_default()
+                        .push((stream, local));
+                }
+            }
+            for (target, feeds) in by_target {
+                let key = (group.clone(), target.clone());
+                let local: Vec<_> = feeds.iter().map(|(_, offset)| *offset).collect();
                 if self.carried.get(&key) == Some(&local) {
                     continue;
                 }
@@ -59,17 +68,17 @@ impl Groups {
                     Some(client) => client,
                     none => none.insert(Client::new(settings, &[("group.id", group)])?),
                 };
-                let offset = translate(client, stream, &configs[&*stream.target.topic], local);
-                match offset.and_then(|offset| commit(client, group, &stream.target, offset)) {
+                let is_shared = shared.contains(&*target.topic);
+                let offset = first_unread(client, target, &configs[&*target.topic], &feeds);
+                match offset.and_then(|offset| commit(client, group, target, offset, is_shared)) {
                     Err(Fault::Fatal(e)) if follows => {
-                        crate::terminal::warn_once(&format!("group {group}"), format_args!("{e}"));
+                        warn_once(&format!("group {group}"), format_args!("{e}"));
                     }
                     committed => {
                         // A closed standard output must not end the push.
                         let _ = writeln!(
                             crate::terminal::stdout(),
-                            "group {group} {} offset={}",
-                            stream.target,
+                            "group {group} {target} offset={}",
                             committed?
                         );
                         self.carried.insert(key, local);
@@ -81,26 +90,42 @@ impl Groups {
     }
 }
 
+/// The cluster's offset of the first record that the group has not read in any of `feeds`, or else the end of their records.
+fn first_unread(
+    client: &Client,
+    target: &TopicPartition,
+    config: &TopicConfig,
+    feeds: &[Feed<'_>],
+) -> Outcome<i64> {
+    let (mut unread, mut end) = (Vec::new(), client.range(target)?.0);
+    for &(stream, position) in feeds {
+        unread.extend(translate(client, stream, config, position)?);
+        end = end.max(stream.progress.target_next);
+    }
+    Ok(unread.into_iter().min().unwrap_or(end))
+}
+
+/// The cluster's offset of the first pushed record from `position` on, or `None` if there is no such record.
 fn translate(
     client: &Client,
     stream: &Stream,
     config: &TopicConfig,
     position: Offset,
-) -> Outcome<i64> {
+) -> Outcome<Option<i64>> {
     let Stream {
         log,
         target,
         progress,
         ..
     } = stream;
-    let (start, mut end) = client.range(target)?;
     let Some(wanted) = in_range(log, position..progress.next)
         .next()
         .transpose()?
         .or(progress.last.filter(|last| position <= last.offset))
     else {
-        return Ok(progress.target_next.max(start));
+        return Ok(None);
     };
+    let (start, mut end) = client.range(target)?;
     // The broker writes the markers after it has answered the commit.
     let waiting = Stopwatch::start();
     while end < progress.target_next {
@@ -121,9 +146,9 @@ fn translate(
     } else {
         find(client, stream, config, wanted)?
     };
-    Ok(found.unwrap_or_else(|| {
+    Ok(found.or_else(|| {
         eprintln!("klog: warning: offset {position} of {} was deleted or compacted away; its group reads {target} from the start", log.partition());
-        start
+        Some(start)
     }))
 }
 
@@ -186,7 +211,24 @@ fn find(
 }
 
 /// Commits `offset`, unless the group has already read further in the cluster. Returns its position there.
-fn commit(client: &Client, group: &str, target: &TopicPartition, offset: i64) -> Outcome<i64> {
+///
+/// In a shared topic a position is not advanced either, because it may be that of another source's unread records.
+fn commit(
+    client: &Client,
+    group: &str,
+    target: &TopicPartition,
+    offset: i64,
+    is_shared: bool,
+) -> Outcome<i64> {
+    let warn = |effect: &str| {
+        warn_once(
+            &format!("shared {group} {target}"),
+            format_args!(
+                "other sources also feed topic {}: group {group} {effect}. To choose its position, run `kafka-consumer-groups.sh --reset-offsets`",
+                target.topic
+            ),
+        );
+    };
     let fault = |e| {
         Fault::of(
             format_args!("set the position of group {group} in {target}"),
@@ -202,8 +244,13 @@ fn commit(client: &Client, group: &str, target: &TopicPartition, offset: i64) ->
     {
         current.error().map_err(fault)?;
         if let Remote::Offset(current) = current.offset()
-            && current >= offset
+            && (current >= offset || is_shared)
         {
+            if is_shared && current != offset {
+                warn(&format!(
+                    "stays at offset {current} of {target}, although its position in this source is offset {offset}"
+                ));
+            }
             return Ok(current);
         }
     }
@@ -211,5 +258,10 @@ fn commit(client: &Client, group: &str, target: &TopicPartition, offset: i64) ->
         .consumer
         .commit(&list, CommitMode::Sync)
         .map_err(fault)?;
+    if is_shared {
+        warn(&format!(
+            "does not read their records before offset {offset} of {target}"
+        ));
+    }
     Ok(offset)
 }

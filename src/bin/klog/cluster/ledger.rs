@@ -171,6 +171,14 @@ impl Ledger {
         own.map(|(_, target, _)| target).collect()
     }
 
+    /// The topics to which another source than `source` has sent records.
+    pub(super) fn targets_of_others(&self, source: &str) -> BTreeSet<&str> {
+        let others = self
+            .entries()
+            .filter(|(other, _, progress)| *other != source && progress.last.is_some());
+        others.map(|(_, target, _)| target).collect()
+    }
+
     /// A source that has sent records of this log to `target`.
     pub(super) fn sender_of(&self, log_id: &str, target: &str) -> Option<&str> {
         let found = self.entries().find(|(_, topic, progress)| {

@@ -149,6 +149,16 @@ impl Pusher<'_> {
                 ),
             ));
         }
+        let mut resumed = args.resume_at.iter();
+        if let Some((_, offset)) = resumed.find(|(only, at)| only.is_none() && at.0 > 0)
+            && logs.len() > 1
+        {
+            return Err(Error::invalid_argument(format!(
+                "--resume-at {offset} would apply to each of {} logs; name one, as in --resume-at {}={offset}",
+                logs.len(),
+                logs[0].partition()
+            )));
+        }
         let mut named = args
             .topics
             .iter()
@@ -162,7 +172,7 @@ impl Pusher<'_> {
         if !args.connect.follow {
             return Err(Error::new(
                 ErrorKind::UnknownTopicOrPartition,
-                format!("{text}; `klog ls` lists the logs"),
+                format!("{text}; `klog ls` lists the logs, as TOPIC-PARTITION"),
             ));
         }
         eprintln!("klog: warning: {text} yet");
@@ -290,8 +300,14 @@ impl Pusher<'_> {
         // The previous pusher may have sent records that were appended since the last refresh.
         self.refreshed_logs()?;
         let outcomes = self.resume(&client, &ledger, &source, &sender.ids, &mut streams)?;
-        for (stream, outcome) in streams.iter().zip(outcomes) {
-            outcome?;
+        let mut errors = Vec::from_iter(outcomes.into_iter().filter_map(Result::err));
+        if let Some(last) = errors.pop() {
+            for error in errors {
+                eprintln!("klog: {error}");
+            }
+            return Err(last.into());
+        }
+        for stream in &streams {
             targets::warn_of_retention(stream, &configs[&*stream.target.topic]);
         }
         drop(client);
@@ -322,6 +338,7 @@ impl Pusher<'_> {
                         &self.manager,
                         &streams,
                         &configs,
+                        &ledger.targets_of_others(&source),
                         self.args.connect.follow,
                     )?;
                 }
@@ -457,9 +474,13 @@ impl Pusher<'_> {
             }
             Ok(resumed)
         };
-        let outcomes = streams.iter_mut().map(resume).collect();
-        warn_of_unproven(streams, self.args.connect.follow);
-        outcomes
+        let outcomes: Vec<_> = streams.iter_mut().map(resume).collect::<Outcome<_>>()?;
+        let resumed = streams.iter().zip(&outcomes);
+        warn_of_unproven(
+            resumed.filter_map(|(stream, outcome)| outcome.is_ok().then_some(stream)),
+            self.args.connect.follow,
+        );
+        Ok(outcomes)
     }
 
     /// Fails if a log that is new to this source would be sent a second time, unless the user chose the source.
@@ -480,9 +501,8 @@ impl Pusher<'_> {
 }
 
 /// Warns of logs that were pushed before, or will be followed, and whose writer history does not cover their records.
-fn warn_of_unproven(streams: &[Stream], follows: bool) {
+fn warn_of_unproven<'a>(streams: impl Iterator<Item = &'a Stream>, follows: bool) {
     let mut unproven = streams
-        .iter()
         .filter(|stream| (follows || stream.progress.last.is_some()) && stream.is_unproven())
         .map(|stream| stream.log.partition());
     let Some(first) = unproven.next() else { return };

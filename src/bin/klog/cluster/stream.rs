@@ -17,9 +17,32 @@ use super::sender::Sender;
 const RECORDS_AT_ONCE: usize = 1000;
 /// What a record counts for besides its key, value and headers.
 const RECORD_BYTES: usize = 32;
+const LOST: &str = "the log was truncated, restored from a backup or lost an unflushed tail";
 
 /// The values of `--resume-at`: an offset for one log, or for all.
 pub(super) type ResumeAt = [(Option<TopicPartition>, Offset)];
+
+/// Why a log does not continue from its progress.
+struct Mismatch {
+    why: String,
+    remedy: Remedy,
+}
+
+/// Where a push can continue without repeating or skipping a record.
+enum Remedy {
+    /// The log start offset: the log or the target is new, or unsent records are gone.
+    Start,
+    /// The first offset whose record was replaced.
+    At(Offset),
+    /// Only the user knows where the log lost records.
+    Unknown,
+}
+
+impl Remedy {
+    fn of(self, why: String) -> Mismatch {
+        Mismatch { why, remedy: self }
+    }
+}
 
 pub(super) struct Stream {
     pub(super) log: Arc<Log>,
@@ -97,23 +120,30 @@ impl Stream {
         target_end: Option<i64>,
         resume_at: &ResumeAt,
     ) -> Result<()> {
-        let why = if stored.log_id.is_some() && stored.log_id != self.progress.log_id {
-            Some(format!(
+        let mismatch = if stored.log_id.is_some() && stored.log_id != self.progress.log_id {
+            Some(Remedy::Start.of(format!(
                 "the log was re-created after it was pushed up to offset {} (if this is another directory or machine, give it its own --source NAME)",
                 stored.next
-            ))
+            )))
         } else if target_end.unwrap_or(0) < stored.target_next {
             let now = target_end.map_or("the original topic no longer exists".to_owned(), |end| {
                 format!("it ends at offset {end}")
             });
-            Some(format!(
+            Some(Remedy::Start.of(format!(
                 "{} was re-created or truncated in the cluster: {now}, but had reached offset {}",
                 self.target, stored.target_next
-            ))
+            )))
         } else {
             self.mismatch(stored)?
         };
-        let Some(why) = why else {
+        let Some(mismatch) = mismatch else {
+            if self.named_in(resume_at).is_some_and(|at| at != stored.next) {
+                eprintln!(
+                    "klog: warning: {}: --resume-at is ignored, because the log matches its progress and continues at offset {}. To send it again, pass a new --source NAME",
+                    self.log.partition(),
+                    stored.next
+                );
+            }
             self.progress = Progress {
                 log_id: self.progress.log_id.take(),
                 target_id: self.progress.target_id,
@@ -127,8 +157,8 @@ impl Stream {
             .named_in(resume_at)
             .or(for_all.map(|(_, offset)| *offset))
         {
-            Some(offset) => self.continue_at(offset, &why),
-            None => Err(self.refusal(&why)),
+            Some(offset) => self.continue_at(offset, &mismatch),
+            None => Err(self.refusal(&mismatch)),
         }
     }
 
@@ -137,7 +167,14 @@ impl Stream {
         self.move_to(self.progress.next);
         let (name, start) = (self.log.partition(), self.progress.next);
         if let Some(offset) = self.named_in(resume_at) {
-            return self.continue_at(offset, "the cluster has no progress for it");
+            let why = "the cluster has no progress for it".to_owned();
+            return self.continue_at(offset, &Remedy::Start.of(why));
+        }
+        if self.log.topic_id().is_some() && self.log.topic_id() == self.progress.target_id {
+            return Err(Error::invalid_argument(format!(
+                "{name} is a copy of {} in this cluster (the topic ids are equal), so a push would repeat its records. Name only the other topics, use --rename, or pass --resume-at {name}=OFFSET with the first offset to send",
+                self.target
+            )));
         }
         if start > Offset::ZERO {
             eprintln!(
@@ -153,16 +190,26 @@ impl Stream {
         found.map(|(_, offset)| *offset)
     }
 
-    fn continue_at(&mut self, offset: Offset, why: &str) -> Result<()> {
-        if offset > self.log.end_offset() {
-            return Err(self.refusal(&format!(
-                "{why}; --resume-at {offset} is beyond the log end"
-            )));
+    fn continue_at(&mut self, offset: Offset, mismatch: &Mismatch) -> Result<()> {
+        let (why, start, end) = (&mismatch.why, self.progress.next, self.log.end_offset());
+        let name = self.log.partition().clone();
+        if offset > end {
+            let text = format!("{name}: {why}; --resume-at {offset} is beyond the log end {end}");
+            return Err(Error::new(ErrorKind::LogEndMismatch, text));
         }
-        self.move_to(self.progress.next.max(offset));
+        self.move_to(start.max(offset));
+        let first_unsent = match mismatch.remedy {
+            Remedy::Start => start,
+            Remedy::At(first) => first.max(start),
+            Remedy::Unknown => offset,
+        };
+        let skipped = if first_unsent < offset {
+            format!(", without sending offsets {first_unsent}..{}", offset + -1)
+        } else {
+            String::new()
+        };
         eprintln!(
-            "klog: warning: {}: {why}; continuing at offset {}",
-            self.log.partition(),
+            "klog: warning: {name}: {why}; continuing at offset {}{skipped}",
             self.progress.next
         );
         Ok(())
@@ -202,54 +249,59 @@ impl Stream {
         let read = committed_cursor(&self.log, self.progress.next)
             .next_records(1)
             .map(drop);
-        Ok(read.map_err(|e| e.context(self.log.partition()))?)
+        Ok(read.map_err(|e| self.unreadable(e))?)
     }
 
     /// Fails if the log no longer continues from what was sent.
     fn check(&mut self) -> Result<()> {
         match self.mismatch(&self.progress)? {
-            Some(why) => Err(self.refusal(&why)),
+            Some(mismatch) => Err(self.refusal(&mismatch)),
             None => self.rewind_to_unsent(),
         }
     }
 
-    fn mismatch(&self, progress: &Progress) -> Result<Option<String>> {
+    fn mismatch(&self, progress: &Progress) -> Result<Option<Mismatch>> {
         let (start, next, end) = (
             self.log.start_offset(),
             self.reused_after_last(progress).unwrap_or(progress.next),
             self.log.end_offset(),
         );
         if next < start {
-            return Ok(Some(format!(
+            return Ok(Some(Remedy::Start.of(format!(
                 "offsets {next}..{} were deleted locally before they were pushed",
                 start.0 - 1
-            )));
+            ))));
         }
-        if next > end {
-            return Ok(Some(format!(
-                "the log was truncated or lost an unflushed tail: it ends at offset {end}, but was pushed up to {next}"
-            )));
-        }
-        let replaced = |last| self.replaced(last, progress.epoch);
-        let why = progress.last.map_or(Ok(None), replaced)?;
+        let why = if next > end {
+            Some(format!(
+                "{LOST}: it ends at offset {end}, but was pushed up to {next}"
+            ))
+        } else {
+            let replaced = |last| self.replaced(last, progress.epoch);
+            progress.last.map_or(Ok(None), replaced)?
+        };
         Ok(self.rewritten(progress, why))
     }
 
     /// Adds to `why` what the writer history shows.
-    fn rewritten(&self, progress: &Progress, why: Option<String>) -> Option<String> {
+    fn rewritten(&self, progress: &Progress, why: Option<String>) -> Option<Mismatch> {
         let (Continuity::Broken(from), None) =
             (self.continuity(progress), self.reused_after_last(progress))
         else {
-            return why;
+            return why.map(|why| Remedy::Unknown.of(why));
         };
         let why = why.unwrap_or_else(|| {
             format!(
-                "the log was truncated, restored from a backup or lost an unflushed tail: offset {} was written again after it was pushed",
+                "{LOST}: offset {} was written again after it was pushed",
                 progress.next + -1
             )
         });
-        let from = from.map(|from| format!("; the new records start at offset {from}"));
-        Some(why + &from.unwrap_or_default())
+        Some(match from {
+            Some(from) => {
+                Remedy::At(from).of(format!("{why}; the new records start at offset {from}"))
+            }
+            None => Remedy::Unknown.of(why),
+        })
     }
 
     /// Reports another record at the offset of `sent`. No record there means retention or compaction.
@@ -266,19 +318,47 @@ impl Stream {
             found.offset == sent.offset
                 && (found != sent || epoch.is_some_and(|epoch| epoch != found_epoch))
         });
-        Ok(other.map(|_| format!("the log was truncated or lost an unflushed tail: offset {} is no longer the record that was pushed", sent.offset)))
+        Ok(other.map(|_| {
+            format!(
+                "{LOST}: offset {} is no longer the record that was pushed",
+                sent.offset
+            )
+        }))
     }
 
-    fn refusal(&self, why: &str) -> Error {
+    fn refusal(&self, Mismatch { why, remedy }: &Mismatch) -> Error {
         let (name, start, end) = (
             self.log.partition(),
             self.log.start_offset(),
             self.log.end_offset(),
         );
-        let text = format!(
-            "{name}: {why}. To send all that the log holds, pass --resume-at {name}=start; or name an offset from {start} to {end}"
-        );
-        Error::new(ErrorKind::LogEndMismatch, text)
+        let remedy = match remedy {
+            Remedy::Start => {
+                format!("To send all that the log holds, pass --resume-at {name}=start")
+            }
+            Remedy::At(first) => {
+                format!("To send them, pass --resume-at {name}={}", end.min(*first))
+            }
+            Remedy::Unknown => format!(
+                "Pass --resume-at {name}=OFFSET with the first lost offset, from {start} to {end}; after a restore, that is the end offset of the backup. A lower offset repeats records, and a higher one skips records. If this directory is a clone, give it its own --source NAME"
+            ),
+        };
+        Error::new(
+            ErrorKind::LogEndMismatch,
+            format!("{name}: {why}. {remedy}"),
+        )
+    }
+
+    /// The offset that a reader's error names is no value for `--resume-at`: the records before it may be unsent.
+    fn unreadable(&self, error: Error) -> Error {
+        let name = self.log.partition();
+        if error.kind() == ErrorKind::CorruptMessage {
+            error.context(format_args!(
+                "{name} (run `klog repair --salvage`, then push again without --resume-at)"
+            ))
+        } else {
+            error.context(name)
+        }
     }
 
     /// Sends records until they exceed `quota` bytes. Returns their bytes.
@@ -297,7 +377,7 @@ impl Stream {
                     return Err(self
                         .check()
                         .err()
-                        .unwrap_or_else(|| e.context(self.log.partition()))
+                        .unwrap_or_else(|| self.unreadable(e))
                         .into());
                 }
             };
@@ -332,7 +412,7 @@ impl Stream {
             .into_iter()
             .find_map(|(seam, epoch)| self.replaced(seam, epoch).transpose());
         match self.rewritten(&self.progress, replaced.transpose()?) {
-            Some(why) => Err(self.refusal(&why).into()),
+            Some(mismatch) => Err(self.refusal(&mismatch).into()),
             None => Ok(bytes),
         }
     }

@@ -143,7 +143,7 @@ pub(super) fn warn_of_retention(stream: &Stream, config: &TopicConfig) {
         bytes,
     ) {
         eprintln!(
-            "klog: warning: the cluster will soon delete records pushed to {}: {why}. To keep them, run: {}",
+            "klog: warning: the cluster will soon delete records pushed to {}: {why}. To keep them, stop the push and run: {}. Then send deleted records again with a new --source NAME",
             stream.target,
             expiry::remedy(topic)
         );
