@@ -25,6 +25,16 @@ struct Seen {
     by_start_alone: usize,
 }
 
+impl Seen {
+    fn is_enough(&self) -> bool {
+        self.deleted > 500
+            && self.all_deleted > 20
+            && self.kept_by_watermark > 100
+            && self.below_start > 50
+            && self.by_start_alone > 5
+    }
+}
+
 fn settings(random: &mut Random) -> Vec<(&'static str, String)> {
     let policies = ["delete", "delete", "delete", "compact,delete", "compact"];
     let mut settings = vec![
@@ -180,17 +190,12 @@ fn the_same_segments_remain() {
     let count = std::env::var("KLOG_SEEDS").map_or(SEEDS, |n| n.parse().unwrap());
     let mut random = Random::from_env("retention::the_same_segments_remain");
     let mut seen = Seen::default();
-    for _ in 0..count {
+    // An unlucky seed needs more logs to reach each case often enough.
+    for done in 0..2 * count {
+        if done >= count && seen.is_enough() {
+            break;
+        }
         run(random.u64(), &mut seen);
     }
-    println!("{seen:?}");
-    let Seen {
-        deleted,
-        all_deleted,
-        kept_by_watermark,
-        below_start,
-        by_start_alone,
-    } = seen;
-    assert!(deleted > 500 && all_deleted > 20 && kept_by_watermark > 100);
-    assert!(below_start > 50 && by_start_alone > 5);
+    assert!(seen.is_enough(), "{seen:?}");
 }
