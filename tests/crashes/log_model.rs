@@ -533,7 +533,10 @@ fn many_threads_append_roll_flush_and_read_one_log() {
                 let at_least = durable.load(Ordering::SeqCst);
                 let after = disk.after_power_cut(seed);
                 let again = crash::open(&after, &clock, &config).unwrap();
-                let end = again.log(&crash::partition("a")).unwrap().end_offset();
+                // A new log may vanish until its first sync.
+                assert!(again.failed_logs().is_empty(), "power cut {seed}");
+                let found = again.log(&crash::partition("a"));
+                let end = found.map_or(Offset::ZERO, |log| log.end_offset());
                 assert!(
                     end.0 >= at_least,
                     "power cut {seed}: the log ends at {end}, durable was {at_least}"
