@@ -72,6 +72,12 @@ impl Log {
                 let kept = Arc::clone(writer.active.segment());
                 self.segments.rcu(|list| list.with(Arc::clone(&kept)));
                 kept.keep_aborted(aborted)?;
+                // Recovery takes index entries as evidence against a batch, so none may describe a truncated one. Like a new
+                // segment, this one gets its index files when it is closed.
+                for kind in [SegmentFileKind::OffsetIndex, SegmentFileKind::TimeIndex] {
+                    let path = path_of(&self.dir(), kept.base_offset(), kind);
+                    remove_file_if_exists(&*self.fs, &path)?;
+                }
                 kept.file().sync()?;
                 cut_epochs(&mut writer, target)?;
                 self.rebuild_producers(&mut writer)?;

@@ -8,7 +8,7 @@ use klog::manager::{Access, Manager, ManagerOptions};
 use klog::types::Offset;
 
 use crate::sample::{BATCH_BYTES, Disk, END, segment, settings};
-use crate::support::engine::{Home, NOW, append, fill, five, offsets, t0, v2};
+use crate::support::engine::{Home, NOW, append, fill, five, offsets, rec, t0, v2};
 use crate::sweep::{all_but, by_cursor, only_log};
 
 /// After a crash, with a flipped bit in the third batch of a segment.
@@ -172,6 +172,27 @@ fn the_gap_that_a_truncation_inside_a_batch_leaves_is_not_corruption() {
     log.flush().unwrap();
     manager.truncate_to(&log, Offset(1)).unwrap();
     fill(&log, 1);
+    manager.abandon();
+    assert_eq!(offsets(&t0(&home.follow()), 0), [1]);
+    assert_eq!(offsets(&t0(&home.open()), 0), [1]);
+}
+
+#[test]
+fn an_index_entry_from_before_a_truncation_is_no_evidence_against_a_batch() {
+    let home = Home::new();
+    let manager = home.open();
+    append(
+        &t0(&manager),
+        &[rec(NOW, "old", "its time index entry has offset 0")],
+    );
+    manager.close().unwrap();
+    let manager = home.open();
+    let log = t0(&manager);
+    manager.truncate_to(&log, Offset(0)).unwrap();
+    append(&log, &five(NOW));
+    log.flush().unwrap();
+    manager.truncate_to(&log, Offset(1)).unwrap();
+    append(&log, &[rec(NOW, "new", "acknowledged")]);
     manager.abandon();
     assert_eq!(offsets(&t0(&home.follow()), 0), [1]);
     assert_eq!(offsets(&t0(&home.open()), 0), [1]);
