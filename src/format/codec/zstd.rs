@@ -6,7 +6,7 @@
 use ::zstd::zstd_safe::zstd_sys::{ZSTD_EndDirective, ZSTD_ErrorCode};
 use ::zstd::zstd_safe::{
     CCtx, CParameter, DCtx, DParameter, ErrorCode, InBuffer, OutBuffer, ResetDirective,
-    compress_bound, get_error_name, is_error_kind,
+    compress_bound, get_error_name, get_frame_content_size, is_error_kind,
 };
 
 use super::buffer::{Pace, grow, no_memory, reserve, take};
@@ -125,6 +125,8 @@ pub(super) struct State {
     between_frames: bool,
     /// How many bytes came out.
     produced: usize,
+    /// What `produced` must be at the end of the current frame, if that declares its content size.
+    frame_end: Option<u64>,
     /// Where memory is bounded: as large as the filled part of the window, and never touched. The library allocates by itself;
     /// this shows an allocator that counts what it took.
     window_share: Vec<u8>,
@@ -137,6 +139,7 @@ impl State {
             pace: Pace::new(input.len()),
             between_frames: true,
             produced: 0,
+            frame_end: None,
             window_share: Vec::new(),
         })
     }
@@ -221,6 +224,11 @@ impl<'d, 'r, 'i> Reader<'d, 'r, 'i> {
                 "the frame descriptor predates zstd 0.8",
             ));
         }
+        let before = self.state.produced as u64;
+        if self.state.between_frames {
+            let declared = get_frame_content_size(self.input).ok().flatten();
+            self.state.frame_end = declared.map(|size| size.saturating_add(before));
+        }
         let start = out.len();
         let given = self.state.pace.room(max);
         let mut target = OutBuffer::around(grow(out, given)?);
@@ -235,6 +243,14 @@ impl<'d, 'r, 'i> Reader<'d, 'r, 'i> {
                 corrupt(Codec::Zstd, get_error_name(code))
             })?;
         let (read, produced) = (source.pos(), target.pos());
+        // The library omits this check if it streams a frame whose last block is empty.
+        let end = before + produced as u64;
+        if missing == 0 && self.state.frame_end.is_some_and(|declared| declared != end) {
+            return Err(corrupt(
+                Codec::Zstd,
+                "a frame differs from its content size",
+            ));
+        }
         take(self.input, read);
         out.truncate(start + produced);
         self.state.pace.stepped(given, produced);

@@ -50,6 +50,17 @@ fn any_content_size_and_checksum_is_accepted() {
 }
 
 #[test]
+fn a_wrong_content_size_is_refused_in_steps_of_any_size() {
+    // Declares 2 bytes, and has one empty block.
+    let short = concat(&[MAGIC, &[0x20, 2, 1, 0, 0]]);
+    for stream in [concat(&[&frame(TEXT, true, false), &short]), short] {
+        for max in [1, 1 << 20] {
+            assert!(decompress(Codec::Zstd, Lz4Header::Checked, &stream, max).is_err());
+        }
+    }
+}
+
+#[test]
 fn checksums_are_verified() {
     let good = frame(TEXT, false, true);
     for at in good.len() - 4..good.len() {
