@@ -227,6 +227,8 @@ final class Clients {
 
     private KafkaProducer<String, String> producer(Map<String, Object> more) {
         Map<String, Object> settings = new HashMap<>(Map.of("bootstrap.servers", servers, "acks", "all",
+            // If a batch is retried, one sent after it makes the broker log an error about its sequence.
+            "max.in.flight.requests.per.connection", "1",
             // Several batches even of few records.
             "batch.size", "600", "linger.ms", "2"));
         settings.putAll(more);
