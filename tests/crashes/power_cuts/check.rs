@@ -248,7 +248,10 @@ impl Crash<'_> {
         let has_lost_snapshot = disk
             .files_below(crash::DIR.as_ref())
             .iter()
-            .any(|(path, _)| path.to_string_lossy().ends_with(".snapshot.deleted"));
+            .any(|(path, _)| {
+                let name = path.to_string_lossy();
+                name.ends_with(".snapshot.deleted") || name.ends_with(".log.deleted")
+            });
         let (manager, _) = crash.open_and_compare(disk, &exactly(found), random)?;
         manager.abandon();
         let files = |mut files: crash::Files| {
@@ -256,8 +259,8 @@ impl Crash<'_> {
             // (log.md 8.9).
             if found.iter().any(|model| model.max_start > 0) {
                 files.retain(|(path, _)| !path.ends_with("leader-epoch-checkpoint"));
-                // Recovery deletes a segment's snapshot with it, and rebuilds that from the log start offset. The next
-                // recovery reads the whole last segment, so it also finds the producers before that offset.
+                // A recovery that deletes a segment or its snapshot rebuilds the last snapshot from the log start offset. The
+                // next recovery reads the whole last segment, so it also finds the producers before that offset.
                 if has_lost_snapshot {
                     files.retain(|(path, _)| path.extension().is_none_or(|e| e != "snapshot"));
                 }
