@@ -300,7 +300,7 @@ impl Pusher<'_> {
         // The previous pusher may have sent records that were appended since the last refresh.
         self.refreshed_logs()?;
         let outcomes = self.resume(&client, &ledger, &source, &sender.ids, &mut streams)?;
-        let mut errors = Vec::from_iter(outcomes.into_iter().filter_map(Result::err));
+        let mut errors: Vec<_> = outcomes.into_iter().filter_map(Result::err).collect();
         if let Some(last) = errors.pop() {
             for error in errors {
                 eprintln!("klog: {error}");
