@@ -25,8 +25,9 @@ pub(crate) fn run_case(args: &[&str]) {
         .unwrap();
     let printed = String::from_utf8_lossy(&output.stdout);
     if output.status.code() == Some(SKIPPED) {
+        let reason = printed.lines().last().unwrap_or_default();
         // The test harness does not capture this.
-        let _ = writeln!(std::io::stderr(), "SKIPPED {}: {printed}", args[0]);
+        let _ = writeln!(std::io::stderr(), "SKIPPED {}: {reason}", args[0]);
         return;
     }
     assert!(
