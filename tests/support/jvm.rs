@@ -57,6 +57,8 @@ impl Jvm {
         class_path.push(target.join("lib").join("*"));
         let mut child = Command::new(java())
             .arg(format!("-Xmx{heap_mib}m"))
+            // A killed JVM leaves the native libraries of its codecs in the temporary directory.
+            .arg(concat!("-Djava.io.tmpdir=", env!("CARGO_TARGET_TMPDIR")))
             .args(flags)
             .arg("-cp")
             .arg(class_path)
