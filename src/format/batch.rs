@@ -559,3 +559,14 @@ fn size_too_small(size_field: i32) -> Error {
         "the size field of a batch is {size_field}, at least {MIN_SIZE_FIELD} is needed"
     ))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::decrement_sequence;
+
+    #[test]
+    fn the_first_sequence_wraps_below_zero() {
+        assert_eq!(decrement_sequence(9, 4), 5);
+        assert_eq!(decrement_sequence(0, 1), i32::MAX);
+    }
+}
