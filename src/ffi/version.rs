@@ -15,6 +15,7 @@ pub const KLOG_LAYOUT_HASH: u64 = 4_881_513_801_442_910_978;
 /// them.
 const RELEASED_LAYOUT_HASHES: &[u64] = &[
     3_106_880_494_487_818_162, // 0.1.0
+    4_881_513_801_442_910_978, // 0.2.0
 ];
 
 /// Whether a library whose own layout hash is `library` supports the header with the hash `header`.

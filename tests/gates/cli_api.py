@@ -18,6 +18,7 @@ SAMPLES = [
     "cat good payments-0 --format json", "ls good", "dump good", "stat good", "verify good", "transactions good",
     "producers good payments-0", "offsets good orders-0 --timestamp=0", f"retain good users-0 --dry-run {CONFIG}",
     f"clean good users-0 --dry-run {CONFIG}", "copy good copy",
+    "du groups --json", "groups groups --json", "config groups events --json",
 ]
 
 
@@ -69,7 +70,7 @@ def check(*plant):
     return missing((RELEASED / "cli.txt").read_text().splitlines(), set(describe(*plant)))
 
 
-for name, fixture in (("good", "data/klog-0.1.0"), ("torn", "fixtures/kafka-4.4.0-torn")):
+for name, fixture in (("good", "data/klog-0.1.0"), ("groups", "data/klog-0.2.0"), ("torn", "fixtures/kafka-4.4.0-torn")):
     run("tar", "xzf", ROOT / f"tests/{fixture}.tar.gz", "--no-same-owner", cwd=WORK)
     (WORK / fixture.split("/")[1]).rename(WORK / name)
 main(lambda _: write_lines(RELEASED / "cli.txt", set(describe())), check, check, breaks={

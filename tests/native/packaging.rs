@@ -238,7 +238,7 @@ fn a_library_directory_with_an_architecture_in_its_name_is_found_too() {
 }
 
 #[test]
-fn cmake_finds_the_targets_of_its_version_and_no_other() {
+fn cmake_finds_the_targets_for_this_and_earlier_versions_only() {
     if skip::is_skipped("cmake") {
         return;
     }
@@ -260,9 +260,10 @@ fn cmake_finds_the_targets_of_its_version_and_no_other() {
             .output()
             .unwrap_or_else(|e| panic!("cmake: {e}; `make test` installs what it needs"))
     };
-    for refused in ["0.2", "0.1.99", "1", "1.0"] {
+    for refused in ["0.99", "0.3.99", "1", "1.0"] {
         assert!(!configure(refused).status.success(), "{refused}");
     }
+    assert!(configure(env!("CARGO_PKG_VERSION")).status.success());
     let found = configure("0.1");
     assert!(
         found.status.success(),

@@ -1,16 +1,20 @@
 //! A directory written by each klog release opens with all its records and state, and stays usable.
 
+use klog::types::{Offset, TopicPartition};
 use klog::{Manager, Pass};
 
 use crate::support::{command, fixture};
 
-const RELEASES: [&str; 1] = ["klog-0.1.0"];
+const RELEASES: [&str; 3] = ["klog-0.1.0", "klog-0.2.0", "klog-0.2.0-crashed"];
 
 #[test]
 fn released_directories_dump_as_they_did_in_their_release() {
     for name in RELEASES {
         let fixture = fixture::extract(name);
         assert_eq!(command::dump(&fixture.dir), fixture::expected(name));
+        if name.ends_with("crashed") {
+            command::recover(&fixture.dir);
+        }
         let verified = command::klog(["verify", fixture.dir.to_str().unwrap()]);
         assert_eq!(verified.code, 0, "{verified:?}");
     }
@@ -31,7 +35,8 @@ fn released_directories_keep_their_records_through_recovery_retention_and_append
         let fixture = fixture::extract(name);
         if !is_clean {
             for file in [".kafka_cleanshutdown", "recovery-point-offset-checkpoint"] {
-                std::fs::remove_file(fixture.dir.join(file)).unwrap();
+                let path = fixture.dir.join(file);
+                assert!(std::fs::remove_file(path).is_ok() || name.ends_with("crashed"));
             }
         }
         let manager = Manager::open_dir(&fixture.dir).unwrap();
@@ -42,14 +47,39 @@ fn released_directories_keep_their_records_through_recovery_retention_and_append
         assert_eq!(records(&command::dump(&fixture.dir)), expected);
 
         let manager = Manager::open_dir(&fixture.dir).unwrap();
-        for log in manager.logs() {
+        let mut logs = manager.logs();
+        logs.retain(|log| &*log.partition().topic != "__consumer_offsets");
+        assert_eq!(logs.len(), if name == "klog-0.1.0" { 4 } else { 5 });
+        for log in &logs {
             let end = log.end_offset();
             assert_eq!(log.append_one(Some(b"key"), None).unwrap(), end);
         }
         manager.close().unwrap();
         assert_eq!(
             records(&command::dump(&fixture.dir)).len(),
-            expected.len() + 4
+            expected.len() + logs.len()
         );
+    }
+}
+
+#[test]
+fn the_files_of_format_version_2_keep_their_meaning() {
+    for name in ["klog-0.2.0", "klog-0.2.0-crashed"] {
+        let fixture = fixture::extract(name);
+        let events = fixture.dir.join("events-0");
+        let has_marker = events.join("09223372036854775807.index.deleted").exists();
+        assert_eq!(has_marker, name.ends_with("crashed"));
+        let writers = std::fs::read(events.join("klog.writers")).unwrap();
+
+        let manager = Manager::open_dir(&fixture.dir).unwrap();
+        let log = manager.log(&TopicPartition::new("events", 0)).unwrap();
+        assert_eq!(log.end_offset(), Offset(33));
+        assert_eq!(log.config().segment_bytes, 400);
+        let committed = manager.committed_offset(&log, "mailer").unwrap();
+        assert_eq!(committed, Some(Offset(2)));
+        manager.close().unwrap();
+        assert_eq!(std::fs::read(events.join("klog.writers")).unwrap(), writers);
+        let quarantined = std::fs::read_dir(events.join("klog-quarantine")).unwrap();
+        assert!(quarantined.count() > 0);
     }
 }

@@ -45,6 +45,7 @@ inline Struct klog_init() {
 #define KLOG_OPEN_NO_MMAP 32
 #define KLOG_CLOSE_ABANDON 1
 #define KLOG_CLOSE_DISCARD 2
+#define KLOG_CLOSE_KEEP_RESULTS 4
 #define KLOG_LOG_CREATE 1
 #define KLOG_LOG_HAS_TOPIC_ID 2
 #define KLOG_LOG_MANUAL_HW 4
@@ -85,6 +86,12 @@ inline Struct klog_init() {
 #define KLOG_READ_SLICE 4
 #define KLOG_READ_BATCH_INFO 8
 #define KLOG_READ_HAS_EPOCH 16
+#define KLOG_OFFSET_EARLIEST -101
+#define KLOG_OFFSET_LATEST -102
+#define KLOG_OFFSET_LAST -103
+#define KLOG_RESET_EARLIEST 0
+#define KLOG_RESET_LATEST 1
+#define KLOG_RESET_ERROR 2
 #define KLOG_READF_FIRST_INCOMPLETE 1
 #define KLOG_WAIT_LOG_END 0
 #define KLOG_WAIT_HIGH_WATERMARK 1
@@ -188,7 +195,7 @@ inline Struct klog_init() {
 #define KLOG_ERR_PANIC 90
 #define KLOG_ERR_POISONED 91
 #define KLOG_ERR_BUG 92
-#define KLOG_LAYOUT_HASH 3106880494487818162
+#define KLOG_LAYOUT_HASH 4881513801442910978
 typedef int32_t klog_status;
 typedef struct {
     uint32_t struct_size;
@@ -491,6 +498,17 @@ typedef struct {
     uint64_t reserved[3];
 } klog_clean_progress;
 typedef struct {
+    uint64_t id;
+} klog_job;
+typedef struct {
+    uint32_t struct_size;
+    uint32_t flags;
+    uint64_t bytes_total;
+    uint64_t bytes_read;
+    uint64_t bytes_written;
+    uint64_t reserved[4];
+} klog_job_progress;
+typedef struct {
     uint32_t struct_size;
     uint32_t kind;
     int64_t offset;
@@ -625,7 +643,23 @@ KLOG_NODISCARD
 klog_status klog_cursor_next_packed(klog_cursor cursor, void *buf, size_t cap, klog_read_result *out, klog_error *err);
 KLOG_NODISCARD
 klog_status klog_cursor_seek(klog_cursor cursor, int64_t offset, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_cursor_position(klog_cursor cursor, int64_t *offset, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_cursor_get(klog_cursor cursor, int64_t offset, klog_record *record, klog_error *err);
 klog_status klog_cursor_close(klog_cursor cursor);
+KLOG_NODISCARD
+klog_status klog_group_commit(klog_log log, const char *group, size_t group_len, int64_t offset, uint32_t durability, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_group_fetch(klog_log log, const char *group, size_t group_len, int64_t *offset, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_group_delete(klog_log log, const char *group, size_t group_len, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_group_list(klog_manager manager, char *buf, size_t cap, size_t *needed, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_cursor_resume(klog_log log, const char *group, size_t group_len, uint32_t reset, const klog_read_options *opts, klog_cursor *out, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_partition_for_key(const void *key, size_t key_len, int32_t partitions, int32_t *out, klog_error *err);
 KLOG_NODISCARD
 klog_status klog_view_open(klog_log log, int64_t start_offset, const klog_read_options *opts, klog_view *out, klog_view_info *info, klog_error *err);
 klog_status klog_view_close(klog_view view);
@@ -649,6 +683,10 @@ KLOG_NODISCARD
 klog_status klog_producers(klog_log log, char *buf, size_t cap, size_t *needed, klog_error *err);
 KLOG_NODISCARD
 klog_status klog_aborted_txns(klog_log log, int64_t from, int64_t upto, klog_aborted_txn *buf, size_t cap, size_t *needed, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_log_alter_config(klog_log log, klog_config set, const char *delete_keys, size_t delete_keys_len, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_log_describe_config(klog_log log, char *buf, size_t cap, size_t *needed, klog_error *err);
 KLOG_NODISCARD
 klog_status klog_truncate_to(klog_log log, int64_t offset, uint32_t *truncated, klog_error *err);
 KLOG_NODISCARD
@@ -675,6 +713,15 @@ KLOG_NODISCARD
 klog_status klog_manager_resolve(klog_manager manager, const char *topic_name, size_t topic_len, int32_t partition, uint32_t drop_dir, klog_error *err);
 KLOG_NODISCARD
 klog_status klog_log_promote(klog_manager manager, const char *topic_name, size_t topic_len, int32_t partition, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_verify_start(const char *dir, size_t dir_len, klog_job *out, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_backup_start(const char *dir, size_t dir_len, const char *target, size_t target_len, klog_job *out, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_job_wait(klog_job job, int64_t timeout_ms, klog_job_progress *progress, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_job_report(klog_job job, char *buf, size_t cap, size_t *needed, klog_error *err);
+klog_status klog_job_close(klog_job job);
 KLOG_NODISCARD
 klog_status klog_cancel_create(klog_cancel *out, klog_error *err);
 klog_status klog_cancel_fire(klog_cancel cancel);
