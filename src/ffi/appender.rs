@@ -23,12 +23,13 @@ use super::types::{
 use crate::error::{Error, Result};
 use crate::format::packed::PackedReader;
 use crate::io::Deadline;
-use crate::service::{Appender, AppenderOptions, AppenderThread, Leftover, Ticket};
+use crate::service::{Appender, AppenderOptions, AppenderThread, Leftover, Ticket, WeakAppender};
 
-/// The thread of a manager's appenders: started for the first one, if its program wants threads of the library.
+/// The appenders of a manager, and their thread, which the first one starts if the program wants library threads.
 #[derive(Default)]
 pub(crate) struct Appending {
     state: Mutex<ThreadState>,
+    appenders: Mutex<Vec<WeakAppender>>,
     has_panicked: Arc<std::sync::atomic::AtomicBool>,
 }
 
@@ -52,6 +53,7 @@ impl Appending {
             } else {
                 ThreadState::Unwanted
             }),
+            appenders: Mutex::default(),
             has_panicked,
         })
     }
@@ -66,6 +68,24 @@ impl Appending {
             ThreadState::Runs(thread) => Some(Arc::clone(thread)),
             _ => None,
         })
+    }
+
+    fn add(&self, appender: &Appender) {
+        let mut appenders = self.appenders.lock();
+        if appenders.len() == appenders.capacity() {
+            appenders.retain(|appender| !appender.is_dropped());
+        }
+        appenders.push(WeakAppender::of(appender));
+    }
+
+    /// Closes every appender and appends its queue. Returns the first failure after trying all.
+    pub(crate) fn drain(&self) -> Result<()> {
+        let appenders = std::mem::take(&mut *self.appenders.lock());
+        let mut first = Ok(());
+        for appender in &appenders {
+            first = first.and(appender.drain());
+        }
+        first
     }
 
     /// Ends the thread, for good.
@@ -110,6 +130,7 @@ pub extern "C" fn klog_appender_open(
                     ..options
                 };
                 let appender = Appender::open(&open.log, options)?;
+                open.appending.add(&appender);
                 handles::add_appender(appender, Arc::clone(&open.poison))
             })
         })();

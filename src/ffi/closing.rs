@@ -106,10 +106,16 @@ fn begin(held: &handles::Taken, flags: u32) -> Result<Arc<Closing>> {
 fn close_now(open: &OpenManager, flags: u32) -> Result<()> {
     drop(open.background.lock().take());
     open.appending.end();
-    if flags & KLOG_CLOSE_ABANDON != 0 || open.poison.load(Ordering::SeqCst) {
+    let abandons = || flags & KLOG_CLOSE_ABANDON != 0 || open.poison.load(Ordering::SeqCst);
+    let drained = if abandons() {
+        Ok(())
+    } else {
+        open.appending.drain()
+    };
+    if abandons() {
         // What a defect may have left half done must be recovered, not marked clean.
         open.manager.abandon();
-        return Ok(());
+        return drained;
     }
-    open.manager.close()
+    drained.and(open.manager.close())
 }

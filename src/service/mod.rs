@@ -15,6 +15,7 @@ mod sleepers;
 mod wait;
 mod waiter;
 
+pub(crate) use appender::WeakAppender;
 pub use appender::{Appender, AppenderOptions, AppenderThread, Leftover, Ticket};
 pub use background::Background;
 pub use cancel::CancelToken;

@@ -120,14 +120,14 @@ fn an_appender_collects_and_tells_each_its_offsets() {
     ok(|e| klog_appender_close(appender, 0, e));
     assert_eq!(got(appender, kept, 0).0, KLOG_ERR_STALE_HANDLE);
     let appender = open_appender(t, hour);
-    let lost = add(appender, b"e");
-    let ended = woken(|| got(appender, lost, -1).0, || close(owner));
-    assert_eq!(ended, KLOG_ERR_CLOSED);
+    let queued = add(appender, b"e");
+    let ended = woken(|| got(appender, queued, -1), || close(owner));
+    assert_eq!(ended, (KLOG_OK, 6));
     let one = record(b"k", b"v");
     refused(KLOG_ERR_CLOSED, "closed", |e| {
         klog_appender_add(appender, &raw const one, 1, -1, null_mut(), e)
     });
-    refused(KLOG_ERR_CLOSED, "", |e| klog_appender_close(appender, 0, e));
+    ok(|e| klog_appender_close(appender, 0, e));
 }
 
 #[test]
@@ -308,4 +308,53 @@ fn many_logs_are_appended_to_in_one_call_with_an_answer_each() {
     );
     close(another);
     close(owner);
+}
+
+#[test]
+fn closing_the_manager_stores_the_queues_unless_it_abandons() {
+    for (flags, stored) in [(0, 1000), (KLOG_CLOSE_ABANDON, 0)] {
+        let root = tempfile::tempdir().unwrap();
+        let owner = manager(root.path());
+        for topic in ["t", "u"] {
+            let appender = open_appender(log(owner, topic), |_| {});
+            for _ in 0..1000 {
+                add(appender, b"a");
+            }
+        }
+        let deleted = log(owner, "deleted");
+        add(open_appender(deleted, |_| {}), b"a");
+        ok(|e| klog_log_delete(deleted, 0, e));
+        ok(|e| klog_manager_close(owner, flags, -1, e));
+
+        let owner = manager(root.path());
+        assert_eq!(
+            ["t", "u"].map(|topic| end_offset(log(owner, topic))),
+            [stored; 2]
+        );
+        close(owner);
+    }
+}
+
+#[test]
+fn closing_the_manager_reports_queued_records_that_were_rejected() {
+    for was_reported in [false, true] {
+        let root = tempfile::tempdir().unwrap();
+        let owner = manager(root.path());
+        let appender = open_appender(log(owner, "t"), |_| {});
+        let ticket = add(appender, &vec![0; 2 << 20]);
+        if was_reported {
+            assert_eq!(got(appender, ticket, -1).0, KLOG_ERR_MESSAGE_TOO_LARGE);
+        }
+        add(appender, b"a");
+        let expected = if was_reported {
+            KLOG_OK
+        } else {
+            KLOG_ERR_MESSAGE_TOO_LARGE
+        };
+        assert_eq!(klog_manager_close(owner, 0, -1, null_mut()), expected);
+        assert!(root.path().join(".kafka_cleanshutdown").exists());
+        let owner = manager(root.path());
+        assert_eq!(end_offset(log(owner, "t")), 1);
+        close(owner);
+    }
 }

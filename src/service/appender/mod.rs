@@ -275,6 +275,37 @@ impl Appender {
     }
 }
 
+/// Refers to an appender without keeping it alive.
+#[derive(Debug)]
+pub(crate) struct WeakAppender(Weak<Core>);
+
+impl WeakAppender {
+    pub(crate) fn of(appender: &Appender) -> Self {
+        Self(Arc::downgrade(&appender.core))
+    }
+
+    pub(crate) fn is_dropped(&self) -> bool {
+        self.0.strong_count() == 0
+    }
+
+    /// Closes the appender and appends its queue. Returns only failures of these records; the appender's own flush or
+    /// close still reports every failure.
+    pub(crate) fn drain(&self) -> Result<()> {
+        let Some(core) = self.0.upgrade() else {
+            return Ok(());
+        };
+        let earlier = core.state.lock().failure.take();
+        let appender = Appender { core };
+        let drained = appender.close(Leftover::Append);
+        appender.core.state.lock().failure = earlier.or_else(|| drained.clone().err());
+        // The records of a deleted log were meant to be deleted with it.
+        if appender.core.log.is_deleted() {
+            return Ok(());
+        }
+        drained
+    }
+}
+
 impl Core {
     fn try_add(
         &self,
