@@ -1,7 +1,7 @@
 //! What happens to logs and directories, for whoever wants to hear of it.
 //!
-//! A publisher hands an event to every listener and goes on: a listener takes it or counts it as lost, and never waits. Where
-//! nobody listens nothing is even made. The hub's lock is the last one that is taken, but for the listeners' own.
+//! Publishing never blocks: a listener queues the event or counts it as lost. A warning that no listener wants is kept for the
+//! first one that does; other unwanted events are not even created. Only a listener's own lock is taken after the hub's.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -13,6 +13,9 @@ use parking_lot::Mutex;
 use super::report::{Finding, FindingKind, escape};
 use crate::error::{Error, ErrorKind};
 use crate::types::{Offset, TimestampMs, TopicPartition};
+
+/// The most warnings that are kept for a listener that has not subscribed yet.
+const UNDELIVERED_MAX: usize = 256;
 
 macro_rules! event_kinds {
     ($($(#[$doc:meta])* $variant:ident = $bit:literal, $name:literal;)*) => {
@@ -80,6 +83,22 @@ impl EventKind {
     #[must_use]
     pub fn all_bits() -> u64 {
         Self::ALL.iter().fold(0, |bits, kind| bits | kind.bit())
+    }
+
+    /// Whether a person should learn of such an event. Warnings are kept until a stream receives them, and remain readable
+    /// after the manager has closed.
+    #[must_use]
+    pub const fn is_warning(self) -> bool {
+        matches!(
+            self,
+            Self::Lost
+                | Self::Recovered
+                | Self::Repaired
+                | Self::Config
+                | Self::LoadFailed
+                | Self::DirOffline
+                | Self::TaskFailed
+        )
     }
 
     fn of_finding(kind: FindingKind) -> Self {
@@ -200,16 +219,24 @@ struct HubState {
     listeners: Vec<Weak<dyn EventListener>>,
     /// What is still so and is told to whoever comes: directories that are offline. One for each at most.
     standing: Vec<Arc<Event>>,
+    /// Warnings that no listener has received, oldest first.
+    undelivered: Vec<Arc<Event>>,
+    /// The count and the time of the last of the warnings that did not fit in `undelivered`.
+    dropped: Option<(u64, TimestampMs)>,
     has_ended: bool,
 }
 
 impl EventHub {
-    /// Publishes what `event` makes, if anybody wants the kind.
+    /// Publishes `event()` if it is a warning, or if a listener wants its kind.
     pub(crate) fn publish(&self, kind: EventKind, event: impl FnOnce() -> Event) {
-        // Relaxed, pairs with nothing: who begins to listen at the same moment may or may not hear this one, and the
-        // listeners themselves are looked at under the lock.
-        if self.wanted.load(Ordering::Relaxed) & kind.bit() != 0 {
-            self.state.lock().tell(&Arc::new(event()));
+        // Relaxed: a listener that subscribes at the same moment may or may not receive this event.
+        if !kind.is_warning() && self.wanted.load(Ordering::Relaxed) & kind.bit() == 0 {
+            return;
+        }
+        let event = Arc::new(event());
+        let mut state = self.state.lock();
+        if !state.tell(&event) && kind.is_warning() {
+            state.keep(event);
         }
     }
 
@@ -234,6 +261,9 @@ impl EventHub {
             if event.kind.bit() & wanted != 0 {
                 listener.hear(&event);
             }
+        }
+        for event in state.take_undelivered(wanted) {
+            listener.hear(&event);
         }
         if state.has_ended {
             listener.end();
@@ -265,12 +295,38 @@ impl EventHub {
 }
 
 impl HubState {
-    fn tell(&self, event: &Arc<Event>) {
+    /// Returns whether any listener wanted the event.
+    fn tell(&self, event: &Arc<Event>) -> bool {
+        let mut is_delivered = false;
         for listener in self.listeners.iter().filter_map(Weak::upgrade) {
             if listener.wanted() & event.kind.bit() != 0 {
                 listener.hear(event);
+                is_delivered = true;
             }
         }
+        is_delivered
+    }
+
+    fn keep(&mut self, warning: Arc<Event>) {
+        if self.undelivered.len() < UNDELIVERED_MAX {
+            self.undelivered.push(warning);
+        } else {
+            let count = self.dropped.map_or(0, |(count, _)| count);
+            self.dropped = Some((count + 1, warning.time));
+        }
+    }
+
+    /// Removes the kept warnings of the `wanted` kinds, followed by a `Lost` event if any were dropped.
+    fn take_undelivered(&mut self, wanted: u64) -> Vec<Arc<Event>> {
+        let is_wanted = |event: &mut Arc<Event>| event.kind.bit() & wanted != 0;
+        let mut taken: Vec<_> = self.undelivered.extract_if(.., is_wanted).collect();
+        if let Some((count, time)) = self.dropped.take_if(|_| !taken.is_empty()) {
+            taken.push(Arc::new(Event {
+                count: Some(count),
+                ..Event::new(EventKind::Lost, time)
+            }));
+        }
+        taken
     }
 
     /// What the listeners that are left want.

@@ -55,9 +55,8 @@ impl Default for EventOptions {
 
 /// The events of a manager from a moment on.
 ///
-/// It begins with what opening found ([`Manager::report`], as events of the time when opening began) and with the
-/// directories that are offline by now. So who comes after the opening misses nothing of it. What happened between the
-/// opening and this moment otherwise is not told.
+/// It starts with the load report ([`Manager::report`]), the directories that are offline, and up to 256 warnings
+/// ([`EventKind::is_warning`]) that no stream has received. Other earlier events are not replayed.
 ///
 /// ```
 /// use std::time::Duration;
@@ -142,7 +141,7 @@ impl Waiting {
 
 impl Queue {
     fn take(&self, waiting: &mut Waiting) -> Result<Option<Arc<Event>>> {
-        if waiting.is_closed {
+        if waiting.is_closed && waiting.is_empty() {
             return Err(Error::new(
                 ErrorKind::Closed,
                 "the event stream or its manager is closed",
@@ -150,11 +149,27 @@ impl Queue {
         }
         let event = waiting.pop();
         if waiting.is_empty()
+            && !waiting.is_closed
             && let Some(fd) = &self.fd
         {
             fd.clear();
         }
         Ok(event)
+    }
+
+    /// Ends the stream. The queued events of the kinds that `keeps` accepts remain readable.
+    fn close(&self, keeps: impl Fn(EventKind) -> bool) {
+        {
+            let mut waiting = self.waiting.lock();
+            waiting.is_closed = true;
+            let lost = waiting.take_lost();
+            waiting.events.extend(lost);
+            waiting.events.retain(|event| keeps(event.kind));
+        }
+        if let Some(fd) = &self.fd {
+            fd.set();
+        }
+        self.readers.wake_all();
     }
 }
 
@@ -165,6 +180,9 @@ impl EventListener for Queue {
 
     fn hear(&self, event: &Arc<Event>) {
         let mut waiting = self.waiting.lock();
+        if waiting.is_closed {
+            return;
+        }
         waiting.push(event, self.capacity);
         if let Some(fd) = &self.fd {
             fd.set();
@@ -174,11 +192,7 @@ impl EventListener for Queue {
     }
 
     fn end(&self) {
-        self.waiting.lock().is_closed = true;
-        if let Some(fd) = &self.fd {
-            fd.set();
-        }
-        self.readers.wake_all();
+        self.close(EventKind::is_warning);
     }
 }
 
@@ -215,7 +229,7 @@ impl EventStream {
     }
 
     /// The oldest events, up to `max`. Waits for the first one up to `timeout`, `None` without limit: TIMED_OUT if none came,
-    /// CLOSED if the manager or this stream is closed, or is while it waits. What was not read by then is gone.
+    /// CLOSED once this stream is closed, or once the manager is closed and its last warnings have been read.
     pub fn poll(&self, max: usize, timeout: Option<Duration>) -> Result<Vec<Arc<Event>>> {
         let mut given = Vec::new();
         let patience = Patience::until(Deadline::within_or_never(timeout));
@@ -249,7 +263,12 @@ impl EventStream {
                     return Ok(count);
                 }
             }
-            next = self.queue.take(&mut self.queue.waiting.lock())?;
+            // If the stream has ended, the next call reports that.
+            next = self
+                .queue
+                .take(&mut self.queue.waiting.lock())
+                .ok()
+                .flatten();
         }
         Ok(count)
     }
@@ -262,7 +281,8 @@ impl EventStream {
 
     /// Ends the stream, for calls that wait in it too.
     pub fn close(&self) {
-        self.queue.end();
+        self.queue.kinds.store(0, Ordering::Relaxed);
+        self.queue.close(|_| false);
     }
 
     fn wait(&self, patience: &Patience<'_>) -> Result<Arc<Event>> {
