@@ -38,6 +38,8 @@ pub struct BrokerConfig {
     pub retention_check_interval_ms: i64,
     /// `log.flush.scheduler.interval.ms`. Kafka has no lower bound for it.
     pub flush_scheduler_interval_ms: i64,
+    /// Whether that key is set. Otherwise `flush.ms` is scheduled from the first unflushed append.
+    pub(crate) has_flush_scheduler_interval: bool,
     /// `log.flush.offset.checkpoint.interval.ms`; 0 runs the task once.
     pub flush_offset_checkpoint_interval_ms: i64,
     /// `log.flush.start.offset.checkpoint.interval.ms`; 0 runs the task once.
@@ -126,6 +128,9 @@ impl BrokerConfig {
             initial_task_delay_ms: values.read(&keys::INITIAL_TASK_DELAY_MS),
             retention_check_interval_ms: values.read(&keys::RETENTION_CHECK_INTERVAL_MS),
             flush_scheduler_interval_ms: values.read(&keys::FLUSH_SCHEDULER_INTERVAL_MS),
+            has_flush_scheduler_interval: values
+                .get(keys::FLUSH_SCHEDULER_INTERVAL_MS.def.name)
+                .is_some(),
             flush_offset_checkpoint_interval_ms: values
                 .read(&keys::FLUSH_OFFSET_CHECKPOINT_INTERVAL_MS)
                 .into(),

@@ -37,7 +37,7 @@ keys! {
     RETENTION_CHECK_INTERVAL_MS: i64 = Key::long("log.retention.check.interval.ms", 300_000,
         "Milliseconds between two passes of retention.").at_least(1);
     FLUSH_SCHEDULER_INTERVAL_MS: i64 = Key::long("log.flush.scheduler.interval.ms", i64::MAX,
-        "Milliseconds between two checks for logs that flush.ms makes due; also the default of flush.ms.");
+        "If set, flush.ms is checked only at this interval in milliseconds, as in Kafka. Also the default of flush.ms.");
     FLUSH_OFFSET_CHECKPOINT_INTERVAL_MS: i32 = Key::int("log.flush.offset.checkpoint.interval.ms", 60_000,
         "Milliseconds between two writes of the recovery point checkpoint; 0 writes it once.").at_least(0);
     FLUSH_START_OFFSET_CHECKPOINT_INTERVAL_MS: i32 = Key::int(
@@ -230,7 +230,8 @@ keys! {
         "What loading does at a corrupt batch: truncate the log there and save the intact batches that this removes, \
          fail the partition unchanged, or salvage every intact batch.").rule(Rule::OneOf(OnCorruption::NAMES));
     RETENTION_ON_ROLL: bool = Key::boolean("klog.retention.on.roll", false,
-        "Whether retention also runs at open and after each roll, in the calling thread, and frees the space at once.");
+        "Whether retention also runs when the program opens a log and after each roll, in the calling thread, and frees the \
+         space at once. Logs that the program has not opened follow at the first roll, tick, full disk or close.");
     ROLL_MAX_UNSYNCED_SEGMENTS: i32 = Key::int("klog.roll.max.unsynced.segments", 16,
         "How many rolled segments of a log may wait for the background thread, a tick, a flush or the close to sync them. \
          At the limit an append syncs the oldest. With 0 every roll syncs the old segment first.").at_least(0);

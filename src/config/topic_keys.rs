@@ -52,8 +52,7 @@ keys! {
         "Records after which the log is flushed to disk.")
         .at_least(1).from(&[same("log.flush.interval.messages")]);
     FLUSH_MS: i64 = Key::long("flush.ms", i64::MAX,
-        "Milliseconds after which a log with unflushed records is flushed. As in Kafka, it is checked only if \
-         log.flush.scheduler.interval.ms is set.")
+        "Milliseconds from the first unflushed append until the background thread or a tick flushes the log.")
         .at_least(0).from(&[same("log.flush.interval.ms"), same("log.flush.scheduler.interval.ms")]);
     FOLLOWER_THROTTLED_REPLICAS: Vec<String> = Key::list("follower.replication.throttled.replicas", &[], THROTTLE)
         .rule(Rule::Replicas).stored();

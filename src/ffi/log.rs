@@ -150,6 +150,7 @@ fn open_log(
     if let Some(overrides) = overrides {
         manager.set_topic_config(&partition.topic, &overrides)?;
     }
+    manager.log_opened(&log);
     Ok(log)
 }
 

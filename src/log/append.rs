@@ -262,36 +262,40 @@ impl Log {
         config: &LogConfig,
         options: &AppendOptions,
     ) -> Result<AppendResult> {
-        self.check_positions()?;
+        self.prepare_first_append()?;
         let version = options
             .txn_version
             .map(TxnVersion::from_number)
             .transpose()?;
-        let mut may_have_rolled = false;
+        let mut has_rolled = false;
         let (result, unflushed) = loop {
             let mut writer = self.lock_writer();
             let attempt = self.append_locked(&mut writer, &mut incoming, version, config, options);
             let unflushed = writer.end - self.recovery_point();
+            let is_roll_pending = writer.pending_roll != PendingRoll::None;
             drop(writer);
-            match attempt {
+            let prepared = match attempt {
                 Ok(Attempt::Appended(result)) => break (result, unflushed),
                 Ok(Attempt::Again(step)) => {
-                    may_have_rolled = true;
+                    has_rolled |= step == Rolled::Deferred || is_roll_pending;
                     match step {
-                        Rolled::FlushFirst => self.flush_for_append()?,
-                        Rolled::PrepareFirst => self.prepare_roll()?,
-                        Rolled::Done | Rolled::Deferred => {}
+                        Rolled::FlushFirst => self.flush_for_append(),
+                        Rolled::PrepareFirst => self.prepare_roll(),
+                        Rolled::Done | Rolled::Deferred => Ok(()),
                     }
                 }
-                Err(error) => return Err(self.sync_cut(error)),
-            }
+                Err(error) => Err(self.sync_cut(error)),
+            };
+            prepared.or_else(|e| self.retry_if_space_is_freed(e))?;
         };
         let is_due = result.bytes_appended > 0 && unflushed >= config.flush_messages;
         if options.durability == WriteDurability::Synced || is_due {
             self.flush_appended(result.last_offset.next())?;
+        } else if config.flush_ms < i64::MAX {
+            self.flush_within(config.flush_ms);
         }
-        if may_have_rolled {
-            self.after_roll();
+        if has_rolled {
+            self.notify_listener(|listener| listener.rolled(self));
         }
         // That of a duplicate is its own.
         if result.log_append_time.is_some() {

@@ -12,7 +12,10 @@ use super::lock_order::{Level, Locked};
 use super::roll::PendingRoll;
 use super::{DELETED, Log, Names};
 use crate::error::{Error, Result};
-use crate::types::Offset;
+use crate::types::{Offset, TimestampMs};
+
+/// The least time after which a scheduled flush that failed is tried again.
+const RETRY_MS_MIN: i64 = 100;
 
 /// Which files of the active segment a flush makes durable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,6 +62,34 @@ impl Log {
             return Ok(());
         }
         self.flush()
+    }
+
+    /// Ensures that a flush follows within `flush_ms` of an append.
+    #[cold]
+    pub(super) fn flush_within(&self, flush_ms: i64) {
+        if self.is_flush_scheduled.load(Ordering::SeqCst) {
+            self.notify_listener(|listener| listener.flush_is_pending());
+        } else {
+            self.schedule_flush(flush_ms);
+        }
+    }
+
+    pub(super) fn schedule_flush(&self, delay_ms: i64) {
+        self.is_flush_scheduled.store(true, Ordering::SeqCst);
+        let due = TimestampMs(self.clock.monotonic().0.saturating_add(delay_ms));
+        let health = self.health();
+        health.monitor().flush_schedule.add(&self.partition, due);
+    }
+
+    /// Runs the flush that [`Self::flush_within`] scheduled.
+    pub(crate) fn flush_scheduled(&self) -> Result<()> {
+        // Cleared first, so that an append which the flush misses schedules another.
+        self.is_flush_scheduled.store(false, Ordering::SeqCst);
+        self.flush().inspect_err(|e| {
+            if !e.took_dir_offline() {
+                self.schedule_flush(RETRY_MS_MIN);
+            }
+        })
     }
 
     /// Makes durable what was appended below `upto`, and what others appended meanwhile; also when the log was closed

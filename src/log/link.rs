@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use super::{Event, EventKind, Log, Refreshed, Stored};
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::types::Offset;
 
 /// The committed positions of consumer groups. The caller must hold no lock of a log.
@@ -22,8 +22,24 @@ pub(crate) trait OwnerCheckpoints: Debug + Send + Sync {
     fn stored(&self, log: &Log) -> Result<Stored>;
 }
 
+/// The manager's hooks into appends. They run in the appending thread, with no lock of the log held.
+pub(crate) trait LogListener: Debug + Send + Sync {
+    /// The first append since the log was loaded is about to start.
+    fn before_first_append(&self, log: &Log);
+
+    /// An append or the program has rolled the log.
+    fn rolled(&self, log: &Log);
+
+    /// An append found the disk full. Returns whether it should be tried again.
+    fn free_space(&self) -> bool;
+
+    /// An append found that the flush for `flush.ms` has not run yet.
+    fn flush_is_pending(&self);
+}
+
 #[derive(Debug, Default)]
 pub(super) struct Link {
+    listener: OnceLock<Arc<dyn LogListener>>,
     consumers: OnceLock<Arc<dyn Consumers>>,
     /// Whether a position may be beyond the log end, because a crash or a repair shortened the log.
     is_unchecked: AtomicBool,
@@ -48,16 +64,39 @@ impl Log {
         self.link.checkpoints.get_or_init(|| checkpoints);
     }
 
+    pub(crate) fn link_listener(&self, listener: Arc<dyn LogListener>) {
+        self.link.listener.get_or_init(|| listener);
+    }
+
+    #[cold]
+    pub(super) fn notify_listener<T>(&self, call: impl FnOnce(&dyn LogListener) -> T) -> Option<T> {
+        self.link.listener.get().map(|listener| call(&**listener))
+    }
+
     /// Must succeed before an append. A group whose position is beyond the log end would skip the new records.
     #[inline]
-    pub(super) fn check_positions(&self) -> Result<()> {
+    pub(super) fn prepare_first_append(&self) -> Result<()> {
         if self.link.is_unchecked.load(Ordering::SeqCst)
             && let Some(consumers) = self.link.consumers.get()
         {
-            consumers.rewind_to_end(self)?;
+            self.notify_listener(|listener| listener.before_first_append(self));
+            while let Err(error) = consumers.rewind_to_end(self) {
+                self.retry_if_space_is_freed(error)?;
+            }
             self.link.is_unchecked.store(false, Ordering::SeqCst);
         }
         Ok(())
+    }
+
+    /// Returns `error`, unless it is a full disk and the manager has now run retention.
+    #[cold]
+    pub(super) fn retry_if_space_is_freed(&self, error: Error) -> Result<()> {
+        if error.is_no_space()
+            && self.notify_listener(|listener| listener.free_space()) == Some(true)
+        {
+            return Ok(());
+        }
+        Err(error)
     }
 
     /// The position and name of the slowest group in `klog.retention.groups`. A missing or unreadable position counts

@@ -26,6 +26,7 @@ mod epoch_file;
 mod events;
 mod flush;
 mod flush_group;
+mod flush_schedule;
 mod follow;
 mod freeze;
 mod full_disk;
@@ -86,11 +87,12 @@ pub(crate) use deferred_roll::RollSyncs;
 pub use end::{LogEnd, Watermarks};
 pub(crate) use events::EventListener;
 pub use events::{Event, EventKind};
+pub(crate) use flush_schedule::FlushSchedule;
 pub use follow::{Refreshed, Stored};
 pub use freeze::Frozen;
 pub use health::{DirHealth, NewName};
 pub use info::LogInfo;
-pub(crate) use link::{Consumers, OwnerCheckpoints};
+pub(crate) use link::{Consumers, LogListener, OwnerCheckpoints};
 pub(crate) use load::{CorruptionRules, Custody, check_link, copy_quarantine, open_all};
 pub use load::{LoadOptions, RecoveryProgress, SpareThreads};
 pub use lookup::TimeTarget;
@@ -103,7 +105,6 @@ pub use replace::{LastOfProducer, LastOfProducers, Shape};
 pub(crate) use replay::TxnReplay;
 pub use report::{Finding, FindingKind, LoadNotes, escape};
 pub use retention::{Deleted, Expired, RetentionInput, SegmentAge, expired_segments};
-pub(crate) use roll::RollListener;
 pub use roll::{RollInput, RollReason, should_roll};
 pub(crate) use salvage::{Salvage, is_filler};
 pub use segments::SegmentList;
@@ -165,13 +166,14 @@ pub struct Log {
     deferred_from: AtomicI64,
     /// When the recovery point last rose, or the log was opened, in monotonic time.
     last_flush: AtomicI64,
+    /// Whether the log is in the manager's [`FlushSchedule`].
+    is_flush_scheduled: AtomicBool,
     state: AtomicU8,
     topic_id: Mutex<Option<Uuid>>,
     /// A `klog.properties` that the next flush must store first.
     unsynced_properties: Mutex<Option<PropertiesFile>>,
     /// The start offset in the checkpoint, and the local one, when the log was loaded.
     starts_at_load: (Offset, Offset),
-    roll_listener: Mutex<Option<Arc<dyn RollListener>>>,
     writer: Mutex<Writer>,
     /// Whether whoever would change the log has to wait. Changed under the append lock only.
     is_frozen: AtomicBool,
@@ -270,6 +272,8 @@ impl Log {
     /// A log as loading left it.
     fn of_loaded(place: LogPlace, options: &LoadOptions, loaded: Loaded) -> Self {
         let opened_at = place.clock.monotonic().0;
+        let schedule = &place.health.monitor().flush_schedule;
+        schedule.note_interval(options.config.flush_ms);
         let (start, recovery_point) = (loaded.log_start, loaded.recovery_point);
         let recovered_below = loaded.recovered_below;
         let topic_id = loaded.topic_id;
@@ -298,10 +302,10 @@ impl Log {
             deferring_fs: None,
             deferred_from: AtomicI64::new(options.recovery_point.0),
             last_flush: AtomicI64::new(opened_at),
+            is_flush_scheduled: AtomicBool::new(false),
             state: AtomicU8::new(OPEN),
             topic_id: Mutex::new(topic_id),
             unsynced_properties: Mutex::default(),
-            roll_listener: Mutex::default(),
             starts_at_load: (options.log_start, start),
             writer: Mutex::new(writer),
             is_frozen: AtomicBool::new(false),
@@ -371,7 +375,16 @@ impl Log {
     /// Replaces its configuration; each value counts from its next use on (config.md 5.11).
     #[doc(hidden)]
     pub fn set_config(&self, config: Arc<LogConfig>) {
-        self.config.store(config);
+        let flush_ms = config.flush_ms;
+        if self.config.swap(config).flush_ms > flush_ms {
+            self.health()
+                .monitor()
+                .flush_schedule
+                .note_interval(flush_ms);
+            if self.recovery_point() < self.end_offset() {
+                self.schedule_flush(flush_ms);
+            }
+        }
     }
 
     /// After how many ms without a batch a producer is forgotten, from now on.

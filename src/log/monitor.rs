@@ -21,6 +21,7 @@ pub(crate) struct Monitor {
     /// How the logs treat corruption when they load.
     pub(crate) corruption: CorruptionRules,
     pub(crate) rolls: super::RollSyncs,
+    pub(crate) flush_schedule: super::FlushSchedule,
     flush_count: AtomicU64,
     flush_ns: AtomicU64,
     /// Shared with the views, which outlive everything else.
@@ -54,6 +55,7 @@ impl Monitor {
             deferred: Arc::default(),
             corruption: CorruptionRules::default(),
             rolls: super::RollSyncs::default(),
+            flush_schedule: super::FlushSchedule::new(None),
             flush_count: AtomicU64::new(0),
             flush_ns: AtomicU64::new(0),
             pinned_bytes: Arc::default(),
@@ -71,7 +73,7 @@ impl Monitor {
     }
 
     /// The monotonic time.
-    pub(super) fn monotonic(&self) -> TimestampMs {
+    pub(crate) fn monotonic(&self) -> TimestampMs {
         self.clock.monotonic()
     }
 

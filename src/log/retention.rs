@@ -206,7 +206,7 @@ impl Log {
         self.warn_of_unconsumed(expired.log_start);
         if expired.is_all {
             // What is appended meanwhile lies behind it and stays.
-            self.roll()?;
+            self.roll_for_upkeep()?;
         }
         // The leader epoch file follows in the second step, once the new start is stored.
         self.raise_start(expired.log_start, |_| Ok(()))?;

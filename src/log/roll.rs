@@ -120,34 +120,22 @@ pub(super) fn draw_jitter_ms(config: &LogConfig) -> i64 {
     config.segment_jitter(random.cast_signed())
 }
 
-/// Is called after a roll, by the thread that asked for it, with no lock of the log held.
-pub(crate) trait RollListener: Send + Sync + std::fmt::Debug {
-    fn rolled(&self, log: &Log);
-}
-
 impl Log {
-    pub(crate) fn listen_to_rolls(&self, listener: Arc<dyn RollListener>) {
-        *self.roll_listener.lock() = Some(listener);
-    }
-
-    #[cold]
-    pub(super) fn after_roll(&self) {
-        let listener = self.roll_listener.lock().clone();
-        if let Some(listener) = listener {
-            listener.rolled(self);
-        }
-    }
-
     /// Begins a new segment at the log end. Its base offset.
     pub fn roll(&self) -> Result<Offset> {
+        let base = self.roll_for_upkeep()?;
+        self.notify_listener(|listener| listener.rolled(self));
+        Ok(base)
+    }
+
+    /// As [`Self::roll`], as a step of retention or compaction: it does not trigger `klog.retention.on.roll`.
+    pub(crate) fn roll_for_upkeep(&self) -> Result<Offset> {
         loop {
             {
                 let mut writer = self.lock_writer();
                 self.check_writable(&writer)?;
                 let base = writer.end;
                 if self.roll_at(&mut writer, base)? == Rolled::Done {
-                    drop(writer);
-                    self.after_roll();
                     return Ok(base);
                 }
             }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use super::cleaning::Work;
 use super::dirs::LogDir;
+use super::unattended::Upkeep;
 use super::{Manager, Pass, Task};
 use crate::cleaner::choose::filthiest;
 use crate::cleaner::examine::{Active, Examined, examine};
@@ -14,6 +15,7 @@ use crate::cleaner::stats::{Cleaned, Stats};
 use crate::cleaner::throttle::Throttle;
 use crate::cleaner::watch::CancelCheck;
 use crate::error::{Error, ErrorKind, Result};
+use crate::format::offset_commit::OFFSETS_TOPIC;
 use crate::io::Stopwatch;
 use crate::log::{EventKind, Log};
 use crate::types::{MAX_RELATIVE_OFFSET, Offset, TopicPartition};
@@ -80,6 +82,9 @@ impl Manager {
     pub fn clean(&self, log: &Arc<Log>, options: &CleanOptions<'_>) -> Result<Option<Cleaned>> {
         self.check_cleans(options)?;
         log.check_open()?;
+        if &*log.partition().topic != OFFSETS_TOPIC {
+            self.unattended.note(Upkeep::Compaction);
+        }
         if let Some(why) = log.config().forbids_deletion() {
             let text = format!("cannot compact {}: {why}", log.partition());
             return Err(
@@ -97,7 +102,8 @@ impl Manager {
             .in_partition(log.partition().partition));
         }
         if options.roll == Roll::First && !options.is_dry() {
-            log.roll()?;
+            log.roll_for_upkeep()?;
+            self.on_roll.retain(log);
         }
         let Some(work) = self.begin_work(log.partition())? else {
             return Err(self.not_free(log.partition()));
@@ -142,6 +148,7 @@ impl Manager {
         skipped: &BTreeSet<TopicPartition>,
     ) -> Result<Option<CleanedLog>> {
         self.check_cleans(options)?;
+        self.unattended.note(Upkeep::Compaction);
         let mut found = Vec::new();
         let mut max_dirty_ratio: f64 = 0.0;
         for log in self.logs() {
@@ -343,11 +350,13 @@ impl Manager {
     }
 
     /// Retention of the managed logs that are compacted (cleaner.md 2.8): what lies below the log start goes, and with
-    /// `delete` in the policy what is too much or too old.
+    /// `delete` in the policy what is too much or too old. A cleaner thread starts at once, so it skips the logs whose
+    /// configuration the program may be about to replace.
     fn retain_compacted(&self) -> Result<()> {
         self.for_each_log(|log| {
             if log.config().cleanup_policy.compact
                 && self.is_managed(log)
+                && !self.on_roll.is_unopened(log)
                 && !self.is_uncleanable(log.partition())
                 && let Some(work) = self.begin_work(log.partition())?
             {

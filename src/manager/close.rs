@@ -21,6 +21,10 @@ impl Manager {
     /// the rest is closed all the same, and what failed is recovered by the next open. Closing twice does nothing. A manager
     /// that only reads writes nothing.
     pub fn close(&self) -> Result<()> {
+        if self.check_open().is_ok() {
+            self.on_roll.retain_unopened(None);
+            self.unattended.check_at_close(&self.logs());
+        }
         self.compact_offsets_for_close();
         if self.closed.swap(true, Ordering::SeqCst) {
             return Ok(());

@@ -114,8 +114,7 @@ impl Manager {
     /// example, is reported, and the log's next flush tries again.
     pub(super) fn admit_loaded(&mut self) {
         for log in self.logs() {
-            log.listen_to_rolls(self.on_roll.clone());
-            self.on_roll.retain(&log);
+            self.on_roll.admit(&log, true);
             let stored = self.store_settings(&mut self.topics.lock(), &log);
             if let Err(e) = stored {
                 let text = format!("the topic's configuration is not stored yet: {e}");
@@ -143,7 +142,7 @@ impl Manager {
     /// Configures a log that is about to be served. The caller holds the write lock of the list of logs.
     pub(super) fn admit(&self, log: &Arc<Log>) {
         self.link(log);
-        log.listen_to_rolls(self.on_roll.clone());
+        self.on_roll.admit(log, log.size_bytes() > 0);
         let mut topics = self.topics.lock();
         log.set_config(topics.config(log.partition(), &self.config()));
         // The log's next flush tries again, and returns the error.

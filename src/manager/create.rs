@@ -11,7 +11,7 @@ use super::placement::{Candidate, by_preference};
 use super::{HighWatermarks, Manager, check_topic_case, health_of, partition_dir};
 use crate::config::TopicOverrides;
 use crate::error::{Error, ErrorKind, Result};
-use crate::format::names::{check_partition, check_topic};
+use crate::format::names::{CLUSTER_METADATA_TOPIC, check_partition, check_topic};
 use crate::format::partition_metadata;
 use crate::format::uuid::Uuid;
 use crate::io::{exists, replace_file};
@@ -33,13 +33,21 @@ pub struct CreateOptions {
 
 impl Manager {
     /// The log of a partition, made if there is none. An existing log must have the topic id given, if one is given; one
-    /// that has none yet takes it.
+    /// that has none yet takes it. With `klog.retention.on.roll` the first call for a loaded log runs its retention, so
+    /// call [`Self::set_topic_config`] before it. INVALID_TOPIC for a broker's `__cluster_metadata`.
     pub fn get_or_create_log(
         &self,
         partition: &TopicPartition,
         options: &CreateOptions,
     ) -> Result<Arc<Log>> {
-        self.get_or_create_with(partition, options, None)
+        let log = self.get_or_create_with(partition, options, None)?;
+        self.log_opened(&log);
+        Ok(log)
+    }
+
+    /// Records that the program has opened a log and that its configuration is applied.
+    pub(crate) fn log_opened(&self, log: &Log) {
+        self.on_roll.opened(log);
     }
 
     /// As [`Self::get_or_create_log`]. If this creates the topic's first partition, it stores `overrides`, so that a
@@ -59,6 +67,26 @@ impl Manager {
             Err(e) => return Err(e),
         }
         self.check_owned()?;
+        if &*partition.topic == CLUSTER_METADATA_TOPIC {
+            return Err(Error::new(
+                ErrorKind::InvalidTopic,
+                format!(
+                    "cannot create or write {partition}: {CLUSTER_METADATA_TOPIC} is a broker's KRaft metadata log; use another topic name"
+                ),
+            ));
+        }
+        let create = || self.create_log(partition, options, overrides);
+        // The overrides have not reached the other partitions of the topic yet.
+        let spared = overrides.map(|_| &*partition.topic);
+        self.on_roll.retrying_if_full(spared, create)
+    }
+
+    fn create_log(
+        &self,
+        partition: &TopicPartition,
+        options: &CreateOptions,
+        overrides: Option<&TopicOverrides>,
+    ) -> Result<Arc<Log>> {
         let _none_is_swapped_now = self.swapping.read();
         // Held while the log is made: two callers must not make it twice, nor may it be made behind a close.
         let mut logs = self.logs.write();

@@ -156,7 +156,7 @@ impl Manager {
 pub(super) fn remove_oldest(log: &Log, limit: Offset) -> Result<Option<Deleted>> {
     if log.segments().len() == 1 && log.size_bytes() > 0 && limit >= log.end_offset() {
         for _ in 0..BORROWED_MAX {
-            match log.roll() {
+            match log.roll_for_upkeep() {
                 Err(e) if !e.is_no_space() => return Err(e),
                 // The new segment needs an inode.
                 Err(_) if log.borrow_space()? => {}

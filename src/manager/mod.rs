@@ -45,6 +45,7 @@ mod stats;
 mod tasks;
 mod topics;
 mod truncate;
+mod unattended;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -180,6 +181,7 @@ pub struct Manager {
     schedule: Mutex<Schedule>,
     cleaning: Arc<Cleaning>,
     on_roll: Arc<on_roll::OnRoll>,
+    unattended: Arc<unattended::Unattended>,
     /// What is counted and told of all this.
     stats: Stats,
 }

@@ -1,20 +1,29 @@
-//! Retention without a thread or a tick: `klog.retention.on.roll`, and the warning for a program that has none of them.
+//! Retention without a thread or a tick: `klog.retention.on.roll`.
+//!
+//! A log is loaded with its stored configuration, which the program may replace when it opens the log. Retention
+//! therefore waits for that. Logs that the program does not open follow at the first roll, tick, full disk or close.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::collections::BTreeMap;
+use std::sync::{Arc, Weak};
+
+use parking_lot::Mutex;
 
 use super::Task;
 use super::cleaning::Cleaning;
 use super::full_disk::remove_oldest;
+use super::unattended::Unattended;
 use crate::error::{ErrorKind, Result};
-use crate::log::{Event, EventKind, Log, Monitor, RollListener};
+use crate::format::offset_commit::OFFSETS_TOPIC;
+use crate::log::{Event, EventKind, Log, LogListener, Monitor};
+use crate::types::TopicPartition;
 
-/// What a manager does after one of its logs has rolled.
+/// What a manager does when its logs are opened and rolled.
 #[derive(Debug)]
 pub(super) struct OnRoll {
     retains: bool,
-    /// Whether the program has neither ticked nor run retention, and has not been warned.
-    is_warning_due: AtomicBool,
+    /// The loaded logs that have not had their first turn.
+    unopened: Mutex<BTreeMap<TopicPartition, Weak<Log>>>,
+    unattended: Arc<Unattended>,
     cleaning: Arc<Cleaning>,
     monitor: Arc<Monitor>,
 }
@@ -22,20 +31,68 @@ pub(super) struct OnRoll {
 impl OnRoll {
     pub(super) fn new(
         retains: bool,
+        unattended: &Arc<Unattended>,
         cleaning: &Arc<Cleaning>,
         monitor: &Arc<Monitor>,
     ) -> Arc<Self> {
         Arc::new(Self {
             retains,
-            is_warning_due: AtomicBool::new(!retains),
+            unopened: Mutex::default(),
+            unattended: Arc::clone(unattended),
             cleaning: Arc::clone(cleaning),
             monitor: Arc::clone(monitor),
         })
     }
 
-    /// Notes that the program ticks, or runs retention itself.
-    pub(super) fn note_upkeep(&self) {
-        self.is_warning_due.store(false, Ordering::SeqCst);
+    /// Connects a log. One that was `is_loaded` from disk waits for its first turn.
+    pub(super) fn admit(self: &Arc<Self>, log: &Arc<Log>, is_loaded: bool) {
+        // The offsets log compacts itself, and its appends hold the lock that retention needs for `klog.retention.groups`.
+        if &*log.partition().topic == OFFSETS_TOPIC {
+            return;
+        }
+        log.link_listener(self.clone());
+        if is_loaded {
+            let mut unopened = self.unopened.lock();
+            unopened.insert(log.partition().clone(), Arc::downgrade(log));
+        }
+    }
+
+    /// Whether the program may still open the log with another configuration.
+    pub(super) fn is_unopened(&self, log: &Log) -> bool {
+        self.unopened.lock().contains_key(log.partition())
+    }
+
+    /// The program has opened the log, and its configuration is applied.
+    pub(super) fn opened(&self, log: &Log) {
+        let was_unopened = self.unopened.lock().remove(log.partition()).is_some();
+        if was_unopened {
+            self.retain(log);
+        }
+    }
+
+    /// Gives the unopened logs their turn, except those of the topic `spared`. Returns whether retention ran on any.
+    pub(super) fn retain_unopened(&self, spared: Option<&str>) -> bool {
+        let logs: Vec<_> = {
+            let mut unopened = self.unopened.lock();
+            let due = unopened.extract_if(.., |partition, _| Some(&*partition.topic) != spared);
+            due.filter_map(|(_, log)| log.upgrade()).collect()
+        };
+        for log in &logs {
+            self.retain(log);
+        }
+        self.retains && !logs.is_empty()
+    }
+
+    /// Runs `operation`, and once more if it found the disk full while logs were waiting for their turn.
+    pub(super) fn retrying_if_full<T>(
+        &self,
+        spared: Option<&str>,
+        operation: impl Fn() -> Result<T>,
+    ) -> Result<T> {
+        match operation() {
+            Err(e) if e.is_no_space() && self.retain_unopened(spared) => operation(),
+            outcome => outcome,
+        }
     }
 
     /// Applies retention if the key is set. A failure is an event, because the open or the append has succeeded.
@@ -50,44 +107,36 @@ impl OnRoll {
                 ErrorKind::Closed | ErrorKind::UnknownTopicOrPartition
             )
         {
-            let text = format!("{}: {e}", Task::Retention.name());
-            let event = Event {
+            let kind = EventKind::TaskFailed;
+            self.monitor.events().publish(kind, || Event {
+                partition: Some(log.partition().clone()),
                 status: Some(e.kind()),
-                ..self.event(EventKind::TaskFailed, log, text)
-            };
-            self.monitor.events().publish(event.kind, || event);
-        }
-    }
-
-    fn event(&self, kind: EventKind, log: &Log, text: String) -> Event {
-        Event {
-            partition: Some(log.partition().clone()),
-            text,
-            ..Event::new(kind, self.monitor.now())
+                text: format!("{}: {e}", Task::Retention.name()),
+                ..Event::new(kind, self.monitor.now())
+            });
         }
     }
 }
 
-impl RollListener for OnRoll {
+impl LogListener for OnRoll {
+    fn before_first_append(&self, log: &Log) {
+        self.opened(log);
+    }
+
     fn rolled(&self, log: &Log) {
         self.retain(log);
-        let config = log.config();
-        if self.is_warning_due.load(Ordering::SeqCst)
-            && config.cleanup_policy.delete
-            && config.rules.size.is_none()
-            && let Some(limit) = config
-                .retention_bytes
-                .filter(|&limit| log.size_bytes() > limit)
-            && self.is_warning_due.swap(false, Ordering::SeqCst)
-        {
-            let text = format!(
-                "the log exceeds retention.bytes={limit}, but nothing runs retention; set klog.retention.on.roll=true, \
-                 enable the background thread or call klog_tick"
-            );
-            self.monitor
-                .events()
-                .publish_standing(self.event(EventKind::Config, log, text));
+        if self.retains {
+            self.retain_unopened(None);
         }
+        self.unattended.check_rolled(log);
+    }
+
+    fn free_space(&self) -> bool {
+        self.retain_unopened(None)
+    }
+
+    fn flush_is_pending(&self) {
+        self.unattended.check_flush();
     }
 }
 

@@ -17,12 +17,13 @@ use super::on_roll::OnRoll;
 use super::planning::{Job, Plan, plan_dir, settle_moves, without_duplicates};
 use super::stats::Stats;
 use super::tasks::Schedule;
+use super::unattended::Unattended;
 use super::{FailedLog, Manager, ManagerOptions, OpenCounts, Role};
 use crate::error::{Error, Result};
 use crate::io::{FileSystem, OverlayFs, PooledFs, ReadOnlyFs, default_max_open, exists, thread};
 use crate::log::{
-    CorruptionRules, Custody, Event, EventKind, Finding, FindingKind, LoadNotes, Log, LogPlace,
-    Monitor, Urgency, check_link,
+    CorruptionRules, Custody, Event, EventKind, Finding, FindingKind, FlushSchedule, LoadNotes,
+    Log, LogPlace, Monitor, Urgency, check_link,
 };
 use crate::types::TopicPartition;
 
@@ -98,7 +99,9 @@ impl Manager {
         let schedule = Schedule::new(&options.config.broker, options.clock.monotonic());
         report.sort_by(|a, b| (&a.dir, &a.partition).cmp(&(&b.dir, &b.partition)));
         let cleaning = Arc::new(Cleaning::new(&options.config.broker, &options.clock));
-        let on_roll = OnRoll::new(options.config.broker.retention_on_roll, &cleaning, &monitor);
+        let unattended = Unattended::new(&options.config, &monitor);
+        let retains = options.config.broker.retention_on_roll;
+        let on_roll = OnRoll::new(retains, &unattended, &cleaning, &monitor);
         let mut opened = Self {
             following: (!is_owner).then(|| Following::new(&options.fs, &dirs, options.clock.now())),
             fs: options.fs,
@@ -128,6 +131,7 @@ impl Manager {
             schedule: Mutex::new(schedule),
             cleaning,
             on_roll,
+            unattended,
             stats: Stats::new(monitor, opening.own()),
         };
         opened.link_loaded();
@@ -347,6 +351,9 @@ fn config_findings(options: &ManagerOptions) -> Vec<Finding> {
 fn monitor_of(options: &ManagerOptions, custody: Custody) -> Arc<Monitor> {
     let mut monitor = Monitor::new(Arc::clone(&options.clock));
     monitor.rolls = crate::log::RollSyncs::new(&options.config.broker);
+    if !options.config.broker.has_flush_scheduler_interval && options.access == Access::Own {
+        monitor.flush_schedule = FlushSchedule::new(Some(Arc::clone(&monitor.rolls.wake)));
+    }
     monitor.corruption = CorruptionRules {
         policy: options.config.broker.on_corruption,
         verifies: options.config.broker.verify_on_open,

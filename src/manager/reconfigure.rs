@@ -51,7 +51,7 @@ impl Manager {
                 return self.check_open();
             }
         }
-        self.reconfigure(|topics, logs| {
+        self.reconfigure_topic(topic, |topics, logs| {
             let after = self.config().with_topic(topic, overrides)?;
             if let Some(known) = topics
                 .get_mut(topic)
@@ -77,7 +77,7 @@ impl Manager {
         set: &TopicOverrides,
         delete: &[&str],
     ) -> Result<()> {
-        self.reconfigure(|topics, logs| {
+        self.reconfigure_topic(topic, |topics, logs| {
             self.check_owned()?;
             let config = self.config();
             let is_brokers = partitions_of(logs, topic).any(|log| match topics.facts(log.partition()).provenance {
@@ -105,6 +105,16 @@ impl Manager {
             self.apply_config(topics, partitions_of(logs, topic));
             Ok(())
         })
+    }
+
+    /// As [`Self::reconfigure`], for a change that is stored. On a full disk, other topics may free space for it.
+    fn reconfigure_topic(
+        &self,
+        topic: &str,
+        change: impl Fn(&mut Topics, &Logs) -> Result<()>,
+    ) -> Result<()> {
+        self.on_roll
+            .retrying_if_full(Some(topic), || self.reconfigure(&change))
     }
 
     /// Runs a change while no log is created, moved, deleted or closed.

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::Manager;
+use super::unattended::Upkeep;
 use crate::config::LogConfig;
 use crate::error::Result;
 use crate::log::{Deleted, Log};
@@ -44,6 +45,7 @@ impl Manager {
         self.check_open()?;
         if pass == Pass::Apply {
             self.check_owned()?;
+            self.unattended.note(Upkeep::Retention);
         }
         let mut done = Vec::new();
         self.for_each_log(|log| {
@@ -89,7 +91,7 @@ impl Manager {
             };
             return Ok(retained(deleted, expired.log_start));
         }
-        self.on_roll.note_upkeep();
+        self.unattended.note(Upkeep::Retention);
         let deleted = self.delete_expired(log, config);
         log.end_retention();
         Ok(retained(deleted?, log.start_offset()))

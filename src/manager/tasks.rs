@@ -11,7 +11,7 @@ use crate::config::BrokerConfig;
 use crate::error::Result;
 use crate::io::wall_time;
 use crate::log::{Log, Urgency};
-use crate::types::TimestampMs;
+use crate::types::{TimestampMs, TopicPartition};
 
 /// Something that is done from time to time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -179,15 +179,33 @@ impl Manager {
     /// after all were run. A manager that only reads just expires producers.
     pub fn tick(&self) -> Result<TickResult> {
         self.check_open()?;
+        self.on_roll.retain_unopened(None);
+        self.run_due()
+    }
+
+    /// Tells the manager that a thread calls [`Self::run_due`] from now on.
+    pub(crate) fn start_background(&self) {
+        self.unattended.note_all();
+    }
+
+    /// A tick of the background thread. That starts before the program can open any log, so the logs that are still
+    /// unopened wait for the first retention task.
+    pub(crate) fn run_due(&self) -> Result<TickResult> {
+        self.check_open()?;
         if self.access() == Access::ReadOnly {
             self.expire_followed_producers();
             return Ok(TickResult::default());
         }
         let now = self.clock.monotonic();
-        self.on_roll.note_upkeep();
+        self.unattended.note_all();
         let mut done = TickResult::default();
+        let flushes = &self.monitor().flush_schedule;
+        let due = flushes.take_due(now);
+        done.tasks
+            .extend((!due.is_empty()).then_some(Task::Flusher));
         let mut first = self
-            .sync_deferred_rolls()
+            .flush_scheduled(&due)
+            .and(self.sync_deferred_rolls())
             .inspect_err(|e| self.tell_failed(Task::Flusher, e));
         loop {
             let due = self.schedule.lock().take_due(now);
@@ -198,9 +216,22 @@ impl Manager {
                 first = ran;
             }
         }
-        let next_due = self.schedule.lock().next_due();
+        let next_due = self.next_due().map(|due| due.min(flushes.horizon(now)));
         done.next_due = next_due.map(|due| wall_time(&*self.clock, due));
         first.map(|()| done)
+    }
+
+    fn flush_scheduled(&self, due: &[TopicPartition]) -> Result<()> {
+        let logs = due.iter().filter_map(|partition| self.log(partition).ok());
+        for_each(logs, |log| log.flush_scheduled())
+    }
+
+    fn next_due(&self) -> Option<TimestampMs> {
+        let flush = self.monitor().flush_schedule.first().map(|(due, _)| due);
+        flush
+            .into_iter()
+            .chain(self.schedule.lock().next_due())
+            .min()
     }
 
     fn sync_deferred_rolls(&self) -> Result<()> {
@@ -217,7 +248,7 @@ impl Manager {
 
     /// Milliseconds until the next task is due.
     pub(crate) fn next_task_in_ms(&self) -> Option<i64> {
-        let due = self.schedule.lock().next_due()?;
+        let due = self.next_due()?;
         Some(due.0.saturating_sub(self.clock.monotonic().0))
     }
 
@@ -233,7 +264,10 @@ impl Manager {
             return self.check_open();
         }
         match task {
-            Task::Retention => self.retain_all(Pass::Apply).map(|_| ()),
+            Task::Retention => {
+                self.on_roll.retain_unopened(None);
+                self.retain_all(Pass::Apply).map(drop)
+            }
             Task::Flusher => self.for_each_log(|log| log.flush_if_due()),
             Task::Checkpoint | Task::HighWatermarks => {
                 let written = self.for_each_log(|log| log.try_write_deferred());
@@ -271,18 +305,25 @@ impl Manager {
         }
     }
 
-    /// Runs `work` on every log and returns the first failure. A log that is deleted in the meantime is not a failure.
-    pub(super) fn for_each_log(&self, mut work: impl FnMut(&Arc<Log>) -> Result<()>) -> Result<()> {
-        let mut first = Ok(());
-        for log in self.logs() {
-            if let Err(error) = work(&log)
-                && !log.is_deleted()
-            {
-                first = first.and(Err(error));
-            }
-        }
-        first
+    pub(super) fn for_each_log(&self, work: impl FnMut(&Arc<Log>) -> Result<()>) -> Result<()> {
+        for_each(self.logs(), work)
     }
+}
+
+/// Runs `work` on every log and returns the first failure. A log that is deleted in the meantime is not a failure.
+fn for_each(
+    logs: impl IntoIterator<Item = Arc<Log>>,
+    mut work: impl FnMut(&Arc<Log>) -> Result<()>,
+) -> Result<()> {
+    let mut first = Ok(());
+    for log in logs {
+        if let Err(error) = work(&log)
+            && !log.is_deleted()
+        {
+            first = first.and(Err(error));
+        }
+    }
+    first
 }
 
 /// How long files may wait beyond their time when none was waiting at the last look, or after a failed removal.

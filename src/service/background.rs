@@ -50,6 +50,7 @@ impl Background {
             shared: Arc::clone(&shared),
             thread: None,
         };
+        manager.start_background();
         if manager.config().broker.cleaner.enable {
             manager.clean_in_threads();
             shared.adjust_cleaners(manager)?;
@@ -191,7 +192,7 @@ fn run(manager: &Weak<Manager>, shared: &Arc<Shared>) {
             if let Err(e) = shared.adjust_cleaners(&manager) {
                 shared.fail(e);
             }
-            let Ok(ticked) = catch_unwind(AssertUnwindSafe(|| manager.tick())) else {
+            let Ok(ticked) = catch_unwind(AssertUnwindSafe(|| manager.run_due())) else {
                 return shared.note_panic();
             };
             match ticked {

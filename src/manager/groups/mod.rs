@@ -91,7 +91,8 @@ impl Manager {
         offset: Offset,
         durability: WriteDurability,
     ) -> Result<()> {
-        self.store_position(log, group, Some(offset), durability)
+        let commit = || self.store_position(log, group, Some(offset), durability);
+        self.on_roll.retrying_if_full(None, commit)
     }
 
     /// Durably deletes the position of `group` in `log`, if it has one.
@@ -255,7 +256,7 @@ impl Manager {
     /// A failure is an event, because the commit has succeeded.
     fn compact_offsets(&self, offsets: &Arc<Log>) {
         let compact = || {
-            offsets.roll()?;
+            offsets.roll_for_upkeep()?;
             offsets.flush()?;
             // The caller waits, so a rate that no disk reaches replaces the cleaner's throttle.
             let options = CleanOptions {

@@ -1,9 +1,12 @@
 //! A topic keeps its configuration, and nothing is deleted under a rule that nobody chose.
 
+mod first_turn;
+mod flush_ms;
 mod model;
 mod rules;
 mod size_limit;
 mod stored;
+mod warnings;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -97,6 +100,18 @@ impl Machine {
 
     fn remove(&self, path: &str) {
         self.disk.remove_file(Path::new(path)).unwrap();
+    }
+}
+
+/// Waits for a background thread. The bound only ends a test that would hang.
+fn eventually(condition: impl Fn() -> bool) {
+    let began = std::time::Instant::now();
+    while !condition() {
+        assert!(
+            began.elapsed().as_secs() < 60,
+            "the background thread did not act"
+        );
+        std::thread::sleep(std::time::Duration::from_millis(1));
     }
 }
 
