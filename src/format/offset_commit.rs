@@ -11,6 +11,7 @@ pub(crate) const OFFSETS_TOPIC: &str = "__consumer_offsets";
 const KEY_TYPE: i16 = 1;
 /// The last version without a topic id, which a broker would compare with its own.
 const VALUE_VERSION: i16 = 3;
+const TOPIC_ID_TAG: i32 = 0;
 
 /// The value of a commit.
 #[derive(Clone, Debug)]
@@ -79,10 +80,14 @@ pub(crate) fn parse_value(value: &[u8]) -> Result<Commit> {
         }
         let (metadata, time) = (text(bytes, is_flexible)?, TimestampMs(bytes.int64()?));
         let mut topic_id = None;
-        // Tags are sorted, and the topic id has tag 0.
-        if is_flexible && bytes.tag_count()? > 0 && bytes.varint()? == 0 {
-            let _size = bytes.varint()?;
-            topic_id = Some(Uuid(bytes.uuid()?)).filter(|id| *id != Uuid::ZERO);
+        // Kafka reads tags in any order.
+        for _ in 0..if is_flexible { bytes.tag_count()? } else { 0 } {
+            let (tag, size) = (bytes.varint()?, bytes.varint()?);
+            if tag == TOPIC_ID_TAG {
+                topic_id = Some(Uuid(bytes.uuid()?)).filter(|id| *id != Uuid::ZERO);
+            } else {
+                bytes.slice(size)?;
+            }
         }
         Ok(Commit {
             offset,
