@@ -17,10 +17,13 @@ mod calls;
 mod codec;
 mod control;
 mod directory;
+mod disk;
 mod foreign;
 mod indexes;
+mod internal_topics;
 mod legacy;
 mod names;
+mod own_files;
 mod text;
 mod varint;
 
@@ -169,6 +172,42 @@ pub(crate) const TARGETS: &[Target] = &[
         body: directory::body,
         seeds: directory::seeds,
         mutations: 4_000,
+    },
+    Target {
+        name: "log_properties",
+        body: own_files::log_properties,
+        seeds: own_files::properties_seeds,
+        mutations: 1_500,
+    },
+    Target {
+        name: "writer_history",
+        body: own_files::writer_history,
+        seeds: own_files::writer_seeds,
+        mutations: 1_000,
+    },
+    Target {
+        name: "roll_marker",
+        body: own_files::roll_marker,
+        seeds: own_files::marker_seeds,
+        mutations: 500,
+    },
+    Target {
+        name: "move_note",
+        body: own_files::move_note,
+        seeds: own_files::note_seeds,
+        mutations: 300,
+    },
+    Target {
+        name: "offset_commit",
+        body: internal_topics::offset_commit,
+        seeds: internal_topics::commit_seeds,
+        mutations: 1_500,
+    },
+    Target {
+        name: "cluster_metadata",
+        body: internal_topics::cluster_metadata,
+        seeds: internal_topics::cluster_seeds,
+        mutations: 2_200,
     },
 ];
 

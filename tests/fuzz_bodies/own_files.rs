@@ -1,0 +1,327 @@
+//! The files that klog adds to a log directory: `klog.properties`, `klog.writers`, the roll marker and the note of a move.
+//!
+//! A checksum would reject nearly every mutation, so the first byte of an input can ask for a correct one to be appended.
+
+use std::fmt::Write as _;
+
+use klog::config::{Suspension, parse_properties};
+use klog::format::writer_history::WrittenBy;
+use klog::io::SimFs;
+use klog::manager::stored_log_id;
+use klog::{ConfigEntry, ConfigSet, ConfigSource, ErrorKind, FileSystem, Log, Offset, Uuid};
+
+use super::Choices;
+use super::disk::{
+    DIR, LOG_DIR, RECORDS, get, log_of, open, open_dirs, partition, put, put_segment, sealed,
+    unsealed, with_length,
+};
+
+/// Flag: append the checksum line to the rest of the input.
+const SEAL: u8 = 1;
+/// Flag: use the name that `klog.properties` has before a log's first flush.
+const PROVISIONAL: u8 = 2;
+/// Flag: the rest of the input is a list of writers, not text.
+const ENTRIES: u8 = 2;
+
+const PROPERTIES: &[u8] = include_bytes!("../data/klog-v1.properties");
+const WRITERS: &[u8] = include_bytes!("../data/klog-v1.writers");
+const ROLL_MARKER: &[u8] = include_bytes!("../data/roll-marker-v1");
+
+fn content_of(flags: u8, rest: &[u8]) -> Vec<u8> {
+    match flags & SEAL {
+        0 => rest.to_vec(),
+        _ => sealed(rest),
+    }
+}
+
+/// The lines of a fixture up to and including `last`.
+fn head(fixture: &'static [u8], last: &str) -> &'static str {
+    let text = std::str::from_utf8(fixture).unwrap();
+    &text[..text.find(last).unwrap() + last.len()]
+}
+
+fn overrides(log: &Log) -> Vec<ConfigEntry> {
+    let mut entries = log.config().entries();
+    entries.retain(|entry| entry.source == ConfigSource::Topic);
+    entries
+}
+
+/// Input: flags, a value for `klog.retention.groups`, the file.
+pub(super) fn log_properties(data: &[u8]) {
+    let mut choices = Choices(data);
+    let flags = choices.u8();
+    let groups = String::from_utf8_lossy(choices.long_bytes());
+    let content = content_of(flags, choices.0);
+    let disk = SimFs::new();
+    put_segment(&disk, LOG_DIR, 0);
+    let path = format!("{LOG_DIR}/klog.properties");
+    put(&disk, &path, &content);
+    let parsed = stored_log_id(&disk, LOG_DIR.as_ref());
+    if flags & PROVISIONAL != 0 {
+        let provisional = format!("{path}.new");
+        disk.rename(path.as_ref(), provisional.as_ref()).unwrap();
+    }
+    let manager = open(&disk);
+    let log = log_of(&manager);
+
+    let log_id = match parsed {
+        Ok(log_id) => log_id,
+        Err(error) => {
+            let is_later = error.kind() == ErrorKind::Unsupported && unsealed(&content).is_some();
+            assert!(
+                is_later || error.kind() == ErrorKind::CorruptState,
+                "{error:?}"
+            );
+            assert_eq!(overrides(&log), [], "an unusable file sets no key");
+            let is_torn = flags & PROVISIONAL != 0 && !is_later;
+            let why = if is_torn {
+                Suspension::Protected
+            } else {
+                Suspension::Unreadable
+            };
+            assert_eq!(
+                log.config().entry("retention.ms").unwrap().suspended,
+                Some(why)
+            );
+            manager.close().unwrap();
+            if flags & PROVISIONAL == 0 {
+                assert_eq!(get(&disk, &path), Some(content), "the file is kept");
+            }
+            return;
+        }
+    };
+    let lines = parse_properties(unsealed(&content).expect("the checksum matches")).unwrap();
+    for entry in overrides(&log) {
+        let key = format!("override.{}", entry.key);
+        assert!(lines.iter().any(|line| line.key == key), "{entry}");
+    }
+    // No later revision exists, and counting cannot reach this one.
+    let is_last = |text: &str| text.parse() == Ok(u64::MAX);
+    if lines
+        .iter()
+        .any(|line| line.key == "config.revision" && is_last(&line.value))
+    {
+        return;
+    }
+
+    // A change rewrites the file, which must then yield the same configuration.
+    let mut change = ConfigSet::topic();
+    change.set("segment.jitter.ms", "7").unwrap();
+    if let Err(error) = change.set("klog.retention.groups", &groups) {
+        assert_eq!(error.kind(), ErrorKind::InvalidConfig, "{error:?}");
+    }
+    let before = overrides(&log);
+    if let Err(error) = manager.alter_topic_config("a", &change.topic_overrides().unwrap(), &[]) {
+        assert_eq!(error.kind(), ErrorKind::InvalidConfig, "{error:?}");
+        assert_eq!(overrides(&log), before, "a rejected change has no effect");
+        return;
+    }
+    // Whether a limit is applied depends on the run, except for the stored protection.
+    let stored = |log: &Log| {
+        let mut entries = log.config().entries();
+        for entry in &mut entries {
+            entry.suspended = entry.suspended.filter(|why| *why == Suspension::Protected);
+        }
+        entries
+    };
+    let changed = stored(&log);
+    manager.abandon();
+    assert_eq!(stored(&log_of(&open(&disk.after_kill()))), changed);
+    assert_eq!(stored_log_id(&disk, LOG_DIR.as_ref()).unwrap(), log_id);
+}
+
+pub(super) fn properties_seeds() -> Vec<Vec<u8>> {
+    let body = unsealed(PROPERTIES).unwrap();
+    let seed = |flags: u8, groups: &str, parts: &[&[u8]]| {
+        [vec![flags], with_length(groups.as_bytes()), parts.concat()].concat()
+    };
+    vec![
+        seed(0, "", &[PROPERTIES]),
+        seed(SEAL, "mail,audit", &[body]),
+        seed(SEAL | PROVISIONAL, "a\\b=c:d #e\tf\ng,\u{e9}\u{1f600}", &[body]),
+        seed(PROVISIONAL, "", &[&PROPERTIES[..90]]),
+        seed(SEAL, "g", &[head(PROPERTIES, "RvyQ\n").as_bytes()]),
+        seed(SEAL, "", &[b"version=2\n"]),
+        seed(
+            SEAL,
+            "",
+            &[body, b"override.cleanup.policy=compact,delete\noverride.min.cleanable.dirty.ratio=0.25\n"],
+        ),
+        seed(
+            SEAL,
+            "g",
+            &[body, b"override.klog.retention.groups=\\u00e9,a\\\n  b\noverride.retention.ms : -1\n"],
+        ),
+    ]
+}
+
+/// Input: flags, then the file or a list of writers.
+pub(super) fn writer_history(data: &[u8]) {
+    let mut choices = Choices(data);
+    let flags = choices.u8();
+    let mut entries = Vec::new();
+    let content = if flags & ENTRIES == 0 {
+        content_of(flags, choices.0)
+    } else {
+        let mut body = head(WRITERS, "version=1\n").to_owned();
+        while !choices.is_empty() && entries.len() < 500 {
+            let (start, id) = (
+                Offset((choices.u8() % 8).into()),
+                Uuid([choices.u8() | 1; 16]),
+            );
+            writeln!(body, "{start} {id}").unwrap();
+            entries.push((start, id));
+        }
+        sealed(body.as_bytes())
+    };
+    let disk = SimFs::new();
+    put_segment(&disk, LOG_DIR, 0);
+    put(&disk, &format!("{LOG_DIR}/klog.writers"), &content);
+    let manager = open(&disk);
+    let log = log_of(&manager);
+    let writers = || {
+        let history = log.writer_history().unwrap();
+        (0..10)
+            .map(|offset| history.writer_of(Offset(offset)))
+            .collect::<Vec<_>>()
+    };
+
+    let before = writers();
+    for (offset, writer) in (0..).map(Offset).zip(&before) {
+        if flags & ENTRIES != 0 {
+            let last = entries.iter().rfind(|(start, _)| *start <= offset);
+            assert_eq!(
+                *writer,
+                last.map_or(WrittenBy::Creator, |(_, id)| WrittenBy::Writer(*id))
+            );
+        } else if unsealed(&content).is_none() {
+            assert_eq!(*writer, WrittenBy::Unknown, "a corrupt file proves nothing");
+        }
+    }
+
+    // The first append rewrites the file with a new writer, and keeps the writers of the existing records.
+    assert_eq!(log.append_one(None, Some(b"v")).unwrap(), Offset(RECORDS));
+    let after = writers();
+    let (old, new) = after.split_at(usize::try_from(RECORDS).unwrap());
+    assert!(before.starts_with(old), "{before:?} became {after:?}");
+    assert!(matches!(new[0], WrittenBy::Writer(_)) && !before.contains(&new[0]));
+    assert!(new.iter().all(|writer| *writer == new[0]), "{after:?}");
+}
+
+pub(super) fn writer_seeds() -> Vec<Vec<u8>> {
+    let body = unsealed(WRITERS).unwrap();
+    vec![
+        [&[0], WRITERS].concat(),
+        [&[SEAL], body].concat(),
+        [
+            &[SEAL],
+            body,
+            b"0 AAAAAAAAAAAAAAAAAAAAAA\n2 AAAAAAAAAAAAAAAAAAAABA\n",
+        ]
+        .concat(),
+        [
+            &[SEAL],
+            body,
+            b"-1 AAAAAAAAAAAAAAAAAAAABA\r\n9223372036854775807 AAAAAAAAAAAAAAAAAAAABQ",
+        ]
+        .concat(),
+        vec![ENTRIES, 1, 10, 5, 20, 2, 30, 2, 40, 7, 50],
+    ]
+}
+
+/// Input: flags, the file. The log crashed, and has an offset gap after each segment.
+pub(super) fn roll_marker(data: &[u8]) {
+    const BASES: [i64; 3] = [0, 10, 20];
+    let mut choices = Choices(data);
+    let flags = choices.u8();
+    let content = content_of(flags, choices.0);
+    let disk = SimFs::new();
+    for base in BASES {
+        put_segment(&disk, LOG_DIR, base);
+    }
+    let path = format!("{LOG_DIR}/09223372036854775807.index.deleted");
+    put(&disk, &path, &content);
+    let unsynced_from = match unsealed(&content).map(String::from_utf8_lossy) {
+        None => Some(i64::MAX),
+        Some(body) => body
+            .strip_prefix(head(ROLL_MARKER, "unsynced.from="))
+            .and_then(|base| base.trim_end().parse().ok()),
+    };
+    let manager = open(&disk);
+
+    let Some(unsynced_from) = unsynced_from else {
+        let error = manager.log(&partition()).unwrap_err();
+        assert_eq!(error.kind(), ErrorKind::Unsupported, "{error:?}");
+        assert_eq!(get(&disk, &path), Some(content), "the marker is kept");
+        for base in BASES {
+            assert!(get(&disk, &format!("{LOG_DIR}/{base:020}.log")).is_some());
+        }
+        return;
+    };
+    // The log ends at the first gap that follows an unsynced segment.
+    let last = BASES.into_iter().find(|base| *base >= unsynced_from);
+    let end = Offset(last.unwrap_or(BASES[2]) + RECORDS);
+    assert_eq!(log_of(&manager).end_offset(), end);
+    assert_eq!(get(&disk, &path), None, "recovery removes the marker");
+    manager.abandon();
+    assert_eq!(log_of(&open(&disk.after_kill())).end_offset(), end);
+}
+
+pub(super) fn marker_seeds() -> Vec<Vec<u8>> {
+    let head = head(ROLL_MARKER, "unsynced.from=");
+    let mut seeds = vec![[&[0], ROLL_MARKER].concat()];
+    for base in [0, 10, 11, i64::MAX] {
+        seeds.push([&[SEAL], format!("{head}{base:020}\n").as_bytes()].concat());
+    }
+    seeds
+}
+
+/// Input: the note. The partition is in two directories, as it is during the last step of a move.
+pub(super) fn move_note(data: &[u8]) {
+    const COPY: &str = "/other/a-0";
+    let disk = SimFs::new();
+    for dir in [LOG_DIR, COPY] {
+        put_segment(&disk, dir, 0);
+    }
+    put(
+        &disk,
+        &format!("{LOG_DIR}.{:032x}-delete/moved-to", 7),
+        data,
+    );
+    let served = |disk: &SimFs| {
+        let manager = open_dirs(disk, &[DIR, "/other"]);
+        let found = manager.log(&partition());
+        let found = found.map(|log| (log.dir().to_path_buf(), log.end_offset()));
+        manager.abandon();
+        found.map_err(|error| error.kind())
+    };
+
+    let first = served(&disk);
+    match &first {
+        Ok((_, end)) => {
+            assert!(data.ends_with(b"\n"), "a torn note was used");
+            assert_eq!(*end, Offset(RECORDS));
+        }
+        Err(kind) => {
+            assert_eq!(*kind, ErrorKind::DuplicateLog);
+            for dir in [LOG_DIR, COPY] {
+                assert!(get(&disk, &format!("{dir}/{:020}.log", 0)).is_some());
+            }
+        }
+    }
+    if data == note_seeds()[0] {
+        assert_eq!(first, Ok((COPY.into(), Offset(RECORDS))));
+    }
+    assert_eq!(served(&disk.after_kill()), first);
+}
+
+pub(super) fn note_seeds() -> Vec<Vec<u8>> {
+    [
+        "a-0\n/other/a-0\n",
+        "a-0\n/other/a-0",
+        "a-0\n/gone/a-0\n",
+        "../other/a-0\n/data/a-0\n",
+    ]
+    .map(Into::into)
+    .to_vec()
+}
