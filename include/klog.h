@@ -33,8 +33,12 @@
  * Thread safety. T0: thread-safe, even against a concurrent close. T1: one call at a time per handle; a concurrent call
  * returns KLOG_ERR_BUSY. T2: thread-safe, serialized internally. T3: thread-safe and async-signal-safe.
  *
- * Latency. C0: no lock or system call. C1: memory only. C2: reads or writes the page cache. C3: may block on disk I/O (fsync,
- * recovery, scans). C4: waits if the caller asks for it.
+ * Latency. C0: no lock or system call. C1: no file I/O. C2: reads or writes the page cache. C3: may block on disk I/O (fsync,
+ * recovery, scans). C4: waits if the caller asks for it. A C1 or C2 call can wait for a lock that another thread holds during
+ * a sync, and a C2 call syncs a file if it must close one to stay within klog.max.open.files. docs/c-abi.md lists the cases.
+ *
+ * Retention. Any topic config, even an empty one or a codec alone, turns on Kafka's default retention of 7 days for its topic.
+ * To keep the records, set retention.ms=-1 in it. docs/topic-configuration.md has the rules.
  *
  * Panics. A panic inside the library returns KLOG_ERR_PANIC and poisons the manager: writes return KLOG_ERR_POISONED, reads
  * continue, closing writes no clean-shutdown file, and the next open runs recovery.
@@ -113,7 +117,8 @@ inline Struct klog_init() {
 #define KLOG_CONFIG_BROKER 0
 
 /**
- * A config of topic keys, for klog_log_open.
+ * A config of topic keys, for klog_log_open. Unless it sets retention.ms, Kafka's default of 7 days applies; -1 keeps
+ * the records.
  */
 #define KLOG_CONFIG_TOPIC 1
 
@@ -153,7 +158,8 @@ inline Struct klog_init() {
 #define KLOG_OPEN_NO_MMAP 32
 
 /**
- * klog_manager_close: write nothing, as a crash would; the next open recovers.
+ * klog_manager_close: write nothing and drop the records queued in appenders, as a crash would; the next open
+ * recovers.
  */
 #define KLOG_CLOSE_ABANDON 1
 
@@ -808,7 +814,9 @@ inline Struct klog_init() {
 #define KLOG_ERR_UNKNOWN_TOPIC_OR_PARTITION 52
 
 /**
- * A topic name outside `[a-zA-Z0-9._-]{1,249}`, or `.` or `..`.
+ * A topic name outside `[a-zA-Z0-9._-]{1,249}`, or `.` or `..`. Also an attempt to create or write
+ * `__cluster_metadata`, a name that differs from another only in case on a file system that ignores case, and a name
+ * that is too long for a move.
  */
 #define KLOG_ERR_INVALID_TOPIC_EXCEPTION 53
 
@@ -1138,7 +1146,8 @@ typedef struct {
      */
     uint8_t topic_id[16];
     /**
-     * A topic config that replaces the topic's overrides; null leaves them. It is copied.
+     * A topic config that replaces the topic's overrides; null leaves them. It is copied. Unless it sets retention.ms,
+     * Kafka's default of 7 days applies.
      */
     klog_config config;
     /**
@@ -1886,7 +1895,7 @@ typedef struct {
      */
     uint32_t tasks_run;
     /**
-     * When the next task is due, in ms since 1970.
+     * When the next task or flush.ms sync is due, in ms since 1970; INT64_MAX if there is none.
      */
     int64_t next_due_ms;
     /**
@@ -2332,7 +2341,8 @@ klog_status klog_config_set(klog_config config,
 
 /**
  * Sets a topic override in a broker config. A null key of length 0 gives the topic an empty set of overrides, so that
- * it is managed with the defaults.
+ * it is managed with the defaults. Either way Kafka's default retention of 7 days then applies, unless retention.ms or
+ * a broker key such as log.retention.ms is set; -1 keeps the records.
  *
  * Thread class T1 (one thread at a time), cost class C1 (no I/O). topic is required, key and value unless key_len is
  * 0; err is nullable.
@@ -2349,8 +2359,8 @@ klog_status klog_config_set_topic(klog_config config,
 
 /**
  * Parses text in the server.properties format (ISO-8859-1 with \uXXXX escapes). topic.NAME.KEY lines set topic
- * overrides. An invalid value changes nothing and returns an error with the line in err->record_index. Unknown keys
- * are listed by klog_manager_report when the config is used.
+ * overrides, and turn on the 7-day default as klog_config_set_topic does. An invalid value changes nothing and returns
+ * an error with the line in err->record_index. Unknown keys are listed by klog_manager_report when the config is used.
  *
  * Thread class T1 (one thread at a time), cost class C1 (no I/O). properties is required unless len is 0; err is
  * nullable.
@@ -2400,7 +2410,8 @@ klog_status klog_config_close(klog_config config);
 /**
  * Locks the log directories, then loads and recovers their logs. A directory or log that fails to load is left
  * unchanged and listed by klog_manager_report; the others are served. With KLOG_OPEN_READ_ONLY nothing is locked or
- * written. Another thread can watch with klog_manager_open_progress.
+ * written. Another thread can watch with klog_manager_open_progress. Retention does not run here, even with
+ * klog.retention.on.roll, so the program can first pass each log's configuration to klog_log_open.
  *
  * Fails, and changes nothing, if no directory is usable (KLOG_ERR_LOG_DIR_NOT_FOUND, KLOG_ERR_KAFKA_STORAGE_ERROR) or
  * if another manager or a broker has locked one (KLOG_ERR_DIR_LOCKED).
@@ -2422,8 +2433,8 @@ klog_status klog_manager_open(const klog_manager_options *opts,
  * KLOG_ERR_UNKNOWN_TOPIC_OR_PARTITION, even if it was re-created. If one log fails, the others are still refreshed and
  * the first error is returned. On a writable manager the call does nothing.
  *
- * Thread class T0 (thread-safe), cost class C2 (page cache I/O); C3 (may block on disk I/O) if a truncated log must be
- * reloaded. err is nullable.
+ * Thread class T0 (thread-safe), cost class C2 (page cache I/O); C3 (may block on disk I/O) if a new or truncated log
+ * must be loaded. err is nullable.
  */
 KLOG_NODISCARD
 klog_status klog_manager_refresh(klog_manager manager,
@@ -2502,10 +2513,11 @@ klog_status klog_meta_create(klog_manager manager,
 
 /**
  * Atomically changes broker keys at run time. They apply to the manager, and to topics that do not override them.
- * changes is a broker config that contains only the keys to change.
+ * changes is a broker config that contains only the keys to change. If a log's cleanup policy loses compact, the call
+ * waits for its running compaction to stop.
  *
- * Thread class T0 (thread-safe), cost class C2 (page cache I/O). err is nullable. Returns KLOG_ERR_INVALID_CONFIG for
- * an invalid value or a key that is not dynamic.
+ * Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). err is nullable. Returns
+ * KLOG_ERR_INVALID_CONFIG for an invalid value or a key that is not dynamic.
  */
 KLOG_NODISCARD
 klog_status klog_manager_set_config(klog_manager manager,
@@ -2533,10 +2545,11 @@ klog_status klog_checkpoint(klog_manager manager,
                             klog_error *err);
 
 /**
- * Shuts down cleanly: flushes all logs, writes checkpoints and clean-shutdown files, and unlocks the directories. With
- * KLOG_CLOSE_ABANDON nothing is written. Running calls finish first. Waiting calls, and later calls on the manager's
- * logs, cursors, appenders, waiters and event streams, return KLOG_ERR_CLOSED. Close appenders first, or their queued
- * records are dropped. The handle is closed even if writing fails; the next open then runs recovery.
+ * Shuts down cleanly: appends the records queued in appenders, flushes all logs, writes checkpoints and clean-shutdown
+ * files, and unlocks the directories. With KLOG_CLOSE_ABANDON nothing is written and queued records are dropped.
+ * Running calls finish first. Waiting calls, and later calls on the manager's logs, cursors, appenders and waiters,
+ * return KLOG_ERR_CLOSED; an event stream first returns its unread warnings. The handle is closed even if an append or
+ * a write fails, and the first error is returned. After a failed write the next open runs recovery.
  *
  * Returns KLOG_ERR_TIMED_OUT after timeout_ms (0: only start the shutdown, -1: no limit). The shutdown then continues
  * in a library thread, and other calls return KLOG_ERR_CLOSED. Call this function again to wait for the result; flags
@@ -2552,10 +2565,18 @@ klog_status klog_manager_close(klog_manager manager,
 /**
  * Opens a log, or creates it with KLOG_LOG_CREATE. All handles of a partition share one log. A new log survives power
  * loss once it has been flushed (even if empty) or the manager has been closed. Returns
- * KLOG_ERR_UNKNOWN_TOPIC_OR_PARTITION if the log does not exist, or the error with which it failed to load.
+ * KLOG_ERR_UNKNOWN_TOPIC_OR_PARTITION if the log does not exist, or the error with which it failed to load. Creating
+ * __cluster_metadata returns KLOG_ERR_INVALID_TOPIC_EXCEPTION.
  *
- * Thread class T2 (thread-safe, serialized), cost class C2 (page cache I/O). topic and out are required; opts may be
- * null; out is null on failure; err is nullable.
+ * Passing opts->config turns on Kafka's default retention of 7 days, unless retention.ms is set; -1 keeps the records.
+ * With klog.retention.on.roll, retention runs for this log once that config is applied, before the first append. Logs
+ * that the program does not open get their turn at the first roll, tick, full disk or close.
+ *
+ * The call syncs if it changes the topic's stored overrides, gives an existing log a topic id, deletes segments, or
+ * creates a log whose predecessor left committed offsets.
+ *
+ * Thread class T2 (thread-safe, serialized), cost class C2 (page cache I/O) or, if it syncs, C3 (may block on disk
+ * I/O). topic and out are required; opts may be null; out is null on failure; err is nullable.
  */
 KLOG_NODISCARD
 klog_status klog_log_open(klog_manager manager,
@@ -2584,7 +2605,8 @@ klog_status klog_log_retry(klog_manager manager,
 /**
  * Replaces all overrides of the log's topic with the given topic config. They apply to every partition of the topic,
  * which becomes managed, and are durable on KLOG_OK. If they omit cleanup.policy=compact or a longer retention, no
- * inherited limit starts deleting (docs/topic-configuration.md). klog_log_alter_config changes single keys.
+ * inherited limit starts deleting (docs/topic-configuration.md). Otherwise, without retention.ms, Kafka's default of 7
+ * days applies; -1 keeps the records. klog_log_alter_config changes single keys.
  *
  * Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). err is nullable. KLOG_ERR_INVALID_CONFIG if
  * they contradict each other.
@@ -2604,9 +2626,10 @@ klog_status klog_log_end_offset(klog_log log,
                                 int64_t *out);
 
 /**
- * Returns a consistent snapshot of a log's offsets, epoch and sizes.
+ * Returns a consistent snapshot of a log's offsets, epoch and sizes. The first call for a directory reads its cleaner
+ * checkpoint. Waits while another thread holds the log's append lock; klog_log_end_offset never does.
  *
- * Thread class T0 (thread-safe), cost class C1 (no I/O). out is required; err is nullable.
+ * Thread class T0 (thread-safe), cost class C2 (page cache I/O). out is required; err is nullable.
  */
 KLOG_NODISCARD
 klog_status klog_log_get_info(klog_log log,
@@ -2661,15 +2684,20 @@ klog_status klog_log_close(klog_log log);
  * -1. A rejected or failed append changes nothing.
  *
  * KLOG_APPEND_HAS_PRODUCER makes the batch idempotent, and KLOG_APPEND_TRANSACTIONAL adds it to the producer's
- * transaction. Errors of individual records are written to opts->record_errors, up to its capacity.
+ * transaction. A duplicate of one of the producer's last five batches returns KLOG_OK with the original offsets.
+ * Errors of individual records are written to opts->record_errors, up to its capacity.
  *
  * Errors: KLOG_ERR_MESSAGE_TOO_LARGE, KLOG_ERR_RECORD_LIST_TOO_LARGE, KLOG_ERR_INVALID_RECORD,
  * KLOG_ERR_INVALID_TIMESTAMP, KLOG_ERR_LOG_END_MISMATCH, KLOG_ERR_OUT_OF_ORDER_SEQUENCE_NUMBER,
  * KLOG_ERR_INVALID_PRODUCER_EPOCH, KLOG_ERR_INVALID_TXN_STATE, KLOG_ERR_TOO_LARGE, KLOG_ERR_FENCED_LEADER_EPOCH,
  * KLOG_ERR_NO_SPACE, KLOG_ERR_KAFKA_STORAGE_ERROR, KLOG_ERR_DIR_OFFLINE, KLOG_ERR_CLOSED.
  *
- * Thread class T0 (thread-safe), cost class C2 (page cache I/O) or, with KLOG_DURABILITY_FSYNC, C3 (may block on disk
- * I/O). records is required unless count is 0; opts, out and err are nullable.
+ * An append syncs with KLOG_DURABILITY_FSYNC, when flush.messages is reached, when it starts a leader epoch, and at
+ * some rolls (docs/c-abi.md). So does the first append after the log was loaded or truncated, after klog_roll, and
+ * after a full disk.
+ *
+ * Thread class T0 (thread-safe), cost class C2 (page cache I/O) or, if it syncs, C3 (may block on disk I/O). records
+ * is required unless count is 0; opts, out and err are nullable.
  */
 KLOG_NODISCARD
 klog_status klog_append(klog_log log,
@@ -2683,8 +2711,8 @@ klog_status klog_append(klog_log log,
  * Like klog_append, but takes a packed buffer of len bytes (see docs/format.md). A malformed buffer returns
  * KLOG_ERR_INVALID_ARGUMENT with err->record_index and err->position, and nothing is appended.
  *
- * Thread class T0 (thread-safe), cost class C2 (page cache I/O) or, with KLOG_DURABILITY_FSYNC, C3 (may block on disk
- * I/O). packed is required; opts, out and err are nullable.
+ * Thread class T0 (thread-safe), cost class C2 (page cache I/O) or, if it syncs as klog_append does, C3 (may block on
+ * disk I/O). packed is required; opts, out and err are nullable.
  */
 KLOG_NODISCARD
 klog_status klog_append_packed(klog_log log,
@@ -2708,8 +2736,8 @@ klog_status klog_append_packed(klog_log log,
  * KLOG_ERR_TRANSACTION_COORDINATOR_FENCED; for a follower also KLOG_ERR_UNEXPECTED_APPEND_OFFSET and
  * KLOG_ERR_OFFSETS_OUT_OF_ORDER.
  *
- * Thread class T0 (thread-safe), cost class C2 (page cache I/O) or, with KLOG_DURABILITY_FSYNC, C3 (may block on disk
- * I/O). batches is required unless len is 0; opts, out and err are nullable.
+ * Thread class T0 (thread-safe), cost class C2 (page cache I/O) or, if it syncs as klog_append does, C3 (may block on
+ * disk I/O). batches is required unless len is 0; opts, out and err are nullable.
  */
 KLOG_NODISCARD
 klog_status klog_append_batches(klog_log log,
@@ -2723,8 +2751,8 @@ klog_status klog_append_batches(klog_log log,
  * Appends one record without headers and writes its offset to *offset. A null pointer stores a null key or value. The
  * timestamp may be KLOG_TIMESTAMP_NOW or KLOG_TIMESTAMP_NONE.
  *
- * Thread class T0 (thread-safe), cost class C2 (page cache I/O). key and value are required unless their length is 0;
- * offset and err are nullable.
+ * Thread class T0 (thread-safe), cost class C2 (page cache I/O) or, if it syncs as klog_append does, C3 (may block on
+ * disk I/O). key and value are required unless their length is 0; offset and err are nullable.
  */
 KLOG_NODISCARD
 klog_status klog_append_one(klog_log log,
@@ -2741,7 +2769,8 @@ klog_status klog_append_one(klog_log log,
  * KLOG_ERR_INVALID_PRODUCER_EPOCH for an outdated producer epoch, and KLOG_ERR_TRANSACTION_COORDINATOR_FENCED for a
  * coordinator epoch below that of the producer's last marker.
  *
- * Thread class T0 (thread-safe), cost class C2 (page cache I/O). out and err are nullable.
+ * Thread class T0 (thread-safe), cost class C2 (page cache I/O) or, if it syncs as klog_append does, C3 (may block on
+ * disk I/O). out and err are nullable.
  */
 KLOG_NODISCARD
 klog_status klog_append_marker(klog_log log,
@@ -2761,8 +2790,8 @@ klog_status klog_append_marker(klog_log log,
  * unless the call's own arguments are invalid; then nothing is appended. KLOG_APPEND_IF_LOG_END and record_errors are
  * not allowed (KLOG_ERR_INVALID_ARGUMENT).
  *
- * Thread class T0 (thread-safe), cost class C2 (page cache I/O) or, with KLOG_DURABILITY_FSYNC, C3 (may block on disk
- * I/O). items is required unless count is 0; opts and err are nullable.
+ * Thread class T0 (thread-safe), cost class C2 (page cache I/O) or, if it syncs as klog_append does, C3 (may block on
+ * disk I/O). items is required unless count is 0; opts and err are nullable.
  */
 KLOG_NODISCARD
 klog_status klog_append_many(klog_manager manager,
@@ -2774,8 +2803,8 @@ klog_status klog_append_many(klog_manager manager,
 /**
  * Like klog_append_many, but each item is a packed buffer.
  *
- * Thread class T0 (thread-safe), cost class C2 (page cache I/O) or, with KLOG_DURABILITY_FSYNC, C3 (may block on disk
- * I/O). items is required unless count is 0; opts and err are nullable.
+ * Thread class T0 (thread-safe), cost class C2 (page cache I/O) or, if it syncs as klog_append does, C3 (may block on
+ * disk I/O). items is required unless count is 0; opts and err are nullable.
  */
 KLOG_NODISCARD
 klog_status klog_append_many_packed(klog_manager manager,
@@ -2790,8 +2819,8 @@ klog_status klog_append_many_packed(klog_manager manager,
  *
  * A caller that waits for a ticket, flushes or finds the queue full appends all pending records, unless another thread
  * is already doing so. If the manager has background_threads, a library thread also appends batches when they are full
- * or after opts->linger_us. Otherwise, records that nobody waits for stay queued until the queue is full or the
- * appender is closed.
+ * or after opts->linger_us. Otherwise, records that nobody waits for stay queued until the queue is full, or the
+ * appender or its manager is closed.
  *
  * With KLOG_APPEND_HAS_PRODUCER, sequence numbers start at base_sequence and continue across batches. A rejected batch
  * uses none.
@@ -2846,8 +2875,8 @@ klog_status klog_appender_add_packed(klog_appender appender,
  *
  * Returns the error of the records' append, if any. After KLOG_ERR_TIMED_OUT (timeout_ms 0: do not wait, -1: no limit)
  * or KLOG_ERR_CANCELLED the records are still queued, and the caller can wait again. An append in progress is not
- * interrupted. Returns KLOG_ERR_CLOSED if a close discarded the records, and KLOG_ERR_INVALID_ARGUMENT for an unknown
- * or expired ticket.
+ * interrupted. Returns KLOG_ERR_CLOSED if KLOG_CLOSE_DISCARD or KLOG_CLOSE_ABANDON dropped the records, and
+ * KLOG_ERR_INVALID_ARGUMENT for an unknown or expired ticket.
  *
  * Thread class T0 (thread-safe), cost class C4 (may wait). cancel may be null; out and err are nullable.
  */
@@ -2864,7 +2893,7 @@ klog_status klog_appender_wait(klog_appender appender,
  * since the last flush, including errors of tickets that nobody waited for.
  *
  * Returns KLOG_ERR_TIMED_OUT after timeout_ms (0: do not wait, -1: no limit). After the manager is closed, returns
- * KLOG_OK if no records were left in the queue.
+ * KLOG_OK if every record was appended.
  *
  * Thread class T0 (thread-safe), cost class C4 (may wait). err is nullable.
  */
@@ -2875,11 +2904,11 @@ klog_status klog_appender_flush(klog_appender appender,
 
 /**
  * Flushes and closes the appender. With KLOG_CLOSE_DISCARD, queued records are dropped and their waiters get
- * KLOG_ERR_CLOSED. If the flush fails, the handle is still closed and the error is returned. Close appenders before
- * their manager, or queued records are dropped.
+ * KLOG_ERR_CLOSED. If the flush fails, the handle is still closed and the error is returned. An appender may be closed
+ * after its manager: klog_manager_close appends the queued records, except with KLOG_CLOSE_ABANDON.
  *
- * Thread class T2 (thread-safe, serialized), cost class C2 (page cache I/O) or, with KLOG_DURABILITY_FSYNC, C3 (may
- * block on disk I/O). err is nullable.
+ * Thread class T2 (thread-safe, serialized), cost class C2 (page cache I/O) or, if it syncs as klog_append does, C3
+ * (may block on disk I/O). err is nullable.
  */
 klog_status klog_appender_close(klog_appender appender,
                                 uint32_t flags,
@@ -2918,8 +2947,8 @@ klog_status klog_read(klog_log log,
  * apply to every read: with a nonzero timeout_ms the cursor waits for new records. opts->cancel applies for as long as
  * the token is open. start_offset may also be a KLOG_OFFSET_ constant.
  *
- * Thread class T2 (thread-safe, serialized), cost class C1 (no I/O). opts and err are nullable; out is required, null
- * on failure.
+ * Thread class T2 (thread-safe, serialized), cost class C1 (no I/O) or, with KLOG_OFFSET_LAST, C2 (page cache I/O).
+ * opts and err are nullable; out is required, null on failure.
  */
 KLOG_NODISCARD
 klog_status klog_cursor_open(klog_log log,
@@ -2968,7 +2997,8 @@ klog_status klog_cursor_next_packed(klog_cursor cursor,
  * Moves the cursor to offset, which is checked by the next read. Records returned earlier become invalid. offset may
  * also be a KLOG_OFFSET_ constant.
  *
- * Thread class T1 (one thread at a time), cost class C1 (no I/O). err is nullable.
+ * Thread class T1 (one thread at a time), cost class C1 (no I/O) or, with KLOG_OFFSET_LAST, C2 (page cache I/O). err
+ * is nullable.
  */
 KLOG_NODISCARD
 klog_status klog_cursor_seek(klog_cursor cursor,
@@ -3027,7 +3057,10 @@ klog_status klog_group_commit(klog_log log,
  * Returns a group's committed offset in the log, or -1 if it has none. If a power cut or a truncation has shortened
  * the log, the offset is lowered with it.
  *
- * Thread class T0 (thread-safe), cost class C2 (page cache I/O). group and offset are required; err is nullable.
+ * Check for -1 before passing the result to klog_delete_records, where -1 deletes every record.
+ *
+ * Thread class T0 (thread-safe), cost class C2 (page cache I/O); C3 (may block on disk I/O) for the first call, which
+ * replays __consumer_offsets. group and offset are required; err is nullable.
  */
 KLOG_NODISCARD
 klog_status klog_group_fetch(klog_log log,
@@ -3051,8 +3084,8 @@ klog_status klog_group_delete(klog_log log,
  * Lists all committed offsets, sorted: group TAB topic TAB partition TAB offset TAB log end offset LF. The log end
  * offset is -1 if the manager does not have the partition. Names are escaped as in klog_manager_report.
  *
- * Thread class T0 (thread-safe), cost class C2 (page cache I/O). buf may be null with cap 0; needed and err are
- * nullable.
+ * Thread class T0 (thread-safe), cost class C2 (page cache I/O); C3 (may block on disk I/O) for the first call, which
+ * replays __consumer_offsets. buf may be null with cap 0; needed and err are nullable.
  */
 KLOG_NODISCARD
 klog_status klog_group_list(klog_manager manager,
@@ -3065,8 +3098,9 @@ klog_status klog_group_list(klog_manager manager,
  * Like klog_cursor_open, but starts at a group's committed offset. reset is the KLOG_RESET_ constant that applies if
  * the group has none, or retention has deleted it. Reading commits nothing: call klog_group_commit.
  *
- * Thread class T2 (thread-safe, serialized), cost class C2 (page cache I/O). opts and err are nullable; group and out
- * are required; out is null on failure.
+ * Thread class T2 (thread-safe, serialized), cost class C2 (page cache I/O); C3 (may block on disk I/O) for the first
+ * call, which replays __consumer_offsets. opts and err are nullable; group and out are required; out is null on
+ * failure.
  */
 KLOG_NODISCARD
 klog_status klog_cursor_resume(klog_log log,
@@ -3120,7 +3154,8 @@ klog_status klog_view_open(klog_log log,
 /**
  * Releases a view's memory and descriptor. It may be called after the log is deleted or the manager is closed.
  *
- * Thread class T0 (thread-safe), cost class C1 (no I/O).
+ * Thread class T0 (thread-safe), cost class C1 (no I/O) or, if it frees the last reference to a deleted segment, C3
+ * (may block on disk I/O).
  */
 klog_status klog_view_close(klog_view view);
 
@@ -3207,7 +3242,8 @@ klog_status klog_encode_packed(const void *packed,
  * Returns the end of a leader epoch, like OffsetsForLeaderEpoch: the log's highest epoch at or below the given one,
  * and the offset after its last record. Both are -1 if the epoch is unknown.
  *
- * Thread class T0 (thread-safe), cost class C1 (no I/O). out is required; err is nullable.
+ * Thread class T0 (thread-safe), cost class C1 (no I/O), but waits for the log's append lock. out is required; err is
+ * nullable.
  */
 KLOG_NODISCARD
 klog_status klog_offset_for_epoch(klog_log log,
@@ -3230,7 +3266,8 @@ klog_status klog_epoch_assign(klog_log log,
  * Sets the high watermark, which may move backwards. hw is clamped to the valid range, and the result is written to
  * *out. Returns KLOG_ERR_INVALID_ARGUMENT unless KLOG_LOG_MANUAL_HW or KLOG_OPEN_HW_FROM_CHECKPOINT is in effect.
  *
- * Thread class T0 (thread-safe), cost class C1 (no I/O). out and err are nullable.
+ * Thread class T0 (thread-safe), cost class C1 (no I/O), but waits for the log's append lock. out and err are
+ * nullable.
  */
 KLOG_NODISCARD
 klog_status klog_high_watermark_set(klog_log log,
@@ -3242,6 +3279,9 @@ klog_status klog_high_watermark_set(klog_log log,
  * Durably advances the log start offset to before_offset (-1: the high watermark), like DeleteRecords, and writes the
  * result to *log_start_offset. Retention frees the space later. Returns KLOG_ERR_OFFSET_OUT_OF_RANGE above the high
  * watermark.
+ *
+ * -1 deletes every record below the high watermark. klog_group_fetch returns -1 for a group that has consumed nothing,
+ * so do not pass its result unchecked.
  *
  * Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). log_start_offset and err are nullable.
  */
@@ -3260,7 +3300,8 @@ klog_status klog_delete_records(klog_log log,
  *
  * txn_first is the first offset of an open transaction, or "-". *needed is the length with its NUL.
  *
- * Thread class T0 (thread-safe), cost class C1 (no I/O). buf may be null with cap 0; needed and err are nullable.
+ * Thread class T0 (thread-safe), cost class C1 (no I/O), but waits for the log's append lock. buf may be null with cap
+ * 0; needed and err are nullable.
  */
 KLOG_NODISCARD
 klog_status klog_producers(klog_log log,
@@ -3290,8 +3331,9 @@ klog_status klog_aborted_txns(klog_log log,
  * Sets and deletes single overrides of the log's topic and keeps the others, like Kafka's incremental alter. set is a
  * topic config, possibly empty. delete_keys is a comma-separated list; a deleted key takes its inherited value.
  * delete_keys_len may be KLOG_NTS. On KLOG_OK the changes are durable and apply to all partitions; on failure none is
- * made. Returns KLOG_ERR_UNKNOWN_CONFIG for an unknown key, and KLOG_ERR_INVALID_CONFIG if the result is contradictory
- * or the topic is in a broker's metadata.
+ * made. Like any topic config, the call turns on Kafka's default retention of 7 days unless retention.ms is set.
+ * Returns KLOG_ERR_UNKNOWN_CONFIG for an unknown key, and KLOG_ERR_INVALID_CONFIG if the result is contradictory or
+ * the topic is in a broker's metadata.
  *
  * Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). delete_keys is required unless its length is
  * 0; err is nullable.
@@ -3349,7 +3391,8 @@ klog_status klog_truncate_fully(klog_log log,
  * immediately and removed after file.delete.delay.ms; reads in progress continue. KLOG_DRY_RUN deletes nothing.
  *
  * docs/topic-configuration.md defines which logs are managed. Retention applies to a named log even if it is
- * unmanaged.
+ * unmanaged, and naming a log turns on Kafka's default of 7 days if nothing sets retention.ms. Set retention.ms=-1 to
+ * delete only by size or log start offset.
  *
  * Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). out and err are nullable.
  */
@@ -3373,9 +3416,18 @@ klog_status klog_log_delete(klog_log log,
                             klog_error *err);
 
 /**
- * Runs the background tasks that are due: retention, time-based flushes, checkpoints, file removal and producer
- * expiry. Their intervals come from Kafka's configuration keys. With KLOG_OPEN_MANUAL_CLOCK, the clock is first set to
- * now_ms unless that is -1; otherwise now_ms must be -1. budget_us must be 0.
+ * Syncs rolled segments and runs the background tasks that are due, in the calling thread: retention, compaction,
+ * flush.ms, checkpoints, file removal and producer expiry. A compaction pass can take long; with background_threads
+ * the cleaner threads run it instead. If a task fails, the others still run and the first error is returned. A
+ * read-only manager only expires producers.
+ *
+ * The intervals come from Kafka's configuration keys, and out->next_due_ms says when to call again. A flush.ms sync is
+ * due that long after a log's first unsynced append, and next_due_ms is never more than the shortest flush.ms ahead,
+ * so it also covers later appends. If log.flush.scheduler.interval.ms is set, flush.ms is checked only at that
+ * interval.
+ *
+ * With KLOG_OPEN_MANUAL_CLOCK, the clock is first set to now_ms unless that is -1; otherwise now_ms must be -1.
+ * budget_us must be 0.
  *
  * Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). out and err are nullable.
  */
@@ -3408,7 +3460,7 @@ klog_status klog_clean(klog_manager manager,
 /**
  * Returns the progress of the cleaner pass on a log. The phase is KLOG_CLEAN_PHASE_IDLE if none is running.
  *
- * Thread class T0 (thread-safe), cost class C0 (lock-free). err is nullable; out is required.
+ * Thread class T0 (thread-safe), cost class C1 (no I/O). err is nullable; out is required.
  */
 KLOG_NODISCARD
 klog_status klog_clean_get_progress(klog_log log,
@@ -3472,9 +3524,9 @@ klog_status klog_log_move(klog_log log,
  * Resolves a partition that exists in several directories by deleting the copy in the given one, as klog_log_delete
  * would. When one copy is left, load it with klog_log_retry.
  *
- * Thread class T2 (thread-safe, serialized), cost class C2 (page cache I/O). topic is required; err is nullable.
- * Returns KLOG_ERR_INVALID_ARGUMENT if the partition is not duplicated, is not in this directory, or this is its last
- * copy.
+ * Thread class T2 (thread-safe, serialized), cost class C3 (may block on disk I/O). topic is required; err is
+ * nullable. Returns KLOG_ERR_INVALID_ARGUMENT if the partition is not duplicated, is not in this directory, or this is
+ * its last copy.
  */
 KLOG_NODISCARD
 klog_status klog_manager_resolve(klog_manager manager,
@@ -3589,8 +3641,8 @@ klog_status klog_cancel_close(klog_cancel cancel);
  * writes its value to *offset.
  *
  * A reader passes the next offset that it wants to read; an offset beyond the log end is allowed too. By the time the
- * call returns, the log may have grown or been truncated. A read-only manager sees new data only after
- * klog_manager_refresh.
+ * call returns, the log may have grown or been truncated. In a read-only manager the log is refreshed every 20 ms
+ * during the wait.
  *
  * Errors: KLOG_ERR_TIMED_OUT; KLOG_ERR_CANCELLED; KLOG_ERR_CLOSED if the handle or manager is closed;
  * KLOG_ERR_UNKNOWN_TOPIC_OR_PARTITION if the log is deleted; KLOG_ERR_OFFSET_OUT_OF_RANGE if truncation removes
@@ -3626,8 +3678,8 @@ klog_status klog_waiter_open(klog_manager manager,
  * user_data. After opts->timeout_ms (-1: no limit) the entry has KLOG_ERR_TIMED_OUT, so 0 produces an entry at the
  * next poll. A log may be armed several times and may belong to another manager.
  *
- * Thread class T0 (thread-safe), cost class C1 (no I/O). opts is required; opts->cancel must be null (to cancel, close
- * the waiter or the log handle); err is nullable.
+ * Thread class T0 (thread-safe), cost class C1 (no I/O) or, with min_bytes above 1, C2 (page cache I/O). opts is
+ * required; opts->cancel must be null (to cancel, close the waiter or the log handle); err is nullable.
  */
 KLOG_NODISCARD
 klog_status klog_waiter_arm(klog_waiter waiter,
@@ -3678,8 +3730,8 @@ klog_status klog_metric_describe(uint32_t index,
  * the manager, except that RetentionSizeInPercent is the maximum. Returns KLOG_ERR_UNKNOWN_TOPIC_OR_PARTITION for a
  * deleted log or one of another manager.
  *
- * Thread class T0 (thread-safe), cost class C1 (no I/O). values is required unless cap is 0; count and err are
- * nullable.
+ * Thread class T0 (thread-safe), cost class C1 (no I/O) or, while a log is uncleanable, C2 (page cache I/O). values is
+ * required unless cap is 0; count and err are nullable.
  */
 KLOG_NODISCARD
 klog_status klog_metrics_read(klog_manager manager,
@@ -3693,7 +3745,8 @@ klog_status klog_metrics_read(klog_manager manager,
  * Returns all metrics as text; format must be KLOG_METRICS_OPENMETRICS. *needed is the size including the NUL. The
  * text can grow between calls, so allocate some extra space.
  *
- * Thread class T0 (thread-safe), cost class C1 (no I/O). buf may be null with cap 0; needed and err are nullable.
+ * Thread class T0 (thread-safe), cost class C1 (no I/O) or, while a log is uncleanable, C2 (page cache I/O). buf may
+ * be null with cap 0; needed and err are nullable.
  */
 KLOG_NODISCARD
 klog_status klog_metrics_text(klog_manager manager,
@@ -3727,6 +3780,10 @@ klog_status klog_manager_open_progress(const char *dir,
  * stream drops and counts new events; it never blocks the log. The stream starts with the findings of
  * klog_manager_report and the directories that are already offline.
  *
+ * Warnings are the kinds recovered, repaired, config, load-failed, dir-offline and task-failed. The manager keeps up
+ * to 256 that no stream has received, and delivers each to the first stream whose mask selects it. A lost event counts
+ * any further ones.
+ *
  * *fd receives an eventfd that is readable while klog_events_poll would return events or KLOG_ERR_CLOSED. Poll it, but
  * do not read or close it. If fd is null, no eventfd is created.
  *
@@ -3746,9 +3803,9 @@ klog_status klog_events_open(klog_manager manager,
  * buf receives *count lines and a NUL: kind TAB ms since 1970 TAB directory TAB topic-partition TAB status TAB offset
  * TAB count TAB bytes TAB text LF. An empty field is "-"; tab, LF and backslash are escaped as \t, \n, \\.
  *
- * Errors: KLOG_ERR_TIMED_OUT, KLOG_ERR_CANCELLED, and KLOG_ERR_CLOSED once the manager is closed. If the first event
- * does not fit, it stays queued, and the call returns KLOG_ERR_BUFFER_TOO_SMALL with the required size in
- * err->position.
+ * Errors: KLOG_ERR_TIMED_OUT, KLOG_ERR_CANCELLED, and KLOG_ERR_CLOSED once the manager is closed and the stream has
+ * returned its unread warnings. If the first event does not fit, it stays queued, and the call returns
+ * KLOG_ERR_BUFFER_TOO_SMALL with the required size in err->position.
  *
  * Thread class T0 (thread-safe), cost class C4 (may wait). buf is required; cancel may be null; count and err are
  * nullable.

@@ -146,7 +146,9 @@ error_kinds! {
     UnknownLeaderEpoch = 51, "UNKNOWN_LEADER_EPOCH", kafka 75;
     /// No such log, or it was deleted.
     UnknownTopicOrPartition = 52, "UNKNOWN_TOPIC_OR_PARTITION", kafka 3;
-    /// A topic name outside `[a-zA-Z0-9._-]{1,249}`, or `.` or `..`.
+    /// A topic name outside `[a-zA-Z0-9._-]{1,249}`, or `.` or `..`. Also an attempt to create or write
+    /// `__cluster_metadata`, a name that differs from another only in case on a file system that ignores case, and a name
+    /// that is too long for a move.
     InvalidTopic = 53, "INVALID_TOPIC_EXCEPTION", kafka 17;
     /// A negative partition number.
     InvalidPartitions = 54, "INVALID_PARTITIONS", kafka 37;

@@ -37,9 +37,24 @@
 //! The items documented here are the supported API. Hidden modules and methods remain public for compatibility, but some of
 //! them skip steps that crash safety depends on.
 //!
+//! # Retention
+//!
+//! A log that klog creates keeps its records until you configure its topic. Any topic configuration, even a codec alone, turns
+//! on Kafka's default retention of 7 days, and so does naming a log to [`Manager::retain`]. Set `retention.ms=-1` to keep the
+//! records:
+//!
+//! ```
+//! let mut config = klog::ConfigSet::broker();
+//! config.set_topic("orders", "compression.type", "zstd")?;
+//! config.set_topic("orders", "retention.ms", "-1")?;
+//! assert_eq!(config.resolve()?.log_config("orders").retention_ms, None);
+//! # Ok::<(), klog::Error>(())
+//! ```
+//!
 //! # Features
 //!
 //! - `cli` (default): the `klog` command. Disable it to build only the library.
+//! - `cluster`: `klog push` and `klog pull`, which link librdkafka. `cluster-static` also builds OpenSSL and zlib into them.
 //! - `sim`: a simulated file system with power loss, I/O errors and a size limit, for crash tests.
 //! - `portable`: use on Linux the POSIX calls that klog uses on macOS, to test them.
 //! - `header`, `test-hooks`: generate `klog.h` and export fault injection, for klog's own development.

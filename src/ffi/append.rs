@@ -51,15 +51,20 @@ pub(crate) fn with_builder<T>(work: impl FnOnce(&mut BatchBuilder) -> Result<T>)
 /// -1. A rejected or failed append changes nothing.
 ///
 /// KLOG_APPEND_HAS_PRODUCER makes the batch idempotent, and KLOG_APPEND_TRANSACTIONAL adds it to the producer's
-/// transaction. Errors of individual records are written to opts->record_errors, up to its capacity.
+/// transaction. A duplicate of one of the producer's last five batches returns KLOG_OK with the original offsets.
+/// Errors of individual records are written to opts->record_errors, up to its capacity.
 ///
 /// Errors: KLOG_ERR_MESSAGE_TOO_LARGE, KLOG_ERR_RECORD_LIST_TOO_LARGE, KLOG_ERR_INVALID_RECORD,
 /// KLOG_ERR_INVALID_TIMESTAMP, KLOG_ERR_LOG_END_MISMATCH, KLOG_ERR_OUT_OF_ORDER_SEQUENCE_NUMBER,
 /// KLOG_ERR_INVALID_PRODUCER_EPOCH, KLOG_ERR_INVALID_TXN_STATE, KLOG_ERR_TOO_LARGE, KLOG_ERR_FENCED_LEADER_EPOCH,
 /// KLOG_ERR_NO_SPACE, KLOG_ERR_KAFKA_STORAGE_ERROR, KLOG_ERR_DIR_OFFLINE, KLOG_ERR_CLOSED.
 ///
-/// Thread class T0 (thread-safe), cost class C2 (page cache I/O) or, with KLOG_DURABILITY_FSYNC, C3 (may block on disk
-/// I/O). records is required unless count is 0; opts, out and err are nullable.
+/// An append syncs with KLOG_DURABILITY_FSYNC, when flush.messages is reached, when it starts a leader epoch, and at
+/// some rolls (docs/c-abi.md). So does the first append after the log was loaded or truncated, after klog_roll, and
+/// after a full disk.
+///
+/// Thread class T0 (thread-safe), cost class C2 (page cache I/O) or, if it syncs, C3 (may block on disk I/O). records
+/// is required unless count is 0; opts, out and err are nullable.
 #[unsafe(no_mangle)]
 #[must_use]
 pub extern "C" fn klog_append(
@@ -89,8 +94,8 @@ pub extern "C" fn klog_append(
 /// Like klog_append, but takes a packed buffer of len bytes (see docs/format.md). A malformed buffer returns
 /// KLOG_ERR_INVALID_ARGUMENT with err->record_index and err->position, and nothing is appended.
 ///
-/// Thread class T0 (thread-safe), cost class C2 (page cache I/O) or, with KLOG_DURABILITY_FSYNC, C3 (may block on disk
-/// I/O). packed is required; opts, out and err are nullable.
+/// Thread class T0 (thread-safe), cost class C2 (page cache I/O) or, if it syncs as klog_append does, C3 (may block on
+/// disk I/O). packed is required; opts, out and err are nullable.
 #[unsafe(no_mangle)]
 #[must_use]
 pub extern "C" fn klog_append_packed(
@@ -130,8 +135,8 @@ pub extern "C" fn klog_append_packed(
 /// KLOG_ERR_TRANSACTION_COORDINATOR_FENCED; for a follower also KLOG_ERR_UNEXPECTED_APPEND_OFFSET and
 /// KLOG_ERR_OFFSETS_OUT_OF_ORDER.
 ///
-/// Thread class T0 (thread-safe), cost class C2 (page cache I/O) or, with KLOG_DURABILITY_FSYNC, C3 (may block on disk
-/// I/O). batches is required unless len is 0; opts, out and err are nullable.
+/// Thread class T0 (thread-safe), cost class C2 (page cache I/O) or, if it syncs as klog_append does, C3 (may block on
+/// disk I/O). batches is required unless len is 0; opts, out and err are nullable.
 #[unsafe(no_mangle)]
 #[must_use]
 pub extern "C" fn klog_append_batches(
@@ -155,8 +160,8 @@ pub extern "C" fn klog_append_batches(
 /// Appends one record without headers and writes its offset to *offset. A null pointer stores a null key or value. The
 /// timestamp may be KLOG_TIMESTAMP_NOW or KLOG_TIMESTAMP_NONE.
 ///
-/// Thread class T0 (thread-safe), cost class C2 (page cache I/O). key and value are required unless their length is 0;
-/// offset and err are nullable.
+/// Thread class T0 (thread-safe), cost class C2 (page cache I/O) or, if it syncs as klog_append does, C3 (may block on
+/// disk I/O). key and value are required unless their length is 0; offset and err are nullable.
 #[unsafe(no_mangle)]
 #[must_use]
 pub extern "C" fn klog_append_one(
@@ -196,7 +201,8 @@ pub extern "C" fn klog_append_one(
 /// KLOG_ERR_INVALID_PRODUCER_EPOCH for an outdated producer epoch, and KLOG_ERR_TRANSACTION_COORDINATOR_FENCED for a
 /// coordinator epoch below that of the producer's last marker.
 ///
-/// Thread class T0 (thread-safe), cost class C2 (page cache I/O). out and err are nullable.
+/// Thread class T0 (thread-safe), cost class C2 (page cache I/O) or, if it syncs as klog_append does, C3 (may block on
+/// disk I/O). out and err are nullable.
 #[unsafe(no_mangle)]
 #[must_use]
 pub extern "C" fn klog_append_marker(

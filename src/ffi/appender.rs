@@ -102,8 +102,8 @@ impl Appending {
 ///
 /// A caller that waits for a ticket, flushes or finds the queue full appends all pending records, unless another thread
 /// is already doing so. If the manager has background_threads, a library thread also appends batches when they are full
-/// or after opts->linger_us. Otherwise, records that nobody waits for stay queued until the queue is full or the
-/// appender is closed.
+/// or after opts->linger_us. Otherwise, records that nobody waits for stay queued until the queue is full, or the
+/// appender or its manager is closed.
 ///
 /// With KLOG_APPEND_HAS_PRODUCER, sequence numbers start at base_sequence and continue across batches. A rejected batch
 /// uses none.
@@ -234,8 +234,8 @@ fn give_ticket(out: *mut u64, ticket: Ticket) {
 ///
 /// Returns the error of the records' append, if any. After KLOG_ERR_TIMED_OUT (timeout_ms 0: do not wait, -1: no limit)
 /// or KLOG_ERR_CANCELLED the records are still queued, and the caller can wait again. An append in progress is not
-/// interrupted. Returns KLOG_ERR_CLOSED if a close discarded the records, and KLOG_ERR_INVALID_ARGUMENT for an unknown
-/// or expired ticket.
+/// interrupted. Returns KLOG_ERR_CLOSED if KLOG_CLOSE_DISCARD or KLOG_CLOSE_ABANDON dropped the records, and
+/// KLOG_ERR_INVALID_ARGUMENT for an unknown or expired ticket.
 ///
 /// Thread class T0 (thread-safe), cost class C4 (may wait). cancel may be null; out and err are nullable.
 #[unsafe(no_mangle)]
@@ -266,7 +266,7 @@ pub extern "C" fn klog_appender_wait(
 /// since the last flush, including errors of tickets that nobody waited for.
 ///
 /// Returns KLOG_ERR_TIMED_OUT after timeout_ms (0: do not wait, -1: no limit). After the manager is closed, returns
-/// KLOG_OK if no records were left in the queue.
+/// KLOG_OK if every record was appended.
 ///
 /// Thread class T0 (thread-safe), cost class C4 (may wait). err is nullable.
 #[unsafe(no_mangle)]
@@ -283,11 +283,11 @@ pub extern "C" fn klog_appender_flush(
 }
 
 /// Flushes and closes the appender. With KLOG_CLOSE_DISCARD, queued records are dropped and their waiters get
-/// KLOG_ERR_CLOSED. If the flush fails, the handle is still closed and the error is returned. Close appenders before
-/// their manager, or queued records are dropped.
+/// KLOG_ERR_CLOSED. If the flush fails, the handle is still closed and the error is returned. An appender may be closed
+/// after its manager: klog_manager_close appends the queued records, except with KLOG_CLOSE_ABANDON.
 ///
-/// Thread class T2 (thread-safe, serialized), cost class C2 (page cache I/O) or, with KLOG_DURABILITY_FSYNC, C3 (may
-/// block on disk I/O). err is nullable.
+/// Thread class T2 (thread-safe, serialized), cost class C2 (page cache I/O) or, if it syncs as klog_append does, C3
+/// (may block on disk I/O). err is nullable.
 #[unsafe(no_mangle)]
 pub extern "C" fn klog_appender_close(
     appender: klog_appender,

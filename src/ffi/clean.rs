@@ -195,7 +195,7 @@ fn result_of(passes: &[CleanedLog], is_named: bool, started: TimestampMs) -> klo
 
 /// Returns the progress of the cleaner pass on a log. The phase is KLOG_CLEAN_PHASE_IDLE if none is running.
 ///
-/// Thread class T0 (thread-safe), cost class C0 (lock-free). err is nullable; out is required.
+/// Thread class T0 (thread-safe), cost class C1 (no I/O). err is nullable; out is required.
 #[unsafe(no_mangle)]
 #[must_use]
 pub extern "C" fn klog_clean_get_progress(

@@ -5,7 +5,8 @@ pub const KLOG_ABI: u32 = 0;
 
 /// A config of broker keys and topic overrides, for klog_manager_open.
 pub const KLOG_CONFIG_BROKER: u32 = 0;
-/// A config of topic keys, for klog_log_open.
+/// A config of topic keys, for klog_log_open. Unless it sets retention.ms, Kafka's default of 7 days applies; -1 keeps
+/// the records.
 pub const KLOG_CONFIG_TOPIC: u32 = 1;
 
 /// klog_manager_open: use a manual clock that starts at klog_manager_options.now_ms and is set by klog_tick.
@@ -26,7 +27,8 @@ pub const KLOG_OPEN_READ_ONLY: u32 = 16;
 /// process may truncate the files: accessing a mapping beyond the end of its file raises SIGBUS.
 pub const KLOG_OPEN_NO_MMAP: u32 = 32;
 
-/// klog_manager_close: write nothing, as a crash would; the next open recovers.
+/// klog_manager_close: write nothing and drop the records queued in appenders, as a crash would; the next open
+/// recovers.
 pub const KLOG_CLOSE_ABANDON: u32 = 1;
 /// klog_appender_close: discard records that are still queued.
 pub const KLOG_CLOSE_DISCARD: u32 = 2;
@@ -313,7 +315,9 @@ pub const KLOG_ERR_FENCED_LEADER_EPOCH: i32 = 50;
 pub const KLOG_ERR_UNKNOWN_LEADER_EPOCH: i32 = 51;
 /// No such log, or it was deleted.
 pub const KLOG_ERR_UNKNOWN_TOPIC_OR_PARTITION: i32 = 52;
-/// A topic name outside `[a-zA-Z0-9._-]{1,249}`, or `.` or `..`.
+/// A topic name outside `[a-zA-Z0-9._-]{1,249}`, or `.` or `..`. Also an attempt to create or write
+/// `__cluster_metadata`, a name that differs from another only in case on a file system that ignores case, and a name
+/// that is too long for a move.
 pub const KLOG_ERR_INVALID_TOPIC_EXCEPTION: i32 = 53;
 /// A negative partition number.
 pub const KLOG_ERR_INVALID_PARTITIONS: i32 = 54;

@@ -30,8 +30,8 @@ const PACKED_RECORDS_MAX: usize = 4096;
 /// apply to every read: with a nonzero timeout_ms the cursor waits for new records. opts->cancel applies for as long as
 /// the token is open. start_offset may also be a KLOG_OFFSET_ constant.
 ///
-/// Thread class T2 (thread-safe, serialized), cost class C1 (no I/O). opts and err are nullable; out is required, null
-/// on failure.
+/// Thread class T2 (thread-safe, serialized), cost class C1 (no I/O) or, with KLOG_OFFSET_LAST, C2 (page cache I/O).
+/// opts and err are nullable; out is required, null on failure.
 #[unsafe(no_mangle)]
 #[must_use]
 pub extern "C" fn klog_cursor_open(
@@ -360,7 +360,8 @@ pub(super) fn lend(record: &Record<'_>, headers: &[klog_header]) -> klog_record 
 /// Moves the cursor to offset, which is checked by the next read. Records returned earlier become invalid. offset may
 /// also be a KLOG_OFFSET_ constant.
 ///
-/// Thread class T1 (one thread at a time), cost class C1 (no I/O). err is nullable.
+/// Thread class T1 (one thread at a time), cost class C1 (no I/O) or, with KLOG_OFFSET_LAST, C2 (page cache I/O). err
+/// is nullable.
 #[unsafe(no_mangle)]
 #[must_use]
 pub extern "C" fn klog_cursor_seek(

@@ -17,6 +17,10 @@ use crate::service::{Descriptor, EventOptions, EventStream, Take};
 /// stream drops and counts new events; it never blocks the log. The stream starts with the findings of
 /// klog_manager_report and the directories that are already offline.
 ///
+/// Warnings are the kinds recovered, repaired, config, load-failed, dir-offline and task-failed. The manager keeps up
+/// to 256 that no stream has received, and delivers each to the first stream whose mask selects it. A lost event counts
+/// any further ones.
+///
 /// *fd receives an eventfd that is readable while klog_events_poll would return events or KLOG_ERR_CLOSED. Poll it, but
 /// do not read or close it. If fd is null, no eventfd is created.
 ///
@@ -61,9 +65,9 @@ pub extern "C" fn klog_events_open(
 /// buf receives *count lines and a NUL: kind TAB ms since 1970 TAB directory TAB topic-partition TAB status TAB offset
 /// TAB count TAB bytes TAB text LF. An empty field is "-"; tab, LF and backslash are escaped as \t, \n, \\.
 ///
-/// Errors: KLOG_ERR_TIMED_OUT, KLOG_ERR_CANCELLED, and KLOG_ERR_CLOSED once the manager is closed. If the first event
-/// does not fit, it stays queued, and the call returns KLOG_ERR_BUFFER_TOO_SMALL with the required size in
-/// err->position.
+/// Errors: KLOG_ERR_TIMED_OUT, KLOG_ERR_CANCELLED, and KLOG_ERR_CLOSED once the manager is closed and the stream has
+/// returned its unread warnings. If the first event does not fit, it stays queued, and the call returns
+/// KLOG_ERR_BUFFER_TOO_SMALL with the required size in err->position.
 ///
 /// Thread class T0 (thread-safe), cost class C4 (may wait). buf is required; cancel may be null; count and err are
 /// nullable.

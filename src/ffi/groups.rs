@@ -51,7 +51,10 @@ pub extern "C" fn klog_group_commit(
 /// Returns a group's committed offset in the log, or -1 if it has none. If a power cut or a truncation has shortened
 /// the log, the offset is lowered with it.
 ///
-/// Thread class T0 (thread-safe), cost class C2 (page cache I/O). group and offset are required; err is nullable.
+/// Check for -1 before passing the result to klog_delete_records, where -1 deletes every record.
+///
+/// Thread class T0 (thread-safe), cost class C2 (page cache I/O); C3 (may block on disk I/O) for the first call, which
+/// replays __consumer_offsets. group and offset are required; err is nullable.
 #[unsafe(no_mangle)]
 #[must_use]
 pub extern "C" fn klog_group_fetch(
@@ -95,8 +98,8 @@ pub extern "C" fn klog_group_delete(
 /// Lists all committed offsets, sorted: group TAB topic TAB partition TAB offset TAB log end offset LF. The log end
 /// offset is -1 if the manager does not have the partition. Names are escaped as in klog_manager_report.
 ///
-/// Thread class T0 (thread-safe), cost class C2 (page cache I/O). buf may be null with cap 0; needed and err are
-/// nullable.
+/// Thread class T0 (thread-safe), cost class C2 (page cache I/O); C3 (may block on disk I/O) for the first call, which
+/// replays __consumer_offsets. buf may be null with cap 0; needed and err are nullable.
 #[unsafe(no_mangle)]
 #[must_use]
 pub extern "C" fn klog_group_list(
@@ -127,8 +130,9 @@ pub extern "C" fn klog_group_list(
 /// Like klog_cursor_open, but starts at a group's committed offset. reset is the KLOG_RESET_ constant that applies if
 /// the group has none, or retention has deleted it. Reading commits nothing: call klog_group_commit.
 ///
-/// Thread class T2 (thread-safe, serialized), cost class C2 (page cache I/O). opts and err are nullable; group and out
-/// are required; out is null on failure.
+/// Thread class T2 (thread-safe, serialized), cost class C2 (page cache I/O); C3 (may block on disk I/O) for the first
+/// call, which replays __consumer_offsets. opts and err are nullable; group and out are required; out is null on
+/// failure.
 #[unsafe(no_mangle)]
 #[must_use]
 pub extern "C" fn klog_cursor_resume(

@@ -25,10 +25,18 @@ use crate::types::{Offset, TopicPartition};
 
 /// Opens a log, or creates it with KLOG_LOG_CREATE. All handles of a partition share one log. A new log survives power
 /// loss once it has been flushed (even if empty) or the manager has been closed. Returns
-/// KLOG_ERR_UNKNOWN_TOPIC_OR_PARTITION if the log does not exist, or the error with which it failed to load.
+/// KLOG_ERR_UNKNOWN_TOPIC_OR_PARTITION if the log does not exist, or the error with which it failed to load. Creating
+/// __cluster_metadata returns KLOG_ERR_INVALID_TOPIC_EXCEPTION.
 ///
-/// Thread class T2 (thread-safe, serialized), cost class C2 (page cache I/O). topic and out are required; opts may be
-/// null; out is null on failure; err is nullable.
+/// Passing opts->config turns on Kafka's default retention of 7 days, unless retention.ms is set; -1 keeps the records.
+/// With klog.retention.on.roll, retention runs for this log once that config is applied, before the first append. Logs
+/// that the program does not open get their turn at the first roll, tick, full disk or close.
+///
+/// The call syncs if it changes the topic's stored overrides, gives an existing log a topic id, deletes segments, or
+/// creates a log whose predecessor left committed offsets.
+///
+/// Thread class T2 (thread-safe, serialized), cost class C2 (page cache I/O) or, if it syncs, C3 (may block on disk
+/// I/O). topic and out are required; opts may be null; out is null on failure; err is nullable.
 #[unsafe(no_mangle)]
 #[must_use]
 pub extern "C" fn klog_log_open(
@@ -156,7 +164,8 @@ fn open_log(
 
 /// Replaces all overrides of the log's topic with the given topic config. They apply to every partition of the topic,
 /// which becomes managed, and are durable on KLOG_OK. If they omit cleanup.policy=compact or a longer retention, no
-/// inherited limit starts deleting (docs/topic-configuration.md). klog_log_alter_config changes single keys.
+/// inherited limit starts deleting (docs/topic-configuration.md). Otherwise, without retention.ms, Kafka's default of 7
+/// days applies; -1 keeps the records. klog_log_alter_config changes single keys.
 ///
 /// Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). err is nullable. KLOG_ERR_INVALID_CONFIG if
 /// they contradict each other.
@@ -193,9 +202,10 @@ pub extern "C" fn klog_log_end_offset(log: klog_log, out: *mut i64) -> klog_stat
     })
 }
 
-/// Returns a consistent snapshot of a log's offsets, epoch and sizes.
+/// Returns a consistent snapshot of a log's offsets, epoch and sizes. The first call for a directory reads its cleaner
+/// checkpoint. Waits while another thread holds the log's append lock; klog_log_end_offset never does.
 ///
-/// Thread class T0 (thread-safe), cost class C1 (no I/O). out is required; err is nullable.
+/// Thread class T0 (thread-safe), cost class C2 (page cache I/O). out is required; err is nullable.
 #[unsafe(no_mangle)]
 #[must_use]
 pub extern "C" fn klog_log_get_info(

@@ -33,7 +33,8 @@ use crate::types::TimestampMs;
 
 /// Locks the log directories, then loads and recovers their logs. A directory or log that fails to load is left
 /// unchanged and listed by klog_manager_report; the others are served. With KLOG_OPEN_READ_ONLY nothing is locked or
-/// written. Another thread can watch with klog_manager_open_progress.
+/// written. Another thread can watch with klog_manager_open_progress. Retention does not run here, even with
+/// klog.retention.on.roll, so the program can first pass each log's configuration to klog_log_open.
 ///
 /// Fails, and changes nothing, if no directory is usable (KLOG_ERR_LOG_DIR_NOT_FOUND, KLOG_ERR_KAFKA_STORAGE_ERROR) or
 /// if another manager or a broker has locked one (KLOG_ERR_DIR_LOCKED).
@@ -159,8 +160,8 @@ fn resolve(options: &klog_manager_options) -> Result<Arc<Resolved>> {
 /// KLOG_ERR_UNKNOWN_TOPIC_OR_PARTITION, even if it was re-created. If one log fails, the others are still refreshed and
 /// the first error is returned. On a writable manager the call does nothing.
 ///
-/// Thread class T0 (thread-safe), cost class C2 (page cache I/O); C3 (may block on disk I/O) if a truncated log must be
-/// reloaded. err is nullable.
+/// Thread class T0 (thread-safe), cost class C2 (page cache I/O); C3 (may block on disk I/O) if a new or truncated log
+/// must be loaded. err is nullable.
 #[unsafe(no_mangle)]
 #[must_use]
 pub extern "C" fn klog_manager_refresh(
@@ -364,10 +365,11 @@ pub extern "C" fn klog_meta_create(
 }
 
 /// Atomically changes broker keys at run time. They apply to the manager, and to topics that do not override them.
-/// changes is a broker config that contains only the keys to change.
+/// changes is a broker config that contains only the keys to change. If a log's cleanup policy loses compact, the call
+/// waits for its running compaction to stop.
 ///
-/// Thread class T0 (thread-safe), cost class C2 (page cache I/O). err is nullable. Returns KLOG_ERR_INVALID_CONFIG for
-/// an invalid value or a key that is not dynamic.
+/// Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). err is nullable. Returns
+/// KLOG_ERR_INVALID_CONFIG for an invalid value or a key that is not dynamic.
 #[unsafe(no_mangle)]
 #[must_use]
 pub extern "C" fn klog_manager_set_config(
@@ -424,10 +426,11 @@ pub extern "C" fn klog_checkpoint(
     })
 }
 
-/// Shuts down cleanly: flushes all logs, writes checkpoints and clean-shutdown files, and unlocks the directories. With
-/// KLOG_CLOSE_ABANDON nothing is written. Running calls finish first. Waiting calls, and later calls on the manager's
-/// logs, cursors, appenders, waiters and event streams, return KLOG_ERR_CLOSED. Close appenders first, or their queued
-/// records are dropped. The handle is closed even if writing fails; the next open then runs recovery.
+/// Shuts down cleanly: appends the records queued in appenders, flushes all logs, writes checkpoints and clean-shutdown
+/// files, and unlocks the directories. With KLOG_CLOSE_ABANDON nothing is written and queued records are dropped.
+/// Running calls finish first. Waiting calls, and later calls on the manager's logs, cursors, appenders and waiters,
+/// return KLOG_ERR_CLOSED; an event stream first returns its unread warnings. The handle is closed even if an append or
+/// a write fails, and the first error is returned. After a failed write the next open runs recovery.
 ///
 /// Returns KLOG_ERR_TIMED_OUT after timeout_ms (0: only start the shutdown, -1: no limit). The shutdown then continues
 /// in a library thread, and other calls return KLOG_ERR_CLOSED. Call this function again to wait for the result; flags

@@ -25,8 +25,8 @@ use crate::types::Offset;
 /// unless the call's own arguments are invalid; then nothing is appended. KLOG_APPEND_IF_LOG_END and record_errors are
 /// not allowed (KLOG_ERR_INVALID_ARGUMENT).
 ///
-/// Thread class T0 (thread-safe), cost class C2 (page cache I/O) or, with KLOG_DURABILITY_FSYNC, C3 (may block on disk
-/// I/O). items is required unless count is 0; opts and err are nullable.
+/// Thread class T0 (thread-safe), cost class C2 (page cache I/O) or, if it syncs as klog_append does, C3 (may block on
+/// disk I/O). items is required unless count is 0; opts and err are nullable.
 #[unsafe(no_mangle)]
 #[must_use]
 pub extern "C" fn klog_append_many(
@@ -43,8 +43,8 @@ pub extern "C" fn klog_append_many(
 
 /// Like klog_append_many, but each item is a packed buffer.
 ///
-/// Thread class T0 (thread-safe), cost class C2 (page cache I/O) or, with KLOG_DURABILITY_FSYNC, C3 (may block on disk
-/// I/O). items is required unless count is 0; opts and err are nullable.
+/// Thread class T0 (thread-safe), cost class C2 (page cache I/O) or, if it syncs as klog_append does, C3 (may block on
+/// disk I/O). items is required unless count is 0; opts and err are nullable.
 #[unsafe(no_mangle)]
 #[must_use]
 pub extern "C" fn klog_append_many_packed(

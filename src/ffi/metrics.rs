@@ -60,8 +60,8 @@ pub extern "C" fn klog_metric_describe(
 /// the manager, except that RetentionSizeInPercent is the maximum. Returns KLOG_ERR_UNKNOWN_TOPIC_OR_PARTITION for a
 /// deleted log or one of another manager.
 ///
-/// Thread class T0 (thread-safe), cost class C1 (no I/O). values is required unless cap is 0; count and err are
-/// nullable.
+/// Thread class T0 (thread-safe), cost class C1 (no I/O) or, while a log is uncleanable, C2 (page cache I/O). values is
+/// required unless cap is 0; count and err are nullable.
 #[unsafe(no_mangle)]
 #[must_use]
 pub extern "C" fn klog_metrics_read(
@@ -89,7 +89,8 @@ pub extern "C" fn klog_metrics_read(
 /// Returns all metrics as text; format must be KLOG_METRICS_OPENMETRICS. *needed is the size including the NUL. The
 /// text can grow between calls, so allocate some extra space.
 ///
-/// Thread class T0 (thread-safe), cost class C1 (no I/O). buf may be null with cap 0; needed and err are nullable.
+/// Thread class T0 (thread-safe), cost class C1 (no I/O) or, while a log is uncleanable, C2 (page cache I/O). buf may
+/// be null with cap 0; needed and err are nullable.
 #[unsafe(no_mangle)]
 #[must_use]
 pub extern "C" fn klog_metrics_text(

@@ -46,9 +46,9 @@ pub extern "C" fn klog_log_move(
 /// Resolves a partition that exists in several directories by deleting the copy in the given one, as klog_log_delete
 /// would. When one copy is left, load it with klog_log_retry.
 ///
-/// Thread class T2 (thread-safe, serialized), cost class C2 (page cache I/O). topic is required; err is nullable.
-/// Returns KLOG_ERR_INVALID_ARGUMENT if the partition is not duplicated, is not in this directory, or this is its last
-/// copy.
+/// Thread class T2 (thread-safe, serialized), cost class C3 (may block on disk I/O). topic is required; err is
+/// nullable. Returns KLOG_ERR_INVALID_ARGUMENT if the partition is not duplicated, is not in this directory, or this is
+/// its last copy.
 #[unsafe(no_mangle)]
 #[must_use]
 pub extern "C" fn klog_manager_resolve(

@@ -21,7 +21,8 @@ fn give_offset(out: *mut i64, offset: Offset) {
 /// Returns the end of a leader epoch, like OffsetsForLeaderEpoch: the log's highest epoch at or below the given one,
 /// and the offset after its last record. Both are -1 if the epoch is unknown.
 ///
-/// Thread class T0 (thread-safe), cost class C1 (no I/O). out is required; err is nullable.
+/// Thread class T0 (thread-safe), cost class C1 (no I/O), but waits for the log's append lock. out is required; err is
+/// nullable.
 #[unsafe(no_mangle)]
 #[must_use]
 pub extern "C" fn klog_offset_for_epoch(
@@ -70,7 +71,8 @@ pub extern "C" fn klog_epoch_assign(
 /// Sets the high watermark, which may move backwards. hw is clamped to the valid range, and the result is written to
 /// *out. Returns KLOG_ERR_INVALID_ARGUMENT unless KLOG_LOG_MANUAL_HW or KLOG_OPEN_HW_FROM_CHECKPOINT is in effect.
 ///
-/// Thread class T0 (thread-safe), cost class C1 (no I/O). out and err are nullable.
+/// Thread class T0 (thread-safe), cost class C1 (no I/O), but waits for the log's append lock. out and err are
+/// nullable.
 #[unsafe(no_mangle)]
 #[must_use]
 pub extern "C" fn klog_high_watermark_set(
@@ -91,6 +93,9 @@ pub extern "C" fn klog_high_watermark_set(
 /// Durably advances the log start offset to before_offset (-1: the high watermark), like DeleteRecords, and writes the
 /// result to *log_start_offset. Retention frees the space later. Returns KLOG_ERR_OFFSET_OUT_OF_RANGE above the high
 /// watermark.
+///
+/// -1 deletes every record below the high watermark. klog_group_fetch returns -1 for a group that has consumed nothing,
+/// so do not pass its result unchecked.
 ///
 /// Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). log_start_offset and err are nullable.
 #[unsafe(no_mangle)]
@@ -118,7 +123,8 @@ pub extern "C" fn klog_delete_records(
 ///
 /// txn_first is the first offset of an open transaction, or "-". *needed is the length with its NUL.
 ///
-/// Thread class T0 (thread-safe), cost class C1 (no I/O). buf may be null with cap 0; needed and err are nullable.
+/// Thread class T0 (thread-safe), cost class C1 (no I/O), but waits for the log's append lock. buf may be null with cap
+/// 0; needed and err are nullable.
 #[unsafe(no_mangle)]
 #[must_use]
 pub extern "C" fn klog_producers(

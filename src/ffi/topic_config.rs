@@ -13,8 +13,9 @@ use crate::config::Suspension;
 /// Sets and deletes single overrides of the log's topic and keeps the others, like Kafka's incremental alter. set is a
 /// topic config, possibly empty. delete_keys is a comma-separated list; a deleted key takes its inherited value.
 /// delete_keys_len may be KLOG_NTS. On KLOG_OK the changes are durable and apply to all partitions; on failure none is
-/// made. Returns KLOG_ERR_UNKNOWN_CONFIG for an unknown key, and KLOG_ERR_INVALID_CONFIG if the result is contradictory
-/// or the topic is in a broker's metadata.
+/// made. Like any topic config, the call turns on Kafka's default retention of 7 days unless retention.ms is set.
+/// Returns KLOG_ERR_UNKNOWN_CONFIG for an unknown key, and KLOG_ERR_INVALID_CONFIG if the result is contradictory or
+/// the topic is in a broker's metadata.
 ///
 /// Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). delete_keys is required unless its length is
 /// 0; err is nullable.

@@ -92,7 +92,8 @@ fn info_of(view: &View) -> klog_view_info {
 
 /// Releases a view's memory and descriptor. It may be called after the log is deleted or the manager is closed.
 ///
-/// Thread class T0 (thread-safe), cost class C1 (no I/O).
+/// Thread class T0 (thread-safe), cost class C1 (no I/O) or, if it frees the last reference to a deleted segment, C3
+/// (may block on disk I/O).
 #[unsafe(no_mangle)]
 pub extern "C" fn klog_view_close(view: klog_view) -> klog_status {
     guard("klog_view_close", std::ptr::null_mut(), |_| {

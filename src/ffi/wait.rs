@@ -22,8 +22,8 @@ use crate::types::Offset;
 /// writes its value to *offset.
 ///
 /// A reader passes the next offset that it wants to read; an offset beyond the log end is allowed too. By the time the
-/// call returns, the log may have grown or been truncated. A read-only manager sees new data only after
-/// klog_manager_refresh.
+/// call returns, the log may have grown or been truncated. In a read-only manager the log is refreshed every 20 ms
+/// during the wait.
 ///
 /// Errors: KLOG_ERR_TIMED_OUT; KLOG_ERR_CANCELLED; KLOG_ERR_CLOSED if the handle or manager is closed;
 /// KLOG_ERR_UNKNOWN_TOPIC_OR_PARTITION if the log is deleted; KLOG_ERR_OFFSET_OUT_OF_RANGE if truncation removes
@@ -127,8 +127,8 @@ pub extern "C" fn klog_waiter_open(
 /// user_data. After opts->timeout_ms (-1: no limit) the entry has KLOG_ERR_TIMED_OUT, so 0 produces an entry at the
 /// next poll. A log may be armed several times and may belong to another manager.
 ///
-/// Thread class T0 (thread-safe), cost class C1 (no I/O). opts is required; opts->cancel must be null (to cancel, close
-/// the waiter or the log handle); err is nullable.
+/// Thread class T0 (thread-safe), cost class C1 (no I/O) or, with min_bytes above 1, C2 (page cache I/O). opts is
+/// required; opts->cancel must be null (to cancel, close the waiter or the log handle); err is nullable.
 #[unsafe(no_mangle)]
 #[must_use]
 pub extern "C" fn klog_waiter_arm(
