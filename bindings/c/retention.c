@@ -44,7 +44,7 @@ int main(int argc, char **argv) {
         return 2;
     }
     must(klog_config_create(KLOG_CONFIG_BROKER, &config, &err), "config");
-    /* Also apply retention at open and at each roll, so that it needs no tick. */
+    /* Also apply retention when a log is opened and at each roll, so that it needs no tick. */
     must(klog_config_set(config, "klog.retention.on.roll", KLOG_NTS, "true", KLOG_NTS, &err), "config");
     set(config, "retention.ms", "10000");
     set(config, "segment.ms", "2000");

@@ -43,7 +43,14 @@ fn the_guide_builds_a_bounded_buffer_that_survives_restarts() {
             if restart == 0 { read == 1 } else { read > 400 },
             "{output}"
         );
-        assert!(output.ends_with("kept 1\n"), "{output}");
+        for line in [
+            "conflict: the log grew by 1",
+            "the retry returned the same offset",
+            "2 of 4 records are committed",
+            "kept 1",
+        ] {
+            assert!(output.lines().any(|found| found == line), "{output}");
+        }
         let files = fs::read_dir(scratch.path().join("data/orders-0")).unwrap();
         let bytes: u64 = files
             .map(|file| file.unwrap().metadata().unwrap().len())
