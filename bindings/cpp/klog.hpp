@@ -261,7 +261,10 @@ public:
     Result<void> refresh(const Log *only = nullptr) {
         return detail::call([&](klog_error *err) { return klog_manager_refresh(raw(), raw_of(only), err); });
     }
-    /** Applies retention now. flags: KLOG_DRY_RUN. */
+    /**
+     * Applies retention now. flags: KLOG_DRY_RUN. Naming a log applies Kafka's default retention of 7 days to it, unless
+     * retention.ms is set; -1 is no limit.
+     */
     Result<klog_retain_result> retain(const Log *only = nullptr, std::uint32_t flags = 0) {
         return detail::call_for(klog_init<klog_retain_result>(), [&](klog_retain_result *out, klog_error *err) {
             return klog_retain(raw(), raw_of(only), flags, out, err);
@@ -277,7 +280,7 @@ public:
     Result<void> flush() {
         return detail::call([&](klog_error *err) { return klog_flush_all(raw(), 0, err); });
     }
-    /** Runs the background tasks that are due. With a manual clock, sets the time first. */
+    /** Runs the background tasks that are due. now_ms sets a manual clock first; with the system clock it must be -1. */
     Result<klog_tick_result> tick(std::int64_t now_ms = -1, std::chrono::microseconds budget = std::chrono::microseconds(0)) {
         return detail::call_for(klog_init<klog_tick_result>(), [&](klog_tick_result *out, klog_error *err) {
             return klog_tick(raw(), now_ms, budget.count(), out, err);
@@ -323,8 +326,9 @@ public:
         return detail::call([&](klog_error *err) { return klog_manager_set_config(raw(), changes.raw(), err); });
     }
     /**
-     * Flushes, writes checkpoints and unlocks the directories. flags: KLOG_CLOSE_ABANDON. After KLOG_ERR_TIMED_OUT
-     * (timeout -1: no limit) the shutdown continues; call close() again to wait for it.
+     * Appends the queued records of appenders, flushes, writes checkpoints and unlocks the directories. With
+     * KLOG_CLOSE_ABANDON nothing is written. After KLOG_ERR_TIMED_OUT (timeout -1: no limit) the shutdown continues; call
+     * close() again to wait for it.
      */
     Result<void> close(std::uint32_t flags = 0, std::chrono::milliseconds timeout = std::chrono::milliseconds(-1)) {
         detail::ErrorPlace err;
@@ -374,6 +378,11 @@ inline Result<std::int32_t> partition_for_key(bytes_view key, std::int32_t parti
     return detail::call_for(std::int32_t{-1}, [&](std::int32_t *out, klog_error *err) {
         return klog_partition_for_key(key.data(), key.size(), partitions, out, err);
     });
+}
+/** Overload for strings. */
+template <class K, std::enable_if_t<detail::is_text<K> && !detail::is_bytes<K>, int> = 0>
+Result<std::int32_t> partition_for_key(const K &key, std::int32_t partitions) {
+    return partition_for_key(bytes(key), partitions);
 }
 
 /** Checks that the loaded library supports this header. */

@@ -88,6 +88,26 @@ inline std::string_view text(bytes_view bytes) noexcept {
     return std::string_view(reinterpret_cast<const char *>(bytes.data()), bytes.size());
 }
 
+/** A view of bytes or text that may be null. std::nullopt and a null pointer convert to null. */
+class NullableBytes : public std::optional<bytes_view> {
+public:
+    constexpr NullableBytes() noexcept = default;
+    constexpr NullableBytes(bytes_view data) noexcept : optional(data) {}
+    constexpr NullableBytes(std::nullptr_t) noexcept {}
+    template <class T, std::enable_if_t<std::is_convertible_v<T, std::optional<bytes_view>>, int> = 0>
+    constexpr NullableBytes(T &&data) : optional(std::forward<T>(data)) {}
+    template <class T, std::enable_if_t<!std::is_convertible_v<T, std::optional<bytes_view>> &&
+                                            std::is_convertible_v<T, std::string_view> &&
+                                            !std::is_null_pointer_v<std::decay_t<T>>,
+                                        int> = 0>
+    NullableBytes(T &&string) {
+        if constexpr (std::is_pointer_v<std::remove_reference_t<T>>) {
+            if (string == nullptr) return;
+        }
+        emplace(bytes(std::forward<T>(string)));
+    }
+};
+
 /** The error of a failed call. */
 class Error : public std::exception {
 public:
@@ -123,7 +143,10 @@ private:
     klog_error raw_;
 };
 
-/** A value or an Error, like C++23's std::expected. */
+/**
+ * A value or an Error, like C++23's std::expected. A temporary Result returns its value or error by value, so that a
+ * range-based for loop or a reference keeps it alive.
+ */
 template <class T>
 class [[nodiscard]] Result {
 public:
@@ -134,13 +157,14 @@ public:
     explicit operator bool() const noexcept { return has_value(); }
     T &operator*() & noexcept { return *get(); }
     const T &operator*() const & noexcept { return *get(); }
-    T &&operator*() && noexcept { return std::move(*get()); }
+    T operator*() && noexcept(std::is_nothrow_move_constructible_v<T>) { return std::move(*get()); }
     T *operator->() noexcept { return get(); }
     const T *operator->() const noexcept { return get(); }
-    const Error &error() const noexcept {
+    const Error &error() const & noexcept {
         assert(!has_value());
         return *std::get_if<1>(&held_);
     }
+    Error error() && noexcept { return error(); }
     klog_status status() const noexcept { return has_value() ? KLOG_OK : error().status(); }
     template <class U>
     T value_or(U &&other) && {
@@ -152,7 +176,11 @@ public:
         if (!has_value()) throw error();
         return *get();
     }
-    T &&value() && {
+    const T &value() const & {
+        if (!has_value()) throw error();
+        return *get();
+    }
+    T value() && {
         if (!has_value()) throw error();
         return std::move(*get());
     }
@@ -180,10 +208,11 @@ public:
 
     bool has_value() const noexcept { return !error_.has_value(); }
     explicit operator bool() const noexcept { return has_value(); }
-    const Error &error() const noexcept {
+    const Error &error() const & noexcept {
         assert(!has_value());
         return *error_;
     }
+    Error error() && noexcept { return error(); }
     klog_status status() const noexcept { return has_value() ? KLOG_OK : error_->status(); }
 #if KLOG_EXCEPTIONS
     /** Throws the error, if any. */
@@ -309,6 +338,22 @@ inline const void *there(bytes_view bytes) noexcept {
     return bytes.data() != nullptr ? bytes.data() : static_cast<const void *>("");
 }
 
+template <class T>
+inline constexpr bool is_bytes = std::is_convertible_v<const T &, std::optional<bytes_view>>;
+template <class T>
+inline constexpr bool is_text = std::is_convertible_v<const T &, std::string_view> && !std::is_null_pointer_v<T>;
+
+/** Enables an overload for a key and a value that the overload for bytes does not accept. */
+template <class K, class V>
+using if_not_bytes = std::enable_if_t<std::is_convertible_v<const K &, NullableBytes> &&
+                                          std::is_convertible_v<const V &, NullableBytes> && !(is_bytes<K> && is_bytes<V>),
+                                      int>;
+/** Enables an overload for a key and a value that neither the overload for bytes nor that for strings accepts. */
+template <class K, class V>
+using if_mixed = std::enable_if_t<!(is_text<K> && is_text<V>), if_not_bytes<K, V>>;
+
+inline std::optional<bytes_view> as_bytes(NullableBytes data) noexcept { return data; }
+
 /** A record of a key, a value and a time. */
 inline klog_record plain_record(std::optional<bytes_view> key, std::optional<bytes_view> value,
                                 std::int64_t timestamp_ms) noexcept {
@@ -410,11 +455,11 @@ private:
 /** A range of record references. */
 using Records = Range<RecordRef, klog_record>;
 
-/** A header of a record to be appended. */
+/** A header of a record to be appended, such as {"source", "web"}. It does not own its key or value. */
 struct Header {
     std::string_view key;
-    /** std::nullopt for a null value. */
-    std::optional<bytes_view> value;
+    /** Text, bytes, or std::nullopt for a null value. */
+    NullableBytes value;
 };
 
 /** Collects the records of one batch in packed form. clear() keeps the memory for reuse. */
@@ -467,6 +512,19 @@ public:
     /** Overload for strings. */
     void add(std::string_view key, std::string_view value, std::int64_t timestamp_ms = KLOG_TIMESTAMP_NOW) {
         add(bytes(key), bytes(value), timestamp_ms);
+    }
+    /** Overloads for any mix of text, bytes and std::nullopt. */
+    template <class K, class V, detail::if_mixed<K, V> = 0>
+    void add(const K &key, const V &value, std::int64_t timestamp_ms = KLOG_TIMESTAMP_NOW) {
+        add(detail::as_bytes(key), detail::as_bytes(value), timestamp_ms);
+    }
+    template <class K, class V, detail::if_not_bytes<K, V> = 0>
+    void add(const K &key, const V &value, std::int64_t timestamp_ms, std::initializer_list<Header> headers) {
+        add(detail::as_bytes(key), detail::as_bytes(value), timestamp_ms, headers);
+    }
+    template <class K, class V, detail::if_not_bytes<K, V> = 0>
+    void add(const K &key, const V &value, std::int64_t timestamp_ms, span<const Header> headers) {
+        add(detail::as_bytes(key), detail::as_bytes(value), timestamp_ms, headers);
     }
 
     std::size_t size() const noexcept { return count_; }

@@ -106,7 +106,10 @@ public:
     explicit Cursor(klog_cursor raw, std::uint32_t max_records = 0)
         : Handle(raw), records_(max_records != 0 ? max_records : 1000U) {}
 
-    /** Returns the next records, valid until the next call. Empty at the log end or after a timeout. */
+    /**
+     * Returns the next records; empty at the log end or after a timeout. They are valid until the next call or the
+     * Cursor's destruction, so keep the Cursor in a variable.
+     */
     Result<Records> next() {
         forget();
         detail::ErrorPlace err;
@@ -137,7 +140,10 @@ public:
         if (status != KLOG_OK) return Error(err.raw);
         return std::optional<RecordRef>(records_.front());
     }
-    /** The offset at which the next read continues. */
+    /**
+     * The offset at which the next read continues: after all records that next() returned. After processing only some
+     * of them, commit the last processed offset plus one instead.
+     */
     Result<std::int64_t> position() const {
         return detail::call_for(std::int64_t{-1},
                                 [&](std::int64_t *out, klog_error *err) { return klog_cursor_position(raw(), out, err); });

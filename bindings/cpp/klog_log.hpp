@@ -14,7 +14,10 @@ public:
 
     /** Broker keys, with overrides of single topics. */
     static Result<Config> broker() { return create(KLOG_CONFIG_BROKER); }
-    /** Topic keys. */
+    /**
+     * Topic keys. Any topic config, even a codec alone, turns on Kafka's default retention of 7 days.
+     * retention.ms=-1 turns it off.
+     */
     static Result<Config> topic() { return create(KLOG_CONFIG_TOPIC); }
 
     Result<void> set(std::string_view key, std::string_view value) {
@@ -22,6 +25,7 @@ public:
             return klog_config_set(raw(), key.data(), key.size(), value.data(), value.size(), err);
         });
     }
+    /** Sets a topic key in a broker config. This turns on the default retention of 7 days; see topic(). */
     Result<void> set_topic(std::string_view topic, std::string_view key, std::string_view value) {
         return detail::call([&](klog_error *err) {
             return klog_config_set_topic(raw(), topic.data(), topic.size(), key.data(), key.size(), value.data(),
@@ -57,6 +61,7 @@ private:
 /** Options of Manager::log. See klog_log_options. */
 struct LogOptions {
     std::uint32_t flags = 0;
+    /** Replaces the topic's overrides. This turns on the default retention of 7 days; see Config::topic(). */
     const Config *config = nullptr;
     /** The directory in which to create the log. Default: the one with the fewest logs. */
     std::string dir = {};
@@ -149,6 +154,11 @@ public:
                               std::int64_t timestamp_ms = KLOG_TIMESTAMP_NOW) {
         return add(bytes(key), bytes(value), timestamp_ms);
     }
+    /** Overload for any mix of text, bytes and std::nullopt. */
+    template <class K, class V, detail::if_mixed<K, V> = 0>
+    Result<std::uint64_t> add(const K &key, const V &value, std::int64_t timestamp_ms = KLOG_TIMESTAMP_NOW) {
+        return add(detail::as_bytes(key), detail::as_bytes(value), timestamp_ms);
+    }
     /** Waits for a ticket's result. After KLOG_ERR_TIMED_OUT the caller can wait again. */
     Result<klog_append_result> wait(std::uint64_t ticket, std::chrono::milliseconds timeout = std::chrono::milliseconds(-1),
                                     const Cancel *cancel = nullptr) {
@@ -207,6 +217,11 @@ public:
                                 std::int64_t timestamp_ms = KLOG_TIMESTAMP_NOW) {
         return append(bytes(key), bytes(value), timestamp_ms);
     }
+    /** Overload for any mix of text, bytes and std::nullopt: append("key", std::nullopt) appends a tombstone. */
+    template <class K, class V, detail::if_mixed<K, V> = 0>
+    Result<std::int64_t> append(const K &key, const V &value, std::int64_t timestamp_ms = KLOG_TIMESTAMP_NOW) {
+        return append(detail::as_bytes(key), detail::as_bytes(value), timestamp_ms);
+    }
     Result<klog_append_result> append_marker(std::int64_t producer_id, std::int32_t producer_epoch, bool commit,
                                              std::int32_t coordinator_epoch) {
         return detail::call_for(klog_init<klog_append_result>(), [&](klog_append_result *out, klog_error *err) {
@@ -262,7 +277,7 @@ public:
         return detail::call(
             [&](klog_error *err) { return klog_group_commit(raw(), group.data(), group.size(), next, durability, err); });
     }
-    /** Returns a group's committed offset, or -1. */
+    /** Returns a group's committed offset, or -1 if it has none. To delete_records(), -1 means all records. */
     Result<std::int64_t> committed_offset(std::string_view group) const {
         return detail::call_for(std::int64_t{-1}, [&](std::int64_t *out, klog_error *err) {
             return klog_group_fetch(raw(), group.data(), group.size(), out, err);
@@ -363,7 +378,10 @@ public:
         return detail::call(
             [&](klog_error *err) { return klog_truncate_fully(raw(), new_offset, log_start_offset, err); });
     }
-    /** Advances the log start offset and returns it. */
+    /**
+     * Advances the log start offset and returns it. -1 deletes all records below the high watermark, so check the
+     * result of committed_offset() before passing it.
+     */
     Result<std::int64_t> delete_records(std::int64_t before) {
         return detail::call_for(std::int64_t{-1}, [&](std::int64_t *start, klog_error *err) {
             return klog_delete_records(raw(), before, start, err);

@@ -20,6 +20,8 @@ const MODES: [&[&str]; 3] = [
     &["-DKLOG_DEBUG", "-DKLOG_EXCEPTIONS=0"],
 ];
 
+const IDIOMS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/cpp/idioms.cpp");
+
 fn compiler(name: &str, standard: &str) -> Command {
     let mut cxx = Command::new(name);
     cxx.args([
@@ -64,6 +66,7 @@ fn the_header_compiles_in_every_mode_without_a_warning() {
                     .arg("-fsyntax-only")
                     .arg(format!("{ROOT}/tests/cpp/everything.cpp")));
             }
+            run(compiler(name, standard).arg("-fsyntax-only").arg(IDIOMS));
         }
     }
 }
@@ -128,6 +131,21 @@ fn everything_is_clean_under_the_address_and_undefined_sanitizers() {
     }
     let scratch = scratch();
     let program = everything(scratch.path(), "c++20", Linking::Static, &SANITIZERS);
+    run(Command::new(program).arg(data_dir(scratch.path(), "data")));
+}
+
+/// Only the address sanitizer reliably detects a dangling reference.
+#[test]
+fn common_idioms_work() {
+    let scratch = scratch();
+    let program = scratch.path().join("idioms");
+    let mut cxx = compiler("c++", "c++17");
+    if !skip::is_skipped("sanitizers") {
+        cxx.args(SANITIZERS);
+    }
+    cxx.arg(IDIOMS).arg("-o").arg(&program);
+    Linking::Static.add_to(&mut cxx, scratch.path());
+    run(&mut cxx);
     run(Command::new(program).arg(data_dir(scratch.path(), "data")));
 }
 
