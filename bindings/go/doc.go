@@ -31,6 +31,11 @@
 // opened from it except a Fetch. The garbage collector closes forgotten objects and Leaked counts them. It never
 // closes a Manager or an Appender, because that would flush, or a Fetch whose bytes were handed out.
 //
+// # Warnings
+//
+// A manager logs its warnings, such as a recovered log or deleted unread records, to slog.Default. SetLogWarnings turns
+// that off.
+//
 // # Errors
 //
 // Errors have the type *Error, with fields for the status, Kafka's code, the path and the offset. errors.Is matches

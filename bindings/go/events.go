@@ -96,12 +96,24 @@ type Events struct {
 }
 
 // Events opens a stream of the given kinds (0: all), starting with the load report. It holds capacity events (0:
-// 1024); when full, it drops and counts new ones.
+// 1024); when full, it drops and counts new ones. Warnings are also logged; see SetLogWarnings.
 func (m *Manager) Events(kinds EventKind, capacity int) (*Events, error) {
+	e, failed := openEvents(m.c, kinds, capacity)
+	if failed != nil {
+		return nil, failed
+	}
+	e.manager = m
+	m.handles.add(handle{uint64(e.c.id), func(id uint64) { C.klog_events_close(C.klog_events{id: C.uint64_t(id)}) }})
+	e.cleanup = guard(e, &m.handles, uint64(e.c.id))
+	return e, nil
+}
+
+// openEvents opens a stream that no Manager owns yet.
+func openEvents(manager C.klog_manager, kinds EventKind, capacity int) (*Events, error) {
 	var c C.klog_events
 	var fd C.int
 	err := cError()
-	if status := C.klog_events_open(m.c, C.uint64_t(kinds), C.size_t(max(capacity, 0)), &c, &fd, &err); status != C.KLOG_OK {
+	if status := C.klog_events_open(manager, C.uint64_t(kinds), C.size_t(max(capacity, 0)), &c, &fd, &err); status != C.KLOG_OK {
 		return nil, newError(status, &err)
 	}
 	ready, failed := pollable(fd, "klog events")
@@ -109,10 +121,7 @@ func (m *Manager) Events(kinds EventKind, capacity int) (*Events, error) {
 		C.klog_events_close(c)
 		return nil, failed
 	}
-	e := &Events{manager: m, c: c, ready: ready, buf: make([]byte, 64<<10)}
-	m.handles.add(handle{uint64(c.id), func(id uint64) { C.klog_events_close(C.klog_events{id: C.uint64_t(id)}) }})
-	e.cleanup = guard(e, &m.handles, uint64(c.id))
-	return e, nil
+	return &Events{c: c, ready: ready, buf: make([]byte, 64<<10)}, nil
 }
 
 // Poll returns the queued events, waiting for the first until ctx is done. It holds no thread while waiting. It
@@ -209,9 +218,13 @@ func (e *Events) LogTo(ctx context.Context, logger *slog.Logger) error {
 		if err != nil {
 			return err
 		}
-		logger.Log(ctx, event.Level(), event.Kind, "klog", event)
+		event.logTo(ctx, logger)
 	}
 	return nil
+}
+
+func (e Event) logTo(ctx context.Context, logger *slog.Logger) {
+	logger.Log(ctx, e.Level(), e.Kind, "klog", e)
 }
 
 // Close closes the stream and wakes a waiting Poll. Closing twice does nothing.

@@ -22,7 +22,8 @@ type Log struct {
 type LogOptions struct {
 	// Create creates the log if it does not exist.
 	Create bool
-	// Config, if not nil, replaces the topic's overrides. See TopicConfig.
+	// Config, if not nil, replaces the topic's overrides. See TopicConfig. Any config, even a codec alone, turns on
+	// Kafka's default retention of 7 days; "retention.ms": "-1" turns it off.
 	Config Config
 	// TopicID is the topic's id. A log with a different id returns ErrInconsistentTopicID.
 	TopicID *[16]byte
@@ -161,7 +162,8 @@ func (l *Log) Info() (LogInfo, error) {
 	return info, nil
 }
 
-// SetConfig replaces all overrides of the log's topic, for every partition, and stores them. See also AlterConfig.
+// SetConfig replaces all overrides of the log's topic, for every partition, and stores them. See also AlterConfig,
+// and Config for the default retention that this turns on.
 func (l *Log) SetConfig(overrides Config) error {
 	defer runtime.KeepAlive(l)
 	config, failed := cConfig(C.KLOG_CONFIG_TOPIC, overrides)

@@ -24,7 +24,7 @@ func (l *Log) TruncateFully(next, start int64) error {
 }
 
 // DeleteRecords durably advances the log start offset (-1: to the high watermark) and returns it. Retention frees the
-// space later.
+// space later. CommittedOffset returns -1 for a group without a commit: passing that deletes all records.
 func (l *Log) DeleteRecords(before int64) (logStart int64, failed error) {
 	defer runtime.KeepAlive(l)
 	var start C.int64_t
@@ -53,7 +53,8 @@ func (m *Manager) Retain(opts *RetainOptions) (RetainResult, error) {
 	return result, newError(status, &err)
 }
 
-// Retain applies retention to this log, even if its topic is unmanaged.
+// Retain applies retention to this log, even if its topic is unmanaged. Unless retention.ms is set, Kafka's default
+// of 7 days applies; "retention.ms": "-1" turns it off.
 func (l *Log) Retain(opts *RetainOptions) (RetainResult, error) {
 	defer runtime.KeepAlive(l)
 	result, status, err := retain(l.manager, l.c, opts)

@@ -40,7 +40,8 @@ type Options struct {
 	BrokerEpoch *int64
 	// Config is the configuration of the broker.
 	Config Config
-	// Topics holds overrides by topic name. A topic listed here is managed: retention and compaction apply to it.
+	// Topics holds overrides by topic name. A topic listed here is managed: retention and compaction apply to it,
+	// including Kafka's default retention of 7 days. "retention.ms": "-1" turns that off.
 	Topics map[string]Config
 	// Properties is text in the server.properties format, which may have topic.NAME.KEY lines. It is applied after
 	// Config.
@@ -57,6 +58,9 @@ type Manager struct {
 	waits     waits
 	once      sync.Once
 	closed    error
+
+	manualClock bool
+	warnings    *warnings // nil if they are not logged
 }
 
 var checkABI = sync.OnceValue(func() error {
@@ -65,7 +69,7 @@ var checkABI = sync.OnceValue(func() error {
 })
 
 // Open locks the directories (default: log.dirs), then loads and recovers their logs. A log that fails to load is
-// listed by Report; the others are served.
+// listed by Report; the others are served. The manager logs its warnings through log/slog; see SetLogWarnings.
 //
 // Recovery can take long and cannot be interrupted: ctx is checked only before it starts.
 func Open(ctx context.Context, dirs []string, opts *Options) (*Manager, error) {
@@ -118,17 +122,18 @@ func Open(ctx context.Context, dirs []string, opts *Options) (*Manager, error) {
 	if !opts.NoBackground && !opts.ReadOnly && opts.Clock.IsZero() {
 		with.background_threads = 1
 	}
-	m := &Manager{}
+	m := &Manager{manualClock: !opts.Clock.IsZero()}
 	err := cError()
 	if status := C.klog_manager_open(&with, &m.c, &err); status != C.KLOG_OK {
 		return nil, newError(status, &err)
 	}
+	m.warnings = startWarnings(m)
 	return m, nil
 }
 
 // Close shuts down cleanly: it drains appenders, flushes logs, writes checkpoints and unlocks the directories. Running
 // calls finish first; waiting and later calls return ErrClosed. After an error the next Open runs recovery. A second
-// Close waits for the first and returns the same result.
+// Close waits for the first and returns the same result. All warnings are logged before Close returns.
 func (m *Manager) Close() error {
 	return m.close(0)
 }
@@ -158,6 +163,7 @@ func (m *Manager) close(flags C.uint32_t) error {
 		m.waits.end()
 		m.handles.removeAll()
 	})
+	m.warnings.finish()
 	return m.closed
 }
 
@@ -252,7 +258,7 @@ type Info struct {
 	BytesTruncated          uint64
 	IndexesRebuilt          uint64
 	DirsOnline, DirsOffline uint32
-	OpenHandles             uint64 // of this process, of every kind and manager
+	OpenHandles             uint64 // of this process, of every kind and manager, except those that log warnings
 	PinnedBytes             uint64 // that each Fetch of this manager's logs holds
 }
 
@@ -264,7 +270,7 @@ func (m *Manager) Info() (Info, error) {
 	return Info{
 		Logs: uint64(c.logs), SegmentsRecovered: uint64(c.segments_recovered),
 		BytesTruncated: uint64(c.bytes_truncated), IndexesRebuilt: uint64(c.indexes_rebuilt),
-		DirsOnline: uint32(c.dirs_online), DirsOffline: uint32(c.dirs_offline), OpenHandles: uint64(c.open_handles),
+		DirsOnline: uint32(c.dirs_online), DirsOffline: uint32(c.dirs_offline), OpenHandles: withoutWarningStreams(uint64(c.open_handles)),
 		PinnedBytes: uint64(c.pinned_bytes),
 	}, newError(status, &err)
 }
@@ -328,11 +334,13 @@ func (m *Manager) Checkpoint() error {
 
 // Tick runs the background tasks that are due (retention, compaction, flushes, checkpoints, file removal) and returns
 // when the next is due. With Options.Clock it first sets the clock to now; otherwise now is ignored.
+//
+// A later append can make a flush due before that time, so with flush.ms call Tick at least that often.
 func (m *Manager) Tick(now time.Time) (next time.Time, failed error) {
 	result := C.klog_tick_result{struct_size: C.sizeof_klog_tick_result}
 	err := cError()
 	at := C.int64_t(-1)
-	if !now.IsZero() {
+	if m.manualClock && !now.IsZero() {
 		at = C.int64_t(now.UnixMilli())
 	}
 	if status := C.klog_tick(m.c, at, 0, &result, &err); status != C.KLOG_OK {

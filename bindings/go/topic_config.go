@@ -10,6 +10,7 @@ import (
 
 // AlterConfig sets and deletes single overrides of the log's topic and keeps the others. A deleted key takes its
 // inherited value. The changes are durable when it returns, and apply to all partitions; after an error none is made.
+// See Config for the default retention that a topic config turns on.
 func (l *Log) AlterConfig(set Config, deleteKeys ...string) error {
 	defer runtime.KeepAlive(l)
 	config, failed := cConfig(C.KLOG_CONFIG_TOPIC, set)
