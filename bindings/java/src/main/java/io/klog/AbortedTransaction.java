@@ -2,6 +2,7 @@ package io.klog;
 
 import java.util.ArrayList;
 import java.util.List;
+import java.util.Objects;
 
 /** A transaction that was aborted. */
 public final class AbortedTransaction {
@@ -80,6 +81,21 @@ public final class AbortedTransaction {
      */
     public long lastStableOffset() {
         return lastStableOffset;
+    }
+
+    @Override
+    public boolean equals(Object other) {
+        if (!(other instanceof AbortedTransaction)) {
+            return false;
+        }
+        AbortedTransaction that = (AbortedTransaction) other;
+        return producerId == that.producerId && firstOffset == that.firstOffset && lastOffset == that.lastOffset
+                && lastStableOffset == that.lastStableOffset;
+    }
+
+    @Override
+    public int hashCode() {
+        return Objects.hash(producerId, firstOffset, lastOffset, lastStableOffset);
     }
 
     @Override

@@ -1,5 +1,7 @@
 package io.klog;
 
+import java.util.Objects;
+
 /** The effective value of one topic key, from {@link KlogLog#describeConfig()}. */
 public final class ConfigEntry {
     private final String value;
@@ -37,6 +39,21 @@ public final class ConfigEntry {
      */
     public String suspended() {
         return suspended;
+    }
+
+    @Override
+    public boolean equals(Object other) {
+        if (!(other instanceof ConfigEntry)) {
+            return false;
+        }
+        ConfigEntry that = (ConfigEntry) other;
+        return Objects.equals(value, that.value) && Objects.equals(source, that.source)
+                && Objects.equals(suspended, that.suspended);
+    }
+
+    @Override
+    public int hashCode() {
+        return Objects.hash(value, source, suspended);
     }
 
     @Override

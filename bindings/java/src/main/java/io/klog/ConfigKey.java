@@ -2,6 +2,7 @@ package io.klog;
 
 import java.util.HashMap;
 import java.util.Map;
+import java.util.Objects;
 
 /** A configuration key that klog knows, under Kafka's name. */
 public final class ConfigKey {
@@ -74,6 +75,20 @@ public final class ConfigKey {
      */
     public String text() {
         return field("doc");
+    }
+
+    @Override
+    public boolean equals(Object other) {
+        if (!(other instanceof ConfigKey)) {
+            return false;
+        }
+        ConfigKey that = (ConfigKey) other;
+        return Objects.equals(fields, that.fields);
+    }
+
+    @Override
+    public int hashCode() {
+        return Objects.hash(fields);
     }
 
     @Override

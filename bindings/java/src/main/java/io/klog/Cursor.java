@@ -77,21 +77,28 @@ public final class Cursor implements Iterable<RecordView>, AutoCloseable {
      * @return always the same view; null at the end of the log as it is now
      */
     public RecordView next() {
+        if (!hasRecord()) {
+            return null;
+        }
+        view.moveTo(at);
+        at += memory.bytes.getInt(at);
+        position = view.offset() + 1;
+        return view;
+    }
+
+    /** Moves {@link #at} to the next record's entry without consuming it. Returns false at the log end. */
+    private boolean hasRecord() {
         if (handle.isClosed()) {
             throw Failure.of(Status.CLOSED.code());
         }
         for (;;) {
-            while (at < end) {
-                int entry = at;
-                at += memory.bytes.getInt(entry);
-                if (memory.bytes.get(entry + Packed.ENTRY_KIND) == Packed.KIND_RECORD) {
-                    view.moveTo(entry);
-                    position = view.offset() + 1;
-                    return view;
+            for (; at < end; at += memory.bytes.getInt(at)) {
+                if (memory.bytes.get(at + Packed.ENTRY_KIND) == Packed.KIND_RECORD) {
+                    return true;
                 }
             }
             if (!fill()) {
-                return null;
+                return false;
             }
         }
     }
@@ -184,16 +191,17 @@ public final class Cursor implements Iterable<RecordView>, AutoCloseable {
     /**
      * Moves the cursor. The next read checks the offset.
      *
-     * @param offset the new position
+     * @param offset the new position, or a constant as for {@link KlogLog#cursor(long)}
      */
     public void seek(long offset) {
+        long target = log.cursorOffset(offset);
         enter();
         Frame frame = Frame.take();
         try {
-            frame.check(Library.calls().cursorSeek(handle.id, offset, frame.error()));
+            frame.check(Library.calls().cursorSeek(handle.id, target, frame.error()));
             at = 0;
             end = 0;
-            position = resolve(offset);
+            position = resolve(target);
         } finally {
             frame.give();
             busy.set(false);
@@ -201,7 +209,7 @@ public final class Cursor implements Iterable<RecordView>, AutoCloseable {
     }
 
     /**
-     * The cursor's position.
+     * The offset to commit once the returned records are processed. An iterator's {@code hasNext()} never moves it past a record.
      *
      * @return an offset; the next record's may be higher
      */
@@ -230,25 +238,18 @@ public final class Cursor implements Iterable<RecordView>, AutoCloseable {
 
     private <T> Iterator<T> iterator(Function<RecordView, T> convert) {
         return new Iterator<T>() {
-            private T ahead;
-
             @Override
             public boolean hasNext() {
-                if (ahead == null) {
-                    RecordView record = Cursor.this.next();
-                    ahead = record == null ? null : convert.apply(record);
-                }
-                return ahead != null;
+                return hasRecord();
             }
 
             @Override
             public T next() {
-                if (!hasNext()) {
+                RecordView record = Cursor.this.next();
+                if (record == null) {
                     throw new NoSuchElementException();
                 }
-                T given = ahead;
-                ahead = null;
-                return given;
+                return convert.apply(record);
             }
         };
     }

@@ -1,5 +1,7 @@
 package io.klog;
 
+import java.util.Objects;
+
 /** Where a leader epoch ends. */
 public final class EpochEndOffset {
     private final int leaderEpoch;
@@ -27,6 +29,20 @@ public final class EpochEndOffset {
      */
     public long endOffset() {
         return endOffset;
+    }
+
+    @Override
+    public boolean equals(Object other) {
+        if (!(other instanceof EpochEndOffset)) {
+            return false;
+        }
+        EpochEndOffset that = (EpochEndOffset) other;
+        return leaderEpoch == that.leaderEpoch && endOffset == that.endOffset;
+    }
+
+    @Override
+    public int hashCode() {
+        return Objects.hash(leaderEpoch, endOffset);
     }
 
     @Override

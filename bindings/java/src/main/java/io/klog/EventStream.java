@@ -20,12 +20,17 @@ public final class EventStream implements AutoCloseable {
      * @return the events; may be empty
      */
     public List<KlogEvent> poll() {
+        return poll(handle.id, 0, 0);
+    }
+
+    /** Returns the queued events of a native stream, waiting up to timeoutMs (-1: no limit) for the first. */
+    static List<KlogEvent> poll(long stream, long timeoutMs, long cancel) {
         Frame frame = Frame.take();
         try {
             DirectBuffer buffer = frame.bulk(BUFFER_BYTES);
             for (;;) {
                 int status = Library.calls().eventsPoll(
-                        handle.id, buffer.address, buffer.capacity(), frame.number(), 0, 0, frame.error());
+                        stream, buffer.address, buffer.capacity(), frame.number(), timeoutMs, cancel, frame.error());
                 if (status == Status.TIMED_OUT.code()) {
                     return new ArrayList<>();
                 }

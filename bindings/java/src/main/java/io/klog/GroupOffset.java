@@ -1,5 +1,7 @@
 package io.klog;
 
+import java.util.Objects;
+
 /** The committed offset of a consumer group in one partition. */
 public final class GroupOffset {
     private final String group;
@@ -49,6 +51,21 @@ public final class GroupOffset {
      */
     public long logEndOffset() {
         return logEndOffset;
+    }
+
+    @Override
+    public boolean equals(Object other) {
+        if (!(other instanceof GroupOffset)) {
+            return false;
+        }
+        GroupOffset that = (GroupOffset) other;
+        return Objects.equals(group, that.group) && Objects.equals(topicPartition, that.topicPartition)
+                && offset == that.offset && logEndOffset == that.logEndOffset;
+    }
+
+    @Override
+    public int hashCode() {
+        return Objects.hash(group, topicPartition, offset, logEndOffset);
     }
 
     @Override

@@ -31,6 +31,7 @@ final class Handle extends PhantomReference<Object> {
     private final AtomicBoolean closed = new AtomicBoolean();
     /** With klog.debug, where it was opened. */
     private final Throwable opened;
+    private volatile Runnable whenCollected;
 
     /** The handles that end with a manager. */
     static final class Children {
@@ -65,6 +66,11 @@ final class Handle extends PhantomReference<Object> {
         }
     }
 
+    /** Sets an action for the case that the owner is collected while open. It must not refer to the owner. */
+    void whenCollected(Runnable action) {
+        whenCollected = action;
+    }
+
     boolean isClosed() {
         return closed.get();
     }
@@ -91,6 +97,9 @@ final class Handle extends PhantomReference<Object> {
                 Logger.getLogger("io.klog").log(Level.WARNING, "a " + handle.what + " was not closed before it was collected; "
                         + (handle.opened == null ? "-Dklog.debug=true tells where it was opened; " : "")
                         + "further ones are only counted (Klog.leaks())", handle.opened);
+            }
+            if (handle.whenCollected != null) {
+                handle.whenCollected.run();
             }
             if (handle.isReclaimed) {
                 handle.close();

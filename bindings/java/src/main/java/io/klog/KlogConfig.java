@@ -1,14 +1,19 @@
 package io.klog;
 
+import java.lang.reflect.Array;
 import java.nio.charset.StandardCharsets;
+import java.nio.file.Path;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
+import java.util.StringJoiner;
 
 /**
  * Configuration, under Kafka's names: broker keys for a manager ({@link #broker()}), topic keys for a log ({@link #topic()}).
  * A key or value that Kafka or klog refuses throws at once, and changes nothing.
+ *
+ * <p>Any topic config, even a codec alone, turns on Kafka's default retention of 7 days. {@code retention.ms=-1} turns it off.
  *
  * <p>Holds no native memory, and is copied where it is used. Not thread-safe.
  */
@@ -43,7 +48,8 @@ public final class KlogConfig {
     }
 
     /**
-     * Creates an empty topic configuration, for keys such as {@code cleanup.policy}.
+     * Creates an empty topic configuration, for keys such as {@code cleanup.policy}. Any topic config, even a codec alone,
+     * turns on Kafka's default retention of 7 days. {@code retention.ms=-1} turns it off.
      *
      * @return all defaults
      */
@@ -79,11 +85,37 @@ public final class KlogConfig {
      * Sets a key.
      *
      * @param key Kafka's name of it
-     * @param value as Kafka writes it
+     * @param value as Kafka writes it; a collection or an array is a list
      * @return this
+     * @throws IllegalArgumentException if an element of a list contains a comma
      */
     public KlogConfig set(String key, Object value) {
-        return with(new Entry(null, Objects.requireNonNull(key, "key"), String.valueOf(Objects.requireNonNull(value, "value"))));
+        return with(new Entry(null, Objects.requireNonNull(key, "key"), text(key, value)));
+    }
+
+    /** Formats a value in Kafka's syntax, in which commas separate the elements of a list. */
+    private static String text(String key, Object value) {
+        StringJoiner list = new StringJoiner(",");
+        if (Objects.requireNonNull(value, "value").getClass().isArray()) {
+            for (int i = 0; i < Array.getLength(value); i++) {
+                list.add(element(key, Array.get(value, i)));
+            }
+        } else if (value instanceof Iterable && !(value instanceof Path)) { // A Path iterates over its names.
+            for (Object element : (Iterable<?>) value) {
+                list.add(element(key, element));
+            }
+        } else {
+            return String.valueOf(value);
+        }
+        return list.toString();
+    }
+
+    private static String element(String key, Object element) {
+        String text = text(key, element);
+        if (text.indexOf(',') >= 0) {
+            throw new IllegalArgumentException("invalid element \"" + text + "\" of " + key + ": an element must not contain a comma");
+        }
+        return text;
     }
 
     /**
@@ -100,20 +132,19 @@ public final class KlogConfig {
     }
 
     /**
-     * Sets a key for one topic, in a broker's configuration.
+     * Sets a key for one topic, in a broker's configuration. This turns on the default retention of 7 days; see {@link #topic()}.
      *
      * @param topic the topic
      * @param key Kafka's name of the topic key
-     * @param value as Kafka writes it
+     * @param value as for {@link #set(String, Object)}
      * @return this
      */
     public KlogConfig setTopic(String topic, String key, Object value) {
-        return with(new Entry(Objects.requireNonNull(topic, "topic"), Objects.requireNonNull(key, "key"),
-                String.valueOf(Objects.requireNonNull(value, "value"))));
+        return with(new Entry(Objects.requireNonNull(topic, "topic"), Objects.requireNonNull(key, "key"), text(key, value)));
     }
 
     /**
-     * In a broker configuration, makes a topic managed: the default retention and compaction settings apply to it.
+     * In a broker configuration, makes a topic managed: the default retention (7 days) and compaction settings apply to it.
      *
      * @param topic the topic
      * @return this

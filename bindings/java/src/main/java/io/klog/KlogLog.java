@@ -16,11 +16,11 @@ import java.util.concurrent.Executor;
  * {@link io.klog.errors.KlogClosedException}.
  */
 public final class KlogLog implements AutoCloseable {
-    /** For {@link #offsetForTime}: the log end. */
+    /** For {@link #offsetForTime}: the log end. A cursor takes it as {@link Cursor#FROM_LATEST}. */
     public static final long LATEST = -1;
-    /** For {@link #offsetForTime}: the log start. */
+    /** For {@link #offsetForTime}: the log start. A cursor takes it as {@link Cursor#FROM_EARLIEST}. */
     public static final long EARLIEST = -2;
-    /** For {@link #offsetForTime}: the first record with the largest timestamp. */
+    /** For {@link #offsetForTime} and cursors: the first record with the largest timestamp. */
     public static final long MAX_TIMESTAMP = -3;
 
     private final KlogManager manager;
@@ -295,7 +295,8 @@ public final class KlogLog implements AutoCloseable {
     /**
      * Opens a cursor at an offset.
      *
-     * @param offset the start offset, which the first read checks, or a constant such as {@link Cursor#FROM_EARLIEST}
+     * @param offset the start offset, which the first read checks, or a constant such as {@link Cursor#FROM_EARLIEST} or
+     *     {@link #EARLIEST}. -1 is {@link #LATEST}.
      * @return the new object, which the caller must close
      */
     public Cursor cursor(long offset) {
@@ -310,8 +311,17 @@ public final class KlogLog implements AutoCloseable {
      * @return the new object, which the caller must close
      */
     public Cursor cursor(long offset, ReadOptions options) {
+        long start = cursorOffset(offset);
         return newCursor(Call.number((calls, frame) ->
-                calls.cursorOpen(id(frame), offset, ReadOptions.in(frame, options), frame.number(), frame.error())), options, offset);
+                calls.cursorOpen(id(frame), start, ReadOptions.in(frame, options), frame.number(), frame.error())), options, start);
+    }
+
+    /** Translates this class's constants, which the library accepts only as timestamps. */
+    long cursorOffset(long offset) {
+        if (offset == MAX_TIMESTAMP) {
+            return offsetForTime(MAX_TIMESTAMP).map(OffsetAndTimestamp::offset).orElse(Cursor.FROM_LATEST);
+        }
+        return offset == EARLIEST ? Cursor.FROM_EARLIEST : offset == LATEST ? Cursor.FROM_LATEST : offset;
     }
 
     Cursor newCursor(long cursor, ReadOptions options, long offset) {
@@ -374,14 +384,20 @@ public final class KlogLog implements AutoCloseable {
     /**
      * Finds the first record at or after a timestamp, in the first segment whose largest timestamp reaches it.
      *
-     * @param timestamp in ms since 1970, or {@link #LATEST}, {@link #EARLIEST}, {@link #MAX_TIMESTAMP}
+     * @param timestamp in ms since 1970, or {@link #LATEST}, {@link #EARLIEST}, {@link #MAX_TIMESTAMP}. {@link
+     *     Cursor#FROM_LATEST} and {@link Cursor#FROM_EARLIEST} mean the same as the first two.
      * @return empty if no record is that late
+     * @throws IllegalArgumentException for {@link Cursor#FROM_LAST}
      */
     public Optional<OffsetAndTimestamp> offsetForTime(long timestamp) {
+        if (timestamp == Cursor.FROM_LAST) {
+            throw new IllegalArgumentException("Cursor.FROM_LAST is not a valid timestamp: pass it to get() for the last record");
+        }
+        long target = timestamp == Cursor.FROM_EARLIEST ? EARLIEST : timestamp == Cursor.FROM_LATEST ? LATEST : timestamp;
         Frame frame = Frame.take();
         try {
             long out = frame.out(Layout.TIMESTAMP_OFFSET_SIZE);
-            frame.check(Library.calls().offsetForTimestamp(id(frame), timestamp, out, frame.error()));
+            frame.check(Library.calls().offsetForTimestamp(id(frame), target, out, frame.error()));
             OffsetAndTimestamp found = new OffsetAndTimestamp(frame);
             return found.offset() < 0 ? Optional.<OffsetAndTimestamp>empty() : Optional.of(found);
         } finally {
@@ -478,7 +494,8 @@ public final class KlogLog implements AutoCloseable {
     }
 
     /**
-     * Durably advances the log start offset. Retention frees the space later.
+     * Durably advances the log start offset. Retention frees the space later. -1 deletes all records, so do not use it as
+     * the fallback for an empty {@link KlogGroup#committed()}.
      *
      * @param beforeOffset delete the records below this offset; -1 for the high watermark
      * @return the new log start offset
@@ -488,7 +505,7 @@ public final class KlogLog implements AutoCloseable {
     }
 
     /**
-     * Applies retention to this log.
+     * Applies retention to this log. Unless {@code retention.ms} is set, Kafka's default of 7 days applies; -1 turns it off.
      *
      * @return what was deleted
      */

@@ -10,6 +10,7 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.Executor;
 import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.function.BooleanSupplier;
 
 /**
  * A set of open log directories, locked until {@link #close()} unless they are read-only. Thread-safe, even against a
@@ -27,16 +28,22 @@ public final class KlogManager implements AutoCloseable {
     private final CloseLock closeLock = new CloseLock();
     /** Whether a close that was limited has not ended. */
     private final AtomicBoolean isEnding = new AtomicBoolean();
+    /** Null if warnings are not logged. */
+    private final Warnings warnings;
 
-    private KlogManager(long id) {
+    private KlogManager(long id, Warnings warnings) {
         this.id = id;
         handle = new Handle(this, id, null, manager -> { });
         waits = new Waits(id);
+        this.warnings = warnings;
+        if (warnings != null) {
+            handle.whenCollected(warnings::stop);
+        }
     }
 
     /**
      * Opens log directories: locks them, and loads and recovers every log in them. A log that cannot be opened is a line of
-     * {@link #report()}; the others are served.
+     * {@link #report()}; the others are served. Warnings go to the logger {@code io.klog}; see {@link KlogManagerOptions#logWarnings}.
      *
      * @param options the directories and options
      * @return the new object, which the caller must close
@@ -60,7 +67,8 @@ public final class KlogManager implements AutoCloseable {
             frame.inLong(Layout.MANAGER_OPTIONS_NOW_MS, options.nowMs);
             frame.inLong(Layout.MANAGER_OPTIONS_BROKER_EPOCH, options.brokerEpoch);
             frame.check(Library.calls().managerOpen(in, frame.number(), frame.error()));
-            return new KlogManager(frame.numberValue());
+            long id = frame.numberValue();
+            return new KlogManager(id, options.logWarnings ? Warnings.start(id) : null);
         } finally {
             frame.give();
             KlogConfig.close(config);
@@ -79,7 +87,8 @@ public final class KlogManager implements AutoCloseable {
     }
 
     /**
-     * Opens directories with the default options, creating them if necessary.
+     * Opens directories with the default options, creating them if necessary. Background work is off; see {@link
+     * KlogManagerOptions#background}.
      *
      * @param dirs log directories
      * @return the new object, which the caller must close
@@ -288,7 +297,8 @@ public final class KlogManager implements AutoCloseable {
     }
 
     /**
-     * Applies retention now.
+     * Applies retention now. Naming a log applies Kafka's default of 7 days to it, unless {@code retention.ms} is set; -1 is
+     * no limit.
      *
      * @param only this log; null for all that are managed and not compacted
      * @param dryRun true to only report what would be deleted
@@ -341,7 +351,8 @@ public final class KlogManager implements AutoCloseable {
     }
 
     /**
-     * Runs the background tasks that are due: retention, compaction, flushes, checkpoints and file removal.
+     * Runs the background tasks that are due: retention, compaction, flushes, checkpoints and file removal. A later
+     * append can make a flush due before the returned time, so with {@code flush.ms} call this at least that often.
      *
      * @return what was done, and when to call again
      */
@@ -350,7 +361,8 @@ public final class KlogManager implements AutoCloseable {
     }
 
     /**
-     * Sets the manual clock ({@link KlogManagerOptions#manualClock}) and runs the tasks that are due.
+     * Sets the manual clock ({@link KlogManagerOptions#manualClock}) and runs the tasks that are due. With the system
+     * clock, call {@link #tick()}: any time but -1 throws {@link io.klog.errors.InvalidArgumentException}.
      *
      * @param nowMs the time, in ms since 1970; -1 leaves it
      * @return what was done, and when to call again
@@ -493,11 +505,24 @@ public final class KlogManager implements AutoCloseable {
     /**
      * Shuts down cleanly: drains appenders, flushes logs, writes checkpoints and unlocks the directories. Running
      * calls finish first, and waiting calls fail. Open logs, cursors and event streams are closed. The manager is
-     * closed even if this throws. A second close waits for the first, and does nothing.
+     * closed even if this throws. A second close waits for the first, and does nothing. All warnings are logged before
+     * this returns.
      */
     @Override
     public void close() {
-        closeLock.run(Deadline.in(null), () -> close(-1));
+        shutDown(Deadline.in(null), () -> close(-1));
+    }
+
+    /** Runs a close, then waits for the last warnings. It waits without the lock, because a log handler may call close. */
+    private boolean shutDown(Deadline deadline, BooleanSupplier close) {
+        boolean isClosed;
+        boolean isLogged;
+        try {
+            isClosed = closeLock.run(deadline, close);
+        } finally {
+            isLogged = warnings == null || warnings.awaitIfStopped(deadline);
+        }
+        return isClosed && isLogged;
     }
 
     /**
@@ -509,7 +534,7 @@ public final class KlogManager implements AutoCloseable {
      */
     public boolean close(Duration timeout) {
         Deadline deadline = Deadline.in(timeout.isNegative() ? Duration.ZERO : timeout);
-        return closeLock.run(deadline, () -> close(deadline.leftMs()));
+        return shutDown(deadline, () -> close(deadline.leftMs()));
     }
 
     private boolean close(long timeoutMs) {
@@ -537,7 +562,7 @@ public final class KlogManager implements AutoCloseable {
      * dropped.
      */
     public void abandon() {
-        closeLock.run(Deadline.in(null), () -> {
+        shutDown(Deadline.in(null), () -> {
             if (!handle.close()) {
                 return true;
             }
@@ -556,10 +581,17 @@ public final class KlogManager implements AutoCloseable {
                 isEnding.set(true);
                 return false;
             }
-            children.close();
+            release();
             throw failure;
         }
-        children.close();
+        release();
         return true;
+    }
+
+    private void release() {
+        children.close();
+        if (warnings != null) {
+            warnings.stop();
+        }
     }
 }

@@ -14,6 +14,7 @@ public final class KlogManagerOptions {
     int recoveryThreads;
     long nowMs;
     long brokerEpoch;
+    boolean logWarnings = true;
 
     /**
      * Names the directories. Without any, those of {@code log.dirs} in the configuration are opened.
@@ -75,13 +76,27 @@ public final class KlogManagerOptions {
     }
 
     /**
-     * Runs background tasks in library threads. Otherwise the caller must call {@link KlogManager#tick}.
+     * Runs background tasks in library threads. It is off by default: retention, compaction and {@code flush.ms} then
+     * apply only when the caller calls {@link KlogManager#tick()}.
      *
      * @param on true to enable
      * @return this
      */
     public KlogManagerOptions background(boolean on) {
         backgroundThreads = on ? 1 : 0;
+        return this;
+    }
+
+    /**
+     * Logs the manager's warnings to the java.util.logging logger {@code io.klog}. It is on by default. A daemon thread logs
+     * them, and {@link KlogManager#close()} waits for it. Without logging, the manager keeps a bounded number of warnings
+     * for the first stream from {@link KlogManager#events}.
+     *
+     * @param on false to disable
+     * @return this
+     */
+    public KlogManagerOptions logWarnings(boolean on) {
+        logWarnings = on;
         return this;
     }
 

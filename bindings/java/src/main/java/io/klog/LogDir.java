@@ -1,5 +1,7 @@
 package io.klog;
 
+import java.util.Objects;
+
 /** A directory of a manager. */
 public final class LogDir {
     private final int index;
@@ -38,6 +40,20 @@ public final class LogDir {
      */
     public Status state() {
         return state;
+    }
+
+    @Override
+    public boolean equals(Object other) {
+        if (!(other instanceof LogDir)) {
+            return false;
+        }
+        LogDir that = (LogDir) other;
+        return index == that.index && Objects.equals(path, that.path) && state == that.state;
+    }
+
+    @Override
+    public int hashCode() {
+        return Objects.hash(index, path, state);
     }
 
     @Override

@@ -1,5 +1,7 @@
 package io.klog;
 
+import java.util.Objects;
+
 /** A log of a manager, as {@link KlogManager#logs()} lists it. */
 public final class LogListing {
     private final TopicPartition topicPartition;
@@ -60,6 +62,21 @@ public final class LogListing {
      */
     public boolean failed() {
         return failed;
+    }
+
+    @Override
+    public boolean equals(Object other) {
+        if (!(other instanceof LogListing)) {
+            return false;
+        }
+        LogListing that = (LogListing) other;
+        return Objects.equals(topicPartition, that.topicPartition) && Objects.equals(dir, that.dir)
+                && Objects.equals(topicId, that.topicId) && managed == that.managed && failed == that.failed;
+    }
+
+    @Override
+    public int hashCode() {
+        return Objects.hash(topicPartition, dir, topicId, managed, failed);
     }
 
     @Override

@@ -19,7 +19,7 @@ public final class ManagerInfo {
         indexesRebuilt = frame.outLong(Layout.MANAGER_INFO_INDEXES_REBUILT);
         dirsOnline = frame.outInt(Layout.MANAGER_INFO_DIRS_ONLINE);
         dirsOffline = frame.outInt(Layout.MANAGER_INFO_DIRS_OFFLINE);
-        openHandles = frame.outLong(Layout.MANAGER_INFO_OPEN_HANDLES);
+        openHandles = Warnings.withoutOwnHandles(frame.outLong(Layout.MANAGER_INFO_OPEN_HANDLES));
         pinnedBytes = frame.outLong(Layout.MANAGER_INFO_PINNED_BYTES);
     }
 
@@ -78,7 +78,7 @@ public final class ManagerInfo {
     }
 
     /**
-     * Handles of this process that are open, of every kind.
+     * Handles of this process that are open, of every kind, except those that log warnings.
      *
      * @return handles of this process that are open, of every kind
      */

@@ -1,5 +1,7 @@
 package io.klog;
 
+import java.util.Objects;
+
 /** The result of a lookup by timestamp. */
 public final class OffsetAndTimestamp {
     private final long offset;
@@ -38,6 +40,20 @@ public final class OffsetAndTimestamp {
      */
     public int leaderEpoch() {
         return leaderEpoch;
+    }
+
+    @Override
+    public boolean equals(Object other) {
+        if (!(other instanceof OffsetAndTimestamp)) {
+            return false;
+        }
+        OffsetAndTimestamp that = (OffsetAndTimestamp) other;
+        return offset == that.offset && timestamp == that.timestamp && leaderEpoch == that.leaderEpoch;
+    }
+
+    @Override
+    public int hashCode() {
+        return Objects.hash(offset, timestamp, leaderEpoch);
     }
 
     @Override

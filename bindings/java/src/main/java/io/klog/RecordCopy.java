@@ -1,9 +1,14 @@
 package io.klog;
 
+import java.util.Arrays;
 import java.util.Collections;
 import java.util.List;
+import java.util.Objects;
 
-/** A copy of a record, independent of its cursor. The accessors return its arrays without copying. */
+/**
+ * A copy of a record, independent of its cursor. The accessors return its arrays without copying. Two copies are equal if
+ * their offsets, timestamps, keys, values and headers are.
+ */
 public final class RecordCopy {
     private final long offset;
     private final long timestamp;
@@ -62,5 +67,31 @@ public final class RecordCopy {
      */
     public List<Header> headers() {
         return Collections.unmodifiableList(headers);
+    }
+
+    @Override
+    public boolean equals(Object other) {
+        if (!(other instanceof RecordCopy)) {
+            return false;
+        }
+        RecordCopy that = (RecordCopy) other;
+        return offset == that.offset && timestamp == that.timestamp && Arrays.equals(key, that.key)
+                && Arrays.equals(value, that.value) && headers.equals(that.headers);
+    }
+
+    @Override
+    public int hashCode() {
+        return Objects.hash(offset, timestamp, Arrays.hashCode(key), Arrays.hashCode(value), headers);
+    }
+
+    /** Describes the record with the sizes of its key and values, not their contents. */
+    @Override
+    public String toString() {
+        return "RecordCopy(offset=" + offset + ", timestamp=" + timestamp + ", key=" + size(key) + ", value=" + size(value)
+                + ", headers=" + headers + ")";
+    }
+
+    private static String size(byte[] bytes) {
+        return bytes == null ? "null" : bytes.length + " bytes";
     }
 }

@@ -1,5 +1,7 @@
 package io.klog;
 
+import java.util.Objects;
+
 /** The error for one rejected record of an append. */
 public final class RecordError {
     private final int recordIndex;
@@ -26,6 +28,20 @@ public final class RecordError {
      */
     public int kafkaCode() {
         return kafkaCode;
+    }
+
+    @Override
+    public boolean equals(Object other) {
+        if (!(other instanceof RecordError)) {
+            return false;
+        }
+        RecordError that = (RecordError) other;
+        return recordIndex == that.recordIndex && kafkaCode == that.kafkaCode;
+    }
+
+    @Override
+    public int hashCode() {
+        return Objects.hash(recordIndex, kafkaCode);
     }
 
     @Override

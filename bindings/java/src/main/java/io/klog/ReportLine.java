@@ -2,6 +2,7 @@ package io.klog;
 
 import java.util.ArrayList;
 import java.util.List;
+import java.util.Objects;
 
 /** An entry of the load report, or of a job's report. */
 public final class ReportLine {
@@ -71,6 +72,22 @@ public final class ReportLine {
      */
     public String text() {
         return text;
+    }
+
+    @Override
+    public boolean equals(Object other) {
+        if (!(other instanceof ReportLine)) {
+            return false;
+        }
+        ReportLine that = (ReportLine) other;
+        return Objects.equals(kind, that.kind) && Objects.equals(dir, that.dir)
+                && Objects.equals(topicPartition, that.topicPartition) && Objects.equals(status, that.status)
+                && Objects.equals(text, that.text);
+    }
+
+    @Override
+    public int hashCode() {
+        return Objects.hash(kind, dir, topicPartition, status, text);
     }
 
     @Override

@@ -11,6 +11,7 @@ import java.util.concurrent.Callable;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
 import java.util.concurrent.Future;
+import java.util.logging.Logger;
 import java.util.stream.Stream;
 
 /**
@@ -19,12 +20,15 @@ import java.util.stream.Stream;
  */
 final class Workload {
     private static final int RECORDS = 20_000;
+    private static final Logger LOGGER = Logger.getLogger("io.klog");
 
     private Workload() {
     }
 
     /** Arguments: an empty directory; further scenarios. */
     public static void main(String[] args) throws Exception {
+        // The scenarios cause warnings of the library. Those of the JVM and of the leak alarm are still printed.
+        LOGGER.setFilter(record -> !Thread.currentThread().getName().equals("klog-warnings"));
         Path dir = Paths.get(args[0]);
         Path scenarios = Paths.get(System.getProperty("klog.root"), "tests", "scenarios");
         try (Stream<Path> files = Files.list(scenarios)) {
