@@ -460,13 +460,13 @@ int main(int argc, char **argv) {
     klog::View view = MUST(log.view(100));
     klog::Cursor cursor = MUST(log.cursor(100));
     klog::Appender appender = MUST(log.appender());
-    const auto lost = MUST(appender.add("k", "lost"));
+    const auto queued = MUST(appender.add("k", "queued"));
     klog::Waiter waiter = MUST(manager.waiter());
     klog_ready room[1];
-    CHECK(ended([&] { return log.wait(101); }, [&] { MUST(manager.close()); }).status() == KLOG_ERR_CLOSED);
+    CHECK(ended([&] { return log.wait(102); }, [&] { MUST(manager.close()); }).status() == KLOG_ERR_CLOSED);
     CHECK(!manager.close() && appender.add("k", "v").status() == KLOG_ERR_CLOSED);
-    CHECK(waiter.poll(room).status() == KLOG_ERR_CLOSED && appender.wait(lost).status() == KLOG_ERR_CLOSED);
-    CHECK(appender.flush().status() == KLOG_ERR_CLOSED);
+    CHECK(waiter.poll(room).status() == KLOG_ERR_CLOSED && MUST(appender.wait(queued)).first_offset == 101);
+    MUST(appender.flush());
     CHECK(log.end_offset().status() == KLOG_ERR_CLOSED && cursor.next().status() == KLOG_ERR_CLOSED);
     CHECK(MUST(klog::Decoder(view.data()).next()).size() == 1);
     MUST(log.close());
@@ -474,7 +474,7 @@ int main(int argc, char **argv) {
     klog::Manager again = MUST(klog::Manager::open({dir / "data"}));
     CHECK(MUST(again.info()).open_handles == 6);
     klog::Log found = MUST(again.log("orders", 0));
-    CHECK(MUST(found.end_offset()) == 101);
+    CHECK(MUST(found.end_offset()) == 102);
     MUST(found.delete_log());
     queue(dir);
     jobs(dir);
