@@ -12,7 +12,11 @@ use crate::support;
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
+use klog::Offset;
+use klog::inspect::Job;
+use klog::io::{Deadline, RealFs};
 use serde_json::Value;
 use support::canonical::Text;
 use support::command::{self, Run, klog, klog_in_64_mib};
@@ -476,5 +480,45 @@ fn every_spelling_of_a_path_gives_the_same_answers_and_the_same_repair() {
         assert_eq!(bytes, 70860, "{spelling}");
         results.push((answers, kept));
         assert!(results.last() == results.first(), "{spelling}");
+    }
+}
+
+#[test]
+fn only_the_active_segment_of_an_open_directory_may_lack_its_indexes() {
+    let home = Home::new().set("internal.segment.bytes", 400);
+    // The command and the library's job must agree.
+    let is_intact = || {
+        let job = Job::verify(Arc::new(RealFs), &home.dir).unwrap();
+        let (passed, (run, _)) = (job.wait(Deadline::NEVER).is_ok(), verify(&home.dir));
+        assert_eq!(run.code == 0, passed, "{}", run.stdout);
+        passed && !run.stdout.contains("index\"")
+    };
+    // The second round appends to a segment that has index files from the first.
+    for _ in 0..2 {
+        let manager = home.open();
+        let log = t0(&manager);
+        for _ in 0..12 {
+            fill(&log, 1);
+            assert!(is_intact());
+        }
+        log.truncate_to(Offset(log.end_offset().0 - 4)).unwrap();
+        assert!(is_intact());
+        manager.close().unwrap();
+    }
+    let active = home.sizes(".log").last().unwrap().0;
+    for (base, is_clean, passes) in [
+        (active, true, false),
+        (0, false, false),
+        (active, false, true),
+    ] {
+        for kind in ["index", "timeindex"] {
+            let copy = home.copied();
+            copy.remove(&format!("{base:020}.{kind}"));
+            if !is_clean {
+                copy.forget_marker();
+            }
+            let (run, _) = verify(&copy.dir);
+            assert_eq!(run.code == 0, passes, "{base} {kind}: {}", run.stdout);
+        }
     }
 }

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use super::index::{OffsetCheck, TimeCheck, Zeros};
 use super::txns::{Transactions, TxnCheck};
 use super::words::{
-    EPOCHS, GAP, LOST_TAIL, MAGIC, MISSING, ODD_OFFSETS, REBUILT, UNDECODABLE, UNSEEN,
+    EPOCHS, GAP, LOST_TAIL, MAGIC, MISSING, ODD_OFFSETS, PREALLOCATED, REBUILT, UNDECODABLE, UNSEEN,
 };
 use super::{Report, index, txns};
 use crate::error::{ErrorKind, Result};
@@ -13,8 +13,8 @@ use crate::format::check::Defect;
 use crate::format::codec::Decompressor;
 use crate::format::control::{self, ABORT, COMMIT};
 use crate::format::decoder::RecordDecoder;
-use crate::format::legacy;
 use crate::format::names::SegmentFileKind;
+use crate::format::{legacy, log_properties, writer_history};
 use crate::io::{FileSystem, OpenMode, exists};
 use crate::segment::{BatchReader, Consumer, Corruption, Scanned, Step, path_of, proven_end};
 use crate::state::epochs::EpochCache;
@@ -151,6 +151,20 @@ pub(super) fn check(
     checks.end(&path, is_whole, walk, report)
 }
 
+/// Whether klog created the log in `dir` or appended to it.
+fn is_written_by_klog(fs: &dyn FileSystem, dir: &Path) -> Result<bool> {
+    for name in [
+        writer_history::FILE,
+        log_properties::FILE,
+        log_properties::NEW_FILE,
+    ] {
+        if exists(fs, &dir.join(name))? {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
 struct Checks {
     offsets: OffsetCheck,
     times: TimeCheck,
@@ -169,9 +183,12 @@ impl Checks {
         walk: &Walk,
         report: &mut Report,
     ) -> Result<Self> {
-        let zeros = match rank {
-            Rank::Active { is_clean: false } => Zeros::Allowed,
-            _ => Zeros::Refused,
+        // An open segment has preallocated index files in Kafka. klog writes them when it closes the segment.
+        let is_open = rank == Rank::Active { is_clean: false };
+        let zeros = if is_open {
+            Zeros::Allowed
+        } else {
+            Zeros::Refused
         };
         let offsets_path = path_of(dir, base, SegmentFileKind::OffsetIndex);
         let times_path = path_of(dir, base, SegmentFileKind::TimeIndex);
@@ -180,8 +197,13 @@ impl Checks {
         let times = index::times(fs, &times_path, report)?;
         let txns = txns::open(fs, &txns_path, report)?;
         for (entries, path) in [(&offsets, &offsets_path), (&times, &times_path)] {
-            if entries.is_none() && log_bytes > 0 && !exists(fs, path)? {
+            if entries.is_some() || log_bytes == 0 || exists(fs, path)? {
+                continue;
+            }
+            if !is_open {
                 report.damage(path, None, "the file is missing", REBUILT);
+            } else if !is_written_by_klog(fs, dir)? {
+                report.note(path, None, "the file is missing", PREALLOCATED);
             }
         }
         for entries in [&offsets, &times, &txns].into_iter().flatten() {
