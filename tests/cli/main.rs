@@ -13,6 +13,7 @@ mod adoption;
 mod append_input;
 mod brokers;
 mod cat;
+mod closed_pipe;
 mod contract;
 mod copy;
 mod dump_log;

@@ -28,7 +28,13 @@ pub(crate) fn run(args: impl Iterator<Item = OsString>, help: impl FnOnce()) -> 
             return ExitCode::from(2);
         }
     };
-    let (mut stdout, mut stderr) = (std::io::stdout().lock(), std::io::stderr().lock());
+    // A check continues when its reader has closed the pipe. A dump stops.
+    let mut stdout: Box<dyn Write> = if options.verifies_only || options.checks_sanity {
+        Box::new(crate::terminal::raw_stdout())
+    } else {
+        Box::new(std::io::stdout().lock())
+    };
+    let mut stderr = std::io::stderr().lock();
     if dump(&options, &mut stdout, &mut stderr) {
         ExitCode::SUCCESS
     } else {

@@ -82,8 +82,6 @@ fn main() -> ExitCode {
             eprintln!("klog: {e}");
             ExitCode::from(2)
         }
-        // Whoever reads our output has seen enough.
-        Err(Failure::Error(e)) if e.os_errno() == Some(libc::EPIPE) => ExitCode::SUCCESS,
         Err(Failure::Error(e)) => {
             eprintln!("klog: {}: {e}", e.kind());
             ExitCode::FAILURE
@@ -110,7 +108,7 @@ fn run(command: &Command) -> std::result::Result<ExitCode, Failure> {
         .try_for_each(|dir| klog::inspect::check_level(&klog::RealFs, dir))?;
     match command {
         Command::Ls(dir) => Ok(ls(dir)?),
-        Command::Dump { dir, partition } => Ok(dump_dir(dir, partition.as_ref())?),
+        Command::Dump { dir, partition } => until_pipe_closes(dump_dir(dir, partition.as_ref())),
         // Where it comes first, it was run before clap read the command line.
         Command::DumpLog(_) => Err(Failure::Usage(Error::invalid_argument(
             "dump-log must be the first argument",
@@ -161,7 +159,7 @@ fn run(command: &Command) -> std::result::Result<ExitCode, Failure> {
         Command::Report(args) => report::report(args),
         Command::Completions { shell } => completions(*shell),
         Command::Man { command, out } => manual::man(command.as_deref(), out.as_deref()),
-        Command::Cat(args) => cat::cat(args),
+        Command::Cat(args) => until_pipe_closes(cat::cat(args)),
         Command::Append(args) => append::append(args),
         Command::Verify(args) => verify::verify(args),
         Command::Repair(args) => verify::repair(args),
@@ -170,6 +168,17 @@ fn run(command: &Command) -> std::result::Result<ExitCode, Failure> {
             let selection = Selection::new(log.dir.dirs(), vec![log.partition.clone()]);
             ask(&selection, &log.dir.config, print_producers)
         }
+    }
+}
+
+/// Ends a command successfully when its reader has closed the pipe. Only for commands that do nothing but print, and whose
+/// output has no bound; the others write to [`terminal::stdout`].
+fn until_pipe_closes(
+    outcome: std::result::Result<ExitCode, Failure>,
+) -> std::result::Result<ExitCode, Failure> {
+    match outcome {
+        Err(Failure::Error(e)) if e.os_errno() == Some(libc::EPIPE) => Ok(ExitCode::SUCCESS),
+        outcome => outcome,
     }
 }
 
@@ -207,7 +216,7 @@ fn dump_dir(
         config,
         now: TimestampMs(0),
     };
-    let mut out = std::io::BufWriter::new(terminal::stdout());
+    let mut out = std::io::BufWriter::new(terminal::Escaping(std::io::stdout().lock()));
     let mut dirs = args.dirs();
     if let Some(dir) = partition.and_then(|partition| select::holder(&dirs, partition)) {
         dirs = vec![dir.clone()];

@@ -180,7 +180,7 @@ pub(crate) fn man(
         let name = command.unwrap_or_default();
         Failure::Usage(Error::invalid_argument(format!("{name}: no such command")))
     })?;
-    let mut out = std::io::stdout().lock();
+    let mut out = crate::terminal::raw_stdout();
     out.write_all(&page.1)
         .and_then(|()| out.flush())
         .map_err(|e| output_error(&e))?;

@@ -1,9 +1,9 @@
-//! Keeps file names and record text from sending control sequences to a terminal.
+//! Standard output and standard error. File names and record text cannot send control sequences to a terminal.
 //!
 //! Control characters other than tab and line feed are printed as `\u00NN`, which keeps JSON output valid and unchanged in
 //! meaning.
 
-use std::io::{Result, StdoutLock, Write};
+use std::io::{ErrorKind, Result, StdoutLock, Write};
 
 /// Replaces the standard macro throughout the command.
 macro_rules! eprintln {
@@ -17,9 +17,45 @@ pub(crate) fn print_error(text: std::fmt::Arguments<'_>) {
     let _ = writeln!(Escaping(std::io::stderr().lock()), "{text}");
 }
 
-/// Standard output, escaped.
-pub(crate) fn stdout() -> Escaping<StdoutLock<'static>> {
-    Escaping(std::io::stdout().lock())
+/// Standard output, escaped. A closed pipe is not an error.
+pub(crate) fn stdout() -> Escaping<Discarding<StdoutLock<'static>>> {
+    Escaping(raw_stdout())
+}
+
+/// Standard output, not escaped. A closed pipe is not an error.
+pub(crate) fn raw_stdout() -> Discarding<StdoutLock<'static>> {
+    Discarding::new(std::io::stdout().lock())
+}
+
+/// A writer that discards its input once the reader has closed the pipe, so that the command finishes its work and
+/// returns the status of that work.
+pub(crate) struct Discarding<W>(Option<W>);
+
+impl<W> Discarding<W> {
+    pub(crate) fn new(out: W) -> Self {
+        Self(Some(out))
+    }
+
+    fn attempt(&mut self, write: impl FnOnce(&mut W) -> Result<()>) -> Result<()> {
+        match self.0.as_mut().map_or(Ok(()), write) {
+            Err(e) if e.kind() == ErrorKind::BrokenPipe => {
+                self.0 = None;
+                Ok(())
+            }
+            written => written,
+        }
+    }
+}
+
+impl<W: Write> Write for Discarding<W> {
+    fn write(&mut self, bytes: &[u8]) -> Result<usize> {
+        self.attempt(|out| out.write_all(bytes))?;
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> Result<()> {
+        self.attempt(W::flush)
+    }
 }
 
 /// A writer that escapes control characters. Each write must consist of whole UTF-8 characters.

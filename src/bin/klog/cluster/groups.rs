@@ -75,7 +75,7 @@ impl Groups {
                         warn_once(&format!("group {group}"), format_args!("{e}"));
                     }
                     committed => {
-                        // A closed standard output must not end the push.
+                        // A failure to print must not end the push.
                         let _ = writeln!(
                             crate::terminal::stdout(),
                             "group {group} {target} offset={}",

@@ -72,7 +72,7 @@ impl Target {
     pub(crate) fn write(&self, page: &str) -> std::result::Result<(), Failure> {
         let written = match self {
             Self::Stdout => {
-                let mut out = std::io::stdout().lock();
+                let mut out = crate::terminal::raw_stdout();
                 let written = out.write_all(page.as_bytes()).and_then(|()| out.flush());
                 return written.map_err(|e| crate::output_error(&e).into());
             }
@@ -117,8 +117,6 @@ fn replace(path: &Path, page: &str) -> std::io::Result<()> {
     reason = "a device or a pipe, which has no positions to write at"
 )]
 fn write_special(path: &Path, page: &str) -> std::io::Result<()> {
-    std::fs::OpenOptions::new()
-        .write(true)
-        .open(path)?
-        .write_all(page.as_bytes())
+    let file = std::fs::OpenOptions::new().write(true).open(path)?;
+    crate::terminal::Discarding::new(file).write_all(page.as_bytes())
 }
