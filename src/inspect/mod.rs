@@ -118,7 +118,7 @@ impl Look {
         let options = ManagerOptions {
             fs: Arc::clone(&fs) as Arc<dyn FileSystem>,
             clock: Arc::clone(clock),
-            ..ManagerOptions::new(dirs.to_vec(), Arc::clone(config))
+            ..load_options(dirs.to_vec(), config)
         };
         Ok(Self {
             manager: Manager::open_with(options, Custody::DryRun(Arc::clone(&fs)))?,
@@ -180,6 +180,14 @@ pub fn open_for_reading(
     config: &Resolved,
 ) -> Result<Manager> {
     Selection::in_dir(dir, only).open(base, config)
+}
+
+/// The options for a manager that inspects, copies or repairs logs. `config` may be that of the program that owns them, but
+/// this manager runs no retention on its own.
+fn load_options(dirs: Vec<PathBuf>, config: &Resolved) -> ManagerOptions {
+    let mut config = config.clone();
+    config.broker.retention_on_roll = false;
+    ManagerOptions::new(dirs, Arc::new(config))
 }
 
 /// What goes beneath an overlay: that keeps every file that it has seen, which may be more than a process has descriptors.

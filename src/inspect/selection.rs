@@ -88,7 +88,7 @@ impl Selection {
         Manager::open(ManagerOptions {
             fs: self.narrow(base)?,
             access: Access::ReadOnly,
-            ..ManagerOptions::new(self.dirs.clone(), Arc::new(config))
+            ..super::load_options(self.dirs.clone(), &config)
         })
     }
 

@@ -125,7 +125,7 @@ pub fn copy_with(
     {
         let copy = Manager::open(ManagerOptions {
             fs: Arc::clone(fs),
-            ..ManagerOptions::new(vec![target.to_path_buf()], Arc::clone(config))
+            ..super::load_options(vec![target.to_path_buf()], config)
         })?;
         findings.extend(
             copy.report()

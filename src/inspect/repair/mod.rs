@@ -336,7 +336,7 @@ fn forget(fs: &dyn FileSystem, dir: &Path, verdict: &Verdict, points: &Offsets) 
 fn recover(fs: &Arc<dyn FileSystem>, dir: &Path, config: &Arc<Resolved>) -> Result<Vec<Finding>> {
     let options = ManagerOptions {
         fs: Arc::clone(fs),
-        ..ManagerOptions::new(vec![dir.to_path_buf()], Arc::clone(config))
+        ..super::load_options(vec![dir.to_path_buf()], config)
     };
     let manager = Manager::open_with(options, Custody::Repair)?;
     let findings = manager.report().to_vec();
