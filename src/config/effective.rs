@@ -4,8 +4,8 @@
 //! suspended. docs/topic-configuration.md states the rules for users.
 
 use super::broker_keys::REMOTE_LOG_STORAGE_SYSTEM_ENABLE;
-use super::choices::UnmanagedTopics;
-use super::entry::{ConfigSource, DeletionRules, Stated, Suspension};
+use super::choices::{CleanupPolicy, UnmanagedTopics};
+use super::entry::{ConfigEntry, ConfigSource, DeletionRules, Stated, Suspension};
 use super::log_config::{LogConfig, TopicDefaults, TopicOverrides};
 use super::resolved::Resolved;
 use super::settings::{DynamicDefaults, TopicSettings};
@@ -71,6 +71,7 @@ impl Resolved {
         stated.extend(inherited);
         let mut config = LogConfig::read(&Values::of(&stated), settings.overrides.clone());
         config.stated = stated;
+        config.contradicted_policy = contradicted_policy(facts, &config).map(Box::new);
         config.tiered = match facts.provenance {
             Provenance::Broker(overrides, _) => overrides.0.read(&REMOTE_STORAGE_ENABLE),
             _ => {
@@ -224,7 +225,12 @@ impl Resolved {
             _ if source == ConfigSource::CommandBroker => true,
             (_, Provenance::Created) if is_explicit => true,
             (Purpose::Program, _) => self.requests(facts.topic),
-            (_, Provenance::Broker(..)) if self.source.has_properties => true,
+            (_, Provenance::Broker(..))
+                if self.source.has_properties
+                    && (!self.source.is_partial || source == ConfigSource::StaticBroker) =>
+            {
+                true
+            }
             (Purpose::Report, Provenance::Broker(..)) if is_explicit => true,
             // Even a dynamic limit is void if the static default policy is `compact`.
             (_, Provenance::Broker(..)) => return Some(Suspension::NoProperties),
@@ -234,6 +240,45 @@ impl Resolved {
         };
         (!applies).then_some(Suspension::NotStated)
     }
+}
+
+/// The topic's known `cleanup.policy`, if a command's override permits a kind of deletion that it does not.
+fn contradicted_policy(facts: &LogFacts<'_>, config: &LogConfig) -> Option<ConfigEntry> {
+    let row = &CLEANUP_POLICY.def;
+    let is_commands = |source| {
+        matches!(
+            source,
+            ConfigSource::CommandTopic | ConfigSource::CommandBroker
+        )
+    };
+    if !is_commands(config.source_of(row)) {
+        return None;
+    }
+    let overrides = match facts.provenance {
+        Provenance::Broker(overrides, _) => Some(overrides),
+        _ => facts.stored.map(|stored| &stored.overrides),
+    };
+    let is_known = overrides.is_some() || matches!(facts.provenance, Provenance::Created);
+    let own = overrides.and_then(|overrides| overrides.0.get(row.name));
+    let inherited = config.stated.iter().find(|(key, _, source)| {
+        *key == row.name && *source > ConfigSource::Topic && !is_commands(*source)
+    });
+    let (value, source) = match (own, inherited) {
+        (Some(value), _) => (value.clone(), ConfigSource::Topic),
+        (None, Some((_, value, source))) => (value.clone(), *source),
+        (None, None) if is_known => (row.default_value(), ConfigSource::Default),
+        (None, None) => return None,
+    };
+    let Value::List(words) = &value else {
+        return None;
+    };
+    let (known, given) = (CleanupPolicy::from_words(words), config.cleanup_policy);
+    ((given.compact && !known.compact) || (given.delete && !known.delete)).then(|| ConfigEntry {
+        key: row.name,
+        value: value.to_string(),
+        source,
+        suspended: None,
+    })
 }
 
 /// The overrides that keep the records of one of Kafka's internal topics.

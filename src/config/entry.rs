@@ -203,6 +203,17 @@ impl LogConfig {
             && self.source_of(&RETENTION_MS.def) == ConfigSource::Default
     }
 
+    /// A warning if a command's `cleanup.policy` removes records that the topic's known policy keeps.
+    #[must_use]
+    pub fn policy_warning(&self) -> Option<String> {
+        let known = self.contradicted_policy.as_ref()?;
+        let given = self.entry_of(&CLEANUP_POLICY.def)?.value;
+        Some(format!(
+            "cleanup.policy={given} contradicts the topic's {known}, and removes records that the topic keeps; omit the \
+             override to apply the topic's own policy"
+        ))
+    }
+
     /// A warning if segments are so large that `retention.bytes` cannot hold.
     #[must_use]
     pub fn size_limit_warning(&self) -> Option<String> {

@@ -5,7 +5,7 @@
 //! Implements config.md 4.5, 5 and 6.8.
 
 use super::choices::{CleanupPolicy, Compression, TimestampType};
-use super::entry::{ConfigSource, DeletionRules, Stated};
+use super::entry::{ConfigEntry, ConfigSource, DeletionRules, Stated};
 use super::topic_keys as keys;
 use super::value::Value;
 use super::values::Values;
@@ -84,6 +84,8 @@ pub struct LogConfig {
     /// `klog.retention.groups`.
     pub(crate) retention_groups: Vec<String>,
     pub(crate) stated: Stated,
+    /// See [`Self::policy_warning`].
+    pub(crate) contradicted_policy: Option<Box<ConfigEntry>>,
     pub(crate) rules: DeletionRules,
 }
 
@@ -198,6 +200,7 @@ impl LogConfig {
             segment_ms: values.read(&keys::SEGMENT_MS),
             tiered: false,
             retention_groups: values.read(&keys::RETENTION_GROUPS).unwrap_or_default(),
+            contradicted_policy: None,
             stated: [
                 overrides.0.stated_by(ConfigSource::Topic),
                 values.stated_by(ConfigSource::StaticBroker),

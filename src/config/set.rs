@@ -61,6 +61,8 @@ pub struct ConfigSet {
     pub(super) purpose: Purpose,
     /// Whether a command was given a properties text.
     pub(super) has_properties: bool,
+    /// Whether that text may omit keys that the broker sets.
+    pub(super) is_partial: bool,
     /// The broker keys that win over a broker's metadata: those set for one command, or changed while logs are open.
     pub(super) on_top: BTreeSet<&'static str>,
     pub(super) values: Values,
@@ -121,6 +123,7 @@ impl ConfigSet {
             scope,
             purpose: Purpose::Program,
             has_properties: false,
+            is_partial: false,
             on_top: BTreeSet::new(),
             values: Values::default(),
             topics: BTreeMap::new(),
@@ -216,6 +219,12 @@ impl ConfigSet {
             .collect();
         *self = loaded;
         Ok(new_warnings)
+    }
+
+    /// For a tool: declares that the properties may not be the whole configuration of the broker that owns the logs. Of the
+    /// retention limits that the broker's topics inherit, only those stated in this set then delete records.
+    pub fn mark_partial(&mut self) {
+        self.is_partial = true;
     }
 
     /// The effective value of a key as text, set or default; `None` if it has neither, or is one that is only ignored.
