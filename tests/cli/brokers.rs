@@ -13,7 +13,7 @@ fn two_disks() -> Shell {
 }
 
 #[track_caller]
-fn assert_prints(shell: &Shell, line: &str, part: &str) {
+pub(crate) fn assert_prints(shell: &Shell, line: &str, part: &str) {
     let text = shell.run(&format!("exec 2>&1; {line}"));
     assert!(text.contains(part), "{line}: no {part:?} in:\n{text}");
 }

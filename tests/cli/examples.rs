@@ -9,6 +9,10 @@ use tempfile::TempDir;
 use crate::support::command::{binary, klog};
 use crate::support::{fixture, skip, tree};
 
+/// Makes `users` a compacted topic, and writes a properties file.
+const COMPACTED: &str = "klog config data users --set cleanup.policy=compact
+                         echo log.retention.hours=24 > server.properties";
+
 /// A working directory with the log directory `data`.
 pub(crate) struct Shell(TempDir);
 
@@ -77,7 +81,7 @@ fn each_runbook_procedure_solves_its_problem() {
             ),
             "The disk is full" => ("", "orders-0", 0),
             "A segment is corrupt" => (CORRUPT, "orders-0", 24),
-            "A topic does not shrink" => ("", "users-0", 3),
+            "A topic does not shrink" => (COMPACTED, "users-0", 3),
             "Back up and restore" => ("", "orders-0", 27),
             other => panic!("no scenario for the section {other:?}"),
         };
@@ -107,8 +111,7 @@ fn confined(example: &str) -> String {
 #[test]
 fn the_help_examples_run() {
     const FILES: &str =
-        "cp -r data a; cp -r data recorded; cp -r data/orders-1 data/__consumer_offsets-7
-                         echo log.retention.hours=24 > server.properties";
+        "cp -r data a; cp -r data recorded; cp -r data/orders-1 data/__consumer_offsets-7";
     const EMPTY_TOPIC: &str = "rm -r data/*; cp -r a/orders-1 data/orders-0; cp a/payments-0/partition.metadata data/orders-0";
     let mut helps = vec![klog(["--help"]).stdout];
     helps.extend(
@@ -125,6 +128,7 @@ fn the_help_examples_run() {
         {
             let shell = Shell::new();
             shell.run(FILES);
+            shell.run(COMPACTED);
             if example.contains("klog adopt") {
                 shell.run(EMPTY_TOPIC);
             }

@@ -195,11 +195,11 @@ fn retain_deletes_what_the_broker_would_and_names_the_rule() {
         METADATA_END,
         &[b"\x01\x04\x00\x04\x01\x11log.retention.ms\x00\x00"],
     );
-    let empty = broker.dir.with_extension("properties");
-    fs::write(&empty, "").unwrap();
+    let own = broker.dir.with_extension("properties");
+    fs::write(&own, "node.id=1\n").unwrap();
     let built_in = run(
         &broker.dir,
-        &format!("retain plain-0 +25 --properties {}", empty.display()),
+        &format!("retain plain-0 +25 --properties {}", own.display()),
     );
     assert_has(
         &built_in.stderr,
@@ -373,7 +373,11 @@ fn a_tiered_topic_is_left_to_its_broker() {
     let checkpoint = broker.dir.join("log-start-offset-checkpoint");
     fs::write(&checkpoint, "0\n1\nplain 0 5\n").unwrap();
     let properties = broker.dir.with_extension("properties");
-    fs::write(&properties, "remote.log.storage.system.enable=true\n").unwrap();
+    fs::write(
+        &properties,
+        "node.id=1\nremote.log.storage.system.enable=true\n",
+    )
+    .unwrap();
     let given = |command| {
         run(
             &broker.dir,

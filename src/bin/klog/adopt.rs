@@ -11,7 +11,8 @@ use klog::manager::{Adopted, Manager, ManagerOptions};
 use klog::types::{TimestampMs, TopicPartition};
 
 use super::args::BrokerArgs;
-use super::{Failure, config_args, expiry, memory, output_error, progress, tell_done};
+use super::warnings::{Topics, Warnings};
+use super::{Failure, config_args, expiry, memory, output_error, progress, select, tell_done};
 
 /// Hands a log over and prints a line about it.
 pub(crate) fn adopt(
@@ -19,7 +20,8 @@ pub(crate) fn adopt(
     broker: &BrokerArgs,
     partition: &TopicPartition,
 ) -> std::result::Result<ExitCode, Failure> {
-    let config = config_args::resolve(&broker.config, Some(partition))?;
+    select::check_changeable(&partition.topic)?;
+    let config = config_args::resolve_for_adoption(broker, partition)?;
     let options = |dir: &Path| memory::manager_options(dir, config.clone());
     let (adopted, findings) = progress::show("adopting", || {
         apply(options(source), options(&broker.dir), partition)
@@ -51,7 +53,9 @@ fn apply(
     );
     // First, as it is the one that may be in use.
     let broker = Manager::open(broker)?;
+    let _warnings = Warnings::of(&broker, Topics::None)?;
     let done = Manager::open(source).and_then(|source| {
+        let _warnings = Warnings::of(&source, Topics::None)?;
         if let (Ok(from), Ok(to)) = (source.log(partition), broker.log(partition))
             && to.end_offset().0 == 0
         {

@@ -10,12 +10,13 @@ use klog::format::builder::{BatchBuilder, BatchOptions};
 use klog::format::codec::Codec;
 use klog::io::{Clock, SystemClock};
 use klog::log::{AppendOptions, Log, Origin};
-use klog::manager::{CreateOptions, Manager};
+use klog::manager::{CreateOptions, Manager, Pass};
 use klog::types::{LeaderEpoch, Offset, TimestampMs};
 
 use super::args::AppendArgs;
 use super::input::Input;
 use super::records::{Format, Incoming};
+use super::warnings::{Topics, Warnings};
 use super::{Failure, config_args, memory, output_error, select, tell_done, units, values};
 
 /// The longest line that is read.
@@ -29,7 +30,9 @@ pub(crate) fn append(args: &AppendArgs) -> std::result::Result<ExitCode, Failure
     if let Format::Template(template) = &format {
         template.ensure_readable().map_err(Failure::Usage)?;
     }
-    let config = config_args::resolve(&args.log.dir.config, Some(&args.log.partition))?;
+    select::check_changeable(&args.log.partition.topic)?;
+    let config = config_args::resolve_for_append(&args.log)?;
+    let retains = config.broker.retention_on_roll;
     let dirs = args.log.dir.dirs();
     select::check_not_elsewhere(&dirs, std::slice::from_ref(&args.log.partition), &config)?;
     if args.create {
@@ -43,12 +46,26 @@ pub(crate) fn append(args: &AppendArgs) -> std::result::Result<ExitCode, Failure
     let mut findings = manager.report().to_vec();
     findings.retain(|f| f.partition.as_ref() == Some(&args.log.partition));
     tell_done(&findings);
+    config_args::warn(&findings);
+    let mut warnings = Warnings::of(&manager, Topics::Of(args.log.partition.clone()))?;
     let done = log_of(&manager, args).and_then(|log| {
         if let Some(warning) = log.config().size_limit_warning() {
             eprintln!("klog: warning: {warning}");
+            warnings.omit([warning]);
         }
+        let mut upkeep = Upkeep {
+            manager: &manager,
+            log: &log,
+            warnings: &warnings,
+            retains: retains && manager.is_managed(&log),
+            active: None,
+        };
+        if let Some(warning) = log.config().policy_warning().filter(|_| upkeep.retains) {
+            eprintln!("klog: warning: {warning}");
+        }
+        upkeep.run();
         memory::lift();
-        let mut writer = Writer::new(&log, args);
+        let mut writer = Writer::new(upkeep, args);
         let fed = match format {
             Format::Raw => writer.take_raw(&mut std::io::stdin().lock()),
             format => writer.take_lines(&format),
@@ -82,6 +99,46 @@ fn log_of(manager: &Manager, args: &AppendArgs) -> Result<Arc<Log>> {
             e
         }
     })
+}
+
+/// The work before the first append and after each one.
+struct Upkeep<'a> {
+    manager: &'a Manager,
+    log: &'a Arc<Log>,
+    warnings: &'a Warnings,
+    /// Whether `klog.retention.on.roll` applies to the log.
+    retains: bool,
+    /// The base offset of the active segment when retention last ran.
+    active: Option<Offset>,
+}
+
+impl Upkeep<'_> {
+    /// Applies retention to this log alone, at first and after each roll, and prints warnings. A failure of retention does
+    /// not fail the append.
+    fn run(&mut self) {
+        if self.retains && self.active != self.active_base() {
+            let retained = self
+                .manager
+                .retain(self.log, Pass::Apply)
+                // No reader holds the deleted segments, so their files need not wait.
+                .and_then(|_| self.log.remove_retired_by(TimestampMs(i64::MAX)));
+            if let Err(e) = retained {
+                eprintln!(
+                    "klog: warning: {}: retention failed: {e}",
+                    self.log.partition()
+                );
+            }
+            self.active = self.active_base();
+        }
+        self.warnings.print();
+    }
+
+    fn active_base(&self) -> Option<Offset> {
+        self.log
+            .segments()
+            .last()
+            .map(|active| active.base_offset())
+    }
 }
 
 /// What was appended so far.
@@ -124,6 +181,7 @@ impl Done {
 /// Collects records into batches and appends them.
 struct Writer<'a> {
     log: &'a Log,
+    upkeep: Upkeep<'a>,
     args: &'a AppendArgs,
     builder: BatchBuilder,
     /// Of the batch that is collected.
@@ -146,9 +204,10 @@ struct Batch {
 }
 
 impl<'a> Writer<'a> {
-    fn new(log: &'a Log, args: &'a AppendArgs) -> Self {
+    fn new(upkeep: Upkeep<'a>, args: &'a AppendArgs) -> Self {
         Self {
-            log,
+            log: upkeep.log,
+            upkeep,
             args,
             builder: BatchBuilder::new(),
             batch: None,
@@ -284,7 +343,7 @@ impl<'a> Writer<'a> {
             self.log.append(&mut self.builder, &options)?
         };
         self.builder.clear();
-        self.count(records, appended.first_offset, appended.last_offset);
+        self.stored(records, appended.first_offset, appended.last_offset);
         Ok(())
     }
 
@@ -322,7 +381,7 @@ impl<'a> Writer<'a> {
                 return Err(cut_off());
             }
             let appended = self.log.append_batches(&bytes, &follower()).map_err(at)?;
-            self.count(
+            self.stored(
                 u64::from(appended.records),
                 appended.first_offset,
                 appended.last_offset,
@@ -331,12 +390,14 @@ impl<'a> Writer<'a> {
         }
     }
 
-    fn count(&mut self, records: u64, first: Offset, last: Offset) {
+    /// Records a stored batch.
+    fn stored(&mut self, records: u64, first: Offset, last: Offset) {
         self.done.records += records;
         self.done.batches += 1;
         self.done.lines = self.lines;
         let first = self.done.range.map_or(first, |(first, _)| first);
         self.done.range = Some((first, last));
+        self.upkeep.run();
     }
 }
 

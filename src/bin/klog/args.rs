@@ -95,8 +95,9 @@ pub(crate) enum Command {
     Config(crate::config::TopicConfigArgs),
     /// Delete the segments that exceed a topic's retention limits.
     ///
-    /// With --properties and intact metadata, deletes what the broker would. Otherwise only stated limits apply, with
-    /// --config on top of the topic's overrides. Without either option nothing is deleted.
+    /// With the broker's own server.properties and intact metadata, deletes what the broker would. Otherwise only stated
+    /// limits apply, with --config on top of the topic's overrides. The properties of another node are refused. Without
+    /// --properties or --config nothing is deleted.
     #[command(after_long_help = manual::RETAIN)]
     Retain {
         /// Where and how.
@@ -116,6 +117,9 @@ pub(crate) enum Command {
     ///
     /// Prints one line per pass. A named partition is compacted whatever its dirty ratio; its cleanup.policy must
     /// include compact.
+    ///
+    /// To apply each topic's own policy, pass the broker's --properties, or --config klog.unmanaged.topics=manage in an
+    /// application's directory. Overriding cleanup.policy removes records that the topic would keep.
     #[command(after_long_help = manual::CLEAN)]
     Clean {
         /// Where and how.

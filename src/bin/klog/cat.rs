@@ -13,6 +13,7 @@ use klog::types::{Offset, TimestampMs};
 
 use super::args::{CatArgs, Place};
 use super::records::Format;
+use super::warnings::{Topics, Warnings};
 use super::{Failure, config_args, memory, output_error, select, tell};
 
 /// How often a log that is followed is looked at.
@@ -55,6 +56,7 @@ pub(crate) fn cat(args: &CatArgs) -> std::result::Result<ExitCode, Failure> {
             .is_some_and(|partition| selection.only.contains(partition))
     });
     tell(&findings);
+    let warnings = Warnings::of(&manager, Topics::None)?;
     let is_named = args.print_partition
         || (matches!(format, Format::Json) && args.log.name.is_topic(&selection));
     let reader = |log: &Arc<Log>| Reader::new(args, log, format.prefix(log.partition(), is_named));
@@ -66,6 +68,7 @@ pub(crate) fn cat(args: &CatArgs) -> std::result::Result<ExitCode, Failure> {
     };
     let look = || {
         memory::lift();
+        warnings.print();
         logs.iter().try_for_each(|log| manager.refresh_log(log))
     };
     match format {

@@ -13,7 +13,8 @@ use klog::types::{Offset, TopicPartition};
 
 use super::args::{CleanArgs, DirArgs};
 use super::upkeep::{Invocation, NO_OPTIONS};
-use super::{Failure, config_args, memory, output_error};
+use super::warnings::Topics;
+use super::{Failure, memory, output_error};
 
 /// Cleans one log, or all that are dirty enough, and prints a line for each pass.
 pub(crate) fn clean(
@@ -21,16 +22,9 @@ pub(crate) fn clean(
     partition: Option<&TopicPartition>,
     args: &CleanArgs,
 ) -> std::result::Result<ExitCode, Failure> {
-    let config = config_args::resolve(&dir.config, partition)?;
+    let run = Invocation::new(dir, partition, args.now_ms, args.dry_run)?;
     memory::allow_batches(args.max_batch_bytes);
-    memory::allow_map(args.map_bytes, &config);
-    let run = Invocation {
-        args: dir,
-        partition,
-        config,
-        now_ms: args.now_ms,
-        dry_run: args.dry_run,
-    };
+    memory::allow_map(args.map_bytes, &run.config);
     let options = CleanOptions {
         map_bytes: args.map_bytes,
         held_bytes_max: Some(args.max_batch_bytes),
@@ -39,7 +33,7 @@ pub(crate) fn clean(
         pass: args.dry_run.then_some(Pass::DryRun),
         ..CleanOptions::default()
     };
-    let (done, told) = run.on_manager("cleaning", |manager, notes| {
+    let (done, told) = run.on_manager("cleaning", Topics::None, |manager, notes| {
         apply(&run, manager, &options, notes)
     })?;
     let mut out = crate::terminal::stdout();

@@ -15,6 +15,7 @@ use klog::types::TopicPartition;
 use serde_json::{Value, json};
 
 use super::args::DirArgs;
+use super::warnings::{Topics, Warnings};
 use super::{Failure, config_args, memory, output_error, select, tell, values};
 
 pub(crate) const MANUAL: &str = "\
@@ -50,7 +51,7 @@ type Described = BTreeMap<String, Vec<ConfigEntry>>;
 pub(crate) fn config(args: &TopicConfigArgs) -> std::result::Result<ExitCode, Failure> {
     let set = parse_changes(args).map_err(Failure::Usage)?;
     let partitions = partitions_of_topic(args)?;
-    let config = config_args::resolve_for_report(&args.dir.config, partitions.first())?;
+    let config = config_args::resolve_for_report(&args.dir, partitions.first())?;
     let alters = !(args.set.is_empty() && args.delete.is_empty());
     let (described, findings) = match &args.topic {
         Some(topic) if alters => alter(args, config, topic, &partitions, &set)?,
@@ -127,6 +128,7 @@ fn alter(
     // Tried in memory first, so that a refusal leaves a broker's directory untouched.
     look(args, &config, partitions, change)?;
     let manager = Manager::open(memory::manager_options(&args.dir.dir, config))?;
+    let _warnings = Warnings::of(&manager, Topics::None)?;
     let described = change(&manager).map(|()| describe(args, &manager));
     let closed = manager.close();
     Ok((described?, closed.map(|()| manager.report().to_vec())?))

@@ -1,5 +1,6 @@
 //! From the command line to a configuration.
 
+use std::path::Path;
 use std::sync::Arc;
 
 use klog::config::{ConfigSet, Purpose, Resolved};
@@ -7,19 +8,20 @@ use klog::error::{Error, ErrorKind};
 use klog::log::{Finding, FindingKind};
 use klog::types::TopicPartition;
 
-use super::args::ConfigArgs;
+use super::args::{BrokerArgs, ConfigArgs, DirArgs, LogArgs};
+use super::node::{self, OtherNode, PropertiesFile};
 use super::{Failure, memory, select, values};
 
-/// The configuration that files and pairs make; pairs come after files. What is odd about it is said here, with the
-/// file's name where there is one.
+/// The configuration that the files and the pairs make; pairs come after files. Prints its warnings.
 pub(crate) fn resolve(
     args: &ConfigArgs,
     named: Option<&TopicPartition>,
 ) -> Result<Arc<Resolved>, Failure> {
-    resolve_in(ConfigSet::broker_for(Purpose::Command), args, named)
+    let (set, _) = read(ConfigSet::broker_for(Purpose::Command), args, named)?;
+    finish(&set)
 }
 
-/// The same for a look-up, which decompresses records of no more than this unless it is told to.
+/// As [`resolve`], with a default limit for decompressed records.
 pub(crate) fn resolve_for_lookup(
     args: &ConfigArgs,
     named: Option<&TopicPartition>,
@@ -27,39 +29,93 @@ pub(crate) fn resolve_for_lookup(
     let mut set = ConfigSet::broker_for(Purpose::Command);
     set.set("max.decompressed.message.bytes", "16777216")
         .map_err(Failure::Usage)?;
-    resolve_in(set, args, named)
+    finish(&read(set, args, named)?.0)
 }
 
-/// The same for who tries a pass of the cleaner only to tell of it: with a small map unless it is told of another one, or
-/// given a broker's properties.
+/// As [`resolve`], for a command that deletes records. Refuses the properties of another node.
+pub(crate) fn resolve_for_deletion(
+    args: &DirArgs,
+    named: Option<&TopicPartition>,
+) -> Result<Arc<Resolved>, Failure> {
+    let (set, files) = read(ConfigSet::broker_for(Purpose::Command), &args.config, named)?;
+    finish_for(set, &files, &args.dir, OtherNode::Refuse)
+}
+
+/// As [`resolve_for_deletion`] if `klog.retention.on.roll` is set, otherwise as [`resolve`].
+pub(crate) fn resolve_for_append(args: &LogArgs) -> Result<Arc<Resolved>, Failure> {
+    let set = ConfigSet::broker_for(Purpose::Command);
+    let (set, files) = read(set, &args.dir.config, Some(&args.partition))?;
+    let config = finish(&set)?;
+    if config.broker.retention_on_roll {
+        return finish_for(set, &files, &args.dir.dir, OtherNode::Refuse);
+    }
+    Ok(config)
+}
+
+/// As [`resolve`], for the directories of the broker that adopts a log.
+pub(crate) fn resolve_for_adoption(
+    args: &BrokerArgs,
+    named: &TopicPartition,
+) -> Result<Arc<Resolved>, Failure> {
+    let (set, files) = read(
+        ConfigSet::broker_for(Purpose::Command),
+        &args.config,
+        Some(named),
+    )?;
+    finish_for(set, &files, &args.dir, OtherNode::Warn)
+}
+
+/// As [`resolve_for_report`], for a command that simulates a cleaner pass. The offset map is small unless the options set
+/// its size or include a properties file.
 pub(crate) fn resolve_for_stat(
-    args: &ConfigArgs,
+    args: &DirArgs,
     named: Option<&TopicPartition>,
 ) -> Result<Arc<Resolved>, Failure> {
     let mut set = ConfigSet::broker_for(Purpose::Report);
-    if args.properties.is_empty() {
+    if args.config.properties.is_empty() {
         let bytes = memory::MAP_BYTES.to_string();
         set.set("log.cleaner.dedupe.buffer.size", &bytes)
             .map_err(Failure::Usage)?;
     }
-    let config = resolve_in(set, args, named)?;
+    let (set, files) = read(set, &args.config, named)?;
+    let config = finish_for(set, &files, &args.dir, OtherNode::Warn)?;
     memory::allow_map(None, &config);
     Ok(config)
 }
 
-/// The same for a command that only describes the configuration.
+/// As [`resolve`], for a command that describes what the owner of the logs would do.
 pub(crate) fn resolve_for_report(
-    args: &ConfigArgs,
+    args: &DirArgs,
     named: Option<&TopicPartition>,
 ) -> Result<Arc<Resolved>, Failure> {
-    resolve_in(ConfigSet::broker_for(Purpose::Report), args, named)
+    let (set, files) = read(ConfigSet::broker_for(Purpose::Report), &args.config, named)?;
+    finish_for(set, &files, &args.dir, OtherNode::Warn)
 }
 
-fn resolve_in(
+fn finish(set: &ConfigSet) -> Result<Arc<Resolved>, Failure> {
+    Ok(Arc::new(set.resolve().map_err(Failure::Usage)?))
+}
+
+/// Resolves `set` so that default limits apply only if `files` configure the broker that owns `dir`.
+fn finish_for(
     mut set: ConfigSet,
-    args: &ConfigArgs,
-    named: Option<&TopicPartition>,
+    files: &[PropertiesFile<'_>],
+    dir: &Path,
+    other_node: OtherNode,
 ) -> Result<Arc<Resolved>, Failure> {
+    if !node::is_configured_by(&select::split(dir), files, other_node)? {
+        set.mark_partial();
+    }
+    finish(&set)
+}
+
+/// Applies the files and the pairs to `set`. Also returns the files.
+fn read<'a>(
+    mut set: ConfigSet,
+    args: &'a ConfigArgs,
+    named: Option<&TopicPartition>,
+) -> Result<(ConfigSet, Vec<PropertiesFile<'a>>), Failure> {
+    let mut files = Vec::new();
     for path in &args.properties {
         let content = select::read_properties(path)?;
         let warnings = set
@@ -68,6 +124,7 @@ fn resolve_in(
         for warning in warnings {
             eprintln!("klog: {}: {warning}", path.display());
         }
+        files.push((&**path, content));
     }
     for pair in &args.pairs {
         // In `TOPIC:a=1,b=2` the topic applies to both keys.
@@ -83,7 +140,7 @@ fn resolve_in(
     {
         eprintln!("klog: {warning}");
     }
-    Ok(Arc::new(set.resolve().map_err(Failure::Usage)?))
+    Ok((set, files))
 }
 
 fn apply<'a>(

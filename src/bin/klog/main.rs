@@ -26,6 +26,7 @@ mod groups;
 mod input;
 mod manual;
 mod memory;
+mod node;
 mod progress;
 mod records;
 mod report;
@@ -37,6 +38,7 @@ mod units;
 mod upkeep;
 mod values;
 mod verify;
+mod warnings;
 
 use std::io::Write;
 use std::process::ExitCode;
@@ -49,6 +51,7 @@ use klog::manager::Manager;
 use klog::types::TimestampMs;
 
 use args::{Args, Command, ConfigArgs, DirArgs};
+use warnings::{Topics, Warnings};
 
 fn main() -> ExitCode {
     if let Err(e) = memory::bound() {
@@ -257,6 +260,7 @@ fn recover(args: &DirArgs) -> std::result::Result<ExitCode, Failure> {
     let options = memory::manager_options(&args.dir, config);
     let findings = progress::show("recovering", || -> Result<Vec<Finding>> {
         let manager = Manager::open(options)?;
+        let _warnings = Warnings::of(&manager, Topics::None)?;
         let findings = manager.report().to_vec();
         manager.close()?;
         Ok(findings)

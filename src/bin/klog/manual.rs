@@ -98,8 +98,8 @@ Examples:
 
 pub(crate) const CLEAN: &str = "\
 Examples:
-  klog clean /var/lib/kafka/data users-0 --config cleanup.policy=compact --dry-run
-  klog clean /var/lib/kafka/data --config users:cleanup.policy=compact";
+  klog clean /var/lib/kafka/data users-0 --properties server.properties --dry-run
+  klog clean /var/lib/kafka/data --config klog.unmanaged.topics=manage";
 
 pub(crate) const ADOPT: &str = "\
 Examples:

@@ -10,7 +10,8 @@ use klog::types::TopicPartition;
 
 use super::args::DirArgs;
 use super::upkeep::{Invocation, NO_OPTIONS};
-use super::{Failure, config_args, output_error};
+use super::warnings::Topics;
+use super::{Failure, output_error};
 
 /// Deletes expired segments and prints a line for each log that was examined. Standard error gets the reasons.
 pub(crate) fn retain(
@@ -19,20 +20,15 @@ pub(crate) fn retain(
     now_ms: Option<i64>,
     dry_run: bool,
 ) -> std::result::Result<ExitCode, Failure> {
-    let config = config_args::resolve(&args.config, partition)?;
-    let run = Invocation {
-        args,
-        partition,
-        config,
-        now_ms,
-        dry_run,
-    };
+    let run = Invocation::new(args, partition, now_ms, dry_run)?;
     if let Some(named) = partition.filter(|_| !run.has_options()) {
         eprintln!("klog: {named}: {NO_OPTIONS}");
         return Ok(ExitCode::FAILURE);
     }
-    let ((done, has_failed), loaded) =
-        run.on_manager("deleting", |manager, notes| apply(&run, manager, notes))?;
+    let topics = partition.cloned().map_or(Topics::All, Topics::Of);
+    let ((done, has_failed), loaded) = run.on_manager("deleting", topics, |manager, notes| {
+        apply(&run, manager, notes)
+    })?;
     let mut out = crate::terminal::stdout();
     for log in &done {
         writeln!(

@@ -7,7 +7,9 @@ use std::path::{Path, PathBuf};
 
 use klog::config::{BrokerConfig, ConfigSet, Purpose, Resolved};
 use klog::error::{Error, ErrorKind, Result};
-use klog::format::names::{DirKind, check_topic, classify_dir, parse_topic_partition};
+use klog::format::names::{
+    CLUSTER_METADATA_TOPIC, DirKind, check_topic, classify_dir, parse_topic_partition,
+};
 use klog::inspect::Selection;
 use klog::io::{FileSystem, RealFs, read_file};
 use klog::types::TopicPartition;
@@ -106,6 +108,20 @@ pub(crate) fn check_not_elsewhere(
         }
     }
     Ok(())
+}
+
+/// Fails for the KRaft metadata log, which no command creates or changes. Call it before opening a directory.
+pub(crate) fn check_changeable(topic: &str) -> Result<()> {
+    if topic != CLUSTER_METADATA_TOPIC {
+        return Ok(());
+    }
+    Err(Error::new(
+        ErrorKind::InvalidTopic,
+        format!(
+            "{topic} is the KRaft metadata log, which only Kafka may create or change; name another topic, or read it with \
+             `klog dump-log --cluster-metadata-decoder`"
+        ),
+    ))
 }
 
 /// Warns before a partition is created that the broker's metadata knows, but `dirs` do not hold.

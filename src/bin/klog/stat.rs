@@ -14,7 +14,7 @@ use super::{Failure, config_args, memory, output_error, progress, select, tell, 
 /// Prints what logs are made of and what holds them back from being smaller.
 pub(crate) fn stat(args: &StatArgs) -> std::result::Result<ExitCode, Failure> {
     let selection = select::logs(args.dir.dirs(), args.name.as_slice())?;
-    let config = config_args::resolve_for_stat(&args.dir.config, selection.only.first())?;
+    let config = config_args::resolve_for_stat(&args.dir, selection.only.first())?;
     let fs = memory::files();
     let now = args.now_ms.map_or_else(|| SystemClock.now(), TimestampMs);
     let mut stats = Vec::new();

@@ -1,5 +1,6 @@
 //! What `klog retain` and `klog clean` share: opening the directory, and explaining which logs they skip.
 
+use std::collections::BTreeSet;
 use std::process::ExitCode;
 use std::sync::Arc;
 
@@ -12,14 +13,15 @@ use klog::manager::{Manager, ManagerOptions};
 use klog::types::{TimestampMs, TopicPartition};
 
 use super::args::DirArgs;
-use super::{config_args, memory, progress, tell};
+use super::warnings::{Topics, Warnings};
+use super::{Failure, config_args, memory, progress, select, tell};
 
 /// One run of either command.
 pub(crate) struct Invocation<'a> {
     pub(crate) args: &'a DirArgs,
     pub(crate) partition: Option<&'a TopicPartition>,
     pub(crate) config: Arc<Resolved>,
-    pub(crate) now_ms: Option<i64>,
+    now_ms: Option<i64>,
     pub(crate) dry_run: bool,
 }
 
@@ -27,23 +29,47 @@ pub(crate) struct Invocation<'a> {
 pub(crate) const NO_OPTIONS: &str = "no configuration was given; pass --properties FILE or --config TOPIC:KEY=VALUE, \
     or apply the stored rules with --config klog.unmanaged.topics=manage";
 
-impl Invocation<'_> {
+impl<'a> Invocation<'a> {
+    pub(crate) fn new(
+        args: &'a DirArgs,
+        partition: Option<&'a TopicPartition>,
+        now_ms: Option<i64>,
+        dry_run: bool,
+    ) -> std::result::Result<Self, Failure> {
+        partition.map_or(Ok(()), |named| select::check_changeable(&named.topic))?;
+        Ok(Self {
+            args,
+            partition,
+            config: config_args::resolve_for_deletion(args, partition)?,
+            now_ms,
+            dry_run,
+        })
+    }
+
     pub(crate) fn has_options(&self) -> bool {
         !(self.args.config.pairs.is_empty() && self.args.config.properties.is_empty())
     }
 
-    /// Runs `work` on the directory, then prints the load report and the notes that `work` added. Returns its result
-    /// and the exit status of the load.
+    /// Runs `work` on the directory, then prints the load report, the notes that `work` added and the warnings
+    /// about `topics`. Returns its result and the exit status of the load.
     pub(crate) fn on_manager<T>(
         &self,
         activity: &'static str,
+        topics: Topics,
         work: impl FnOnce(&Manager, &mut Vec<String>) -> Result<T>,
     ) -> Result<(T, ExitCode)> {
         let now = self.now_ms.map_or_else(|| SystemClock.now(), TimestampMs);
         let mut notes = Vec::new();
+        // It outlives the manager, because closing can raise warnings too.
+        let mut warnings = None;
         let work = |manager: &Manager| {
+            let warnings = warnings.insert(Warnings::of(manager, topics)?);
+            self.warn_of_policies(manager);
             notes = self.unused_topics(manager);
-            work(manager, &mut notes)
+            let done = work(manager, &mut notes)?;
+            warnings.omit(notes.iter().cloned());
+            warnings.print();
+            Ok(done)
         };
         let dir = &self.args.dir;
         let (done, findings) = if self.dry_run {
@@ -86,6 +112,22 @@ impl Invocation<'_> {
         }
         let tell = if self.dry_run { tell } else { super::tell_done };
         Ok((done, tell(&findings)))
+    }
+
+    /// Warns once for each topic whose known cleanup policy the options contradict.
+    fn warn_of_policies(&self, manager: &Manager) {
+        let mut warned = BTreeSet::new();
+        for log in manager.logs() {
+            let partition = log.partition();
+            if self
+                .partition
+                .map_or_else(|| manager.is_managed(&log), |named| named == partition)
+                && let Some(warning) = log.config().policy_warning()
+                && warned.insert(partition.topic.clone())
+            {
+                eprintln!("klog: warning: {}: {warning}", partition.topic);
+            }
+        }
     }
 
     /// A note for each topic in the options that the run has no log of.

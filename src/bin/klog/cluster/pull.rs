@@ -23,6 +23,7 @@ use super::fault::{Activity, Fault, Outcome, Stopwatch, fatal, with_retries};
 use super::local_copy::{LocalCopy, diverged};
 use super::settings::Settings;
 use super::topics::{TopicConfig, Topics, is_portable};
+use crate::warnings::{self, Warnings};
 use crate::{Failure, memory, output_error, select, tell_done};
 
 /// How often `--follow` syncs, and looks for new partitions, changed configurations and re-created topics.
@@ -40,6 +41,9 @@ type Copies<'a> = BTreeMap<&'a str, Vec<LocalCopy>>;
 
 pub(crate) fn pull(args: &PullArgs) -> std::result::Result<ExitCode, Failure> {
     let settings = Settings::read(&args.connect).map_err(Failure::Usage)?;
+    args.topics
+        .iter()
+        .try_for_each(|topic| select::check_changeable(topic))?;
     if select::split(&args.dir)
         .iter()
         .any(|dir| select::exists(&dir.join(meta_properties::FILE)))
@@ -55,10 +59,12 @@ pub(crate) fn pull(args: &PullArgs) -> std::result::Result<ExitCode, Failure> {
         Arc::new(ConfigSet::broker_for(Purpose::Command).resolve()?),
     );
     options.missing_dir = MissingDir::Create;
+    let manager = Manager::open(options)?;
     let mut puller = Puller {
         args,
         settings,
-        manager: Manager::open(options)?,
+        warnings: Warnings::of(&manager, warnings::Topics::None)?,
+        manager,
         pulled: BTreeMap::new(),
     };
     tell_done(puller.manager.report());
@@ -86,6 +92,7 @@ struct Puller<'a> {
     args: &'a PullArgs,
     settings: Settings,
     manager: Manager,
+    warnings: Warnings,
     pulled: BTreeMap<TopicPartition, u64>,
 }
 
@@ -154,6 +161,7 @@ impl Puller<'_> {
             .manager
             .flush_all()
             .and_then(|()| self.manager.checkpoint());
+        self.warnings.print();
         outcome?;
         flushed?;
         if client.topic_ids(names.iter().copied())? != ids {

@@ -26,6 +26,7 @@ use super::stream::{ResumeAt, Stream};
 use super::targets;
 use super::topic_ids::TopicIds;
 use super::topics::Topics;
+use crate::warnings::{self, Warnings};
 use crate::{Failure, memory, output_error, select};
 
 /// The size of a transaction adapts within these bounds, so that it commits in time on a slow link too.
@@ -49,6 +50,7 @@ pub(crate) fn push(args: &PushArgs) -> std::result::Result<ExitCode, Failure> {
     let mut pusher = Pusher {
         args,
         settings,
+        warnings: Warnings::of(&manager, warnings::Topics::None)?,
         manager,
         progress_log: TopicPartition::new(args.progress_topic.as_str(), 0),
         id: format!("{place} {}", Uuid::random()?),
@@ -88,6 +90,7 @@ struct Pusher<'a> {
     args: &'a PushArgs,
     settings: Settings,
     manager: Manager,
+    warnings: Warnings,
     progress_log: TopicPartition,
     /// The host and path of the directory.
     place: String,
@@ -125,6 +128,7 @@ impl Pusher<'_> {
     }
 
     fn refreshed_logs(&self) -> Outcome<Vec<Arc<Log>>> {
+        self.warnings.print();
         self.manager
             .refresh()
             .and_then(|()| self.logs())

@@ -32,7 +32,7 @@ pub(crate) fn report(args: &ReportArgs) -> std::result::Result<ExitCode, Failure
     let fs = memory::files();
     let target = Target::of(&*fs, &args.dir.dirs(), &args.output)?;
     let selection = select::logs(args.dir.dirs(), args.name.as_slice())?;
-    let config = config_args::resolve_for_stat(&args.dir.config, selection.only.first())?;
+    let config = config_args::resolve_for_stat(&args.dir, selection.only.first())?;
     let now = args.now_ms.map_or_else(|| SystemClock.now(), TimestampMs);
     let (content, findings) = progress::show("reading", || -> klog::Result<_> {
         let (mut gathered, mut clients) = (Gathered::default(), Clients::default());

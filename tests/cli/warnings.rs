@@ -1,0 +1,104 @@
+//! The warnings of the engine reach standard error once, and only for the logs that the command works on.
+
+use klog::{Offset, WriteDurability};
+
+use crate::examples::Shell;
+use crate::support::engine::{Home, fill, t0};
+
+/// Runs a line and returns its standard error.
+fn said(shell: &Shell, line: &str) -> String {
+    shell.run(&format!("exec 2>&1 > /dev/null; {line}"))
+}
+
+#[test]
+fn deleted_unread_records_are_reported_once() {
+    for line in [
+        "retain app --config klog.unmanaged.topics=manage",
+        "retain app t-0 --config klog.unmanaged.topics=manage --dry-run",
+        "append app t-0 --config klog.retention.on.roll=true",
+    ] {
+        let shell = Shell::on("klog-0.1.0");
+        let dir = shell.path().join("app");
+        std::fs::create_dir(&dir).unwrap();
+        let manager = Home::at(&dir)
+            .set("internal.segment.bytes", 200)
+            .set("retention.ms", -1)
+            .set("retention.bytes", 400)
+            .set("klog.retention.groups", "mail")
+            .open();
+        let log = t0(&manager);
+        fill(&log, 20);
+        manager
+            .commit_offset(&log, "mail", Offset(3), WriteDurability::PageCache)
+            .unwrap();
+        manager.close().unwrap();
+        let said = said(&shell, &format!("klog {line}"));
+        assert_eq!(
+            said.matches("group mail has not consumed").count(),
+            1,
+            "{line}: {said}"
+        );
+    }
+}
+
+#[test]
+fn the_built_in_age_is_reported_where_it_deletes() {
+    let shell = Shell::on("kafka-4.4.0-broker");
+    shell.run("echo node.id=1 > own");
+    for (line, count) in [
+        ("recover data", 0),
+        ("clean data", 0),
+        ("ls data", 0),
+        ("retain data rolled-0 --config retention.ms=-1", 0),
+        ("retain data rolled-0 --dry-run", 1),
+        ("retain data rolled-0", 1),
+    ] {
+        let said = said(&shell, &format!("klog {line} --properties own"));
+        assert_eq!(
+            said.matches("after 7 days").count(),
+            count,
+            "{line}: {said}"
+        );
+    }
+}
+
+#[test]
+fn append_does_not_warn_that_nothing_runs_background_work() {
+    let shell = Shell::on("klog-0.1.0");
+    let append = "seq 20000 | klog append app t-0 --create --template %v --config internal.segment.bytes=20000";
+    let said_with = |options: &str| said(&shell, &format!("rm -rf app; {append} {options}"));
+    assert_eq!(said_with(""), "");
+    assert_eq!(said_with("--config flush.ms=1h"), "");
+    let compacted = append.replace("%v", "%k") + " --config cleanup.policy=compact";
+    assert_eq!(said(&shell, &format!("rm -rf app; {compacted}")), "");
+    let exceeded = said_with("--config retention.bytes=1000");
+    assert_eq!(
+        exceeded.matches("is less than segment.bytes").count(),
+        1,
+        "{exceeded}"
+    );
+    assert_eq!(exceeded.lines().count(), 1, "{exceeded}");
+    assert_eq!(
+        said_with("--config retention.bytes=40000 --config klog.retention.on.roll=true"),
+        ""
+    );
+}
+
+#[test]
+fn a_finding_of_the_load_is_printed_once() {
+    for line in [
+        "recover data",
+        "append data orders-0",
+        "retain data --config orders:retention.ms=-1",
+        "cat data orders-0",
+    ] {
+        let shell = Shell::on("klog-0.1.0");
+        shell.run("rm data/orders-0/00000000000000000012.index");
+        let said = said(&shell, &format!("klog {line}"));
+        assert_eq!(
+            said.matches("offset index is missing").count(),
+            1,
+            "{line}: {said}"
+        );
+    }
+}
