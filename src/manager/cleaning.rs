@@ -1,206 +1,126 @@
-//! Keeping the cleaner and other changes of a log apart. Implements cleaner.md 1.1-1.6, 1.14, 1.15, 10.
+//! Keeps the cleaner and other changes of a log apart, like Kafka's `LogCleanerManager`. Implements cleaner.md 1.1-1.6, 1.14,
+//! 1.15, 10.
 //!
-//! Whoever changes what the cleaner reads waits until a pass over that log has ended, and holds the next one back meanwhile.
+//! A thread that changes what the cleaner reads waits for the end of the running pass, and delays the next one meanwhile.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
 use parking_lot::{Condvar, Mutex};
 
-use super::Manager;
-use super::cleaner_gauges::LastRuns;
-use crate::cleaner::state::{Ended, States};
+use super::context::Context;
+use crate::cleaner::state::States;
 use crate::cleaner::throttle::Throttle;
 use crate::cleaner::watch::{Progress, Watch};
 use crate::config::BrokerConfig;
 use crate::error::{Error, ErrorKind, Result};
-use crate::format::checkpoint::Offsets;
-use crate::io::Clock;
-use crate::log::Log;
+use crate::log::{Event, EventKind};
 use crate::types::TopicPartition;
 
-/// How long a waiter sleeps at most before it looks whether its caller still wants to wait.
+/// The longest that a waiting thread sleeps before it checks its condition again.
 const WAIT: Duration = Duration::from_millis(100);
 
-/// Who cleans what.
-#[derive(Debug, Default)]
+/// Which logs are being cleaned, are paused, or cannot be cleaned.
+#[derive(Debug)]
 pub(super) struct Cleaning {
+    context: Arc<Context>,
     states: Mutex<States>,
     changed: Condvar,
-    /// Logs that a pass failed on, and why. They are left alone until somebody asks for them by name.
+    /// The logs on which a pass failed, and why. The cleaner skips them until they are compacted explicitly.
     uncleanable: Mutex<BTreeMap<TopicPartition, Error>>,
-    /// The cleaner offsets of the directories that were looked at; held while a file is read, changed and written.
-    pub(super) offsets: Mutex<BTreeMap<PathBuf, Offsets>>,
     /// `log.cleaner.io.max.bytes.per.second`, for all passes together.
     throttle: ArcSwapOption<Throttle>,
-    /// What the metrics show.
-    pub(super) last_runs: LastRuns,
 }
 
 impl Cleaning {
-    pub(super) fn new(broker: &BrokerConfig, clock: &Arc<dyn Clock>) -> Self {
-        let cleaning = Self::default();
-        cleaning.set_rate(broker, clock);
+    pub(super) fn new(context: &Arc<Context>, broker: &BrokerConfig) -> Self {
+        let cleaning = Self {
+            context: Arc::clone(context),
+            states: Mutex::default(),
+            changed: Condvar::new(),
+            uncleanable: Mutex::default(),
+            throttle: ArcSwapOption::empty(),
+        };
+        cleaning.set_rate(broker);
         cleaning
     }
 
-    /// Passes go by this rate from now on; those that run keep theirs.
-    pub(super) fn set_rate(&self, broker: &BrokerConfig, clock: &Arc<dyn Clock>) {
-        let throttle = Throttle::new(broker.cleaner.io_max_bytes_per_second, clock);
+    /// Sets the rate of later passes. Running passes keep theirs.
+    pub(super) fn set_rate(&self, broker: &BrokerConfig) {
+        let throttle = Throttle::new(broker.cleaner.io_max_bytes_per_second, self.context.clock());
         self.throttle.store(throttle.map(Arc::new));
-    }
-
-    /// Runs `change` unless the log is being cleaned or is paused. A pause or a close waits for its end.
-    pub(super) fn if_free<T>(
-        &self,
-        partition: &TopicPartition,
-        change: impl FnOnce() -> T,
-    ) -> Option<T> {
-        struct Running<'a>(&'a Cleaning, &'a TopicPartition);
-        impl Drop for Running<'_> {
-            fn drop(&mut self) {
-                let _ = self.0.states.lock().end(self.1);
-                self.0.changed.notify_all();
-            }
-        }
-        self.states.lock().begin(partition)?;
-        let _running = Running(self, partition);
-        Some(change())
     }
 
     pub(super) fn throttle(&self) -> Option<Arc<Throttle>> {
         self.throttle.load_full()
     }
 
-    /// Until something changed, or a tenth of a second.
-    pub(super) fn wait_a_little(&self) {
+    /// Waits until a log's state changes, or for a tenth of a second.
+    pub(super) fn wait_for_change(&self) {
         self.changed.wait_for(&mut self.states.lock(), WAIT);
     }
-}
 
-/// Work on a log for the cleaner; others wait for its end.
-pub(super) struct Work<'a> {
-    manager: &'a Manager,
-    partition: TopicPartition,
-    pub(super) watch: Arc<Watch>,
-    is_over: bool,
-}
-
-impl Work<'_> {
-    /// Ends the work. Whether somebody waited, who changes the log now: then what was found does not count any more.
-    pub(super) fn end(mut self) -> Result<Ended> {
-        self.is_over = true;
-        self.manager.end_work(&self.partition)
+    /// Marks a log as being cleaned. Returns `None` if it already is, or is paused.
+    pub(super) fn begin<'a>(&'a self, partition: &'a TopicPartition) -> Result<Option<Work<'a>>> {
+        let mut states = self.states.lock();
+        // A close first marks the manager as closed, and then aborts the running passes under this lock.
+        self.context.check_open()?;
+        Ok(Work::begin(self, &mut states, partition))
     }
 
-    /// Ends the work with something that must be done before others may go on, unless somebody waits already.
-    pub(super) fn end_with(mut self, last: impl FnOnce() -> Result<()>) -> Result<()> {
-        self.is_over = true;
-        // Whoever aborts from here on waits until this is done.
-        let done = if self.watch.is_aborted() {
-            Ok(())
-        } else {
-            last()
-        };
-        self.manager.end_work(&self.partition)?;
-        done
-    }
-}
-
-impl Drop for Work<'_> {
-    fn drop(&mut self) {
-        if !self.is_over {
-            let _ = self.manager.end_work(&self.partition);
-        }
-    }
-}
-
-impl Manager {
-    /// Begins work on a log for the cleaner; `None` if somebody else works on it, or paused it.
-    pub(super) fn begin_work(&self, partition: &TopicPartition) -> Result<Option<Work<'_>>> {
-        let mut states = self.cleaning.states.lock();
-        // Closing aborts what runs, under this lock, after it has said that it closes.
-        self.check_open()?;
-        Ok(states.begin(partition).map(|watch| Work {
-            manager: self,
-            partition: partition.clone(),
-            watch,
-            is_over: false,
-        }))
+    /// As [`Self::begin`], even during a close. A pause or a close waits for the end of the work.
+    pub(super) fn begin_if_free<'a>(&'a self, partition: &'a TopicPartition) -> Option<Work<'a>> {
+        Work::begin(self, &mut self.states.lock(), partition)
     }
 
-    fn end_work(&self, partition: &TopicPartition) -> Result<Ended> {
-        let ended = self.cleaning.states.lock().end(partition);
-        self.cleaning.changed.notify_all();
-        ended
-    }
-
-    /// Lets no pass run on a log until [`Self::resume_cleaning`]: one that runs is ended, and waited for. Pauses count.
-    pub fn pause_cleaning(&self, partition: &TopicPartition) -> Result<()> {
-        let mut states = self.cleaning.states.lock();
-        // Somebody else waits for the end of the same pass: then this one pauses once more.
+    pub(super) fn pause(&self, partition: &TopicPartition) -> Result<()> {
+        let mut states = self.states.lock();
+        // Another thread is already waiting for the end of the same pass. This call adds a pause after it.
         while states.is_aborted(partition) {
-            self.cleaning.changed.wait_for(&mut states, WAIT);
+            self.changed.wait_for(&mut states, WAIT);
         }
         let must_wait = states.abort_and_pause(partition)?;
         while must_wait && !states.is_paused(partition) {
-            self.cleaning.changed.wait_for(&mut states, WAIT);
+            self.changed.wait_for(&mut states, WAIT);
         }
         Ok(())
     }
 
-    /// Takes back one pause. INVALID_ARGUMENT if there is none.
-    pub fn resume_cleaning(&self, partition: &TopicPartition) -> Result<()> {
-        let resumed = self.cleaning.states.lock().resume(partition);
-        self.cleaning.changed.notify_all();
+    pub(super) fn resume(&self, partition: &TopicPartition) -> Result<()> {
+        let resumed = self.states.lock().resume(partition);
+        self.changed.notify_all();
         resumed
     }
 
-    /// Changes a log that no pass runs on meanwhile.
-    pub(super) fn without_cleaning<T>(
-        &self,
-        partition: &TopicPartition,
-        change: impl FnOnce() -> Result<T>,
-    ) -> Result<T> {
-        self.pause_cleaning(partition)?;
-        let _paused = Paused(self, partition);
-        change()
+    /// Aborts the log's running pass, and pauses its cleaning until the result is dropped.
+    pub(super) fn hold<'a>(&'a self, partition: &'a TopicPartition) -> Result<Paused<'a>> {
+        self.pause(partition).map(|()| Paused(self, partition))
     }
 
-    /// As [`Self::without_cleaning`], if nobody else works on the log or paused it; else nothing is done.
-    pub(super) fn if_not_cleaned<T>(
-        &self,
-        partition: &TopicPartition,
-        change: impl FnOnce() -> Result<T>,
-    ) -> Result<Option<T>> {
-        {
-            let mut states = self.cleaning.states.lock();
-            if !states.is_free(partition) {
-                return Ok(None);
-            }
-            states.abort_and_pause(partition)?;
+    /// As [`Self::hold`], but returns `None` at once if the log is being cleaned or is paused.
+    pub(super) fn try_hold<'a>(&'a self, log: &'a TopicPartition) -> Result<Option<Paused<'a>>> {
+        let mut states = self.states.lock();
+        if !states.is_free(log) {
+            return Ok(None);
         }
-        let _paused = Paused(self, partition);
-        change().map(Some)
+        states.abort_and_pause(log).map(|_| Some(Paused(self, log)))
     }
 
-    /// Ends all passes, for closing.
-    pub(super) fn abort_all_cleaning(&self) {
-        debug_assert!(self.closed.load(Ordering::SeqCst), "others would begin");
-        let mut states = self.cleaning.states.lock();
+    /// Aborts all passes and waits for their end, for a close.
+    pub(super) fn abort_all(&self) {
+        debug_assert!(self.context.check_open().is_err(), "others would begin");
+        let mut states = self.states.lock();
         states.abort_all();
         while states.any_runs() {
-            self.cleaning.changed.wait_for(&mut states, WAIT);
+            self.changed.wait_for(&mut states, WAIT);
         }
     }
 
-    /// Why work on a log cannot begin.
+    /// The error for a log that [`Self::begin`] refused.
     pub(super) fn not_free(&self, partition: &TopicPartition) -> Error {
-        let (kind, what) = if self.cleaning.states.lock().is_paused(partition) {
+        let (kind, what) = if self.states.lock().is_paused(partition) {
             (ErrorKind::CleanPaused, "paused; resume it first")
         } else {
             (ErrorKind::Busy, "already running")
@@ -209,48 +129,43 @@ impl Manager {
             .in_partition(partition.partition)
     }
 
-    /// How far the pass is that runs on a log.
-    #[must_use]
-    pub fn cleaning_progress(&self, log: &Log) -> Option<Progress> {
-        let running = self.cleaning.states.lock().running(log.partition());
+    pub(super) fn progress(&self, partition: &TopicPartition) -> Option<Progress> {
+        let running = self.states.lock().running(partition);
         running.map(|watch| watch.progress())
     }
 
-    /// The logs that the cleaner has given up, and why. A pass that is asked for by name and succeeds takes one off the list.
-    #[must_use]
-    pub fn uncleanable(&self) -> Vec<(TopicPartition, Error)> {
-        let marked = self.cleaning.uncleanable.lock();
-        let all = marked.iter().map(|(p, e)| (p.clone(), e.clone()));
-        all.collect()
+    pub(super) fn uncleanable(&self) -> Vec<(TopicPartition, Error)> {
+        self.uncleanable.lock().clone().into_iter().collect()
     }
 
     pub(super) fn is_uncleanable(&self, partition: &TopicPartition) -> bool {
-        self.cleaning.uncleanable.lock().contains_key(partition)
+        self.uncleanable.lock().contains_key(partition)
     }
 
-    /// Remembers how a pass over a log ended. What only stopped it says nothing of the log.
-    pub(super) fn note_outcome(&self, partition: &TopicPartition, error: Option<&Error>) {
-        let mut marked = self.cleaning.uncleanable.lock();
-        match error {
-            None => {
-                marked.remove(partition);
-            }
-            Some(e) if e.is_io() || is_passing(e.kind()) => {}
-            Some(e) => {
-                if marked.insert(partition.clone(), e.clone()).is_none() {
-                    self.tell_given_up(partition, e);
-                }
-            }
+    /// Marks a log as uncleanable after a failed pass, unless the failure was not caused by the log.
+    pub(super) fn record_failure(&self, partition: &TopicPartition, error: &Error) {
+        let mut marked = self.uncleanable.lock();
+        if !error.is_io()
+            && !is_transient(error.kind())
+            && marked.insert(partition.clone(), error.clone()).is_none()
+        {
+            self.context.emit(EventKind::TaskFailed, |event| Event {
+                partition: Some(partition.clone()),
+                text: format!(
+                    "the cleaner skips {partition} until it is compacted explicitly: {error}"
+                ),
+                ..event.with_error(error)
+            });
         }
     }
 
-    pub(super) fn forget_uncleanable(&self, partition: &TopicPartition) {
-        self.cleaning.uncleanable.lock().remove(partition);
+    pub(super) fn clear_uncleanable(&self, partition: &TopicPartition) {
+        self.uncleanable.lock().remove(partition);
     }
 }
 
-/// Failures that are not the log's own: another pass may go through.
-const fn is_passing(kind: ErrorKind) -> bool {
+/// Whether a later pass may succeed after this failure.
+const fn is_transient(kind: ErrorKind) -> bool {
     matches!(
         kind,
         ErrorKind::Cancelled
@@ -266,11 +181,47 @@ const fn is_passing(kind: ErrorKind) -> bool {
     )
 }
 
+/// The cleaner's exclusive use of a log, which ends at the latest when this is dropped.
+pub(super) struct Work<'a> {
+    /// `None` once the work has ended.
+    cleaning: Option<&'a Cleaning>,
+    partition: &'a TopicPartition,
+    watch: Arc<Watch>,
+}
+
+impl<'a> Work<'a> {
+    fn begin(all: &'a Cleaning, states: &mut States, log: &'a TopicPartition) -> Option<Self> {
+        Some(Self {
+            cleaning: Some(all),
+            partition: log,
+            watch: states.begin(log)?,
+        })
+    }
+
+    pub(super) fn watch(&self) -> &Watch {
+        &self.watch
+    }
+
+    pub(super) fn end(&mut self) -> Result<()> {
+        self.cleaning.take().map_or(Ok(()), |cleaning| {
+            let ended = cleaning.states.lock().end(self.partition);
+            cleaning.changed.notify_all();
+            ended.map(drop)
+        })
+    }
+}
+
+impl Drop for Work<'_> {
+    fn drop(&mut self) {
+        let _ = self.end();
+    }
+}
+
 /// Resumes when dropped, however the change ended (KAFKA-15082).
-struct Paused<'a>(&'a Manager, &'a TopicPartition);
+pub(super) struct Paused<'a>(&'a Cleaning, &'a TopicPartition);
 
 impl Drop for Paused<'_> {
     fn drop(&mut self) {
-        let _ = self.0.resume_cleaning(self.1);
+        let _ = self.0.resume(self.1);
     }
 }

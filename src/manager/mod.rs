@@ -9,80 +9,69 @@
 //! nothing. Implements manager.md 1-3 and 10.
 //!
 //! Directories that are marked `-stray` are left as they are.
+//!
+//! [`Manager`] only holds its parts. Each part keeps its state private and calls only the parts whose fields precede its own.
+//!
+//! **Lock order**, outermost first: the configuration change lock or the loading lock, the swap lock, the cleaner offsets, the
+//! current logs, a directory's checkpoint lock or the stored topics, the groups, the locks of a log. Only a move, which holds
+//! the swap lock exclusively, takes the manager's inner locks while its log is frozen.
 
-mod adopt;
-mod broker;
-mod case_folding;
-mod checkpoints;
-mod clean;
-mod cleaner_gauges;
-mod cleaner_offsets;
+mod api;
 mod cleaning;
-mod close;
-mod configure;
-mod create;
-mod delete;
+mod compaction;
+mod context;
 mod dirs;
-mod follow;
-mod full_disk;
 mod groups;
-mod loading;
-mod meta;
-mod metadata_log;
-mod move_intent;
-mod moving;
+mod lifecycle;
 mod on_roll;
-mod open;
 mod opening;
-mod placement;
-mod planning;
-mod progress;
-mod reconfigure;
-mod resolve;
-mod retain;
-mod retry;
+mod registry;
+mod report;
+mod retention;
+mod schedule;
+mod startup;
 mod stats;
 mod tasks;
 mod topics;
-mod truncate;
 mod unattended;
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::path::{Path, PathBuf};
+use std::fmt;
+use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
-
-use arc_swap::ArcSwap;
-use parking_lot::{Mutex, RwLock};
 
 use crate::config::Resolved;
-use crate::error::{Error, ErrorKind, Result};
+use crate::error::{Error, Result};
 use crate::format::meta_properties::MetaProperties;
-use crate::io::{Clock, FileSystem, PooledFs, RealFs, SystemClock};
-use crate::log::{DirHealth, Finding, Log};
+use crate::io::{Clock, FileSystem, RealFs, SystemClock};
+use crate::log::Custody;
 use crate::types::TopicPartition;
 
-pub use adopt::Adopted;
-pub(crate) use broker::BrokerView;
-pub(crate) use case_folding::check_topic_case;
-pub use clean::{CleanOptions, CleanedLog, Roll, total};
-pub use cleaner_gauges::{CleanerGauges, Uncleanable};
 use cleaning::Cleaning;
-pub use create::CreateOptions;
-use delete::Deletions;
-use dirs::LogDir;
+use compaction::Compaction;
+pub use compaction::{CleanOptions, CleanedLog, CleanerGauges, Roll, Uncleanable, total};
+pub use context::Access;
+use context::Context;
+use dirs::Dirs;
 pub use dirs::MissingDir;
-pub use follow::Access;
-use follow::Following;
+pub(crate) use dirs::check_topic_case;
+use groups::Groups;
 pub use groups::{GroupOffset, OffsetReset};
+use lifecycle::Lifecycle;
+pub use lifecycle::{Adopted, CreateOptions};
+use on_roll::OnRoll;
 pub use opening::{DirOpening, LogOpening, OpenProgress};
-pub use retain::{Pass, Retained};
-use stats::Stats;
+use registry::Registry;
+use report::Report;
+use retention::Retention;
+pub use retention::{Pass, Retained};
+use schedule::Schedule;
+pub use schedule::Task;
 pub use stats::{DirStats, Snapshot};
-use tasks::Schedule;
-pub use tasks::{Task, TickResult};
+pub use tasks::TickResult;
+pub(crate) use topics::BrokerView;
 use topics::Topics;
 pub use topics::stored_log_id;
+use unattended::Unattended;
 
 /// How a manager is opened.
 #[derive(Clone, Debug)]
@@ -139,51 +128,30 @@ impl ManagerOptions {
 }
 
 /// Logs in their directories.
-#[derive(Debug)]
 pub struct Manager {
-    fs: Arc<dyn FileSystem>,
-    /// The descriptor pool beneath `fs`.
-    pool: Arc<PooledFs>,
-    /// If it only reads.
-    following: Option<Following>,
-    clock: Arc<dyn Clock>,
-    config: ArcSwap<Resolved>,
-    /// Held while the configuration is changed.
-    reconfiguring: Mutex<()>,
-    /// `None` leaves it to the configuration.
-    recovery_threads: Option<usize>,
-    broker_epoch: i64,
-    high_watermarks: HighWatermarks,
-    dirs: Vec<LogDir>,
-    /// As they are spelled in the options.
-    given_dirs: Vec<PathBuf>,
-    logs: RwLock<BTreeMap<TopicPartition, Arc<Log>>>,
-    /// Copies of logs that are on their way to another directory.
-    futures: RwLock<BTreeMap<TopicPartition, Arc<Log>>>,
-    failed: RwLock<Vec<FailedLog>>,
-    /// Held while a log is loaded again.
-    retrying: Mutex<()>,
-    /// The partitions that somebody moves now.
-    moving: Mutex<BTreeSet<TopicPartition>>,
-    /// Written while a copy takes the place of its log; read while a log is changed that must not move meanwhile.
-    /// Lock order: this, the list of logs, a directory's `checkpointing`, the locks of a log.
-    swapping: RwLock<()>,
-    report: Vec<Finding>,
-    counts: OpenCounts,
-    closed: AtomicBool,
-    /// Locked after the list of logs, and before the locks of a log.
-    topics: Mutex<Topics>,
-    groups: Arc<groups::Store>,
-    config_at_open: Arc<Resolved>,
-    /// The configuration warnings that were published, as topic and text.
-    warned: Mutex<BTreeSet<(String, String)>>,
-    deletions: Mutex<Deletions>,
-    schedule: Mutex<Schedule>,
+    schedule: Schedule,
+    context: Arc<Context>,
+    report: Report,
+    registry: Arc<Registry>,
+    dirs: Arc<Dirs>,
     cleaning: Arc<Cleaning>,
-    on_roll: Arc<on_roll::OnRoll>,
-    unattended: Arc<unattended::Unattended>,
-    /// What is counted and told of all this.
-    stats: Stats,
+    unattended: Arc<Unattended>,
+    on_roll: Arc<OnRoll>,
+    topics: Arc<Topics>,
+    groups: Arc<Groups>,
+    retention: Arc<Retention>,
+    compaction: Compaction,
+    lifecycle: Lifecycle,
+}
+
+/// The lower parts during startup. The constructor of each higher part takes the ones that it calls.
+struct LowerParts {
+    context: Arc<Context>,
+    registry: Arc<Registry>,
+    dirs: Arc<Dirs>,
+    cleaning: Arc<Cleaning>,
+    unattended: Arc<Unattended>,
+    on_roll: Arc<OnRoll>,
 }
 
 /// A log that could not be opened; its directory is as it was.
@@ -233,115 +201,56 @@ pub struct DirInfo {
 }
 
 impl Manager {
-    /// Every log, by topic, then partition.
-    #[must_use]
-    pub fn logs(&self) -> Vec<Arc<Log>> {
-        self.logs.read().values().cloned().collect()
+    /// Opens the directories and every log in them, repairs the files that a crash left and recovers unflushed records. A
+    /// log or directory that cannot be opened is reported and left unchanged; the rest is served. With
+    /// [`Access::ReadOnly`] only this manager sees the repairs.
+    pub fn open(options: ManagerOptions) -> Result<Self> {
+        Self::open_with(options, Custody::Quarantine)
     }
 
-    /// The logs that could not be opened, and were not since.
-    #[must_use]
-    pub fn failed_logs(&self) -> Vec<FailedLog> {
-        self.failed.read().clone()
-    }
-
-    /// The log of a partition. What could not be opened answers why.
-    pub fn log(&self, partition: &TopicPartition) -> Result<Arc<Log>> {
-        self.check_open()?;
-        // Held on: a log that is loaded again goes from one list to the other.
-        let logs = self.logs.read();
-        if let Some(log) = logs.get(partition) {
-            return Ok(Arc::clone(log));
-        }
-        match self
-            .failed
-            .read()
-            .iter()
-            .find(|failed| failed.partition == *partition && failed.role == Role::Current)
-        {
-            Some(failed) => Err(failed.error.clone()),
-            None => Err(self.unknown(partition, format!("there is no log {partition}"))),
-        }
-    }
-
-    /// What is answered of a log that is not in the list: that it is unknown, or that a close emptied the list meanwhile.
-    pub(crate) fn unknown(&self, partition: &TopicPartition, message: String) -> Error {
-        self.check_open().err().unwrap_or_else(|| {
-            Error::new(ErrorKind::UnknownTopicOrPartition, message)
-                .in_partition(partition.partition)
+    /// As [`Self::open`], with another destination for the bytes that recovery removes.
+    pub(crate) fn open_with(mut options: ManagerOptions, custody: Custody) -> Result<Self> {
+        let context = Arc::new(Context::new(&options, custody));
+        let mut report = Report::default();
+        let (registry, dirs, stored) = startup::load(&mut options, &context, &mut report)?;
+        let broker = &options.config.broker;
+        let schedule = Schedule::new(broker, context.clock().monotonic());
+        let cleaning = Arc::new(Cleaning::new(&context, broker));
+        let unattended = Unattended::new(&options.config, &context);
+        let lower = LowerParts {
+            on_roll: OnRoll::new(broker.retention_on_roll, &unattended, &cleaning, &context),
+            context,
+            registry,
+            dirs: Arc::new(dirs),
+            cleaning,
+            unattended,
+        };
+        let topics = Arc::new(Topics::new(&lower, &options, stored));
+        let groups = Arc::new(Groups::new(&lower, &topics));
+        let retention = Arc::new(Retention::new(&lower, &groups));
+        let lifecycle = Lifecycle::new(&lower, &topics, &groups, &retention, &options);
+        lifecycle.admit_loaded(&mut report)?;
+        Ok(Self {
+            compaction: Compaction::new(&lower, &topics, &retention),
+            context: lower.context,
+            report,
+            schedule,
+            registry: lower.registry,
+            dirs: lower.dirs,
+            cleaning: lower.cleaning,
+            unattended: lower.unattended,
+            on_roll: lower.on_roll,
+            topics,
+            groups,
+            retention,
+            lifecycle,
         })
     }
-
-    /// What opening found and did, sorted by directory and partition.
-    #[must_use]
-    pub fn report(&self) -> &[Finding] {
-        &self.report
-    }
-
-    /// What opening did, in numbers.
-    #[must_use]
-    pub fn open_counts(&self) -> OpenCounts {
-        self.counts
-    }
-
-    /// The directories, in the order given.
-    #[must_use]
-    pub fn dirs(&self) -> Vec<DirInfo> {
-        self.dirs
-            .iter()
-            .map(|dir| DirInfo {
-                path: dir.path.clone(),
-                failure: dir.health.failure(),
-                meta: dir.meta.read().clone(),
-                was_clean: dir.was_clean,
-            })
-            .collect()
-    }
-
-    /// The configuration as it is now.
-    #[must_use]
-    pub fn config(&self) -> Arc<Resolved> {
-        self.config.load_full()
-    }
-
-    /// The wall clock.
-    #[must_use]
-    pub fn clock(&self) -> &Arc<dyn Clock> {
-        &self.clock
-    }
-
-    /// Makes every log durable. The first failure is answered; the other logs are flushed all the same.
-    pub fn flush_all(&self) -> Result<()> {
-        self.check_open()?;
-        self.check_owned()?;
-        let mut first = Ok(());
-        for log in self.logs() {
-            let flushed = log.flush();
-            if first.is_ok() {
-                first = flushed;
-            }
-        }
-        first
-    }
-
-    fn check_open(&self) -> Result<()> {
-        if self.closed.load(std::sync::atomic::Ordering::SeqCst) {
-            return Err(Error::new(ErrorKind::Closed, "the manager is closed"));
-        }
-        Ok(())
-    }
-
-    fn dir_of(&self, log: &Log) -> Option<&LogDir> {
-        self.dirs.iter().find(|dir| dir.holds(log))
-    }
 }
 
-/// The state of a directory, for logs that are made in it.
-fn health_of(dir: &LogDir) -> Arc<DirHealth> {
-    Arc::clone(&dir.health)
-}
-
-/// The directory of a partition.
-fn partition_dir(dir: &Path, partition: &TopicPartition) -> PathBuf {
-    dir.join(partition.to_string())
+impl fmt::Debug for Manager {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut fields = f.debug_struct("Manager");
+        fields.field("dirs", &self.dirs).finish_non_exhaustive()
+    }
 }

@@ -9,12 +9,13 @@ use std::sync::{Arc, Weak};
 use parking_lot::Mutex;
 
 use super::Task;
-use super::cleaning::Cleaning;
-use super::full_disk::remove_oldest;
+use super::cleaning::{Cleaning, Work};
+use super::context::Context;
+use super::dirs::remove_oldest;
 use super::unattended::Unattended;
 use crate::error::{ErrorKind, Result};
 use crate::format::offset_commit::OFFSETS_TOPIC;
-use crate::log::{Event, EventKind, Log, LogListener, Monitor};
+use crate::log::{Event, EventKind, Log, LogListener};
 use crate::types::TopicPartition;
 
 /// What a manager does when its logs are opened and rolled.
@@ -25,7 +26,7 @@ pub(super) struct OnRoll {
     unopened: Mutex<BTreeMap<TopicPartition, Weak<Log>>>,
     unattended: Arc<Unattended>,
     cleaning: Arc<Cleaning>,
-    monitor: Arc<Monitor>,
+    context: Arc<Context>,
 }
 
 impl OnRoll {
@@ -33,14 +34,14 @@ impl OnRoll {
         retains: bool,
         unattended: &Arc<Unattended>,
         cleaning: &Arc<Cleaning>,
-        monitor: &Arc<Monitor>,
+        context: &Arc<Context>,
     ) -> Arc<Self> {
         Arc::new(Self {
             retains,
             unopened: Mutex::default(),
             unattended: Arc::clone(unattended),
             cleaning: Arc::clone(cleaning),
-            monitor: Arc::clone(monitor),
+            context: Arc::clone(context),
         })
     }
 
@@ -99,20 +100,18 @@ impl OnRoll {
     pub(super) fn retain(&self, log: &Log) {
         if self.retains
             && log.config().rules.is_managed
-            && let Some(Err(e)) = self
-                .cleaning
-                .if_free(log.partition(), || remove_expired(log))
+            && let Some(work) = self.cleaning.begin_if_free(log.partition())
+            && let Err(e) = remove_expired(log, work)
             && !matches!(
                 e.kind(),
                 ErrorKind::Closed | ErrorKind::UnknownTopicOrPartition
             )
         {
-            let kind = EventKind::TaskFailed;
-            self.monitor.events().publish(kind, || Event {
+            self.context.emit(EventKind::TaskFailed, |event| Event {
                 partition: Some(log.partition().clone()),
                 status: Some(e.kind()),
                 text: format!("{}: {e}", Task::Retention.name()),
-                ..Event::new(kind, self.monitor.now())
+                ..event
             });
         }
     }
@@ -140,7 +139,7 @@ impl LogListener for OnRoll {
     }
 }
 
-fn remove_expired(log: &Log) -> Result<()> {
+fn remove_expired(log: &Log, _work: Work<'_>) -> Result<()> {
     let expired = log.expired_under(&log.config().in_background())?;
     log.warn_of_unconsumed(expired.log_start);
     for _ in 0..expired.segments {

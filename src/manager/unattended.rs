@@ -7,8 +7,9 @@ use std::sync::atomic::{AtomicU8, Ordering};
 
 use parking_lot::Mutex;
 
+use super::context::Context;
 use crate::config::{Purpose, Resolved};
-use crate::log::{Event, EventKind, Log, Monitor};
+use crate::log::{Event, EventKind, Log};
 use crate::types::{TimestampMs, TopicPartition};
 
 /// How long a flush must be overdue for a warning.
@@ -28,30 +29,30 @@ const ALL: u8 = Upkeep::Retention as u8 | Upkeep::Compaction as u8 | Upkeep::Flu
 #[derive(Debug)]
 pub(super) struct Unattended {
     /// The kinds of [`Upkeep`] that have neither run nor been warned about.
-    unattended: AtomicU8,
+    pending: AtomicU8,
     /// When background work would have run retention twice, in monotonic time.
     overdue_at: TimestampMs,
     /// The first compacted log that rolled.
     uncompacted: Mutex<Option<TopicPartition>>,
-    monitor: Arc<Monitor>,
+    context: Arc<Context>,
 }
 
 impl Unattended {
-    pub(super) fn new(config: &Resolved, monitor: &Arc<Monitor>) -> Arc<Self> {
+    pub(super) fn new(config: &Resolved, context: &Arc<Context>) -> Arc<Self> {
         let broker = &config.broker;
         let grace_ms = broker
             .initial_task_delay_ms
             .saturating_add(broker.retention_check_interval_ms);
         let unattended = Self {
             // A command does one job, and leaves the rest to the owner of the logs.
-            unattended: AtomicU8::new(if config.purpose() == Purpose::Program {
+            pending: AtomicU8::new(if config.purpose() == Purpose::Program {
                 ALL
             } else {
                 0
             }),
-            overdue_at: TimestampMs(monitor.monotonic().0.saturating_add(grace_ms)),
+            overdue_at: TimestampMs(context.clock().monotonic().0.saturating_add(grace_ms)),
             uncompacted: Mutex::default(),
-            monitor: Arc::clone(monitor),
+            context: Arc::clone(context),
         };
         if broker.retention_on_roll {
             unattended.note(Upkeep::Retention);
@@ -64,12 +65,12 @@ impl Unattended {
 
     /// Records that the program runs this work. Returns whether it was unattended until now.
     pub(super) fn note(&self, upkeep: Upkeep) -> bool {
-        self.unattended.fetch_and(!(upkeep as u8), Ordering::SeqCst) & upkeep as u8 != 0
+        self.pending.fetch_and(!(upkeep as u8), Ordering::SeqCst) & upkeep as u8 != 0
     }
 
     /// Records that the program ticks, or has a background thread.
     pub(super) fn note_all(&self) {
-        self.unattended.store(0, Ordering::SeqCst);
+        self.pending.store(0, Ordering::SeqCst);
     }
 
     pub(super) fn check_rolled(&self, log: &Log) {
@@ -88,7 +89,7 @@ impl Unattended {
             let problem = format!("the log exceeds retention.bytes={limit}");
             self.warn(Upkeep::Retention, log.partition(), &problem);
         }
-        if self.monitor.monotonic() >= self.overdue_at {
+        if self.context.clock().monotonic() >= self.overdue_at {
             self.check_expired(log);
             self.check_compaction();
         }
@@ -105,8 +106,8 @@ impl Unattended {
 
     pub(super) fn check_flush(&self) {
         if self.lacks(Upkeep::Flush)
-            && let Some((due, partition)) = self.monitor.flush_schedule.first()
-            && self.monitor.monotonic().0.saturating_sub(due.0) > FLUSH_GRACE_MS
+            && let Some((due, partition)) = self.context.flush_schedule().first()
+            && self.context.clock().monotonic().0.saturating_sub(due.0) > FLUSH_GRACE_MS
         {
             self.warn(Upkeep::Flush, &partition, "flush.ms has passed");
         }
@@ -133,7 +134,7 @@ impl Unattended {
     }
 
     fn lacks(&self, upkeep: Upkeep) -> bool {
-        self.unattended.load(Ordering::SeqCst) & upkeep as u8 != 0
+        self.pending.load(Ordering::SeqCst) & upkeep as u8 != 0
     }
 
     fn warn(&self, upkeep: Upkeep, partition: &TopicPartition, problem: &str) {
@@ -145,12 +146,12 @@ impl Unattended {
             Upkeep::Compaction => ("compaction", "call klog_clean"),
             Upkeep::Flush => ("the flush", "set flush.messages instead"),
         };
-        self.monitor.events().publish_standing(Event {
+        self.context.monitor().events().publish_standing(Event {
             partition: Some(partition.clone()),
             text: format!(
                 "{problem}, but nothing runs {work}; {alternative}, enable the background thread or call klog_tick"
             ),
-            ..Event::new(EventKind::Config, self.monitor.now())
+            ..Event::new(EventKind::Config, self.context.clock().now())
         });
     }
 }

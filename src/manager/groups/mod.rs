@@ -9,14 +9,18 @@ mod store;
 
 use std::sync::Arc;
 
-use super::{CleanOptions, CreateOptions, Manager, Role, Task, stored_log_id};
-use crate::config::{ConfigSet, Provenance};
+use super::context::Context;
+use super::dirs::Dirs;
+use super::registry::Registry;
+use super::topics::{Topics, stored_log_id};
+use super::{LowerParts, Role};
+use crate::config::{ConfigSet, TopicOverrides};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::offset_commit::{OFFSETS_TOPIC, check_group};
 use crate::log::{Cursor, CursorOptions, Log, WriteDurability};
 use crate::types::{Offset, TimestampMs, TopicPartition};
 
-pub(super) use store::{BrokerOffsets, Store};
+use store::Store;
 
 /// A commit compacts its offsets log once this many bytes, and a third of the log, are obsolete.
 const OBSOLETE_BYTES_MAX: u64 = 8 << 20;
@@ -78,45 +82,40 @@ fn is_offsets(partition: &TopicPartition) -> bool {
     &*partition.topic == OFFSETS_TOPIC
 }
 
-impl Manager {
-    /// Stores the next offset that `group` will read from `log`. [`WriteDurability::Synced`] syncs the records below
-    /// the offset and then the commit. An occasional commit also compacts the offsets log.
-    ///
-    /// Fails with OFFSET_OUT_OF_RANGE for an offset that is negative or beyond the log end, and with UNSUPPORTED in a
-    /// directory of a cluster with several brokers.
-    pub fn commit_offset(
-        &self,
-        log: &Log,
-        group: &str,
-        offset: Offset,
-        durability: WriteDurability,
-    ) -> Result<()> {
-        let commit = || self.store_position(log, group, Some(offset), durability);
-        self.on_roll.retrying_if_full(None, commit)
+pub(super) struct Groups {
+    /// Shared with the logs, so it must not keep them alive.
+    store: Arc<Store>,
+    context: Arc<Context>,
+    registry: Arc<Registry>,
+    dirs: Arc<Dirs>,
+    topics: Arc<Topics>,
+}
+
+impl Groups {
+    pub(super) fn new(lower: &LowerParts, topics: &Arc<Topics>) -> Self {
+        Self {
+            store: Arc::default(),
+            context: Arc::clone(&lower.context),
+            registry: Arc::clone(&lower.registry),
+            dirs: Arc::clone(&lower.dirs),
+            topics: Arc::clone(topics),
+        }
     }
 
-    /// Durably deletes the position of `group` in `log`, if it has one.
-    pub fn delete_offset(&self, log: &Log, group: &str) -> Result<()> {
-        self.store_position(log, group, None, WriteDurability::Synced)
-    }
-
-    /// Returns the position of `group` in `log`. If the log was shortened, the position is lowered with it.
-    pub fn committed_offset(&self, log: &Log, group: &str) -> Result<Option<Offset>> {
+    pub(super) fn committed_offset(&self, log: &Log, group: &str) -> Result<Option<Offset>> {
         self.check_consumer(log, group)?;
         self.check_offsets_online()?;
-        self.groups.lock().position(log, group)
+        self.store.lock().position(log, group)
     }
 
-    /// Lists the positions of one group or of all, sorted by group and partition.
-    pub fn group_offsets(&self, group: Option<&str>) -> Result<Vec<GroupOffset>> {
+    pub(super) fn list(&self, group: Option<&str>) -> Result<Vec<GroupOffset>> {
         self.check_offsets_online()?;
-        let logs = self.logs();
-        let found = self.groups.lock().list(group, &logs);
-        self.check_open().and(found)
+        let logs = self.registry.logs();
+        let found = self.store.lock().list(group, &logs);
+        self.context.check_open().and(found)
     }
 
-    /// Opens a cursor at the position of `group`. Reading commits nothing.
-    pub fn resume(
+    pub(super) fn resume(
         &self,
         log: &Arc<Log>,
         group: &str,
@@ -132,10 +131,8 @@ impl Manager {
             (_, OffsetReset::Latest) => log.readable_end(options.isolation),
             (Some(offset), OffsetReset::Error) => return Err(out_of_range(log, group, offset)),
             (None, OffsetReset::Error) => {
-                let text = format!(
-                    "group {group} has no committed offset in {}",
-                    log.partition()
-                );
+                let partition = log.partition();
+                let text = format!("group {group} has no committed offset in {partition}");
                 return Err(Error::new(ErrorKind::OffsetOutOfRange, text));
             }
         };
@@ -143,10 +140,10 @@ impl Manager {
     }
 
     fn check_consumer(&self, log: &Log, group: &str) -> Result<()> {
-        self.check_open()?;
+        self.context.check_open()?;
         log.check_open()?;
         check_group(group)?;
-        if log.has_consumers(&*self.groups) {
+        if log.has_consumers(&*self.store) {
             return Ok(());
         }
         let why = if is_offsets(log.partition()) {
@@ -162,23 +159,27 @@ impl Manager {
 
     /// Fails if the offsets topic may be in a directory that could not be opened.
     fn check_offsets_online(&self) -> Result<()> {
-        match self.dirs.iter().find_map(|dir| dir.health.check().err()) {
-            Some(e) if self.groups.lock().is_empty() => {
+        let mut dirs = self.dirs.all().iter();
+        match dirs.find_map(|dir| dir.health().check().err()) {
+            Some(e) if self.store.lock().is_empty() => {
                 Err(e.context(format_args!("cannot look for {OFFSETS_TOPIC}")))
             }
             _ => Ok(()),
         }
     }
 
-    fn store_position(
+    /// Commits a position, or deletes it for `None`. Calls `create` if the offsets topic does not exist yet. Returns the
+    /// offsets log if the caller should compact it.
+    pub(super) fn commit(
         &self,
         log: &Log,
         group: &str,
         offset: Option<Offset>,
         durability: WriteDurability,
-    ) -> Result<()> {
+        create: impl FnOnce(&TopicPartition, &TopicOverrides) -> Result<Arc<Log>>,
+    ) -> Result<Option<Arc<Log>>> {
         self.check_consumer(log, group)?;
-        self.check_owned()?;
+        self.context.check_owned()?;
         let check_range = || match offset {
             Some(offset) if offset < Offset::ZERO || offset > log.end_offset() => {
                 Err(out_of_range(log, group, offset))
@@ -189,16 +190,18 @@ impl Manager {
         if let (Some(offset), WriteDurability::Synced) = (offset, durability) {
             log.flush_appended(offset)?;
         }
-        let mut state = self.groups.lock();
+        let mut state = self.store.lock();
         if state.is_empty() {
             drop(state);
             if offset.is_none() {
-                return self.check_offsets_online();
+                return self.check_offsets_online().map(|()| None);
             }
-            self.create_offsets_log(log)?;
-            state = self.groups.lock();
+            let overrides = self.offsets_overrides(log)?;
+            // The flush makes the overrides durable.
+            create(&TopicPartition::new(OFFSETS_TOPIC, 0), &overrides)?.flush()?;
+            state = self.store.lock();
         }
-        if state.broker.is_some_and(|broker| broker.is_shared) {
+        if state.is_shared() {
             return Err(Error::new(
                 ErrorKind::Unsupported,
                 format!(
@@ -210,29 +213,24 @@ impl Manager {
         check_range()?;
         let (offsets, shard) = state.home(group)?;
         if let Some(offset) = offset
-            && self.dirs.len() > 1
+            && self.dirs.all().len() > 1
             && offsets.dir().parent() != log.dir().parent()
         {
             // That directory may be offline after a power cut, when a position beyond the log end would have to be lowered.
             log.flush_appended(offset)?;
         }
         shard.write(&offsets, log.partition(), group, offset)?;
-        let is_due = take_if_due(&mut shard.obsolete_bytes, OBSOLETE_BYTES_MAX, &offsets);
+        let due = shard.take_due(OBSOLETE_BYTES_MAX, &offsets);
         drop(state);
         if durability == WriteDurability::Synced {
             offsets.flush_appended(offsets.end_offset())?;
         }
-        if is_due {
-            self.compact_offsets(&offsets);
-        }
-        Ok(())
+        Ok(due)
     }
 
-    fn create_offsets_log(&self, consumed: &Log) -> Result<()> {
-        if matches!(
-            self.topics.lock().facts(consumed.partition()).provenance,
-            Provenance::Broker(..)
-        ) {
+    /// The overrides to create the offsets topic with. Fails if a broker owns the `consumed` log.
+    fn offsets_overrides(&self, consumed: &Log) -> Result<TopicOverrides> {
+        if self.topics.is_brokers(consumed.partition()) {
             return Err(Error::new(
                 ErrorKind::UnknownTopicOrPartition,
                 format!(
@@ -244,80 +242,44 @@ impl Manager {
         for (key, value) in OVERRIDES {
             config.set(key, value)?;
         }
-        let (partition, overrides) = (
-            TopicPartition::new(OFFSETS_TOPIC, 0),
-            config.topic_overrides()?,
-        );
-        // The flush makes the overrides durable.
-        self.get_or_create_with(&partition, &CreateOptions::default(), Some(&overrides))?
-            .flush()
+        config.topic_overrides()
     }
 
-    /// A failure is an event, because the commit has succeeded.
-    fn compact_offsets(&self, offsets: &Arc<Log>) {
-        let compact = || {
-            offsets.roll_for_upkeep()?;
-            offsets.flush()?;
-            // The caller waits, so a rate that no disk reaches replaces the cleaner's throttle.
-            let options = CleanOptions {
-                io_bytes_per_second: Some(1e14),
-                ..CleanOptions::default()
-            };
-            self.clean(offsets, &options)?;
-            offsets.remove_due(TimestampMs(i64::MAX))
-        };
-        if let Err(e) = compact()
-            && !matches!(e.kind(), ErrorKind::Busy | ErrorKind::Closed)
-        {
-            self.tell_failed(Task::Cleaner, &e);
-        }
+    /// Returns the offsets logs that the caller should compact before a close.
+    pub(super) fn take_due_at_close(&self) -> Vec<Arc<Log>> {
+        let mut state = self.store.lock();
+        let due = state
+            .shards()
+            .filter_map(|(log, shard)| shard.take_due(OBSOLETE_BYTES_AT_CLOSE, &log));
+        due.collect()
     }
 
-    pub(super) fn compact_offsets_for_close(&self) {
-        let mut due = Vec::new();
-        for (log, shard) in self.groups.lock().shards() {
-            if shard.is_written
-                && take_if_due(&mut shard.obsolete_bytes, OBSOLETE_BYTES_AT_CLOSE, &log)
-            {
-                due.push(log);
-            }
-        }
-        for log in &due {
-            self.compact_offsets(log);
-        }
-    }
-
-    /// Tells the store what the open found.
-    pub(super) fn link_loaded(&self) {
-        for log in self.logs() {
-            self.link(&log);
-        }
-        let (broker, failed) = (self.topics.lock().broker_offsets(), self.failed_logs());
-        let mut state = self.groups.lock();
-        state.broker = broker;
+    /// Records what startup found: the broker's metadata, and the offsets logs that failed to load.
+    pub(super) fn record_startup(&self) {
+        let broker = self.topics.broker_offsets();
+        let failed = self.registry.read_failed().clone();
+        let mut state = self.store.lock();
+        state.set_broker(broker);
         for log in failed {
             if is_offsets(&log.partition) && log.role == Role::Current {
-                let is_created = !matches!(stored_log_id(&*self.fs, &log.dir), Ok(None));
-                state
-                    .failed
-                    .insert(log.partition.partition, (log.error, is_created));
+                let is_created = !matches!(stored_log_id(self.context.fs(), &log.dir), Ok(None));
+                state.add_failed(log.partition.partition, log.error, is_created);
             }
         }
     }
 
     /// Connects a log that is about to be served.
     pub(super) fn link(&self, log: &Arc<Log>) {
-        self.link_checkpoints(log);
         if is_offsets(log.partition()) {
-            self.groups.add(log);
+            self.store.add(log);
         } else {
-            log.link_consumers(self.groups.clone());
+            log.link_consumers(self.store.clone());
         }
     }
 
     /// Deletes the positions of a partition that has no log. The caller keeps logs from being created and moved.
     pub(super) fn forget_positions(&self, partition: &TopicPartition) -> Result<()> {
-        let mut state = self.groups.lock();
+        let mut state = self.store.lock();
         if is_offsets(partition) {
             state.prune();
             return Ok(());
@@ -332,22 +294,13 @@ impl Manager {
         target: Offset,
         truncate: impl FnOnce() -> Result<T>,
     ) -> Result<T> {
-        if !log.has_consumers(&*self.groups) {
+        if !log.has_consumers(&*self.store) {
             return truncate();
         }
-        let mut state = self.groups.lock();
+        let mut state = self.store.lock();
         state.rewind(log.partition(), Some(target.min(log.end_offset())))?;
         truncate()
     }
-}
-
-/// Whether an offsets log should be compacted now. If so, resets its count.
-fn take_if_due(obsolete_bytes: &mut u64, least: u64, offsets: &Log) -> bool {
-    let is_due = *obsolete_bytes >= least && *obsolete_bytes >= offsets.size_bytes() / 3;
-    if is_due {
-        *obsolete_bytes = 0;
-    }
-    is_due
 }
 
 fn out_of_range(log: &Log, group: &str, offset: Offset) -> Error {

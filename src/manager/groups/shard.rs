@@ -9,6 +9,7 @@ use crate::format::control;
 use crate::format::offset_commit::{self, Commit};
 use crate::format::record::{Header, Record};
 use crate::log::{AppendOptions, ControlRecords, CursorOptions, Log};
+use crate::manager::topics::BrokerOffsets;
 use crate::types::{Offset, ProducerId, TopicPartition};
 
 /// Marks the records that klog wrote. Brokers ignore headers in this topic.
@@ -28,7 +29,7 @@ pub(super) struct Entry {
 }
 
 /// Entries by partition and group.
-type Table = BTreeMap<TopicPartition, BTreeMap<String, Entry>>;
+pub(super) type Table = BTreeMap<TopicPartition, BTreeMap<String, Entry>>;
 
 #[derive(Default)]
 pub(super) struct Shard {
@@ -36,19 +37,19 @@ pub(super) struct Shard {
     source: (Weak<Log>, u64),
     /// Where the replay continues.
     next: i64,
-    pub(super) table: Table,
+    table: Table,
     /// The commits of open transactions.
     pending: HashMap<ProducerId, Table>,
     /// The last corruption and the offset after it. It may hide a commit that replaced any earlier entry.
-    pub(super) corruption: Option<(Offset, Error)>,
+    corruption: Option<(Offset, Error)>,
     /// Whether klog has written to this log, which proves that it is not a replica.
-    pub(super) is_local: bool,
+    is_local: bool,
     /// The offset after the last record that lowered or deleted a position.
-    pub(super) rewound_upto: i64,
+    rewound_upto: i64,
     /// Roughly how many bytes klog's commits have made obsolete since the last compaction.
-    pub(super) obsolete_bytes: u64,
+    obsolete_bytes: u64,
     /// Whether this manager has written to the log.
-    pub(super) is_written: bool,
+    is_written: bool,
     builder: BatchBuilder,
     scratch: Vec<u8>,
 }
@@ -56,6 +57,54 @@ pub(super) struct Shard {
 impl Shard {
     pub(super) fn get(&self, partition: &TopicPartition, group: &str) -> Option<&Entry> {
         self.table.get(partition)?.get(group)
+    }
+
+    pub(super) fn table(&self) -> &Table {
+        &self.table
+    }
+
+    /// Whether klog corrects the positions in this partition. In a replica they may be valid beyond the local log end.
+    pub(super) fn is_only_copy(&self, broker: Option<BrokerOffsets>) -> bool {
+        broker.map_or(self.is_local, |broker| !broker.is_shared)
+    }
+
+    /// Fails if corruption may hide a commit that is newer than `entry`.
+    pub(super) fn check_intact(&self, entry: Option<&Entry>) -> Result<()> {
+        match &self.corruption {
+            Some((upto, error)) if entry.is_none_or(|entry| entry.at < *upto) => Err(error
+                .clone()
+                .context("a committed offset may be lost; run `klog repair --salvage`")),
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns the log if this manager has written to it and it should be compacted now. If so, resets its obsolete bytes.
+    pub(super) fn take_due(&mut self, least: u64, log: &Arc<Log>) -> Option<Arc<Log>> {
+        let bytes = &mut self.obsolete_bytes;
+        (self.is_written && *bytes >= least && *bytes >= log.size_bytes() / 3).then(|| {
+            *bytes = 0;
+            Arc::clone(log)
+        })
+    }
+
+    /// Durably lowers a partition's positions to `limit`, or deletes them for `None`.
+    pub(super) fn rewind(
+        &mut self,
+        log: &Arc<Log>,
+        partition: &TopicPartition,
+        limit: Option<Offset>,
+    ) -> Result<()> {
+        let entries = self.table.get(partition).into_iter().flatten();
+        let beyond = entries.filter(|(_, entry)| Some(entry.commit.offset) > limit);
+        for group in beyond.map(|(group, _)| group.clone()).collect::<Vec<_>>() {
+            self.write(log, partition, &group, limit)?;
+        }
+        self.catch_up(log)?;
+        // This covers earlier rewinds too: if a power cut undid one, the higher position would return.
+        if self.rewound_upto > log.recovery_point().0 {
+            log.flush()?;
+        }
+        Ok(())
     }
 
     /// Replays the records that the table does not reflect yet.

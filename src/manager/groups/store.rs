@@ -4,9 +4,10 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::ops::DerefMut;
 use std::sync::{Arc, Weak};
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 
 use super::GroupOffset;
 use super::shard::{Entry, Shard};
@@ -14,18 +15,11 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::format::offset_commit::OFFSETS_TOPIC;
 use crate::format::partitioner::partition_for_group;
 use crate::log::{Consumers, Log};
+use crate::manager::topics::BrokerOffsets;
 use crate::types::{Offset, TopicPartition};
 
-/// What a broker's metadata says about `__consumer_offsets`.
-#[derive(Clone, Copy, Debug)]
-pub(in crate::manager) struct BrokerOffsets {
-    pub(in crate::manager) partitions: i32,
-    /// Whether the cluster has other brokers, which may hold replicas.
-    pub(in crate::manager) is_shared: bool,
-}
-
 #[derive(Default)]
-pub(in crate::manager) struct Store {
+pub(super) struct Store {
     state: Mutex<State>,
     /// Offsets logs that were loaded or created since the state was last locked.
     arrived: Mutex<BTreeMap<i32, Weak<Log>>>,
@@ -33,9 +27,9 @@ pub(in crate::manager) struct Store {
 
 #[derive(Default)]
 pub(super) struct State {
-    pub(super) broker: Option<BrokerOffsets>,
+    broker: Option<BrokerOffsets>,
     /// The offsets partitions that failed to load, and whether klog created them.
-    pub(super) failed: BTreeMap<i32, (Error, bool)>,
+    failed: BTreeMap<i32, (Error, bool)>,
     shards: BTreeMap<i32, (Weak<Log>, Shard)>,
     /// The partition count that was inferred without metadata.
     inferred: Option<i32>,
@@ -55,7 +49,7 @@ impl Store {
             .insert(log.partition().partition, Arc::downgrade(log));
     }
 
-    pub(super) fn lock(&self) -> MutexGuard<'_, State> {
+    pub(super) fn lock(&self) -> impl DerefMut<Target = State> {
         let mut state = self.state.lock();
         while let Some((number, log)) = self.arrived.lock().pop_first() {
             state.failed.remove(&number);
@@ -85,6 +79,19 @@ impl Consumers for Store {
 }
 
 impl State {
+    pub(super) fn set_broker(&mut self, broker: Option<BrokerOffsets>) {
+        self.broker = broker;
+    }
+
+    pub(super) fn add_failed(&mut self, number: i32, error: Error, is_created: bool) {
+        self.failed.insert(number, (error, is_created));
+    }
+
+    /// Whether other brokers may hold replicas of the offsets topic.
+    pub(super) fn is_shared(&self) -> bool {
+        self.broker.is_some_and(|broker| broker.is_shared)
+    }
+
     /// Whether no partition of the offsets topic is known.
     pub(super) fn is_empty(&self) -> bool {
         self.shards.is_empty() && self.failed.is_empty() && self.broker.is_none()
@@ -116,7 +123,7 @@ impl State {
         for (log, shard) in self.shards() {
             shard.catch_up(&log)?;
             let number = log.partition().partition;
-            let mut groups = shard.table.values().flat_map(BTreeMap::keys);
+            let mut groups = shard.table().values().flat_map(BTreeMap::keys);
             if number >= count || groups.any(|group| partition_for_group(group, count) != number) {
                 return Err(Error::new(
                     ErrorKind::InvalidPartitions,
@@ -157,8 +164,8 @@ impl State {
         let broker = self.broker;
         let (_, shard) = self.home(group)?;
         let entry = shard.get(log.partition(), group);
-        check_intact(shard, entry)?;
-        Ok(entry.and_then(|entry| effective(entry, Some(log), is_only_copy(broker, shard))))
+        shard.check_intact(entry)?;
+        Ok(entry.and_then(|entry| effective(entry, Some(log), shard.is_only_copy(broker))))
     }
 
     /// All positions, or those of one group. `logs` is sorted by partition.
@@ -188,14 +195,14 @@ impl State {
                 continue;
             }
             shard.catch_up(&offsets)?;
-            check_intact(shard, None)?;
-            for (partition, groups) in &shard.table {
+            shard.check_intact(None)?;
+            for (partition, groups) in shard.table() {
                 let index = logs.binary_search_by(|log| log.partition().cmp(partition));
                 let log = index.ok().map(|index| &*logs[index]);
                 for (group, entry) in groups {
                     if only.is_none_or(|only| only == group)
                         && may_store(number, Some(group))
-                        && let Some(offset) = effective(entry, log, is_only_copy(broker, shard))
+                        && let Some(offset) = effective(entry, log, shard.is_only_copy(broker))
                     {
                         found.push(GroupOffset {
                             group: group.clone(),
@@ -227,43 +234,18 @@ impl State {
         if let Some((error, _)) = self.failed.values().find(|(_, is_created)| *is_created) {
             return Err(explain(error.clone()));
         }
-        let broker = self.broker;
-        if broker.is_some_and(|broker| broker.is_shared) {
+        if self.is_shared() {
             return Ok(());
         }
+        let broker = self.broker;
         let rewind = |(log, shard): (Arc<Log>, &mut Shard)| {
             shard.catch_up(&log)?;
-            if !is_only_copy(broker, shard) {
+            if !shard.is_only_copy(broker) {
                 return Ok(());
             }
-            let entries = shard.table.get(partition).into_iter().flatten();
-            let beyond = entries.filter(|(_, entry)| Some(entry.commit.offset) > limit);
-            for group in beyond.map(|(group, _)| group.clone()).collect::<Vec<_>>() {
-                shard.write(&log, partition, &group, limit)?;
-            }
-            shard.catch_up(&log)?;
-            // This covers earlier rewinds too: if a power cut undid one, the higher position would return.
-            if shard.rewound_upto > log.recovery_point().0 {
-                log.flush()?;
-            }
-            Ok(())
+            shard.rewind(&log, partition, limit)
         };
         self.shards().try_for_each(rewind).map_err(explain)
-    }
-}
-
-/// Whether klog corrects the positions in this partition. In a replica they may be valid beyond the local log end.
-fn is_only_copy(broker: Option<BrokerOffsets>, shard: &Shard) -> bool {
-    broker.map_or(shard.is_local, |broker| !broker.is_shared)
-}
-
-/// Fails if corruption may hide a commit that is newer than `entry`.
-fn check_intact(shard: &Shard, entry: Option<&Entry>) -> Result<()> {
-    match &shard.corruption {
-        Some((upto, error)) if entry.is_none_or(|entry| entry.at < *upto) => Err(error
-            .clone()
-            .context("a committed offset may be lost; run `klog repair --salvage`")),
-        _ => Ok(()),
     }
 }
 

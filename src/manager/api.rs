@@ -1,0 +1,510 @@
+//! The methods of [`Manager`], other than opening and the periodic tasks. The parts do the work.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use super::dirs::LogDir;
+use super::registry::contains;
+use super::{
+    Access, Adopted, CleanOptions, CleanedLog, CleanerGauges, CreateOptions, DirInfo, DirStats,
+    FailedLog, GroupOffset, Manager, OffsetReset, OpenCounts, Pass, Retained, Snapshot,
+};
+use crate::cleaner::stats::Cleaned;
+use crate::cleaner::watch::{CancelCheck, Progress};
+use crate::config::{ConfigSet, Resolved, TopicOverrides};
+use crate::error::{Error, ErrorKind, Result};
+use crate::format::uuid::Uuid;
+use crate::io::{Clock, wall_time};
+use crate::log::{
+    Cursor, CursorOptions, EventListener, Finding, Log, Monitor, Urgency, WriteDurability,
+};
+use crate::types::{Offset, TimestampMs, TopicPartition};
+
+impl Manager {
+    /// Every log, by topic, then partition.
+    #[must_use]
+    pub fn logs(&self) -> Vec<Arc<Log>> {
+        self.registry.logs()
+    }
+
+    /// The logs that failed to load and have not been loaded since.
+    #[must_use]
+    pub fn failed_logs(&self) -> Vec<FailedLog> {
+        self.registry.read_failed().clone()
+    }
+
+    /// The log of a partition. For a log that failed to load, returns that error.
+    pub fn log(&self, partition: &TopicPartition) -> Result<Arc<Log>> {
+        self.registry.log(partition)
+    }
+
+    /// The error for a log that is not served: `message`, or CLOSED after a close.
+    pub(crate) fn unknown(&self, partition: &TopicPartition, message: String) -> Error {
+        self.registry.unknown(partition, message)
+    }
+
+    /// Whether a log is one of this manager's.
+    pub(crate) fn serves(&self, log: &Arc<Log>) -> bool {
+        contains(&self.registry.read(), log)
+    }
+
+    /// The partitions that have a future log, and the directory of each future log.
+    #[must_use]
+    pub fn futures(&self) -> Vec<(TopicPartition, PathBuf)> {
+        let of = |log: &Arc<Log>| (log.partition().clone(), log.dir().to_path_buf());
+        self.registry.read_futures().values().map(of).collect()
+    }
+
+    /// What startup found and did, sorted by directory and partition.
+    #[must_use]
+    pub fn report(&self) -> &[Finding] {
+        self.report.findings()
+    }
+
+    /// What startup did, in numbers.
+    #[must_use]
+    pub fn open_counts(&self) -> OpenCounts {
+        self.report.counts()
+    }
+
+    /// The directories, in the order given.
+    #[must_use]
+    pub fn dirs(&self) -> Vec<DirInfo> {
+        self.dirs.all().iter().map(LogDir::info).collect()
+    }
+
+    /// The configuration as it is now.
+    #[must_use]
+    pub fn config(&self) -> Arc<Resolved> {
+        self.topics.config()
+    }
+
+    /// The wall clock.
+    #[must_use]
+    pub fn clock(&self) -> &Arc<dyn Clock> {
+        self.context.clock()
+    }
+
+    /// Whether the manager owns its directories.
+    #[must_use]
+    pub fn access(&self) -> Access {
+        self.context.access()
+    }
+
+    /// Returns the log of a partition, and creates it if necessary. If a topic id is given, an existing log must have that
+    /// id, or takes it if it has none. With `klog.retention.on.roll` the first call for a loaded log runs its retention, so
+    /// call [`Self::set_topic_config`] before it. INVALID_TOPIC for a broker's `__cluster_metadata`.
+    pub fn get_or_create_log(
+        &self,
+        partition: &TopicPartition,
+        options: &CreateOptions,
+    ) -> Result<Arc<Log>> {
+        let log = self.get_or_create_with(partition, options, None)?;
+        self.log_opened(&log);
+        Ok(log)
+    }
+
+    /// Records that the program has opened a log and that its configuration is applied.
+    pub(crate) fn log_opened(&self, log: &Log) {
+        self.on_roll.opened(log);
+    }
+
+    /// As [`Self::get_or_create_log`]. If this creates the topic's first partition, it stores `overrides`, so that a
+    /// following [`Self::set_topic_config`] with them needs no sync.
+    pub(crate) fn get_or_create_with(
+        &self,
+        partition: &TopicPartition,
+        options: &CreateOptions,
+        overrides: Option<&TopicOverrides>,
+    ) -> Result<Arc<Log>> {
+        self.lifecycle.get_or_create(partition, options, overrides)
+    }
+
+    /// Deletes a log. When this returns, no call finds it and its name can be reused. Its handles return
+    /// UNKNOWN_TOPIC_OR_PARTITION; running reads continue. Its files are removed by [`Manager::remove_deleted`] after
+    /// the default `file.delete.delay.ms`, or by the manager that opens the directory next; on a full disk, at once.
+    pub fn delete_log(&self, partition: &TopicPartition) -> Result<()> {
+        self.lifecycle.delete_log(partition)
+    }
+
+    /// Removes the directories of deleted logs whose delay has passed: the task `kafka-delete-logs`. Returns when the next one
+    /// is due, or the first failure after trying all. The next call retries a failed removal.
+    pub fn remove_deleted(&self) -> Result<Option<TimestampMs>> {
+        let next = self.lifecycle.remove_deleted()?;
+        Ok(next.map(|due| wall_time(&**self.clock(), due)))
+    }
+
+    /// Moves a log to another of the manager's directories. Its handles stay valid, and appends and reads continue except
+    /// for a moment at the end. `go_on` is called between steps: its error ends the move and is returned, and the next call
+    /// resumes the copy. Any other failure before the log has moved deletes the copy. A move to the log's own directory
+    /// cancels an interrupted move. BUSY if the log is already being moved.
+    pub fn move_log(
+        &self,
+        log: &Arc<Log>,
+        to: &Path,
+        go_on: impl FnMut() -> Result<()>,
+    ) -> Result<()> {
+        self.lifecycle.move_log(log, to, go_on)
+    }
+
+    /// Takes a partition over from another manager, for the broker that has its topic. The broker's empty log is replaced by
+    /// a copy with the broker's topic id and leader epoch 0. The copy has no producers, whose ids the broker assigns to
+    /// others. The other directory keeps its log, closed. A failure before the replacement changes nothing here, but may
+    /// leave the other log closed.
+    pub fn adopt(&self, from: &Manager, partition: &TopicPartition) -> Result<Adopted> {
+        self.lifecycle.adopt(&from.lifecycle, partition)
+    }
+
+    /// Loads a failed log again, as after a crash, with the offsets that its directory kept for it. A log that is already
+    /// loaded is returned; one that fails again stays failed, with the new error. If the partition was found in several
+    /// directories, only one may remain.
+    pub fn retry_log(&self, partition: &TopicPartition) -> Result<Arc<Log>> {
+        self.lifecycle.retry_log(partition)
+    }
+
+    /// Drops the copy in `dir` of a partition that was found in several directories: it is deleted as [`Self::delete_log`]
+    /// deletes. When one is left, [`Self::retry_log`] loads it. INVALID_ARGUMENT if the partition was not found in several
+    /// directories, or not once in this one.
+    pub fn resolve(&self, partition: &TopicPartition, dir: &Path) -> Result<()> {
+        self.lifecycle.resolve(partition, dir)
+    }
+
+    /// Makes a future log the current log of a partition that has none, because its old directory is lost or does not belong
+    /// to this manager. It may lack the last records that were appended there.
+    pub fn promote_future(&self, partition: &TopicPartition) -> Result<Arc<Log>> {
+        self.lifecycle.promote_future(partition)
+    }
+
+    /// Refreshes a read-only manager with what the owner has appended, rolled, cleaned, truncated, deleted and created since
+    /// the last refresh. Handles stay valid and see the changes. Those of a deleted log return UNKNOWN_TOPIC_OR_PARTITION,
+    /// even if its name was reused. The cost is proportional to the changes. Returns the first failure after trying all
+    /// logs. Does nothing in a manager that owns its directories.
+    pub fn refresh(&self) -> Result<()> {
+        self.lifecycle.refresh()
+    }
+
+    /// As [`Self::refresh`], for one log. If the log was deleted, this succeeds and the next call on the log fails.
+    pub fn refresh_log(&self, log: &Arc<Log>) -> Result<()> {
+        self.lifecycle.refresh_log(log)
+    }
+
+    /// Makes every log durable. Returns the first failure after trying all logs.
+    pub fn flush_all(&self) -> Result<()> {
+        self.context.check_writable()?;
+        let outcomes = self.logs().into_iter().map(|log| log.flush());
+        outcomes.fold(Ok(()), Result::and)
+    }
+
+    /// Writes the checkpoints of every directory now. Returns the first failure after trying all directories.
+    pub fn checkpoint(&self) -> Result<()> {
+        self.context.check_writable()?;
+        self.dirs.checkpoint_all(Urgency::Now)
+    }
+
+    /// Closes every log, writes checkpoints and markers, and unlocks the directories. Returns the first failure after closing
+    /// the rest; the next open recovers what failed. Closing twice does nothing. A read-only manager writes nothing.
+    pub fn close(&self) -> Result<()> {
+        if self.context.check_open().is_ok() {
+            self.on_roll.retain_unopened(None);
+            self.unattended.check_at_close(&self.logs());
+        }
+        for offsets in self.groups.take_due_at_close() {
+            self.compaction.compact_offsets(&offsets);
+        }
+        self.lifecycle.close()
+    }
+
+    /// Unlocks the directories without writing anything, which leaves them as a crash of the process would.
+    pub fn abandon(&self) {
+        self.lifecycle.abandon();
+    }
+
+    /// Writes a directory's `meta.properties`, so that a broker of that cluster accepts it: version 1, with a random directory
+    /// id if none is given. An equal file is kept, also if no directory id is given. INVALID_ARGUMENT if the file differs, or
+    /// if the values contradict another directory of this manager.
+    pub fn create_meta(
+        &self,
+        dir: &Path,
+        cluster_id: &str,
+        node_id: i32,
+        directory_id: Option<Uuid>,
+    ) -> Result<()> {
+        let _one_at_a_time = self.topics.block_changes();
+        let _no_close = self.registry.block_swaps();
+        self.context.check_writable()?;
+        self.dirs
+            .create_meta(dir, cluster_id, node_id, directory_id)
+    }
+
+    /// Changes broker keys: the defaults of topics that do not override them, and the manager's own settings. Either all of
+    /// the changes are made or none. INVALID_CONFIG for keys that cannot be changed while logs are open.
+    pub fn set_config(&self, changes: &ConfigSet) -> Result<()> {
+        self.topics.set_config(changes)
+    }
+
+    /// Replaces all overrides of a topic, for its present and future partitions, and makes it managed.
+    ///
+    /// The overrides are durable when this returns. For a topic in a broker's metadata, and in a read-only manager,
+    /// they last until the close. If they omit `cleanup.policy=compact` or a longer retention, inherited limits are
+    /// suspended until the policy or the retention is stated again.
+    pub fn set_topic_config(&self, topic: &str, overrides: &TopicOverrides) -> Result<()> {
+        self.topics.set_topic_config(topic, overrides)
+    }
+
+    /// Sets and deletes single overrides of a topic and keeps the others, like Kafka's incremental alter. All changes
+    /// are durable when this returns, or none is made. A deleted key takes its inherited value.
+    ///
+    /// Fails with UNKNOWN_TOPIC_OR_PARTITION if the topic has no open log, and with INVALID_CONFIG if the result is
+    /// contradictory or the topic belongs to a broker.
+    pub fn alter_topic_config(
+        &self,
+        topic: &str,
+        set: &TopicOverrides,
+        delete: &[&str],
+    ) -> Result<()> {
+        self.topics.alter_topic_config(topic, set, delete)
+    }
+
+    /// Whether passes of retention and cleaning over all logs include this one: klog created it, its topic has stored
+    /// overrides or was passed a configuration, or all topics are managed. A tiered log is never managed.
+    #[must_use]
+    pub fn is_managed(&self, log: &Log) -> bool {
+        log.config().rules.is_managed
+    }
+
+    /// One pass of retention: the task `kafka-log-retention`. Logs that are compacted are left to the cleaner, unmanaged ones
+    /// left alone. Returns the first failure after trying all logs.
+    pub fn retain_all(&self, pass: Pass) -> Result<Vec<Retained>> {
+        self.retention.retain_all(pass)
+    }
+
+    /// Retention of one log, whether managed or not. Its policy decides whether records are deleted by log start offset, size
+    /// and time, or by log start offset alone.
+    pub fn retain(&self, log: &Arc<Log>, pass: Pass) -> Result<Retained> {
+        self.context.check_open()?;
+        self.topics.warn_about_built_in_age(log);
+        let _paused = self.cleaning.hold(log.partition())?;
+        self.retention.retain(log, &log.config(), pass)
+    }
+
+    /// Durably truncates a log to `target`: see [`Log::truncate_to`]. Returns whether any record was removed.
+    pub fn truncate_to(&self, log: &Arc<Log>, target: Offset) -> Result<bool> {
+        self.retention.truncate_to(log, target)
+    }
+
+    /// Durably removes all records of a log, which continues at `target`: see [`Log::truncate_fully`].
+    pub fn truncate_fully(
+        &self,
+        log: &Arc<Log>,
+        target: Offset,
+        start: Option<Offset>,
+    ) -> Result<()> {
+        self.retention.truncate_fully(log, target, start)
+    }
+
+    /// Durably deletes the records below `before`: see [`Log::delete_records`]. Returns the new log start offset.
+    pub fn delete_records(&self, log: &Arc<Log>, before: Offset) -> Result<Offset> {
+        self.retention.delete_records(log, before)
+    }
+
+    /// Runs one pass over a log, whatever its dirty ratio, even if it is marked uncleanable. Returns `None` if there is nothing
+    /// to clean. INVALID_CONFIG if its `cleanup.policy` has no `compact`; BUSY if another pass runs on it, CLEAN_PAUSED if it is paused.
+    pub fn clean(&self, log: &Arc<Log>, options: &CleanOptions<'_>) -> Result<Option<Cleaned>> {
+        self.compaction.clean(log, options)
+    }
+
+    /// As [`Self::clean`], but a failed pass is returned as an outcome. An error means that the call itself is invalid.
+    pub fn clean_one(
+        &self,
+        partition: &TopicPartition,
+        options: &CleanOptions<'_>,
+    ) -> Result<Option<CleanedLog>> {
+        let outcome = match self.clean(&self.log(partition)?, options) {
+            // A log that may not be cleaned has had no pass.
+            Err(e) if e.kind() == ErrorKind::InvalidConfig => return Err(e),
+            outcome => outcome.transpose(),
+        };
+        Ok(outcome.map(|outcome| CleanedLog::new(partition, outcome)))
+    }
+
+    /// Runs one pass over the managed, compacted log with the largest dirty ratio, among those that are dirty enough
+    /// (cleaner.md 2.6) and not in `skipped`. Returns `None` if there is none.
+    pub fn clean_filthiest(
+        &self,
+        options: &CleanOptions<'_>,
+        skipped: &BTreeSet<TopicPartition>,
+    ) -> Result<Option<CleanedLog>> {
+        self.compaction.clean_filthiest(options, skipped)
+    }
+
+    /// A turn of the cleaner (cleaner.md 3.2): a pass over the filthiest log, then retention of the compacted logs. Returns
+    /// whether a log was cleaned. `cancel` ends the pass. A failed pass does not fail the turn: see [`Self::uncleanable`].
+    #[doc(hidden)]
+    pub fn clean_turn(&self, cancel: Option<CancelCheck<'_>>) -> Result<bool> {
+        self.compaction.clean_turn(cancel)
+    }
+
+    /// Waits until the cleaner checkpoint of a log is at or above `offset`. `go_on` is called meanwhile, and its error is
+    /// returned.
+    pub fn await_cleaned(
+        &self,
+        log: &Log,
+        offset: Offset,
+        go_on: &dyn Fn() -> Result<()>,
+    ) -> Result<()> {
+        loop {
+            self.context.check_open()?;
+            log.check_open()?;
+            if self.dirs.cleaner_offset(log)? >= Some(offset) {
+                return Ok(());
+            }
+            go_on()?;
+            self.cleaning.wait_for_change();
+        }
+    }
+
+    /// The first dirty offset of a log, or `None` if it was never compacted or another process owns it.
+    #[must_use]
+    pub fn first_dirty_offset(&self, log: &Log) -> Option<Offset> {
+        match self.access() {
+            Access::Own => self.dirs.cleaner_offset(log).unwrap_or_default(),
+            Access::ReadOnly => None,
+        }
+    }
+
+    /// Prevents passes over a log until [`Self::resume_cleaning`]. Aborts a running pass and waits for it. Pauses nest.
+    pub fn pause_cleaning(&self, partition: &TopicPartition) -> Result<()> {
+        self.cleaning.pause(partition)
+    }
+
+    /// Ends one pause. INVALID_ARGUMENT if there is none.
+    pub fn resume_cleaning(&self, partition: &TopicPartition) -> Result<()> {
+        self.cleaning.resume(partition)
+    }
+
+    /// The progress of the pass that is running on a log.
+    #[must_use]
+    pub fn cleaning_progress(&self, log: &Log) -> Option<Progress> {
+        self.cleaning.progress(log.partition())
+    }
+
+    /// The logs that the cleaner skips, and why. A successful [`Self::clean`] removes a log from the list.
+    #[must_use]
+    pub fn uncleanable(&self) -> Vec<(TopicPartition, Error)> {
+        self.cleaning.uncleanable()
+    }
+
+    /// Records that a cleaner thread has died.
+    #[doc(hidden)]
+    pub fn note_dead_cleaner(&self) {
+        self.compaction.record_dead_thread();
+    }
+
+    /// The present values of the cleaner's gauges.
+    #[must_use]
+    pub fn cleaner_gauges(&self) -> CleanerGauges {
+        self.compaction.gauges()
+    }
+
+    /// Stores the next offset that `group` will read from `log`. [`WriteDurability::Synced`] syncs the records below
+    /// the offset and then the commit. An occasional commit also compacts the offsets log.
+    ///
+    /// Fails with OFFSET_OUT_OF_RANGE for an offset that is negative or beyond the log end, and with UNSUPPORTED in a
+    /// directory of a cluster with several brokers.
+    pub fn commit_offset(
+        &self,
+        log: &Log,
+        group: &str,
+        offset: Offset,
+        durability: WriteDurability,
+    ) -> Result<()> {
+        let commit = || self.store_position(log, group, Some(offset), durability);
+        self.on_roll.retrying_if_full(None, commit)
+    }
+
+    /// Durably deletes the position of `group` in `log`, if it has one.
+    pub fn delete_offset(&self, log: &Log, group: &str) -> Result<()> {
+        self.store_position(log, group, None, WriteDurability::Synced)
+    }
+
+    /// Returns the position of `group` in `log`. If the log was shortened, the position is lowered with it.
+    pub fn committed_offset(&self, log: &Log, group: &str) -> Result<Option<Offset>> {
+        self.groups.committed_offset(log, group)
+    }
+
+    /// Lists the positions of one group or of all, sorted by group and partition.
+    pub fn group_offsets(&self, group: Option<&str>) -> Result<Vec<GroupOffset>> {
+        self.groups.list(group)
+    }
+
+    /// Opens a cursor at the position of `group`. Reading commits nothing.
+    pub fn resume(
+        &self,
+        log: &Arc<Log>,
+        group: &str,
+        reset: OffsetReset,
+        options: CursorOptions,
+    ) -> Result<Cursor> {
+        self.groups.resume(log, group, reset, options)
+    }
+
+    fn store_position(
+        &self,
+        log: &Log,
+        group: &str,
+        offset: Option<Offset>,
+        durability: WriteDurability,
+    ) -> Result<()> {
+        let options = CreateOptions::default();
+        let create = |partition: &_, overrides: &_| {
+            self.get_or_create_with(partition, &options, Some(overrides))
+        };
+        if let Some(offsets) = self.groups.commit(log, group, offset, durability, create)? {
+            self.compaction.compact_offsets(&offsets);
+        }
+        Ok(())
+    }
+
+    /// The present statistics. CLOSED after a close.
+    pub fn stats(&self) -> Result<Snapshot> {
+        self.context.check_open()?;
+        let (logs, (all_topics, topics)) = self.registry.totals();
+        let config = self.config();
+        let dirs = self.dirs.all().iter().zip(self.report.progress());
+        Ok(Snapshot {
+            dirs: dirs
+                .map(|(dir, opening)| DirStats {
+                    path: dir.path().to_path_buf(),
+                    is_offline: !dir.is_online(),
+                    is_cordoned: config.broker.is_cordoned(dir.path()),
+                    opening,
+                })
+                .collect(),
+            logs,
+            topics,
+            all_topics,
+            flushes: self.monitor().flushes(),
+        })
+    }
+
+    /// Bytes that the views of its logs hold ([`Log::view`]).
+    #[must_use]
+    pub fn pinned_bytes(&self) -> u64 {
+        self.monitor().pinned_bytes().load(Ordering::SeqCst)
+    }
+
+    /// Sends a listener the findings of startup, the standing events, and then all new events.
+    pub(crate) fn listen(&self, listener: &Arc<dyn EventListener>) -> Result<()> {
+        self.context.check_open()?;
+        let findings = self.report.events(self.monitor().since());
+        self.monitor().events().listen(listener, findings);
+        Ok(())
+    }
+
+    /// The events and counters that the logs share.
+    pub(crate) fn monitor(&self) -> &Arc<Monitor> {
+        self.context.monitor()
+    }
+}

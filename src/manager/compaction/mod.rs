@@ -1,0 +1,432 @@
+//! Compaction of a manager's logs: chooses the next log, runs one pass over it and checkpoints the result. Implements
+//! cleaner.md 2.1, 2.6, 2.8, 3.2-3.6, klog.h.
+
+mod gauges;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+
+use super::cleaning::{Cleaning, Work};
+use super::context::Context;
+use super::dirs::{Dirs, LogDir};
+use super::on_roll::OnRoll;
+use super::registry::{Registry, for_each};
+use super::retention::Retention;
+use super::topics::Topics;
+use super::unattended::{Unattended, Upkeep};
+use super::{LowerParts, Pass, Task};
+use crate::cleaner::choose::filthiest;
+use crate::cleaner::examine::{Active, Examined, examine};
+use crate::cleaner::pass::{self, PassOptions, Purpose, READ_BYTES_MIN, Surroundings};
+use crate::cleaner::stats::{Cleaned, Stats};
+use crate::cleaner::throttle::Throttle;
+use crate::cleaner::watch::CancelCheck;
+use crate::error::{Error, ErrorKind, Result};
+use crate::format::offset_commit::OFFSETS_TOPIC;
+use crate::io::Stopwatch;
+use crate::log::{EventKind, Log};
+use crate::types::{MAX_RELATIVE_OFFSET, Offset, TimestampMs, TopicPartition};
+
+use gauges::LastRuns;
+pub use gauges::{CleanerGauges, Uncleanable};
+
+/// Whether the log is rolled before the pass. The active segment is never cleaned.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
+pub enum Roll {
+    /// The log is not rolled.
+    #[default]
+    Leave,
+    /// The log is rolled, so that all its records can be cleaned.
+    First,
+}
+
+/// How logs are cleaned. The default follows the configuration and is not a dry run.
+#[derive(Clone, Copy, Default)]
+pub struct CleanOptions<'a> {
+    /// Memory of the offset map; `None` is a thread's share of `log.cleaner.dedupe.buffer.size`.
+    pub map_bytes: Option<u64>,
+    /// Only logs with a larger dirty ratio are chosen; `None` is each log's `min.cleanable.dirty.ratio`. A log that is named
+    /// is cleaned whatever its ratio is.
+    pub min_dirty_ratio: Option<f64>,
+    /// The first dirty offset of the named log; `None` takes it from the checkpoint.
+    pub first_dirty: Option<Offset>,
+    /// Whether the named log is rolled first.
+    pub roll: Roll,
+    /// Bytes a second that are read and written; `None` is `log.cleaner.io.max.bytes.per.second`.
+    pub io_bytes_per_second: Option<f64>,
+    /// A batch that is larger fails the pass with TOO_LARGE, as does one that must be held in memory and is larger once
+    /// decompressed. `None` sets no limit, as in Kafka.
+    pub held_bytes_max: Option<usize>,
+    /// Whether the pass is a dry run.
+    pub pass: Option<Pass>,
+    /// Called periodically; its error ends the pass.
+    pub cancel: Option<CancelCheck<'a>>,
+}
+
+impl CleanOptions<'_> {
+    fn is_dry(&self) -> bool {
+        self.pass == Some(Pass::DryRun)
+    }
+
+    fn active(&self) -> Active {
+        if self.roll == Roll::First && self.is_dry() {
+            Active::AsIfRolled
+        } else {
+            Active::AsItIs
+        }
+    }
+}
+
+/// A pass over a log, and how it ended.
+#[derive(Debug)]
+pub struct CleanedLog {
+    /// Which log.
+    pub partition: TopicPartition,
+    /// What was done, or why it failed.
+    pub outcome: Result<Cleaned>,
+}
+
+impl CleanedLog {
+    pub(super) fn new(partition: &TopicPartition, outcome: Result<Cleaned>) -> Self {
+        let partition = partition.clone();
+        Self { partition, outcome }
+    }
+}
+
+pub(super) struct Compaction {
+    last_runs: Mutex<LastRuns>,
+    context: Arc<Context>,
+    registry: Arc<Registry>,
+    dirs: Arc<Dirs>,
+    cleaning: Arc<Cleaning>,
+    unattended: Arc<Unattended>,
+    on_roll: Arc<OnRoll>,
+    topics: Arc<Topics>,
+    retention: Arc<Retention>,
+}
+
+impl Compaction {
+    pub(super) fn new(
+        lower: &LowerParts,
+        topics: &Arc<Topics>,
+        retention: &Arc<Retention>,
+    ) -> Self {
+        Self {
+            last_runs: Mutex::default(),
+            context: Arc::clone(&lower.context),
+            registry: Arc::clone(&lower.registry),
+            dirs: Arc::clone(&lower.dirs),
+            cleaning: Arc::clone(&lower.cleaning),
+            unattended: Arc::clone(&lower.unattended),
+            on_roll: Arc::clone(&lower.on_roll),
+            topics: Arc::clone(topics),
+            retention: Arc::clone(retention),
+        }
+    }
+
+    pub(super) fn clean(
+        &self,
+        log: &Arc<Log>,
+        options: &CleanOptions<'_>,
+    ) -> Result<Option<Cleaned>> {
+        self.check_allowed(options)?;
+        log.check_open()?;
+        let partition = log.partition();
+        if &*partition.topic != OFFSETS_TOPIC {
+            self.unattended.note(Upkeep::Compaction);
+        }
+        let refuse =
+            |text| Error::new(ErrorKind::InvalidConfig, text).in_partition(partition.partition);
+        if let Some(why) = log.config().forbids_deletion() {
+            return Err(refuse(format!("cannot compact {partition}: {why}")));
+        }
+        if !log.config().cleanup_policy.compact {
+            let text = format!("{partition} is not compacted: its cleanup.policy has no compact");
+            return Err(refuse(text));
+        }
+        if options.roll == Roll::First && !options.is_dry() {
+            log.roll_for_upkeep()?;
+            self.on_roll.retain(log);
+        }
+        let Some(mut work) = self.cleaning.begin(partition)? else {
+            return Err(self.cleaning.not_free(partition));
+        };
+        let checkpoint = match options.first_dirty {
+            Some(offset) => Some(offset),
+            None => self.dirs.cleaner_offset(log)?,
+        };
+        let examined = self.examine(log, checkpoint, options.active())?;
+        if examined.cleanable.cleanable_bytes == 0 {
+            self.repair_checkpoint(log, &examined, options)?;
+            work.end()?;
+            return Ok(None);
+        }
+        self.run_pass(log, work, &examined, options).map(Some)
+    }
+
+    pub(super) fn clean_filthiest(
+        &self,
+        options: &CleanOptions<'_>,
+        skipped: &BTreeSet<TopicPartition>,
+    ) -> Result<Option<CleanedLog>> {
+        self.check_allowed(options)?;
+        self.unattended.note(Upkeep::Compaction);
+        let mut found = Vec::new();
+        let mut max_dirty_ratio: f64 = 0.0;
+        for log in self.registry.logs() {
+            let config = log.config();
+            if !config.cleanup_policy.compact
+                || config.rules.policy.is_some()
+                || !log.config().rules.is_managed
+                || self.cleaning.is_uncleanable(log.partition())
+                || skipped.contains(log.partition())
+                || !self.dirs.of(&log).is_some_and(LogDir::is_online)
+            {
+                continue;
+            }
+            match self.examine_for_choice(&log, options) {
+                Ok(Some(examined)) => {
+                    let min_ratio = options
+                        .min_dirty_ratio
+                        .unwrap_or(config.min_cleanable_dirty_ratio);
+                    max_dirty_ratio = max_dirty_ratio.max(examined.cleanable.ratio());
+                    if examined.cleanable.is_candidate(min_ratio) {
+                        found.push((log, examined));
+                    }
+                }
+                Ok(None) => {}
+                Err(e) => {
+                    self.cleaning.record_failure(log.partition(), &e);
+                    return Ok(Some(CleanedLog::new(log.partition(), Err(e))));
+                }
+            }
+        }
+        let now = self.context.clock().monotonic();
+        self.last_runs.lock().record_choice(max_dirty_ratio, now);
+        loop {
+            let cleanables: Vec<_> = found.iter().map(|(_, e)| e.cleanable).collect();
+            let Some(at) = filthiest(&cleanables) else {
+                return Ok(None);
+            };
+            let (log, examined) = found.remove(at);
+            // Another thread may have taken the log meanwhile.
+            if let Some(work) = self.cleaning.begin(log.partition())? {
+                let outcome = self.run_pass(&log, work, &examined, options);
+                return Ok(Some(CleanedLog::new(log.partition(), outcome)));
+            }
+        }
+    }
+
+    fn check_allowed(&self, options: &CleanOptions<'_>) -> Result<()> {
+        self.context.check_open()?;
+        if options.is_dry() {
+            return Ok(());
+        }
+        self.context.check_owned()
+    }
+
+    fn examine(&self, log: &Log, checkpoint: Option<Offset>, active: Active) -> Result<Examined> {
+        examine(log, checkpoint, active, self.context.clock().now())
+    }
+
+    fn examine_for_choice(
+        &self,
+        log: &Arc<Log>,
+        options: &CleanOptions<'_>,
+    ) -> Result<Option<Examined>> {
+        let Some(mut work) = self.cleaning.begin(log.partition())? else {
+            return Ok(None);
+        };
+        let examined = self.examine(log, self.dirs.cleaner_offset(log)?, Active::AsItIs)?;
+        self.repair_checkpoint(log, &examined, options)?;
+        work.end()?;
+        Ok(Some(examined))
+    }
+
+    /// Rewrites a checkpoint that does not fit the log, whether or not the log is cleaned now (KAFKA-6266).
+    fn repair_checkpoint(
+        &self,
+        log: &Log,
+        examined: &Examined,
+        options: &CleanOptions<'_>,
+    ) -> Result<()> {
+        if examined.rewrites_checkpoint && !options.is_dry() {
+            let first_dirty = examined.cleanable.first_dirty;
+            self.dirs.store_cleaner_offset(log, first_dirty)?;
+        }
+        Ok(())
+    }
+
+    fn run_pass(
+        &self,
+        log: &Arc<Log>,
+        mut work: Work<'_>,
+        examined: &Examined,
+        options: &CleanOptions<'_>,
+    ) -> Result<Cleaned> {
+        let (config, clock) = (self.topics.config(), self.context.clock());
+        let cleaner = &config.broker.cleaner;
+        let map_bytes = options
+            .map_bytes
+            .unwrap_or_else(|| u64::from(cleaner.map_bytes_per_thread()));
+        let own_throttle = options
+            .io_bytes_per_second
+            .and_then(|rate| Throttle::new(rate, clock));
+        let pass_options = PassOptions {
+            now: clock.now(),
+            map_bytes,
+            load_factor: cleaner.io_buffer_load_factor,
+            segment_bytes_max: u64::from(MAX_RELATIVE_OFFSET),
+            read_bytes: READ_BYTES_MIN.max(cleaner.io_buffer_bytes_per_thread() as usize),
+            held_bytes_max: options.held_bytes_max,
+            purpose: if options.is_dry() {
+                Purpose::DryRun
+            } else {
+                Purpose::Clean
+            },
+        };
+        let shared_throttle = self.cleaning.throttle();
+        let surroundings = Surroundings {
+            watch: work.watch(),
+            throttle: own_throttle.as_ref().or(shared_throttle.as_deref()),
+            cancel: options.cancel,
+        };
+        let waited = |throttle: Option<&Throttle>| throttle.map_or(0, |t| t.waited().as_millis());
+        let waited_before = waited(surroundings.throttle);
+        let stopwatch = Stopwatch::start();
+        let mut outcome = pass::clean(log, examined, &pass_options, surroundings);
+        if let Ok(cleaned) = &mut outcome {
+            let waited = waited(surroundings.throttle) - waited_before;
+            cleaned.stats.throttled_ms = u64::try_from(waited).unwrap_or(u64::MAX);
+            if !options.is_dry() {
+                let elapsed_ns = stopwatch.elapsed_ns();
+                let mut last_runs = self.last_runs.lock();
+                last_runs.record_pass(elapsed_ns, examined, &cleaned.stats);
+            }
+        }
+        let outcome = outcome.map_err(|e| match self.dirs.of(log) {
+            Some(dir) => dir.record_error(e),
+            None => e,
+        });
+        if options.is_dry() {
+            work.end()?;
+            return outcome;
+        }
+        match &outcome {
+            Ok(_) => self.cleaning.clear_uncleanable(log.partition()),
+            Err(e) => self.cleaning.record_failure(log.partition(), e),
+        }
+        // Even a failed pass has found the first dirty offset, which may have been unknown (cleaner.md 3.4).
+        let end = match &outcome {
+            Ok(cleaned) => Some(cleaned.end),
+            Err(e) if was_stopped(e) => None,
+            Err(_) => Some(examined.cleanable.first_dirty),
+        };
+        // A thread that has aborted the pass is about to change the log. One that aborts later waits for the checkpoint.
+        let stored = match end.filter(|_| !work.watch().is_aborted()) {
+            Some(end) => self.dirs.store_cleaner_offset(log, end),
+            None => Ok(()),
+        };
+        let stored = work.end().and(stored);
+        let cleaned = outcome?;
+        stored?;
+        if let Some(dir) = self.dirs.of(log) {
+            dir.emit(EventKind::Cleaned, log.partition());
+        }
+        Ok(cleaned)
+    }
+
+    pub(super) fn clean_turn(&self, cancel: Option<CancelCheck<'_>>) -> Result<bool> {
+        let options = CleanOptions {
+            cancel,
+            ..CleanOptions::default()
+        };
+        // A log that keeps failing must not keep the cleaner from the others.
+        let mut failed = BTreeSet::new();
+        loop {
+            match self.clean_filthiest(&options, &failed)? {
+                Some(CleanedLog {
+                    partition,
+                    outcome: Err(e),
+                }) if !was_stopped(&e) => {
+                    if e.is_io() {
+                        self.context.emit_task_failed(Task::Cleaner, &e);
+                    } else if self.cleaning.is_uncleanable(&partition) {
+                        // The next turn skips it.
+                        return Ok(false);
+                    }
+                    failed.insert(partition);
+                }
+                cleaned => {
+                    match self.retain_compacted() {
+                        // An error would end the caller's loop while other logs are still dirty.
+                        Err(e) if cleaned.is_some() => {
+                            self.context.emit_task_failed(Task::Cleaner, &e);
+                        }
+                        retained => retained?,
+                    }
+                    return Ok(cleaned.is_some());
+                }
+            }
+        }
+    }
+
+    /// Retention of the managed logs that are compacted (cleaner.md 2.8): by log start offset and, with `delete` in the
+    /// policy, by size and time. A cleaner thread starts at once, so it skips the logs whose configuration the program may
+    /// be about to replace.
+    fn retain_compacted(&self) -> Result<()> {
+        for_each(self.registry.logs(), |log| {
+            if log.config().cleanup_policy.compact
+                && log.config().rules.is_managed
+                && !self.on_roll.is_unopened(log)
+                && !self.cleaning.is_uncleanable(log.partition())
+                && let Some(mut work) = self.cleaning.begin(log.partition())?
+            {
+                let config = log.config().in_background();
+                let retained = self.retention.retain(log, &config, Pass::Apply);
+                work.end().and(retained)?;
+            }
+            Ok(())
+        })
+    }
+
+    /// Compacts a partition of `__consumer_offsets`. A failure is an event, because the commit has succeeded.
+    pub(super) fn compact_offsets(&self, offsets: &Arc<Log>) {
+        let compact = || {
+            offsets.roll_for_upkeep()?;
+            offsets.flush()?;
+            // The caller waits, so a rate that no disk reaches replaces the cleaner's throttle.
+            let options = CleanOptions {
+                io_bytes_per_second: Some(1e14),
+                ..CleanOptions::default()
+            };
+            self.clean(offsets, &options)?;
+            offsets.remove_due(TimestampMs(i64::MAX))
+        };
+        if let Err(e) = compact()
+            && !matches!(e.kind(), ErrorKind::Busy | ErrorKind::Closed)
+        {
+            self.context.emit_task_failed(Task::Cleaner, &e);
+        }
+    }
+}
+
+/// Whether a pass ended early on request.
+fn was_stopped(error: &Error) -> bool {
+    matches!(
+        error.kind(),
+        ErrorKind::Cancelled | ErrorKind::TimedOut | ErrorKind::CleanAborted
+    )
+}
+
+/// The sum of the statistics of the passes that succeeded.
+#[must_use]
+pub fn total(passes: &[CleanedLog]) -> Stats {
+    let mut total = Stats::default();
+    for cleaned in passes.iter().filter_map(|pass| pass.outcome.as_ref().ok()) {
+        total += cleaned.stats;
+    }
+    total
+}

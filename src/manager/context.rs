@@ -1,0 +1,185 @@
+//! What all parts of a manager share: the file system, the clock, events, and whether the manager is open and may write.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use super::{HighWatermarks, ManagerOptions, Task};
+use crate::error::{Error, ErrorKind, Result};
+use crate::io::{Clock, FileSystem, PooledFs, ReadOnlyFs, default_max_open};
+use crate::log::{
+    CorruptionRules, Custody, Event, EventKind, FlushSchedule, LoadNotes, LoadOptions, Log,
+    LogPlace, Monitor, RollSyncs,
+};
+
+/// What a manager may do with its directories.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
+pub enum Access {
+    /// The manager owns them: it locks, repairs and writes them.
+    #[default]
+    Own,
+    /// Another process, such as a live broker, may own them. No lock is taken, and nothing in them is created, written,
+    /// renamed, removed or synced. What a load would change is held in memory. Calls that would change a log return READ_ONLY.
+    /// The owner's changes are seen after [`super::Manager::refresh`], and by calls that wait for a log.
+    ReadOnly,
+}
+
+#[derive(Debug)]
+pub(super) struct Context {
+    fs: Arc<dyn FileSystem>,
+    /// The descriptor pool beneath `fs`.
+    pool: Arc<PooledFs>,
+    clock: Arc<dyn Clock>,
+    access: Access,
+    high_watermarks: HighWatermarks,
+    monitor: Arc<Monitor>,
+    closed: AtomicBool,
+}
+
+impl Context {
+    pub(super) fn new(options: &ManagerOptions, custody: Custody) -> Self {
+        let monitor = create_monitor(options, custody);
+        let pool = descriptor_pool(options, &monitor);
+        Self {
+            fs: match options.access {
+                Access::Own => pool.clone(),
+                Access::ReadOnly => Arc::new(ReadOnlyFs::new(pool.clone())),
+            },
+            pool,
+            clock: Arc::clone(&options.clock),
+            access: options.access,
+            high_watermarks: options.high_watermarks,
+            monitor,
+            closed: AtomicBool::new(false),
+        }
+    }
+
+    pub(super) fn fs(&self) -> &dyn FileSystem {
+        &*self.fs
+    }
+
+    pub(super) fn shared_fs(&self) -> Arc<dyn FileSystem> {
+        Arc::clone(&self.fs)
+    }
+
+    /// Loads a log, read-only if the manager is.
+    pub(super) fn open_log(&self, place: LogPlace, load: &LoadOptions) -> Result<(Log, LoadNotes)> {
+        match self.access {
+            Access::Own => Log::open(place, load),
+            Access::ReadOnly => Log::follow(place, load),
+        }
+    }
+
+    /// Closes the descriptors of all files below `dir`, even if the program still holds a handle.
+    pub(super) fn revoke_files_below(&self, dir: &Path) {
+        self.pool.revoke_below(dir);
+    }
+
+    pub(super) fn clock(&self) -> &Arc<dyn Clock> {
+        &self.clock
+    }
+
+    pub(super) fn access(&self) -> Access {
+        self.access
+    }
+
+    pub(super) fn high_watermarks(&self) -> HighWatermarks {
+        self.high_watermarks
+    }
+
+    pub(super) fn check_open(&self) -> Result<()> {
+        if self.closed.load(Ordering::SeqCst) {
+            return Err(Error::new(ErrorKind::Closed, "the manager is closed"));
+        }
+        Ok(())
+    }
+
+    pub(super) fn check_owned(&self) -> Result<()> {
+        match self.access {
+            Access::Own => Ok(()),
+            Access::ReadOnly => Err(Error::new(
+                ErrorKind::ReadOnly,
+                "the manager was opened for reading only; open the directories as their owner to change them",
+            )),
+        }
+    }
+
+    /// Fails with CLOSED or READ_ONLY unless the manager may change its directories.
+    pub(super) fn check_writable(&self) -> Result<()> {
+        self.check_open().and_then(|()| self.check_owned())
+    }
+
+    /// Marks the manager as closed. Returns whether it was open.
+    pub(super) fn close(&self) -> bool {
+        !self.closed.swap(true, Ordering::SeqCst)
+    }
+
+    pub(super) fn monitor(&self) -> &Arc<Monitor> {
+        &self.monitor
+    }
+
+    pub(super) fn flush_schedule(&self) -> &FlushSchedule {
+        &self.monitor.flush_schedule
+    }
+
+    /// Returns whether a log has requested a sync of its rolled segments, and clears the request.
+    pub(super) fn take_roll_sync_request(&self) -> bool {
+        self.monitor.rolls.is_due.swap(false, Ordering::SeqCst)
+    }
+
+    /// Renews that request after a failed sync, unless the directory went offline.
+    pub(super) fn retry_roll_sync(&self, error: &Error) {
+        let is_due = &self.monitor.rolls.is_due;
+        is_due.fetch_or(!error.took_dir_offline(), Ordering::SeqCst);
+    }
+
+    /// Emits an event, whose details `fill` adds.
+    pub(super) fn emit(&self, kind: EventKind, fill: impl FnOnce(Event) -> Event) {
+        let event = || fill(Event::new(kind, self.monitor.now()));
+        self.monitor.events().publish(kind, event);
+    }
+
+    pub(super) fn emit_task_failed(&self, task: Task, error: &Error) {
+        self.emit(EventKind::TaskFailed, |event| Event {
+            text: format!("{}: {error}", task.name()),
+            ..event.with_error(error)
+        });
+    }
+}
+
+fn create_monitor(options: &ManagerOptions, custody: Custody) -> Arc<Monitor> {
+    let mut monitor = Monitor::new(Arc::clone(&options.clock));
+    monitor.rolls = RollSyncs::new(&options.config.broker);
+    if !options.config.broker.has_flush_scheduler_interval && options.access == Access::Own {
+        monitor.flush_schedule = FlushSchedule::new(Some(Arc::clone(&monitor.rolls.wake)));
+    }
+    monitor.corruption = CorruptionRules {
+        policy: options.config.broker.on_corruption,
+        verifies: options.config.broker.verify_on_open,
+        custody,
+    };
+    Arc::new(monitor)
+}
+
+/// Creates the descriptor pool, which warns once if its limit slows appends down.
+fn descriptor_pool(options: &ManagerOptions, monitor: &Arc<Monitor>) -> Arc<PooledFs> {
+    let (limit, remedy) = match options.config.broker.max_open_files {
+        Some(limit) => (limit as usize, "raise klog.max.open.files"),
+        None => (
+            default_max_open(),
+            "raise RLIMIT_NOFILE (ulimit -n), from which klog.max.open.files takes its default",
+        ),
+    };
+    let mut pool = PooledFs::new(Arc::clone(&options.fs), limit);
+    // The owner may truncate the files of a read-only manager at any time.
+    pool.maps_reads = options.config.broker.read_mmap && options.access == Access::Own;
+    let monitor = Arc::clone(monitor);
+    pool.warn_of_limit(move || {
+        monitor.events().publish_standing(Event {
+            count: Some(limit as u64),
+            text: format!("the limit of {limit} open files is reached, so appends may wait while another file is synced and closed; {remedy}"),
+            ..Event::new(EventKind::Config, monitor.now())
+        });
+    });
+    Arc::new(pool)
+}

@@ -1,0 +1,270 @@
+//! The recovery point, log start offset and high watermark checkpoints of a log directory. Implements manager.md 2.5,
+//! 7.1-7.4, 7.7, records.md 10, hard-cases.md HC20.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use super::{Dirs, LogDir};
+use crate::config::Resolved;
+use crate::error::Result;
+use crate::format::checkpoint::{
+    self, HIGH_WATERMARK_FILE, LOG_START_FILE, Offsets, RECOVERY_POINT_FILE,
+};
+use crate::io::{FileSystem, SMALL_FILE_BYTES_MAX, read_parsed};
+use crate::log::{FindingKind, HighWatermark, LoadOptions, Log, Shutdown, Stored, Urgency};
+use crate::manager::HighWatermarks;
+use crate::manager::registry::{Logs, Registry};
+use crate::manager::report::Report;
+use crate::types::{Offset, TopicPartition};
+
+/// The entries of the three [`Self::FILES`].
+#[derive(Debug, Default)]
+pub(in crate::manager) struct Checkpoints([Offsets; 3]);
+
+/// How a change in progress limits the checkpointed offsets of its log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::manager) enum Limit {
+    /// The log's offsets are stored as they are.
+    None,
+    /// The log is being truncated to this offset.
+    NoneAbove(Offset),
+    /// The records below this offset are being deleted.
+    StartAtLeast(Offset),
+}
+
+impl Checkpoints {
+    pub(crate) const FILES: [&str; 3] = [RECOVERY_POINT_FILE, LOG_START_FILE, HIGH_WATERMARK_FILE];
+
+    /// Reads the files. A malformed file is treated as empty, and its problem is passed to `warn`.
+    pub(crate) fn read(fs: &dyn FileSystem, dir: &Path, warn: impl FnMut(String)) -> Result<Self> {
+        let (mut all, mut problems) = (Self::default(), Vec::new());
+        for (name, offsets) in Self::FILES.into_iter().zip(&mut all.0) {
+            match read_parsed(fs, &dir.join(name), SMALL_FILE_BYTES_MAX, checkpoint::parse)? {
+                Some(Ok(parsed)) => *offsets = parsed,
+                Some(Err(e)) => problems.push(format!("{name}: {e}")),
+                None => {}
+            }
+        }
+        problems.into_iter().for_each(warn);
+        Ok(all)
+    }
+
+    pub(crate) fn recovery_points(&self) -> &Offsets {
+        &self.0[0]
+    }
+
+    pub(crate) fn stored(&self, partition: &TopicPartition) -> Stored {
+        let [recovery_point, log_start, high_watermark] =
+            self.0.each_ref().map(|file| file.get(partition).copied());
+        // The files may hold negative offsets, at which no log starts.
+        Stored {
+            recovery_point: recovery_point.unwrap_or(Offset::ZERO).max(Offset::ZERO),
+            log_start: log_start.unwrap_or(Offset::ZERO).max(Offset::ZERO),
+            high_watermark,
+        }
+    }
+
+    /// Whether the files claim more of a log than was loaded: its end was lost, or truncated inside a batch.
+    fn overstates(&self, log: &Log, high_watermarks: HighWatermarks) -> bool {
+        let stored = self.stored(log.partition());
+        stored.recovery_point > log.recovery_point()
+            || high_watermarks == HighWatermarks::FromCheckpoint
+                && stored.high_watermark > Some(log.high_watermark())
+    }
+
+    /// Adds the present offsets of a log, within a limit.
+    fn add(&mut self, log: &Log, limit: Limit) {
+        let limited = |offset: Offset| match limit {
+            Limit::NoneAbove(limit) => offset.min(limit),
+            Limit::None | Limit::StartAtLeast(_) => offset,
+        };
+        let partition = log.partition();
+        let [recovery_points, log_starts, high_watermarks] = &mut self.0;
+        recovery_points.insert(partition.clone(), limited(log.stored_recovery_point()));
+        let start = match limit {
+            Limit::StartAtLeast(start) => log.start_offset().max(start),
+            Limit::None | Limit::NoneAbove(_) => limited(log.start_offset()),
+        };
+        // A start at the base of the first segment needs no entry (manager.md 7.4), unless truncation may delete that segment.
+        let first = log.segments().first().map(|first| first.base_offset());
+        if let Some(remote) = log.remote_start(start) {
+            log_starts.insert(partition.clone(), remote);
+        } else if matches!(limit, Limit::NoneAbove(_)) || first.is_some_and(|first| start > first) {
+            log_starts.insert(partition.clone(), start);
+        }
+        high_watermarks.insert(partition.clone(), limited(log.high_watermark()));
+    }
+}
+
+impl LogDir {
+    pub(crate) fn checkpoints(&self) -> &Checkpoints {
+        &self.checkpoints
+    }
+
+    pub(crate) fn read_checkpoints(
+        &mut self,
+        fs: &dyn FileSystem,
+        report: &mut Report,
+    ) -> Result<()> {
+        self.checkpoints = Checkpoints::read(fs, &self.path, |problem| {
+            let text = format!("treated as empty and to be rewritten: {problem}");
+            report.add(FindingKind::Repaired, (&self.path, None), text);
+        })?;
+        Ok(())
+    }
+
+    /// Notes whether the files claim more than startup found. Then keeps only the entries of the logs that failed to load,
+    /// which are rewritten unchanged.
+    pub(super) fn prune_checkpoints(&mut self, registry: &Registry) {
+        let (logs, futures) = (registry.read(), registry.read_futures());
+        let failed = self.failed_partitions(registry);
+        let source = self.context.high_watermarks();
+        let is_overstated =
+            |log: &Arc<Log>| self.holds(log) && self.checkpoints.overstates(log, source);
+        // A power cut lost a new log, or interrupted a deletion. A later log of that name must not inherit the entry.
+        let is_missing = |partition| {
+            let is_here = |logs: &Logs| logs.get(partition).is_some_and(|log| self.holds(log));
+            !is_here(&logs) && !is_here(&futures) && !failed.contains(partition)
+        };
+        let mut entries = self.checkpoints.0.iter().flat_map(Offsets::keys);
+        self.had_stale_checkpoints =
+            logs.values().chain(futures.values()).any(is_overstated) || entries.any(is_missing);
+        for file in &mut self.checkpoints.0 {
+            file.retain(|partition, _| failed.contains(partition));
+        }
+    }
+}
+
+impl Dirs {
+    /// Rewrites the checkpoints that claim more than startup found, before they could cover a new record or log.
+    pub(crate) fn rewrite_stale_checkpoints(&self) -> Result<()> {
+        let logs = self.registry.logs();
+        let mut stale = self.online().filter(|dir| dir.had_stale_checkpoints);
+        stale.try_for_each(|dir| self.checkpoint_logs(dir, &logs, Urgency::BeforeAppend))
+    }
+
+    /// Checkpoints every online directory. Returns the first failure after trying all.
+    pub(crate) fn checkpoint_all(&self, urgency: Urgency) -> Result<()> {
+        let outcomes = self.online().map(|dir| self.checkpoint(dir, urgency));
+        outcomes.fold(Ok(()), Result::and)
+    }
+
+    pub(crate) fn checkpoint(&self, dir: &LogDir, urgency: Urgency) -> Result<()> {
+        self.checkpoint_logs(dir, &self.registry.logs(), urgency)
+    }
+
+    /// Checkpoints a directory with those of `logs` that it holds, and with its future logs.
+    pub(crate) fn checkpoint_logs(
+        &self,
+        dir: &LogDir,
+        logs: &[Arc<Log>],
+        urgency: Urgency,
+    ) -> Result<()> {
+        let _checkpointing = dir.checkpointing.lock();
+        let mut offsets = Checkpoints::default();
+        // Filtered under the lock: the entry of a log that was deleted or moved since would cover another log's records.
+        for log in logs
+            .iter()
+            .filter(|log| dir.holds(log) && !log.is_deleted())
+        {
+            offsets.add(log, Limit::None);
+        }
+        self.add_futures(dir, &mut offsets);
+        self.write(dir, offsets, |_| urgency)
+    }
+
+    /// Checkpoints the offsets of `log` within `limit`, and then runs `change`, which moves its start or end.
+    pub(crate) fn checkpoint_and_change<T>(
+        &self,
+        dir: &LogDir,
+        log: &Arc<Log>,
+        limit: Limit,
+        change: impl FnOnce() -> Result<T>,
+    ) -> Result<T> {
+        let logs = self.registry.logs();
+        // Held until the log has changed, so that no other thread checkpoints its old offsets.
+        let _checkpointing = dir.checkpointing.lock();
+        let write = |limit| {
+            let mut offsets = Checkpoints::default();
+            self.add_futures(dir, &mut offsets);
+            for other in logs.iter().filter(|other| dir.holds(other)) {
+                let is_changed = Arc::ptr_eq(other, log);
+                offsets.add(other, if is_changed { limit } else { Limit::None });
+            }
+            if !logs.iter().any(|other| Arc::ptr_eq(other, log)) {
+                // It is a future log.
+                offsets.add(log, limit);
+            }
+            let urgency = |name: &str| match limit {
+                Limit::NoneAbove(_) => Urgency::Now,
+                Limit::StartAtLeast(_) if name == LOG_START_FILE => Urgency::Now,
+                Limit::StartAtLeast(_) | Limit::None => Urgency::BeforeAppend,
+            };
+            self.write(dir, offsets, urgency)
+                .map_err(|e| dir.record_error(e))
+        };
+        let outcome = write(limit).and_then(|()| change());
+        // A start offset that did not fit on the disk needs no undoing.
+        if outcome.as_ref().is_err_and(|e| !e.is_no_space())
+            && matches!(limit, Limit::StartAtLeast(_))
+            && dir.health.check().is_ok()
+        {
+            // The failed change has deleted nothing. If this write fails too, the next checkpoint corrects the file.
+            let _ = write(Limit::None);
+        }
+        outcome
+    }
+
+    /// Adds the future logs in a directory. A partition's current and future log are never in the same one.
+    fn add_futures(&self, dir: &LogDir, offsets: &mut Checkpoints) {
+        let futures = self.registry.read_futures();
+        for future in futures.values().filter(|log| dir.holds(log)) {
+            offsets.add(future, Limit::None);
+        }
+    }
+
+    /// Writes all three files: `offsets`, and the entries that are kept for the logs that failed to load.
+    fn write(
+        &self,
+        dir: &LogDir,
+        offsets: Checkpoints,
+        urgency: impl Fn(&str) -> Urgency,
+    ) -> Result<()> {
+        let (fs, failed) = (dir.context.fs(), dir.failed_partitions(&self.registry));
+        let kept = Checkpoints::FILES.into_iter().zip(&dir.checkpoints.0);
+        let mut files: Vec<_> = kept.zip(offsets.0).collect();
+        // A file that can wait must not take the last free block.
+        files.sort_by_key(|((name, _), _)| urgency(name) == Urgency::BeforeAppend);
+        for ((name, kept), offsets) in files {
+            let mut all = kept.clone();
+            all.retain(|partition, _| failed.contains(partition));
+            all.extend(offsets);
+            let (content, urgency) = (checkpoint::write(&all), urgency(name));
+            dir.health.write_checkpoint(fs, name, content, urgency)?;
+        }
+        Ok(())
+    }
+}
+
+/// The options to load a partition with the `stored` offsets, as after an unclean shutdown.
+pub(in crate::manager) fn load_options(
+    config: &Resolved,
+    stored: Stored,
+    partition: &TopicPartition,
+    high_watermarks: HighWatermarks,
+) -> LoadOptions {
+    LoadOptions {
+        shutdown: Shutdown::Unclean,
+        recovery_point: stored.recovery_point,
+        log_start: stored.log_start,
+        config: Arc::clone(config.log_config(&partition.topic)),
+        producer_expiration_ms: config.broker.producer_id_expiration_ms,
+        high_watermark: match high_watermarks {
+            HighWatermarks::FollowEnd => HighWatermark::FollowsEnd,
+            HighWatermarks::FromCheckpoint => HighWatermark::SetByCaller(stored.high_watermark),
+        },
+        progress: None,
+        spare_threads: Arc::default(),
+        new_name: None,
+    }
+}

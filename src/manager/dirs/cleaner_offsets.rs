@@ -1,0 +1,115 @@
+//! The first dirty offsets in each directory's cleaner checkpoint. Implements cleaner.md 1.7-1.12, compatibility.md D84, D85.
+
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::path::PathBuf;
+
+use super::{Dirs, LogDir};
+use crate::error::Result;
+use crate::format::checkpoint::{self, CLEANER_FILE, Offsets};
+use crate::io::{SMALL_FILE_BYTES_MAX, read_parsed, remove_file_if_exists};
+use crate::log::{Log, Urgency};
+use crate::manager::Access;
+use crate::types::{Offset, TopicPartition};
+
+impl Dirs {
+    /// The stored first dirty offset of a log, in the directory that holds it.
+    pub(crate) fn cleaner_offset(&self, log: &Log) -> Result<Option<Offset>> {
+        let Some(dir) = self.of(log) else {
+            return Ok(None);
+        };
+        let mut cache = self.cleaner_offsets.lock();
+        Ok(cached(&mut cache, dir)?.get(log.partition()).copied())
+    }
+
+    pub(crate) fn store_cleaner_offset(&self, log: &Log, offset: Offset) -> Result<()> {
+        self.change_cleaner_offsets(self.of(log), log.partition(), |offsets| {
+            offsets.insert(log.partition().clone(), offset);
+            true
+        })
+    }
+
+    /// Lowers the first dirty offset to `offset`, before a truncation that makes the log dirty from there.
+    pub(crate) fn lower_cleaner_offset(&self, log: &Log, offset: Offset) -> Result<()> {
+        self.change_cleaner_offsets(self.of(log), log.partition(), |offsets| {
+            let stored = offsets.get_mut(log.partition());
+            stored.is_some_and(|stored| std::mem::replace(stored, offset.min(*stored)) > offset)
+        })
+    }
+
+    /// Removes and returns a partition's entry in `dir`, so that the next log of that name there is dirty from its start.
+    pub(crate) fn take_cleaner_offset(
+        &self,
+        dir: &LogDir,
+        partition: &TopicPartition,
+    ) -> Result<Option<Offset>> {
+        let mut stored = None;
+        self.change_cleaner_offsets(Some(dir), partition, |offsets| {
+            stored = offsets.remove(partition);
+            stored.is_some()
+        })?;
+        Ok(stored)
+    }
+
+    /// Changes the entries of a directory, and writes them if `change` returns true. Drops the entries of partitions that
+    /// have left the directory, other than `own`.
+    fn change_cleaner_offsets(
+        &self,
+        dir: Option<&LogDir>,
+        own: &TopicPartition,
+        change: impl FnOnce(&mut Offsets) -> bool,
+    ) -> Result<()> {
+        let Some(dir) = dir else { return Ok(()) };
+        dir.health.check()?;
+        let mut cache = self.cleaner_offsets.lock();
+        let mut offsets = cached(&mut cache, dir)?.clone();
+        if !change(&mut offsets) {
+            return Ok(());
+        }
+        let (fs, failed) = (dir.context.fs(), dir.failed_partitions(&self.registry));
+        offsets.retain(|partition, _| {
+            partition == own
+                || failed.contains(partition)
+                || (self.registry.read().get(partition)).is_some_and(|log| dir.holds(log))
+        });
+        let content = checkpoint::write(&offsets);
+        let write = |urgency| {
+            dir.health
+                .write_checkpoint(fs, CLEANER_FILE, content.clone(), urgency)
+        };
+        let written = match write(Urgency::Now) {
+            // Deleting a log must work on a full disk. Without the file, a crash only makes the other logs dirty again.
+            Err(e) if e.is_no_space() && !offsets.contains_key(own) => {
+                remove_file_if_exists(fs, &dir.path.join(CLEANER_FILE))
+                    .and_then(|_| dir.sync())
+                    .map_err(|e| dir.record_error(e))
+                    .and_then(|()| write(Urgency::BeforeAppend))
+            }
+            written => written,
+        };
+        match written {
+            Ok(()) => drop(cache.insert(dir.path.clone(), offsets)),
+            Err(ref e) if e.is_no_space() => {}
+            // The file may hold the old or the new entries.
+            Err(_) => drop(cache.remove(&dir.path)),
+        }
+        written
+    }
+}
+
+/// The entries of a directory. Its owner reads the file once, because no other process writes it. A malformed file is
+/// treated as empty, so its logs are dirty from their starts, and the next change rewrites it.
+fn cached<'c>(cache: &'c mut BTreeMap<PathBuf, Offsets>, dir: &LogDir) -> Result<&'c Offsets> {
+    if dir.context.access() == Access::ReadOnly {
+        cache.remove(&dir.path);
+    }
+    match cache.entry(dir.path.clone()) {
+        Entry::Occupied(entry) => Ok(entry.into_mut()),
+        Entry::Vacant(entry) => {
+            let (fs, path) = (dir.context.fs(), dir.path.join(CLEANER_FILE));
+            let read = read_parsed(fs, &path, SMALL_FILE_BYTES_MAX, checkpoint::parse)
+                .map_err(|e| dir.record_error(e))?;
+            Ok(entry.insert(read.and_then(Result::ok).unwrap_or_default()))
+        }
+    }
+}

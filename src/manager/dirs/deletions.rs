@@ -1,0 +1,124 @@
+//! Removes deleted logs from the disk after a delay, or at once when space is needed. Implements manager.md 8.
+
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Weak};
+
+use parking_lot::Mutex;
+
+use super::{Dirs, LogDir};
+use crate::error::Result;
+use crate::format::names::marked_dir_name;
+use crate::format::uuid::Uuid;
+use crate::io::FileSystem;
+use crate::log::{Deleted, DirHealth, Log};
+use crate::manager::context::Context;
+use crate::types::{Offset, TimestampMs, TopicPartition};
+
+/// The most indexes that one operation takes off the disk. Another process may be consuming whatever is freed.
+pub(in crate::manager) const BORROWED_MAX: usize = 8;
+
+/// The directories that are marked `-delete` and await their removal.
+#[derive(Debug, Default)]
+pub(in crate::manager) struct Deletions(Mutex<Vec<Deletion>>);
+
+#[derive(Debug)]
+struct Deletion {
+    path: PathBuf,
+    /// In monotonic time.
+    since: TimestampMs,
+    health: Arc<DirHealth>,
+    /// The deleted log, to which the program may still hold a handle.
+    log: Weak<Log>,
+}
+
+impl Deletions {
+    pub(crate) fn schedule(&self, dir: &LogDir, path: PathBuf, log: Weak<Log>) {
+        self.0.lock().push(Deletion {
+            path,
+            since: dir.context.clock().monotonic(),
+            health: Arc::clone(&dir.health),
+            log,
+        });
+    }
+
+    /// Removes the directories whose delay has passed. Returns when the next one is due, in monotonic time.
+    pub(crate) fn remove_due(
+        &self,
+        context: &Context,
+        delay_ms: i64,
+    ) -> Result<Option<TimestampMs>> {
+        let due = |deletion: &Deletion| TimestampMs(deletion.since.0.saturating_add(delay_ms));
+        let now = context.clock().monotonic();
+        self.remove_if(context, |deletion| due(deletion) <= now)?;
+        Ok(self.0.lock().iter().map(due).min())
+    }
+
+    fn remove_if(&self, context: &Context, is_due: impl Fn(&Deletion) -> bool) -> Result<()> {
+        let due: Vec<_> = self.0.lock().extract_if(.., |one| is_due(one)).collect();
+        let mut outcome = Ok(());
+        // An offline directory is left to the next startup.
+        for deletion in due.into_iter().filter(|one| one.health.check().is_ok()) {
+            if let Some(log) = deletion.log.upgrade() {
+                context.revoke_files_below(&deletion.path);
+                log.release_segments();
+            }
+            if let Err(error) = remove_tree(context.fs(), &deletion.path) {
+                outcome = outcome.and(Err(error));
+                self.0.lock().push(deletion);
+            }
+        }
+        outcome
+    }
+}
+
+impl Dirs {
+    pub(crate) fn deletions(&self) -> &Deletions {
+        &self.deletions
+    }
+
+    /// Removes deleted segments and logs before their delay has passed. The periodic tasks retry and report failures.
+    pub(crate) fn remove_waiting_files(&self, dir: &LogDir) {
+        for log in self.registry.logs().iter().filter(|log| dir.holds(log)) {
+            let _ = log.remove_due(TimestampMs(i64::MAX));
+        }
+        let is_here = |deletion: &Deletion| Arc::ptr_eq(&deletion.health, &dir.health);
+        let _ = self.deletions.remove_if(&dir.context, is_here);
+    }
+}
+
+/// A new path in the log directory `dir` that marks a partition's directory `-delete`.
+pub(in crate::manager) fn delete_path(dir: &Path, partition: &TopicPartition) -> Result<PathBuf> {
+    Ok(dir.join(marked_dir_name(partition, Uuid::random()?, "delete")))
+}
+
+/// Removes a directory recursively, without following symbolic links. A missing path is not an error.
+pub(in crate::manager) fn remove_tree(fs: &dyn FileSystem, path: &Path) -> Result<()> {
+    match fs.remove_file(path) {
+        Err(e) if e.is_not_found() => return Ok(()),
+        // Systems differ in the error for unlinking a directory.
+        Err(e) if matches!(e.os_errno(), Some(libc::EISDIR | libc::EPERM)) => {}
+        other => return other,
+    }
+    for entry in fs.list(path)? {
+        remove_tree(fs, &path.join(&entry.name))?;
+    }
+    match fs.remove_dir(path) {
+        Err(e) if e.is_not_found() => Ok(()),
+        other => other,
+    }
+}
+
+/// Removes the oldest segment if it ends at or below `limit`, rolling first if it is the active one.
+pub(in crate::manager) fn remove_oldest(log: &Log, limit: Offset) -> Result<Option<Deleted>> {
+    if log.segments().len() == 1 && log.size_bytes() > 0 && limit >= log.end_offset() {
+        for _ in 0..BORROWED_MAX {
+            match log.roll_for_upkeep() {
+                Err(e) if !e.is_no_space() => return Err(e),
+                // The new segment needs an inode.
+                Err(_) if log.borrow_space()? => {}
+                _ => break,
+            }
+        }
+    }
+    log.remove_oldest(limit)
+}

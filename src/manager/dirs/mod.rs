@@ -1,0 +1,267 @@
+//! The log directories: their locks, clean-shutdown markers, checkpoint files and pending deletions. Implements manager.md 1.
+
+mod case_folding;
+mod checkpoints;
+mod cleaner_offsets;
+mod deletions;
+mod meta;
+mod move_intent;
+mod open;
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use parking_lot::{Mutex, RwLock};
+
+use super::DirInfo;
+use super::context::Context;
+use super::registry::Registry;
+use super::report::Report;
+use crate::error::{Error, ErrorKind, Result};
+use crate::format::checkpoint::Offsets;
+use crate::format::marker;
+use crate::format::meta_properties::MetaProperties;
+use crate::format::uuid::Uuid;
+use crate::io::{FileLock, FileSystem, OpenMode, SMALL_FILE_BYTES_MAX, exists, read_parsed};
+use crate::log::{DirHealth, Event, EventKind, Log, LogPlace, Shutdown, Urgency};
+use crate::types::TopicPartition;
+
+pub(crate) use case_folding::check_topic_case;
+pub(super) use checkpoints::{Checkpoints, Limit, load_options};
+pub(super) use deletions::{BORROWED_MAX, Deletions, delete_path, remove_oldest, remove_tree};
+pub(super) use move_intent::MoveIntent;
+pub use open::MissingDir;
+pub(super) use open::{ensure_any_online, open_dirs};
+
+/// Name of the file that holds a directory's lock.
+const LOCK_FILE: &str = ".lock";
+
+/// The log directories of a manager.
+#[derive(Debug)]
+pub(super) struct Dirs {
+    all: Vec<LogDir>,
+    /// The cleaner checkpoints that have been read. Held while such a file is read, changed and written.
+    cleaner_offsets: Mutex<BTreeMap<PathBuf, Offsets>>,
+    deletions: Deletions,
+    registry: Arc<Registry>,
+}
+
+impl Dirs {
+    /// Takes over the directories once their logs are loaded.
+    pub(super) fn new(mut all: Vec<LogDir>, deletions: Deletions, logs: &Arc<Registry>) -> Self {
+        for dir in &mut all {
+            dir.prune_checkpoints(logs);
+        }
+        Self {
+            all,
+            cleaner_offsets: Mutex::default(),
+            deletions,
+            registry: Arc::clone(logs),
+        }
+    }
+
+    /// All directories, in the order given.
+    pub(super) fn all(&self) -> &[LogDir] {
+        &self.all
+    }
+
+    pub(super) fn online(&self) -> impl Iterator<Item = &LogDir> {
+        self.all.iter().filter(|dir| dir.is_online())
+    }
+
+    pub(super) fn of(&self, log: &Log) -> Option<&LogDir> {
+        self.all.iter().find(|dir| dir.holds(log))
+    }
+
+    /// As [`Self::of`], for a log that is known to be registered.
+    pub(super) fn of_registered(&self, log: &Log) -> Result<&LogDir> {
+        self.of(log).ok_or_else(|| {
+            let text = format!("{} is not in a directory of its manager", log.partition());
+            Error::new(ErrorKind::Bug, text)
+        })
+    }
+
+    pub(super) fn parent_of(&self, path: &Path) -> Option<&LogDir> {
+        self.all.iter().find(|dir| dir.is_parent_of(path))
+    }
+
+    /// The log directory with this path, spelled as it was given.
+    pub(super) fn named(&self, path: &Path) -> Result<&LogDir> {
+        self.all.iter().find(|dir| dir.path == path).ok_or_else(|| {
+            let text = format!("{} is not a log directory of this manager", path.display());
+            Error::new(ErrorKind::LogDirNotFound, text).in_file(path)
+        })
+    }
+
+    /// Writes the checkpoints of a directory whose `logs` were all closed, and then its marker with the broker `epoch`.
+    pub(super) fn shut_down(&self, dir: &LogDir, logs: &[Arc<Log>], epoch: i64) -> Result<()> {
+        if let Some(failure) = dir.health.failure() {
+            return Err(failure);
+        }
+        let fs = dir.context.fs();
+        self.checkpoint_logs(dir, logs, Urgency::Now)?;
+        dir.health.write_postponed(fs)?;
+        // A log that failed to load was not shut down cleanly either.
+        if !dir.failed_partitions(&self.registry).is_empty() {
+            return Ok(());
+        }
+        let path = dir.path.join(marker::FILE);
+        let written = write_marker(fs, &path, &marker::write(epoch));
+        written.and_then(|()| dir.sync()).map_err(|e| {
+            // Even an empty file would be read as a marker.
+            let _ = fs.remove_file(&path);
+            dir.record_error(e)
+        })
+    }
+}
+
+/// A log directory.
+#[derive(Debug)]
+pub(super) struct LogDir {
+    context: Arc<Context>,
+    path: PathBuf,
+    health: Arc<DirHealth>,
+    /// The content of its `meta.properties`.
+    meta: RwLock<MetaProperties>,
+    was_clean: bool,
+    /// Held from startup to the close.
+    lock: Mutex<Option<Box<dyn FileLock>>>,
+    /// The checkpoints read at startup. Afterwards only the entries of the logs that failed to load remain.
+    checkpoints: Checkpoints,
+    /// Whether those files claimed more than startup found.
+    had_stale_checkpoints: bool,
+    /// Held from collecting the offsets until they are written, so that older offsets never overwrite newer ones.
+    checkpointing: Mutex<()>,
+}
+
+impl LogDir {
+    fn new(path: PathBuf, context: &Arc<Context>) -> Self {
+        let monitor = Arc::clone(context.monitor());
+        Self {
+            context: Arc::clone(context),
+            health: Arc::new(DirHealth::watched(path.clone(), monitor)),
+            path,
+            meta: RwLock::default(),
+            was_clean: false,
+            lock: Mutex::new(None),
+            checkpoints: Checkpoints::default(),
+            had_stale_checkpoints: false,
+            checkpointing: Mutex::new(()),
+        }
+    }
+
+    pub(super) fn path(&self) -> &Path {
+        &self.path
+    }
+
+    pub(super) fn partition_path(&self, partition: &TopicPartition) -> PathBuf {
+        self.path.join(partition.to_string())
+    }
+
+    pub(super) fn health(&self) -> &Arc<DirHealth> {
+        &self.health
+    }
+
+    pub(super) fn id(&self) -> Option<Uuid> {
+        self.meta.read().directory_id
+    }
+
+    pub(super) fn info(&self) -> DirInfo {
+        DirInfo {
+            path: self.path.clone(),
+            failure: self.health.failure(),
+            meta: self.meta.read().clone(),
+            was_clean: self.was_clean,
+        }
+    }
+
+    pub(super) fn holds(&self, log: &Log) -> bool {
+        self.is_parent_of(&log.dir())
+    }
+
+    pub(super) fn is_parent_of(&self, path: &Path) -> bool {
+        path.parent() == Some(self.path.as_path())
+    }
+
+    fn failed_partitions(&self, registry: &Registry) -> Vec<TopicPartition> {
+        let failed = registry.read_failed();
+        let here = failed.iter().filter(|log| self.is_parent_of(&log.dir));
+        here.map(|log| log.partition.clone()).collect()
+    }
+
+    pub(super) fn is_online(&self) -> bool {
+        self.health.failure().is_none()
+    }
+
+    /// Takes the directory offline if `error` may have lost data, and returns the error.
+    pub(super) fn record_error(&self, error: Error) -> Error {
+        self.health.judge(error)
+    }
+
+    /// Takes the directory offline during startup.
+    pub(super) fn fail(&self, error: Error, report: &mut Report) {
+        report.add_failure((&self.path, None), &error);
+        let _ = self.health.fail(error);
+    }
+
+    pub(super) fn emit(&self, kind: EventKind, partition: &TopicPartition) {
+        self.context.emit(kind, |event| Event {
+            dir: Some(self.path.clone()),
+            partition: Some(partition.clone()),
+            ..event
+        });
+    }
+
+    pub(super) fn sync(&self) -> Result<()> {
+        self.context.fs().sync_dir(&self.path)
+    }
+
+    /// Durably renames an entry of the directory.
+    pub(super) fn rename(&self, from: &Path, to: &Path) -> Result<()> {
+        self.context.fs().rename(from, to)?;
+        self.sync()
+    }
+
+    /// The place of a log that is stored in `path`, for [`Context::open_log`].
+    pub(super) fn place(&self, partition: &TopicPartition, path: &Path) -> LogPlace {
+        LogPlace {
+            partition: partition.clone(),
+            dir: path.to_path_buf(),
+            fs: self.context.shared_fs(),
+            clock: Arc::clone(self.context.clock()),
+            health: Arc::clone(&self.health),
+        }
+    }
+
+    /// Durably removes the clean-shutdown marker, and returns how the last owner shut down. Must precede any other write:
+    /// the marker must not survive a power cut during that write (manager.md 2.3).
+    pub(super) fn take_marker(&mut self, fs: &dyn FileSystem) -> Result<Shutdown> {
+        let marker = self.path.join(marker::FILE);
+        self.was_clean = exists(fs, &marker)?;
+        // The content is only needed to restore the marker. An oversized one is restored empty.
+        let content = read_parsed(fs, &marker, SMALL_FILE_BYTES_MAX, |read| Ok(read.to_vec()))?;
+        if !self.was_clean {
+            // A killed owner may have removed the marker, or created logs, without syncing the directory.
+            return fs.sync_dir(&self.path).map(|()| Shutdown::Unclean);
+        }
+        fs.remove_file(&marker)?;
+        fs.sync_dir(&self.path).inspect_err(|_| {
+            // Nothing has changed yet, so the marker is still true (manager.md 10.7).
+            let content = content.and_then(Result::ok).unwrap_or_default();
+            let _ = write_marker(fs, &marker, &content);
+        })?;
+        Ok(Shutdown::Clean)
+    }
+
+    /// Releases the directory to other managers and processes.
+    pub(super) fn unlock(&self) {
+        *self.lock.lock() = None;
+    }
+}
+
+fn write_marker(fs: &dyn FileSystem, marker: &Path, content: &[u8]) -> Result<()> {
+    let file = fs.open(marker, OpenMode::Truncate)?;
+    file.write_at(content, 0)?;
+    file.sync()
+}

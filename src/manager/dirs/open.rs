@@ -1,0 +1,195 @@
+//! Validates and locks the log directories at startup. Implements manager.md 1.2-1.6.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use super::meta::{check_ensemble, read_meta};
+use super::{LOCK_FILE, LogDir};
+use crate::error::{Error, ErrorKind, Result};
+use crate::format::checkpoint::{LOG_START_FILE, RECOVERY_POINT_FILE};
+use crate::format::names::{DirKind, SegmentFile, SegmentFileKind, classify_dir};
+use crate::io::{EntryKind, FileLock, FileSystem, OpenMode, create_dir_all, sync_name};
+use crate::manager::ManagerOptions;
+use crate::manager::context::Context;
+use crate::manager::report::Report;
+
+/// What to do about a log directory that does not exist.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
+pub enum MissingDir {
+    /// LOG_DIR_NOT_FOUND: a misspelt path must not become an empty directory.
+    #[default]
+    Refuse,
+    /// Create it and its parents, as Kafka does.
+    Create,
+}
+
+/// Validates and locks the directories, and reads their `meta.properties`. A directory that fails is offline. The whole call
+/// fails if a directory is named twice or locked by another owner, or if none is left online.
+pub(in crate::manager) fn open_dirs(
+    options: &ManagerOptions,
+    context: &Arc<Context>,
+    report: &mut Report,
+) -> Result<Vec<LogDir>> {
+    let fs = &*options.fs;
+    if options.dirs.is_empty() {
+        return Err(Error::invalid_argument("no log directory was given"));
+    }
+    options.config.broker.check_dirs(&options.dirs)?;
+    let mut dirs: Vec<LogDir> = Vec::new();
+    let mut seen: Vec<PathBuf> = Vec::new();
+    for given in &options.dirs {
+        let path = absolute(given)?;
+        let dir = LogDir::new(path.clone(), context);
+        match validate(fs, &path, options.missing_dir) {
+            Ok(canonical) => {
+                if seen.contains(&canonical) {
+                    let all = options.dirs.iter().map(|dir| dir.display().to_string());
+                    let all = all.collect::<Vec<_>>().join(", ");
+                    let text = format!("Duplicate log directory found: {all}");
+                    return Err(Error::invalid_argument(text).in_file(&path));
+                }
+                if let Some(other) = seen
+                    .iter()
+                    .find(|other| canonical.starts_with(other) || other.starts_with(&canonical))
+                {
+                    return Err(Error::invalid_argument(format!(
+                        "the log directories {} and {} are nested; use separate directories",
+                        other.display(),
+                        canonical.display()
+                    ))
+                    .in_file(&path));
+                }
+                seen.push(canonical);
+            }
+            Err(e) => dir.fail(e, report),
+        }
+        dirs.push(dir);
+    }
+    ensure_any_online(&dirs)?;
+    for dir in dirs.iter().filter(|dir| dir.is_online()) {
+        match lock_dir(fs, &dir.path) {
+            Ok(Some(lock)) => *dir.lock.lock() = Some(lock),
+            Ok(None) => {
+                return Err(Error::new(
+                    ErrorKind::DirLocked,
+                    format!(
+                        "cannot lock {} in {}: another process or manager is using this directory; close it first",
+                        LOCK_FILE,
+                        dir.path.display()
+                    ),
+                )
+                .in_file(&dir.path));
+            }
+            Err(e) => dir.fail(e, report),
+        }
+    }
+    for dir in dirs.iter_mut().filter(|dir| dir.is_online()) {
+        match read_meta(fs, &dir.path) {
+            Ok(meta) => *dir.meta.get_mut() = meta,
+            Err(e) => dir.fail(e, report),
+        }
+    }
+    check_ensemble(&dirs, report);
+    for dir in dirs.iter().filter(|dir| dir.is_online()) {
+        let created = [RECOVERY_POINT_FILE, LOG_START_FILE]
+            .iter()
+            .try_for_each(|name| fs.open(&dir.path.join(name), OpenMode::Create).map(|_| ()));
+        // A missing checkpoint file is read as an empty one.
+        if let Err(e) = created
+            && !e.is_no_space()
+        {
+            dir.fail(e, report);
+        }
+    }
+    ensure_any_online(&dirs)?;
+    Ok(dirs)
+}
+
+/// Returns the failure of the first directory if all are offline.
+pub(in crate::manager) fn ensure_any_online(dirs: &[LogDir]) -> Result<()> {
+    if dirs.iter().any(LogDir::is_online) {
+        return Ok(());
+    }
+    match dirs.first().and_then(|dir| dir.health.failure()) {
+        Some(failure) => Err(failure),
+        None => Err(Error::invalid_argument("no log directory was given")),
+    }
+}
+
+fn absolute(path: &Path) -> Result<PathBuf> {
+    if path.as_os_str().is_empty() {
+        return Err(Error::invalid_argument(
+            "the path of a log directory is empty",
+        ));
+    }
+    std::path::absolute(path).map_err(|e| Error::from_io("resolve", path, &e))
+}
+
+fn validate(fs: &dyn FileSystem, path: &Path, missing: MissingDir) -> Result<PathBuf> {
+    match fs.stat(path) {
+        Err(e) if e.is_not_found() && missing == MissingDir::Create => create_dir_all(fs, path)
+            .map_err(|e| {
+                e.context(format_args!(
+                    "Failed to create data directory {}",
+                    path.display()
+                ))
+            })?,
+        Err(e) if e.is_not_found() => {
+            return Err(Error::new(
+                ErrorKind::LogDirNotFound,
+                format!(
+                    "the log directory {} does not exist; create it first, or set the option that creates directories",
+                    path.display()
+                ),
+            )
+            .in_file(path));
+        }
+        Err(e) => return Err(e),
+        Ok(stat) if stat.kind != EntryKind::Dir => {
+            return Err(Error::new(
+                ErrorKind::LogDirNotFound,
+                format!("{} is not a directory: it cannot hold logs", path.display()),
+            )
+            .in_file(path));
+        }
+        // Its creator may have been killed before syncing its directory entry, on which all its content depends.
+        Ok(_) => sync_name(fs, path)?,
+    }
+    // Detects an unreadable directory before anything is written to it.
+    fs.list(path)?;
+    fs.canonicalize(path)
+}
+
+/// Locks a log directory. If there is no inode for the lock file, removes an offset index, which loading rebuilds. That is
+/// safe without the lock: a directory that is in use has a lock file.
+fn lock_dir(fs: &dyn FileSystem, dir: &Path) -> Result<Option<Box<dyn FileLock>>> {
+    let lock = || fs.lock(&dir.join(LOCK_FILE));
+    match lock() {
+        Err(e) if e.is_no_space() && remove_an_index(fs, dir)? => lock(),
+        outcome => outcome,
+    }
+}
+
+fn remove_an_index(fs: &dyn FileSystem, dir: &Path) -> Result<bool> {
+    let entries = fs.list(dir)?;
+    if entries.iter().any(|entry| entry.name == LOCK_FILE) {
+        return Ok(false);
+    }
+    for entry in entries
+        .iter()
+        .filter(|entry| matches!(classify_dir(&entry.name), DirKind::Log(_)))
+    {
+        let partition = dir.join(&entry.name);
+        let files = fs.list(&partition).unwrap_or_default();
+        let newest = files
+            .iter()
+            .filter_map(|file| SegmentFile::parse(&file.name))
+            .filter(|file| *file == SegmentFile::live(file.offset, SegmentFileKind::OffsetIndex))
+            .max_by_key(|file| file.offset);
+        if let Some(index) = newest {
+            fs.remove_file(&partition.join(index.name()))?;
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}

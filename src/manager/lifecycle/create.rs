@@ -1,0 +1,219 @@
+//! Creates a log. Implements manager.md 3.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use super::Lifecycle;
+use super::placement::{Candidate, by_preference};
+use crate::config::TopicOverrides;
+use crate::error::{Error, ErrorKind, Result};
+use crate::format::names::{CLUSTER_METADATA_TOPIC, check_partition, check_topic};
+use crate::format::partition_metadata;
+use crate::format::uuid::Uuid;
+use crate::io::{exists, replace_file};
+use crate::log::{EventKind, HighWatermark, LoadOptions, Log, LogPlace, PropertiesFile, Shutdown};
+use crate::manager::HighWatermarks;
+use crate::manager::dirs::{Checkpoints, LogDir, check_topic_case, load_options, remove_tree};
+use crate::manager::registry::Logs;
+use crate::types::TopicPartition;
+
+/// How a log is created.
+#[derive(Clone, Debug, Default)]
+pub struct CreateOptions {
+    /// The topic's id. A broker treats a log without one as stray.
+    pub topic_id: Option<Uuid>,
+    /// The log directory to create it in; `None` is the online one with the fewest logs.
+    pub dir: Option<PathBuf>,
+    /// The `directory.id` of the log directory to create it in, if `dir` is `None`. An id that no directory has is ignored.
+    pub directory_id: Option<Uuid>,
+    /// Whether the caller moves its high watermark, even if the log already exists.
+    pub is_watermark_manual: bool,
+}
+
+impl Lifecycle {
+    pub(crate) fn get_or_create(
+        &self,
+        partition: &TopicPartition,
+        options: &CreateOptions,
+        overrides: Option<&TopicOverrides>,
+    ) -> Result<Arc<Log>> {
+        self.context.check_open()?;
+        check_topic(&partition.topic)?;
+        check_partition(partition.partition)?;
+        match self.registry.log(partition) {
+            Ok(log) => return existing(log, options),
+            Err(e) if e.kind() == ErrorKind::UnknownTopicOrPartition => {}
+            Err(e) => return Err(e),
+        }
+        self.context.check_owned()?;
+        if &*partition.topic == CLUSTER_METADATA_TOPIC {
+            return Err(Error::new(
+                ErrorKind::InvalidTopic,
+                format!(
+                    "cannot create or write {partition}: {CLUSTER_METADATA_TOPIC} is a broker's KRaft metadata log; use another topic name"
+                ),
+            ));
+        }
+        let create = || self.create_log(partition, options, overrides);
+        // The overrides have not reached the other partitions of the topic yet.
+        let spared = overrides.map(|_| &*partition.topic);
+        self.on_roll.retrying_if_full(spared, create)
+    }
+
+    fn create_log(
+        &self,
+        partition: &TopicPartition,
+        options: &CreateOptions,
+        overrides: Option<&TopicOverrides>,
+    ) -> Result<Arc<Log>> {
+        let _no_swap = self.registry.block_swaps();
+        // Held while the log is created, so that it is created neither twice nor after a close.
+        let mut update = self.registry.update();
+        self.context.check_open()?;
+        if let Some(log) = update.logs().get(partition) {
+            return existing(Arc::clone(log), options);
+        }
+        if let Some(offline) = self.dirs.all().iter().find(|dir| !dir.is_online()) {
+            let text = format!(
+                "cannot create the log {partition}: it may be in the directory {}, which is offline",
+                offline.path().display()
+            );
+            return Err(Error::new(ErrorKind::KafkaStorage, text).in_partition(partition.partition));
+        }
+        self.groups.forget_positions(partition)?;
+        let create = |dir: &LogDir| self.create_in(dir, partition, options, overrides);
+        let log = Arc::new(self.create_somewhere(options, update.logs(), create)?);
+        update.add(&log);
+        if let Some(dir) = self.dirs.of(&log) {
+            dir.emit(EventKind::LogCreated, partition);
+        }
+        self.admit(&log);
+        Ok(log)
+    }
+
+    /// Creates a log in the requested directory, or else in the most preferred one that works.
+    fn create_somewhere(
+        &self,
+        options: &CreateOptions,
+        logs: &Logs,
+        create: impl Fn(&LogDir) -> Result<Log>,
+    ) -> Result<Log> {
+        if let Some(wanted) = &options.dir {
+            return create(self.dirs.named(wanted)?);
+        }
+        let dirs = self.dirs.all();
+        if options.directory_id.is_some()
+            && let Some(dir) = dirs.iter().find(|dir| dir.id() == options.directory_id)
+        {
+            return create(dir);
+        }
+        // With one directory there is nothing to choose, and each log costs the same however many there are.
+        let mut homes = Vec::new();
+        if dirs.len() > 1 {
+            homes.extend(logs.values().map(|log| log.dir()));
+            homes.extend(self.registry.read_futures().values().map(|log| log.dir()));
+        }
+        let config = self.topics.config();
+        let candidate = |dir: &LogDir| Candidate {
+            logs: homes.iter().filter(|home| dir.is_parent_of(home)).count(),
+            is_live: dir.is_online(),
+            is_cordoned: config.broker.is_cordoned(dir.path()),
+        };
+        let order = by_preference(&dirs.iter().map(candidate).collect::<Vec<_>>());
+        let mut last = Error::new(ErrorKind::KafkaStorage, "no log directory is left");
+        for dir in order.into_iter().filter_map(|at| dirs.get(at)) {
+            match create(dir) {
+                // The directory failed, not the log.
+                Err(e) if !dir.is_online() => last = e,
+                other => return other,
+            }
+        }
+        Err(last)
+    }
+
+    fn create_in(
+        &self,
+        dir: &LogDir,
+        partition: &TopicPartition,
+        options: &CreateOptions,
+        overrides: Option<&TopicOverrides>,
+    ) -> Result<Log> {
+        let (path, topic_id) = (dir.partition_path(partition), options.topic_id);
+        let open = |place, mut load: LoadOptions| {
+            let source = self.context.high_watermarks();
+            if options.is_watermark_manual || source == HighWatermarks::FromCheckpoint {
+                load.high_watermark = HighWatermark::SetByCaller(None);
+            }
+            if load.new_name.is_none() {
+                load.config = self.topics.read_config(partition, &path)?;
+                return Ok(self.context.open_log(place, &load)?.0);
+            }
+            let create = |config, content| {
+                load.config = config;
+                let file = PropertiesFile::create(self.context.fs(), &path, content)?;
+                let (log, _) = self.context.open_log(place, &load)?;
+                log.defer_properties(file);
+                Ok(log)
+            };
+            self.topics
+                .create_partition(partition, topic_id, overrides, create)
+        };
+        self.create_at(dir, &path, partition, topic_id, open)
+            .inspect_err(|_| self.topics.forget_partition(partition))
+    }
+
+    /// Creates the partition directory `path` in `dir`, and calls `open`. A failure leaves nothing, so that the partition can
+    /// be created in another log directory.
+    pub(super) fn create_at(
+        &self,
+        dir: &LogDir,
+        path: &Path,
+        partition: &TopicPartition,
+        topic_id: Option<Uuid>,
+        open: impl FnOnce(LogPlace, LoadOptions) -> Result<Log>,
+    ) -> Result<Log> {
+        let (fs, config) = (self.context.fs(), self.topics.config());
+        let stored = Checkpoints::default().stored(partition);
+        let mut load = load_options(&config, stored, partition, HighWatermarks::FollowEnd);
+        let existed = exists(fs, path);
+        let create = |_| {
+            check_topic_case(fs, dir.path(), &partition.topic)?;
+            dir.health().write_postponed(fs)?;
+            fs.create_dir(path)?;
+            // Nothing is known about the files in a directory that appeared after startup, so they are recovered (manager.md 3.4).
+            if fs.list(path)?.is_empty() {
+                load.new_name = Some(dir.health().name_made());
+                load.shutdown = Shutdown::Clean;
+            } else {
+                dir.sync()?;
+            }
+            if let Some(id) = topic_id {
+                let content = partition_metadata::write(id);
+                replace_file(fs, &path.join(partition_metadata::FILE), &content)?;
+            }
+            open(dir.place(partition, path), load)
+        };
+        existed.clone().and_then(create).map_err(|e| {
+            let error = dir.record_error(e);
+            if matches!(existed, Ok(false))
+                && dir.is_online()
+                && let Err(e) = remove_tree(fs, path).and_then(|()| dir.sync())
+            {
+                // The remaining files would be a second log of the partition.
+                let e = e.context("the remains of a log that could not be created");
+                let _ = dir.health().fail(e);
+            }
+            error.context(format_args!("create {partition}"))
+        })
+    }
+}
+
+fn existing(log: Arc<Log>, options: &CreateOptions) -> Result<Arc<Log>> {
+    if let Some(id) = options.topic_id {
+        log.assign_topic_id(id)?;
+    }
+    if options.is_watermark_manual {
+        log.leave_high_watermark_to_caller()?;
+    }
+    Ok(log)
+}

@@ -1,0 +1,99 @@
+//! Deletes a log: it is unregistered at once, and its files are removed later. Implements manager.md 8.
+
+use std::sync::Arc;
+
+use super::Lifecycle;
+use crate::error::Result;
+use crate::format::names::SegmentFileKind;
+use crate::io::remove_file_if_exists;
+use crate::log::{EventKind, Log, Urgency};
+use crate::manager::Role;
+use crate::manager::dirs::{LogDir, delete_path, remove_tree};
+use crate::manager::registry::contains;
+use crate::types::{TimestampMs, TopicPartition};
+
+impl Lifecycle {
+    pub(crate) fn delete_log(&self, partition: &TopicPartition) -> Result<()> {
+        self.context.check_writable()?;
+        let _no_swap = self.registry.block_swaps();
+        let log = self.registry.log(partition)?;
+        let dir = self.dirs.of_registered(&log)?;
+        dir.health().check()?;
+        self.unregister_and_rename(&log, dir)?;
+        self.cleaning.clear_uncleanable(partition);
+        dir.emit(EventKind::LogDeleted, partition);
+        if let Some(future) = self.registry.future(partition) {
+            self.delete_future(&future)?;
+        }
+        match self.dirs.checkpoint(dir, Urgency::Now) {
+            Err(e) if e.is_no_space() => {
+                self.dirs.remove_waiting_files(dir);
+                self.dirs.checkpoint(dir, Urgency::BeforeAppend)
+            }
+            outcome => outcome,
+        }
+    }
+
+    fn unregister_and_rename(&self, log: &Arc<Log>, dir: &LogDir) -> Result<()> {
+        let partition = log.partition();
+        let _paused = self.cleaning.hold(partition)?;
+        self.dirs.take_cleaner_offset(dir, partition)?;
+        // Held across the rename, so that a thread that re-creates the log does not find the old directory.
+        let mut update = self.registry.update();
+        if !contains(update.logs(), log) {
+            let message = format!("the log {partition} was deleted meanwhile");
+            return Err(self.registry.unknown(partition, message));
+        }
+        let frozen = log.freeze()?;
+        let path = delete_path(dir.path(), partition)?;
+        let failed = |e| {
+            dir.record_error(e)
+                .context(format_args!("delete {partition}"))
+        };
+        // After any other failure the log keeps its name, and remains the partition's log.
+        let is_renamed = match self.context.fs().rename(&log.dir(), &path) {
+            Ok(()) => true,
+            // The longer name may need a block, and overlayfs cannot rename a directory of its lower layer.
+            Err(e) if e.is_no_space() || e.os_errno() == Some(libc::EXDEV) => false,
+            Err(e) => return Err(failed(e)),
+        };
+        frozen.mark_deleted();
+        drop(frozen);
+        update.remove_deleted(log);
+        self.topics.delete_partition(partition);
+        if is_renamed {
+            dir.sync().map_err(failed)?;
+            let log = Arc::downgrade(log);
+            self.dirs.deletions().schedule(dir, path, log);
+        } else if let Err(error) = self.remove_in_place(log, dir).map_err(failed) {
+            // A new log of this name must not inherit the remaining segments.
+            self.registry
+                .add_failed(partition, Role::Current, &log.dir(), error.clone());
+            return Err(error);
+        }
+        // Deleting must work on a full disk. If this fails, creating the partition again repeats it.
+        let _ = self.groups.forget_positions(partition);
+        Ok(())
+    }
+
+    /// Removes a log under its own name, the oldest segment first, so that a crash leaves a log without gaps.
+    fn remove_in_place(&self, log: &Log, dir: &LogDir) -> Result<()> {
+        let (fs, path) = (self.context.fs(), log.dir());
+        self.context.revoke_files_below(&path);
+        for segment in log.segments().iter() {
+            remove_file_if_exists(fs, &segment.path(SegmentFileKind::Log))?;
+            fs.sync_dir(&path)?;
+        }
+        log.release_segments();
+        remove_tree(fs, &path)?;
+        dir.sync()
+    }
+
+    /// Removes the deleted logs whose delay has passed. Returns when the next one is due, in monotonic time.
+    pub(crate) fn remove_deleted(&self) -> Result<Option<TimestampMs>> {
+        self.context.check_writable()?;
+        let config = self.topics.config();
+        let delay_ms = config.default_log_config().file_delete_delay_ms;
+        self.dirs.deletions().remove_due(&self.context, delay_ms)
+    }
+}

@@ -1,0 +1,181 @@
+//! The operations that add, replace and remove logs after startup, and the close. Implements manager.md 3, 8-10.
+
+mod adopt;
+mod create;
+mod delete;
+mod moving;
+mod placement;
+mod refresh;
+mod retry;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use parking_lot::Mutex;
+
+use super::cleaning::Cleaning;
+use super::context::Context;
+use super::dirs::{Dirs, LogDir, ensure_any_online, load_options};
+use super::groups::Groups;
+use super::on_roll::OnRoll;
+use super::registry::Registry;
+use super::report::Report;
+use super::retention::Retention;
+use super::topics::Topics;
+use super::{Access, LowerParts, ManagerOptions};
+use crate::error::Result;
+use crate::io::thread;
+use crate::log::{LoadOptions, Log, LogPlace, Stored};
+
+pub use adopt::Adopted;
+pub use create::CreateOptions;
+use refresh::Refresher;
+
+pub(super) struct Lifecycle {
+    /// Only a read-only manager has one.
+    refresher: Option<Refresher>,
+    /// `None` leaves it to the configuration.
+    recovery_threads: Option<usize>,
+    broker_epoch: i64,
+    context: Arc<Context>,
+    registry: Arc<Registry>,
+    dirs: Arc<Dirs>,
+    cleaning: Arc<Cleaning>,
+    on_roll: Arc<OnRoll>,
+    topics: Arc<Topics>,
+    groups: Arc<Groups>,
+    retention: Arc<Retention>,
+}
+
+impl Lifecycle {
+    pub(super) fn new(
+        lower: &LowerParts,
+        topics: &Arc<Topics>,
+        groups: &Arc<Groups>,
+        retention: &Arc<Retention>,
+        options: &ManagerOptions,
+    ) -> Self {
+        let is_read_only = options.access == Access::ReadOnly;
+        Self {
+            refresher: is_read_only.then(|| Refresher::new(&lower.context, &lower.dirs)),
+            recovery_threads: options.recovery_threads,
+            broker_epoch: options.broker_epoch,
+            context: Arc::clone(&lower.context),
+            registry: Arc::clone(&lower.registry),
+            dirs: Arc::clone(&lower.dirs),
+            cleaning: Arc::clone(&lower.cleaning),
+            on_roll: Arc::clone(&lower.on_roll),
+            topics: Arc::clone(topics),
+            groups: Arc::clone(groups),
+            retention: Arc::clone(retention),
+        }
+    }
+
+    /// Completes startup: prepares the loaded logs to be served.
+    pub(super) fn admit_loaded(&self, report: &mut Report) -> Result<()> {
+        for log in self.registry.logs() {
+            self.link(&log);
+        }
+        self.groups.record_startup();
+        if self.context.access() == Access::ReadOnly {
+            return Ok(());
+        }
+        self.dirs.rewrite_stale_checkpoints()?;
+        for log in self.registry.logs() {
+            self.on_roll.admit(&log, true);
+            self.topics.admit_loaded(&log, report);
+        }
+        ensure_any_online(self.dirs.all())
+    }
+
+    /// Prepares a log to be served after startup. The caller has locked the current logs for an update.
+    fn admit(&self, log: &Arc<Log>) {
+        self.link(log);
+        self.on_roll.admit(log, log.size_bytes() > 0);
+        self.topics.admit(log);
+    }
+
+    /// Connects a log to the committed offsets and, if it is read-only, to its owner's checkpoints.
+    fn link(&self, log: &Arc<Log>) {
+        if let Some(refresher) = &self.refresher {
+            refresher.link(log);
+        }
+        self.groups.link(log);
+    }
+
+    /// Loads an existing log after startup. Another process may have written to it, so it is recovered as after a crash.
+    fn load(&self, place: LogPlace, stored: Stored) -> Result<Log> {
+        let (partition, source) = (&place.partition, self.context.high_watermarks());
+        let options = LoadOptions {
+            config: self.topics.read_config(partition, &place.dir)?,
+            ..load_options(&self.topics.config(), stored, partition, source)
+        };
+        Ok(self.context.open_log(place, &options)?.0)
+    }
+
+    /// Closes the logs. Each directory whose logs all closed cleanly gets its checkpoints and its clean-shutdown marker.
+    pub(super) fn close(&self) -> Result<()> {
+        if !self.context.close() {
+            return Ok(());
+        }
+        self.context.monitor().events().end();
+        let _no_load = self.registry.lock_loading();
+        self.cleaning.abort_all();
+        if self.context.access() == Access::ReadOnly {
+            self.abandon();
+            return Ok(());
+        }
+        let _no_swap = self.registry.begin_swap();
+        let logs = self.registry.take_all();
+        let outcomes = self.close_logs(&logs);
+        let mut first = Ok(());
+        for dir in self.dirs.all() {
+            let mut here = outcomes.iter().filter(|(log, _)| dir.holds(log));
+            let closed = here.try_for_each(|(_, outcome)| outcome.clone());
+            let closed = closed.and_then(|()| self.dirs.shut_down(dir, &logs, self.broker_epoch));
+            first = first.and(closed);
+            dir.unlock();
+        }
+        first
+    }
+
+    pub(super) fn abandon(&self) {
+        self.context.close();
+        self.cleaning.abort_all();
+        self.context.monitor().events().end();
+        let _no_swap = self.registry.begin_swap();
+        for log in self.registry.take_all() {
+            log.abandon();
+        }
+        self.dirs.all().iter().for_each(LogDir::unlock);
+    }
+
+    fn close_logs<'a>(&self, logs: &'a [Arc<Log>]) -> Vec<(&'a Arc<Log>, Result<()>)> {
+        let config = self.topics.config();
+        let configured = config.broker.num_recovery_threads_per_data_dir;
+        let per_dir = self.recovery_threads.unwrap_or(configured as usize);
+        let threads = (per_dir.max(1) * self.dirs.all().len()).min(logs.len());
+        if threads <= 1 {
+            return logs.iter().map(|log| (log, log.close())).collect();
+        }
+        let next = AtomicUsize::new(0);
+        let outcomes = Mutex::new(Vec::with_capacity(logs.len()));
+        let work = || {
+            while let Some(log) = logs.get(next.fetch_add(1, Ordering::SeqCst)) {
+                let outcome = log.close();
+                outcomes.lock().push((log, outcome));
+            }
+        };
+        std::thread::scope(|scope| {
+            for n in 1..threads {
+                let worker = thread::builder(format!("klog-closing-{n}"));
+                let spawned = thread::with_signals_blocked(|| worker.spawn_scoped(scope, work));
+                if spawned.is_err() {
+                    break;
+                }
+            }
+            work();
+        });
+        outcomes.into_inner()
+    }
+}

@@ -1,0 +1,318 @@
+//! Moves a log to another directory while it is appended to and read. Implements manager.md 9, klog.h.
+//!
+//! A future log copies the records into a directory marked `-future`. When it has caught up, the log is frozen while the copy
+//! is synced and renamed. The log then continues in the copy's files, and its old directory is deleted. One of the two is
+//! complete at every moment, and startup after a crash finds exactly one: see [`MoveIntent`]. An interrupted move resumes
+//! after the records that it has copied.
+
+use std::path::Path;
+use std::sync::{Arc, Weak};
+
+use super::Lifecycle;
+use crate::error::{Error, ErrorKind, Result};
+use crate::format::names::{MAX_NAME_BYTES, marked_dir_name};
+use crate::format::uuid::Uuid;
+use crate::log::{
+    CopyStep, EventKind, LoadOptions, Log, LogPlace, PropertiesFile, Shutdown, Stored, Urgency,
+    copy_quarantine, copy_writer_history,
+};
+use crate::manager::dirs::{LogDir, MoveIntent, delete_path, load_options, remove_tree};
+use crate::manager::{HighWatermarks, Role};
+use crate::types::TopicPartition;
+
+/// The most rounds in which the future log catches up before appends have to wait for it.
+const ROUNDS_MAX: usize = 16;
+
+impl Lifecycle {
+    pub(crate) fn move_log(
+        &self,
+        log: &Arc<Log>,
+        to: &Path,
+        mut proceed: impl FnMut() -> Result<()>,
+    ) -> Result<()> {
+        self.context.check_open()?;
+        log.check_open()?;
+        self.context.check_owned()?;
+        let to = self.dirs.named(to)?;
+        to.health().check()?;
+        let partition = log.partition();
+        let _moving = self.registry.begin_move(partition)?;
+        let Some(future) = self.future_in(log, to)? else {
+            return Ok(());
+        };
+        let mut was_interrupted = false;
+        let mut proceed = || proceed().inspect_err(|_| was_interrupted = true);
+        // Cleaning only one of the two logs would make them differ.
+        let moved = self.cleaning.hold(partition).and_then(|_paused| {
+            copy_quarantine(self.context.fs(), &log.dir(), &future.dir())?;
+            self.copy_and_swap(log, &future, to, &mut proceed)
+        });
+        if moved.is_err() && !was_interrupted {
+            let _no_swap = self.registry.block_swaps();
+            if self.registry.future(partition).is_some() {
+                // The future log may be what fills the disk. If this fails, the next startup finds it.
+                let _ = self.delete_future(&future);
+            }
+        }
+        moved.map_err(|e| {
+            e.context(format_args!("move {partition} to {}", to.path().display()))
+                .in_partition(partition.partition)
+        })
+    }
+
+    /// Returns the future log in `to`, creating it if necessary, or `None` if the log is already there. Deletes a future
+    /// log in any other directory.
+    fn future_in(&self, log: &Log, to: &LogDir) -> Result<Option<Arc<Log>>> {
+        let _no_swap = self.registry.block_swaps();
+        self.context.check_open()?;
+        let partition = log.partition();
+        for failed in self.registry.failed(partition, Role::Future) {
+            if let Some(dir) = self.dirs.parent_of(&failed.dir) {
+                dir.health().check()?;
+                self.remove_copy(dir, partition, &failed.dir)?;
+            }
+            self.registry.remove_failed_if(|log| log.dir == failed.dir);
+        }
+        match self.registry.future(partition) {
+            Some(future) if to.holds(&future) && !to.holds(log) => return Ok(Some(future)),
+            Some(future) => self.delete_future(&future)?,
+            None => {}
+        }
+        if to.holds(log) {
+            return Ok(None);
+        }
+        self.create_future(log, to).map(Some)
+    }
+
+    fn create_future(&self, log: &Log, to: &LogDir) -> Result<Arc<Log>> {
+        let partition = log.partition();
+        let name = marked_dir_name(partition, Uuid::random()?, "future");
+        // A shortened name would belong to another partition.
+        if !name.starts_with(&format!("{partition}.")) {
+            return Err(Error::new(
+                ErrorKind::InvalidTopic,
+                format!(
+                    "{partition} cannot be moved: the name of its copy would have more than {MAX_NAME_BYTES} bytes"
+                ),
+            )
+            .in_partition(partition.partition));
+        }
+        let open = |place: LogPlace, mut load: LoadOptions| {
+            load.config = log.config();
+            PropertiesFile::copy(self.context.fs(), &log.dir(), &place.dir)?;
+            Ok(self.context.open_log(place, &load)?.0)
+        };
+        let path = to.path().join(name);
+        let future = Arc::new(self.create_at(to, &path, partition, log.topic_id(), open)?);
+        // The checkpoints name the copy before it is complete, so its directory entries must be durable.
+        future.flush()?;
+        self.registry.add_future(&future);
+        // The entries of an older log of this name must not apply to the copy.
+        self.dirs.checkpoint(to, Urgency::Now)?;
+        Ok(future)
+    }
+
+    fn copy_and_swap(
+        &self,
+        log: &Arc<Log>,
+        future: &Arc<Log>,
+        to: &LogDir,
+        proceed: &mut dyn FnMut() -> Result<()>,
+    ) -> Result<()> {
+        let mut copy = Copy {
+            log,
+            future,
+            buffer: Vec::new(),
+            truncations_seen: None,
+        };
+        for _ in 0..ROUNDS_MAX {
+            proceed()?;
+            let copied = self.catch_up(&mut copy, proceed)?;
+            // Most of the copy is synced before the log is frozen.
+            future.flush()?;
+            if copied == 0 {
+                break;
+            }
+        }
+        loop {
+            proceed()?;
+            if self.swap(&mut copy, to)? {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Copies until the future log has all records of the log. Returns the number of bytes copied.
+    fn catch_up(
+        &self,
+        copy: &mut Copy<'_>,
+        proceed: &mut dyn FnMut() -> Result<()>,
+    ) -> Result<u64> {
+        let (log, future) = (copy.log, copy.future);
+        let mut copied = 0;
+        loop {
+            proceed()?;
+            self.context.check_open()?;
+            log.check_open()?;
+            let truncations = log.cut_count();
+            if copy.truncations_seen != Some(truncations) {
+                if let Some(first) = future.first_difference(log)? {
+                    self.retention.truncate_to(future, first)?;
+                }
+                copy.truncations_seen = Some(truncations);
+            }
+            match future.copy_from(log, &mut copy.buffer)? {
+                CopyStep::Appended(bytes) => copied += bytes,
+                CopyStep::BeginAt { first, start } => {
+                    self.retention.truncate_fully(future, first, Some(start))?;
+                }
+                CopyStep::CaughtUp if log.cut_count() == truncations => return Ok(copied),
+                CopyStep::CaughtUp => {}
+            }
+        }
+    }
+
+    /// Replaces the log's files with those of the future log. Returns false if the log was truncated since they were compared.
+    fn swap(&self, copy: &mut Copy<'_>, to: &LogDir) -> Result<bool> {
+        let _swapping = self.registry.begin_swap();
+        self.context.check_open()?;
+        let (fs, log, future) = (self.context.fs(), copy.log, copy.future);
+        let (from, partition) = (self.dirs.of_registered(log)?, log.partition());
+        from.health().check()?;
+        to.health().check()?;
+        let frozen = log.freeze()?;
+        if !copy.catch_up_with_frozen()? {
+            return Ok(false);
+        }
+        if future.start_offset() < log.start_offset() {
+            future.delete_records(log.start_offset().min(future.end_offset()))?;
+        }
+        future.delete_below_start()?;
+        // The high watermark that is checkpointed in the new directory must not exceed the log's.
+        future.leave_high_watermark_to_caller()?;
+        future.set_high_watermark(log.high_watermark())?;
+        future.close()?;
+        frozen
+            .write_state(fs, &future.dir(), future.end_offset())
+            .and_then(|()| PropertiesFile::copy(fs, &log.dir(), &future.dir()))
+            .and_then(|()| copy_writer_history(fs, &log.dir(), &future.dir()))
+            .map_err(|e| to.record_error(e))?;
+        self.dirs.checkpoint(to, Urgency::Now)?;
+        // The first dirty offset of an older log of this name must not apply to the copy.
+        self.dirs.take_cleaner_offset(to, partition)?;
+        let intent = MoveIntent::new(partition, &log.dir(), &to.partition_path(partition))?;
+        let failed = |e| from.record_error(e);
+        let moved = intent.write(fs).map_err(failed).and_then(|()| {
+            let before = future.dir();
+            to.rename(&before, &intent.to)
+                .and_then(|()| self.load_moved(future, to, &intent.to))
+                .and_then(|copy| frozen.restore_epochs(&copy).map(|()| copy))
+                .map(|copy| frozen.go_on_from(copy))
+                .map_err(|e| {
+                    // The copy becomes a future log again, if possible.
+                    let _ = to.rename(&intent.to, &before);
+                    to.record_error(e)
+                })
+        });
+        if let Err(e) = moved {
+            if let Err(uncleared) = intent.clear(fs) {
+                // The intent is true only while nothing is appended to the old directory.
+                frozen.refuse_appends(uncleared.clone());
+                let _ = failed(uncleared);
+            }
+            return Err(e);
+        }
+        self.registry.remove_future(partition);
+        drop(frozen);
+        to.emit(EventKind::Moved, partition);
+        // A crash between these two steps loses the first dirty offset, and the log is cleaned from its start.
+        if let Some(offset) = self.dirs.take_cleaner_offset(from, partition)? {
+            self.dirs.store_cleaner_offset(log, offset)?;
+        }
+        // The log has moved even if the remaining steps fail. The next startup completes them.
+        let removed = intent.put_away(fs, partition).map_err(failed)?;
+        self.dirs.deletions().schedule(from, removed, Weak::new());
+        intent.clear(fs).map_err(failed)?;
+        self.dirs.checkpoint(from, Urgency::Now)?;
+        Ok(true)
+    }
+
+    /// Loads a closed future log that was renamed to `path`.
+    pub(super) fn load_moved(&self, future: &Log, to: &LogDir, path: &Path) -> Result<Log> {
+        let (config, partition) = (self.topics.config(), future.partition());
+        let stored = Stored {
+            recovery_point: future.recovery_point(),
+            log_start: future.start_offset(),
+            high_watermark: None,
+        };
+        let options = LoadOptions {
+            shutdown: Shutdown::Clean,
+            config: future.config(),
+            ..load_options(&config, stored, partition, HighWatermarks::FollowEnd)
+        };
+        let (copy, _) = self.context.open_log(to.place(partition, path), &options)?;
+        let (found, end) = (copy.end_offset(), future.end_offset());
+        if found == end {
+            return Ok(copy);
+        }
+        let text = format!("the copy ends at {found} once it is loaded, and ended at {end} before");
+        Err(Error::new(ErrorKind::CorruptState, text).in_file(&copy.dir()))
+    }
+
+    /// Deletes a future log. The caller blocks swaps.
+    pub(super) fn delete_future(&self, future: &Log) -> Result<()> {
+        let Some(dir) = self.dirs.of(future) else {
+            return Ok(());
+        };
+        let partition = future.partition();
+        dir.health().check()?;
+        let frozen = match future.freeze() {
+            Ok(frozen) => Some(frozen),
+            // A failed swap may have closed it.
+            Err(e) if e.kind() == ErrorKind::Closed => None,
+            Err(e) => return Err(e),
+        };
+        self.remove_copy(dir, partition, &future.dir())?;
+        if let Some(frozen) = frozen {
+            frozen.mark_deleted();
+        }
+        self.registry.remove_future(partition);
+        self.dirs.checkpoint(dir, Urgency::Now)
+    }
+
+    fn remove_copy(&self, dir: &LogDir, partition: &TopicPartition, path: &Path) -> Result<()> {
+        let removed = delete_path(dir.path(), partition)?;
+        dir.rename(path, &removed)
+            .map_err(|e| dir.record_error(e))?;
+        // It has no readers and may be what fills the disk, so it is removed at once.
+        if remove_tree(self.context.fs(), &removed).is_err() {
+            self.dirs.deletions().schedule(dir, removed, Weak::new());
+        }
+        Ok(())
+    }
+}
+
+/// A log and the future log that is catching up with it.
+struct Copy<'m> {
+    log: &'m Arc<Log>,
+    future: &'m Arc<Log>,
+    buffer: Vec<u8>,
+    /// The log's truncation count when the two were last found to agree.
+    truncations_seen: Option<u64>,
+}
+
+impl Copy<'_> {
+    /// Copies the remaining records of the frozen log. Returns false if the future log must be truncated first.
+    fn catch_up_with_frozen(&mut self) -> Result<bool> {
+        if self.truncations_seen != Some(self.log.cut_count()) {
+            return Ok(false);
+        }
+        loop {
+            match self.future.copy_from(self.log, &mut self.buffer)? {
+                CopyStep::Appended(_) => {}
+                CopyStep::CaughtUp => return Ok(true),
+                CopyStep::BeginAt { .. } => return Ok(false),
+            }
+        }
+    }
+}

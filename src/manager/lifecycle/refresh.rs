@@ -1,0 +1,256 @@
+//! Refreshes a read-only manager with the changes of the process that owns its directories. Implements klog.h.
+//!
+//! No lock is taken and nothing is written: the file system of a read-only manager rejects every change. The repairs that
+//! loading a log would make are held in memory ([`Log::follow`]).
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+
+use super::Lifecycle;
+use crate::error::{Error, ErrorKind, Result};
+use crate::format::names::{DirKind, classify_dir};
+use crate::io::{EntryKind, FileIdentity, FileSystem, exists};
+use crate::log::{Log, OwnerCheckpoints, Refreshed, Stored};
+use crate::manager::Role;
+use crate::manager::context::Context;
+use crate::manager::dirs::{Checkpoints, Dirs, LogDir};
+use crate::manager::registry::contains;
+use crate::types::{TimestampMs, TopicPartition};
+
+/// What a read-only manager keeps between two refreshes.
+pub(super) struct Refresher {
+    dirs: Vec<Arc<OwnersDir>>,
+    /// The wall time at which producers were last expired.
+    expired_at: Mutex<TimestampMs>,
+}
+
+impl Refresher {
+    pub(super) fn new(context: &Context, dirs: &Dirs) -> Self {
+        let of = |dir: &LogDir| OwnersDir {
+            fs: context.shared_fs(),
+            path: dir.path().to_path_buf(),
+            cached: Mutex::default(),
+        };
+        Self {
+            dirs: dirs.all().iter().map(of).map(Arc::new).collect(),
+            expired_at: Mutex::new(context.clock().now()),
+        }
+    }
+
+    /// Lets a read-only log refresh itself while a caller waits for it.
+    pub(super) fn link(&self, log: &Log) {
+        let is_parent = |dir: &&Arc<OwnersDir>| log.dir().parent() == Some(&dir.path);
+        if let Some(dir) = self.dirs.iter().find(is_parent) {
+            log.link_checkpoints(dir.clone());
+        }
+    }
+
+    fn checkpoints(&self, dir: &LogDir) -> Result<Arc<Checkpoints>> {
+        let found = self.dirs.iter().find(|other| other.path == dir.path());
+        found.map_or_else(|| Ok(Arc::default()), |dir| dir.checkpoints())
+    }
+}
+
+/// A directory of a read-only manager, shared with its logs.
+#[derive(Debug)]
+struct OwnersDir {
+    fs: Arc<dyn FileSystem>,
+    path: PathBuf,
+    cached: Mutex<Cached>,
+}
+
+/// A directory's checkpoints as they were last read.
+#[derive(Debug, Default)]
+struct Cached {
+    /// Identifies the files that they were read from. The owner replaces each file as a whole.
+    files: Vec<Option<(FileIdentity, TimestampMs, u64)>>,
+    checkpoints: Arc<Checkpoints>,
+}
+
+impl OwnersDir {
+    /// Returns the present checkpoints.
+    fn checkpoints(&self) -> Result<Arc<Checkpoints>> {
+        let mut cached = self.cached.lock();
+        let mut files = Vec::new();
+        for name in Checkpoints::FILES {
+            files.push(match self.fs.stat(&self.path.join(name)) {
+                Ok(stat) => Some((stat.identity, stat.modified, stat.len)),
+                Err(e) if e.is_not_found() => None,
+                Err(e) => return Err(e),
+            });
+        }
+        if files != cached.files {
+            // A malformed file is treated as empty.
+            cached.checkpoints = Arc::new(Checkpoints::read(&*self.fs, &self.path, drop)?);
+            cached.files = files;
+        }
+        Ok(Arc::clone(&cached.checkpoints))
+    }
+}
+
+impl OwnerCheckpoints for OwnersDir {
+    fn stored(&self, log: &Log) -> Result<Stored> {
+        Ok(self.checkpoints()?.stored(log.partition()))
+    }
+}
+
+/// A log that has appeared since the last refresh.
+struct Found<'d> {
+    dir: &'d LogDir,
+    path: PathBuf,
+    partition: TopicPartition,
+    stored: Stored,
+}
+
+impl Lifecycle {
+    pub(crate) fn refresh(&self) -> Result<()> {
+        self.context.check_open()?;
+        let Some(refresher) = &self.refresher else {
+            return Ok(());
+        };
+        self.expire_read_only_producers();
+        let _loading = self.registry.lock_loading();
+        self.context.check_open()?;
+        let (mut first, mut found) = (Ok(()), Vec::new());
+        for dir in self.dirs.online() {
+            let listed = refresher.checkpoints(dir).and_then(|checkpoints| {
+                for log in self.registry.logs().iter().filter(|log| dir.holds(log)) {
+                    let refreshed = self.refresh_one(log, &checkpoints.stored(log.partition()));
+                    first = first.clone().and(refreshed);
+                }
+                self.find_new(dir, &checkpoints)
+            });
+            first = first.and(listed.map(|new| found.extend(new)));
+        }
+        // A transient failure is recorded again below if it persists.
+        self.registry.remove_failed_if(|failed| {
+            is_transient(&failed.error) || !exists(self.context.fs(), &failed.dir).unwrap_or(true)
+        });
+        for log in &found {
+            let is_same = |other: &&Found<'_>| other.partition == log.partition;
+            if found.iter().filter(is_same).count() == 1 {
+                self.add_found(log);
+            } else {
+                // The log is being moved. It is served again once only one directory holds it.
+                let what = format!("{} is in several directories", log.partition);
+                self.add_failed(log, Error::new(ErrorKind::DuplicateLog, what));
+            }
+        }
+        first
+    }
+
+    /// Expires the producers of a read-only manager, which has no background thread. Expiry depends on the wall clock, so it
+    /// runs whenever that has moved by the check interval in either direction.
+    pub(crate) fn expire_read_only_producers(&self) {
+        let refresher = self.refresher.as_ref();
+        let Some(mut last) = refresher.and_then(|all| all.expired_at.try_lock()) else {
+            return;
+        };
+        let (now, config) = (self.context.clock().now(), self.topics.config());
+        let interval_ms = config.broker.producer_id_expiration_check_interval_ms;
+        if now.0.abs_diff(last.0) >= interval_ms.unsigned_abs() {
+            *last = now;
+            for log in self.registry.logs() {
+                log.expire_followed_producers();
+            }
+        }
+    }
+
+    pub(crate) fn refresh_log(&self, log: &Arc<Log>) -> Result<()> {
+        self.context.check_open()?;
+        log.check_open()?;
+        let Some(refresher) = &self.refresher else {
+            return Ok(());
+        };
+        self.expire_read_only_producers();
+        let partition = log.partition();
+        let is_current = contains(&self.registry.read(), log);
+        let Some(dir) = self.dirs.of(log).filter(|_| is_current) else {
+            let message = format!("the log {partition} belongs to another manager");
+            return Err(self.registry.unknown(partition, message));
+        };
+        let stored = refresher.checkpoints(dir)?.stored(partition);
+        self.refresh_one(log, &stored)?;
+        if log.check_open().is_ok() {
+            return Ok(());
+        }
+        let _loading = self.registry.lock_loading();
+        self.context.check_open()?;
+        let is_served = self.registry.read().contains_key(partition);
+        if !is_served && exists(self.context.fs(), &log.dir())? {
+            self.add_found(&Found {
+                dir,
+                path: log.dir().to_path_buf(),
+                partition: partition.clone(),
+                stored,
+            });
+        }
+        Ok(())
+    }
+
+    fn refresh_one(&self, log: &Arc<Log>, stored: &Stored) -> Result<()> {
+        // If a reader found that the log was deleted, it is already closed.
+        if log.check_open().is_err() || log.refresh(Some(stored))? == Refreshed::Gone {
+            log.mark_deleted();
+            let mut update = self.registry.update();
+            if contains(update.logs(), log) {
+                update.remove(log);
+                self.topics.forget_partition(log.partition());
+            }
+        }
+        Ok(())
+    }
+
+    /// Lists the partitions of a directory that are neither served nor have failed permanently.
+    fn find_new<'d>(&self, dir: &'d LogDir, checkpoints: &Checkpoints) -> Result<Vec<Found<'d>>> {
+        let entries = self.context.fs().list(dir.path())?;
+        let (logs, failed) = (self.registry.read(), self.registry.read_failed());
+        let mut found = Vec::new();
+        for entry in entries.iter().filter(|e| e.kind == EntryKind::Dir) {
+            let DirKind::Log(partition) = classify_dir(&entry.name) else {
+                continue;
+            };
+            let path = dir.path().join(&entry.name);
+            let mut failures = failed.iter().filter(|log| log.dir == path);
+            if !logs.contains_key(&partition) && failures.all(|log| is_transient(&log.error)) {
+                found.push(Found {
+                    dir,
+                    path,
+                    stored: checkpoints.stored(&partition),
+                    partition,
+                });
+            }
+        }
+        found.sort_by(|a, b| a.path.cmp(&b.path));
+        Ok(found)
+    }
+
+    /// Loads and registers a new log, unless its owner has already deleted it again.
+    fn add_found(&self, found: &Found<'_>) {
+        let place = found.dir.place(&found.partition, &found.path);
+        match self.load(place, found.stored) {
+            Ok(log) => {
+                let log = Arc::new(log);
+                self.link(&log);
+                self.registry.update().add(&log);
+            }
+            Err(_) if matches!(exists(self.context.fs(), &found.path), Ok(false)) => {}
+            Err(error) => self.add_failed(found, error),
+        }
+    }
+
+    fn add_failed(&self, found: &Found<'_>, error: Error) {
+        let (partition, path) = (&found.partition, &found.path);
+        let error = error.in_partition(partition.partition);
+        self.registry
+            .add_failed(partition, Role::Current, path, error);
+    }
+}
+
+/// Whether a load that failed with `error` may succeed without a repair: the owner removed files or bytes during the load,
+/// or was moving the partition.
+fn is_transient(error: &Error) -> bool {
+    error.is_changed_meanwhile() || error.kind() == ErrorKind::DuplicateLog
+}

@@ -1,0 +1,85 @@
+//! What startup found and repaired.
+
+use std::path::Path;
+
+use super::{DirOpening, OpenCounts, OpenProgress};
+use crate::error::{Error, ErrorKind};
+use crate::log::{Event, Finding, FindingKind, LoadNotes};
+use crate::types::{TimestampMs, TopicPartition};
+
+#[derive(Default)]
+pub(super) struct Report {
+    findings: Vec<Finding>,
+    counts: OpenCounts,
+    progress: OpenProgress,
+}
+
+/// The subject of a finding: a log directory, and possibly a partition in it.
+type Subject<'a> = (&'a Path, Option<&'a TopicPartition>);
+
+/// The subject for the log that is stored in `dir`.
+pub(super) fn log_in<'a>(dir: &'a Path, partition: &'a TopicPartition) -> Subject<'a> {
+    (dir.parent().unwrap_or(dir), Some(partition))
+}
+
+impl Report {
+    pub(super) fn add(&mut self, kind: FindingKind, subject: Subject<'_>, text: String) {
+        self.add_with_status(kind, subject, None, text);
+    }
+
+    pub(super) fn add_failure(&mut self, subject: Subject<'_>, error: &Error) {
+        let text = error.message().to_owned();
+        self.add_with_status(FindingKind::Failed, subject, Some(error.kind()), text);
+    }
+
+    pub(super) fn add_with_status(
+        &mut self,
+        kind: FindingKind,
+        (dir, partition): Subject<'_>,
+        status: Option<ErrorKind>,
+        text: String,
+    ) {
+        self.findings.push(Finding {
+            kind,
+            dir: dir.to_path_buf(),
+            partition: partition.cloned(),
+            status,
+            text,
+        });
+    }
+
+    pub(super) fn add_loaded(&mut self, subject: Subject<'_>, notes: LoadNotes) {
+        self.counts.segments_recovered += notes.segments_recovered;
+        self.counts.bytes_truncated += notes.bytes_truncated;
+        self.counts.indexes_rebuilt += notes.indexes_rebuilt;
+        for (kind, text) in notes.notes {
+            self.add(kind, subject, text);
+        }
+    }
+
+    /// Sorts the findings and keeps the final counters.
+    pub(super) fn end_loading(&mut self, progress: &OpenProgress) {
+        let findings = &mut self.findings;
+        findings.sort_by(|a, b| (&a.dir, &a.partition).cmp(&(&b.dir, &b.partition)));
+        self.progress = progress.own();
+    }
+
+    pub(super) fn findings(&self) -> &[Finding] {
+        &self.findings
+    }
+
+    pub(super) fn counts(&self) -> OpenCounts {
+        self.counts
+    }
+
+    pub(super) fn progress(&self) -> Vec<DirOpening> {
+        self.progress.dirs()
+    }
+
+    /// The findings as events. Omits offline directories, which have a standing event of their own.
+    pub(super) fn events(&self, time: TimestampMs) -> impl Iterator<Item = Event> {
+        let all = self.findings.iter();
+        all.filter(|finding| finding.kind != FindingKind::Failed || finding.partition.is_some())
+            .map(move |finding| Event::of_finding(finding, time))
+    }
+}

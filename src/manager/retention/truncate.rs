@@ -1,0 +1,114 @@
+//! Truncation and delete-records, with the offsets that are stored outside the log. Implements manager.md 7.5, 7.9, log.md 9.5.
+//!
+//! The checkpoints are lowered before a log is truncated. Beyond the new end, a recovery point would cover records that are
+//! appended later, and a log start offset would make the next load drop all remaining records. Likewise the log start offset
+//! is stored before records are deleted, because readers treat them as deleted from then on.
+
+use std::sync::Arc;
+
+use super::Retention;
+use crate::error::{Error, ErrorKind, Result};
+use crate::log::Log;
+use crate::manager::dirs::Limit;
+use crate::types::Offset;
+
+impl Retention {
+    pub(crate) fn truncate_to(&self, log: &Arc<Log>, target: Offset) -> Result<bool> {
+        if target.0 < 0 || target >= log.end_offset() {
+            return log.truncate_to(target);
+        }
+        let _paused = self.cleaning.hold(log.partition())?;
+        // The last remaining segment receives new records, so the cleaner must treat all of it as dirty.
+        let segments = log.segments();
+        let left = segments.floor(target).map_or(target, |s| s.base_offset());
+        self.lower_cleaner_offset(log, left)?;
+        if segments.floor(target).is_none() {
+            self.empty_above(log, target)?;
+        }
+        self.truncate(log, target, || log.truncate_to(target))
+    }
+
+    pub(crate) fn truncate_fully(
+        &self,
+        log: &Arc<Log>,
+        target: Offset,
+        start: Option<Offset>,
+    ) -> Result<()> {
+        if target.0 < 0 {
+            return log.truncate_fully(target, start);
+        }
+        let _paused = self.cleaning.hold(log.partition())?;
+        self.lower_cleaner_offset(log, target)?;
+        self.empty_above(log, start.map_or(target, |start| start.min(target)))?;
+        self.truncate(log, target, || log.truncate_fully(target, start))
+    }
+
+    pub(crate) fn delete_records(&self, log: &Arc<Log>, before: Offset) -> Result<Offset> {
+        let (high_watermark, start) = (log.high_watermark(), log.start_offset());
+        let target = if before == Offset::NONE {
+            high_watermark
+        } else {
+            before
+        };
+        if target <= start || target > high_watermark {
+            return log.delete_records(before);
+        }
+        self.delete_records_freeing_space(log, target, || {
+            // The checkpoint entry must not outlive the log.
+            log.ensure_named()?;
+            // The checkpoint comes first, so that records that a reader saw deleted cannot return.
+            self.change(log, Limit::StartAtLeast(target), || {
+                log.delete_records(target)
+            })
+        })
+    }
+
+    /// Empties a log that is about to restart at `target`, below its start offset. The stored start offset is lowered first,
+    /// which would otherwise bring back the deleted records that the first segment still holds.
+    fn empty_above(&self, log: &Arc<Log>, target: Offset) -> Result<()> {
+        let start = log.start_offset();
+        let first = log.segments().first().map(|first| first.base_offset());
+        let has_deleted = first.is_some_and(|first| first < start);
+        if target >= start || !has_deleted {
+            return Ok(());
+        }
+        self.truncate(log, start, || log.truncate_fully(start, None))
+    }
+
+    fn lower_cleaner_offset(&self, log: &Log, offset: Offset) -> Result<()> {
+        self.context.check_open()?;
+        log.check_open()?;
+        self.dirs.lower_cleaner_offset(log, offset)
+    }
+
+    /// Lowers the checkpoints and the committed offsets to `target`, and then calls `run`.
+    fn truncate<T>(
+        &self,
+        log: &Arc<Log>,
+        target: Offset,
+        run: impl FnOnce() -> Result<T>,
+    ) -> Result<T> {
+        self.change(log, Limit::NoneAbove(target), || {
+            self.groups.rewinding(log, target, run)
+        })
+    }
+
+    /// Changes where a log starts or ends, after checkpointing offsets that are safe both before and after the change.
+    fn change<T>(
+        &self,
+        log: &Arc<Log>,
+        limit: Limit,
+        change: impl FnOnce() -> Result<T>,
+    ) -> Result<T> {
+        // A log that moves meanwhile would leave its offsets in another directory.
+        let _no_swap = self.registry.block_swaps();
+        self.context.check_writable()?;
+        log.check_open()?;
+        let Some(dir) = self.dirs.of(log) else {
+            let text = format!("the log {} belongs to another manager", log.partition());
+            return Err(Error::new(ErrorKind::UnknownTopicOrPartition, text));
+        };
+        dir.health().check()?;
+        self.dirs.checkpoint_and_change(dir, log, limit, change)
+    }
+}

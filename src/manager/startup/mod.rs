@@ -1,0 +1,164 @@
+//! Startup: opens the directories, then loads every log in them, in parallel. Implements manager.md 2.
+
+mod planning;
+mod progress;
+
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use parking_lot::Mutex;
+
+use super::context::Context;
+use super::dirs::{Deletions, Dirs, MissingDir, ensure_any_online, open_dirs};
+use super::registry::Registry;
+use super::report::Report;
+use super::topics::StoredTopics;
+use super::{Access, ManagerOptions, Role};
+use crate::error::{Error, Result};
+use crate::io::{FileSystem, OverlayFs, exists, thread};
+use crate::log::{FindingKind, LoadNotes, Log, SpareThreads, check_link};
+
+use planning::{Job, Plan, read_topics, without_duplicates};
+
+type Outcome = (Job, Result<(Log, LoadNotes)>);
+
+/// Loads the logs. Returns them, their directories and the stored configuration of their topics.
+pub(super) fn load(
+    options: &mut ManagerOptions,
+    context: &Arc<Context>,
+    report: &mut Report,
+) -> Result<(Arc<Registry>, Dirs, StoredTopics)> {
+    let is_owner = options.access == Access::Own;
+    options.fs = context.shared_fs();
+    if !is_owner {
+        // The changes to the log directories stay in memory, and are discarded before the logs are loaded.
+        options.fs = Arc::new(OverlayFs::new(context.shared_fs()));
+        options.missing_dir = MissingDir::Refuse;
+    }
+    for warning in &options.config.warnings {
+        let subject = (Path::new(""), None);
+        report.add(FindingKind::Config, subject, warning.to_string());
+    }
+    let opening = options.progress.take().unwrap_or_default();
+    let mut dirs = open_dirs(options, context, report)?;
+    opening.begin(dirs.iter().map(|dir| dir.path().to_path_buf()));
+    let (mut jobs, registry) = (Vec::new(), Arc::new(Registry::new(context)));
+    let plan = Plan {
+        options,
+        opening: &opening,
+        spare_threads: Arc::default(),
+        deletions: Deletions::default(),
+    };
+    for (index, dir) in dirs.iter_mut().enumerate() {
+        if dir.is_online() {
+            match plan.list_logs(index, dir, report) {
+                Ok(planned) => jobs.extend(planned),
+                Err(e) => dir.fail(e, report),
+            }
+        }
+    }
+    ensure_any_online(&dirs)?;
+    for (index, dir) in dirs.iter().enumerate().filter(|(_, dir)| dir.is_online()) {
+        if let Err(e) = plan.complete_moves(dir, &mut jobs, report) {
+            jobs.retain(|job| job.dir != index);
+            dir.fail(e, report);
+        }
+    }
+    ensure_any_online(&dirs)?;
+    if !is_owner {
+        // Only the owner uses future logs.
+        jobs.retain(|job| job.role == Role::Current);
+    }
+    let (spare_threads, deletions) = (plan.spare_threads, plan.deletions);
+    options.fs = context.shared_fs();
+    let topics = read_topics(options, &dirs, &mut jobs, report)?;
+    jobs = without_duplicates(jobs, &registry, report);
+    let threads = options
+        .recovery_threads
+        .unwrap_or(options.config.broker.num_recovery_threads_per_data_dir as usize);
+    let load = |job: Job| {
+        let place = dirs[job.dir].place(&job.partition, &job.path);
+        let outcome = context.open_log(place, &job.options).map_err(|e| {
+            let link = e.is_not_found().then(|| dangling(context.fs(), &job.path));
+            link.flatten().unwrap_or(e)
+        });
+        (job, outcome)
+    };
+    let outcomes = load_all(load, &spare_threads, jobs, threads.max(1) * dirs.len());
+    opening.end();
+    for (job, outcome) in outcomes {
+        let subject = (dirs[job.dir].path(), Some(&job.partition));
+        match outcome {
+            Ok((log, notes)) => {
+                report.add_loaded(subject, notes);
+                match job.role {
+                    Role::Current => registry.update().add(&Arc::new(log)),
+                    Role::Future => registry.add_future(&Arc::new(log)),
+                }
+            }
+            Err(error) => job.fail(error, subject.0, &registry, report),
+        }
+    }
+    if !is_owner {
+        // A log that its owner has deleted meanwhile is not a failure.
+        registry.remove_failed_if(|log| is_gone(context.fs(), &log.dir));
+    }
+    report.end_loading(&opening);
+    let dirs = Dirs::new(dirs, deletions, &registry);
+    Ok((registry, dirs, topics))
+}
+
+/// Loads all logs, with several threads if there are several logs. Returns the outcomes in no particular order.
+fn load_all(
+    run: impl Fn(Job) -> Outcome + Sync,
+    spare: &SpareThreads,
+    jobs: Vec<Job>,
+    threads: usize,
+) -> Vec<Outcome> {
+    let all_threads = threads;
+    let threads = threads.min(jobs.len());
+    // Threads without a log of their own, and those that have finished, help to recover the segments of other logs.
+    spare.add(all_threads - threads);
+    if threads <= 1 {
+        return jobs.into_iter().map(run).collect();
+    }
+    let queue: Vec<Mutex<Option<Job>>> =
+        jobs.into_iter().map(|job| Mutex::new(Some(job))).collect();
+    let next = AtomicUsize::new(0);
+    let outcomes = Mutex::new(Vec::with_capacity(queue.len()));
+    std::thread::scope(|scope| {
+        for n in 0..threads {
+            let worker = thread::builder(format!("klog-recovery-{n}"));
+            let work = || {
+                while let Some(slot) = queue.get(next.fetch_add(1, Ordering::SeqCst)) {
+                    if let Some(job) = slot.lock().take() {
+                        let outcome = run(job);
+                        outcomes.lock().push(outcome);
+                    }
+                }
+                spare.add(1);
+            };
+            let spawned = thread::with_signals_blocked(|| worker.spawn_scoped(scope, work));
+            // The threads that did start do the work. If none did, this thread does it below.
+            if spawned.is_err() {
+                break;
+            }
+        }
+    });
+    let mut outcomes = outcomes.into_inner();
+    outcomes.extend(queue.into_iter().filter_map(Mutex::into_inner).map(run));
+    outcomes
+}
+
+/// Returns the error for a partition directory that is a dangling symbolic link.
+fn dangling(fs: &dyn FileSystem, path: &Path) -> Option<Error> {
+    let dir = path.parent()?;
+    let entries = fs.list(dir).ok()?;
+    let entry = entries.iter().find(|entry| path.ends_with(&entry.name))?;
+    check_link(fs, dir, entry).err()
+}
+
+fn is_gone(fs: &dyn FileSystem, path: &Path) -> bool {
+    !exists(fs, path).unwrap_or(true) && dangling(fs, path).is_none()
+}

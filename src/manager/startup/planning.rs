@@ -1,0 +1,219 @@
+//! Decides which logs startup loads, and with which configuration. Completes moves that a crash interrupted, and sets aside
+//! partitions that exist twice. Implements manager.md 2.3, 2.6, 2.8, 9.5, 10.7.
+
+use std::collections::{BTreeMap, HashSet};
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Weak};
+
+use super::progress::{DirProgress, LogProgress};
+use crate::config::Purpose;
+use crate::error::{Error, ErrorKind, Result};
+use crate::format::names::{DirKind, classify_dir};
+use crate::io::{DirEntry, EntryKind, FileSystem};
+use crate::log::{FindingKind, LoadOptions, SpareThreads, check_link};
+use crate::manager::dirs::{Deletions, LogDir, MoveIntent, load_options};
+use crate::manager::registry::Registry;
+use crate::manager::report::{Report, log_in};
+use crate::manager::topics::{BrokerView, REPLAYED_MAX, StoredTopics, unmanaged_warning};
+use crate::manager::{Access, HighWatermarks, ManagerOptions, OpenProgress, Role};
+use crate::types::TopicPartition;
+
+/// A log to be loaded.
+pub(super) struct Job {
+    /// The index of its log directory.
+    pub(super) dir: usize,
+    pub(super) path: PathBuf,
+    pub(super) partition: TopicPartition,
+    pub(super) role: Role,
+    pub(super) options: LoadOptions,
+}
+
+impl Job {
+    /// Reports and registers a log in the log directory `dir` that cannot be loaded.
+    pub(super) fn fail(&self, error: Error, dir: &Path, registry: &Registry, report: &mut Report) {
+        let error = error.in_partition(self.partition.partition);
+        report.add_failure((dir, Some(&self.partition)), &error);
+        registry.add_failed(&self.partition, self.role, &self.path, error);
+    }
+}
+
+/// The arguments that are the same for every directory.
+pub(super) struct Plan<'a> {
+    pub(super) options: &'a ManagerOptions,
+    pub(super) opening: &'a OpenProgress,
+    pub(super) spare_threads: Arc<SpareThreads>,
+    pub(super) deletions: Deletions,
+}
+
+impl Plan<'_> {
+    /// Reads a directory's checkpoints, removes its clean-shutdown marker, and lists the logs to load.
+    pub(super) fn list_logs(
+        &self,
+        index: usize,
+        dir: &mut LogDir,
+        report: &mut Report,
+    ) -> Result<Vec<Job>> {
+        let (options, fs) = (self.options, &*self.options.fs);
+        dir.read_checkpoints(fs, report)?;
+        let mut found = Vec::new();
+        let entries = fs.list(dir.path())?;
+        for entry in entries.iter().filter(|e| is_dir(fs, dir.path(), e)) {
+            let path = dir.path().join(&entry.name);
+            match classify_dir(&entry.name) {
+                DirKind::Log(partition) => found.push((path, partition, Role::Current)),
+                DirKind::Future(partition) => found.push((path, partition, Role::Future)),
+                DirKind::Unknown => {
+                    let name = entry.name.display();
+                    let text = format!("left {name} alone: no directory of Kafka's");
+                    report.add(FindingKind::Ignored, (dir.path(), None), text);
+                }
+                DirKind::Delete => self.deletions.schedule(dir, path, Weak::new()),
+                DirKind::Stray | DirKind::ClusterMetadata | DirKind::Other => {}
+            }
+        }
+        found.sort();
+        let shutdown = dir.take_marker(fs)?;
+        let progress = Arc::new(DirProgress::new(&options.fs, dir.path(), dir.checkpoints()));
+        let counters = self.opening.plan(index, found.len());
+        let jobs = found.into_iter().map(|(path, partition, role)| Job {
+            path,
+            role,
+            dir: index,
+            options: LoadOptions {
+                shutdown,
+                progress: Some(Arc::new(LogProgress {
+                    dir: Arc::clone(&progress),
+                    partition: partition.clone(),
+                    counters: counters.log(&partition),
+                })),
+                spare_threads: Arc::clone(&self.spare_threads),
+                ..load_options(
+                    &options.config,
+                    dir.checkpoints().stored(&partition),
+                    &partition,
+                    match role {
+                        Role::Current => options.high_watermarks,
+                        // A future log takes its high watermark from the current log, and has no readers.
+                        Role::Future => HighWatermarks::FollowEnd,
+                    },
+                )
+            },
+            partition,
+        });
+        Ok(jobs.collect())
+    }
+
+    /// Completes the interrupted moves out of `dir` for which both directories hold the log: the old one is deleted.
+    pub(super) fn complete_moves(
+        &self,
+        dir: &LogDir,
+        jobs: &mut Vec<Job>,
+        report: &mut Report,
+    ) -> Result<()> {
+        let fs = &*self.options.fs;
+        for intent in MoveIntent::find_all(fs, dir.path())? {
+            let job_at = |path: &Path| {
+                jobs.iter()
+                    .find(|job| job.path == path && job.role == Role::Current)
+            };
+            if let (Some(old), Some(_)) = (job_at(&intent.from), job_at(&intent.to)) {
+                let (to, subject) = (intent.to.display(), (dir.path(), Some(&old.partition)));
+                let text = format!("its move to {to} was interrupted, and is now complete");
+                report.add(FindingKind::Repaired, subject, text);
+                let removed = intent.put_away(fs, &old.partition)?;
+                self.deletions.schedule(dir, removed, Weak::new());
+                jobs.retain(|job| job.path != intent.from);
+            }
+            intent.clear(fs)?;
+        }
+        Ok(())
+    }
+}
+
+/// A dangling link with the name of a partition counts too, so that the partition fails to load.
+fn is_dir(fs: &dyn FileSystem, dir: &Path, entry: &DirEntry) -> bool {
+    entry.kind == EntryKind::Dir
+        || (matches!(classify_dir(&entry.name), DirKind::Log(_))
+            && check_link(fs, dir, entry).is_err())
+}
+
+/// Reads the stored configuration of the topics, and sets the configuration that each job loads its log with.
+pub(super) fn read_topics(
+    options: &ManagerOptions,
+    dirs: &[LogDir],
+    jobs: &mut [Job],
+    report: &mut Report,
+) -> Result<StoredTopics> {
+    let (fs, config) = (&*options.fs, &*options.config);
+    let online = dirs.iter().filter(|dir| dir.is_online());
+    let paths: Vec<_> = online.map(|dir| dir.path().to_path_buf()).collect();
+    let broker = BrokerView::read(fs, &paths, &config.broker);
+    if let Some(e) = broker.failure() {
+        let dir = e.path().and_then(Path::parent).unwrap_or(Path::new(""));
+        let text = format!("{e}; assuming that it exists, which may suspend retention");
+        report.add_with_status(FindingKind::Config, (dir, None), Some(e.kind()), text);
+    }
+    let mut topics = StoredTopics::new(broker);
+    let current = || jobs.iter().filter(|job| job.role == Role::Current);
+    for job in current() {
+        topics.read(fs, &job.partition, &job.path);
+    }
+    let mut seen = HashSet::new();
+    let problems = current().filter_map(|job| Some((job, topics.problem(&job.partition)?)));
+    let distinct = problems.filter(|(_, text)| seen.insert(text.clone()));
+    report_some(distinct, report);
+    for topic in config.topics() {
+        topics.accept_passed(topic, config)?;
+    }
+    for job in &mut *jobs {
+        job.options.config = topics.config(&job.partition, config);
+    }
+    if options.access == Access::Own && config.purpose() == Purpose::Program {
+        let current = jobs.iter().filter(|job| job.role == Role::Current);
+        let unmanaged =
+            current.filter_map(|job| Some((job, unmanaged_warning(&job.options.config)?)));
+        report_some(unmanaged, report);
+    }
+    Ok(topics)
+}
+
+fn report_some<'j>(mut found: impl Iterator<Item = (&'j Job, String)>, report: &mut Report) {
+    let mut add = |(job, text): (&Job, String)| {
+        report.add(FindingKind::Config, log_in(&job.path, &job.partition), text);
+    };
+    found.by_ref().take(REPLAYED_MAX).for_each(&mut add);
+    if let Some((job, text)) = found.next() {
+        let more = found.count();
+        let text = format!("{text} ({more} more logs are not listed; see `klog config`)");
+        add((job, text));
+    }
+}
+
+/// Removes the jobs of partitions that were found twice: neither copy is served or changed (compatibility.md D58).
+pub(super) fn without_duplicates(
+    jobs: Vec<Job>,
+    registry: &Registry,
+    report: &mut Report,
+) -> Vec<Job> {
+    let mut by_partition: BTreeMap<(TopicPartition, Role), Vec<Job>> = BTreeMap::new();
+    for job in jobs {
+        let key = (job.partition.clone(), job.role);
+        by_partition.entry(key).or_default().push(job);
+    }
+    let mut unique = Vec::new();
+    for ((partition, _), mut found) in by_partition {
+        if found.len() == 1 {
+            unique.append(&mut found);
+            continue;
+        }
+        let paths = found.iter().map(|job| job.path.display().to_string());
+        let paths = paths.collect::<Vec<_>>().join(" and ");
+        let text = format!("{partition} was found in {paths}; neither is used, remove one of them");
+        let error = Error::new(ErrorKind::DuplicateLog, text);
+        for job in found {
+            let dir = job.path.parent().unwrap_or(&job.path);
+            job.fail(error.clone(), dir, registry, report);
+        }
+    }
+    unique
+}

@@ -1,0 +1,229 @@
+//! What the broker that owns the log directories knows about their topics.
+
+use std::cell::OnceCell;
+use std::collections::HashMap;
+use std::path::{Path, PathBuf};
+
+use super::metadata_log;
+use crate::config::{BrokerConfig, DynamicDefaults, Provenance, TopicOverrides};
+use crate::error::{Error, ErrorKind, Result};
+use crate::format::cluster_metadata::ClusterMetadata;
+use crate::format::names::{CLUSTER_METADATA_TOPIC, REMOTE_INDEX_CACHE};
+use crate::format::offset_commit::OFFSETS_TOPIC;
+use crate::format::uuid::Uuid;
+use crate::format::{meta_properties, partition_metadata};
+use crate::io::{FileSystem, exists, read_file};
+use crate::types::TopicPartition;
+
+/// What a broker's metadata says about `__consumer_offsets`.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::manager) struct BrokerOffsets {
+    pub(in crate::manager) partitions: i32,
+    /// Whether the cluster has other brokers, which may hold replicas.
+    pub(in crate::manager) is_shared: bool,
+}
+
+/// The signs of a broker in a set of log directories, and its metadata.
+#[derive(Debug)]
+pub(crate) struct BrokerView {
+    metadata: Metadata,
+    metadata_dir: Option<PathBuf>,
+    has_remote_cache: bool,
+    /// The first failure to find out whether a broker's file exists.
+    failure: Option<Error>,
+}
+
+#[derive(Debug)]
+enum Metadata {
+    /// There is neither a metadata log nor a `meta.properties`.
+    NoBroker,
+    Absent,
+    Unusable(Error),
+    Intact {
+        topics: HashMap<String, (Uuid, Result<TopicOverrides>)>,
+        defaults: DynamicDefaults,
+        offsets: Option<BrokerOffsets>,
+    },
+}
+
+impl BrokerView {
+    /// Looks for the metadata log in `metadata.log.dir`, in `dirs`, and in the first of `log.dirs`.
+    pub(crate) fn read(fs: &dyn FileSystem, dirs: &[PathBuf], config: &BrokerConfig) -> Self {
+        // A path that cannot be examined may exist.
+        let failure = OnceCell::new();
+        let is_there = |path: &PathBuf| {
+            exists(fs, path).unwrap_or_else(|e| {
+                failure.get_or_init(|| e);
+                true
+            })
+        };
+        let any_holds = |name: &str| dirs.iter().any(|dir| is_there(&dir.join(name)));
+        let is_formatted = any_holds(meta_properties::FILE);
+        let first = config
+            .log_dirs
+            .iter()
+            .flatten()
+            .take(1)
+            .filter(|_| is_formatted);
+        let homes = config.metadata_log_dir.iter().chain(dirs).chain(first);
+        let found = homes
+            .map(|dir| dir.join(format!("{CLUSTER_METADATA_TOPIC}-0")))
+            .find(is_there);
+        let metadata = match &found {
+            Some(path) => metadata_log::read(fs, path, None)
+                // A live broker may have been appending, or deleting a snapshot.
+                .or_else(|_| metadata_log::read(fs, path, None))
+                .and_then(|metadata| parse(&metadata, node_id(fs, dirs)))
+                .unwrap_or_else(|e| Metadata::Unusable(e.context(path.display()))),
+            None if is_formatted => Metadata::Absent,
+            None => Metadata::NoBroker,
+        };
+        Self {
+            metadata,
+            metadata_dir: found,
+            has_remote_cache: any_holds(REMOTE_INDEX_CACHE),
+            failure: failure.into_inner(),
+        }
+    }
+
+    /// The other nodes that hold a replica of the partition, or `None` if the metadata does not say.
+    pub(crate) fn other_replicas(
+        &self,
+        fs: &dyn FileSystem,
+        dirs: &[PathBuf],
+        partition: &TopicPartition,
+    ) -> Option<Vec<i32>> {
+        let own = node_id(fs, dirs)?;
+        let replicas = metadata_log::read(fs, self.metadata_dir.as_ref()?, Some(partition))
+            .ok()?
+            .replicas;
+        (!replicas.is_empty()).then(|| replicas.into_iter().filter(|node| *node != own).collect())
+    }
+
+    /// Whether the log in `partition_dir` is tiered: its topic's configuration says so or, where that is unknown, a log
+    /// directory holds `remote-log-index-cache`. For an open log, see `LogConfig::tiered`.
+    pub(crate) fn is_tiered(&self, fs: &dyn FileSystem, partition_dir: &Path, topic: &str) -> bool {
+        match self.provenance(topic, self.topic_id(fs, partition_dir), false) {
+            Provenance::Broker(overrides, _) => overrides
+                .get("remote.storage.enable")
+                .is_some_and(|on| on == "true"),
+            _ => self.has_remote_cache,
+        }
+    }
+
+    pub(super) fn has_remote_cache(&self) -> bool {
+        self.has_remote_cache
+    }
+
+    pub(in crate::manager) fn failure(&self) -> Option<&Error> {
+        self.failure.as_ref()
+    }
+
+    pub(super) fn offsets(&self) -> Option<BrokerOffsets> {
+        match self.metadata {
+            Metadata::Intact { offsets, .. } => offsets,
+            _ => None,
+        }
+    }
+
+    /// Reads a log's topic id, if there is metadata to compare it with.
+    pub(super) fn topic_id(&self, fs: &dyn FileSystem, partition_dir: &Path) -> Option<Uuid> {
+        if matches!(self.metadata, Metadata::NoBroker | Metadata::Absent) {
+            return None;
+        }
+        let content = read_file(fs, &partition_dir.join(partition_metadata::FILE)).ok()??;
+        partition_metadata::parse(&content).ok()
+    }
+
+    pub(super) fn provenance(
+        &self,
+        topic: &str,
+        topic_id: Option<Uuid>,
+        is_created: bool,
+    ) -> Provenance<'_> {
+        match &self.metadata {
+            Metadata::NoBroker | Metadata::Absent if is_created => Provenance::Created,
+            Metadata::NoBroker => Provenance::Found,
+            Metadata::Absent => Provenance::MetadataAbsent,
+            // A broker never takes over a log without a topic id.
+            Metadata::Unusable(_) if is_created && topic_id.is_none() => Provenance::Created,
+            Metadata::Unusable(_) => Provenance::MetadataDisagrees,
+            Metadata::Intact {
+                topics, defaults, ..
+            } => match topics.get(topic) {
+                Some((id, Ok(overrides))) if topic_id == Some(*id) => {
+                    Provenance::Broker(overrides, defaults)
+                }
+                None if is_created => Provenance::Created,
+                _ => Provenance::MetadataDisagrees,
+            },
+        }
+    }
+
+    /// Explains why the metadata does not describe a log of this topic.
+    pub(super) fn doubt(&self, topic: &str, topic_id: Option<Uuid>) -> String {
+        match &self.metadata {
+            Metadata::NoBroker | Metadata::Absent => format!(
+                "the broker's {CLUSTER_METADATA_TOPIC}-0 was not found (set metadata.log.dir if it is elsewhere)"
+            ),
+            Metadata::Unusable(error) => format!("cannot use the broker's metadata: {error}"),
+            Metadata::Intact { topics, .. } => match topics.get(topic) {
+                None => format!("the broker's metadata has no topic {topic}"),
+                Some((_, Err(error))) => {
+                    format!("cannot use the broker's metadata for topic {topic}: {error}")
+                }
+                Some((id, Ok(_))) => format!(
+                    "topic {topic} has the id {id} in the broker's metadata, but its log has {}",
+                    topic_id.map_or_else(|| "none".to_owned(), |id| id.to_string())
+                ),
+            },
+        }
+    }
+}
+
+fn node_id(fs: &dyn FileSystem, dirs: &[PathBuf]) -> Option<i32> {
+    dirs.iter().find_map(|dir| {
+        let content = read_file(fs, &dir.join(meta_properties::FILE)).ok()??;
+        meta_properties::parse(&content).ok()?.node_id
+    })
+}
+
+fn parse(metadata: &ClusterMetadata, node_id: Option<i32>) -> Result<Metadata> {
+    let brokers = &metadata.broker_configs;
+    if node_id.is_none() && brokers.keys().any(|name| !name.is_empty()) {
+        return Err(Error::new(
+            ErrorKind::CorruptState,
+            "it has keys for single brokers, but no meta.properties states this broker's node.id",
+        ));
+    }
+    let own = node_id.and_then(|id| brokers.get(&id.to_string()));
+    let defaults = DynamicDefaults::parse(
+        own.into_iter().flatten(),
+        brokers.get("").into_iter().flatten(),
+    )?;
+    let overrides = |topic: &str| {
+        let mut overrides = TopicOverrides::default();
+        // Like a broker, ignore the keys that later versions removed.
+        for (key, value) in metadata.topic_configs.get(topic).into_iter().flatten() {
+            overrides.set_recorded(key, value)?;
+        }
+        Ok(overrides)
+    };
+    let topics = metadata
+        .topics
+        .iter()
+        .map(|(id, name)| (name.clone(), (*id, overrides(name))));
+    let offsets = metadata
+        .topics
+        .iter()
+        .find(|(_, name)| *name == OFFSETS_TOPIC);
+    let partitions = offsets.and_then(|(id, _)| metadata.partition_counts.get(id));
+    Ok(Metadata::Intact {
+        offsets: partitions.map(|&partitions| BrokerOffsets {
+            partitions,
+            is_shared: metadata.brokers.len() > 1,
+        }),
+        topics: topics.collect(),
+        defaults,
+    })
+}

@@ -1,0 +1,233 @@
+//! The configuration of the broker and its topics. Gives each log its effective configuration, and warns about surprising ones.
+
+mod broker;
+mod metadata_log;
+mod reconfigure;
+mod stored;
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use arc_swap::ArcSwap;
+use parking_lot::Mutex;
+
+use super::cleaning::Cleaning;
+use super::context::Context;
+use super::dirs::Dirs;
+use super::on_roll::OnRoll;
+use super::registry::Registry;
+use super::report::{Report, log_in};
+use super::{Access, LowerParts, ManagerOptions};
+use crate::config::{LogConfig, Provenance, Resolved, Suspension, TopicOverrides};
+use crate::error::Result;
+use crate::format::uuid::Uuid;
+use crate::log::{Event, EventKind, FindingKind, Log};
+use crate::types::TopicPartition;
+
+pub(super) use broker::BrokerOffsets;
+pub(crate) use broker::BrokerView;
+pub(super) use stored::StoredTopics;
+pub use stored::stored_log_id;
+
+/// How many warnings of one kind are replayed to a new event stream. More would push failures out of its queue.
+pub(super) const REPLAYED_MAX: usize = 100;
+
+pub(super) struct Topics {
+    config: ArcSwap<Resolved>,
+    config_at_open: Arc<Resolved>,
+    /// The log directories as they are spelled in the options.
+    given_dirs: Vec<PathBuf>,
+    /// Held while the configuration is changed.
+    reconfiguring: Mutex<()>,
+    /// Locked after the current logs, and before the locks of a log.
+    stored: Mutex<StoredTopics>,
+    /// The configuration warnings that were published, as topic and text.
+    warned: Mutex<BTreeSet<(String, String)>>,
+    context: Arc<Context>,
+    registry: Arc<Registry>,
+    dirs: Arc<Dirs>,
+    cleaning: Arc<Cleaning>,
+    on_roll: Arc<OnRoll>,
+}
+
+impl Topics {
+    pub(super) fn new(lower: &LowerParts, options: &ManagerOptions, stored: StoredTopics) -> Self {
+        Self {
+            config: ArcSwap::new(Arc::clone(&options.config)),
+            config_at_open: Arc::clone(&options.config),
+            given_dirs: options.dirs.clone(),
+            reconfiguring: Mutex::default(),
+            stored: Mutex::new(stored),
+            warned: Mutex::default(),
+            context: Arc::clone(&lower.context),
+            registry: Arc::clone(&lower.registry),
+            dirs: Arc::clone(&lower.dirs),
+            cleaning: Arc::clone(&lower.cleaning),
+            on_roll: Arc::clone(&lower.on_roll),
+        }
+    }
+
+    pub(super) fn config(&self) -> Arc<Resolved> {
+        self.config.load_full()
+    }
+
+    /// Excludes configuration changes until the result is dropped.
+    pub(super) fn block_changes(&self) -> impl Sized {
+        self.reconfiguring.lock()
+    }
+
+    pub(super) fn broker_offsets(&self) -> Option<BrokerOffsets> {
+        self.stored.lock().broker_offsets()
+    }
+
+    /// Whether a broker's metadata describes the partition.
+    pub(super) fn is_brokers(&self, partition: &TopicPartition) -> bool {
+        let topics = self.stored.lock();
+        matches!(topics.facts(partition).provenance, Provenance::Broker(..))
+    }
+
+    /// Reads the stored configuration of a partition that is loaded after the open. Returns the effective one.
+    pub(super) fn read_config(
+        &self,
+        partition: &TopicPartition,
+        dir: &Path,
+    ) -> Result<Arc<LogConfig>> {
+        let (mut topics, config) = (self.stored.lock(), self.config());
+        topics.read(self.context.fs(), partition, dir);
+        if let Some(problem) = topics.problem(partition) {
+            self.warn_once(partition, &problem);
+        }
+        topics.accept_passed(&partition.topic, &config)?;
+        Ok(topics.config(partition, &config))
+    }
+
+    /// Adds a new partition. `create` receives its effective configuration and the content of its `klog.properties`.
+    pub(super) fn create_partition(
+        &self,
+        partition: &TopicPartition,
+        topic_id: Option<Uuid>,
+        overrides: Option<&TopicOverrides>,
+        create: impl FnOnce(Arc<LogConfig>, Vec<u8>) -> Result<Log>,
+    ) -> Result<Log> {
+        let (mut topics, config) = (self.stored.lock(), self.config());
+        let initial = overrides.or_else(|| config.overrides_for(&partition.topic));
+        let content = topics.create(partition, topic_id, initial)?;
+        create(topics.config(partition, &config), content)
+    }
+
+    /// Forgets a partition that could not be created, or that its owner has deleted. Passed overrides stay.
+    pub(super) fn forget_partition(&self, partition: &TopicPartition) {
+        self.stored.lock().remove(partition);
+    }
+
+    /// Forgets a deleted partition, and with its last partition a topic's overrides. Those passed at open stay. The
+    /// caller has locked the current logs for an update.
+    pub(super) fn delete_partition(&self, partition: &TopicPartition) {
+        let (topic, config) = (&*partition.topic, self.config());
+        let at_open = self.config_at_open.overrides_for(topic);
+        if self.stored.lock().remove(partition) && config.overrides_for(topic) != at_open {
+            let restored = at_open.and_then(|overrides| config.with_topic(topic, overrides).ok());
+            self.config.store(Arc::new(
+                restored.unwrap_or_else(|| config.without_topic(topic)),
+            ));
+        }
+    }
+
+    /// Stores the configuration of a log that startup has loaded. A failure, on a full disk for example, is reported, and
+    /// the log's next flush tries again.
+    pub(super) fn admit_loaded(&self, log: &Log, report: &mut Report) {
+        let stored = self.store_settings(&mut self.stored.lock(), log);
+        if let Err(e) = stored {
+            let text = format!("the topic's configuration is not stored yet: {e}");
+            let dir = log.dir();
+            report.add(FindingKind::Config, log_in(&dir, log.partition()), text);
+        }
+        self.warn_about_limits(log);
+    }
+
+    /// Configures a log that is about to be served. The caller has locked the current logs for an update.
+    pub(super) fn admit(&self, log: &Log) {
+        let mut topics = self.stored.lock();
+        log.set_config(topics.config(log.partition(), &self.config()));
+        // The log's next flush tries again, and returns the error.
+        let _ = self.store_settings(&mut topics, log);
+        self.warn_about(log);
+    }
+
+    /// Brings the log's `klog.properties` up to date.
+    fn store_settings(&self, topics: &mut StoredTopics, log: &Log) -> Result<()> {
+        let update = topics.take_update(log.partition());
+        let Some(content) = update.filter(|_| self.context.access() == Access::Own) else {
+            return Ok(());
+        };
+        if let Some(future) = self.registry.future(log.partition()) {
+            // A failure here fails the move, at the copy's next flush.
+            let _ = future.store_properties(content.clone());
+        }
+        log.store_properties(content)
+    }
+
+    /// Publishes the warnings for a configuration that the log was just given.
+    fn warn_about(&self, log: &Log) {
+        if let Some(text) = protection(&log.config()) {
+            self.warn_once(log.partition(), &text);
+        }
+        self.warn_about_limits(log);
+    }
+
+    fn warn_about_limits(&self, log: &Log) {
+        let config = log.config();
+        if config.rules.age.is_none() {
+            self.warn_about_built_in_age(log);
+        }
+        if let Some(text) = config.size_limit_warning() {
+            self.warn_once(log.partition(), &text);
+        }
+    }
+
+    pub(super) fn warn_about_built_in_age(&self, log: &Log) {
+        if self.context.access() == Access::Own && log.config().has_built_in_age() {
+            self.warn_once(
+                log.partition(),
+                "no retention.ms is stated for this topic, so Kafka's default deletes records after 7 days; set \
+                 retention.ms=-1 to keep them",
+            );
+        }
+    }
+
+    /// Publishes a warning once for each topic.
+    fn warn_once(&self, partition: &TopicPartition, text: &str) {
+        let mut warned = self.warned.lock();
+        if !warned.insert((partition.topic.to_string(), text.to_owned())) {
+            return;
+        }
+        let monitor = self.context.monitor();
+        let event = Event {
+            partition: Some(partition.clone()),
+            text: text.to_owned(),
+            ..Event::new(EventKind::Config, monitor.now())
+        };
+        if warned.len() <= REPLAYED_MAX {
+            monitor.events().publish_standing(event);
+        } else {
+            monitor.events().publish(EventKind::Config, || event);
+        }
+    }
+}
+
+/// The warning for a log that is unmanaged or protected.
+pub(super) fn unmanaged_warning(config: &LogConfig) -> Option<String> {
+    match config.forbids_deletion() {
+        Some(why) => Some(format!("unmanaged: {why}")),
+        None if config.rules.is_managed => protection(config),
+        None => Some("unmanaged: retention and compaction skip this log until its topic is given a configuration".to_owned()),
+    }
+}
+
+fn protection(config: &LogConfig) -> Option<String> {
+    let why = Suspension::Protected;
+    [config.rules.age, config.rules.size]
+        .contains(&Some(why))
+        .then(|| format!("protected from inherited retention limits: {why}"))
+}

@@ -1,0 +1,184 @@
+//! Changing the configuration while logs are open. Implements manager.md 12.
+//!
+//! A log reads its configuration at each use, or when its next segment starts (config.md 5.11). A log that is created or
+//! loaded during a change gets the new configuration too: either it is already registered, or it reads the new one.
+
+use std::sync::Arc;
+
+use super::{StoredTopics, Topics};
+use crate::config::{ConfigSet, Provenance, Purpose, TopicOverrides, TopicSettings};
+use crate::error::{Error, ErrorKind, Result};
+use crate::log::Log;
+use crate::manager::Access;
+use crate::manager::dirs::LogDir;
+use crate::manager::registry::Logs;
+use crate::types::TopicPartition;
+
+impl Topics {
+    pub(crate) fn set_config(&self, changes: &ConfigSet) -> Result<()> {
+        self.reconfigure(|topics, logs| {
+            let before = self.config();
+            let after = Arc::new(before.with_changes(changes)?);
+            after.broker.check_dirs(&self.given_dirs)?;
+            self.config.store(Arc::clone(&after));
+            self.cleaning.set_rate(&after.broker);
+            self.apply_config(topics, logs.values());
+            let expiration_ms = after.broker.producer_id_expiration_ms;
+            if expiration_ms != before.broker.producer_id_expiration_ms {
+                for log in logs.values().chain(&self.registry.futures()) {
+                    log.set_producer_expiration_ms(expiration_ms);
+                }
+            }
+            Ok(())
+        })
+    }
+
+    pub(crate) fn set_topic_config(&self, topic: &str, overrides: &TopicOverrides) -> Result<()> {
+        // Programs pass the same overrides for every partition that they open.
+        {
+            let _no_change_is_half_done = self.block_changes();
+            if self.config().overrides_for(topic) == Some(overrides) {
+                return self.context.check_open();
+            }
+        }
+        self.reconfigure_topic(topic, |topics, logs| {
+            let after = self.config().with_topic(topic, overrides)?;
+            if let Some(known) = topics
+                .get_mut(topic)
+                .filter(|_| after.purpose() == Purpose::Program)
+            {
+                let settings = known.replaced(overrides, &after);
+                self.restate(topics, logs, topic, settings)?;
+            }
+            self.config.store(Arc::new(after));
+            self.apply_config(topics, partitions_of(logs, topic));
+            Ok(())
+        })
+    }
+
+    pub(crate) fn alter_topic_config(
+        &self,
+        topic: &str,
+        set: &TopicOverrides,
+        delete: &[&str],
+    ) -> Result<()> {
+        self.reconfigure_topic(topic, |topics, logs| {
+            self.context.check_owned()?;
+            let config = self.config();
+            let is_brokers = partitions_of(logs, topic).any(|log| match topics.facts(log.partition()).provenance {
+                Provenance::Created | Provenance::Found => false,
+                // A program may have taken the directory over.
+                Provenance::MetadataAbsent => config.purpose() != Purpose::Program,
+                Provenance::Broker(..) | Provenance::MetadataDisagrees => true,
+            });
+            if is_brokers {
+                return Err(Error::new(
+                    ErrorKind::InvalidConfig,
+                    format!("topic {topic} belongs to a broker; change its configuration with kafka-configs"),
+                ));
+            }
+            let (Some(known), Some(_)) = (topics.get_mut(topic), partitions_of(logs, topic).next()) else {
+                return Err(Error::new(ErrorKind::UnknownTopicOrPartition, format!("topic {topic} has no open log")));
+            };
+            let settings = known.settings().altered(set, delete)?;
+            let after = config.with_topic(topic, &settings.overrides)?;
+            self.restate(topics, logs, topic, settings)?;
+            // A topic that was passed no configuration stays so, and the built-in retention does not reach it.
+            if config.purpose() == Purpose::Program && config.overrides_for(topic).is_some() {
+                self.config.store(Arc::new(after));
+            }
+            self.apply_config(topics, partitions_of(logs, topic));
+            Ok(())
+        })
+    }
+
+    /// As [`Self::reconfigure`], for a change that is stored. On a full disk, other topics may free space for it.
+    fn reconfigure_topic(
+        &self,
+        topic: &str,
+        change: impl Fn(&mut StoredTopics, &Logs) -> Result<()>,
+    ) -> Result<()> {
+        self.on_roll
+            .retrying_if_full(Some(topic), || self.reconfigure(&change))
+    }
+
+    /// Runs a change while no log is created, moved, deleted or closed.
+    fn reconfigure(
+        &self,
+        change: impl FnOnce(&mut StoredTopics, &Logs) -> Result<()>,
+    ) -> Result<()> {
+        let _one_at_a_time = self.reconfiguring.lock();
+        {
+            let _no_swap = self.registry.block_swaps();
+            let logs = self.registry.read();
+            self.context.check_open()?;
+            change(&mut self.stored.lock(), &logs)?;
+        }
+        // Aborts the passes over logs that are no longer compacted.
+        for log in self.registry.logs() {
+            let partition = log.partition();
+            if !log.config().cleanup_policy.compact && self.cleaning.progress(partition).is_some() {
+                drop(self.cleaning.hold(partition)?);
+            }
+        }
+        Ok(())
+    }
+
+    /// Stores a topic's settings in all its partitions. After a failure the old settings are stored again.
+    fn restate(
+        &self,
+        topics: &mut StoredTopics,
+        logs: &Logs,
+        topic: &str,
+        settings: TopicSettings,
+    ) -> Result<()> {
+        let Some(known) = topics.get_mut(topic) else {
+            return Ok(());
+        };
+        if self.context.access() == Access::Own {
+            known.check_replaceable()?;
+        }
+        let before = known.settings();
+        known.restate(settings)?;
+        // A partition in an offline directory catches up at the next open, provided that another one has the change.
+        let is_online = |log: &Log| self.dirs.of(log).is_some_and(LogDir::is_online);
+        let any_online = partitions_of(logs, topic).any(|log| is_online(log));
+        let reachable = || partitions_of(logs, topic).filter(|log| is_online(log) || !any_online);
+        let stored = reachable().try_for_each(|log| self.store_settings(topics, log));
+        if stored.is_err()
+            && let Some(known) = topics.get_mut(topic)
+        {
+            known.restate(before)?;
+            for log in reachable() {
+                // The log's next flush tries again.
+                let _ = self.store_settings(topics, log);
+            }
+        }
+        stored
+    }
+
+    /// Gives logs and their future logs their effective configuration.
+    fn apply_config<'l>(
+        &self,
+        topics: &mut StoredTopics,
+        logs: impl Iterator<Item = &'l Arc<Log>>,
+    ) {
+        let config = self.config();
+        for log in logs {
+            let effective = topics.config(log.partition(), &config);
+            if Arc::ptr_eq(&effective, &log.config()) {
+                continue;
+            }
+            if let Some(future) = self.registry.read_futures().get(log.partition()) {
+                future.set_config(Arc::clone(&effective));
+            }
+            log.set_config(effective);
+            self.warn_about(log);
+        }
+    }
+}
+
+fn partitions_of<'l>(logs: &'l Logs, topic: &str) -> impl Iterator<Item = &'l Arc<Log>> {
+    let all = TopicPartition::new(topic, i32::MIN)..=TopicPartition::new(topic, i32::MAX);
+    logs.range(all).map(|(_, log)| log)
+}

@@ -1,0 +1,341 @@
+//! The stored configuration of every topic, assembled from the `klog.properties` of its partitions.
+//!
+//! Each partition holds a full copy, so the configuration moves, is copied and is deleted with the logs. A crash can
+//! interrupt a change between two partitions: the highest revision wins, and the other files are then rewritten.
+
+use std::collections::{BTreeMap, HashMap};
+use std::path::Path;
+use std::sync::Arc;
+
+use super::broker::{BrokerOffsets, BrokerView};
+use crate::config::{
+    LogConfig, LogFacts, Provenance, Purpose, Resolved, TopicOverrides, TopicSettings,
+};
+use crate::error::{Error, ErrorKind, Result};
+use crate::format::log_properties::{self, FILE, LogProperties, StoredTopic};
+use crate::format::uuid::Uuid;
+use crate::io::FileSystem;
+use crate::log::PropertiesFile;
+use crate::types::TopicPartition;
+
+/// The random id of the log in `partition_dir`, or `None` if klog did not create the log.
+pub fn stored_log_id(fs: &dyn FileSystem, partition_dir: &Path) -> Result<Option<Uuid>> {
+    let Some(file) = PropertiesFile::read(fs, partition_dir)? else {
+        return Ok(None);
+    };
+    match log_properties::parse(&file.content) {
+        Ok(properties) => Ok(properties.log_id),
+        Err(_) if file.is_new => Ok(None),
+        Err(e) => Err(e.in_file(&partition_dir.join(FILE))),
+    }
+}
+
+/// Every topic that has a partition in the log directories.
+#[derive(Debug)]
+pub(in crate::manager) struct StoredTopics {
+    broker: BrokerView,
+    by_name: HashMap<String, Topic>,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Topic {
+    stored: Option<StoredTopic>,
+    /// Whether partitions hold different settings, and nothing says which are newer.
+    has_conflict: bool,
+    members: BTreeMap<i32, Member>,
+    /// The last configuration resolved, which partitions share.
+    shared: Option<Arc<LogConfig>>,
+}
+
+#[derive(Clone, Debug)]
+struct Member {
+    log_id: Option<Uuid>,
+    topic_id: Option<Uuid>,
+    file: FileState,
+}
+
+#[derive(Clone, Debug)]
+enum FileState {
+    /// The file has this id and revision of the topic's settings, or has none, or does not exist.
+    Holds(Option<(Uuid, u64)>),
+    /// It must be written, whatever it holds.
+    Stale,
+    /// It is left as it is, and protects the log from deletion.
+    Unreadable(Box<Error>),
+}
+
+/// Stands in for settings that cannot be read. Any real revision replaces it.
+fn placeholder() -> StoredTopic {
+    StoredTopic {
+        id: Uuid::ZERO,
+        revision: 0,
+        settings: TopicSettings::protected(&TopicOverrides::default()),
+    }
+}
+
+fn version(stored: Option<&StoredTopic>) -> Option<(Uuid, u64)> {
+    stored.map(|stored| (stored.id, stored.revision))
+}
+
+impl Topic {
+    /// Takes the settings of one partition into account.
+    fn merge(&mut self, found: StoredTopic) {
+        match &self.stored {
+            _ if self.has_conflict => {}
+            Some(known)
+                if known.revision.min(found.revision) > 0
+                    && known.settings != found.settings
+                    && (known.id != found.id || known.revision == found.revision) =>
+            {
+                self.has_conflict = true;
+                self.stored = Some(placeholder());
+            }
+            Some(known) if known.revision >= found.revision => {}
+            _ => self.stored = Some(found),
+        }
+    }
+
+    fn is_lost(&self) -> bool {
+        self.stored
+            .as_ref()
+            .is_some_and(|stored| stored.revision == 0)
+    }
+
+    pub(super) fn settings(&self) -> TopicSettings {
+        self.stored
+            .as_ref()
+            .map(|stored| stored.settings.clone())
+            .unwrap_or_default()
+    }
+
+    /// The settings after a replacement of all overrides.
+    pub(super) fn replaced(&self, overrides: &TopicOverrides, config: &Resolved) -> TopicSettings {
+        if self.is_lost() {
+            return TopicSettings::protected(overrides);
+        }
+        self.settings().replaced(overrides, &config.topic_defaults)
+    }
+
+    /// Makes `settings` the topic's, in memory. Corrupt and conflicting files may be overwritten from now on.
+    pub(super) fn restate(&mut self, settings: TopicSettings) -> Result<()> {
+        if self.is_lost() || settings != self.settings() {
+            let (id, revision) = match version(self.stored.as_ref()) {
+                Some((id, revision @ 1..)) => (id, revision.saturating_add(1)),
+                _ => (Uuid::random()?, 1),
+            };
+            self.stored = Some(StoredTopic {
+                id,
+                revision,
+                settings,
+            });
+        }
+        self.has_conflict = false;
+        for member in self.members.values_mut() {
+            if matches!(&member.file, FileState::Unreadable(e) if e.kind() == ErrorKind::CorruptState)
+            {
+                member.file = FileState::Stale;
+            }
+        }
+        Ok(())
+    }
+
+    /// Fails if a partition's file must not be overwritten: it is from a later release, or could not be read.
+    pub(super) fn check_replaceable(&self) -> Result<()> {
+        self.members
+            .values()
+            .try_for_each(|member| match &member.file {
+                FileState::Unreadable(e) if e.kind() != ErrorKind::CorruptState => {
+                    Err((**e).clone())
+                }
+                _ => Ok(()),
+            })
+    }
+}
+
+impl StoredTopics {
+    pub(crate) fn new(broker: BrokerView) -> Self {
+        Self {
+            broker,
+            by_name: HashMap::new(),
+        }
+    }
+
+    pub(super) fn broker_offsets(&self) -> Option<BrokerOffsets> {
+        self.broker.offsets()
+    }
+
+    pub(super) fn get_mut(&mut self, topic: &str) -> Option<&mut Topic> {
+        self.by_name.get_mut(topic)
+    }
+
+    /// Adds the partition that is stored in `dir`.
+    pub(crate) fn read(&mut self, fs: &dyn FileSystem, partition: &TopicPartition, dir: &Path) {
+        let lost = |log_id| LogProperties {
+            log_id,
+            topic: Some(placeholder()),
+        };
+        let unreadable = |e: Error| {
+            let error = e.context(format_args!("cannot use {}", dir.join(FILE).display()));
+            (lost(None), FileState::Unreadable(Box::new(error)))
+        };
+        let (properties, file) = match PropertiesFile::read(fs, dir) {
+            Ok(None) => (LogProperties::default(), FileState::Holds(None)),
+            Ok(Some(file)) => match log_properties::parse(&file.content) {
+                Ok(properties) if file.is_new => (properties, FileState::Stale),
+                Ok(properties) => {
+                    let holds = version(properties.topic.as_ref());
+                    (properties, FileState::Holds(holds))
+                }
+                // A power cut came before the log's first flush.
+                Err(e) if file.is_new && e.kind() == ErrorKind::CorruptState => {
+                    (lost(Uuid::random().ok()), FileState::Stale)
+                }
+                Err(e) => unreadable(e),
+            },
+            Err(e) => unreadable(e),
+        };
+        let member = Member {
+            log_id: properties.log_id,
+            topic_id: self.broker.topic_id(fs, dir),
+            file,
+        };
+        let topic = self.by_name.entry(partition.topic.to_string()).or_default();
+        topic.members.insert(partition.partition, member);
+        if let Some(found) = properties.topic {
+            topic.merge(found);
+        }
+    }
+
+    /// Adds a partition that klog creates, and returns the content of its file. A topic's first partition stores
+    /// `initial`.
+    pub(super) fn create(
+        &mut self,
+        partition: &TopicPartition,
+        topic_id: Option<Uuid>,
+        initial: Option<&TopicOverrides>,
+    ) -> Result<Vec<u8>> {
+        let log_id = Some(Uuid::random()?);
+        let topic = self.by_name.entry(partition.topic.to_string()).or_default();
+        if let Some(overrides) = initial.filter(|_| topic.members.is_empty()) {
+            topic.restate(TopicSettings::of(overrides))?;
+        }
+        let file = FileState::Holds(version(topic.stored.as_ref()));
+        topic.members.insert(
+            partition.partition,
+            Member {
+                log_id,
+                topic_id,
+                file,
+            },
+        );
+        Ok(log_properties::write(&LogProperties {
+            log_id,
+            topic: topic.stored.clone(),
+        }))
+    }
+
+    /// Removes a partition. Returns whether it was the topic's last.
+    pub(super) fn remove(&mut self, partition: &TopicPartition) -> bool {
+        let Some(topic) = self.get_mut(&partition.topic) else {
+            return false;
+        };
+        topic.members.remove(&partition.partition);
+        topic.members.is_empty() && self.by_name.remove(&*partition.topic).is_some()
+    }
+
+    /// Replaces a topic's stored overrides, in memory, with those that the program passed.
+    pub(crate) fn accept_passed(&mut self, name: &str, config: &Resolved) -> Result<()> {
+        match (
+            self.get_mut(name),
+            config.overrides_for(name),
+            config.purpose(),
+        ) {
+            (Some(topic), Some(passed), Purpose::Program) => {
+                topic.restate(topic.replaced(passed, config))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn member(&self, partition: &TopicPartition) -> Option<(&Topic, &Member)> {
+        let topic = self.by_name.get(&*partition.topic)?;
+        Some((topic, topic.members.get(&partition.partition)?))
+    }
+
+    pub(super) fn facts<'a>(&'a self, partition: &'a TopicPartition) -> LogFacts<'a> {
+        let (topic, member) = self.member(partition).unzip();
+        let topic_id = member.and_then(|member| member.topic_id);
+        let is_created = member.is_some_and(|member| member.log_id.is_some());
+        LogFacts {
+            topic: &partition.topic,
+            provenance: self
+                .broker
+                .provenance(&partition.topic, topic_id, is_created),
+            stored: topic
+                .and_then(|topic| topic.stored.as_ref())
+                .map(|stored| &stored.settings),
+            is_unreadable: topic.is_some_and(|topic| topic.has_conflict)
+                || member.is_some_and(|member| matches!(member.file, FileState::Unreadable(_))),
+            has_remote_cache: self.broker.has_remote_cache(),
+        }
+    }
+
+    /// The effective configuration of a partition.
+    pub(crate) fn config(
+        &mut self,
+        partition: &TopicPartition,
+        config: &Resolved,
+    ) -> Arc<LogConfig> {
+        let effective = config.effective(&self.facts(partition));
+        match self
+            .get_mut(&partition.topic)
+            .map(|topic| &mut topic.shared)
+        {
+            Some(Some(shared)) if **shared == effective => Arc::clone(shared),
+            Some(shared) => Arc::clone(shared.insert(Arc::new(effective))),
+            None => Arc::new(effective),
+        }
+    }
+
+    /// The content for a partition's file if that is out of date. The caller must store it.
+    pub(super) fn take_update(&mut self, partition: &TopicPartition) -> Option<Vec<u8>> {
+        let facts = self.facts(partition);
+        if facts.is_unreadable || matches!(facts.provenance, Provenance::Broker(..)) {
+            return None;
+        }
+        let topic = self.get_mut(&partition.topic)?;
+        let (current, is_lost) = (version(topic.stored.as_ref()), topic.is_lost());
+        let member = topic.members.get_mut(&partition.partition)?;
+        // A placeholder does not spread: the file that caused it may be readable again next time.
+        if matches!(member.file, FileState::Holds(held) if held == current || is_lost) {
+            return None;
+        }
+        member.file = FileState::Holds(current);
+        Some(log_properties::write(&LogProperties {
+            log_id: member.log_id,
+            topic: topic.stored.clone(),
+        }))
+    }
+
+    /// Why a partition's configuration is not fully known, and what follows from that.
+    pub(crate) fn problem(&self, partition: &TopicPartition) -> Option<String> {
+        const REMEDY: &str = "nothing is deleted until the topic's configuration is stated again";
+        let (topic, member) = self.member(partition)?;
+        match (self.facts(partition).provenance, &member.file) {
+            (Provenance::Broker(..), _) => None,
+            (_, FileState::Unreadable(e)) if e.kind() == ErrorKind::CorruptState => {
+                Some(format!("{e}; {REMEDY}"))
+            }
+            (_, FileState::Unreadable(e)) => Some(format!("{e}; nothing is deleted from this log")),
+            _ if topic.has_conflict => Some(format!(
+                "the partitions of {} have conflicting {FILE} files; {REMEDY}",
+                partition.topic
+            )),
+            (Provenance::MetadataAbsent | Provenance::MetadataDisagrees, _) => Some(format!(
+                "{}; only limits stated for a topic apply",
+                self.broker.doubt(&partition.topic, member.topic_id)
+            )),
+            (Provenance::Created | Provenance::Found, _) => None,
+        }
+    }
+}
