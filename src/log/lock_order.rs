@@ -1,79 +1,47 @@
-//! The order of a log's locks, checked in debug builds: whoever holds the append lock may not wait for the flush lock,
-//! since a flush takes the append lock at its end.
+//! Checks in debug builds that no thread takes a flush lock while it holds an append lock, or two locks of one level.
 
-use std::ops::{Deref, DerefMut};
+#[cfg(debug_assertions)]
+use std::cell::RefCell;
 
-/// A lock by its place in the order.
+/// A lock's place in the order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Level {
     Flush,
     Append,
 }
 
-/// A guard that knows its place.
-pub(super) struct Locked<G> {
-    guard: G,
+#[cfg(debug_assertions)]
+thread_local! {
+    static HELD: RefCell<Vec<Level>> = const { RefCell::new(Vec::new()) };
+}
+
+/// Records that this thread holds a lock. Create it before taking the lock.
+#[derive(Debug)]
+pub(super) struct Held(#[cfg(debug_assertions)] Level);
+
+impl Held {
+    #[cfg(not(debug_assertions))]
+    pub(super) fn enter(_: Level) -> Self {
+        Self()
+    }
+
     #[cfg(debug_assertions)]
-    _held: check::Held,
-}
-
-impl<G> Locked<G> {
-    /// Takes a lock. In debug builds it is an error of the program to hold one of a later place, or the same, meanwhile.
-    pub(super) fn new(level: Level, lock: impl FnOnce() -> G) -> Self {
-        #[cfg(debug_assertions)]
-        let held = check::Held::enter(level);
-        #[cfg(not(debug_assertions))]
-        let _ = level;
-        Self {
-            guard: lock(),
-            #[cfg(debug_assertions)]
-            _held: held,
-        }
-    }
-}
-
-impl<G: Deref> Deref for Locked<G> {
-    type Target = G::Target;
-
-    fn deref(&self) -> &G::Target {
-        &self.guard
-    }
-}
-
-impl<G: DerefMut> DerefMut for Locked<G> {
-    fn deref_mut(&mut self) -> &mut G::Target {
-        &mut self.guard
+    pub(super) fn enter(level: Level) -> Self {
+        HELD.with_borrow_mut(|held| {
+            assert!(
+                held.iter().all(|&h| h < level),
+                "lock order: {level:?} while holding {held:?}"
+            );
+            held.push(level);
+        });
+        Self(level)
     }
 }
 
 #[cfg(debug_assertions)]
-mod check {
-    use super::Level;
-    use std::cell::RefCell;
-
-    thread_local! {
-        static HELD: RefCell<Vec<Level>> = const { RefCell::new(Vec::new()) };
-    }
-
-    pub(super) struct Held(Level);
-
-    impl Held {
-        pub(super) fn enter(level: Level) -> Self {
-            HELD.with_borrow_mut(|held| {
-                assert!(
-                    held.iter().all(|&h| h < level),
-                    "lock order: {level:?} while holding {held:?}"
-                );
-                held.push(level);
-            });
-            Self(level)
-        }
-    }
-
-    impl Drop for Held {
-        fn drop(&mut self) {
-            HELD.with_borrow_mut(|held| held.retain(|&h| h != self.0));
-        }
+impl Drop for Held {
+    fn drop(&mut self) {
+        HELD.with_borrow_mut(|held| held.retain(|&h| h != self.0));
     }
 }
 
@@ -84,9 +52,9 @@ mod tests {
     #[test]
     fn locks_are_taken_in_their_order_and_may_be_taken_again() {
         for _ in 0..2 {
-            let flush = Locked::new(Level::Flush, || Box::new(1));
-            let append = Locked::new(Level::Append, || Box::new(2));
-            assert_eq!(*flush + *append, 3);
+            let flush = (Held::enter(Level::Flush), Box::new(1));
+            let append = (Held::enter(Level::Append), Box::new(2));
+            assert_eq!(*flush.1 + *append.1, 3);
         }
     }
 
@@ -94,7 +62,7 @@ mod tests {
     #[cfg(debug_assertions)]
     #[should_panic(expected = "lock order")]
     fn the_flush_lock_under_the_append_lock_is_found_out() {
-        let _append = Locked::new(Level::Append, || Box::new(1));
-        let _flush = Locked::new(Level::Flush, || Box::new(2));
+        let _append = Held::enter(Level::Append);
+        let _flush = Held::enter(Level::Flush);
     }
 }

@@ -5,7 +5,6 @@
 
 use std::path::Path;
 
-use super::Log;
 use crate::error::Result;
 use crate::format::log_properties::{FILE, NEW_FILE};
 use crate::io::{FileSystem, OpenMode, read_file, remove_file_if_exists, replace_file};
@@ -29,7 +28,7 @@ impl PropertiesFile {
         Ok(None)
     }
 
-    /// Writes the file of a new log without syncing it. Pass the result to [`Log::defer_properties`].
+    /// Writes the file of a new log without syncing it. Pass the result to `Log::defer_properties`.
     pub(crate) fn create(fs: &dyn FileSystem, dir: &Path, content: Vec<u8>) -> Result<Self> {
         fs.open(&dir.join(NEW_FILE), OpenMode::Create)?
             .write_at(&content, 0)?;
@@ -46,50 +45,20 @@ impl PropertiesFile {
             None => Ok(()),
         }
     }
-}
 
-impl Log {
-    /// Makes the next flush store `file` before any record.
-    pub(crate) fn defer_properties(&self, file: PropertiesFile) {
-        *self.unsynced_properties.lock() = Some(file);
-    }
-
-    /// Replaces the file durably. If that fails, the next flush tries again.
-    pub(crate) fn store_properties(&self, content: Vec<u8>) -> Result<()> {
-        self.defer_properties(PropertiesFile {
-            content,
-            is_new: false,
-        });
-        self.health().check()?;
-        self.sync_properties()
-    }
-
-    /// Stores the deferred file, if there is one. For a new log the caller syncs the directory afterwards.
-    pub(super) fn sync_properties(&self) -> Result<()> {
-        let mut unsynced = self.unsynced_properties.lock();
-        if let Some(file) = unsynced.as_ref().filter(|_| !self.is_deleted()) {
-            match self.write_properties(file) {
-                // Retention must not wait for the space that it is about to free.
-                Err(e) if e.is_no_space() && super::deferred::is_allowed() => return Ok(()),
-                written => written.map_err(|e| self.health().judge(e))?,
-            }
-            *unsynced = None;
-        }
-        Ok(())
-    }
-
-    fn write_properties(&self, file: &PropertiesFile) -> Result<()> {
-        let (path, provisional) = (self.dir().join(FILE), self.dir().join(NEW_FILE));
-        if !file.is_new {
-            replace_file(&*self.fs, &path, &file.content)?;
-            return remove_file_if_exists(&*self.fs, &provisional).map(drop);
+    /// Stores the file. For a new log the caller syncs the directory afterwards.
+    pub(super) fn store(&self, fs: &dyn FileSystem, dir: &Path) -> Result<()> {
+        let (path, provisional) = (dir.join(FILE), dir.join(NEW_FILE));
+        if !self.is_new {
+            replace_file(fs, &path, &self.content)?;
+            return remove_file_if_exists(fs, &provisional).map(drop);
         }
         // Written again, because a write-back error of a closed file may never be reported. In place, so that neither
         // a kill nor a full disk loses it.
-        let opened = self.fs.open(&provisional, OpenMode::Create)?;
-        opened.write_at(&file.content, 0)?;
+        let opened = fs.open(&provisional, OpenMode::Create)?;
+        opened.write_at(&self.content, 0)?;
         opened.sync()?;
         drop(opened);
-        self.fs.rename(&provisional, &path)
+        fs.rename(&provisional, &path)
     }
 }

@@ -1,13 +1,47 @@
 //! The segments of a log by base offset: an immutable list that readers hold while the writer makes the next one.
 //! Implements log.md 2.25.
 
+use std::path::Path;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
 
+use crate::config::LogConfig;
 use crate::error::Result;
-use crate::segment::Segment;
+use crate::io::FileSystem;
+use crate::segment::{Segment, SegmentOptions, SegmentWriter};
 use crate::types::{Offset, TimestampMs};
+
+/// The settings that a segment keeps from its creation.
+pub(super) fn segment_options(config: &LogConfig) -> SegmentOptions {
+    SegmentOptions {
+        index_interval_bytes: u64::from(config.index_interval_bytes),
+        index_bytes_max: u64::from(config.segment_index_bytes),
+    }
+}
+
+/// Creates an empty active segment.
+pub(super) fn create_segment(
+    fs: &Arc<dyn FileSystem>,
+    dir: &Arc<Path>,
+    base: Offset,
+    config: &LogConfig,
+    now: TimestampMs,
+) -> Result<SegmentWriter> {
+    Segment::create(
+        fs,
+        dir,
+        base,
+        segment_options(config),
+        preallocation(config),
+        now,
+    )
+}
+
+/// The initial size of a segment file, if `preallocate` is set.
+pub(super) fn preallocation(config: &LogConfig) -> Option<u64> {
+    Some(config.initial_file_bytes()).filter(|&bytes| bytes > 0)
+}
 
 /// Segments, sorted by base offset. Cheap to clone.
 #[derive(Clone, Debug, Default)]

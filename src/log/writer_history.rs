@@ -4,7 +4,7 @@
 
 use std::path::Path;
 
-use super::{Log, Writer};
+use super::local::LocalLog;
 use crate::error::Result;
 use crate::format::offset_commit::OFFSETS_TOPIC;
 use crate::format::uuid::Uuid;
@@ -12,6 +12,7 @@ use crate::format::writer_history::{FILE, WriterHistory};
 use crate::io::{
     FileSystem, SMALL_FILE_BYTES_MAX, read_parsed, remove_file_if_exists, replace_file,
 };
+use crate::types::Offset;
 
 fn read(fs: &dyn FileSystem, dir: &Path) -> Result<WriterHistory> {
     let path = dir.join(FILE);
@@ -34,32 +35,27 @@ pub(crate) fn copy_writer_history(fs: &dyn FileSystem, from: &Path, to: &Path) -
     }
 }
 
-impl Log {
-    /// Reads the history from the disk. For a read-only log it can be newer than the last refresh.
-    #[doc(hidden)]
-    pub fn writer_history(&self) -> Result<WriterHistory> {
-        if self.keeps_writer_history() {
-            read(&*self.fs, &self.dir())
-        } else {
-            Ok(WriterHistory::forgotten())
-        }
-    }
+/// The offsets topic has no history. A commit must not need a new file: retention on a full disk may be waiting for it.
+fn is_kept(local: &LocalLog) -> bool {
+    *local.partition().topic != *OFFSETS_TOPIC
+}
 
-    /// A commit of consumer offsets must not need a new file: retention on a full disk may be waiting for it.
-    fn keeps_writer_history(&self) -> bool {
-        *self.partition.topic != *OFFSETS_TOPIC
+pub(super) fn load(local: &LocalLog) -> Result<WriterHistory> {
+    if is_kept(local) {
+        read(local.fs(), &local.dir())
+    } else {
+        Ok(WriterHistory::forgotten())
     }
+}
 
-    /// Stores a new writer that starts at the log end offset.
-    #[cold]
-    pub(super) fn record_writer(&self, writer: &mut Writer) -> Result<()> {
-        if self.keeps_writer_history() {
-            let mut history = self.writer_history()?;
-            history.add(writer.end, Uuid::random()?);
-            replace_file(&*self.fs, &self.dir().join(FILE), &history.write())
-                .map_err(|e| self.health().judge(e))?;
-        }
-        writer.is_recorded = true;
-        Ok(())
+/// Stores a new writer that starts at `end`.
+#[cold]
+pub(super) fn add_writer(local: &LocalLog, end: Offset) -> Result<()> {
+    if !is_kept(local) {
+        return Ok(());
     }
+    let mut history = load(local)?;
+    history.add(end, Uuid::random()?);
+    replace_file(local.fs(), &local.dir().join(FILE), &history.write())
+        .map_err(|e| local.record_error(e))
 }

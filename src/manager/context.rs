@@ -8,8 +8,7 @@ use super::{HighWatermarks, ManagerOptions, Task};
 use crate::error::{Error, ErrorKind, Result};
 use crate::io::{Clock, FileSystem, PooledFs, ReadOnlyFs, default_max_open};
 use crate::log::{
-    CorruptionRules, Custody, Event, EventKind, FlushSchedule, LoadNotes, LoadOptions, Log,
-    LogPlace, Monitor, RollSyncs,
+    Custody, Event, EventKind, LoadNotes, LoadOptions, Log, LogPlace, Monitor, Shared, SyncRequests,
 };
 
 /// What a manager may do with its directories.
@@ -32,14 +31,14 @@ pub(super) struct Context {
     clock: Arc<dyn Clock>,
     access: Access,
     high_watermarks: HighWatermarks,
-    monitor: Arc<Monitor>,
+    shared: Arc<Shared>,
     closed: AtomicBool,
 }
 
 impl Context {
     pub(super) fn new(options: &ManagerOptions, custody: Custody) -> Self {
-        let monitor = create_monitor(options, custody);
-        let pool = descriptor_pool(options, &monitor);
+        let shared = Shared::new(Arc::clone(&options.clock), &options.config.broker, custody);
+        let pool = descriptor_pool(options, shared.monitor());
         Self {
             fs: match options.access {
                 Access::Own => pool.clone(),
@@ -49,7 +48,7 @@ impl Context {
             clock: Arc::clone(&options.clock),
             access: options.access,
             high_watermarks: options.high_watermarks,
-            monitor,
+            shared,
             closed: AtomicBool::new(false),
         }
     }
@@ -114,29 +113,22 @@ impl Context {
         !self.closed.swap(true, Ordering::SeqCst)
     }
 
+    pub(super) fn shared(&self) -> &Arc<Shared> {
+        &self.shared
+    }
+
     pub(super) fn monitor(&self) -> &Arc<Monitor> {
-        &self.monitor
+        self.shared.monitor()
     }
 
-    pub(super) fn flush_schedule(&self) -> &FlushSchedule {
-        &self.monitor.flush_schedule
-    }
-
-    /// Returns whether a log has requested a sync of its rolled segments, and clears the request.
-    pub(super) fn take_roll_sync_request(&self) -> bool {
-        self.monitor.rolls.is_due.swap(false, Ordering::SeqCst)
-    }
-
-    /// Renews that request after a failed sync, unless the directory went offline.
-    pub(super) fn retry_roll_sync(&self, error: &Error) {
-        let is_due = &self.monitor.rolls.is_due;
-        is_due.fetch_or(!error.took_dir_offline(), Ordering::SeqCst);
+    pub(super) fn syncs(&self) -> &SyncRequests {
+        self.shared.syncs()
     }
 
     /// Emits an event, whose details `fill` adds.
     pub(super) fn emit(&self, kind: EventKind, fill: impl FnOnce(Event) -> Event) {
-        let event = || fill(Event::new(kind, self.monitor.now()));
-        self.monitor.events().publish(kind, event);
+        let event = || fill(Event::new(kind, self.monitor().now()));
+        self.monitor().events().publish(kind, event);
     }
 
     pub(super) fn emit_task_failed(&self, task: Task, error: &Error) {
@@ -145,20 +137,6 @@ impl Context {
             ..event.with_error(error)
         });
     }
-}
-
-fn create_monitor(options: &ManagerOptions, custody: Custody) -> Arc<Monitor> {
-    let mut monitor = Monitor::new(Arc::clone(&options.clock));
-    monitor.rolls = RollSyncs::new(&options.config.broker);
-    if !options.config.broker.has_flush_scheduler_interval && options.access == Access::Own {
-        monitor.flush_schedule = FlushSchedule::new(Some(Arc::clone(&monitor.rolls.wake)));
-    }
-    monitor.corruption = CorruptionRules {
-        policy: options.config.broker.on_corruption,
-        verifies: options.config.broker.verify_on_open,
-        custody,
-    };
-    Arc::new(monitor)
 }
 
 /// Creates the descriptor pool, which warns once if its limit slows appends down.

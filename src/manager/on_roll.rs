@@ -143,7 +143,7 @@ fn remove_expired(log: &Log, _work: Work<'_>) -> Result<()> {
     let expired = log.expired_under(&log.config().in_background())?;
     log.warn_of_unconsumed(expired.log_start);
     for _ in 0..expired.segments {
-        log.deferring(|| remove_oldest(log, expired.log_start))?;
+        log.spilling(|| remove_oldest(log, expired.log_start))?;
     }
     log.end_retention();
     Ok(())

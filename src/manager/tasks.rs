@@ -3,11 +3,13 @@
 //! Nothing runs by itself: [`Manager::tick`] does what is due, in the thread that calls it, in monotonic time. Each task
 //! can be run by its own call as well.
 
+use std::sync::Arc;
+
 use super::registry::for_each;
 use super::schedule::later;
 use super::{Access, Manager, Pass, Task};
 use crate::error::Result;
-use crate::io::wall_time;
+use crate::io::{Bell, wall_time};
 use crate::log::Urgency;
 use crate::types::TimestampMs;
 
@@ -32,9 +34,10 @@ impl Manager {
         self.run_due()
     }
 
-    /// Records that a thread calls [`Self::run_due`] from now on.
-    pub(crate) fn start_background(&self) {
+    /// Records that a thread calls [`Self::run_due`] from now on. Returns the signal that wakes it early.
+    pub(crate) fn start_background(&self) -> Arc<Bell> {
         self.unattended.note_all();
+        Arc::clone(self.context.syncs().wake())
     }
 
     /// A tick of the background thread. That starts before the program can open any log, so the logs that are still
@@ -48,7 +51,7 @@ impl Manager {
         let now = self.clock().monotonic();
         self.unattended.note_all();
         let mut done = TickResult::default();
-        let flushes = self.context.flush_schedule();
+        let flushes = self.context.syncs();
         let due = flushes.take_due(now);
         done.tasks
             .extend((!due.is_empty()).then_some(Task::Flusher));
@@ -67,17 +70,20 @@ impl Manager {
     }
 
     fn next_due(&self) -> Option<TimestampMs> {
-        let flush = self.context.flush_schedule().first().map(|(due, _)| due);
+        let flush = self.context.syncs().first_flush().map(|(due, _)| due);
         flush.into_iter().chain(self.schedule.next_due()).min()
     }
 
     fn sync_deferred_rolls(&self) -> Result<()> {
-        if !self.context.take_roll_sync_request() {
+        if !self.context.syncs().take_roll_request() {
             return Ok(());
         }
         for_each(self.logs(), |log| {
             let synced = log.sync_deferred_rolls();
-            synced.inspect_err(|e| self.context.retry_roll_sync(e))
+            if synced.as_ref().is_err_and(|e| !e.took_dir_offline()) {
+                self.context.syncs().keep_roll_request();
+            }
+            synced
         })
     }
 
@@ -105,7 +111,7 @@ impl Manager {
             }
             Task::Flusher => for_each(self.logs(), |log| log.flush_if_due()),
             Task::Checkpoint | Task::HighWatermarks => {
-                let written = for_each(self.logs(), |log| log.try_write_deferred());
+                let written = for_each(self.logs(), |log| log.try_write_spilled());
                 let open = self.context.check_open();
                 written.and(open.and_then(|()| self.dirs.checkpoint_all(Urgency::IfChanged)))
             }

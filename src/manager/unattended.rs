@@ -106,7 +106,7 @@ impl Unattended {
 
     pub(super) fn check_flush(&self) {
         if self.lacks(Upkeep::Flush)
-            && let Some((due, partition)) = self.context.flush_schedule().first()
+            && let Some((due, partition)) = self.context.syncs().first_flush()
             && self.context.clock().monotonic().0.saturating_sub(due.0) > FLUSH_GRACE_MS
         {
             self.warn(Upkeep::Flush, &partition, "flush.ms has passed");

@@ -43,14 +43,13 @@ impl Background {
     pub fn start(manager: &Arc<Manager>, has_panicked: Arc<AtomicBool>) -> Result<Self> {
         let shared = Arc::new(Shared {
             has_panicked,
-            wake_tasks: Arc::clone(&manager.monitor().rolls.wake),
+            wake_tasks: manager.start_background(),
             ..Shared::default()
         });
         let mut started = Self {
             shared: Arc::clone(&shared),
             thread: None,
         };
-        manager.start_background();
         if manager.config().broker.cleaner.enable {
             manager.clean_in_threads();
             shared.adjust_cleaners(manager)?;

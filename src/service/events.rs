@@ -178,7 +178,7 @@ impl EventListener for Queue {
         self.kinds.load(Ordering::Relaxed)
     }
 
-    fn hear(&self, event: &Arc<Event>) {
+    fn receive(&self, event: &Arc<Event>) {
         let mut waiting = self.waiting.lock();
         if waiting.is_closed {
             return;

@@ -50,18 +50,21 @@ pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// # }
 /// ```
 pub fn wait(log: &Log, condition: Condition, patience: &Patience<'_>) -> Result<Offset> {
-    let mut watch = log.watch(condition);
+    let mut watch = log.published().watch(condition);
     let watched = watch.clone();
     wait_for(
         patience,
         "the log did not reach the offset",
-        |bell| log.enlist(&watched, Arc::clone(bell) as _),
+        |bell| log.published().enlist(&watched, Arc::clone(bell) as _),
         || {
-            let found = log.look_for(&mut watch)?;
+            let found = log.published().look_for(&mut watch)?;
             if found.is_none() && log.is_followed() && !patience.is_none() {
                 log.poll_owner()?;
                 let again = Look::NotBefore(Deadline::within(POLL_INTERVAL));
-                return Ok(log.look_for(&mut watch)?.map_or(again, Look::There));
+                return Ok(log
+                    .published()
+                    .look_for(&mut watch)?
+                    .map_or(again, Look::There));
             }
             Ok(found.map_or(Look::NotYet, Look::There))
         },

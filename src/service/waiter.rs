@@ -155,7 +155,7 @@ impl<T: Tag> Armed<T> {
     fn enlist(self: &Arc<Self>) {
         let caller = || Arc::new(Caller(Arc::downgrade(self))) as Arc<dyn Wake>;
         let watch = self.watch.lock().clone();
-        let at_log = self.log.enlist(&watch, caller());
+        let at_log = self.log.published().enlist(&watch, caller());
         let before = {
             let mut places = self.places.lock();
             if places.at_ending.is_none()
@@ -174,7 +174,7 @@ impl<T: Tag> Armed<T> {
     /// What it ends with, if it ends.
     fn look(&self) -> Option<Result<Offset>> {
         let ended = self.ending.as_ref().map_or(Ok(()), |ending| ending.check());
-        match ended.and_then(|()| self.log.look_for(&mut self.watch.lock())) {
+        match ended.and_then(|()| self.log.published().look_for(&mut self.watch.lock())) {
             Ok(found) => found
                 .map(Ok)
                 .or_else(|| self.failure.lock().clone().map(Err)),
@@ -348,7 +348,7 @@ impl<T: Tag> EventListener for Shared<T> {
         0
     }
 
-    fn hear(&self, _: &Arc<Event>) {}
+    fn receive(&self, _: &Arc<Event>) {}
 
     fn end(&self) {
         self.close();
@@ -389,7 +389,7 @@ impl<T: Tag> Waiter<T> {
         tag: T,
         ending: Option<Arc<Ending>>,
     ) -> Result<()> {
-        let watch = log.watch(condition);
+        let watch = log.published().watch(condition);
         let id = {
             let mut state = self.shared.state.lock();
             state.next_id += 1;

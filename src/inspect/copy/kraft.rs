@@ -69,7 +69,7 @@ impl Run<'_> {
             new_name: None,
         };
         let (log, _) = Log::follow(place(self.source), &options)?;
-        log.check_not_blocked()?;
+        log.published().check_not_blocked()?;
         let snapshots = |root: &Path| -> Result<Vec<_>> {
             let names = fs
                 .list(&root.join(&name))?

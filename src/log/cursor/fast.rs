@@ -1,13 +1,11 @@
 //! The fast paths of a cursor. They make the same checks as the general code, and leave it every batch that fails one.
 
-use std::sync::atomic::Ordering;
-
 use super::{Cursor, Given, Group};
 use crate::error::Result;
 use crate::format::batch::BatchHeader;
 use crate::format::decoder;
 use crate::format::record::BatchFacts;
-use crate::log::read::{Isolation, extent_of};
+use crate::log::read::Isolation;
 use crate::segment::POINT_BYTES_MAX;
 
 impl Cursor {
@@ -21,22 +19,22 @@ impl Cursor {
             return Ok(false);
         }
         let log = &*self.log;
-        let cuts = log.cuts.load(Ordering::SeqCst);
+        let truncations = log.published.truncations();
         log.check_open()?;
-        let (end, watermarks) = log.end.load_all();
+        let (end, watermarks) = log.published.ends();
         let upper = self.options.isolation.limit(end, watermarks);
-        let segments = log.segments.load();
+        let segments = log.published.borrow_segments();
         let [segment, later @ ..] = segments.from_floor(self.next) else {
             return Ok(false);
         };
         if !(log.start_offset().max(segment.base_offset())..upper).contains(&self.next) {
             return Ok(false);
         }
-        let mut extent = extent_of(segment, later.first(), end);
+        let mut extent = end.extent_of(segment, later.first());
         extent.limit = extent.limit.min(upper);
         let found = segment.read_point(self.next, extent, self.point_bytes, &mut self.buffer);
         let point = match found {
-            _ if !cuts.is_multiple_of(2) || log.cuts.load(Ordering::SeqCst) != cuts => {
+            _ if !log.published.is_unchanged_since(truncations) => {
                 return Ok(false);
             }
             Ok(Some(point))

@@ -8,8 +8,7 @@ mod fast;
 use std::sync::Arc;
 
 use super::Log;
-use super::committed::Aborted;
-use super::read::{FirstBatch, Isolation, ReadOptions};
+use super::read::{Aborted, FirstBatch, Isolation, ReadOptions};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::batch::{Batch, BatchHeader};
 use crate::format::decoder::RecordDecoder;
@@ -391,7 +390,7 @@ impl Cursor {
                 Err(e)
                     if e.is_corrupt_data()
                         && e.resume_offset().is_none()
-                        && self.log.check_not_blocked().is_err() =>
+                        && self.log.published.check_not_blocked().is_err() =>
                 {
                     let is_known = std::mem::replace(&mut self.has_reported_end, true);
                     return if is_known { Ok(false) } else { Err(e) };
@@ -546,7 +545,7 @@ impl Cursor {
         self.next = self.next.max(next_offset);
         let is_hidden =
             header.attributes.is_control() && self.options.control_records == ControlRecords::Hide;
-        let is_aborted = self.aborted.take_in(&batch);
+        let is_aborted = self.aborted.is_aborted(&batch);
         if is_hidden || is_aborted || header.last_offset < self.wanted_from {
             return Ok(None);
         }

@@ -8,34 +8,12 @@ use super::{LoadOptions, Loader, Restart};
 use crate::config::OnCorruption;
 use crate::error::{ErrorKind, Result};
 use crate::format::names::SegmentFileKind;
-use crate::io::{FileSystem, OverlayFs};
+use crate::io::FileSystem;
 use crate::log::salvage::Salvage;
 use crate::log::segments::with_limits;
-use crate::log::{FindingKind, LoadNotes, Shutdown};
+use crate::log::{Custody, FindingKind, LoadNotes, Shutdown};
 use crate::segment::{Consumer, Corruption, Segment};
 use crate::types::Offset;
-
-/// How the logs of a manager treat corruption when they load.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct CorruptionRules {
-    pub(crate) policy: OnCorruption,
-    pub(crate) verifies: bool,
-    pub(crate) custody: Custody,
-}
-
-/// Who keeps the bytes that loading removes.
-#[derive(Clone, Debug, Default)]
-pub(crate) enum Custody {
-    /// Loading saves them in the partition directory.
-    #[default]
-    Quarantine,
-    /// A repair has saved them and has chosen truncation.
-    Repair,
-    /// They stay on disk, below this overlay.
-    DryRun(Arc<OverlayFs>),
-    /// They stay on disk, and a read-only log reports them to its readers.
-    ReadOnly,
-}
 
 /// A truncation that may go ahead.
 pub(super) struct Truncation {

@@ -21,19 +21,19 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 
-pub(crate) use corruption::{CorruptionRules, Custody};
 pub(crate) use entries::check_link;
 pub(super) use layout::check_layout;
 pub(crate) use layout::open_all;
 pub(crate) use quarantine::copy_quarantine;
 pub use threads::SpareThreads;
 
+use super::corruption_rules::{CorruptionRules, Custody};
+use super::dir::NewName;
 use super::epoch_file::{EpochFile, EpochFileState};
+use super::marker_file;
 use super::producer_log::{ProducerLog, RebuildRange, Shutdown};
 use super::report::{FindingKind, LoadNotes};
-use super::segments::{SegmentList, with_limits};
-use super::watermark::HighWatermark;
-use super::{NewName, deferred_roll};
+use super::segments::{SegmentList, create_segment, segment_options, with_limits};
 use crate::config::LogConfig;
 use crate::error::{ErrorKind, Result};
 use crate::format::names::{FileState, SegmentFile, SegmentFileKind};
@@ -49,6 +49,16 @@ pub(super) use entries::list_segment_files;
 use entries::{note_foreign_entries, read_topic_id, segment_files};
 
 pub use progress::RecoveryProgress;
+
+/// Who moves the high watermark of a log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
+pub enum HighWatermark {
+    /// It is the log end after every append.
+    #[default]
+    FollowsEnd,
+    /// The caller moves it; at opening it is the offset given, or the log start.
+    SetByCaller(Option<Offset>),
+}
 
 /// What is known of a log before it is loaded.
 #[derive(Clone, Debug)]
@@ -88,29 +98,28 @@ pub(super) struct Loaded {
     pub(super) notes: LoadNotes,
 }
 
+/// The directory to load, and how.
+#[derive(Clone, Copy)]
+pub(super) struct Source<'a> {
+    pub(super) fs: &'a Arc<dyn FileSystem>,
+    pub(super) clock: &'a dyn Clock,
+    pub(super) dir: &'a Arc<Path>,
+    pub(super) options: &'a LoadOptions,
+    pub(super) rules: &'a CorruptionRules,
+}
+
 /// Loads the log of `dir`. A segment that holds offsets too far from its base is split where recovery meets it, and the load
 /// begins again (log.md 8.6).
-pub(super) fn load(
-    fs: &Arc<dyn FileSystem>,
-    clock: &dyn Clock,
-    dir: &Arc<Path>,
-    options: &LoadOptions,
-    rules: &CorruptionRules,
-) -> Result<Loaded> {
-    let loaded = load_whole(fs, clock, dir, options, rules);
-    if let Some(progress) = &options.progress {
+pub(super) fn load(source: Source<'_>) -> Result<Loaded> {
+    let loaded = load_whole(source);
+    if let Some(progress) = &source.options.progress {
         progress.ends();
     }
     loaded
 }
 
-fn load_whole(
-    fs: &Arc<dyn FileSystem>,
-    clock: &dyn Clock,
-    dir: &Arc<Path>,
-    options: &LoadOptions,
-    rules: &CorruptionRules,
-) -> Result<Loaded> {
+fn load_whole(source: Source<'_>) -> Result<Loaded> {
+    let (fs, dir, options) = (source.fs, source.dir, source.options);
     let mut notes = LoadNotes::default();
     let mut last_restart = None;
     loop {
@@ -118,7 +127,7 @@ fn load_whole(
             progress.begins();
         }
         let mut restart = None;
-        match load_once(fs, clock, dir, options, rules, &mut restart) {
+        match load_once(source, &mut restart) {
             Ok(mut loaded) => {
                 notes.notes.append(&mut loaded.notes.notes);
                 loaded.notes.notes = notes.notes;
@@ -139,7 +148,7 @@ fn load_whole(
                 ),
             );
         } else {
-            corruption::salvage(fs, dir, options, &rules.custody, &mut notes)?;
+            corruption::salvage(fs, dir, options, &source.rules.custody, &mut notes)?;
         }
     }
 }
@@ -151,14 +160,8 @@ enum Restart {
     Salvage,
 }
 
-fn load_once(
-    fs: &Arc<dyn FileSystem>,
-    clock: &dyn Clock,
-    dir: &Arc<Path>,
-    options: &LoadOptions,
-    rules: &CorruptionRules,
-    restart: &mut Option<Restart>,
-) -> Result<Loaded> {
+fn load_once(source: Source<'_>, restart: &mut Option<Restart>) -> Result<Loaded> {
+    let (fs, dir, options) = (source.fs, source.dir, source.options);
     let mut notes = LoadNotes::default();
     let topic_id = read_topic_id(&**fs, dir, &mut notes)?;
     let entries = fs.list(dir)?;
@@ -180,7 +183,7 @@ fn load_once(
         fs,
         dir,
         options,
-        now: clock.now(),
+        now: source.clock.now(),
         epochs,
         notes,
         segments: Vec::new(),
@@ -189,19 +192,19 @@ fn load_once(
         had_segments: false,
         recovered_below: Offset::ZERO,
         unsynced_from: Offset::MAX,
-        rules,
+        rules: source.rules,
         restart,
     };
     changed |= loader.open_segments(files)?;
     let has_marker = entries.iter().any(|entry| entry.name == roll_marker::FILE);
     if has_marker && options.shutdown == Shutdown::Unclean {
-        loader.unsynced_from = deferred_roll::unsynced_from(&**fs, dir)?.unwrap_or(Offset::MAX);
+        loader.unsynced_from = marker_file::unsynced_from(&**fs, dir)?.unwrap_or(Offset::MAX);
         // A killed process leaves segment names that are not durable, and the recovery point is about to pass them.
         fs.sync_dir(dir)?;
     }
     let (writer, segments) = loader.recover_log(&mut changed)?;
     if has_marker {
-        deferred_roll::remove_marker(&**fs, dir)?;
+        marker_file::remove(&**fs, dir)?;
     }
     loader.finish(segments, writer, topic_id, &epoch_state, changed)
 }
@@ -402,15 +405,7 @@ impl Loader<'_> {
     }
 
     fn create_segment(&self, base: Offset) -> Result<SegmentWriter> {
-        let preallocate = Some(self.options.config.initial_file_bytes()).filter(|&bytes| bytes > 0);
-        let mut writer = Segment::create(
-            self.fs,
-            self.dir,
-            base,
-            self.segment_options(),
-            preallocate,
-            self.now,
-        )?;
+        let mut writer = create_segment(self.fs, self.dir, base, &self.options.config, self.now)?;
         // With its index files, as Kafka's first reader makes them.
         writer.finish_indexes()?;
         Ok(writer)
@@ -521,14 +516,6 @@ impl Loader<'_> {
 fn finish_recovered(writer: &mut SegmentWriter) -> Result<()> {
     writer.finish()?;
     writer.segment().sync_all()
-}
-
-/// What a segment of a log with this configuration fixes when it is opened.
-pub(super) fn segment_options(config: &LogConfig) -> SegmentOptions {
-    SegmentOptions {
-        index_interval_bytes: u64::from(config.index_interval_bytes),
-        index_bytes_max: u64::from(config.segment_index_bytes),
-    }
 }
 
 /// The epochs that the batch headers of a whole log tell (compatibility.md D53).

@@ -87,7 +87,7 @@ impl Checkpoints {
         };
         // A start at the base of the first segment needs no entry (manager.md 7.4), unless truncation may delete that segment.
         let first = log.segments().first().map(|first| first.base_offset());
-        if let Some(remote) = log.remote_start(start) {
+        if let Some(remote) = log.published().remote_start(start) {
             log_starts.insert(partition.clone(), remote);
         } else if matches!(limit, Limit::NoneAbove(_)) || first.is_some_and(|first| start > first) {
             log_starts.insert(partition.clone(), start);

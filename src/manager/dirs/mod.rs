@@ -137,10 +137,10 @@ pub(super) struct LogDir {
 
 impl LogDir {
     fn new(path: PathBuf, context: &Arc<Context>) -> Self {
-        let monitor = Arc::clone(context.monitor());
+        let shared = Arc::clone(context.shared());
         Self {
             context: Arc::clone(context),
-            health: Arc::new(DirHealth::watched(path.clone(), monitor)),
+            health: Arc::new(DirHealth::watched(path.clone(), shared)),
             path,
             meta: RwLock::default(),
             was_clean: false,

@@ -87,15 +87,15 @@ impl Retention {
     /// Runs a deletion. If it met a full disk, releases the space at once and writes what had to wait.
     fn freeing<T>(&self, log: &Log, delete: impl FnOnce(&mut Freed) -> Result<T>) -> Result<T> {
         let mut freed = Freed::default();
-        let outcome = log.deferring(|| delete(&mut freed));
+        let outcome = log.spilling(|| delete(&mut freed));
         let Some(dir) = self.dirs.of(log).filter(|dir| dir.is_online()) else {
             return outcome;
         };
         let mut settled = Ok(());
-        if self.is_full(log) || log.has_deferred_files() {
+        if self.is_full(log) || log.has_spilled_files() {
             settled = log
                 .remove_due(TimestampMs(i64::MAX))
-                .and(log.try_write_deferred());
+                .and(log.try_write_spilled());
         }
         if freed.was_full && freed.deleted.segments > 0 {
             settled = settled.and_then(|()| self.dirs.checkpoint(dir, Urgency::BeforeAppend));

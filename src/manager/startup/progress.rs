@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use crate::error::Result;
 use crate::format::checkpoint::{self, Offsets, RECOVERY_POINT_FILE};
 use crate::io::{FileSystem, replace_file};
-use crate::log::{RecoveryProgress, has_deferred};
+use crate::log::{RecoveryProgress, has_spilled};
 use crate::manager::dirs::Checkpoints;
 use crate::manager::opening::LogCounters;
 use crate::types::{Offset, TopicPartition};
@@ -43,7 +43,7 @@ pub(super) struct LogProgress {
 
 impl RecoveryProgress for LogProgress {
     fn recovered_below(&self, offset: Offset) -> Result<()> {
-        if has_deferred() {
+        if has_spilled() {
             return Ok(());
         }
         let mut points = self.dir.recovery_points.lock();

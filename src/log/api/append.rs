@@ -1,0 +1,228 @@
+//! Appends: validation without a lock, then attempts under the append lock, then the flush. Implements log.md 3.
+
+use crate::config::{LogConfig, TimestampType};
+use crate::error::{Error, Result};
+use crate::format::batch::Batch;
+use crate::format::builder::{BatchBuilder, BatchOptions};
+use crate::format::codec::Codec;
+use crate::format::control;
+use crate::log::validation::{self, Origin};
+use crate::log::writer::{Attempt, Incoming, RollStep, check_expected_end};
+use crate::log::{AppendOptions, AppendResult, Log, ProducerStamp, TxnMarker, WriteDurability};
+use crate::state::append_rules::TxnVersion;
+use crate::types::{LeaderEpoch, Offset, TimestampMs};
+
+impl Log {
+    /// Appends the records of `builder` as one batch, all or nothing. Without records the result has the offsets -1.
+    pub fn append(
+        &self,
+        builder: &mut BatchBuilder,
+        options: &AppendOptions,
+    ) -> Result<AppendResult> {
+        self.append_at(builder, options, self.now())
+    }
+
+    /// As [`Self::append`], for a caller that has just read the clock.
+    pub(crate) fn append_at(
+        &self,
+        builder: &mut BatchBuilder,
+        options: &AppendOptions,
+        now: TimestampMs,
+    ) -> Result<AppendResult> {
+        self.local.check_changeable()?;
+        if options.origin != Origin::Client {
+            return Err(Error::invalid_argument(
+                "an origin other than a client must append encoded batches, not records",
+            ));
+        }
+        check_expected_end(&self.local, self.end_offset(), options)?;
+        let config = self.local.config();
+        if builder.record_count() == 0 {
+            return Ok(self.nothing_appended());
+        }
+        validation::check_built(builder, &config, now)
+            .inspect_err(|e| self.counters.refused(e, 0))?;
+        let log_append_time =
+            (config.timestamp_type == TimestampType::LogAppendTime).then_some(now);
+        let topic_codec = validation::target_codec(config.compression, Codec::None);
+        let codec = options.codec.unwrap_or(topic_codec);
+        let level = options
+            .level
+            .or_else(|| config.compression_level().filter(|_| codec == topic_codec));
+        let mut batch = BatchOptions {
+            codec,
+            level,
+            log_append_time,
+            ..BatchOptions::default()
+        };
+        if let Some(producer) = options.producer {
+            check_stamp(&producer)?;
+            batch.producer_id = producer.id;
+            batch.producer_epoch = producer.epoch;
+            batch.base_sequence = producer.base_sequence;
+            batch.transactional = producer.is_transactional;
+        }
+        let bytes = builder.finish(&batch)?;
+        let header = *Batch::new(bytes)?.header();
+        let size_bytes = u64::from(header.size_bytes);
+        validation::ensure_batch_size(header.size_bytes, config.max_message_bytes)
+            .inspect_err(|e| self.counters.refused(e, size_bytes))?;
+        let append_time = log_append_time.unwrap_or(TimestampMs::NONE);
+        let done = self.append_incoming(
+            Incoming::Assigned { bytes, header },
+            append_time,
+            &config,
+            options,
+        )?;
+        self.counters.appended(&done, size_bytes);
+        Ok(done)
+    }
+
+    /// Appends encoded batches, all or nothing. A client appends one batch, or messages of magic 0 and 1, which are converted
+    /// to one. A follower appends any number. An incomplete batch at the end is ignored; without a whole one the result has the
+    /// offsets -1. [`Error::record_errors`] lists invalid records.
+    pub fn append_batches(&self, bytes: &[u8], options: &AppendOptions) -> Result<AppendResult> {
+        self.local.check_changeable()?;
+        check_expected_end(&self.local, self.end_offset(), options)?;
+        let config = self.local.config();
+        let (origin, epoch) = (options.origin, options.leader_epoch);
+        let size_bytes = bytes.len() as u64;
+        let analysis = validation::analyze(
+            bytes,
+            origin,
+            epoch.unwrap_or(LeaderEpoch(i32::MAX)),
+            config.max_message_bytes,
+        )
+        .inspect_err(|e| self.counters.refused(e, size_bytes))?;
+        if analysis.batches.is_empty() {
+            return Ok(self.nothing_appended());
+        }
+        if matches!(origin, Origin::Client | Origin::Coordinator) {
+            let now = self.now();
+            let mut validated = validation::validate_leader(bytes, &analysis, origin, &config, now)
+                .inspect_err(|e| self.counters.refused(e, size_bytes))?;
+            let incoming = Incoming::Assigned {
+                bytes: &mut validated.bytes,
+                header: validated.header,
+            };
+            let log_append_time = validated.log_append_time;
+            let done = self.append_incoming(incoming, log_append_time, &config, options)?;
+            self.counters.appended(&done, size_bytes);
+            return Ok(done);
+        }
+        let incoming = Incoming::Kept {
+            bytes: bytes.get(..analysis.valid_bytes).unwrap_or_default(),
+            batches: &analysis.batches,
+        };
+        self.append_incoming(incoming, TimestampMs::NONE, &config, options)
+    }
+
+    /// Appends the marker that ends a transaction. `options` may set the leader epoch, the durability, the transaction version
+    /// (default: 1) and the expected log end offset.
+    pub fn append_marker(
+        &self,
+        marker: &TxnMarker,
+        options: &AppendOptions,
+    ) -> Result<AppendResult> {
+        if marker.producer_id.0 < 0 || marker.producer_epoch < 0 {
+            return Err(Error::invalid_argument(format!(
+                "a marker for the producer {} with the epoch {}: neither may be negative",
+                marker.producer_id, marker.producer_epoch
+            )));
+        }
+        let mut builder = BatchBuilder::new();
+        let batch = BatchOptions {
+            producer_id: marker.producer_id,
+            producer_epoch: marker.producer_epoch,
+            ..BatchOptions::default()
+        };
+        let bytes = control::write_end_marker(
+            &mut builder,
+            marker.commit,
+            marker.coordinator_epoch,
+            self.now(),
+            &batch,
+        )?;
+        self.append_batches(
+            bytes,
+            &AppendOptions {
+                origin: Origin::Coordinator,
+                txn_version: options.txn_version.or(Some(1)),
+                ..*options
+            },
+        )
+    }
+
+    fn nothing_appended(&self) -> AppendResult {
+        AppendResult {
+            first_offset: Offset::NONE,
+            last_offset: Offset::NONE,
+            log_start_offset: self.start_offset(),
+            log_append_time: TimestampMs::NONE,
+            max_timestamp: TimestampMs::NONE,
+            bytes_appended: 0,
+            records: 0,
+        }
+    }
+
+    fn append_incoming(
+        &self,
+        mut incoming: Incoming<'_>,
+        log_append_time: TimestampMs,
+        config: &LogConfig,
+        options: &AppendOptions,
+    ) -> Result<AppendResult> {
+        self.prepare_first_append()?;
+        let version = options
+            .txn_version
+            .map(TxnVersion::from_number)
+            .transpose()?;
+        let mut has_rolled = false;
+        let (result, unflushed) = loop {
+            let mut writer = self.writer.lock();
+            let attempt = writer.append(&mut incoming, version, config, options);
+            let unflushed = writer.end() - self.recovery_point();
+            drop(writer);
+            let prepared = match attempt {
+                Ok(Attempt::Appended(result)) => break (result, unflushed),
+                Ok(Attempt::Again { step, is_roll }) => {
+                    has_rolled |= is_roll;
+                    match step {
+                        RollStep::FlushFirst => self.flusher.flush_before_append(),
+                        RollStep::PrepareFirst => self.flusher.prepare_deferred_roll(),
+                        RollStep::Done | RollStep::Deferred => Ok(()),
+                    }
+                }
+                Err(error) => Err(self.flusher.sync_rollback(error)),
+            };
+            prepared.or_else(|e| self.retry_if_space_is_freed(e))?;
+        };
+        let is_due = result.bytes_appended > 0 && unflushed >= config.flush_messages;
+        if options.durability == WriteDurability::Synced || is_due {
+            self.flush_appended(result.last_offset.next())?;
+        } else if config.flush_ms < i64::MAX && !self.flusher.flush_within(config.flush_ms) {
+            self.notify_listener(|listener| listener.flush_is_pending());
+        }
+        if has_rolled {
+            self.notify_listener(|listener| listener.rolled(self));
+        }
+        // A duplicate keeps the log append time of the original batch.
+        if result.log_append_time.is_some() {
+            return Ok(result);
+        }
+        Ok(AppendResult {
+            log_append_time,
+            ..result
+        })
+    }
+}
+
+fn check_stamp(producer: &ProducerStamp) -> Result<()> {
+    if producer.id.0 >= 0 && producer.epoch >= 0 && producer.base_sequence >= 0 {
+        return Ok(());
+    }
+    Err(Error::invalid_argument(format!(
+        "producer {}, epoch {}, base sequence {}: none may be negative",
+        producer.id, producer.epoch, producer.base_sequence
+    )))
+}

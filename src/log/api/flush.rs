@@ -1,0 +1,99 @@
+//! Flushes, rolls and the close.
+
+use crate::error::Result;
+use crate::log::{Log, PropertiesFile};
+use crate::types::Offset;
+
+impl Log {
+    /// Makes all records that are in the log now durable.
+    pub fn flush(&self) -> Result<()> {
+        self.flusher.flush_all()
+    }
+
+    /// Makes the records below `upto` durable, and raises the recovery point to `upto` or the log end offset. A failed sync
+    /// takes the log directory offline, because the content of the disk is then unknown.
+    pub fn flush_to(&self, upto: Offset) -> Result<()> {
+        self.local.check_changeable()?;
+        self.flusher.flush(upto, upto)
+    }
+
+    /// Flushes if the last flush was at least `flush.ms` ago: the task `kafka-log-flusher`.
+    #[doc(hidden)]
+    pub fn flush_if_due(&self) -> Result<()> {
+        self.local.check_changeable()?;
+        if self.flusher.is_due() {
+            self.flush()
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Makes the records below `upto` durable, and any that follow them, even if the log was closed since.
+    #[doc(hidden)]
+    pub fn flush_appended(&self, upto: Offset) -> Result<()> {
+        self.flusher.flush(upto, Offset::MAX)
+    }
+
+    /// Runs the flush that an append scheduled for `flush.ms`.
+    pub(crate) fn flush_scheduled(&self) -> Result<()> {
+        self.flusher.flush_scheduled()
+    }
+
+    pub(crate) fn sync_deferred_rolls(&self) -> Result<()> {
+        self.flusher.sync_deferred_rolls()
+    }
+
+    pub(crate) fn sync_markers(&self) -> Result<()> {
+        self.flusher.sync_txn_markers()
+    }
+
+    /// Makes the directory of a new log durable, before a checkpoint refers to it.
+    pub(crate) fn ensure_named(&self) -> Result<()> {
+        self.flusher.sync_if_new()
+    }
+
+    /// Makes the next flush store `file` before any record.
+    pub(crate) fn defer_properties(&self, file: PropertiesFile) {
+        self.flusher.defer_properties(file);
+    }
+
+    /// Replaces `klog.properties` durably. If that fails, the next flush tries again.
+    pub(crate) fn store_properties(&self, content: Vec<u8>) -> Result<()> {
+        self.defer_properties(PropertiesFile {
+            content,
+            is_new: false,
+        });
+        self.local.health().check()?;
+        self.flusher.sync_properties()
+    }
+
+    /// Starts a new segment at the log end offset, and returns that.
+    pub fn roll(&self) -> Result<Offset> {
+        let base = self.flusher.roll()?;
+        self.notify_listener(|listener| listener.rolled(self));
+        Ok(base)
+    }
+
+    /// As [`Self::roll`], as a step of retention or compaction: it does not trigger `klog.retention.on.roll`.
+    pub(crate) fn roll_for_upkeep(&self) -> Result<Offset> {
+        self.flusher.roll()
+    }
+
+    /// Shuts the log down cleanly: its records, indexes and a producer snapshot become durable. Later calls return CLOSED,
+    /// even if this fails; the next load then recovers. A read-only log writes nothing.
+    #[doc(hidden)]
+    pub fn close(&self) -> Result<()> {
+        if self.local.is_read_only() {
+            self.abandon();
+            return Ok(());
+        }
+        self.flusher.close()
+    }
+
+    /// Closes without writing anything, as a crash of the process would.
+    #[doc(hidden)]
+    pub fn abandon(&self) {
+        self.local.mark_closed();
+        self.published.wake_all();
+    }
+}

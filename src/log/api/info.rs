@@ -1,0 +1,323 @@
+//! A log's offsets, high watermark, leader epochs and producers. Implements log.md 1.5-1.7, state.md 7.
+
+use std::cmp::Ordering;
+use std::sync::Arc;
+
+use crate::error::{Error, ErrorKind, Result};
+use crate::format::epoch_checkpoint::EpochEntry;
+use crate::format::uuid::Uuid;
+use crate::format::writer_history::WriterHistory;
+use crate::log::writer::WriterGuard;
+use crate::log::{Isolation, Log, LogCounts, LogEnd, SegmentList, Watermarks, writer_history};
+use crate::segment::Segment;
+use crate::state::producer::Producer;
+use crate::types::{LeaderEpoch, Offset, ProducerId};
+
+/// Offsets, epochs and sizes of a log at one moment.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LogInfo {
+    /// The first offset that can be read.
+    pub log_start_offset: Offset,
+    /// Readers of committed data stop here.
+    pub high_watermark: Offset,
+    /// Readers of committed transactions stop here.
+    pub last_stable_offset: Offset,
+    /// The next offset to be assigned.
+    pub log_end_offset: Offset,
+    /// Below this offset everything was flushed.
+    pub recovery_point: Offset,
+    /// The latest leader epoch.
+    pub latest_epoch: Option<LeaderEpoch>,
+    /// The topic's id.
+    pub topic_id: Option<Uuid>,
+    /// How many segments there are.
+    pub segments: usize,
+    /// Bytes of all `.log` files.
+    pub bytes: u64,
+    /// How many producers are known.
+    pub producers: usize,
+}
+
+/// The latest state of a producer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LastOfProducer {
+    /// The last offset of its last data batch, if that is known.
+    pub data: Option<Offset>,
+    /// Its epoch.
+    pub epoch: i16,
+}
+
+/// The latest state of all producers of a log.
+#[derive(Clone, Debug)]
+pub struct LastOfProducers {
+    /// Id, last data offset and epoch, by ascending id. Compact, because there may be a million.
+    by_id: Vec<(ProducerId, Offset, i16)>,
+}
+
+impl LastOfProducers {
+    /// The state of one producer.
+    #[must_use]
+    pub fn get(&self, producer_id: ProducerId) -> Option<LastOfProducer> {
+        let at = self.by_id.binary_search_by_key(&producer_id, |of| of.0);
+        let (_, data, epoch) = *self.by_id.get(at.ok()?)?;
+        Some(LastOfProducer {
+            data: Some(data).filter(|data| data.0 >= 0),
+            epoch,
+        })
+    }
+}
+
+impl Log {
+    /// A consistent snapshot of the log's offsets and sizes.
+    #[must_use]
+    pub fn info(&self) -> LogInfo {
+        let writer = self.writer.lock();
+        let (end, watermarks) = self.ends();
+        let segments = self.segments();
+        LogInfo {
+            log_start_offset: self.start_offset(),
+            high_watermark: watermarks.high_watermark,
+            last_stable_offset: watermarks.last_stable_offset(),
+            log_end_offset: end.offset,
+            recovery_point: self.recovery_point(),
+            latest_epoch: writer.epochs().latest(),
+            topic_id: self.topic_id(),
+            segments: segments.len(),
+            bytes: segments.iter().map(|s| s.size_bytes()).sum(),
+            producers: writer.producers().len(),
+        }
+    }
+
+    /// The counters since the log was opened.
+    #[must_use]
+    pub fn counts(&self) -> LogCounts {
+        self.counters.counts()
+    }
+
+    /// The size after the last retention pass, in percent of `retention.bytes`; 0 without a pass or a limit.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn retention_size_percent(&self) -> u64 {
+        self.counters.retention_percent()
+    }
+
+    /// The current segments.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn segments(&self) -> Arc<SegmentList> {
+        self.published.segments()
+    }
+
+    /// The current segments, by base offset.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn segment_list(&self) -> Vec<Arc<Segment>> {
+        self.segments().iter().cloned().collect()
+    }
+
+    /// Bytes of all `.log` files.
+    #[must_use]
+    pub fn size_bytes(&self) -> u64 {
+        self.segments().iter().map(|s| s.size_bytes()).sum()
+    }
+
+    /// The first offset that can be read.
+    #[must_use]
+    pub fn start_offset(&self) -> Offset {
+        self.published.start_offset()
+    }
+
+    /// The next offset to be assigned.
+    #[must_use]
+    pub fn end_offset(&self) -> Offset {
+        self.published.end_offset()
+    }
+
+    /// The log is durable below this offset.
+    #[must_use]
+    pub fn recovery_point(&self) -> Offset {
+        self.published.recovery_point()
+    }
+
+    /// The recovery point for the checkpoint. Unlike Kafka's it covers what recovery synced, so that is not read again.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn stored_recovery_point(&self) -> Offset {
+        self.published.stored_recovery_point()
+    }
+
+    /// A counter that changes whenever the log is truncated, moved or reloaded.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn cut_count(&self) -> u64 {
+        self.published.truncations()
+    }
+
+    /// The log end and the watermarks, as of one moment.
+    #[must_use]
+    pub fn ends(&self) -> (LogEnd, Watermarks) {
+        self.published.ends()
+    }
+
+    /// Readers of committed data stop here.
+    #[must_use]
+    pub fn high_watermark(&self) -> Offset {
+        self.readable_end(Isolation::HighWatermark)
+    }
+
+    /// Readers of committed transactions stop here.
+    #[must_use]
+    pub fn last_stable_offset(&self) -> Offset {
+        self.readable_end(Isolation::TxnCommitted)
+    }
+
+    /// The offset at which readers with this isolation stop.
+    pub(crate) fn readable_end(&self, isolation: Isolation) -> Offset {
+        let (end, watermarks) = self.ends();
+        isolation.limit(end, watermarks)
+    }
+
+    /// Leaves the high watermark to the caller from now on, as a broker needs. It keeps its value.
+    pub fn leave_high_watermark_to_caller(&self) -> Result<()> {
+        self.local.check_changeable()?;
+        self.writer.lock().make_watermark_manual();
+        Ok(())
+    }
+
+    /// Sets the high watermark to `to`, clamped to the log, and returns it. INVALID_ARGUMENT if it follows the log end.
+    pub fn set_high_watermark(&self, to: Offset) -> Result<Offset> {
+        Ok(self.lock_manual_watermark()?.set_high_watermark(to))
+    }
+
+    /// Raises the high watermark to at least `to`, and returns it. INVALID_ARGUMENT beyond the log end, or if it follows that.
+    pub fn raise_high_watermark(&self, to: Offset) -> Result<Offset> {
+        let mut writer = self.lock_manual_watermark()?;
+        let (end, partition) = (writer.end(), self.partition());
+        if to > end {
+            let text =
+                format!("the high watermark {to} is beyond the end {end} of the log {partition}");
+            return Err(Error::invalid_argument(text));
+        }
+        let raised = to.max(writer.high_watermark());
+        writer.publish_high_watermark(raised);
+        Ok(raised)
+    }
+
+    fn lock_manual_watermark(&self) -> Result<WriterGuard<'_>> {
+        let writer = self.writer.lock();
+        self.local.check_changeable()?;
+        if writer.is_watermark_manual() {
+            return Ok(writer);
+        }
+        Err(Error::invalid_argument(format!(
+            "the high watermark of {} follows the log end; to set it, open the log with a manual high watermark",
+            self.partition()
+        )))
+    }
+
+    /// The leader epochs, in ascending order.
+    #[must_use]
+    pub fn epochs(&self) -> Vec<EpochEntry> {
+        self.writer.lock().epochs().entries().to_vec()
+    }
+
+    /// The end offset of `epoch`, or of the nearest lower epoch in the log; `None` if it is unknown (state.md 7.5). A follower
+    /// asks its leader for this before it truncates.
+    #[must_use]
+    pub fn end_offset_for_epoch(&self, epoch: LeaderEpoch) -> Option<(LeaderEpoch, Offset)> {
+        let writer = self.writer.lock();
+        writer.epochs().end_offset_for(epoch, writer.end())
+    }
+
+    /// Checks `expected`, if given, against the latest leader epoch (default: 0), as a broker checks a fetch. An older one is
+    /// FENCED_LEADER_EPOCH, and a newer one UNKNOWN_LEADER_EPOCH.
+    pub fn check_leader_epoch(&self, expected: Option<LeaderEpoch>) -> Result<()> {
+        let Some(expected) = expected else {
+            return Ok(());
+        };
+        let latest = self
+            .writer
+            .lock()
+            .epochs()
+            .latest()
+            .unwrap_or(LeaderEpoch(0));
+        let (kind, what) = match expected.cmp(&latest) {
+            Ordering::Less => (ErrorKind::FencedLeaderEpoch, "older"),
+            Ordering::Greater => (ErrorKind::UnknownLeaderEpoch, "not known yet"),
+            Ordering::Equal => return Ok(()),
+        };
+        let text = format!("the log's latest leader epoch is {latest}, {expected} is {what}");
+        Err(self.local.error(kind, text))
+    }
+
+    /// Durably records that a leader epoch starts at an offset, and removes the entries that contradict it (state.md 7.2).
+    pub fn assign_epoch(&self, epoch: LeaderEpoch, start_offset: Offset) -> Result<()> {
+        if epoch.0 < 0 || start_offset.0 < 0 {
+            return Err(Error::invalid_argument(format!(
+                "the leader epoch {epoch} at offset {start_offset}: neither may be negative"
+            )));
+        }
+        let mut writer = self.writer.lock();
+        writer.check_writable()?;
+        let assigned =
+            writer.change_epochs(|epochs| epochs.assign(epoch, start_offset).is_change());
+        assigned.map_err(|e| self.local.record_error(e))
+    }
+
+    /// Reads the writer history from the disk. For a read-only log it can be newer than the last refresh.
+    #[doc(hidden)]
+    pub fn writer_history(&self) -> Result<WriterHistory> {
+        writer_history::load(&self.local)
+    }
+
+    /// Every producer, by ascending id.
+    #[must_use]
+    pub fn producers(&self) -> Vec<(ProducerId, Producer)> {
+        self.producers_after(None, usize::MAX)
+    }
+
+    /// A page of up to `max` producers whose ids follow `after`.
+    #[must_use]
+    pub fn producers_after(
+        &self,
+        after: Option<ProducerId>,
+        max: usize,
+    ) -> Vec<(ProducerId, Producer)> {
+        let writer = self.writer.lock();
+        let page = writer.producers().iter_after(after).take(max);
+        page.map(|(id, producer)| (id, producer.into_owned()))
+            .collect()
+    }
+
+    /// The last data offset and the epoch of each producer.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn last_of_producers(&self) -> LastOfProducers {
+        let writer = self.writer.lock();
+        let mut by_id = Vec::with_capacity(writer.producers().len());
+        by_id.extend(writer.producers().stored().map(|stored| {
+            let entry = stored.entry();
+            (entry.producer_id, entry.last_offset, entry.epoch)
+        }));
+        LastOfProducers { by_id }
+    }
+
+    /// Sets `producer.id.expiration.ms`.
+    #[doc(hidden)]
+    pub fn set_producer_expiration_ms(&self, expiration_ms: i64) {
+        self.writer.lock().set_producer_expiration_ms(expiration_ms);
+    }
+
+    /// Removes the producers that have expired and have no open transaction (state.md 4.11), and returns their count.
+    #[doc(hidden)]
+    pub fn expire_producers(&self) -> Result<usize> {
+        let mut writer = self.writer.lock();
+        self.local.check_changeable()?;
+        Ok(writer.expire_producers())
+    }
+
+    /// As [`Self::expire_producers`], for a read-only log.
+    pub(crate) fn expire_followed_producers(&self) {
+        self.writer.lock().expire_producers();
+    }
+}

@@ -1,0 +1,174 @@
+//! The calls from a log up to its manager: consumer positions, hooks into appends, and a read-only log's checkpoints.
+
+use std::fmt::Debug;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
+
+use crate::error::{Error, Result};
+use crate::log::{Event, EventKind, Log, Refreshed, Stored};
+use crate::types::Offset;
+
+/// The committed positions of consumer groups. The caller must hold no lock of a log.
+pub(crate) trait Consumers: Debug + Send + Sync {
+    /// Durably lowers the positions that are beyond the log end.
+    fn rewind_to_end(&self, log: &Log) -> Result<()>;
+
+    /// A group's position, made durable first.
+    fn durable_position(&self, log: &Log, group: &str) -> Result<Option<Offset>>;
+}
+
+/// The checkpoint files of a directory that another process owns.
+pub(crate) trait OwnerCheckpoints: Debug + Send + Sync {
+    fn stored(&self, log: &Log) -> Result<Stored>;
+}
+
+/// The manager's hooks into appends. They run in the appending thread, with no lock of the log held.
+pub(crate) trait LogListener: Debug + Send + Sync {
+    /// The first append since the log was loaded is about to start.
+    fn before_first_append(&self, log: &Log);
+
+    /// An append or the program has rolled the log.
+    fn rolled(&self, log: &Log);
+
+    /// An append found the disk full. Returns whether it should be tried again.
+    fn free_space(&self) -> bool;
+
+    /// An append found that the flush for `flush.ms` has not run yet.
+    fn flush_is_pending(&self);
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Link {
+    listener: OnceLock<Arc<dyn LogListener>>,
+    consumers: OnceLock<Arc<dyn Consumers>>,
+    /// Whether a position may be beyond the log end, because a crash or a repair shortened the log.
+    is_unchecked: AtomicBool,
+    checkpoints: OnceLock<Arc<dyn OwnerCheckpoints>>,
+}
+
+impl Log {
+    pub(crate) fn link_consumers(&self, consumers: Arc<dyn Consumers>) {
+        self.link.consumers.get_or_init(|| consumers);
+        self.link.is_unchecked.store(true, Ordering::SeqCst);
+    }
+
+    /// Whether `consumers` stores the positions of this log.
+    pub(crate) fn has_consumers(&self, consumers: &dyn Consumers) -> bool {
+        self.link
+            .consumers
+            .get()
+            .is_some_and(|own| std::ptr::addr_eq(Arc::as_ptr(own), consumers))
+    }
+
+    pub(crate) fn link_checkpoints(&self, checkpoints: Arc<dyn OwnerCheckpoints>) {
+        self.link.checkpoints.get_or_init(|| checkpoints);
+    }
+
+    pub(crate) fn link_listener(&self, listener: Arc<dyn LogListener>) {
+        self.link.listener.get_or_init(|| listener);
+    }
+
+    #[cold]
+    pub(super) fn notify_listener<T>(&self, call: impl FnOnce(&dyn LogListener) -> T) -> Option<T> {
+        self.link.listener.get().map(|listener| call(&**listener))
+    }
+
+    /// Must succeed before an append. A group whose position is beyond the log end would skip the new records.
+    #[inline]
+    pub(super) fn prepare_first_append(&self) -> Result<()> {
+        if self.link.is_unchecked.load(Ordering::SeqCst)
+            && let Some(consumers) = self.link.consumers.get()
+        {
+            self.notify_listener(|listener| listener.before_first_append(self));
+            while let Err(error) = consumers.rewind_to_end(self) {
+                self.retry_if_space_is_freed(error)?;
+            }
+            self.link.is_unchecked.store(false, Ordering::SeqCst);
+        }
+        Ok(())
+    }
+
+    /// Returns `error`, unless it is a full disk and the manager has now run retention.
+    #[cold]
+    pub(super) fn retry_if_space_is_freed(&self, error: Error) -> Result<()> {
+        if error.is_no_space()
+            && self.notify_listener(|listener| listener.free_space()) == Some(true)
+        {
+            return Ok(());
+        }
+        Err(error)
+    }
+
+    /// The position and name of the slowest group in `klog.retention.groups`. A missing or unreadable position counts
+    /// as the log start offset.
+    fn slowest_group(&self) -> Option<(Offset, String)> {
+        let (consumers, config) = (self.link.consumers.get()?, self.config());
+        let positions = config.retention_groups.iter().map(|group| {
+            let position = consumers.durable_position(self, group).ok().flatten();
+            (
+                position.unwrap_or(Offset::ZERO).max(self.start_offset()),
+                group.clone(),
+            )
+        });
+        positions.min()
+    }
+
+    /// The offset from which `klog.retention.groups` keeps records.
+    pub(crate) fn first_unconsumed(&self) -> Offset {
+        self.slowest_group()
+            .map_or(Offset::MAX, |(position, _)| position)
+    }
+
+    /// Names the group that holds records back, if there is one.
+    pub(crate) fn describe_hold(&self) -> Option<String> {
+        let (position, group) = self
+            .slowest_group()
+            .filter(|(position, _)| *position < self.end_offset())?;
+        Some(format!(
+            "klog.retention.groups keeps the records from offset {position} for group {group}"
+        ))
+    }
+
+    /// Describes what the slowest group loses if `retention.bytes` raises the log start offset to `start`.
+    pub(crate) fn unconsumed_below(&self, start: Offset) -> Option<String> {
+        if start <= self.start_offset() {
+            return None;
+        }
+        let (position, group) = self
+            .slowest_group()
+            .filter(|(position, _)| *position < start)?;
+        Some(format!(
+            "retention.bytes deletes offsets {position} to {}, which group {group} has not consumed",
+            start.0 - 1
+        ))
+    }
+
+    /// Publishes [`Self::unconsumed_below`] as a warning.
+    pub(crate) fn warn_of_unconsumed(&self, start: Offset) {
+        if let Some(text) = self.unconsumed_below(start) {
+            self.local.emit(EventKind::Config, |event| Event {
+                offset: Some(start),
+                text,
+                ..event
+            });
+        }
+    }
+
+    /// Whether a read-only manager serves this log.
+    pub(crate) fn is_followed(&self) -> bool {
+        self.link.checkpoints.get().is_some()
+    }
+
+    /// Refreshes a read-only log for a caller that waits for it.
+    pub(crate) fn poll_owner(&self) -> Result<()> {
+        let Some(checkpoints) = self.link.checkpoints.get() else {
+            return Ok(());
+        };
+        match self.refresh(Some(&checkpoints.stored(self)?)) {
+            Ok(Refreshed::Gone) => self.mark_deleted(),
+            Err(e) if !e.is_changed_meanwhile() => return Err(e),
+            Ok(Refreshed::UpToDate) | Err(_) => {}
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,17 @@
+//! The methods of [`super::Log`]. They delegate to its parts, repeat attempts, and call the manager with no lock held.
+
+mod append;
+mod catch_up;
+mod copy;
+mod flush;
+mod freeze;
+mod info;
+mod link;
+mod read;
+mod remove;
+
+pub use catch_up::CopyStep;
+pub use freeze::Frozen;
+pub use info::{LastOfProducer, LastOfProducers, LogInfo};
+pub(super) use link::Link;
+pub(crate) use link::{Consumers, LogListener, OwnerCheckpoints};

@@ -1,0 +1,169 @@
+//! Retention, truncation, the cleaner's swap and deletion on a full disk. Programs use the manager's methods, which also
+//! write the checkpoints.
+
+use std::sync::Arc;
+
+use crate::config::LogConfig;
+use crate::error::Result;
+use crate::format::names::FileState;
+use crate::io::{wall_offset_ms, wall_time};
+use crate::log::counters::retention_percent;
+use crate::log::dir::spill;
+use crate::log::{Deleted, Expired, Log, SegmentList, Shape};
+use crate::segment::{Segment, SegmentWriter, remove_files};
+use crate::types::{Offset, TimestampMs};
+
+impl Log {
+    /// The segments that retention would delete now.
+    #[doc(hidden)]
+    pub fn expired(&self) -> Result<Expired> {
+        self.expired_under(&self.config())
+    }
+
+    /// As [`Self::expired`], with the limits of `config`.
+    pub(crate) fn expired_under(&self, config: &LogConfig) -> Result<Expired> {
+        self.remover.expired(config, || self.first_unconsumed())
+    }
+
+    /// The first step of retention: raises the log start offset past the expired segments. Returns whether there are any.
+    #[doc(hidden)]
+    pub fn begin_retention(&self) -> Result<bool> {
+        self.begin_retention_under(&self.config())
+    }
+
+    /// As [`Self::begin_retention`], with the limits of `config`.
+    pub(crate) fn begin_retention_under(&self, config: &LogConfig) -> Result<bool> {
+        self.local.check_changeable()?;
+        let expired = self.expired_under(config)?;
+        if expired.segments > 0 {
+            self.warn_of_unconsumed(expired.log_start);
+            self.remover.begin_retention(&expired)?;
+        }
+        Ok(expired.segments > 0)
+    }
+
+    /// The second step: deletes the segments below the log start offset. [`Log::remove_retired`] removes their files.
+    #[doc(hidden)]
+    pub fn delete_below_start(&self) -> Result<Deleted> {
+        self.remover.delete_below_start()
+    }
+
+    /// Updates the metric RetentionSizeInPercent (manager.md 14).
+    #[doc(hidden)]
+    pub fn end_retention(&self) {
+        let percent = retention_percent(self.size_bytes(), self.config().retention_bytes);
+        self.counters.set_retention_percent(percent);
+    }
+
+    /// Hides the records below `before` (-1: the high watermark), as DeleteRecords does, whatever the cleanup policy is. Returns
+    /// the log start offset, which never falls. OFFSET_OUT_OF_RANGE above the high watermark and below -1.
+    #[doc(hidden)]
+    pub fn delete_records(&self, before: Offset) -> Result<Offset> {
+        let before = if before == Offset::NONE {
+            self.high_watermark()
+        } else {
+            before
+        };
+        self.remover.delete_records(before)?;
+        Ok(self.start_offset())
+    }
+
+    /// Makes `target` the log end offset, and caps the high watermark and the log start offset at it. The whole batch that holds
+    /// it is deleted. Returns whether any record was.
+    #[doc(hidden)]
+    pub fn truncate_to(&self, target: Offset) -> Result<bool> {
+        self.remover.truncate_to(target)
+    }
+
+    /// Deletes all records. The log continues at `target`, and starts at `start` (default: `target`).
+    #[doc(hidden)]
+    pub fn truncate_fully(&self, target: Offset, start: Option<Offset>) -> Result<()> {
+        self.remover.truncate_fully(target, start.unwrap_or(target))
+    }
+
+    /// Removes the files whose `file.delete.delay.ms` has passed: the task `delete-file`. Returns when the next ones are due.
+    #[doc(hidden)]
+    pub fn remove_retired(&self) -> Result<Option<TimestampMs>> {
+        let next = self.remove_due(self.local.clock().monotonic())?;
+        Ok(next.map(|due| wall_time(self.local.clock(), due)))
+    }
+
+    /// As [`Self::remove_retired`], as if it were `now`.
+    #[doc(hidden)]
+    pub fn remove_retired_by(&self, now: TimestampMs) -> Result<Option<TimestampMs>> {
+        let clock = self.local.clock();
+        let next = self.remove_due(TimestampMs(now.0.saturating_sub(wall_offset_ms(clock))))?;
+        Ok(next.map(|due| wall_time(clock, due)))
+    }
+
+    /// As [`Self::remove_retired_by`], in monotonic time.
+    pub(crate) fn remove_due(&self, now: TimestampMs) -> Result<Option<TimestampMs>> {
+        self.remover.remove_due(now)
+    }
+
+    /// The segments, and the token that [`Self::replace_segments`] needs.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn segments_and_shape(&self) -> (Arc<SegmentList>, Shape) {
+        self.remover.segments_and_shape()
+    }
+
+    /// Creates a `.cleaned` segment for [`Self::replace_segments`]. Until then, a load would remove it.
+    #[doc(hidden)]
+    pub fn create_cleaned(&self, base: Offset) -> Result<SegmentWriter> {
+        self.remover.create_cleaned(base)
+    }
+
+    /// Removes the files of a `.cleaned` segment, ignoring failures.
+    #[doc(hidden)]
+    pub fn discard_cleaned(&self, base: Offset) {
+        let _ = remove_files(self.local.fs(), &self.dir(), base, FileState::Cleaned);
+    }
+
+    /// Replaces `old` segments with `new` ones, which are complete and synced. Fails with CLEAN_ABORTED, changing nothing, if the
+    /// log was truncated since `shape` or an old segment was deleted. After a failure halfway the log rejects changes until it
+    /// is reopened, which finishes the swap.
+    #[doc(hidden)]
+    pub fn replace_segments(
+        &self,
+        new: &[Arc<Segment>],
+        old: &[Arc<Segment>],
+        shape: Shape,
+    ) -> Result<()> {
+        self.remover.replace_segments(new, old, shape)
+    }
+
+    /// Runs a deletion, during which derived files that do not fit on the disk are kept in memory.
+    pub(crate) fn spilling<T>(&self, delete: impl FnOnce() -> T) -> T {
+        self.published.limit_checkpoint();
+        spill::allow(delete)
+    }
+
+    pub(crate) fn has_spilled_files(&self) -> bool {
+        self.local.has_spilled_files()
+    }
+
+    /// Writes the spilled files if they fit by now.
+    pub(crate) fn try_write_spilled(&self) -> Result<()> {
+        if !self.has_spilled_files() {
+            return Ok(());
+        }
+        let written = self.writer.lock().check_writable();
+        written.or_else(|e| if e.is_no_space() { Ok(()) } else { Err(e) })
+    }
+
+    pub(crate) fn borrow_space(&self) -> Result<bool> {
+        self.remover.borrow_space()
+    }
+
+    pub(crate) fn remove_oldest(&self, limit: Offset) -> Result<Option<Deleted>> {
+        self.remover.remove_oldest(limit)
+    }
+
+    /// Drops the closed segments of a deleted log, whose mapped indexes would stay allocated while a handle is open.
+    pub(crate) fn release_segments(&self) {
+        if let Some(active) = self.segments().last() {
+            self.published.remove_segments_below(active.base_offset());
+        }
+    }
+}

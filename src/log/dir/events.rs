@@ -1,0 +1,443 @@
+//! Events about logs and directories, and their delivery to listeners.
+//!
+//! Publishing never blocks: a listener queues the event or counts it as lost. A warning that no listener wants is kept for the
+//! first one that does; other unwanted events are not even created. Only a listener's own lock is taken after the hub's.
+
+use std::fmt;
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
+
+use parking_lot::Mutex;
+
+use crate::error::{Error, ErrorKind};
+use crate::log::report::{Finding, FindingKind, escape};
+use crate::types::{Offset, TimestampMs, TopicPartition};
+
+/// The most warnings that are kept for a listener that has not subscribed yet.
+const UNDELIVERED_MAX: usize = 256;
+
+macro_rules! event_kinds {
+    ($($(#[$doc:meta])* $variant:ident = $bit:literal, $name:literal;)*) => {
+        /// What kind of event it is. The number is its bit in a mask.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+        #[repr(u64)]
+        #[non_exhaustive]
+        pub enum EventKind { $($(#[$doc])* $variant = 1 << $bit,)* }
+
+        impl EventKind {
+            /// Every kind, in the order of their bits.
+            pub const ALL: &'static [EventKind] = &[$(EventKind::$variant,)*];
+
+            /// Its name in a line.
+            #[must_use]
+            pub const fn name(self) -> &'static str {
+                match self { $(EventKind::$variant => $name,)* }
+            }
+        }
+    };
+}
+
+event_kinds! {
+    /// `count` events were dropped here because the stream was full. Delivered whatever the mask is.
+    Lost = 0, "lost";
+    /// Unflushed bytes were checked at startup; some may have been truncated.
+    Recovered = 1, "recovered";
+    /// A derived file was missing or invalid and was rebuilt, or a checkpoint or metadata file was replaced.
+    Repaired = 2, "repaired";
+    /// Something that is not Kafka's was found and left alone.
+    Ignored = 3, "ignored";
+    /// A configuration key was not used, or not as it was written.
+    Config = 4, "config";
+    /// A log could not be opened.
+    LoadFailed = 5, "load-failed";
+    /// A log directory went offline, with its logs. `status` is the cause.
+    DirOffline = 6, "dir-offline";
+    /// A log was created.
+    LogCreated = 7, "log-created";
+    /// A log was deleted.
+    LogDeleted = 8, "log-deleted";
+    /// A segment was rolled; `offset` is the new base offset.
+    Rolled = 9, "rolled";
+    /// Retention deleted `count` segments with `bytes` bytes; `offset` is the new log start offset.
+    SegmentsDeleted = 10, "segments-deleted";
+    /// A log was truncated; `offset` is the new log end offset.
+    Truncated = 11, "truncated";
+    /// A log was cleaned.
+    Cleaned = 12, "cleaned";
+    /// A log was moved to another directory, which is `dir`.
+    Moved = 13, "moved";
+    /// A task of [`crate::manager::Manager::tick`] failed; the text begins with its name.
+    TaskFailed = 14, "task-failed";
+}
+
+impl EventKind {
+    /// Its bit in a mask.
+    #[must_use]
+    pub const fn bit(self) -> u64 {
+        self as u64
+    }
+
+    /// The bits of all kinds.
+    #[must_use]
+    pub fn all_bits() -> u64 {
+        Self::ALL.iter().fold(0, |bits, kind| bits | kind.bit())
+    }
+
+    /// Whether a person should learn of such an event. Warnings are kept until a stream receives them, and remain readable
+    /// after the manager has closed.
+    #[must_use]
+    pub const fn is_warning(self) -> bool {
+        matches!(
+            self,
+            Self::Lost
+                | Self::Recovered
+                | Self::Repaired
+                | Self::Config
+                | Self::LoadFailed
+                | Self::DirOffline
+                | Self::TaskFailed
+        )
+    }
+
+    fn of_finding(kind: FindingKind) -> Self {
+        match kind {
+            FindingKind::Recovered => Self::Recovered,
+            FindingKind::Repaired => Self::Repaired,
+            FindingKind::Ignored => Self::Ignored,
+            FindingKind::Config => Self::Config,
+            FindingKind::Failed => Self::LoadFailed,
+        }
+    }
+}
+
+/// Something that happened.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Event {
+    /// What kind.
+    pub kind: EventKind,
+    /// The time on the manager's clock. For findings of the load report, the start of the open.
+    pub time: TimestampMs,
+    /// The log directory.
+    pub dir: Option<PathBuf>,
+    /// The log, if it concerns one.
+    pub partition: Option<TopicPartition>,
+    /// The status of a failure.
+    pub status: Option<ErrorKind>,
+    /// An offset: see the kind.
+    pub offset: Option<Offset>,
+    /// How many: see the kind.
+    pub count: Option<u64>,
+    /// How many bytes: see the kind.
+    pub bytes: Option<u64>,
+    /// A description.
+    pub text: String,
+}
+
+impl Event {
+    /// An event with no details.
+    #[must_use]
+    pub fn new(kind: EventKind, time: TimestampMs) -> Self {
+        Self {
+            kind,
+            time,
+            dir: None,
+            partition: None,
+            status: None,
+            offset: None,
+            count: None,
+            bytes: None,
+            text: String::new(),
+        }
+    }
+
+    /// The event for a finding of the load report.
+    #[must_use]
+    pub fn of_finding(finding: &Finding, time: TimestampMs) -> Self {
+        Self {
+            dir: Some(finding.dir.clone()).filter(|dir| !dir.as_os_str().is_empty()),
+            partition: finding.partition.clone(),
+            status: finding.status,
+            text: finding.text.clone(),
+            ..Self::new(EventKind::of_finding(finding.kind), time)
+        }
+    }
+
+    /// Sets the status and the text from an error.
+    #[must_use]
+    pub fn with_error(mut self, error: &Error) -> Self {
+        self.status = Some(error.kind());
+        error.message().clone_into(&mut self.text);
+        self
+    }
+}
+
+impl fmt::Display for Event {
+    /// `kind TAB time_ms TAB dir TAB topic-partition TAB status TAB offset TAB count TAB bytes TAB text`, "-" for what there
+    /// is not.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fn field(value: Option<impl fmt::Display>) -> String {
+            value.map_or_else(|| "-".to_owned(), |value| escape(&value.to_string()))
+        }
+        write!(
+            f,
+            "{}\t{}\t{}\t{}\t{}\t{}\t{}\t{}\t{}",
+            self.kind.name(),
+            self.time,
+            field(self.dir.as_ref().map(|dir| dir.display())),
+            field(self.partition.as_ref()),
+            field(self.status.map(ErrorKind::name)),
+            field(self.offset),
+            field(self.count),
+            field(self.bytes),
+            escape(&self.text)
+        )
+    }
+}
+
+/// Receives events under the hub's lock, so it must not block or publish.
+pub(crate) trait EventListener: Send + Sync + fmt::Debug {
+    /// The kinds that it wants, as bits.
+    fn wanted(&self) -> u64;
+    fn receive(&self, event: &Arc<Event>);
+    /// Called after the last event.
+    fn end(&self);
+}
+
+/// Delivers events to the listeners.
+#[derive(Debug, Default)]
+pub(crate) struct EventHub {
+    /// The union of the listeners' masks.
+    wanted: AtomicU64,
+    state: Mutex<HubState>,
+}
+
+#[derive(Debug, Default)]
+struct HubState {
+    listeners: Vec<Weak<dyn EventListener>>,
+    /// Lasting conditions, such as an offline directory, which every new listener receives.
+    standing: Vec<Arc<Event>>,
+    /// Warnings that no listener has received, oldest first.
+    undelivered: Vec<Arc<Event>>,
+    /// The count and the time of the last of the warnings that did not fit in `undelivered`.
+    dropped: Option<(u64, TimestampMs)>,
+    has_ended: bool,
+}
+
+impl EventHub {
+    /// Publishes `event()` if it is a warning, or if a listener wants its kind.
+    pub(crate) fn publish(&self, kind: EventKind, event: impl FnOnce() -> Event) {
+        // Relaxed: a listener that subscribes at the same moment may or may not receive this event.
+        if !kind.is_warning() && self.wanted.load(Ordering::Relaxed) & kind.bit() == 0 {
+            return;
+        }
+        let event = Arc::new(event());
+        let mut state = self.state.lock();
+        if !state.deliver(&event) && kind.is_warning() {
+            state.keep(event);
+        }
+    }
+
+    /// Publishes a lasting condition, which later listeners receive too.
+    pub(crate) fn publish_standing(&self, event: Event) {
+        let event = Arc::new(event);
+        let mut state = self.state.lock();
+        state.deliver(&event);
+        state.standing.push(event);
+    }
+
+    /// Subscribes a listener until it is dropped. It first receives `before` and the kept events.
+    pub(crate) fn listen(
+        &self,
+        listener: &Arc<dyn EventListener>,
+        before: impl Iterator<Item = Event>,
+    ) {
+        let mut state = self.state.lock();
+        let wanted = listener.wanted();
+        let standing = state.standing.clone();
+        for event in before.map(Arc::new).chain(standing) {
+            if event.kind.bit() & wanted != 0 {
+                listener.receive(&event);
+            }
+        }
+        for event in state.take_undelivered(wanted) {
+            listener.receive(&event);
+        }
+        if state.has_ended {
+            listener.end();
+        } else {
+            state.listeners.push(Arc::downgrade(listener));
+            self.wanted.store(state.wanted(), Ordering::Relaxed);
+        }
+    }
+
+    /// Removes dropped listeners. Does nothing if the lock is held, which in a forked child may be forever; the next
+    /// subscription or drop then does it.
+    pub(crate) fn tidy(&self) {
+        if let Some(mut state) = self.state.try_lock() {
+            self.wanted.store(state.wanted(), Ordering::Relaxed);
+        }
+    }
+
+    /// Ends every listener.
+    pub(crate) fn end(&self) {
+        let mut state = self.state.lock();
+        state.has_ended = true;
+        for listener in std::mem::take(&mut state.listeners) {
+            if let Some(listener) = listener.upgrade() {
+                listener.end();
+            }
+        }
+        self.wanted.store(0, Ordering::Relaxed);
+    }
+}
+
+impl HubState {
+    /// Returns whether any listener wanted the event.
+    fn deliver(&self, event: &Arc<Event>) -> bool {
+        let mut is_delivered = false;
+        for listener in self.listeners.iter().filter_map(Weak::upgrade) {
+            if listener.wanted() & event.kind.bit() != 0 {
+                listener.receive(event);
+                is_delivered = true;
+            }
+        }
+        is_delivered
+    }
+
+    fn keep(&mut self, warning: Arc<Event>) {
+        if self.undelivered.len() < UNDELIVERED_MAX {
+            self.undelivered.push(warning);
+        } else {
+            let count = self.dropped.map_or(0, |(count, _)| count);
+            self.dropped = Some((count + 1, warning.time));
+        }
+    }
+
+    /// Removes the kept warnings of the `wanted` kinds, followed by a `Lost` event if any were dropped.
+    fn take_undelivered(&mut self, wanted: u64) -> Vec<Arc<Event>> {
+        let is_wanted = |event: &mut Arc<Event>| event.kind.bit() & wanted != 0;
+        let mut taken: Vec<_> = self.undelivered.extract_if(.., is_wanted).collect();
+        if let Some((count, time)) = self.dropped.take_if(|_| !taken.is_empty()) {
+            taken.push(Arc::new(Event {
+                count: Some(count),
+                ..Event::new(EventKind::Lost, time)
+            }));
+        }
+        taken
+    }
+
+    /// The union of the remaining listeners' masks.
+    fn wanted(&mut self) -> u64 {
+        self.listeners
+            .retain(|listener| listener.strong_count() > 0);
+        self.listeners
+            .iter()
+            .filter_map(Weak::upgrade)
+            .fold(0, |bits, listener| bits | listener.wanted())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[derive(Debug, Default)]
+    struct Heard(Mutex<Vec<EventKind>>);
+
+    impl EventListener for Heard {
+        fn wanted(&self) -> u64 {
+            EventKind::Rolled.bit() | EventKind::DirOffline.bit()
+        }
+
+        fn receive(&self, event: &Arc<Event>) {
+            self.0.lock().push(event.kind);
+        }
+
+        fn end(&self) {
+            self.0.lock().clear();
+        }
+    }
+
+    fn event(kind: EventKind) -> Event {
+        Event::new(kind, TimestampMs(7))
+    }
+
+    #[test]
+    fn what_nobody_wants_is_not_even_made() {
+        let hub = EventHub::default();
+        hub.publish(EventKind::Rolled, || unreachable!("nobody listens"));
+        let heard = Arc::new(Heard::default());
+        hub.listen(
+            &(Arc::clone(&heard) as Arc<dyn EventListener>),
+            std::iter::empty(),
+        );
+        hub.publish(EventKind::LogCreated, || unreachable!("nobody wants it"));
+        hub.publish(EventKind::Rolled, || event(EventKind::Rolled));
+        assert_eq!(*heard.0.lock(), [EventKind::Rolled]);
+        drop(heard);
+        hub.tidy();
+        hub.publish(EventKind::Rolled, || {
+            unreachable!("nobody listens any more")
+        });
+    }
+
+    #[test]
+    fn who_comes_late_hears_what_is_still_so_once() {
+        let hub = EventHub::default();
+        hub.publish_standing(event(EventKind::DirOffline));
+        let heard = Arc::new(Heard::default());
+        let before = [event(EventKind::Config), event(EventKind::Rolled)];
+        hub.listen(
+            &(Arc::clone(&heard) as Arc<dyn EventListener>),
+            before.into_iter(),
+        );
+        hub.publish_standing(event(EventKind::DirOffline));
+        assert_eq!(
+            *heard.0.lock(),
+            [
+                EventKind::Rolled,
+                EventKind::DirOffline,
+                EventKind::DirOffline
+            ]
+        );
+        hub.end();
+        assert!(heard.0.lock().is_empty(), "it heard the end");
+        let late = Arc::new(Heard::default());
+        late.0.lock().push(EventKind::Rolled);
+        hub.listen(
+            &(Arc::clone(&late) as Arc<dyn EventListener>),
+            std::iter::empty(),
+        );
+        assert!(late.0.lock().is_empty(), "so does who comes after it");
+    }
+
+    #[test]
+    fn a_line_has_nine_fields_and_every_kind_a_name_and_a_bit_of_its_own() {
+        let full = Event {
+            dir: Some(PathBuf::from("/a\tb")),
+            partition: Some(TopicPartition::new("t", 3)),
+            status: Some(ErrorKind::NoSpace),
+            offset: Some(Offset(5)),
+            count: Some(2),
+            bytes: Some(9),
+            text: "two\nlines".to_owned(),
+            ..event(EventKind::TaskFailed)
+        };
+        assert_eq!(
+            full.to_string(),
+            "task-failed\t7\t/a\\tb\tt-3\tKLOG_ERR_NO_SPACE\t5\t2\t9\ttwo\\nlines"
+        );
+        assert_eq!(
+            event(EventKind::Moved).to_string(),
+            "moved\t7\t-\t-\t-\t-\t-\t-\t"
+        );
+        for (i, kind) in EventKind::ALL.iter().enumerate() {
+            assert_eq!(kind.bit(), 1 << i, "{}", kind.name());
+        }
+        assert_eq!(
+            EventKind::all_bits().count_ones() as usize,
+            EventKind::ALL.len()
+        );
+    }
+}

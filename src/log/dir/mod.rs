@@ -1,0 +1,298 @@
+//! State that logs share: that of a log directory ([`DirHealth`]) and that of all directories of a manager ([`Shared`]).
+//!
+//! An I/O error that may have lost data takes the whole directory offline until it is reopened (manager.md 11, durability.md).
+
+mod checkpoint_files;
+mod events;
+mod monitor;
+pub(super) mod spill;
+mod sync_requests;
+
+use std::fmt::Debug;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
+
+use once_cell::race::OnceBox;
+use parking_lot::Mutex;
+
+use super::corruption_rules::{CorruptionRules, Custody};
+use crate::config::BrokerConfig;
+use crate::error::{Error, ErrorKind, Result};
+use crate::io::{Bell, Clock, FileSystem, SystemClock};
+use crate::types::TimestampMs;
+
+use checkpoint_files::CheckpointFiles;
+pub(crate) use checkpoint_files::Urgency;
+pub(crate) use events::EventListener;
+pub use events::{Event, EventKind};
+pub use monitor::FlushStats;
+pub(crate) use monitor::Monitor;
+use spill::SpilledFiles;
+pub(crate) use sync_requests::SyncRequests;
+
+/// How long a directory counts as full after a lack of space: two default retention check intervals.
+const FULL_FOR_MS: i64 = 600_000;
+
+/// A waiter. `wake` must not block.
+pub(crate) trait Wake: Debug + Send + Sync {
+    fn wake(&self);
+}
+
+impl Wake for Bell {
+    fn wake(&self) {
+        self.ring();
+    }
+}
+
+/// What all directories of a manager share, because a log can move between them.
+#[derive(Debug)]
+pub(crate) struct Shared {
+    monitor: Arc<Monitor>,
+    corruption: CorruptionRules,
+    spilled: Arc<SpilledFiles>,
+    syncs: SyncRequests,
+}
+
+impl Shared {
+    pub(crate) fn new(clock: Arc<dyn Clock>, broker: &BrokerConfig, custody: Custody) -> Arc<Self> {
+        Arc::new(Self {
+            monitor: Arc::new(Monitor::new(clock)),
+            corruption: CorruptionRules::new(broker, custody),
+            spilled: Arc::default(),
+            syncs: SyncRequests::new(broker),
+        })
+    }
+
+    pub(crate) fn monitor(&self) -> &Arc<Monitor> {
+        &self.monitor
+    }
+
+    pub(crate) fn syncs(&self) -> &SyncRequests {
+        &self.syncs
+    }
+
+    pub(super) fn corruption(&self) -> &CorruptionRules {
+        &self.corruption
+    }
+}
+
+/// The state of one log directory, shared by everything that lives in it.
+#[derive(Debug)]
+pub struct DirHealth {
+    path: PathBuf,
+    failure: OnceBox<Error>,
+    shared: Arc<Shared>,
+    /// Woken when the directory goes offline.
+    waits: Mutex<Vec<Weak<dyn Wake>>>,
+    names: NewNames,
+    /// When an operation last failed for lack of space, in monotonic time.
+    full_at: Mutex<Option<TimestampMs>>,
+    checkpoints: CheckpointFiles,
+}
+
+/// The sequence number of a new partition directory whose entry in the log directory is not synced yet.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct NewName(u64);
+
+/// How many partition directories were created since the log directory was opened, and how many of them are durable.
+#[derive(Debug, Default)]
+struct NewNames {
+    made: AtomicU64,
+    durable: Mutex<u64>,
+}
+
+impl DirHealth {
+    /// An online directory that belongs to no manager.
+    #[must_use]
+    pub fn new(path: PathBuf) -> Self {
+        let shared = Shared {
+            monitor: Arc::new(Monitor::new(Arc::new(SystemClock))),
+            corruption: CorruptionRules::default(),
+            spilled: Arc::default(),
+            syncs: SyncRequests::default(),
+        };
+        Self::watched(path, Arc::new(shared))
+    }
+
+    /// An online directory of a manager.
+    pub(crate) fn watched(path: PathBuf, shared: Arc<Shared>) -> Self {
+        Self {
+            path,
+            failure: OnceBox::new(),
+            shared,
+            waits: Mutex::default(),
+            names: NewNames::default(),
+            full_at: Mutex::default(),
+            checkpoints: CheckpointFiles::default(),
+        }
+    }
+
+    /// Records a new partition directory. [`Self::sync_name`] makes its entry durable.
+    #[must_use]
+    pub(crate) fn name_made(&self) -> NewName {
+        NewName(self.names.made.fetch_add(1, Ordering::SeqCst) + 1)
+    }
+
+    /// Makes an entry and all earlier ones durable, so logs that were created together share one sync.
+    pub(crate) fn sync_name(&self, fs: &dyn FileSystem, name: NewName) -> Result<()> {
+        let mut durable = self.names.durable.lock();
+        if *durable >= name.0 {
+            return Ok(());
+        }
+        // A failed sync is never retried: the retry would succeed although the entries may be lost.
+        self.check()?;
+        // Read before the sync, which may miss later entries.
+        let made = self.names.made.load(Ordering::SeqCst);
+        fs.sync_dir(&self.path).map_err(|e| self.judge(e))?;
+        *durable = made;
+        Ok(())
+    }
+
+    pub(super) fn shared(&self) -> &Arc<Shared> {
+        &self.shared
+    }
+
+    pub(crate) fn monitor(&self) -> &Monitor {
+        &self.shared.monitor
+    }
+
+    /// The directory.
+    #[must_use]
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// The failure that took it offline.
+    #[must_use]
+    pub fn failure(&self) -> Option<Error> {
+        self.failure.get().cloned()
+    }
+
+    /// Whether an operation has recently failed for lack of space.
+    pub(crate) fn is_full(&self) -> bool {
+        self.full_at
+            .lock()
+            .is_some_and(|at| self.monitor().monotonic().0.saturating_sub(at.0) <= FULL_FOR_MS)
+    }
+
+    /// Fails with DIR_OFFLINE if the directory is offline.
+    pub fn check(&self) -> Result<()> {
+        match self.failure.get() {
+            None => Ok(()),
+            Some(failure) => Err(Error::new(
+                ErrorKind::DirOffline,
+                format!(
+                    "the log directory {} is offline after an earlier failure ({failure}); close and reopen the manager",
+                    self.path.display()
+                ),
+            )
+            .in_file(&self.path)
+            .taking_dir_offline()),
+        }
+    }
+
+    /// Takes the directory offline and returns the error, marked as having done so. The first failure is kept.
+    #[must_use]
+    pub fn fail(&self, error: Error) -> Error {
+        if self.failure.set(Box::new(error.clone())).is_ok() {
+            self.monitor().events().publish_standing(Event {
+                dir: Some(self.path.clone()),
+                ..Event::new(EventKind::DirOffline, self.monitor().now()).with_error(&error)
+            });
+            // After the failure is stored, because the waiters check it.
+            let waits = std::mem::take(&mut *self.waits.lock());
+            for list in waits.iter().filter_map(Weak::upgrade) {
+                list.wake();
+            }
+        }
+        error.taking_dir_offline()
+    }
+
+    /// Registers the wait list of a log. The caller checks the directory afterwards.
+    pub(super) fn wake_when_offline(&self, list: Weak<dyn Wake>) {
+        let mut waits = self.waits.lock();
+        // Drops the lists of deleted logs, at amortised constant cost.
+        if waits.len() == waits.capacity() {
+            waits.retain(|list| list.strong_count() > 0);
+        }
+        waits.push(list);
+    }
+
+    /// As [`Self::fail`] for failures that may have lost data: I/O errors, and any failed sync. A failed read, a rejected
+    /// operation, a full disk and a lack of descriptors lose nothing and fail only the one call.
+    #[must_use]
+    pub fn judge(&self, error: Error) -> Error {
+        if error.is_no_space() {
+            *self.full_at.lock() = Some(self.monitor().monotonic());
+        }
+        if error.is_disk_failure() {
+            self.fail(error)
+        } else {
+            error
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[derive(Debug, Default)]
+    struct Heard(Mutex<Vec<Arc<Event>>>);
+
+    impl EventListener for Heard {
+        fn wanted(&self) -> u64 {
+            EventKind::DirOffline.bit()
+        }
+
+        fn receive(&self, event: &Arc<Event>) {
+            self.0.lock().push(Arc::clone(event));
+        }
+
+        fn end(&self) {}
+    }
+
+    /// The second may have waited while the first failed: the system tells a failure once.
+    #[test]
+    fn names_whose_sync_failed_are_not_synced_again() {
+        use crate::io::SimFs;
+        use crate::io::sim::{Fault, OpKind};
+        let fs = SimFs::new();
+        let dir = Path::new("/d");
+        fs.create_dir(dir).unwrap();
+        let health = DirHealth::new(dir.to_path_buf());
+        let (first, second) = (health.name_made(), health.name_made());
+        // Without a descriptor nothing was synced, and nothing failed.
+        fs.inject(Fault::once(OpKind::SyncDir, "/d", libc::EMFILE));
+        let refused = health.sync_name(&fs, first).unwrap_err();
+        assert_eq!(refused.kind(), ErrorKind::NoFiles);
+        fs.inject(Fault::once(OpKind::SyncDir, "/d", libc::EIO));
+        assert!(health.sync_name(&fs, first).unwrap_err().took_dir_offline());
+        let syncs = fs.counts().dir_syncs;
+        let refused = health.sync_name(&fs, second).unwrap_err();
+        assert_eq!(refused.kind(), ErrorKind::DirOffline);
+        assert_eq!(fs.counts().dir_syncs, syncs);
+    }
+
+    /// Several threads may fail in one directory at the same time.
+    #[test]
+    fn the_first_failure_is_remembered_and_told_and_no_other() {
+        let health = DirHealth::new(PathBuf::from("/d"));
+        let heard = Arc::new(Heard::default());
+        let listener = Arc::clone(&heard) as Arc<dyn EventListener>;
+        let events = health.monitor().events();
+        events.listen(&listener, std::iter::empty());
+        for text in ["first", "second"] {
+            let failed = health.fail(Error::new(ErrorKind::KafkaStorage, text));
+            assert!(failed.took_dir_offline());
+        }
+        assert_eq!(health.failure().unwrap().message(), "first");
+        let heard = heard.0.lock();
+        assert_eq!(heard.len(), 1, "{heard:?}");
+        assert_eq!(
+            (heard[0].dir.as_deref(), &*heard[0].text),
+            (Some(Path::new("/d")), "first")
+        );
+    }
+}

@@ -1,0 +1,107 @@
+//! The syncs that logs leave to a tick or the background thread: deferred rolls and `flush.ms`.
+//!
+//! The first unflushed append schedules its log `flush.ms` later. If `log.flush.scheduler.interval.ms` is set, nothing is
+//! scheduled and Kafka's periodic check applies.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use parking_lot::Mutex;
+
+use crate::config::BrokerConfig;
+use crate::io::Bell;
+use crate::types::{TimestampMs, TopicPartition};
+
+/// The requests of all logs of a manager. Times are monotonic.
+#[derive(Debug, Default)]
+pub(crate) struct SyncRequests {
+    unsynced_segments_max: usize,
+    defer_bytes_min: u64,
+    has_rolls: AtomicBool,
+    schedules_flushes: bool,
+    flushes: Mutex<BTreeSet<(TimestampMs, TopicPartition)>>,
+    /// The shortest `flush.ms` that any log has had.
+    shortest_ms: Mutex<Option<i64>>,
+    wake: Arc<Bell>,
+}
+
+impl SyncRequests {
+    pub(super) fn new(broker: &BrokerConfig) -> Self {
+        Self {
+            unsynced_segments_max: broker.roll_max_unsynced_segments as usize,
+            defer_bytes_min: u64::from(broker.roll_defer_min_bytes),
+            schedules_flushes: !broker.has_flush_scheduler_interval,
+            ..Self::default()
+        }
+    }
+
+    /// Rings when there is a new request.
+    pub(crate) fn wake(&self) -> &Arc<Bell> {
+        &self.wake
+    }
+
+    /// `klog.roll.max.unsynced.segments`.
+    pub(crate) fn unsynced_segments_max(&self) -> usize {
+        self.unsynced_segments_max
+    }
+
+    /// Whether a segment of this size is worth the cost of a roll marker.
+    pub(crate) fn is_worth_deferring(&self, segment_bytes: u64) -> bool {
+        self.unsynced_segments_max > 0 && segment_bytes >= self.defer_bytes_min
+    }
+
+    /// Requests the sync of a rolled segment, or a roll marker.
+    pub(crate) fn request_roll_sync(&self) {
+        self.keep_roll_request();
+        self.wake.ring();
+    }
+
+    /// Leaves a request that failed for the next tick.
+    pub(crate) fn keep_roll_request(&self) {
+        self.has_rolls.store(true, Ordering::SeqCst);
+    }
+
+    pub(crate) fn take_roll_request(&self) -> bool {
+        self.has_rolls.swap(false, Ordering::SeqCst)
+    }
+
+    /// Records the `flush.ms` of a log.
+    pub(crate) fn note_flush_interval(&self, flush_ms: i64) {
+        if self.schedules_flushes && flush_ms < i64::MAX {
+            let mut shortest = self.shortest_ms.lock();
+            *shortest = Some(shortest.map_or(flush_ms, |ms| ms.min(flush_ms)));
+        }
+    }
+
+    pub(crate) fn schedule_flush(&self, partition: &TopicPartition, due: TimestampMs) {
+        if self.schedules_flushes {
+            let mut flushes = self.flushes.lock();
+            if flushes.first().is_none_or(|(first, _)| due < *first) {
+                self.wake.ring();
+            }
+            flushes.insert((due, partition.clone()));
+        }
+    }
+
+    /// Removes and returns the logs whose flush is due at `now`.
+    pub(crate) fn take_due(&self, now: TimestampMs) -> Vec<TopicPartition> {
+        let mut flushes = self.flushes.lock();
+        let mut due = Vec::new();
+        while flushes.first().is_some_and(|(at, _)| *at <= now) {
+            due.extend(flushes.pop_first().map(|(_, partition)| partition));
+        }
+        due
+    }
+
+    pub(crate) fn first_flush(&self) -> Option<(TimestampMs, TopicPartition)> {
+        self.flushes.lock().first().cloned()
+    }
+
+    /// The earliest time at which an append after `now` can make a flush due. An append cannot wake a program that calls
+    /// `tick` itself, so that program must return by then.
+    pub(crate) fn horizon(&self, now: TimestampMs) -> TimestampMs {
+        let shortest_ms = self.shortest_ms.lock().unwrap_or(i64::MAX);
+        TimestampMs(now.0.saturating_add(shortest_ms.max(1)))
+    }
+}

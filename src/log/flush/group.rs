@@ -1,0 +1,172 @@
+//! Group commit: one thread, the leader, flushes for all threads that are waiting.
+//!
+//! Threads that alternate between appending and syncing return together. The first would sync alone, so the group waits until
+//! it is as large as the previous one, for at most half the duration of the previous sync. The last thread to arrive leads,
+//! because it needs no wake-up. A single thread never waits.
+
+use std::time::Duration;
+
+use parking_lot::{Mutex, MutexGuard};
+
+use crate::io::{Bell, Deadline, Stopwatch};
+
+/// The longest wait for other threads, which may never return after a slow sync.
+const GATHER_MAX: Duration = Duration::from_millis(10);
+/// The most threads to wait for. Others append during the sync, and share the next one.
+const GATHERED_MAX: usize = 16;
+
+/// The threads that wait for a flush of a log.
+#[derive(Debug, Default)]
+pub(super) struct FlushGroup {
+    state: Mutex<State>,
+    /// Signals the end of a flush. One call wakes all threads, whereas a condition variable wakes them in a chain.
+    ended: Bell,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    has_leader: bool,
+    /// How many flushes have ended.
+    ended: u64,
+    /// How many threads have arrived since then.
+    size: usize,
+    /// The size of the group at the end of the last flush, including its leader.
+    last_size: usize,
+    last_took: Duration,
+}
+
+/// The right to flush for the group. Dropping it wakes the others.
+#[derive(Debug)]
+pub(super) struct Leader<'a> {
+    group: &'a FlushGroup,
+    began: Stopwatch,
+}
+
+impl FlushGroup {
+    /// Waits until `is_done`, or until the caller becomes the leader.
+    pub(super) fn join(&self, is_done: impl Fn() -> bool) -> Option<Leader<'_>> {
+        loop {
+            let leader = self.lead_or_wait();
+            if leader.is_some() || is_done() {
+                return leader;
+            }
+        }
+    }
+
+    /// Leads the next flush, or waits for the end of another leader's.
+    fn lead_or_wait(&self) -> Option<Leader<'_>> {
+        let mut state = self.state.lock();
+        state.size += 1;
+        let leads_at = if state.size >= state.last_size.min(GATHERED_MAX) {
+            Deadline::AT_ONCE
+        } else if state.size == 1 {
+            // The first thread times the wait for all.
+            Deadline::within((state.last_took / 2).min(GATHER_MAX))
+        } else {
+            Deadline::NEVER
+        };
+        let ended = state.ended;
+        while state.ended == ended {
+            let until = if state.has_leader {
+                Deadline::NEVER
+            } else {
+                leads_at
+            };
+            if until.has_passed() {
+                state.has_leader = true;
+                return Some(Leader {
+                    group: self,
+                    began: Stopwatch::start(),
+                });
+            }
+            let heard = self.ended.listen();
+            MutexGuard::unlocked(&mut state, || self.ended.sleep(heard, until));
+        }
+        None
+    }
+}
+
+impl Drop for Leader<'_> {
+    fn drop(&mut self) {
+        let took = Duration::from_nanos(self.began.elapsed_ns());
+        let mut state = self.group.state.lock();
+        // Reset before they wake, so that they do not count for the next flush.
+        *state = State {
+            has_leader: false,
+            ended: state.ended + 1,
+            size: 0,
+            last_size: state.size,
+            last_took: took,
+        };
+        drop(state);
+        self.group.ended.ring();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::sync::atomic::{AtomicUsize, Ordering};
+
+    #[test]
+    fn all_that_wait_share_the_flush_that_follows() {
+        let (group, end, flushed, flushes) = (
+            FlushGroup::default(),
+            AtomicUsize::new(0),
+            AtomicUsize::new(0),
+            AtomicUsize::new(0),
+        );
+        std::thread::scope(|threads| {
+            for _ in 0..8 {
+                threads.spawn(|| {
+                    for _ in 0..200 {
+                        let mine = end.fetch_add(1, Ordering::SeqCst) + 1;
+                        let is_done = || flushed.load(Ordering::SeqCst) >= mine;
+                        if let Some(_leader) = group.join(is_done) {
+                            let upto = end.load(Ordering::SeqCst);
+                            std::thread::yield_now();
+                            flushed.fetch_max(upto, Ordering::SeqCst);
+                            flushes.fetch_add(1, Ordering::SeqCst);
+                        }
+                        assert!(is_done());
+                    }
+                });
+            }
+        });
+        let flushes = flushes.into_inner();
+        assert_eq!(flushed.into_inner(), 1600);
+        assert!((200..=1600).contains(&flushes), "{flushes}");
+        assert!(!group.state.lock().has_leader);
+    }
+
+    /// Those that shared a sync of an hour may have gone for good.
+    #[test]
+    fn a_leader_does_not_wait_long_for_those_that_do_not_come_back() {
+        let group = FlushGroup::default();
+        {
+            let mut state = group.state.lock();
+            (state.last_size, state.last_took) = (64, Duration::from_hours(1));
+        }
+        let began = Stopwatch::start();
+        assert!(group.join(|| false).is_some());
+        assert_eq!(group.state.lock().last_size, 1);
+        let waited = Duration::from_nanos(began.elapsed_ns());
+        assert!(waited < Duration::from_mins(1), "{waited:?}");
+    }
+
+    #[test]
+    fn one_alone_never_waits_and_a_leader_that_panics_leaves_its_place() {
+        let group = FlushGroup::default();
+        for _ in 0..3 {
+            let leader = group.join(|| false).expect("nobody else is there");
+            drop(leader);
+            assert_eq!(group.state.lock().last_size, 1);
+        }
+        let panicked = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
+            let _leader = group.join(|| false);
+            panic!("in a flush");
+        }));
+        assert!(panicked.is_err());
+        assert!(group.join(|| false).is_some());
+    }
+}

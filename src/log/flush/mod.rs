@@ -1,0 +1,325 @@
+//! The flush lock, and every sync of a log's records. Implements log.md 2.19, 2.20, 7, W1, W2, manager.md 10.3.
+//!
+//! Most flushes are one sync of the active segment's file. The first flush of a new log also syncs its directory entries, and
+//! the first after a deferred roll also syncs the earlier segments ([`roll`]).
+//!
+//! One flush runs at a time, outside the append lock. Threads that wait for it share the next one ([`group`]).
+
+mod group;
+mod roll;
+
+use std::ops::Deref;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+
+use parking_lot::{Mutex, MutexGuard};
+
+use super::dir::spill;
+use super::local::LocalLog;
+use super::lock_order::{Held, Level};
+use super::properties::PropertiesFile;
+use super::published::Published;
+use super::writer::Writer;
+use crate::error::{Error, Result};
+use crate::segment::Segment;
+use crate::types::{Offset, TimestampMs};
+
+use group::FlushGroup;
+
+/// The least time after which a scheduled flush that failed is tried again.
+const RETRY_MS_MIN: i64 = 100;
+
+/// Decides and runs the flushes of a log.
+#[derive(Debug)]
+pub(super) struct Flusher {
+    local: Arc<LocalLog>,
+    published: Arc<Published>,
+    writer: Arc<Writer>,
+    lock: Mutex<()>,
+    group: FlushGroup,
+    /// When a flush last raised the recovery point, or the log was opened, in monotonic time.
+    last_flush: AtomicI64,
+    /// Whether a flush for `flush.ms` is scheduled.
+    is_scheduled: AtomicBool,
+    /// A `klog.properties` that the next flush must store first.
+    unsynced_properties: Mutex<Option<PropertiesFile>>,
+}
+
+/// The flush lock, held. It also excludes truncation, retention, the cleaner's swap and moves.
+#[derive(Debug)]
+pub(super) struct FlushGuard<'a> {
+    flusher: &'a Flusher,
+    _lock: MutexGuard<'a, ()>,
+    _order: Option<Held>,
+}
+
+impl Deref for FlushGuard<'_> {
+    type Target = Flusher;
+
+    fn deref(&self) -> &Flusher {
+        self.flusher
+    }
+}
+
+impl Flusher {
+    pub(super) fn new(
+        local: &Arc<LocalLog>,
+        published: &Arc<Published>,
+        writer: &Arc<Writer>,
+    ) -> Self {
+        let syncs = local.shared().syncs();
+        syncs.note_flush_interval(local.config().flush_ms);
+        Self {
+            local: Arc::clone(local),
+            published: Arc::clone(published),
+            writer: Arc::clone(writer),
+            lock: Mutex::default(),
+            group: FlushGroup::default(),
+            last_flush: AtomicI64::new(local.clock().monotonic().0),
+            is_scheduled: AtomicBool::new(false),
+            unsynced_properties: Mutex::default(),
+        }
+    }
+
+    pub(super) fn lock(&self) -> FlushGuard<'_> {
+        self.guard(Some(Held::enter(Level::Flush)))
+    }
+
+    /// Takes the flush lock to freeze the log. The order is not checked, because a move also flushes the copy.
+    pub(super) fn lock_to_freeze(&self) -> FlushGuard<'_> {
+        self.guard(None)
+    }
+
+    fn guard(&self, order: Option<Held>) -> FlushGuard<'_> {
+        FlushGuard {
+            flusher: self,
+            _lock: self.lock.lock(),
+            _order: order,
+        }
+    }
+
+    /// Makes the log durable below `upto`. The recovery point rises as far as the sync reached, but not beyond `limit`.
+    pub(super) fn flush(&self, upto: Offset, limit: Offset) -> Result<()> {
+        let is_done = || upto <= self.published.recovery_point();
+        let _leader = loop {
+            if is_done() && !self.is_new_log() {
+                return Ok(());
+            }
+            // An empty new log is always done, so each waiter checks whether the leader has synced its directory entries.
+            if let Some(leader) = self.group.join(is_done) {
+                break leader;
+            }
+        };
+        let flush = self.lock();
+        self.local.health().check()?;
+        flush.sync_new_log()?;
+        self.sync_properties()?;
+        if is_done() {
+            return Ok(());
+        }
+        let end = flush.sync_active(sync_records)?;
+        // The segment may have rolled at `end` during the sync.
+        let _writer = flush.sync_rolled(end)?;
+        self.raise_recovery_point(end.min(limit));
+        Ok(())
+    }
+
+    pub(super) fn flush_all(&self) -> Result<()> {
+        self.local.check_changeable()?;
+        self.flush(self.published.end_offset(), Offset::MAX)
+    }
+
+    fn raise_recovery_point(&self, to: Offset) {
+        if self.published.raise_recovery_point(to) {
+            self.note_flushed();
+        }
+    }
+
+    pub(super) fn note_flushed(&self) {
+        self.last_flush
+            .store(self.local.clock().monotonic().0, Ordering::SeqCst);
+    }
+
+    /// Whether the last flush was at least `flush.ms` ago, which is Kafka's periodic check.
+    pub(super) fn is_due(&self) -> bool {
+        let last = self.last_flush.load(Ordering::SeqCst);
+        self.local.clock().monotonic().0.saturating_sub(last) >= self.local.config().flush_ms
+    }
+
+    /// Schedules a flush for an append. Returns false if one is scheduled already.
+    #[cold]
+    pub(super) fn flush_within(&self, flush_ms: i64) -> bool {
+        let is_first = !self.is_scheduled.load(Ordering::SeqCst);
+        if is_first {
+            self.schedule(flush_ms);
+        }
+        is_first
+    }
+
+    /// Applies a lower `flush.ms` to the records that are already unflushed.
+    pub(super) fn shorten_interval(&self, flush_ms: i64) {
+        self.local.shared().syncs().note_flush_interval(flush_ms);
+        if !self.local.is_read_only()
+            && self.published.recovery_point() < self.published.end_offset()
+        {
+            self.schedule(flush_ms);
+        }
+    }
+
+    fn schedule(&self, delay_ms: i64) {
+        self.is_scheduled.store(true, Ordering::SeqCst);
+        let due = TimestampMs(self.local.clock().monotonic().0.saturating_add(delay_ms));
+        let syncs = self.local.shared().syncs();
+        syncs.schedule_flush(self.local.partition(), due);
+    }
+
+    pub(super) fn flush_scheduled(&self) -> Result<()> {
+        // Cleared first, so that an append which the flush misses schedules another.
+        self.is_scheduled.store(false, Ordering::SeqCst);
+        self.flush_all().inspect_err(|e| {
+            if !e.took_dir_offline() {
+                self.schedule(RETRY_MS_MIN);
+            }
+        })
+    }
+
+    /// Syncs the rollback of a failed append, so that power loss cannot restore its batches. This is safe in an offline
+    /// directory too, because no sync of this file has failed. Returns the error for the caller.
+    pub(super) fn sync_rollback(&self, error: Error) -> Error {
+        let mut writer = self.writer.lock();
+        if !writer.sync_state().take_rollback() {
+            return error;
+        }
+        let segment = Arc::clone(writer.active());
+        drop(writer);
+        match sync_records(&segment).map_err(|e| self.local.record_error(e)) {
+            Ok(()) => error,
+            Err(e) => e.context(format_args!("after a failed append ({error})")),
+        }
+    }
+
+    /// Makes the transaction markers in the log durable before compaction acts on them. Otherwise power loss could undo the
+    /// commit of a record that has already replaced a flushed one.
+    pub(super) fn sync_txn_markers(&self) -> Result<()> {
+        let flush = self.lock();
+        self.local.check_open()?;
+        self.local.health().check()?;
+        if self.published.recovery_point() < self.published.end_offset() {
+            flush.sync_rolled(flush.sync_active(sync_records)?)?;
+        }
+        Ok(())
+    }
+
+    /// Makes the directory entries of a new log durable, before a checkpoint refers to it.
+    pub(super) fn sync_if_new(&self) -> Result<()> {
+        if !self.is_new_log() {
+            return Ok(());
+        }
+        let flush = self.lock();
+        self.local.check_open()?;
+        flush.sync_new_log()
+    }
+
+    fn is_new_log(&self) -> bool {
+        let mut writer = self.writer.lock();
+        writer.sync_state().is_new_log() && !self.local.is_deleted()
+    }
+
+    /// Makes the next flush store `file` before any record.
+    pub(super) fn defer_properties(&self, file: PropertiesFile) {
+        *self.unsynced_properties.lock() = Some(file);
+    }
+
+    /// Stores the deferred `klog.properties`, if there is one.
+    pub(super) fn sync_properties(&self) -> Result<()> {
+        let mut unsynced = self.unsynced_properties.lock();
+        if let Some(file) = unsynced.as_ref().filter(|_| !self.local.is_deleted()) {
+            match file.store(self.local.fs(), &self.local.dir()) {
+                // Retention must not wait for the space that it is about to free.
+                Err(e) if e.is_no_space() && spill::is_allowed() => return Ok(()),
+                stored => stored.map_err(|e| self.local.record_error(e))?,
+            }
+            *unsynced = None;
+        }
+        Ok(())
+    }
+
+    /// Shuts the log down cleanly. After a failure it is closed too, and its next load recovers.
+    pub(super) fn close(&self) -> Result<()> {
+        let prepared = {
+            let mut writer = self.writer.lock();
+            if self.local.check_open().is_err() {
+                return Ok(());
+            }
+            let is_writable = writer.check_writable();
+            // From here on there is no append that the flush could miss.
+            self.local.mark_closed();
+            self.published.wake_all();
+            is_writable.and_then(|()| writer.finish_active())
+        };
+        prepared
+            .and_then(|()| self.lock().sync_everything())
+            .and_then(|()| self.writer.lock().store_for_close())
+            .map_err(|e| self.local.record_error(e))
+    }
+
+    fn record_failure(&self, error: Error) -> Error {
+        self.local.record_failure("flush of", error)
+    }
+}
+
+fn sync_records(segment: &Segment) -> Result<()> {
+    segment.file().sync()
+}
+
+impl FlushGuard<'_> {
+    /// Syncs all files and directory entries. The active segment must be finished.
+    fn sync_everything(&self) -> Result<()> {
+        self.local.health().check()?;
+        self.sync_entries()?;
+        self.sync_properties()?;
+        self.stop_deferring()?;
+        self.raise_recovery_point(self.sync_active(Segment::sync_all)?);
+        Ok(())
+    }
+
+    /// Runs `sync` on the active segment. Returns the log end offset that it covers, which includes the appends that ran
+    /// while this thread waited for the lock.
+    fn sync_active(&self, sync: fn(&Segment) -> Result<()>) -> Result<Offset> {
+        let (end, active) = {
+            let writer = self.writer.lock();
+            (writer.end(), Arc::clone(writer.active()))
+        };
+        let synced = self.local.shared().monitor().time_flush(|| sync(&active));
+        synced.map(|()| end).map_err(|e| self.record_failure(e))
+    }
+
+    /// Syncs the directory entries if the log has never been flushed.
+    pub(super) fn sync_new_log(&self) -> Result<()> {
+        if self.is_new_log() {
+            self.sync_entries()
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Syncs the directory entries that are not durable, and the producer snapshot of the last roll. Appends continue.
+    fn sync_entries(&self) -> Result<()> {
+        self.local.check_has_dir()?;
+        if self.is_new_log() {
+            self.sync_properties()?;
+        }
+        let begun = self.writer.lock().begin_entry_sync();
+        let Some((sync, snapshot)) = begun.map_err(|e| self.record_failure(e))? else {
+            return Ok(());
+        };
+        let sync_own_entry = |name| self.local.health().sync_name(self.local.fs(), name);
+        let synced = (snapshot.iter().try_for_each(|file| file.sync()))
+            .and_then(|()| self.local.sync_dir())
+            .and_then(|()| sync.new_name().map_or(Ok(()), sync_own_entry));
+        self.writer
+            .lock()
+            .end_entry_sync(sync, snapshot, synced.is_ok());
+        synced.map_err(|e| self.record_failure(e))
+    }
+}

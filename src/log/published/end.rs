@@ -1,0 +1,157 @@
+//! The log end and its watermarks, which readers load together without a lock.
+//!
+//! This is a sequence lock. The version is odd while the holder of the append lock changes the values. A reader that sees it
+//! odd or changed tries again. Stores release and loads acquire, so a reader that sees an end also sees the segment list and
+//! the sizes that were stored before it.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering::{Release, SeqCst};
+use std::sync::atomic::{AtomicI64, AtomicU64, fence};
+
+use crate::segment::{Extent, Segment};
+use crate::types::Offset;
+
+/// Where a log ends (log.md 1.3).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LogEnd {
+    /// The next offset to be assigned.
+    pub offset: Offset,
+    /// Base of the active segment.
+    pub segment_base: Offset,
+    /// Bytes of complete batches in it.
+    pub position: u64,
+}
+
+impl LogEnd {
+    /// How many bytes of a segment are below this end.
+    pub(crate) fn bytes_of(self, segment: &Segment) -> u64 {
+        match segment.base_offset().cmp(&self.segment_base) {
+            std::cmp::Ordering::Less => segment.size_bytes(),
+            std::cmp::Ordering::Equal => self.position,
+            std::cmp::Ordering::Greater => 0,
+        }
+    }
+
+    /// The bytes and offsets of a segment that are below this end.
+    #[inline]
+    pub(crate) fn extent_of(self, segment: &Segment, next: Option<&Arc<Segment>>) -> Extent {
+        Extent {
+            bytes: self.bytes_of(segment),
+            limit: next.map_or(self.offset, |next| next.base_offset()),
+        }
+    }
+}
+
+/// How far readers of an isolation may read (log.md 1.1).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Watermarks {
+    /// Records below this offset are on all replicas.
+    pub high_watermark: Offset,
+    /// Where the oldest transaction begins that is open, or ended at or above the high watermark.
+    pub first_unstable: Option<Offset>,
+}
+
+impl Watermarks {
+    /// Readers of committed transactions stop here (state.md 5.3).
+    #[must_use]
+    pub fn last_stable_offset(&self) -> Offset {
+        self.first_unstable
+            .map_or(self.high_watermark, |first| first.min(self.high_watermark))
+    }
+}
+
+/// A [`LogEnd`] with its [`Watermarks`] that one thread publishes and any number read.
+#[derive(Debug, Default)]
+pub(super) struct PublishedEnd {
+    version: AtomicU64,
+    offset: AtomicI64,
+    segment_base: AtomicI64,
+    position: AtomicU64,
+    high_watermark: AtomicI64,
+    /// -1 for none.
+    first_unstable: AtomicI64,
+}
+
+impl PublishedEnd {
+    /// Publishes an end. One thread at a time: the holder of the append lock.
+    pub(super) fn publish(&self, end: LogEnd, watermarks: Watermarks) {
+        let version = self.version.load(SeqCst);
+        self.version.store(version + 1, Release);
+        self.offset.store(end.offset.0, Release);
+        self.segment_base.store(end.segment_base.0, Release);
+        self.position.store(end.position, Release);
+        self.high_watermark
+            .store(watermarks.high_watermark.0, Release);
+        self.first_unstable
+            .store(watermarks.first_unstable.unwrap_or(Offset::NONE).0, Release);
+        self.version.store(version + 2, Release);
+        // Orders the stores before the check for waiting readers.
+        fence(SeqCst);
+    }
+
+    /// What was published last.
+    pub(super) fn load_all(&self) -> (LogEnd, Watermarks) {
+        loop {
+            let before = self.version.load(SeqCst);
+            let end = LogEnd {
+                offset: Offset(self.offset.load(SeqCst)),
+                segment_base: Offset(self.segment_base.load(SeqCst)),
+                position: self.position.load(SeqCst),
+            };
+            let first_unstable = Offset(self.first_unstable.load(SeqCst));
+            let watermarks = Watermarks {
+                high_watermark: Offset(self.high_watermark.load(SeqCst)),
+                first_unstable: Some(first_unstable).filter(|first| first.0 >= 0),
+            };
+            if before.is_multiple_of(2) && self.version.load(SeqCst) == before {
+                return (end, watermarks);
+            }
+            std::hint::spin_loop();
+        }
+    }
+
+    /// The log end offset alone.
+    pub(super) fn offset(&self) -> Offset {
+        Offset(self.offset.load(SeqCst))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::sync::atomic::AtomicBool;
+
+    #[test]
+    fn readers_never_see_values_of_two_ends() {
+        let end = |n: i64| LogEnd {
+            offset: Offset(n),
+            segment_base: Offset(3 * n),
+            position: 7 * n.unsigned_abs(),
+        };
+        let marks = |n: i64| Watermarks {
+            high_watermark: Offset(n - 1),
+            first_unstable: (n % 2 == 0).then_some(Offset(n / 2)),
+        };
+        let published = PublishedEnd::default();
+        published.publish(end(0), marks(0));
+        let done = AtomicBool::new(false);
+        std::thread::scope(|scope| {
+            for _ in 0..2 {
+                scope.spawn(|| {
+                    let mut last = 0;
+                    while !done.load(SeqCst) {
+                        let (seen, watermarks) = published.load_all();
+                        assert_eq!(seen, end(seen.offset.0));
+                        assert_eq!(watermarks, marks(seen.offset.0));
+                        assert!(seen.offset.0 >= last);
+                        last = seen.offset.0;
+                    }
+                });
+            }
+            for n in 0..200_000 {
+                published.publish(end(n), marks(n));
+            }
+            done.store(true, SeqCst);
+        });
+    }
+}

@@ -1,0 +1,239 @@
+//! The waiters of a log. They are woken when an end passes their offset, and when the log is truncated, closed, deleted or
+//! offline.
+//!
+//! **No wake-up is lost.** A waiter enlists and then checks the end; a writer stores the end and then checks for waiters. All
+//! four accesses are sequentially consistent, so one side sees the other. A woken waiter checks again, and may enlist again.
+//!
+//! **An append pays one load** while there is no waiter. Otherwise it removes and wakes only the waiters whose offset it
+//! passed, so waiters for distant offsets cost almost nothing.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Weak};
+
+use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
+
+use super::Published;
+use super::watch::{WaitKind, Watch};
+use crate::log::dir::{DirHealth, Wake};
+use crate::types::Offset;
+
+#[derive(Debug, Default)]
+pub(super) struct WaitList {
+    /// How many are enlisted. SeqCst: see above.
+    count: AtomicUsize,
+    /// Allocated at first use, because most logs never have a waiter.
+    enlisted: Mutex<Option<Box<Entries>>>,
+}
+
+#[derive(Debug)]
+struct Entries {
+    next_id: u64,
+    waiting: BTreeMap<u64, Entry>,
+    /// The waiters by the offset that must be passed, for each [`WaitKind`].
+    by_offset: [BTreeSet<(Offset, u64)>; WaitKind::ALL.len()],
+    /// The log end offset and the truncation counter at the last check.
+    end_seen: Offset,
+    truncations_seen: u64,
+    /// The directory that wakes this list when it goes offline.
+    health: Weak<DirHealth>,
+    /// Waiters that are woken only when the log is closed, deleted or offline.
+    at_end: Vec<Weak<dyn Wake>>,
+}
+
+#[derive(Debug)]
+struct Entry {
+    watch: Watch,
+    wake: Arc<dyn Wake>,
+}
+
+/// A waiter's entry. Dropping it removes the waiter.
+#[derive(Debug)]
+pub(crate) struct Enlisted {
+    list: Arc<WaitList>,
+    id: u64,
+}
+
+impl Drop for Enlisted {
+    fn drop(&mut self) {
+        let left = {
+            let mut entries = self.list.entries();
+            let left = entries.remove(self.id);
+            self.list
+                .count
+                .store(entries.waiting.len(), Ordering::SeqCst);
+            left
+        };
+        // Outside the lock, because this may drop the last reference to the waiter.
+        drop(left);
+    }
+}
+
+impl Default for Entries {
+    fn default() -> Self {
+        Self {
+            next_id: 0,
+            waiting: BTreeMap::new(),
+            by_offset: <[_; WaitKind::ALL.len()]>::default(),
+            end_seen: Offset::ZERO,
+            truncations_seen: 0,
+            health: Weak::new(),
+            at_end: Vec::new(),
+        }
+    }
+}
+
+impl Entries {
+    fn set_of(&mut self, kind: WaitKind) -> Option<&mut BTreeSet<(Offset, u64)>> {
+        self.by_offset.get_mut(kind as usize)
+    }
+
+    fn add(&mut self, entry: Entry) -> u64 {
+        let id = self.next_id;
+        self.next_id += 1;
+        let condition = *entry.watch.condition();
+        if let Some(set) = self.set_of(condition.kind) {
+            set.insert((condition.offset, id));
+        }
+        self.waiting.insert(id, entry);
+        id
+    }
+
+    fn remove(&mut self, id: u64) -> Option<Entry> {
+        let entry = self.waiting.remove(&id)?;
+        let condition = *entry.watch.condition();
+        if let Some(set) = self.set_of(condition.kind) {
+            set.remove(&(condition.offset, id));
+        }
+        Some(entry)
+    }
+
+    /// Removes and returns the waiters that are due.
+    fn take_due(&mut self, log: &Published) -> Vec<Entry> {
+        let mut ids = Vec::new();
+        let truncations = log.truncations();
+        if truncations == self.truncations_seen {
+            for (kind, set) in WaitKind::ALL.iter().zip(&self.by_offset) {
+                let passed = (log.end_of(*kind), 0);
+                ids.extend(set.range(..passed).map(|(_, id)| *id));
+            }
+        } else {
+            self.truncations_seen = truncations;
+            // The log may have been truncated below any of them.
+            for entry in self.waiting.values() {
+                entry.watch.saw_end(self.end_seen);
+            }
+            ids.extend(self.waiting.keys());
+        }
+        self.end_seen = log.end_offset();
+        ids.retain(|id| {
+            let entry = self.waiting.get_mut(id);
+            entry.is_some_and(|entry| entry.watch.is_due(log))
+        });
+        ids.into_iter().filter_map(|id| self.remove(id)).collect()
+    }
+}
+
+impl WaitList {
+    fn entries(&self) -> MappedMutexGuard<'_, Entries> {
+        MutexGuard::map(self.enlisted.lock(), |entries| {
+            &mut **entries.get_or_insert_default()
+        })
+    }
+
+    /// Makes the directory wake this list when it goes offline.
+    fn register_with(self: &Arc<Self>, entries: &mut Entries, health: &Arc<DirHealth>) {
+        if !std::ptr::eq(entries.health.as_ptr(), Arc::as_ptr(health)) {
+            entries.health = Arc::downgrade(health);
+            health.wake_when_offline(Arc::<Self>::downgrade(self));
+        }
+    }
+
+    #[cold]
+    fn wake_due(&self, log: &Published) {
+        let due = {
+            let mut entries = self.entries();
+            let due = entries.take_due(log);
+            self.count.store(entries.waiting.len(), Ordering::SeqCst);
+            due
+        };
+        for entry in due {
+            entry.wake.wake();
+        }
+    }
+}
+
+impl Wake for WaitList {
+    fn wake(&self) {
+        let (waiting, at_end) = {
+            let mut entries = self.entries();
+            self.count.store(0, Ordering::SeqCst);
+            entries.by_offset = <[_; WaitKind::ALL.len()]>::default();
+            (std::mem::take(&mut entries.waiting), entries.at_end.clone())
+        };
+        for entry in waiting.into_values() {
+            entry.wake.wake();
+        }
+        for wake in at_end.iter().filter_map(Weak::upgrade) {
+            wake.wake();
+        }
+    }
+}
+
+impl Published {
+    /// Wakes the waiters whose condition holds.
+    #[inline]
+    pub(in crate::log) fn notify(&self) {
+        // Pairs with the store in `enlist`.
+        if self.waits.count.load(Ordering::SeqCst) != 0 {
+            self.waits.wake_due(self);
+        }
+    }
+
+    /// Wakes every waiter, because the log was closed or deleted.
+    pub(in crate::log) fn wake_all(&self) {
+        self.waits.wake();
+    }
+
+    /// Wakes `wake` once, when the condition may hold. The caller checks afterwards, because it may hold already.
+    pub(crate) fn enlist(&self, watch: &Watch, wake: Arc<dyn Wake>) -> Enlisted {
+        let health = self.local.health();
+        let mut entries = self.waits.entries();
+        self.waits.register_with(&mut entries, &health);
+        if entries.waiting.is_empty() {
+            // These were not updated while the list was empty.
+            entries.end_seen = self.end_offset();
+            entries.truncations_seen = self.truncations();
+        }
+        let id = entries.add(Entry {
+            watch: watch.clone(),
+            wake,
+        });
+        // Pairs with the load in `notify`.
+        self.waits
+            .count
+            .store(entries.waiting.len(), Ordering::SeqCst);
+        Enlisted {
+            list: Arc::clone(&self.waits),
+            id,
+        }
+    }
+
+    /// Wakes `wake` whenever the log is closed or deleted, or its directory goes offline.
+    pub(crate) fn wake_at_end(&self, wake: Weak<dyn Wake>) {
+        let health = self.local.health();
+        let mut entries = self.waits.entries();
+        self.waits.register_with(&mut entries, &health);
+        entries.at_end.retain(|known| known.strong_count() > 0);
+        entries.at_end.push(wake);
+    }
+
+    /// Registers the waiters with the directory that the log has moved to.
+    pub(in crate::log) fn move_waiters(&self) {
+        let health = self.local.health();
+        let mut entries = self.waits.entries();
+        if entries.health.strong_count() > 0 {
+            self.waits.register_with(&mut entries, &health);
+        }
+    }
+}

@@ -1,0 +1,117 @@
+//! The aborted transactions that a committed read must skip. Implements log.md 5.4, state.md 5.6, 5.7.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use super::{LogEnd, Reader, SegmentList};
+use crate::error::{ErrorKind, Result};
+use crate::format::batch::Batch;
+use crate::format::control::{self, ControlBatch};
+use crate::format::decoder::RecordDecoder;
+use crate::format::txn_index::AbortedTxn;
+use crate::segment::Segment;
+use crate::types::{Offset, ProducerId};
+
+/// An offset above all batches before `position`: from the offset index, else the next base offset, else the log end offset.
+pub(super) fn upper_bound(
+    segments: &SegmentList,
+    segment: &Arc<Segment>,
+    position: u64,
+    end: LogEnd,
+) -> Result<Offset> {
+    if let Some(entry) = segment.with_indexes(|indexes| indexes.bound_above(position))? {
+        return Ok(entry.offset);
+    }
+    let above = segments
+        .from_floor(segment.base_offset())
+        .get(1)
+        .map(|next| next.base_offset());
+    Ok(above.unwrap_or(end.offset))
+}
+
+/// Recognises the batches of aborted transactions, in the order of a read.
+#[derive(Default)]
+pub(crate) struct Aborted {
+    /// The transactions that have not started yet, the next one last.
+    upcoming: Vec<AbortedTxn>,
+    /// The producers that are inside an aborted transaction.
+    open: BTreeSet<ProducerId>,
+    decoder: Option<RecordDecoder>,
+}
+
+impl Aborted {
+    pub(crate) fn new(mut txns: Vec<AbortedTxn>) -> Self {
+        txns.sort_by_key(|txn| std::cmp::Reverse(txn.first_offset));
+        Self {
+            upcoming: txns,
+            ..Self::default()
+        }
+    }
+
+    /// Advances to the next batch, and returns whether its records were aborted.
+    pub(crate) fn is_aborted(&mut self, batch: &Batch<'_>) -> bool {
+        if self.upcoming.is_empty() && self.open.is_empty() {
+            return false;
+        }
+        let header = batch.header();
+        while let Some(txn) = self
+            .upcoming
+            .pop_if(|txn| txn.first_offset <= header.last_offset)
+        {
+            self.open.insert(txn.producer_id);
+        }
+        if !header.is_v2() || !self.open.contains(&header.producer_id) {
+            return false;
+        }
+        if header.attributes.is_control() {
+            let decoder = self.decoder.get_or_insert_with(control::marker_decoder);
+            if let Ok(ControlBatch::EndTxn(marker, _)) = control::read_control_batch(batch, decoder)
+                && !marker.commit
+            {
+                self.open.remove(&header.producer_id);
+            }
+            return false;
+        }
+        header.attributes.is_transactional()
+    }
+}
+
+/// The aborted transactions that overlap `[from, upto)`, in the order of the indexes.
+pub(super) fn overlapping(
+    segments: &SegmentList,
+    from: Offset,
+    upto: Offset,
+) -> Result<Vec<AbortedTxn>> {
+    let mut found = Vec::new();
+    for segment in segments.from_floor(from) {
+        for txn in segment.aborted_txns()?.iter() {
+            if txn.last_offset >= from && txn.first_offset < upto {
+                found.push(*txn);
+            }
+            if txn.completes(upto) {
+                return Ok(found);
+            }
+        }
+    }
+    Ok(found)
+}
+
+impl Reader {
+    pub(crate) fn aborted_txns(&self, from: Offset, upto: Offset) -> Result<Vec<AbortedTxn>> {
+        self.local.check_open()?;
+        let segments = self.published.segments();
+        if segments.floor(from).is_none() && from < upto {
+            let text = format!(
+                "the log {} no longer has the segment that held offset {from}",
+                self.local.partition()
+            );
+            return Err(self
+                .local
+                .error(ErrorKind::OffsetOutOfRange, text)
+                .at_offset(from));
+        }
+        let mut txns = overlapping(&segments, from, upto)?;
+        txns.extend(self.unindexed_aborts(&segments, from..upto)?);
+        Ok(txns)
+    }
+}

@@ -1,0 +1,85 @@
+//! Finds offsets by timestamp. Implements log.md 6.
+
+use super::Reader;
+use crate::error::{Error, ErrorKind, Result};
+use crate::segment::RecordTime;
+use crate::types::{TimestampMs, to_usize};
+
+/// The offset to find.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TimeTarget {
+    /// The log end: -1 in Kafka's protocol.
+    Latest,
+    /// The log start: -2, and -4 without tiered storage.
+    Earliest,
+    /// The first record with the largest timestamp: -3.
+    MaxTimestamp,
+    /// The first record at or after a time.
+    At(TimestampMs),
+}
+
+impl TimeTarget {
+    /// Decodes Kafka's special timestamps. -5 and -6 need tiered storage and are UNSUPPORTED. Other values, even below -6, are
+    /// times.
+    pub fn from_kafka(timestamp: i64) -> Result<Self> {
+        match timestamp {
+            -1 => Ok(Self::Latest),
+            -2 | -4 => Ok(Self::Earliest),
+            -3 => Ok(Self::MaxTimestamp),
+            -5 | -6 => Err(Error::new(
+                ErrorKind::Unsupported,
+                format!(
+                    "the timestamp {timestamp} asks for tiered storage, which klog does not have"
+                ),
+            )),
+            other => Ok(Self::At(TimestampMs(other))),
+        }
+    }
+}
+
+impl Reader {
+    fn max_body_bytes(&self) -> usize {
+        to_usize(u64::from(
+            self.local.config().max_decompressed_message_bytes,
+        ))
+    }
+
+    /// Searches only the first segment whose largest timestamp qualifies, even if it has no match (log.md 6.3).
+    pub(crate) fn find_timestamp(&self, target: TimestampMs) -> Result<Option<RecordTime>> {
+        let end = self.published.ends().0;
+        let segments = self.published.segments();
+        let Some(segment) = segments.first_reaching(target)? else {
+            return Ok(None);
+        };
+        let extent = end.extent_of(segment, segments.from_floor(segment.base_offset()).get(1));
+        segment.find_time_within(
+            target,
+            self.published.start_offset(),
+            extent,
+            self.max_body_bytes(),
+        )
+    }
+
+    pub(crate) fn find_max_timestamp(&self) -> Result<Option<RecordTime>> {
+        let end = self.published.ends().0;
+        let mut best = None;
+        for segment in &*self.published.segments() {
+            let max = segment.max_timestamp()?;
+            if best
+                .as_ref()
+                .is_none_or(|(_, best): &(_, crate::segment::MaxTimestamp)| {
+                    max.timestamp > best.timestamp
+                })
+            {
+                best = Some((segment.clone(), max));
+            }
+        }
+        match best {
+            Some((segment, max)) => {
+                let readable = end.bytes_of(&segment);
+                segment.find_max_timestamp(max, readable, self.max_body_bytes())
+            }
+            None => Ok(None),
+        }
+    }
+}

@@ -1,0 +1,343 @@
+//! Single attempts to read a log, without a lock. The caller repeats an attempt that met a truncation.
+//! Implements log.md 2.12 and 5.1-5.5.
+
+mod committed;
+mod lookup;
+mod options;
+mod txn_audit;
+mod view;
+
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+
+use super::local::LocalLog;
+use super::published::{LogEnd, Published};
+use super::segments::SegmentList;
+use crate::error::{Error, ErrorKind, Result};
+use crate::format::txn_index::AbortedTxn;
+use crate::segment::{BatchPosition, BatchScan, Consumer, Extent, Run, Segment, Step};
+use crate::types::{Offset, to_usize};
+
+pub(super) use committed::Aborted;
+pub use lookup::TimeTarget;
+pub use options::{FirstBatch, Isolation, ReadCut, ReadOptions, ReadResult};
+use txn_audit::TxnAudit;
+pub use view::View;
+
+/// The most bytes that the search for the first batch reads ahead.
+const AHEAD_BYTES_MAX: usize = 64 * 1024;
+
+/// Reads batches, views and offsets from what is published.
+#[derive(Debug)]
+pub(super) struct Reader {
+    local: Arc<LocalLog>,
+    published: Arc<Published>,
+    /// The log end offset at startup. This process indexed the transactions that start later itself.
+    loaded_below: Offset,
+    /// Allocated at first use, because most logs have no transactions.
+    audit: Mutex<Option<Box<TxnAudit>>>,
+}
+
+impl Reader {
+    pub(super) fn new(local: &Arc<LocalLog>, published: &Arc<Published>) -> Self {
+        Self {
+            local: Arc::clone(local),
+            published: Arc::clone(published),
+            loaded_below: published.end_offset(),
+            audit: Mutex::default(),
+        }
+    }
+
+    /// Reads batches into `buffer`. A committed read also stores their aborted transactions in `aborted`.
+    pub(super) fn read(
+        &self,
+        start: Offset,
+        buffer: &mut [u8],
+        options: &ReadOptions,
+        aborted: Option<&mut Vec<AbortedTxn>>,
+    ) -> Result<ReadResult> {
+        let (nothing, place) = self.locate(start, options, buffer)?;
+        let Some(place) = place else {
+            return Ok(nothing);
+        };
+        let (mut found, has_txns) = read_segment(&place, buffer, options, &nothing)?;
+        if options.isolation == Isolation::TxnCommitted {
+            let read_upto = found.position + found.bytes as u64;
+            let Place { segments, end, .. } = &place;
+            found.aborted_upto = committed::upper_bound(segments, &place.segment, read_upto, *end)?;
+            if let Some(aborted) = aborted {
+                *aborted = committed::overlapping(segments, start, found.aborted_upto)?;
+                if has_txns {
+                    aborted.extend(self.unindexed_aborts(segments, start..found.next_offset)?);
+                }
+            }
+        }
+        Ok(found)
+    }
+
+    pub(super) fn check_batch_at(&self, offset: Offset) -> Result<()> {
+        let (_, Some(place)) = self.locate(offset, &ReadOptions::default(), &mut [])? else {
+            return Ok(());
+        };
+        let Place {
+            segment, extent, ..
+        } = place;
+        let scan = BatchScan::headers(Arc::clone(segment.file()), 0..extent.bytes);
+        let mut reader = segment.reader_near(scan, offset, extent.limit, Consumer::Cursor)?;
+        match reader.step_to(offset)? {
+            Step::Corrupt(lost) => Err(segment.error_of(&lost)),
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns an empty result, and the place of the first batch if there is one. The search may leave the first bytes of
+    /// that batch in `buffer`.
+    fn locate(
+        &self,
+        start: Offset,
+        options: &ReadOptions,
+        buffer: &mut [u8],
+    ) -> Result<(ReadResult, Option<Place>)> {
+        self.local.check_open()?;
+        let (end, watermarks) = self.published.ends();
+        let log_start = self.published.start_offset();
+        let segments = self.published.borrow_segments();
+        // A log may start below its first segment (log.md 9.3). Those offsets are not a gap to skip.
+        let is_below_all = segments
+            .first()
+            .is_some_and(|first| start < first.base_offset());
+        if start < log_start || start > end.offset || is_below_all {
+            let text = format!(
+                "offset {start} is outside of {log_start}..{} of the log {}",
+                end.offset,
+                self.local.partition()
+            );
+            return Err(self
+                .local
+                .error(ErrorKind::OffsetOutOfRange, text)
+                .at_offset(start));
+        }
+        let upper = options.isolation.limit(end, watermarks);
+        let nothing = ReadResult {
+            bytes: 0,
+            batches: 0,
+            first_offset: start,
+            next_offset: start,
+            log_start_offset: log_start,
+            high_watermark: watermarks.high_watermark,
+            last_stable_offset: watermarks.last_stable_offset(),
+            log_end_offset: end.offset,
+            aborted_upto: Offset::NONE,
+            segment_base_offset: Offset::NONE,
+            position: 0,
+            is_first_larger: false,
+        };
+        if start >= upper {
+            self.published.check_not_blocked()?;
+            return Ok((
+                nothing_at(start, nothing, end, &segments, options.cut)?,
+                None,
+            ));
+        }
+        let ahead = buffer.len().min(AHEAD_BYTES_MAX);
+        let ahead = buffer.get_mut(..ahead).unwrap_or_default();
+        let from_floor = segments.from_floor(start);
+        for (i, segment) in from_floor.iter().enumerate() {
+            let is_above = segment.base_offset() >= upper;
+            if is_above && options.cut == ReadCut::BehindBatch {
+                break;
+            }
+            let extent = end.extent_of(segment, from_floor.get(i + 1));
+            let complete = extent.bytes;
+            let readable = if is_above {
+                0
+            } else if upper == end.offset {
+                complete
+            } else {
+                segment.position_of(upper, complete)?.unwrap_or(complete)
+            };
+            // Kafka finds the batch first, and then checks whether it may be read.
+            let searched = match options.cut {
+                ReadCut::AtMaxBytes => complete,
+                ReadCut::BehindBatch => readable,
+            };
+            let found = segment
+                .locate(start, extent, ahead)?
+                .filter(|(first, _)| first.position < searched);
+            let Some((first, held_bytes)) = found else {
+                continue;
+            };
+            let place = Place {
+                segment: Arc::clone(segment),
+                first,
+                held_bytes,
+                readable,
+                extent,
+                segments: Arc::clone(&segments),
+                end,
+            };
+            return Ok((nothing, Some(place)));
+        }
+        // Everything from here to the bound was compacted away.
+        let nothing = ReadResult {
+            next_offset: upper,
+            ..nothing
+        };
+        Ok((
+            nothing_at(end.offset, nothing, end, &segments, options.cut)?,
+            None,
+        ))
+    }
+}
+
+/// Where a read starts, with the segments and the end that it saw.
+struct Place {
+    segment: Arc<Segment>,
+    /// The batch that holds the offset, or the next one.
+    first: BatchPosition,
+    /// How many bytes from there on are already in the buffer.
+    held_bytes: usize,
+    /// How many bytes of the segment may be read.
+    readable: u64,
+    extent: Extent,
+    segments: Arc<SegmentList>,
+    end: LogEnd,
+}
+
+impl Place {
+    /// Returns the valid batches among the first `len` bytes, and completes `found` with them.
+    #[inline]
+    fn take_run(
+        &self,
+        len: usize,
+        held: Option<&[u8]>,
+        cut: ReadCut,
+        found: &mut ReadResult,
+    ) -> Result<Run> {
+        let first = &self.first;
+        let run = self
+            .segment
+            .run_from(first, first.position + len as u64, self.extent, held)?;
+        found.bytes = match cut {
+            ReadCut::AtMaxBytes if !run.is_blocked => len,
+            _ => to_usize(run.end - first.position),
+        };
+        if run.batches > 0 {
+            found.batches = run.batches;
+            found.first_offset = first.base_offset;
+            found.next_offset = run.next_offset;
+        }
+        Ok(run)
+    }
+
+    /// Whether the first batch is too large to return.
+    fn is_first_left_out(&self, options: &ReadOptions) -> bool {
+        options.max_bytes < self.first.size_bytes as usize
+            && options.first_batch == FirstBatch::IfItFits
+    }
+
+    fn empty_result(&self, options: &ReadOptions, nothing: &ReadResult) -> ReadResult {
+        ReadResult {
+            segment_base_offset: self.segment.base_offset(),
+            position: self.first.position,
+            // A read of 0 bytes does not report this (log.md 2.12).
+            is_first_larger: self.is_first_left_out(options) && options.max_bytes > 0,
+            ..*nothing
+        }
+    }
+
+    /// How many bytes are wanted from the first batch on.
+    fn wanted_bytes(&self, options: &ReadOptions) -> usize {
+        let wanted = match options.first_batch {
+            FirstBatch::Always => options.max_bytes.max(self.first.size_bytes as usize),
+            FirstBatch::IfItFits => options.max_bytes,
+        };
+        wanted.min(to_usize(self.readable.saturating_sub(self.first.position)))
+    }
+}
+
+/// An empty result. In Kafka's form it has the position at which `start` is or will be stored.
+fn nothing_at(
+    start: Offset,
+    nothing: ReadResult,
+    end: LogEnd,
+    segments: &SegmentList,
+    cut: ReadCut,
+) -> Result<ReadResult> {
+    if cut == ReadCut::BehindBatch {
+        return Ok(nothing);
+    }
+    let mut place = (end.segment_base, end.position);
+    if start < end.offset {
+        for segment in segments.from_floor(start) {
+            let complete = end.bytes_of(segment);
+            if let Some(position) = segment.position_of(start, complete)? {
+                place = (segment.base_offset(), position);
+                break;
+            }
+        }
+    }
+    Ok(ReadResult {
+        segment_base_offset: place.0,
+        position: place.1,
+        ..nothing
+    })
+}
+
+/// Reads the bytes that the search has not read yet. Returns how many the buffer holds.
+fn fill(place: &Place, buffer: &mut [u8]) -> Result<usize> {
+    let held = place.held_bytes.min(buffer.len());
+    match buffer.get_mut(held..) {
+        Some(rest) if !rest.is_empty() => {
+            let at = place.first.position + held as u64;
+            Ok(held + place.segment.file().read_mapped(rest, at)?)
+        }
+        _ => Ok(held),
+    }
+}
+
+/// Reads from a batch on. Also returns whether any batch is transactional.
+fn read_segment(
+    place: &Place,
+    buffer: &mut [u8],
+    options: &ReadOptions,
+    nothing: &ReadResult,
+) -> Result<(ReadResult, bool)> {
+    let Place { segment, first, .. } = place;
+    let mut found = place.empty_result(options, nothing);
+    let wanted = place.wanted_bytes(options);
+    let needed = match options.cut {
+        // Exactly the bytes that Kafka returns, which may end inside a batch.
+        ReadCut::AtMaxBytes => wanted,
+        ReadCut::BehindBatch if place.is_first_left_out(options) => return Ok((found, false)),
+        ReadCut::BehindBatch => first.size_bytes as usize,
+    };
+    if buffer.len() < needed {
+        return Err(Error::new(
+            ErrorKind::BufferTooSmall,
+            format!(
+                "the read at offset {} needs {needed} bytes, the buffer has {}",
+                first.base_offset,
+                buffer.len()
+            ),
+        )
+        .at_offset(first.base_offset)
+        .at_position(needed as u64));
+    }
+    let wanted = wanted.max(needed).min(buffer.len());
+    let buffer = buffer.get_mut(..wanted).unwrap_or_default();
+    let read = fill(place, buffer)?;
+    let run = place.take_run(read, buffer.get(..read), options.cut, &mut found)?;
+    if run.batches == 0 && options.cut == ReadCut::BehindBatch {
+        // The file is shorter than what was published: another process truncated it.
+        return Err(Error::corrupt(format!(
+            "segment {} ends inside the batch at position {}, {read} of {wanted} bytes could be read",
+            segment.base_offset(),
+            first.position
+        ))
+        .at_offset(first.base_offset)
+        .at_position(first.position));
+    }
+    Ok((found, run.has_txns))
+}

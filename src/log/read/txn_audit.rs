@@ -1,0 +1,138 @@
+//! Checks transaction indexes against the log before a committed read or the cleaner relies on them.
+//!
+//! A `.txnindex` has no checksum and exists only if a transaction was aborted, so a truncated or missing file looks healthy.
+//! Each segment is checked once, at first use. Entries that the files lack are kept in memory.
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+use std::sync::Arc;
+
+use super::{LogEnd, Reader};
+use crate::error::Result;
+use crate::format::names::SegmentFileKind;
+use crate::format::txn_index::AbortedTxn;
+use crate::log::dir::{Event, EventKind};
+use crate::log::replay::TxnReplay;
+use crate::log::segments::{SegmentList, with_limits};
+use crate::segment::{BatchReader, Consumer, Segment, Step};
+use crate::types::Offset;
+
+#[derive(Debug, Default)]
+pub(super) struct TxnAudit {
+    /// The count of truncations for which the following holds.
+    truncations: u64,
+    checked: BTreeSet<Offset>,
+    unindexed: Vec<AbortedTxn>,
+}
+
+impl Reader {
+    /// Returns the aborted transactions that overlap `offsets` and are missing from the transaction indexes.
+    pub(crate) fn unindexed_aborts(
+        &self,
+        segments: &SegmentList,
+        offsets: Range<Offset>,
+    ) -> Result<Vec<AbortedTxn>> {
+        let mut audit = self.audit.lock();
+        let audit = audit.get_or_insert_default();
+        let truncations = self.published.truncations();
+        if audit.truncations != truncations {
+            **audit = TxnAudit {
+                truncations,
+                ..TxnAudit::default()
+            };
+        }
+        if offsets.start >= self.loaded_below && audit.unindexed.is_empty() {
+            return Ok(Vec::new());
+        }
+        for segment in segments.range(offsets.start, offsets.end.min(self.loaded_below)) {
+            let base = segment.base_offset();
+            if !audit.checked.contains(&base) {
+                self.audit_first(
+                    segments.from_floor(base),
+                    self.published.ends().0,
+                    &mut audit.unindexed,
+                )?;
+                audit.checked.insert(base);
+            }
+        }
+        let overlaps =
+            |txn: &&AbortedTxn| txn.last_offset >= offsets.start && txn.first_offset < offsets.end;
+        Ok(audit.unindexed.iter().filter(overlaps).copied().collect())
+    }
+
+    /// Follows each transaction with records in the first of `segments` to its marker.
+    fn audit_first(
+        &self,
+        segments: &[Arc<Segment>],
+        end: LogEnd,
+        unindexed: &mut Vec<AbortedTxn>,
+    ) -> Result<()> {
+        let mut txns = TxnReplay::default();
+        let start = self.published.start_offset();
+        for (i, (segment, limit)) in with_limits(segments, end.offset).enumerate() {
+            if i > 0 && txns.first_open().is_none() {
+                break;
+            }
+            let known = unindexed.len();
+            let indexed = segment.aborted_txns()?;
+            let offsets = segment.base_offset()..limit;
+            let mut reader = BatchReader::of_file(
+                segment.file(),
+                end.bytes_of(segment),
+                offsets,
+                Consumer::Lookup,
+            );
+            while i == 0 || txns.first_open().is_some() {
+                let scanned = match reader.step()? {
+                    Step::Batch(scanned) => scanned,
+                    // Markers may be lost here, so only the index can say how the open transactions ended.
+                    Step::Corrupt(_) => {
+                        txns = TxnReplay::default();
+                        continue;
+                    }
+                    Step::End => break,
+                };
+                let marker = reader.marker_of(&scanned)?;
+                if (marker.is_some() || (i == 0 && scanned.header.last_offset >= start))
+                    && let Some(txn) = txns.batch(&scanned.header, marker.as_ref())
+                {
+                    add_if_missing(txn, &indexed, unindexed);
+                }
+            }
+            if unindexed.len() > known {
+                self.local.emit(EventKind::Repaired, |event| Event {
+                    text: format!(
+                        "{} lacks aborted transactions, which are now taken from the log; `klog repair` rebuilds the file",
+                        segment.path(SegmentFileKind::TxnIndex).display()
+                    ),
+                    ..event
+                });
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Both lists are in the order of the markers.
+fn add_if_missing(txn: AbortedTxn, indexed: &[AbortedTxn], unindexed: &mut Vec<AbortedTxn>) {
+    let find = |list: &[AbortedTxn]| {
+        list.binary_search_by_key(&txn.last_offset, |entry| entry.last_offset)
+    };
+    let covers = |entry: &AbortedTxn| {
+        entry.producer_id == txn.producer_id && entry.first_offset <= txn.first_offset
+    };
+    if find(indexed).is_ok_and(|at| covers(&indexed[at])) {
+        return;
+    }
+    match find(unindexed) {
+        Ok(at) => unindexed[at].first_offset = unindexed[at].first_offset.min(txn.first_offset),
+        // Earlier transactions were not followed. A low stable offset only makes a search of the index go further.
+        Err(at) => unindexed.insert(
+            at,
+            AbortedTxn {
+                last_stable_offset: Offset::ZERO,
+                ..txn
+            },
+        ),
+    }
+}

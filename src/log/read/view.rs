@@ -1,0 +1,179 @@
+//! Views: stored batches as memory and as a file region, without a copy. Implements c-abi.md.
+//!
+//! The bytes of a view stay valid until it is dropped. Retention, the cleaner and the truncation of whole segments only unlink
+//! files. A truncation inside a pinned range replaces the file (segment/replace.rs). A view pins its range and then checks for
+//! a truncation, and a truncation announces itself and then checks for pins, so one sees the other.
+
+use std::os::fd::RawFd;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use super::{Place, ReadCut, ReadOptions, ReadResult, Reader};
+use crate::error::Result;
+use crate::io::{PinMemory, PinnedBytes};
+use crate::types::Offset;
+
+/// Stored batches of one segment.
+///
+/// ```
+/// # use std::sync::Arc;
+/// # use klog::config::ConfigSet;
+/// # use klog::format::builder::BatchBuilder;
+/// # use klog::log::{AppendOptions, ReadOptions};
+/// # use klog::manager::{CreateOptions, Manager, ManagerOptions};
+/// # use klog::types::{Offset, TimestampMs, TopicPartition};
+/// # fn main() -> klog::Result<()> {
+/// # let temporary = tempfile::tempdir().expect("a temporary directory");
+/// # let config = Arc::new(ConfigSet::broker().resolve()?);
+/// # let manager = Manager::open(ManagerOptions::new(vec![temporary.path().to_path_buf()], config))?;
+/// # let log = manager.get_or_create_log(&TopicPartition::new("orders", 0), &CreateOptions::default())?;
+/// let mut batch = BatchBuilder::new();
+/// batch.push(TimestampMs(1), None, Some(b"value"), [].into_iter())?;
+/// let appended = log.append(&mut batch, &AppendOptions::default())?;
+///
+/// let view = log.view(Offset::ZERO, &ReadOptions::default())?;
+/// assert_eq!(view.bytes().len() as u64, appended.bytes_appended);
+/// assert_eq!(view.next_offset(), Offset(1));
+/// manager.close()?;
+/// assert_eq!(view.bytes()[16], 2, "the magic of the batch, read after the close");
+/// # Ok(())
+/// # }
+/// ```
+#[derive(Debug)]
+pub struct View {
+    pinned: PinnedBytes,
+    first_offset: Offset,
+    next_offset: Offset,
+    segment_base_offset: Offset,
+    position: u64,
+    is_first_larger: bool,
+    readable_upto: Offset,
+    _count: Count,
+}
+
+/// A view's share of the manager's pinned bytes.
+#[derive(Debug)]
+struct Count {
+    of: Arc<AtomicU64>,
+    bytes: u64,
+}
+
+impl Count {
+    fn new(of: &Arc<AtomicU64>, bytes: u64) -> Self {
+        of.fetch_add(bytes, Ordering::SeqCst);
+        Self {
+            of: Arc::clone(of),
+            bytes,
+        }
+    }
+}
+
+impl Drop for Count {
+    fn drop(&mut self) {
+        self.of.fetch_sub(self.bytes, Ordering::SeqCst);
+    }
+}
+
+impl View {
+    /// The stored batches, whose checksums were not verified. If another process owns the files and truncates them, touching
+    /// the mapping raises SIGBUS. Over [`crate::io::UnmappedFs`] this is a copy, which is safe.
+    #[must_use]
+    pub fn bytes(&self) -> &[u8] {
+        &self.pinned
+    }
+
+    /// Whether [`Self::bytes`] is a mapping and not a copy.
+    #[must_use]
+    pub fn is_mapped(&self) -> bool {
+        self.pinned.is_mapped()
+    }
+
+    /// The view's own descriptor of the segment file, in which the bytes start at [`Self::position`]. `None` for an empty view,
+    /// and on file systems without descriptors.
+    #[must_use]
+    pub fn fd(&self) -> Option<RawFd> {
+        self.pinned.region().map(|(fd, _)| fd)
+    }
+
+    /// The base offset of the first batch, which may be below the requested offset. Without a whole batch, the requested
+    /// offset.
+    #[must_use]
+    pub fn first_offset(&self) -> Offset {
+        self.first_offset
+    }
+
+    /// The offset to read next, after the last whole batch.
+    #[must_use]
+    pub fn next_offset(&self) -> Offset {
+        self.next_offset
+    }
+
+    /// The base offset of the segment; -1 if there was nothing to read.
+    #[must_use]
+    pub fn segment_base_offset(&self) -> Offset {
+        self.segment_base_offset
+    }
+
+    /// The position of the first byte in the segment file.
+    #[must_use]
+    pub fn position(&self) -> u64 {
+        self.position
+    }
+
+    /// Whether the first batch was left out because it is larger than `max_bytes`; see [`ReadResult::is_first_larger`].
+    #[must_use]
+    pub fn is_first_larger(&self) -> bool {
+        self.is_first_larger
+    }
+
+    /// The end offset for its isolation when the view was opened.
+    #[must_use]
+    pub fn readable_upto(&self) -> Offset {
+        self.readable_upto
+    }
+}
+
+impl Reader {
+    pub(crate) fn view(&self, start: Offset, options: &ReadOptions) -> Result<View> {
+        let (nothing, place) = self.locate(start, options, &mut [])?;
+        let readable_upto = nothing.readable_upto(options.isolation);
+        let (found, end) = match &place {
+            None => (nothing, None),
+            Some(place) => place.view_of(options, &nothing)?,
+        };
+        let pinned = match (&place, end) {
+            (Some(place), Some(end)) if end > found.position => place
+                .segment
+                .file()
+                .pin(found.position..end, PinMemory::Mapped)?,
+            _ => PinnedBytes::copied(Vec::new()),
+        };
+        let bytes = pinned.len() as u64;
+        Ok(View {
+            pinned,
+            first_offset: found.first_offset,
+            next_offset: found.next_offset,
+            segment_base_offset: found.segment_base_offset,
+            position: found.position,
+            is_first_larger: found.is_first_larger,
+            readable_upto,
+            _count: Count::new(self.local.shared().monitor().pinned_bytes(), bytes),
+        })
+    }
+}
+
+impl Place {
+    /// The content of a view from here, and its end position. Only batch headers are read.
+    fn view_of(
+        &self,
+        options: &ReadOptions,
+        nothing: &ReadResult,
+    ) -> Result<(ReadResult, Option<u64>)> {
+        let mut found = self.empty_result(options, nothing);
+        if options.cut == ReadCut::BehindBatch && self.is_first_left_out(options) {
+            return Ok((found, None));
+        }
+        self.take_run(self.wanted_bytes(options), None, options.cut, &mut found)?;
+        Ok((found, Some(found.position + found.bytes as u64)))
+    }
+}

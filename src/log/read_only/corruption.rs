@@ -1,0 +1,63 @@
+//! Distinguishes corruption from a write in progress, and lets a read-only log stop at it or continue after it.
+
+use std::sync::Arc;
+
+use super::Refresher;
+use crate::config::OnCorruption;
+use crate::error::Result;
+use crate::format::batch::Batch;
+use crate::format::names::SegmentFileKind;
+use crate::log::replay::open_txns;
+use crate::log::salvage::{LostMarkers, end_marker, known_end};
+use crate::segment::{BatchReader, BatchScan, Consumer, Corruption, Segment, Step};
+use crate::types::Offset;
+
+impl Refresher {
+    /// Handles invalid bytes at the known end of the active segment. The owner has written the offsets below `written`.
+    /// Returns whether the log continues after the bytes.
+    pub(super) fn pass_corruption(
+        &self,
+        segment: &Segment,
+        mut lost: Corruption,
+        written: Offset,
+    ) -> Result<bool> {
+        if lost.is_tail && lost.offsets.start >= written {
+            return Ok(false);
+        }
+        // The owner may have been writing the batch. It has written later ones, so a second read is final.
+        let again = BatchScan::headers(
+            Arc::clone(segment.file()),
+            lost.bytes.start..segment.file().len()?,
+        );
+        let mut again = BatchReader::new(again, lost.offsets.clone(), Consumer::Recovery)
+            .with_recovery_point(written);
+        let Step::Corrupt(_) = again.step()? else {
+            return Ok(false);
+        };
+        lost.offsets.end = known_end(&lost, segment, written);
+        if self.local.shared().corruption().policy != OnCorruption::Salvage {
+            let error = lost
+                .error(&segment.path(SegmentFileKind::Log))
+                .resuming_at(None);
+            let advice = "the log ends early; open it read-only with klog.on.corruption=salvage to read further";
+            self.published.set_blocked(Some(error.context(advice)));
+            return Ok(false);
+        }
+        let markers = LostMarkers::of(segment, &lost)?;
+        let mut writer = self.writer.lock();
+        let markers = match markers {
+            LostMarkers::None => Vec::new(),
+            LostMarkers::Restored(marker) => vec![marker],
+            // The producer's next COMMIT must not commit them.
+            LostMarkers::Unknown => open_txns(writer.producers())
+                .map(|txn| end_marker(&txn, false, lost.offsets.start))
+                .collect::<Result<_>>()?,
+        };
+        for marker in &markers {
+            let batch = Batch::new(marker)?;
+            writer.replay(batch.header(), Some(&batch));
+        }
+        writer.skip_to(lost.bytes.end, lost.offsets.end);
+        Ok(true)
+    }
+}

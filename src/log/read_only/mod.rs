@@ -1,0 +1,421 @@
+//! Refreshes a read-only log, whose directory another process may own.
+//!
+//! Nothing is written, and the directory is not locked. The log is loaded on an overlay, so it shows what recovery would leave.
+//! A refresh reads only what the owner has changed since: appended batches ([`replay`]), new, deleted and replaced segments,
+//! and the log start offset. After a truncation, or if the active segment was replaced, the log is loaded again ([`reload`]).
+//!
+//! Readers continue in a deleted file while it is open. One that was closed meanwhile is never mistaken for another of its
+//! name; the reader refreshes the log and tries again.
+
+mod corruption;
+mod listing;
+mod reload;
+mod replay;
+
+use std::path::Path;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+
+use super::load::{HighWatermark, LoadOptions, Loaded, Source};
+use super::local::LocalLog;
+use super::lock_order::{Held, Level};
+use super::published::Published;
+use super::segments::segment_options;
+use super::writer::Writer;
+use crate::error::{Error, ErrorKind, Result};
+use crate::format::uuid::Uuid;
+use crate::format::{epoch_checkpoint, partition_metadata};
+use crate::io::{
+    Clock, FileIdentity, FileSystem, OverlayFs, SMALL_FILE_BYTES_MAX, Stat, SystemClock,
+    read_parsed,
+};
+use crate::segment::{IndexFiles, Scanned, Segment};
+use crate::state::epochs::EpochCache;
+use crate::types::{Offset, TimestampMs};
+
+use listing::{Below, Listing};
+use replay::Progress;
+
+/// How often one call starts again because files changed meanwhile.
+pub(super) const ATTEMPTS_MAX: usize = 20;
+/// A directory can change twice within one tick of the file system's clock. Its modification time is trusted only after a
+/// second listing this much later.
+const TICK_MS: i64 = 2000;
+
+/// A log's entries in its owner's checkpoint files.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Stored {
+    /// From the recovery-point checkpoint; 0 without an entry.
+    pub recovery_point: Offset,
+    /// From the log-start checkpoint; 0 without an entry.
+    pub log_start: Offset,
+    /// From the high-watermark checkpoint. Used only if the high watermark does not follow the log end.
+    pub high_watermark: Option<Offset>,
+}
+
+/// The result of a refresh.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Refreshed {
+    /// It is up to date.
+    UpToDate,
+    /// The log was deleted or moved: its directory is missing or holds another log.
+    Gone,
+}
+
+/// Refreshes a read-only log.
+#[derive(Debug)]
+pub(super) struct Refresher {
+    local: Arc<LocalLog>,
+    published: Arc<Published>,
+    writer: Arc<Writer>,
+    producer_expiration_ms: i64,
+    /// Held during a refresh. In the lock order it takes the place of the flush lock.
+    seen: Mutex<Seen>,
+}
+
+/// What the last refresh saw.
+#[derive(Debug)]
+pub(super) struct Seen {
+    dir: FileIdentity,
+    listed: Listed,
+    listing: Listing,
+    /// Whether the log was loaded and not refreshed since. It may lack changes made during the load.
+    is_new: bool,
+    /// The last batch of the active segment. If it differs now, the log was truncated.
+    last: Option<Scanned>,
+    stored: Stored,
+}
+
+/// When a directory was listed.
+#[derive(Clone, Copy, Debug)]
+struct Listed {
+    /// Its modification time then.
+    modified: TimestampMs,
+    /// The first and the last listing with this modification time.
+    first: TimestampMs,
+    last: TimestampMs,
+}
+
+impl Listed {
+    /// Never current. With an `Option`, the optimiser compares the unset fields of `None`, which valgrind reports.
+    const NEVER: Self = Self {
+        modified: TimestampMs::NONE,
+        first: TimestampMs::NONE,
+        last: TimestampMs::NONE,
+    };
+
+    /// Adds a listing at `now`.
+    fn again(before: Option<Self>, modified: TimestampMs, now: TimestampMs) -> Self {
+        let before = before.filter(|before| before.modified == modified);
+        Self {
+            modified,
+            first: before.map_or(now, |before| before.first),
+            last: now,
+        }
+    }
+
+    /// Whether the modification time proves that the listing is still valid.
+    fn is_current(&self, modified: TimestampMs) -> bool {
+        let apart = self.last.0.saturating_sub(self.first.0);
+        self.modified == modified && modified.0 > 0 && apart >= TICK_MS
+    }
+}
+
+/// The result of one attempt to refresh.
+enum Attempt {
+    Done,
+    /// The listing is out of date.
+    Again,
+    /// The log must be loaded again. It is known to be valid below this offset.
+    Reload(Offset),
+}
+
+/// Loads a log without changing it.
+pub(super) fn load(source: Source<'_>) -> Result<(Loaded, Seen)> {
+    let (identity, options) = (source.fs.stat(source.dir)?.identity, source.options);
+    let (loaded, listing) = reload::load(source)?;
+    let seen = Seen {
+        dir: identity,
+        listed: Listed::NEVER,
+        listing,
+        is_new: true,
+        last: loaded.writer.segment().last_batch()?,
+        stored: Stored {
+            recovery_point: options.recovery_point,
+            log_start: options.log_start,
+            high_watermark: match options.high_watermark {
+                HighWatermark::FollowsEnd => None,
+                HighWatermark::SetByCaller(at) => at,
+            },
+        },
+    };
+    Ok((loaded, seen))
+}
+
+impl Refresher {
+    pub(super) fn new(
+        local: &Arc<LocalLog>,
+        published: &Arc<Published>,
+        writer: &Arc<Writer>,
+        options: &LoadOptions,
+        seen: Seen,
+    ) -> Self {
+        Self {
+            local: Arc::clone(local),
+            published: Arc::clone(published),
+            writer: Arc::clone(writer),
+            producer_expiration_ms: options.producer_expiration_ms,
+            seen: Mutex::new(seen),
+        }
+    }
+
+    /// Applies the owner's changes since the last refresh, with its checkpoints if they were read again.
+    pub(super) fn refresh(&self, stored: Option<&Stored>) -> Result<Refreshed> {
+        let _order = Held::enter(Level::Flush);
+        let seen = &mut *self.seen.lock();
+        seen.stored = stored.copied().unwrap_or(seen.stored);
+        for attempt in 1..=ATTEMPTS_MAX {
+            let Some(stat) = self.stat_dir(seen)? else {
+                return Ok(Refreshed::Gone);
+            };
+            let is_done = self.refresh_once(seen, &stat).and_then(|step| match step {
+                Attempt::Done => Ok(true),
+                Attempt::Again => Ok(false),
+                Attempt::Reload(valid_below) => {
+                    seen.listed = Listed::NEVER;
+                    self.reload(seen, valid_below).map(|()| false)
+                }
+            });
+            match is_done {
+                Ok(true) => break,
+                Ok(false) => {}
+                Err(e) if e.is_changed_meanwhile() && attempt < ATTEMPTS_MAX => {
+                    seen.listed = Listed::NEVER;
+                }
+                Err(e) => return Err(e),
+            }
+        }
+        // Whatever is still changing is left to the next refresh.
+        Ok(Refreshed::UpToDate)
+    }
+
+    /// Returns `None` if the log's directory was deleted or replaced.
+    fn stat_dir(&self, seen: &Seen) -> Result<Option<Stat>> {
+        match self.local.fs().stat(&self.local.dir()) {
+            Ok(stat) => Ok(Some(stat).filter(|stat| stat.identity == seen.dir)),
+            Err(e) if e.is_not_found() => Ok(None),
+            Err(e) => Err(e),
+        }
+    }
+
+    fn refresh_once(&self, seen: &mut Seen, dir: &Stat) -> Result<Attempt> {
+        let mut is_relisted = false;
+        let is_current = seen.listed.is_current(dir.modified);
+        if !is_current {
+            let now = SystemClock.monotonic();
+            self.refresh_topic_id()?;
+            let Some(listing) = Listing::settled(self.local.fs(), &self.local.dir())? else {
+                return Ok(Attempt::Again);
+            };
+            if let Some(next) = self.compare(seen, &listing)? {
+                return Ok(next);
+            }
+            seen.listed = Listed::again(Some(seen.listed), dir.modified, now);
+            seen.listing = listing;
+            is_relisted = true;
+        }
+        if self.was_truncated(seen.last.as_ref())? {
+            return Ok(Attempt::Reload(Offset::ZERO));
+        }
+        let progress = self.replay(seen)?;
+        if is_relisted
+            && let Some(lines) = self.read_file(epoch_checkpoint::FILE, epoch_checkpoint::parse)?
+        {
+            let epochs = EpochCache::from_lines(&lines);
+            self.writer
+                .lock()
+                .mirror_epochs(epochs, seen.stored.log_start);
+        }
+        self.apply_checkpoints(seen);
+        seen.is_new = false;
+        Ok(match progress {
+            Progress::AtEnd => Attempt::Done,
+            Progress::Rolled => {
+                seen.listed = Listed::NEVER;
+                Attempt::Again
+            }
+            Progress::Diverged => Attempt::Reload(Offset::ZERO),
+        })
+    }
+
+    /// Updates the closed segments from a new listing. Returns the next step if that is not possible.
+    fn compare(&self, seen: &Seen, now: &Listing) -> Result<Option<Attempt>> {
+        let active = self.published.ends().0.segment_base;
+        let below = seen.listing.below(now, active);
+        let is_unknown = below == Below::Unknown;
+        if is_unknown && seen.listing.log(active) != now.log(active) {
+            return Ok(Some(Attempt::Reload(Offset::ZERO)));
+        }
+        if !seen
+            .listing
+            .are_gone_since(now, active, self.local.fs(), &self.local.dir())?
+        {
+            return Ok(Some(Attempt::Again));
+        }
+        if is_unknown {
+            return Ok(Some(Attempt::Reload(active)));
+        }
+        // The load has finished an interrupted swap in memory.
+        let is_same = below == Below::Unchanged
+            && (now.is_replacing() || now.has_bases(&self.published.segments(), active));
+        if !is_same && !self.refresh_closed(seen, now, active)? {
+            return Ok(Some(Attempt::Reload(active)));
+        }
+        Ok(None)
+    }
+
+    /// The owner may store the topic id after creating the log. A different id means another log: NOT_FOUND.
+    fn refresh_topic_id(&self) -> Result<()> {
+        let Some(found) = self.read_file(partition_metadata::FILE, partition_metadata::parse)?
+        else {
+            return Ok(());
+        };
+        match self.local.topic_id() {
+            None => self.local.mirror_topic_id(found),
+            Some(id) if id == found || id == Uuid::ZERO => {}
+            Some(_) => return Err(gone(&self.local.dir())),
+        }
+        Ok(())
+    }
+
+    /// Returns `None` if the file is missing or invalid, as it may be while the owner writes it.
+    fn read_file<T>(&self, name: &str, parse: fn(&[u8]) -> Result<T>) -> Result<Option<T>> {
+        let path = self.local.dir().join(name);
+        Ok(read_parsed(self.local.fs(), &path, SMALL_FILE_BYTES_MAX, parse)?.and_then(Result::ok))
+    }
+
+    /// Opens and removes closed segments to match the listing. Returns false if the files of one are incomplete.
+    fn refresh_closed(&self, seen: &Seen, listing: &Listing, active: Offset) -> Result<bool> {
+        let list = self.published.segments();
+        let mut closed = Vec::new();
+        for base in listing.bases_below(active) {
+            let known = list.floor(base).filter(|s| s.base_offset() == base);
+            let is_same = seen.listing.log(base) == listing.log(base);
+            let segment = match known.filter(|_| is_same) {
+                Some(known) => Arc::clone(known),
+                None => match self.open_closed(base)? {
+                    Some(opened) => opened,
+                    None => return Ok(false),
+                },
+            };
+            closed.push(segment);
+        }
+        // Before the segments are removed, so that a reader finds their records deleted and does not see a gap.
+        if let Some(first) = closed
+            .first()
+            .or(list.iter().find(|s| s.base_offset() >= active))
+        {
+            self.writer.lock().raise_start(first.base_offset());
+        }
+        self.published
+            .replace_segments(|s| s.base_offset() < active, &closed);
+        Ok(true)
+    }
+
+    /// Opens a closed segment and loads its transaction index, which may be replaced later. Returns `None` if its indexes are
+    /// invalid.
+    fn open_closed(&self, base: Offset) -> Result<Option<Arc<Segment>>> {
+        let options = segment_options(&self.local.config());
+        let fs = overlay(self.local.shared_fs());
+        let segment = Segment::open(
+            &fs,
+            &self.local.dir(),
+            base,
+            options,
+            self.local.clock().now(),
+        )?;
+        match segment.check_index_files() {
+            Ok(IndexFiles::Sane) => Ok(Some(segment)),
+            Ok(IndexFiles::OffsetIndexMissing | IndexFiles::Wrong) => Ok(None),
+            Err(e) if e.kind() == ErrorKind::CorruptIndex => Ok(None),
+            Err(e) => Err(e),
+        }
+    }
+
+    /// Whether known bytes of the active segment are missing or different.
+    fn was_truncated(&self, last: Option<&Scanned>) -> Result<bool> {
+        let active = Arc::clone(self.writer.lock().active());
+        if active.file().take_in_growth()? < active.size_bytes() {
+            return Ok(true);
+        }
+        let Some(last) = last else { return Ok(false) };
+        Ok(replay::header_at(&active, last)? != Some(last.header))
+    }
+
+    /// Sets the log start offset, the recovery point and the high watermark from the checkpoints, within the segments.
+    fn apply_checkpoints(&self, seen: &Seen) {
+        let stored = &seen.stored;
+        let mut writer = self.writer.lock();
+        let end = writer.end();
+        let first = self
+            .published
+            .segments()
+            .first()
+            .map_or(end, |s| s.base_offset());
+        let start = stored.log_start.min(end).max(first);
+        if seen.is_new {
+            self.published.mirror_start(start);
+        }
+        writer.raise_start(start);
+        let start = self.published.start_offset();
+        self.published
+            .mirror_recovery_point(stored.recovery_point.min(end).max(start));
+        match stored.high_watermark {
+            Some(offset) if writer.is_watermark_manual() => {
+                writer.set_high_watermark(offset);
+            }
+            _ => writer.publish(),
+        }
+    }
+}
+
+/// A file system that keeps the changes of a load in memory.
+fn overlay(fs: &Arc<dyn FileSystem>) -> Arc<dyn FileSystem> {
+    Arc::new(OverlayFs::new(Arc::clone(fs)))
+}
+
+pub(super) fn gone(dir: &Path) -> Error {
+    let not_found = std::io::Error::from_raw_os_error(libc::ENOENT);
+    Error::from_io("find the log of", dir, &not_found)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_directory_is_taken_for_unchanged_only_when_its_time_can_tell() {
+        let at = |before, modified, now| {
+            Some(Listed::again(
+                before,
+                TimestampMs(modified),
+                TimestampMs(now),
+            ))
+        };
+        let is_current = |listed: Option<Listed>, modified| {
+            listed.is_some_and(|listed| listed.is_current(TimestampMs(modified)))
+        };
+        // Its clock is another one than ours.
+        let once = at(None, 77_000, 1000);
+        assert!(!is_current(once, 77_000), "it may change within the tick");
+        assert!(!is_current(at(once, 77_000, 2999), 77_000));
+        let later = at(once, 77_000, 3000);
+        assert!(is_current(later, 77_000));
+        assert!(!is_current(later, 77_001));
+        assert!(!is_current(at(later, 77_001, 9000), 77_001));
+        // Without times of change, and with a clock that was set back.
+        assert!(!is_current(at(at(None, 0, 1000), 0, 9000), 0));
+        assert!(!is_current(at(once, 77_000, 10), 77_000));
+    }
+}

@@ -1,0 +1,210 @@
+//! Replays the batches that the owner appended, checking each as recovery does. An incomplete batch is left for later.
+
+use std::sync::Arc;
+
+use super::{Refresher, Seen, overlay};
+use crate::error::Result;
+use crate::format::batch::{Batch, BatchHeader, HEADER_BYTES};
+use crate::format::names::SegmentFileKind;
+use crate::log::marker_file;
+use crate::log::segments::segment_options;
+use crate::segment::{
+    BatchReader, BatchScan, Consumer, Scanned, Segment, Step, path_of, proven_end,
+};
+use crate::types::Offset;
+
+/// The most batches that are replayed under one hold of the append lock.
+const BATCHES_MAX: usize = 512;
+
+/// The result of a replay.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Progress {
+    /// It reached the end of the log.
+    AtEnd,
+    /// It reached the end of the listing. The owner has rolled, so there may be more.
+    Rolled,
+    /// The data after the known end cannot follow it.
+    Diverged,
+}
+
+/// What follows the last valid batch of a segment.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Tail {
+    /// The end of the file.
+    Nothing,
+    /// Bytes that are not a batch, or not yet.
+    Unfinished,
+    /// A batch whose offsets are too far from the base offset.
+    Overflow,
+}
+
+/// A batch, and its bytes if it is a transaction marker.
+struct Found {
+    scanned: Scanned,
+    control: Option<Vec<u8>>,
+}
+
+impl Refresher {
+    /// Replays the rest of the active segment, and then the later segments in the listing.
+    pub(super) fn replay(&self, seen: &mut Seen) -> Result<Progress> {
+        let mut has_rolled = false;
+        loop {
+            let active = Arc::clone(self.writer.lock().active());
+            let tail = self.replay_segment(&active, seen)?;
+            if tail != Tail::Unfinished {
+                self.published.set_blocked(None);
+            }
+            if tail == Tail::Overflow {
+                return Ok(Progress::Diverged);
+            }
+            match seen.listing.base_above(active.base_offset()) {
+                Some(_) if tail == Tail::Unfinished => break,
+                Some(base)
+                    if base > self.published.end_offset()
+                        && self.may_lack_tail(active.base_offset())? =>
+                {
+                    break;
+                }
+                Some(base) if base >= self.published.end_offset() => {
+                    self.roll_to(base)?;
+                    seen.last = None;
+                    has_rolled = true;
+                }
+                Some(base) => {
+                    // The leftover of a failed roll, which a load removes.
+                    let path = path_of(&self.local.dir(), base, SegmentFileKind::Log);
+                    return Ok(if self.local.fs().stat(&path)?.len == 0 {
+                        Progress::AtEnd
+                    } else {
+                        Progress::Diverged
+                    });
+                }
+                None => break,
+            }
+        }
+        Ok(if has_rolled {
+            Progress::Rolled
+        } else {
+            Progress::AtEnd
+        })
+    }
+
+    fn replay_segment(&self, segment: &Arc<Segment>, seen: &mut Seen) -> Result<Tail> {
+        let position = segment.size_bytes();
+        let len = segment.file().take_in_growth()?;
+        if len <= position {
+            return Ok(Tail::Nothing);
+        }
+        let base = segment.base_offset();
+        let next_base = seen.listing.base_above(base);
+        let written = next_base.unwrap_or(seen.stored.recovery_point);
+        let expected = self.published.end_offset();
+        // A preallocated file is not searched to its end at every refresh.
+        if !seen.is_new && written <= expected && is_unwritten(segment, position)? {
+            return Ok(Tail::Unfinished);
+        }
+        let scan = BatchScan::new(Arc::clone(segment.file()), position..len);
+        let offsets = expected..next_base.unwrap_or(Offset::MAX);
+        // On the real files: loading has rebuilt the indexes in its overlay.
+        let end = if written > expected {
+            proven_end(
+                self.local.fs(),
+                &self.local.dir(),
+                &(base..offsets.end),
+                written,
+            )?
+        } else {
+            Offset::NONE
+        };
+        let mut reader =
+            BatchReader::new(scan, offsets, Consumer::Recovery).with_recovery_point(end);
+        let mut found = Vec::new();
+        loop {
+            let step = reader.step()?;
+            let fits = matches!(&step, Step::Batch(batch) if batch.header.last_offset.relative_to(base).is_some());
+            if let Some(Found { scanned, .. }) =
+                found.last().filter(|_| !fits || found.len() == BATCHES_MAX)
+            {
+                seen.last = Some(*scanned);
+                self.publish_batches(&found)?;
+                found.clear();
+            }
+            match step {
+                Step::Batch(scanned) if fits => {
+                    let control = reader
+                        .marker_of(&scanned)?
+                        .map(|marker| marker.bytes().to_vec());
+                    found.push(Found { scanned, control });
+                }
+                Step::Batch(_) => return Ok(Tail::Overflow),
+                Step::Corrupt(lost) => {
+                    let is_unsynced =
+                        lost.is_tail && next_base.is_some() && self.may_lack_tail(base)?;
+                    let written = if is_unsynced {
+                        seen.stored.recovery_point
+                    } else {
+                        written
+                    };
+                    if !self.pass_corruption(segment, *lost, written)? {
+                        return Ok(Tail::Unfinished);
+                    }
+                }
+                Step::End => return Ok(Tail::Nothing),
+            }
+        }
+    }
+
+    fn publish_batches(&self, found: &[Found]) -> Result<()> {
+        let mut writer = self.writer.lock();
+        for Found { scanned, control } in found {
+            let control = control.as_deref().map(Batch::new).transpose()?;
+            writer.replay(&scanned.header, control.as_ref());
+        }
+        self.published.set_blocked(None);
+        let headers: Vec<BatchHeader> = found.iter().map(|found| found.scanned.header).collect();
+        writer.mirror_append(&headers);
+        Ok(())
+    }
+
+    /// Continues in the segment that the owner rolled to. The previous one has its index files by now.
+    fn roll_to(&self, base: Offset) -> Result<()> {
+        let options = segment_options(&self.local.config());
+        let now = self.local.clock().now();
+        let next = Segment::follow(
+            &overlay(self.local.shared_fs()),
+            &self.local.dir(),
+            base,
+            options,
+            now,
+        )?;
+        let before = Arc::clone(self.writer.lock().active());
+        let closed = self
+            .open_closed(before.base_offset())
+            .unwrap_or_default()
+            .filter(|closed| closed.size_bytes() == before.size_bytes());
+        self.writer.lock().mirror_roll(closed, next);
+        Ok(())
+    }
+
+    /// Whether the segment at `base` may have lost its tail before its deferred sync.
+    fn may_lack_tail(&self, base: Offset) -> Result<bool> {
+        let from = marker_file::unsynced_from(self.local.fs(), &self.local.dir())?;
+        Ok(from.is_some_and(|from| from <= base))
+    }
+}
+
+/// Returns whether there are only zeros where the next header would be.
+fn is_unwritten(segment: &Segment, position: u64) -> Result<bool> {
+    let mut head = [0; HEADER_BYTES];
+    segment.file().read_at(&mut head, position)?;
+    Ok(head == [0; HEADER_BYTES])
+}
+
+/// Reads the header at the position of a known batch again.
+pub(super) fn header_at(segment: &Segment, known: &Scanned) -> Result<Option<BatchHeader>> {
+    let mut head = [0; HEADER_BYTES];
+    let size = HEADER_BYTES.min(known.header.size_bytes as usize);
+    let head = head.get_mut(..size).unwrap_or_default();
+    let read = segment.file().read_at(head, known.position)?;
+    Ok(head.get(..read).and_then(BatchHeader::parse))
+}

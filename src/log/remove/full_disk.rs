@@ -1,0 +1,73 @@
+//! The steps by which a log frees space without needing any.
+
+use super::{Deleted, Remover};
+use crate::error::Result;
+use crate::format::names::{FileState, SegmentFile, SegmentFileKind};
+use crate::io::remove_file_if_exists;
+use crate::log::load::list_segment_files;
+use crate::segment::remove_files;
+use crate::types::Offset;
+
+impl Remover {
+    /// Frees a few blocks and an inode by spilling an index, or a snapshot that no load would use. Returns whether there
+    /// was such a file.
+    pub(crate) fn borrow_space(&self) -> Result<bool> {
+        let writer = self.writer.lock();
+        writer.check_writable()?;
+        let Some(fs) = self.local.spill_fs() else {
+            return Ok(false);
+        };
+        let is_spare = |file: &SegmentFile| match file.kind {
+            _ if file.state != FileState::Live => false,
+            SegmentFileKind::OffsetIndex | SegmentFileKind::TimeIndex => true,
+            SegmentFileKind::Snapshot => file.offset <= self.published.start_offset(),
+            _ => false,
+        };
+        let dir = self.local.dir();
+        let Some(file) = list_segment_files(fs.disk(), &dir)?
+            .into_iter()
+            .find(is_spare)
+        else {
+            return Ok(false);
+        };
+        fs.spill(&dir.join(file.name()))
+            .map_err(|e| self.local.record_error(e))?;
+        Ok(true)
+    }
+
+    /// Removes the oldest segment at once if it ends at or below `limit` and is not the active one.
+    ///
+    /// This needs no checkpoint: a log never starts below its first segment. Each removal is durable before the next, so a
+    /// power failure leaves no gap.
+    pub(crate) fn remove_oldest(&self, limit: Offset) -> Result<Option<Deleted>> {
+        let (_flush, mut writer) = self.lock_for_deletion(limit)?;
+        let (list, dir) = (self.published.segments(), self.local.dir());
+        let [oldest, next, ..] = list.as_slice() else {
+            return Ok(None);
+        };
+        if next.base_offset() > limit.min(writer.high_watermark()) {
+            return Ok(None);
+        }
+        let mut remove = || {
+            oldest.detach()?;
+            // The next segment may be new, and its name will be the only record of the log end offset.
+            self.local.sync_dir()?;
+            remove_file_if_exists(self.local.fs(), &oldest.path(SegmentFileKind::Log))?;
+            self.local.sync_dir()?;
+            writer.raise_start(next.base_offset());
+            self.published.remove_segments_below(next.base_offset());
+            for state in [FileState::Live, FileState::Deleted] {
+                remove_files(self.local.fs(), &dir, oldest.base_offset(), state)?;
+            }
+            writer.remove_snapshot(oldest.base_offset())?;
+            if next.size_bytes() == 0 {
+                // No load uses a snapshot at the log start offset, and its inode may be the only one that is gained.
+                writer.remove_snapshot(next.base_offset())?;
+            }
+            Ok(())
+        };
+        remove().map_err(|e| self.local.record_error(e))?;
+        writer.trim_epochs(next.base_offset())?;
+        Ok(Some(self.report_deleted(std::slice::from_ref(oldest))))
+    }
+}

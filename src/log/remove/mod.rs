@@ -1,0 +1,142 @@
+//! Everything that takes records out of a log: retention, truncation, the cleaner's swap, and deletion on a full disk.
+//!
+//! The files of a deleted segment are renamed to `.deleted` at once, and removed after `file.delete.delay.ms` or by the next
+//! load. Readers keep them open meanwhile. Implements log.md 11.5, manager.md 5.9.
+
+mod full_disk;
+mod replace;
+mod retention;
+mod truncate;
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+
+use super::dir::{Event, EventKind};
+use super::flush::{FlushGuard, Flusher};
+use super::local::LocalLog;
+use super::published::Published;
+use super::writer::{Writer, WriterGuard};
+use crate::error::Result;
+use crate::format::names::{FileState, SegmentFile, SegmentFileKind};
+use crate::io::remove_file_if_exists;
+use crate::segment::Segment;
+use crate::types::{Offset, TimestampMs};
+
+pub use replace::Shape;
+pub use retention::{Deleted, Expired, RetentionInput, SegmentAge, expired_segments};
+
+/// Deletes segments, and owns the queue of their files.
+#[derive(Debug)]
+pub(super) struct Remover {
+    local: Arc<LocalLog>,
+    published: Arc<Published>,
+    writer: Arc<Writer>,
+    flusher: Arc<Flusher>,
+    /// The base offset of each `.deleted` segment and its time of removal on the monotonic clock, oldest first.
+    retired: Mutex<VecDeque<(Offset, TimestampMs)>>,
+}
+
+impl Remover {
+    pub(super) fn new(
+        local: &Arc<LocalLog>,
+        published: &Arc<Published>,
+        writer: &Arc<Writer>,
+        flusher: &Arc<Flusher>,
+    ) -> Self {
+        Self {
+            local: Arc::clone(local),
+            published: Arc::clone(published),
+            writer: Arc::clone(writer),
+            flusher: Arc::clone(flusher),
+            retired: Mutex::default(),
+        }
+    }
+
+    /// Takes the flush lock and the append lock to delete records below `upto`. The log's directory and all segments that have
+    /// rolled so far are durable then, so no flushed record is given up for an unsynced segment.
+    fn lock_for_deletion(&self, upto: Offset) -> Result<(FlushGuard<'_>, WriterGuard<'_>)> {
+        let flush = self.flusher.lock();
+        self.local.check_open()?;
+        // If power loss took the log but not its checkpoint, that would apply to the next log of this name.
+        flush.sync_new_log()?;
+        let mut writer = flush.sync_rolled(self.published.end_offset())?;
+        if upto <= writer.end() && !writer.sync_state().unsynced().is_empty() {
+            drop(writer);
+            writer = flush.sync_rolled(upto)?;
+        }
+        writer.check_writable()?;
+        Ok((flush, writer))
+    }
+
+    /// Renames the files of a segment and the snapshot at its base offset to `.deleted`. The directory is not synced.
+    fn retire_segment(&self, writer: &mut WriterGuard<'_>, segment: &Segment) -> Result<()> {
+        self.retire_files(segment)?;
+        writer.retire_snapshot(segment.base_offset())
+    }
+
+    /// As [`Self::retire_segment`], but keeps the snapshot.
+    fn retire_files(&self, segment: &Segment) -> Result<()> {
+        if segment.state() == FileState::Deleted {
+            return Ok(());
+        }
+        segment.detach()?;
+        segment.rename_to(FileState::Deleted)?;
+        let delay_ms = self.local.config().file_delete_delay_ms;
+        let due = TimestampMs(self.local.clock().monotonic().0.saturating_add(delay_ms));
+        self.retired.lock().push_back((segment.base_offset(), due));
+        Ok(())
+    }
+
+    /// Publishes the event for deleted segments and returns their totals.
+    fn report_deleted(&self, segments: &[Arc<Segment>]) -> Deleted {
+        let bytes = segments.iter().map(|segment| segment.size_bytes()).sum();
+        self.local.emit(EventKind::SegmentsDeleted, |event| Event {
+            offset: Some(self.published.start_offset()),
+            count: Some(segments.len() as u64),
+            bytes: Some(bytes),
+            ..event
+        });
+        Deleted {
+            segments: segments.len(),
+            bytes,
+        }
+    }
+
+    /// Removes the files that are due at `now`, and returns when the next ones are. After a failure they stay queued.
+    pub(super) fn remove_due(&self, now: TimestampMs) -> Result<Option<TimestampMs>> {
+        self.local.check_changeable()?;
+        self.local.health().check()?;
+        let next_due = || self.retired.lock().pop_front_if(|(_, due)| *due <= now);
+        let mut failed = Vec::new();
+        let mut outcome = Ok(());
+        while let Some((base, due)) = next_due() {
+            if let Err(error) = self.remove_files(base) {
+                outcome = outcome.and(Err(error));
+                failed.push((base, due));
+            }
+        }
+        let mut retired = self.retired.lock();
+        for segment in failed {
+            retired.push_front(segment);
+        }
+        outcome.map(|()| retired.front().map(|(_, due)| *due))
+    }
+
+    fn remove_files(&self, base: Offset) -> Result<()> {
+        for kind in SegmentFileKind::OF_SEGMENT
+            .into_iter()
+            .chain([SegmentFileKind::Snapshot])
+        {
+            let file = SegmentFile::live(base, kind).in_state(FileState::Deleted);
+            remove_file_if_exists(self.local.fs(), &self.local.dir().join(file.name()))?;
+        }
+        Ok(())
+    }
+
+    /// Forgets the queued files after a move. They are deleted with the old directory.
+    pub(super) fn forget_retired(&self) {
+        *self.retired.lock() = VecDeque::new();
+    }
+}

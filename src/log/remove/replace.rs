@@ -1,0 +1,193 @@
+//! The cleaner's swap of new segments for old ones. Implements log.md 11.1-11.3, cleaner.md 8.
+//!
+//! Power loss leaves the old segments or the new ones, never a misleading mixture:
+//! 1. The new files, complete and synced, are renamed from `.cleaned` to `.swap`, highest base offset first. While one is still
+//!    `.cleaned`, a load treats the set as unfinished.
+//! 2. The old files are renamed to `.deleted`, lowest base offset first. A load that finds `.swap` files removes the old
+//!    segments in their range itself. Each one beyond that range is synced separately: if a later one were deleted before
+//!    an earlier one, a record that a tombstone had deleted would return.
+//! 3. The new files lose their suffix, lowest base offset first.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use super::{Remover, WriterGuard};
+use crate::error::{Error, ErrorKind, Result};
+use crate::format::names::{FileState, SegmentFile, SegmentFileKind};
+use crate::log::segments::{SegmentList, preallocation, segment_options};
+use crate::segment::{Segment, SegmentWriter, remove_files, rename_files};
+use crate::types::Offset;
+
+/// Detects a truncation since the segments were listed. Records that it deleted must not return.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Shape(u64);
+
+impl Remover {
+    pub(crate) fn segments_and_shape(&self) -> (Arc<SegmentList>, Shape) {
+        let _writer = self.writer.lock();
+        (
+            self.published.segments(),
+            Shape(self.published.truncations()),
+        )
+    }
+
+    pub(crate) fn create_cleaned(&self, base: Offset) -> Result<SegmentWriter> {
+        self.local.check_open()?;
+        self.local.health().check()?;
+        let (local, config) = (&self.local, self.local.config());
+        let (options, now) = (segment_options(&config), local.clock().now());
+        Segment::create_cleaned(
+            local.shared_fs(),
+            &local.dir(),
+            base,
+            options,
+            preallocation(&config),
+            now,
+        )
+        .map_err(|e| local.record_error(e))
+    }
+
+    pub(crate) fn replace_segments(
+        &self,
+        new: &[Arc<Segment>],
+        old: &[Arc<Segment>],
+        shape: Shape,
+    ) -> Result<()> {
+        // The flush lock excludes truncation, retention and moves. Appends only touch later segments, so they continue.
+        let (_flush, writer) = self.lock_for_deletion(Offset::ZERO)?;
+        self.check_replaceable(&writer, old, shape)?;
+        drop(writer);
+        // Opens the files for their readers first, so that a failure to do so changes nothing.
+        old.iter()
+            .try_for_each(|segment| segment.detach())
+            .and_then(|()| self.swap_in(new))
+            .map_err(|e| self.undo_swap(new, e))?;
+        self.finish_swap(new, old).map_err(|error| {
+            self.writer.lock().mark_broken(error.clone());
+            self.local
+                .record_failure("replacement of segments of", error)
+        })
+    }
+
+    fn check_replaceable(
+        &self,
+        writer: &WriterGuard<'_>,
+        old: &[Arc<Segment>],
+        shape: Shape,
+    ) -> Result<()> {
+        let list = self.published.segments();
+        let active = writer.active().base_offset();
+        let is_listed = |segment: &Arc<Segment>| {
+            segment.base_offset() < active
+                && list
+                    .floor(segment.base_offset())
+                    .is_some_and(|known| Arc::ptr_eq(known, segment))
+        };
+        if self.published.truncations() == shape.0 && old.iter().all(is_listed) {
+            return Ok(());
+        }
+        let text = format!(
+            "segments of the log {} were deleted while they were being replaced",
+            self.local.partition()
+        );
+        Err(self.local.error(ErrorKind::CleanAborted, text))
+    }
+
+    fn swap_in(&self, new: &[Arc<Segment>]) -> Result<()> {
+        // All `.cleaned` files must be durable first, or a load could take a partial set for complete.
+        self.local.sync_dir()?;
+        for segment in new.iter().rev() {
+            segment.rename_to(FileState::Swap)?;
+            // A lower segment must not look complete before this one does.
+            self.local.sync_dir()?;
+        }
+        Ok(())
+    }
+
+    /// Undoes step 1. A leftover `.swap` file would replace newer data at the next load, so if it cannot be removed, the log
+    /// rejects all changes.
+    fn undo_swap(&self, new: &[Arc<Segment>], error: Error) -> Error {
+        if self.remove_swaps(new).is_err() {
+            self.writer.lock().mark_broken(error.clone());
+        }
+        self.local.record_error(error)
+    }
+
+    /// At every step a load finds the set unfinished.
+    fn remove_swaps(&self, new: &[Arc<Segment>]) -> Result<()> {
+        let remove_all = |state| {
+            new.iter().try_for_each(|segment| {
+                remove_files(
+                    self.local.fs(),
+                    &self.local.dir(),
+                    segment.base_offset(),
+                    state,
+                )
+            })
+        };
+        if let Some(lowest) = new.first() {
+            let base = lowest.base_offset();
+            rename_files(
+                self.local.fs(),
+                &self.local.dir(),
+                base,
+                FileState::Swap,
+                FileState::Cleaned,
+            )?;
+            self.local.sync_dir()?;
+        }
+        remove_all(FileState::Swap)?;
+        self.local.sync_dir()?;
+        remove_all(FileState::Cleaned)
+    }
+
+    fn finish_swap(&self, new: &[Arc<Segment>], old: &[Arc<Segment>]) -> Result<()> {
+        let old_bases: BTreeSet<Offset> = old.iter().map(|old| old.base_offset()).collect();
+        let is_old = |segment: &Segment| old_bases.contains(&segment.base_offset());
+        let mut end = Offset::ZERO;
+        for segment in new {
+            end = end.max(segment.read_next_offset()?);
+        }
+        for segment in old {
+            let is_beyond = segment.base_offset() >= end;
+            if is_beyond {
+                self.rename_log_first(segment, FileState::Deleted)?;
+            }
+            self.retire_files(segment)?;
+            if is_beyond {
+                self.local.sync_dir()?;
+            }
+        }
+        self.local.sync_dir()?;
+        for segment in new {
+            self.rename_log_first(segment, FileState::Live)?;
+            segment.rename_to(FileState::Live)?;
+            // Closes the file, because errors report the name under which it was opened.
+            segment.file().rest();
+            // A load deletes every segment between the remaining `.swap` files, so these are renamed in order.
+            self.local.sync_dir()?;
+        }
+        let mut writer = self.writer.lock();
+        self.published.replace_segments(is_old, new);
+        for segment in old {
+            let base = segment.base_offset();
+            if new.iter().all(|segment| segment.base_offset() != base) {
+                writer.retire_snapshot(base)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Renames the `.log` before its indexes if it has aborted transactions, which would be visible without their index.
+    fn rename_log_first(&self, segment: &Segment, to: FileState) -> Result<()> {
+        if segment.aborted_txns()?.is_empty() {
+            return Ok(());
+        }
+        let log = SegmentFile::live(segment.base_offset(), SegmentFileKind::Log);
+        let renamed = self.local.dir().join(log.in_state(to).name());
+        self.local
+            .fs()
+            .rename(&segment.path(SegmentFileKind::Log), &renamed)?;
+        self.local.sync_dir()
+    }
+}

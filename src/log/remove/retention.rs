@@ -1,0 +1,402 @@
+//! Retention: which segments have expired, and their deletion. Implements log.md 10, manager.md 5, state.md 6.10, 7.6, 8.5.
+//!
+//! Deletion has two steps, so that the manager can write the checkpoint in between (compatibility.md D32):
+//! [`Remover::begin_retention`] raises the log start offset, and [`Remover::delete_below_start`] deletes the segments.
+
+use std::sync::Arc;
+
+use super::{Remover, WriterGuard};
+use crate::config::LogConfig;
+use crate::error::{ErrorKind, Result};
+use crate::segment::Segment;
+use crate::types::{Offset, TimestampMs};
+
+/// The facts about a segment that retention needs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SegmentAge {
+    /// Its base offset.
+    pub base: Offset,
+    /// The base offset of the next segment; for the last one, the log end offset.
+    pub upper: Offset,
+    /// Bytes of its `.log`.
+    pub size_bytes: u64,
+    /// Its largest timestamp, or its file's time if it has none.
+    pub largest_timestamp: TimestampMs,
+}
+
+/// The limits of retention.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RetentionInput {
+    /// The log start offset.
+    pub log_start: Offset,
+    /// No record at or above this offset is deleted.
+    pub high_watermark: Offset,
+    /// `retention.bytes`, where the policy deletes.
+    pub bytes_max: Option<u64>,
+    /// `retention.ms`, where the policy deletes.
+    pub age_max_ms: Option<i64>,
+    /// The wall time.
+    pub now: TimestampMs,
+}
+
+impl RetentionInput {
+    /// The limits of a configuration. Without `delete` in its policy, only segments below the log start offset expire.
+    #[must_use]
+    pub fn of(
+        config: &LogConfig,
+        log_start: Offset,
+        high_watermark: Offset,
+        now: TimestampMs,
+    ) -> Self {
+        let deletes = config.cleanup_policy.delete;
+        Self {
+            log_start,
+            high_watermark,
+            bytes_max: config.retention_bytes.filter(|_| deletes),
+            age_max_ms: config.retention_ms.filter(|_| deletes),
+            now,
+        }
+    }
+}
+
+/// Counts the oldest segments that expire: first those below the log start offset, then by size, then by age (manager.md 5.3).
+/// A segment that stays protects all later ones.
+#[must_use]
+pub fn expired_segments(segments: &[SegmentAge], input: &RetentionInput) -> usize {
+    let is_last = |i: usize| i + 1 == segments.len();
+    let mut count = expired_prefix(segments, 0, input, |i, segment| {
+        !is_last(i) && segment.upper <= input.log_start
+    });
+    if let Some(bytes_max) = input.bytes_max {
+        let total: u64 = segments.iter().skip(count).map(|s| s.size_bytes).sum();
+        let mut excess = total.checked_sub(bytes_max);
+        count = expired_prefix(segments, count, input, |_, segment| {
+            excess = excess.and_then(|excess| excess.checked_sub(segment.size_bytes));
+            excess.is_some()
+        });
+    }
+    if let Some(age_max_ms) = input.age_max_ms {
+        count = expired_prefix(segments, count, input, |_, segment| {
+            input.now.0.wrapping_sub(segment.largest_timestamp.0) > age_max_ms
+        });
+    }
+    count
+}
+
+/// Extends the first `from` expired segments while `predicate` holds (log.md 10.3). An empty last segment never expires.
+fn expired_prefix(
+    segments: &[SegmentAge],
+    from: usize,
+    input: &RetentionInput,
+    mut predicate: impl FnMut(usize, &SegmentAge) -> bool,
+) -> usize {
+    let mut count = from;
+    while let Some(segment) = segments.get(count) {
+        let is_empty_last = count + 1 == segments.len() && segment.size_bytes == 0;
+        // In Kafka's order, because each call of the size predicate subtracts from the excess.
+        if segment.upper > input.high_watermark || !predicate(count, segment) || is_empty_last {
+            break;
+        }
+        count += 1;
+    }
+    count
+}
+
+/// The segments that retention would delete.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Expired {
+    /// How many segments.
+    pub segments: usize,
+    /// Their bytes.
+    pub bytes: u64,
+    /// The log start offset afterwards.
+    pub log_start: Offset,
+    /// Whether they include the active segment.
+    is_all: bool,
+}
+
+/// What was deleted of a log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
+pub struct Deleted {
+    /// How many segments.
+    pub segments: usize,
+    /// Their bytes.
+    pub bytes: u64,
+}
+
+impl Remover {
+    /// Finds the segments that have expired under `config`. By age, none expires from `first_unconsumed()` on.
+    pub(crate) fn expired(
+        &self,
+        config: &LogConfig,
+        first_unconsumed: impl FnOnce() -> Offset,
+    ) -> Result<Expired> {
+        self.local.check_open()?;
+        let (end, watermarks) = self.published.ends();
+        let list = self.published.segments();
+        let segments: Vec<&Arc<Segment>> = list.iter().collect();
+        let mut ages = Vec::with_capacity(segments.len());
+        for (i, segment) in segments.iter().enumerate() {
+            ages.push(SegmentAge {
+                base: segment.base_offset(),
+                upper: segments
+                    .get(i + 1)
+                    .map_or(end.offset, |next| next.base_offset()),
+                size_bytes: segment.size_bytes(),
+                largest_timestamp: TimestampMs::NONE,
+            });
+        }
+        let input = RetentionInput::of(
+            config,
+            self.published.start_offset(),
+            watermarks.high_watermark,
+            self.local.clock().now(),
+        );
+        // A timestamp costs opening the segment's indexes, so only those that decide something are read.
+        let by_size = RetentionInput {
+            age_max_ms: None,
+            ..input
+        };
+        let mut count = expired_segments(&ages, &by_size);
+        if config.forbids_deletion().is_some() {
+            count = 0;
+        } else if let Some(age_max_ms) = input.age_max_ms {
+            for (age, segment) in ages.iter_mut().zip(&segments).skip(count) {
+                age.largest_timestamp = segment.largest_timestamp()?;
+                if input.now.0.wrapping_sub(age.largest_timestamp.0) <= age_max_ms {
+                    break;
+                }
+            }
+            let by_age = expired_segments(&ages, &input);
+            if by_age > count {
+                let unconsumed = first_unconsumed();
+                count = ages
+                    .partition_point(|age| age.upper <= unconsumed)
+                    .clamp(count, by_age);
+            }
+        }
+        let expired = ages.get(..count).unwrap_or_default();
+        Ok(Expired {
+            segments: count,
+            bytes: expired.iter().map(|age| age.size_bytes).sum(),
+            log_start: expired
+                .last()
+                .map_or(self.published.start_offset(), |last| {
+                    last.upper.max(self.published.start_offset())
+                }),
+            is_all: count > 0 && count == ages.len(),
+        })
+    }
+
+    /// Raises the log start offset past the expired segments. If they include the active one, the log rolls first.
+    pub(crate) fn begin_retention(&self, expired: &Expired) -> Result<()> {
+        if expired.is_all {
+            // Records that are appended meanwhile are beyond `log_start`, and stay.
+            self.flusher.roll()?;
+        }
+        // The leader epoch file follows in the second step, once the new start is stored.
+        self.raise_start(expired.log_start, |_| Ok(()))
+    }
+
+    /// Raises the log start offset to `before`, and removes the leader epochs below it.
+    pub(crate) fn delete_records(&self, before: Offset) -> Result<()> {
+        if before.0 < 0 {
+            let text = format!("records cannot be deleted below the offset {before}");
+            return Err(self
+                .local
+                .error(ErrorKind::OffsetOutOfRange, text)
+                .at_offset(before));
+        }
+        self.raise_start(before, |writer| writer.trim_epochs(before))
+    }
+
+    /// If `start` is above the log start offset, runs `prepare`, and raises the offset if that succeeds.
+    fn raise_start(
+        &self,
+        start: Offset,
+        prepare: impl FnOnce(&mut WriterGuard<'_>) -> Result<()>,
+    ) -> Result<()> {
+        let (_flush, mut writer) = self.lock_for_deletion(start)?;
+        let (partition, limit) = (self.local.partition(), writer.high_watermark());
+        if start > limit {
+            let text = format!(
+                "the log {partition} cannot start at {start}, above its high watermark {limit}"
+            );
+            return Err(self
+                .local
+                .error(ErrorKind::OffsetOutOfRange, text)
+                .at_offset(start));
+        }
+        if start > self.published.start_offset() {
+            prepare(&mut writer)?;
+            writer.raise_start(start);
+        }
+        Ok(())
+    }
+
+    /// Deletes the segments that are wholly below the log start offset.
+    pub(crate) fn delete_below_start(&self) -> Result<Deleted> {
+        let (_flush, mut writer) = self.lock_for_deletion(self.published.start_offset())?;
+        let (start, list) = (self.published.start_offset(), self.published.segments());
+        let first_kept = list
+            .from_floor(start)
+            .first()
+            .map_or(start, |segment| segment.base_offset());
+        let count = list
+            .as_slice()
+            .partition_point(|segment| segment.base_offset() < first_kept);
+        let expired = &list.as_slice()[..count];
+        if expired.is_empty() {
+            return Ok(Deleted::default());
+        }
+        // Opens the files for their readers first, so that a failure to do so changes nothing.
+        (expired.iter().try_for_each(|segment| segment.detach()))
+            .map_err(|e| self.local.record_error(e))?;
+        writer.trim_epochs(start)?;
+        (expired
+            .iter()
+            .try_for_each(|segment| self.retire_segment(&mut writer, segment)))
+        .and_then(|()| self.local.sync_dir())
+        .map_err(|e| self.local.record_failure("retention of", e))?;
+        // Last: while the segments are listed, checkpoints keep the log start offset and the next pass retries a failure.
+        self.published.remove_segments_below(first_kept);
+        Ok(self.report_deleted(expired))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn ages(segments: &[(i64, u64, i64)], end: i64) -> Vec<SegmentAge> {
+        (0..segments.len())
+            .map(|i| SegmentAge {
+                base: Offset(segments[i].0),
+                upper: Offset(segments.get(i + 1).map_or(end, |next| next.0)),
+                size_bytes: segments[i].1,
+                largest_timestamp: TimestampMs(segments[i].2),
+            })
+            .collect()
+    }
+
+    fn input(hw: i64) -> RetentionInput {
+        RetentionInput {
+            log_start: Offset(0),
+            high_watermark: Offset(hw),
+            bytes_max: None,
+            age_max_ms: None,
+            now: TimestampMs(10_000),
+        }
+    }
+
+    #[test]
+    fn hc26_and_manager_md_5_5_a_log_never_falls_below_its_size() {
+        let segments = ages(&[(0, 162, 1), (10, 162, 1), (20, 162, 1)], 30);
+        let gone = |bytes| {
+            expired_segments(
+                &segments,
+                &RetentionInput {
+                    bytes_max: Some(bytes),
+                    ..input(30)
+                },
+            )
+        };
+        assert_eq!(
+            [486, 485, 325, 324, 163, 162, 0].map(gone),
+            [0, 0, 0, 1, 1, 2, 3]
+        );
+        assert_eq!(expired_segments(&segments, &input(30)), 0);
+    }
+
+    #[test]
+    fn manager_md_5_5_age_is_strict_and_one_young_segment_protects_the_rest() {
+        let segments = ages(&[(0, 100, 5000), (10, 100, 5001), (20, 100, 1)], 30);
+        let gone = |ms| {
+            expired_segments(
+                &segments,
+                &RetentionInput {
+                    age_max_ms: Some(ms),
+                    ..input(30)
+                },
+            )
+        };
+        assert_eq!([5000, 4999, 4998, 0].map(gone), [0, 1, 3, 3]);
+        let future = ages(&[(0, 100, 99_999), (10, 100, 1)], 20);
+        assert_eq!(
+            expired_segments(
+                &future,
+                &RetentionInput {
+                    age_max_ms: Some(0),
+                    ..input(20)
+                }
+            ),
+            0
+        );
+    }
+
+    #[test]
+    fn hc25_the_high_watermark_bounds_everything() {
+        let segments = ages(&[(0, 100, 1), (10, 100, 1), (20, 100, 1)], 30);
+        for (hw, expected) in [(0, 0), (9, 0), (10, 1), (29, 2), (30, 3)] {
+            let by_age = RetentionInput {
+                age_max_ms: Some(0),
+                ..input(hw)
+            };
+            let by_size = RetentionInput {
+                bytes_max: Some(0),
+                ..input(hw)
+            };
+            assert_eq!(expired_segments(&segments, &by_age), expected, "{hw}");
+            assert_eq!(expired_segments(&segments, &by_size), expected, "{hw}");
+        }
+    }
+
+    #[test]
+    fn log_md_10_4_below_the_start_the_active_segment_stays() {
+        let segments = ages(&[(0, 100, 1), (10, 100, 1), (20, 100, 1)], 30);
+        for (start, expected) in [(9, 0), (10, 1), (15, 1), (20, 2), (30, 2)] {
+            let by_start = RetentionInput {
+                log_start: Offset(start),
+                ..input(30)
+            };
+            assert_eq!(expired_segments(&segments, &by_start), expected, "{start}");
+        }
+    }
+
+    #[test]
+    fn manager_md_5_7_an_empty_active_segment_is_never_deleted() {
+        let segments = ages(&[(0, 100, 1), (10, 0, 1)], 10);
+        let by_age = RetentionInput {
+            age_max_ms: Some(0),
+            bytes_max: Some(0),
+            ..input(10)
+        };
+        assert_eq!(expired_segments(&segments, &by_age), 1);
+        assert_eq!(expired_segments(&ages(&[(10, 0, 1)], 10), &by_age), 0);
+    }
+
+    /// After the sizes were looked at the rest is judged by age.
+    #[test]
+    fn manager_md_5_3_the_steps_follow_each_other() {
+        let segments = ages(
+            &[(0, 100, 9999), (10, 100, 1), (20, 100, 1), (30, 100, 9999)],
+            40,
+        );
+        let both = RetentionInput {
+            bytes_max: Some(300),
+            age_max_ms: Some(100),
+            ..input(40)
+        };
+        assert_eq!(expired_segments(&segments, &both), 3);
+        assert_eq!(
+            expired_segments(
+                &segments,
+                &RetentionInput {
+                    bytes_max: None,
+                    ..both
+                }
+            ),
+            0
+        );
+    }
+}

@@ -1,0 +1,92 @@
+//! Truncation at the end of a log, and of the whole log. Implements log.md 9, state.md 6.9, 7.6, 8.5.
+//!
+//! Readers see the shorter log first, and the files follow. Whole segments are deleted durably from the last one down, before
+//! the one that holds the offset is truncated. A crash therefore leaves a log that ends at the target or above. The manager
+//! lowers the stored recovery point and log start offset beforehand.
+
+use std::sync::Arc;
+
+use super::{FlushGuard, Remover, WriterGuard};
+use crate::error::{Error, Result};
+use crate::log::segments::SegmentList;
+use crate::segment::Segment;
+use crate::types::Offset;
+
+impl Remover {
+    /// Returns whether any record was deleted.
+    pub(crate) fn truncate_to(&self, target: Offset) -> Result<bool> {
+        if target.0 < 0 {
+            return Err(Error::invalid_argument(format!(
+                "a log cannot be truncated to the offset {target}"
+            )));
+        }
+        let (_flush, mut writer) = self.lock_for_truncation()?;
+        if target >= writer.end() {
+            return writer.truncate_epochs().map(|()| false);
+        }
+        let segments = self.published.segments();
+        let Some(kept) = segments.floor(target) else {
+            return self.restart(&mut writer, target, target).map(|()| true);
+        };
+        // Read first, so that an unreadable segment fails the call without a change.
+        let plan = kept.plan_cut(target)?;
+        let aborted = plan.aborted();
+        let list = segments.without_above(kept.base_offset());
+        let above = &segments.as_slice()[list.len()..];
+        let (start, high_watermark) = (
+            self.published.start_offset().min(target),
+            writer.high_watermark().min(target),
+        );
+        let truncated = writer
+            .begin_truncation(list, start, high_watermark, target, || {
+                kept.take_cut(plan, self.local.clock().now()).map(Some)
+            })
+            .and_then(|()| self.retire_from_last(&mut writer, above))
+            .and_then(|()| writer.truncate_active(aborted));
+        writer.end_truncation(truncated).map(|()| true)
+    }
+
+    pub(crate) fn truncate_fully(&self, target: Offset, start: Offset) -> Result<()> {
+        if target.0 < 0 || start.0 < 0 {
+            return Err(Error::invalid_argument(format!(
+                "a log cannot begin at the offset {target} and start at {start}"
+            )));
+        }
+        let (_flush, mut writer) = self.lock_for_truncation()?;
+        self.restart(&mut writer, target, start)
+    }
+
+    fn lock_for_truncation(&self) -> Result<(FlushGuard<'_>, WriterGuard<'_>)> {
+        let flush = self.flusher.lock();
+        flush.sync_new_log()?;
+        self.local.check_open()?;
+        flush.stop_deferring()?;
+        let writer = self.writer.lock();
+        writer.check_writable()?;
+        Ok((flush, writer))
+    }
+
+    /// Deletes all segments. Readers see none until the new one exists.
+    fn restart(&self, writer: &mut WriterGuard<'_>, target: Offset, start: Offset) -> Result<()> {
+        let all = self.published.segments();
+        let (none, high_watermark) = (SegmentList::new([]), target.max(start));
+        let truncated = writer
+            .begin_truncation(none, start, high_watermark, target, || Ok(None))
+            .and_then(|()| self.retire_from_last(writer, all.as_slice()))
+            .and_then(|()| writer.restart());
+        writer.end_truncation(truncated)
+    }
+
+    fn retire_from_last(
+        &self,
+        writer: &mut WriterGuard<'_>,
+        segments: &[Arc<Segment>],
+    ) -> Result<()> {
+        for segment in segments.iter().rev() {
+            self.retire_segment(writer, segment)?;
+            // Durable before the next one, or power loss could leave a gap.
+            self.local.sync_dir()?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,372 @@
+//! One attempt to append, under the append lock. Implements log.md 3, state.md 1.
+//!
+//! Every check comes before the first change. Then the batches, their aborted transactions and a new leader epoch are
+//! written. Only if all that succeeds do the indexes, the end, the producers and the watermarks follow. Otherwise the segment
+//! is truncated to its previous size.
+
+use std::ops::Range;
+
+use super::producer_changes::{self, Changes, Outcome};
+use super::{RollInput, RollStep, WriterGuard, should_roll};
+use crate::config::LogConfig;
+use crate::error::{Error, ErrorKind, Result};
+use crate::format::batch::{self, BatchHeader};
+use crate::log::append_options::{AppendOptions, AppendResult, LeaderEpochRule, WriteDurability};
+use crate::log::local::LocalLog;
+use crate::log::writer_history::add_writer;
+use crate::state::append_rules::TxnVersion;
+use crate::types::{LeaderEpoch, MAX_RELATIVE_OFFSET, Offset, TimestampMs};
+
+/// Batches that have passed the checks which need no state of the log.
+pub(crate) enum Incoming<'b> {
+    /// One batch of a leader append: it gets its offset and epoch under the append lock.
+    Assigned {
+        bytes: &'b mut [u8],
+        header: BatchHeader,
+    },
+    /// A follower's batches, which keep their offsets, and the position of each.
+    Kept {
+        bytes: &'b [u8],
+        batches: &'b [(Range<usize>, BatchHeader)],
+    },
+}
+
+/// The outcome of one attempt under the append lock.
+pub(crate) enum Attempt {
+    Appended(AppendResult),
+    /// Nothing was appended. The caller takes this step, of a roll if `is_roll`, and tries again.
+    Again {
+        step: RollStep,
+        is_roll: bool,
+    },
+}
+
+/// Batches with their final offsets.
+pub(super) struct Stamped<'b> {
+    bytes: &'b [u8],
+    headers: &'b [BatchHeader],
+}
+
+impl Stamped<'_> {
+    /// The bytes and the header of each batch.
+    pub(super) fn batches(&self) -> impl Iterator<Item = (&[u8], &BatchHeader)> {
+        let mut rest = self.bytes;
+        self.headers.iter().map(move |header| {
+            let bytes = rest.split_off(..header.size_bytes as usize);
+            (bytes.unwrap_or_default(), header)
+        })
+    }
+
+    fn first(&self) -> Option<&BatchHeader> {
+        self.headers.first()
+    }
+
+    /// The first offset, unless it is inside a compressed message of an old format (state.md 2.3).
+    fn known_first_offset(&self) -> Option<Offset> {
+        self.first().filter(|h| h.is_v2()).map(|h| h.base_offset)
+    }
+
+    fn last_offset(&self) -> Offset {
+        self.headers.last().map_or(Offset::NONE, |h| h.last_offset)
+    }
+
+    fn max_timestamp(&self) -> TimestampMs {
+        let all = self.headers.iter().map(|h| h.max_timestamp);
+        all.max()
+            .unwrap_or(TimestampMs::NONE)
+            .max(TimestampMs::NONE)
+    }
+}
+
+impl WriterGuard<'_> {
+    /// Assigns offsets, checks producers, rolls if necessary, and writes the batches.
+    pub(crate) fn append(
+        &mut self,
+        incoming: &mut Incoming<'_>,
+        version: Option<TxnVersion>,
+        config: &LogConfig,
+        options: &AppendOptions,
+    ) -> Result<Attempt> {
+        self.check_writable()?;
+        let end = self.state.end;
+        check_expected_end(self.local, end, options)?;
+        let assigned;
+        let kept: Vec<BatchHeader>;
+        let stamped = match incoming {
+            Incoming::Assigned { bytes, header } => {
+                let epoch = leader_epoch(self.epochs().latest(), options)?;
+                batch::stamp(bytes, end, epoch);
+                assigned = [BatchHeader {
+                    base_offset: end,
+                    last_offset: end + i64::from(header.last_offset_delta()),
+                    leader_epoch: epoch,
+                    ..*header
+                }];
+                Stamped {
+                    bytes,
+                    headers: &assigned,
+                }
+            }
+            Incoming::Kept { bytes, batches } => {
+                kept = batches.iter().map(|(_, header)| *header).collect();
+                check_kept(&kept, end)?;
+                Stamped {
+                    bytes,
+                    headers: &kept,
+                }
+            }
+        };
+        check_append_size(&stamped, config)?;
+        check_range(&stamped, end)?;
+        let changes =
+            match producer_changes::check(self.producers(), &stamped, options.origin, version)? {
+                Outcome::Changes(changes) => changes,
+                Outcome::Duplicate(repeated) => {
+                    return Ok(Attempt::Appended(AppendResult {
+                        first_offset: repeated.first_offset(),
+                        last_offset: repeated.last_offset,
+                        log_append_time: repeated.timestamp,
+                        bytes_appended: 0,
+                        ..self.result_of(&stamped)
+                    }));
+                }
+            };
+        let is_flushed =
+            options.durability == WriteDurability::Synced || config.flush_messages < i64::MAX;
+        let step = self.maybe_roll(&stamped, config, is_flushed)?;
+        if step != RollStep::Done {
+            let is_roll = step != RollStep::PrepareFirst;
+            return Ok(Attempt::Again { step, is_roll });
+        }
+        if self.state.sync.needs_flush_before_append(is_flushed) {
+            return Ok(Attempt::Again {
+                step: RollStep::FlushFirst,
+                is_roll: false,
+            });
+        }
+        if !self.state.is_recorded {
+            add_writer(self.local, end)?;
+            self.state.is_recorded = true;
+        }
+        if !is_flushed {
+            self.request_marker(config);
+        }
+        self.write(&stamped, changes)?;
+        Ok(Attempt::Appended(self.result_of(&stamped)))
+    }
+
+    #[inline]
+    fn result_of(&self, stamped: &Stamped<'_>) -> AppendResult {
+        AppendResult {
+            first_offset: stamped.known_first_offset().unwrap_or(Offset::NONE),
+            last_offset: stamped.last_offset(),
+            log_start_offset: self.published.start_offset(),
+            log_append_time: TimestampMs::NONE,
+            max_timestamp: stamped.max_timestamp(),
+            bytes_appended: stamped.bytes.len() as u64,
+            records: record_count(stamped),
+        }
+    }
+
+    /// Returns [`RollStep::Done`] also if no roll is due.
+    fn maybe_roll(
+        &mut self,
+        stamped: &Stamped<'_>,
+        config: &LogConfig,
+        is_flushed: bool,
+    ) -> Result<RollStep> {
+        let state = &mut *self.state;
+        let rolling_timestamp = state.active.rolling_timestamp()?;
+        let active = state.active.segment();
+        let reason = should_roll(&RollInput {
+            base_offset: active.base_offset(),
+            size_bytes: active.size_bytes(),
+            max_size_bytes: u64::from(config.segment_bytes),
+            incoming_bytes: stamped.bytes.len() as u64,
+            incoming_last_offset: stamped.last_offset(),
+            incoming_max_timestamp: stamped.max_timestamp(),
+            max_age_ms: config.max_segment_ms().saturating_sub(state.roll_jitter_ms),
+            rolling_timestamp,
+            created: active.created(),
+            // The clock only matters for a segment without timestamps.
+            now: rolling_timestamp
+                .filter(|first| first.is_some())
+                .unwrap_or_else(|| self.local.clock().now()),
+            is_index_full: state.active.is_index_full(),
+        });
+        // An append must help a pending roll to finish, or the flush of that roll would miss its records.
+        if reason.is_none() && !state.sync.is_roll_pending() {
+            return Ok(RollStep::Done);
+        }
+        // A follower's offsets may begin above the log end (log.md 3.5).
+        let lowest = stamped.last_offset() + -i64::from(MAX_RELATIVE_OFFSET);
+        let base = stamped
+            .known_first_offset()
+            .unwrap_or(lowest)
+            .max(state.end);
+        self.roll_for_append(base, is_flushed)
+    }
+
+    /// Writes and publishes batches. After a failure the log is unchanged, or rejects appends until it is reopened, so that no
+    /// append follows a partial batch.
+    fn write(&mut self, stamped: &Stamped<'_>, changes: Changes) -> Result<()> {
+        let state = &mut *self.state;
+        let aborted = changes.aborted(state.producers.producers());
+        let segment = state.active.segment();
+        let had_aborted = if aborted.is_empty() {
+            0
+        } else {
+            segment.aborted_txns()?.len()
+        };
+        segment
+            .file()
+            .ready()
+            .map_err(|e| self.local.record_error(e))?;
+        let stored = state
+            .active
+            .store(stamped.bytes)
+            .and_then(|()| {
+                aborted
+                    .iter()
+                    .try_for_each(|txn| state.active.segment().append_aborted(txn))
+            })
+            .and_then(|()| state.store_epochs_of(stamped.headers));
+        if let Err(error) = stored {
+            let rolled_back = state.active.cut_back().and_then(|()| {
+                // Even if the index fails next: without a sync, power loss could restore the batches.
+                state.sync.append_rolled_back();
+                if aborted.is_empty() {
+                    Ok(())
+                } else {
+                    state.active.segment().keep_aborted(had_aborted)
+                }
+            });
+            if let Err(cause) = rolled_back {
+                self.mark_broken(cause);
+            }
+            return Err(self.local.record_failure("append to", error));
+        }
+        let end = stamped.last_offset().next();
+        state.active.commit(stamped.headers);
+        changes.merge_into(state.producers.producers_mut());
+        state.producers.set_map_end(end);
+        self.publish_end(end);
+        Ok(())
+    }
+}
+
+/// The condition of a conditional append (klog.h).
+#[inline]
+pub(crate) fn check_expected_end(
+    local: &LocalLog,
+    end: Offset,
+    options: &AppendOptions,
+) -> Result<()> {
+    let Some(expected) = options.expected_log_end.filter(|&expected| expected != end) else {
+        return Ok(());
+    };
+    let text = format!(
+        "the log {} ends at {end}, not at {expected}: another writer changed it",
+        local.partition()
+    );
+    Err(local.error(ErrorKind::LogEndMismatch, text).at_offset(end))
+}
+
+/// Checks a follower's offsets and epochs against the log (state.md 2.6, 7.3, log.md 3.10).
+fn check_kept(headers: &[BatchHeader], end: Offset) -> Result<()> {
+    let Some(first) = headers.first() else {
+        return Ok(());
+    };
+    // The base offset of a compressed message of an old format is inside it.
+    let offset = if first.is_v2() {
+        first.base_offset
+    } else {
+        first.last_offset
+    };
+    if offset < end {
+        return Err(Error::new(
+            ErrorKind::UnexpectedAppendOffset,
+            format!("an append of a follower begins at {offset}, below the log end {end}"),
+        )
+        .at_offset(offset));
+    }
+    let mut expected = end;
+    for header in headers {
+        // Kafka compares last offsets only. Recovery would end the log at a repeated offset.
+        if !header.follows(expected) && header.last_offset != Offset::MAX {
+            return Err(Error::new(
+                ErrorKind::OffsetsOutOfOrder,
+                format!(
+                    "a follower's batch has the offsets {}..{}; expected {expected} or more",
+                    header.base_offset, header.last_offset
+                ),
+            )
+            .at_offset(header.base_offset));
+        }
+        expected = header.last_offset.saturating_next();
+    }
+    match headers.iter().find(|h| h.is_v2() && h.leader_epoch.0 < 0) {
+        Some(header) => Err(Error::invalid_argument(format!(
+            "the batch of a follower at offset {} has the leader epoch {}",
+            header.base_offset, header.leader_epoch
+        ))
+        .at_offset(header.base_offset)),
+        None => Ok(()),
+    }
+}
+
+fn check_append_size(stamped: &Stamped<'_>, config: &LogConfig) -> Result<()> {
+    let size_bytes = stamped.bytes.len();
+    if size_bytes as u64 <= u64::from(config.segment_bytes) {
+        return Ok(());
+    }
+    Err(Error::new(
+        ErrorKind::RecordListTooLarge,
+        format!(
+            "an append of {size_bytes} bytes, a segment has at most {} (segment.bytes)",
+            config.segment_bytes
+        ),
+    ))
+}
+
+/// Checks that the offsets fit in one segment (log.md 3.9).
+fn check_range(stamped: &Stamped<'_>, end: Offset) -> Result<()> {
+    let first = stamped.first().map_or(end, |h| h.base_offset);
+    let last = stamped.last_offset();
+    // The largest offset would leave no log end offset.
+    let is_range = first <= last && last < Offset::MAX;
+    if is_range && last - first <= i64::from(MAX_RELATIVE_OFFSET) {
+        return Ok(());
+    }
+    Err(Error::new(
+        ErrorKind::SegmentOverflow,
+        format!("an append of the offsets {first}..{last} does not fit in one segment"),
+    )
+    .at_offset(last))
+}
+
+fn record_count(stamped: &Stamped<'_>) -> u32 {
+    let counts = stamped.headers.iter().map(|h| h.record_count.max(0));
+    counts.fold(0, |sum: u32, n| sum.saturating_add(n.unsigned_abs()))
+}
+
+/// The epoch to stamp (klog.h).
+fn leader_epoch(latest: Option<LeaderEpoch>, options: &AppendOptions) -> Result<LeaderEpoch> {
+    let Some(epoch) = options.leader_epoch else {
+        return Ok(latest.unwrap_or(LeaderEpoch(0)));
+    };
+    if epoch.0 < 0 {
+        return Err(Error::invalid_argument(format!(
+            "the leader epoch {epoch} is negative"
+        )));
+    }
+    match latest {
+        Some(latest) if epoch < latest && options.epoch_rule == LeaderEpochRule::RefuseOlder => {
+            Err(Error::new(
+                ErrorKind::FencedLeaderEpoch,
+                format!("the leader epoch {epoch} is older than the log's latest, {latest}"),
+            ))
+        }
+        _ => Ok(epoch),
+    }
+}

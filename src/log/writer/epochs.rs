@@ -1,0 +1,70 @@
+//! Changes of the leader epochs. Implements state.md 7.
+
+use super::{State, WriterGuard};
+use crate::error::Result;
+use crate::format::batch::BatchHeader;
+use crate::state::epochs::EpochCache;
+use crate::types::Offset;
+
+impl State {
+    /// Stores the new leader epochs of an append (log.md 3.4 (7)). A batch of an old format clears the epochs. The file is also
+    /// rewritten if a failed append may have changed it.
+    pub(super) fn store_epochs_of(&mut self, headers: &[BatchHeader]) -> Result<()> {
+        let is_known = |header: &BatchHeader| {
+            header.is_v2() && self.epochs.cache().latest() == Some(header.leader_epoch)
+        };
+        if self.epochs.is_stored() && headers.iter().all(is_known) {
+            return Ok(());
+        }
+        let mut next = self.epochs.cache().clone();
+        let mut is_changed = !self.epochs.is_stored();
+        for header in headers {
+            let change = if header.is_v2() {
+                next.assign(header.leader_epoch, header.base_offset)
+            } else {
+                next.clear()
+            };
+            is_changed |= change.is_change();
+        }
+        if !is_changed {
+            Ok(())
+        } else if self.sync.awaits_first_flush() {
+            // After power loss such a log is recovered from its start, which rebuilds the epochs.
+            self.epochs.store_loosely(next)
+        } else {
+            self.epochs.store_as(next)
+        }
+    }
+}
+
+impl WriterGuard<'_> {
+    /// Changes the leader epochs durably, or not at all.
+    pub(crate) fn change_epochs(
+        &mut self,
+        change: impl FnOnce(&mut EpochCache) -> bool,
+    ) -> Result<()> {
+        let mut epochs = self.epochs().clone();
+        if change(&mut epochs) {
+            self.state.epochs.store_as(epochs)?;
+        }
+        Ok(())
+    }
+
+    /// Removes the leader epochs below `start`, durably. The log start offset must be stored first, or a crash would leave
+    /// records without an epoch.
+    pub(crate) fn trim_epochs(&mut self, start: Offset) -> Result<()> {
+        self.change_epochs(|epochs| epochs.truncate_from_start(start).is_change())
+            .map_err(|error| {
+                let error = self.local.record_error(error);
+                if self.local.health().check().is_ok() {
+                    // The new file may be in place although the call failed, so the old content is written again.
+                    let _ = self
+                        .state
+                        .epochs
+                        .store()
+                        .map_err(|e| self.local.record_error(e));
+                }
+                error
+            })
+    }
+}

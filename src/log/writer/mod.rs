@@ -1,0 +1,367 @@
+//! The append lock and the state under it: the active segment, the end, the high watermark, producers and leader epochs.
+//!
+//! [`Writer::lock`] returns a [`WriterGuard`], whose methods are the only way to change that state. None of them takes the flush
+//! lock: a step that needs a flush returns, and its caller flushes and tries again.
+//! Implements log.md 1.5-1.7, state.md 5.1-5.3, 8.
+
+mod append;
+mod epochs;
+mod mirror;
+mod producer_changes;
+mod roll;
+mod sync_state;
+mod truncate;
+
+use std::sync::Arc;
+
+use parking_lot::{Condvar, Mutex, MutexGuard};
+
+use super::epoch_file::EpochFile;
+use super::load::{HighWatermark, LoadOptions, Loaded};
+use super::local::LocalLog;
+use super::lock_order::{Held, Level};
+use super::producer_log::{Durability, ProducerLog, RebuildRange};
+use super::published::{LogEnd, Published, Watermarks};
+use crate::error::{Error, ErrorKind, Result};
+use crate::segment::{Segment, SegmentWriter};
+use crate::state::epochs::EpochCache;
+use crate::state::producers::Producers;
+use crate::types::Offset;
+
+pub(super) use append::{Attempt, Incoming, check_expected_end};
+pub(super) use roll::RollStep;
+pub use roll::{RollInput, RollReason, should_roll};
+use sync_state::{EntrySync, Snapshot};
+pub(super) use sync_state::{RolledSegment, SyncState};
+
+/// The append lock of a log.
+#[derive(Debug)]
+pub(super) struct Writer {
+    local: Arc<LocalLog>,
+    published: Arc<Published>,
+    state: Mutex<State>,
+    thawed: Condvar,
+}
+
+#[derive(Debug)]
+struct State {
+    active: SegmentWriter,
+    end: Offset,
+    high_watermark: Offset,
+    /// Whether the program moves the high watermark. Otherwise it follows the end, because klog is the only replica.
+    is_watermark_manual: bool,
+    producers: ProducerLog,
+    epochs: EpochFile,
+    /// The active segment's share of `segment.jitter.ms` (log.md 2.3).
+    roll_jitter_ms: i64,
+    sync: SyncState,
+    /// A failure that left the files in a state which only loading can repair.
+    broken: Option<Error>,
+    /// Whether the writer history already covers the next append.
+    is_recorded: bool,
+    /// Whether a move or a deletion makes every change wait.
+    is_frozen: bool,
+}
+
+/// The append lock, held.
+pub(super) struct WriterGuard<'a> {
+    local: &'a LocalLog,
+    published: &'a Published,
+    state: MutexGuard<'a, State>,
+    _order: Option<Held>,
+}
+
+impl State {
+    fn new(loaded: Loaded, options: &LoadOptions) -> Self {
+        let (start, end) = (loaded.log_start, loaded.end);
+        let high_watermark = match options.high_watermark {
+            HighWatermark::FollowsEnd => end,
+            HighWatermark::SetByCaller(at) => clamped(at.unwrap_or(start), start, end),
+        };
+        let mut state = Self {
+            active: loaded.writer,
+            end,
+            high_watermark,
+            is_watermark_manual: options.high_watermark != HighWatermark::FollowsEnd,
+            producers: loaded.producers,
+            epochs: loaded.epochs,
+            roll_jitter_ms: roll::draw_jitter_ms(&options.config),
+            sync: SyncState::new(options.new_name),
+            broken: None,
+            is_recorded: options.new_name.is_some(),
+            is_frozen: false,
+        };
+        state.set_high_watermark(high_watermark);
+        state
+    }
+
+    /// Also completes the transactions that ended below it.
+    fn set_high_watermark(&mut self, offset: Offset) {
+        self.high_watermark = offset;
+        self.producers
+            .producers_mut()
+            .transactions
+            .on_high_watermark(offset);
+    }
+
+    fn log_end(&self) -> LogEnd {
+        LogEnd {
+            offset: self.end,
+            segment_base: self.active.segment().base_offset(),
+            position: self.active.segment().size_bytes(),
+        }
+    }
+}
+
+/// The valid high watermark that is nearest to `wanted` (log.md 1.5). After a full truncation the start may exceed the end.
+fn clamped(wanted: Offset, log_start: Offset, end: Offset) -> Offset {
+    if wanted < log_start {
+        log_start
+    } else {
+        wanted.min(end)
+    }
+}
+
+impl Writer {
+    /// Takes over a loaded log, and publishes its end.
+    pub(super) fn new(
+        local: &Arc<LocalLog>,
+        published: &Arc<Published>,
+        loaded: Loaded,
+        options: &LoadOptions,
+    ) -> Self {
+        let writer = Self {
+            local: Arc::clone(local),
+            published: Arc::clone(published),
+            state: Mutex::new(State::new(loaded, options)),
+            thawed: Condvar::new(),
+        };
+        writer.lock_frozen().publish();
+        writer
+    }
+
+    /// Takes the append lock, once the log is not frozen.
+    #[inline]
+    pub(super) fn lock(&self) -> WriterGuard<'_> {
+        let mut guard = self.guard(Some(Held::enter(Level::Append)));
+        while guard.state.is_frozen {
+            self.thawed.wait(&mut guard.state);
+        }
+        guard
+    }
+
+    /// Takes the append lock for the thread that froze the log. The order is not checked, because a move locks two logs.
+    pub(super) fn lock_frozen(&self) -> WriterGuard<'_> {
+        self.guard(None)
+    }
+
+    #[inline]
+    fn guard(&self, order: Option<Held>) -> WriterGuard<'_> {
+        WriterGuard {
+            local: &self.local,
+            published: &self.published,
+            state: self.state.lock(),
+            _order: order,
+        }
+    }
+
+    /// Makes [`Self::lock`] wait until [`Self::thaw`]. The caller holds the flush lock.
+    pub(super) fn freeze(&self) -> Result<()> {
+        let mut state = self.state.lock();
+        self.local.check_open()?;
+        state.is_frozen = true;
+        Ok(())
+    }
+
+    pub(super) fn thaw(&self) {
+        let mut state = self.state.lock();
+        state.is_frozen = false;
+        self.thawed.notify_all();
+    }
+}
+
+impl WriterGuard<'_> {
+    pub(super) fn active(&self) -> &Arc<Segment> {
+        self.state.active.segment()
+    }
+
+    pub(super) fn end(&self) -> Offset {
+        self.state.end
+    }
+
+    pub(super) fn high_watermark(&self) -> Offset {
+        self.state.high_watermark
+    }
+
+    pub(super) fn producers(&self) -> &Producers {
+        self.state.producers.producers()
+    }
+
+    pub(super) fn epochs(&self) -> &EpochCache {
+        self.state.epochs.cache()
+    }
+
+    /// The state machine of rolls and syncs, which the flush drives.
+    pub(super) fn sync_state(&mut self) -> &mut SyncState {
+        &mut self.state.sync
+    }
+
+    /// Fails unless the log accepts changes. First writes the files that are waiting for free space.
+    pub(super) fn check_writable(&self) -> Result<()> {
+        self.local.check_changeable()?;
+        let has_postponed = self.local.check_online()?;
+        if let Some(cause) = &self.state.broken {
+            let text = format!(
+                "the log {} takes no appends until it is opened again: {cause}",
+                self.local.partition()
+            );
+            return Err(self.local.error(ErrorKind::KafkaStorage, text));
+        }
+        if has_postponed || self.local.has_spilled_files() {
+            return self.local.write_spilled();
+        }
+        Ok(())
+    }
+
+    /// Rejects all changes until the log is loaded again.
+    pub(super) fn mark_broken(&mut self, cause: Error) {
+        self.state.broken = Some(cause);
+    }
+
+    /// Shows the end and the watermarks to readers (log.md 1.7).
+    pub(super) fn publish(&self) {
+        let start = self.published.start_offset();
+        let first_unstable = self.producers().transactions.first_unstable_offset();
+        let watermarks = Watermarks {
+            high_watermark: self.state.high_watermark,
+            first_unstable: first_unstable.map(|first| first.max(start)),
+        };
+        self.published.publish_end(self.state.log_end(), watermarks);
+    }
+
+    /// Publishes a new log end offset. The high watermark follows it, or is capped by it (log.md 1.2, 3.4 (13)).
+    fn publish_end(&mut self, end: Offset) {
+        self.state.end = end;
+        if !self.state.is_watermark_manual || self.state.high_watermark > end {
+            self.state.set_high_watermark(end);
+        }
+        self.publish();
+    }
+
+    /// Hides the records below `start` from readers.
+    pub(super) fn raise_start(&mut self, start: Offset) {
+        if self.published.raise_start(start) {
+            self.state.producers.raise_start(start);
+            self.publish();
+        }
+    }
+
+    pub(super) fn is_watermark_manual(&self) -> bool {
+        self.state.is_watermark_manual
+    }
+
+    pub(super) fn make_watermark_manual(&mut self) {
+        self.state.is_watermark_manual = true;
+    }
+
+    /// Publishes the valid high watermark that is nearest to `wanted`, and returns it.
+    pub(super) fn set_high_watermark(&mut self, wanted: Offset) -> Offset {
+        let offset = clamped(wanted, self.published.start_offset(), self.state.end);
+        self.publish_high_watermark(offset);
+        offset
+    }
+
+    pub(super) fn publish_high_watermark(&mut self, offset: Offset) {
+        self.state.set_high_watermark(offset);
+        self.publish();
+    }
+
+    pub(super) fn set_producer_expiration_ms(&mut self, expiration_ms: i64) {
+        self.state.producers.set_expiration_ms(expiration_ms);
+    }
+
+    /// Returns how many producers have expired (state.md 4.11).
+    pub(super) fn expire_producers(&mut self) -> usize {
+        self.state.producers.expire(self.local.clock().now())
+    }
+
+    /// Renames the producer snapshot at the base offset of a deleted segment to `.deleted`.
+    pub(super) fn retire_snapshot(&mut self, base: Offset) -> Result<()> {
+        self.state.producers.retire(base)
+    }
+
+    pub(super) fn remove_snapshot(&mut self, base: Offset) -> Result<()> {
+        self.state.producers.remove(base)
+    }
+
+    /// Completes the indexes of the active segment and trims its preallocated space.
+    pub(super) fn finish_active(&mut self) -> Result<()> {
+        self.state.active.finish()
+    }
+
+    /// Starts a sync of the directory entries, unless all are durable. Also returns a producer snapshot to sync with them.
+    pub(super) fn begin_entry_sync(&mut self) -> Result<Option<(EntrySync, Snapshot)>> {
+        if self.state.sync.awaits_first_flush() {
+            self.state.epochs.settle()?;
+        }
+        let sync = self.state.sync.begin_entry_sync();
+        Ok(sync.map(|sync| (sync, self.state.producers.take_unsynced())))
+    }
+
+    pub(super) fn end_entry_sync(&mut self, sync: EntrySync, snapshot: Snapshot, is_synced: bool) {
+        if is_synced {
+            return self.state.sync.entries_synced();
+        }
+        self.state.sync.entry_sync_failed(sync);
+        if let Some(file) = snapshot {
+            self.state.producers.put_back_unsynced(file);
+        }
+    }
+
+    /// Stores the leader epochs and a producer snapshot for a clean shutdown.
+    pub(super) fn store_for_close(&mut self) -> Result<()> {
+        let range = self.rebuild_range();
+        let state = &mut *self.state;
+        state.epochs.store()?;
+        state.producers.set_map_end(state.end);
+        state.producers.take_snapshot(Durability::Synced)?;
+        self.local.sync_dir()?;
+        // The snapshots that the next load would remove, so that it finds nothing to do. This need not be durable.
+        let bases: Vec<_> = self
+            .published
+            .segments()
+            .iter()
+            .map(|s| s.base_offset())
+            .collect();
+        state.producers.tidy(&bases, range)
+    }
+
+    fn rebuild_range(&self) -> RebuildRange {
+        RebuildRange {
+            log_start: self.published.start_offset(),
+            end: self.state.end,
+            now: self.local.clock().now(),
+        }
+    }
+
+    /// Continues in the files of `copy`, which has the same records and is dropped next. The log is frozen.
+    pub(super) fn move_to(&mut self, mut copy: WriterGuard<'_>) {
+        let truncation = self.published.begin_truncation();
+        truncation.move_to(copy.published);
+        let (state, next) = (&mut *self.state, &mut *copy.state);
+        std::mem::swap(
+            state.producers.producers_mut(),
+            next.producers.producers_mut(),
+        );
+        // A truncation may have left the end above the last batch. Offsets that were handed out are not reused.
+        next.end = next.end.max(state.end);
+        next.high_watermark = state.high_watermark;
+        next.is_watermark_manual = state.is_watermark_manual;
+        next.is_recorded = state.is_recorded;
+        next.is_frozen = state.is_frozen;
+        std::mem::swap(state, next);
+        self.publish();
+        drop(truncation);
+        self.published.move_waiters();
+    }
+}

@@ -1,0 +1,128 @@
+//! The writer's steps in a truncation, which `remove::truncate` puts in order. They sync under the append lock, because no
+//! append may run meanwhile.
+
+use super::WriterGuard;
+use super::roll::draw_jitter_ms;
+use crate::error::Result;
+use crate::format::names::SegmentFileKind;
+use crate::io::remove_file_if_exists;
+use crate::log::dir::{Event, EventKind};
+use crate::log::producer_log::Shutdown;
+use crate::log::published::LogEnd;
+use crate::log::report::LoadNotes;
+use crate::log::segments::{SegmentList, create_segment};
+use crate::segment::{SegmentWriter, path_of};
+use crate::types::Offset;
+
+impl WriterGuard<'_> {
+    /// Shows readers the log that ends at `offset`, before any file changes. `reopen` returns the new active segment, if one remains.
+    pub(crate) fn begin_truncation(
+        &mut self,
+        segments: SegmentList,
+        start: Offset,
+        high_watermark: Offset,
+        offset: Offset,
+        reopen: impl FnOnce() -> Result<Option<SegmentWriter>>,
+    ) -> Result<()> {
+        let truncation = self.published.begin_truncation();
+        let active = reopen();
+        if let Ok(active) = &active {
+            let segment = active.as_ref().map(SegmentWriter::segment);
+            let (segment_base, position) =
+                segment.map_or((offset, 0), |s| (s.base_offset(), s.size_bytes()));
+            self.state.sync.cancel_roll();
+            self.state.end = offset;
+            self.state.is_recorded = false;
+            self.state.set_high_watermark(high_watermark);
+            truncation.shorten(
+                segments,
+                start,
+                LogEnd {
+                    offset,
+                    segment_base,
+                    position,
+                },
+                high_watermark,
+            );
+        }
+        drop(truncation);
+        self.published.notify();
+        if let Some(active) = active? {
+            self.state.active = active;
+        }
+        Ok(())
+    }
+
+    /// Truncates the files of the active segment, which keeps its first `aborted` transactions, and the leader epochs.
+    pub(crate) fn truncate_active(&mut self, aborted: usize) -> Result<()> {
+        self.state.active.cut_back()?;
+        // If a view holds truncated bytes, the segment has been replaced by a copy.
+        let kept = self.active();
+        self.published.add_segment(kept);
+        kept.keep_aborted(aborted)?;
+        // Recovery takes index entries as evidence against a batch, so none may describe a truncated one. Like a new
+        // segment, this one gets its index files when it is closed.
+        for kind in [SegmentFileKind::OffsetIndex, SegmentFileKind::TimeIndex] {
+            remove_file_if_exists(
+                self.local.fs(),
+                &path_of(&self.local.dir(), kept.base_offset(), kind),
+            )?;
+        }
+        kept.file().sync()?;
+        self.truncate_epochs()
+    }
+
+    /// Removes the leader epochs that start at or after the log end offset, durably.
+    pub(crate) fn truncate_epochs(&mut self) -> Result<()> {
+        let end = self.state.end;
+        self.change_epochs(|epochs| epochs.truncate_from_end(end).is_change())
+    }
+
+    /// Creates the only segment of a fully truncated log, and clears the leader epochs and producers.
+    pub(crate) fn restart(&mut self) -> Result<()> {
+        let (local, state) = (self.local, &mut *self.state);
+        let (dir, config) = (local.dir(), local.config());
+        for kind in SegmentFileKind::OF_SEGMENT {
+            remove_file_if_exists(local.fs(), &path_of(&dir, state.end, kind))?;
+        }
+        state.active = create_segment(
+            local.shared_fs(),
+            &dir,
+            state.end,
+            &config,
+            local.clock().now(),
+        )?;
+        state.roll_jitter_ms = draw_jitter_ms(&config);
+        self.published.add_segment(state.active.segment());
+        if state.epochs.cache_mut().clear().is_change() {
+            state.epochs.store()?;
+        }
+        state.producers.restart_at(state.end)
+    }
+
+    /// Rebuilds the producers if `truncated` succeeded. After a failure the next load finishes the truncation.
+    pub(crate) fn end_truncation(&mut self, truncated: Result<()>) -> Result<()> {
+        let done = truncated.and_then(|()| {
+            let (segments, range) = (self.published.segments(), self.rebuild_range());
+            let mut notes = LoadNotes::default();
+            self.state.producers.rebuild(
+                segments.as_slice(),
+                range,
+                Shutdown::Unclean,
+                &mut notes,
+            )?;
+            self.publish_high_watermark(self.state.high_watermark);
+            // For the snapshots that were removed and created.
+            self.local.sync_dir()
+        });
+        self.state.sync.entries_synced();
+        if let Err(error) = done {
+            self.mark_broken(error.clone());
+            return Err(self.local.record_failure("cut of", error));
+        }
+        let offset = Some(self.state.end);
+        self.local
+            .emit(EventKind::Truncated, |event| Event { offset, ..event });
+        Ok(())
+    }
+}
