@@ -20,6 +20,7 @@ const MIN_MAP_BYTES: i64 = 1_048_576;
 /// What the broker keys say, apart from the topic defaults. [`Default`] is Kafka's. Durations are milliseconds.
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
+#[expect(clippy::struct_excessive_bools, reason = "each is a key of its own")]
 pub struct BrokerConfig {
     /// `log.dirs`, else `log.dir`, in this order; `None` if neither was given, so that whoever opens the directories
     /// names them, or takes [`Self::log_dirs_or_default`] as a broker does.
