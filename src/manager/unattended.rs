@@ -113,16 +113,18 @@ impl Unattended {
         }
     }
 
+    /// Uses only the timestamps that are in memory, because a warning must not cost I/O or hide its failure.
     fn check_expired(&self, log: &Log) {
         let config = log.config();
         if self.lacks(Upkeep::Retention)
-            && config.rules.is_managed
-            && log
-                .expired_under(&config.in_background())
-                .is_ok_and(|expired| expired.segments > 0)
+            && config.cleanup_policy.delete
+            && config.rules.age.is_none()
+            && let Some(limit) = config.retention_ms
+            && let Some(oldest) = log.segments().iter().find_map(|s| s.cached_max_timestamp())
+            && log.now().0.saturating_sub(oldest.0) > limit
         {
-            let problem = "the log has expired segments";
-            self.warn(Upkeep::Retention, log.partition(), problem);
+            let problem = format!("a segment is older than retention.ms={limit}");
+            self.warn(Upkeep::Retention, log.partition(), &problem);
         }
     }
 

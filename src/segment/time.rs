@@ -34,6 +34,12 @@ pub struct RecordTime {
 }
 
 impl Segment {
+    /// The largest timestamp, if the segment has one and it is known without I/O.
+    pub(crate) fn cached_max_timestamp(&self) -> Option<TimestampMs> {
+        let known = *self.max_timestamp.lock();
+        known.map(|max| max.timestamp).filter(|time| time.is_some())
+    }
+
     /// The largest timestamp so far: in memory, or the last entry of the time index.
     pub fn max_timestamp(&self) -> Result<MaxTimestamp> {
         let mut known = self.max_timestamp.lock();
