@@ -177,7 +177,7 @@ impl Log {
             .txn_version
             .map(TxnVersion::from_number)
             .transpose()?;
-        let mut has_rolled = false;
+        let mut joined_roll = false;
         let (result, unflushed) = loop {
             let mut writer = self.writer.lock();
             let attempt = writer.append(&mut incoming, version, config, options);
@@ -186,15 +186,17 @@ impl Log {
             let prepared = match attempt {
                 Ok(Attempt::Appended(result)) => break (result, unflushed),
                 Ok(Attempt::Again { step, is_roll }) => {
-                    has_rolled |= is_roll;
+                    joined_roll |= is_roll;
                     match step {
                         RollStep::FlushFirst => self.flusher.flush_before_append(),
                         RollStep::PrepareFirst => self.flusher.prepare_deferred_roll(),
                         RollStep::Done | RollStep::Deferred => Ok(()),
                     }
                 }
+                // A failed write was truncated away, which must be durable before the caller sees the error.
                 Err(error) => Err(self.flusher.sync_rollback(error)),
             };
+            // On a full disk the manager may still have retention to run.
             prepared.or_else(|e| self.retry_if_space_is_freed(e))?;
         };
         let is_due = result.bytes_appended > 0 && unflushed >= config.flush_messages;
@@ -203,7 +205,7 @@ impl Log {
         } else if config.flush_ms < i64::MAX && !self.flusher.flush_within(config.flush_ms) {
             self.notify_listener(|listener| listener.flush_is_pending());
         }
-        if has_rolled {
+        if joined_roll {
             self.notify_listener(|listener| listener.rolled(self));
         }
         // A duplicate keeps the log append time of the original batch.

@@ -309,17 +309,19 @@ impl FlushGuard<'_> {
         if self.is_new_log() {
             self.sync_properties()?;
         }
-        let begun = self.writer.lock().begin_entry_sync();
+        let mut writer = self.writer.lock();
+        let begun = writer.begin_entry_sync();
         let Some((sync, snapshot)) = begun.map_err(|e| self.record_failure(e))? else {
             return Ok(());
         };
+        drop(writer);
         let sync_own_entry = |name| self.local.health().sync_name(self.local.fs(), name);
         let synced = (snapshot.iter().try_for_each(|file| file.sync()))
             .and_then(|()| self.local.sync_dir())
             .and_then(|()| sync.new_name().map_or(Ok(()), sync_own_entry));
         self.writer
             .lock()
-            .end_entry_sync(sync, snapshot, synced.is_ok());
+            .end_entry_sync(sync, &snapshot, synced.is_ok());
         synced.map_err(|e| self.record_failure(e))
     }
 }

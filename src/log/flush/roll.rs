@@ -128,7 +128,7 @@ impl<'a> FlushGuard<'a> {
         Ok(())
     }
 
-    /// Syncs the rolled segments that end at or before `upto`. Returns with the append lock, so that no other can roll.
+    /// Syncs the rolled segments that end at or before `upto`. Returns with the append lock, so that no thread can roll.
     pub(crate) fn sync_rolled(&self, upto: Offset) -> Result<WriterGuard<'a>> {
         loop {
             let mut writer = self.flusher.writer.lock();

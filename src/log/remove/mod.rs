@@ -59,7 +59,7 @@ impl Remover {
     fn lock_for_deletion(&self, upto: Offset) -> Result<(FlushGuard<'_>, WriterGuard<'_>)> {
         let flush = self.flusher.lock();
         self.local.check_open()?;
-        // If power loss took the log but not its checkpoint, that would apply to the next log of this name.
+        // If power loss took a new log but not its checkpoint entry, that would hide records in a re-created log.
         flush.sync_new_log()?;
         let mut writer = flush.sync_rolled(self.published.end_offset())?;
         if upto <= writer.end() && !writer.sync_state().unsynced().is_empty() {

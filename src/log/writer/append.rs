@@ -131,14 +131,14 @@ impl WriterGuard<'_> {
                     }));
                 }
             };
-        let is_flushed =
+        let may_flush =
             options.durability == WriteDurability::Synced || config.flush_messages < i64::MAX;
-        let step = self.maybe_roll(&stamped, config, is_flushed)?;
+        let step = self.maybe_roll(&stamped, config, may_flush)?;
         if step != RollStep::Done {
             let is_roll = step != RollStep::PrepareFirst;
             return Ok(Attempt::Again { step, is_roll });
         }
-        if self.state.sync.needs_flush_before_append(is_flushed) {
+        if self.state.sync.needs_flush_before_append(may_flush) {
             return Ok(Attempt::Again {
                 step: RollStep::FlushFirst,
                 is_roll: false,
@@ -148,7 +148,7 @@ impl WriterGuard<'_> {
             add_writer(self.local, end)?;
             self.state.is_recorded = true;
         }
-        if !is_flushed {
+        if !may_flush {
             self.request_marker(config);
         }
         self.write(&stamped, changes)?;
@@ -173,7 +173,7 @@ impl WriterGuard<'_> {
         &mut self,
         stamped: &Stamped<'_>,
         config: &LogConfig,
-        is_flushed: bool,
+        may_flush: bool,
     ) -> Result<RollStep> {
         let state = &mut *self.state;
         let rolling_timestamp = state.active.rolling_timestamp()?;
@@ -204,7 +204,7 @@ impl WriterGuard<'_> {
             .known_first_offset()
             .unwrap_or(lowest)
             .max(state.end);
-        self.roll_for_append(base, is_flushed)
+        self.roll_for_append(base, may_flush)
     }
 
     /// Writes and publishes batches. After a failure the log is unchanged, or rejects appends until it is reopened, so that no

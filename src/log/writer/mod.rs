@@ -299,7 +299,7 @@ impl WriterGuard<'_> {
         self.state.active.finish()
     }
 
-    /// Starts a sync of the directory entries, unless all are durable. Also returns a producer snapshot to sync with them.
+    /// Starts a sync of the directory entries, unless none is due. Also returns a producer snapshot to sync with them.
     pub(super) fn begin_entry_sync(&mut self) -> Result<Option<(EntrySync, Snapshot)>> {
         if self.state.sync.awaits_first_flush() {
             self.state.epochs.settle()?;
@@ -308,13 +308,13 @@ impl WriterGuard<'_> {
         Ok(sync.map(|sync| (sync, self.state.producers.take_unsynced())))
     }
 
-    pub(super) fn end_entry_sync(&mut self, sync: EntrySync, snapshot: Snapshot, is_synced: bool) {
+    pub(super) fn end_entry_sync(&mut self, sync: EntrySync, snapshot: &Snapshot, is_synced: bool) {
         if is_synced {
             return self.state.sync.entries_synced();
         }
         self.state.sync.entry_sync_failed(sync);
         if let Some(file) = snapshot {
-            self.state.producers.put_back_unsynced(file);
+            self.state.producers.put_back_unsynced(Arc::clone(file));
         }
     }
 

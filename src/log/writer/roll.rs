@@ -111,14 +111,15 @@ pub(super) fn draw_jitter_ms(config: &LogConfig) -> i64 {
 }
 
 impl WriterGuard<'_> {
-    /// Rolls for an append, without a sync if that is safe. `is_flushed` says that the append waits for the disk anyway.
+    /// Rolls for an append, without a sync if that is safe. `may_flush` says that the append is synced or `flush.messages` is
+    /// set.
     #[cold]
-    pub(super) fn roll_for_append(&mut self, base: Offset, is_flushed: bool) -> Result<RollStep> {
+    pub(super) fn roll_for_append(&mut self, base: Offset, may_flush: bool) -> Result<RollStep> {
         let (local, syncs) = (self.local, self.local.shared().syncs());
         let bytes = self.active().size_bytes();
         let may_defer = syncs.unsynced_segments_max() > 0
             && bytes > 0
-            && self.state.sync.may_defer(!is_flushed && syncs.is_worth_deferring(bytes))
+            && self.state.sync.may_defer(!may_flush && syncs.is_worth_deferring(bytes))
             // A recovery point at the new base would declare the indexes of the old segment durable.
             && self.published.stored_recovery_point().max(self.published.recovery_point()) < base
             && self.active_ends_at(base)?;

@@ -1,4 +1,4 @@
-//! What a log has not synced yet, and how far a roll has come. This state machine does no I/O.
+//! What a log has not synced yet, and the progress of a roll. This state machine does no I/O.
 //!
 //! A *synchronous* roll creates the new segment once everything before it is durable:
 //! `begin_roll` (refused), a flush and `roll_flushed`, `begin_roll` (granted), `segment_created`, a sync of the directory.
@@ -32,10 +32,11 @@ pub(crate) struct SyncState {
     has_unsynced_rollback: bool,
 }
 
-/// Which directory entries of the log are not durable.
+/// Which directory entries of the log need a sync.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum DirEntrySync {
-    Durable,
+    /// They are durable, or will be synced together with the segment of a deferred roll.
+    NoSyncDue,
     /// Those of a segment from a synchronous roll. They are synced before the next append.
     NewSegment,
     /// The partition directory and all in it. They are synced by the first flush; until then power loss may take the log.
@@ -84,7 +85,7 @@ impl EntrySync {
     pub(crate) fn new_name(self) -> Option<NewName> {
         match self.0 {
             DirEntrySync::NewLog(name) | DirEntrySync::SyncingNewLog(name) => Some(name),
-            DirEntrySync::Durable | DirEntrySync::NewSegment => None,
+            DirEntrySync::NoSyncDue | DirEntrySync::NewSegment => None,
         }
     }
 }
@@ -92,7 +93,7 @@ impl EntrySync {
 impl SyncState {
     pub(super) fn new(new_name: Option<NewName>) -> Self {
         Self {
-            entries: new_name.map_or(DirEntrySync::Durable, DirEntrySync::NewLog),
+            entries: new_name.map_or(DirEntrySync::NoSyncDue, DirEntrySync::NewLog),
             roll: PendingRoll::None,
             marker: Marker::Absent,
             unsynced: VecDeque::new(),
@@ -100,11 +101,11 @@ impl SyncState {
         }
     }
 
-    /// Whether a flush must precede an append. For an append that `is_flushed` afterwards, everything else is synced first, so
+    /// Whether a flush must precede an append. For an append that `may_flush`, everything else is synced first, so
     /// that it cannot both fail and be in the log.
-    pub(super) fn needs_flush_before_append(&self, is_flushed: bool) -> bool {
+    pub(super) fn needs_flush_before_append(&self, may_flush: bool) -> bool {
         self.entries == DirEntrySync::NewSegment
-            || is_flushed && (self.is_new_log() || !self.unsynced.is_empty())
+            || may_flush && (self.is_new_log() || !self.unsynced.is_empty())
     }
 
     pub(super) fn append_rolled_back(&mut self) {
@@ -126,18 +127,18 @@ impl SyncState {
         matches!(self.entries, DirEntrySync::NewLog(_))
     }
 
-    /// Starts a sync of the directory entries, unless all are durable.
+    /// Starts a sync of the directory entries, unless none is due.
     pub(super) fn begin_entry_sync(&mut self) -> Option<EntrySync> {
         let before = self.entries;
         if let DirEntrySync::NewLog(name) = before {
             self.entries = DirEntrySync::SyncingNewLog(name);
         }
-        (before != DirEntrySync::Durable).then_some(EntrySync(before))
+        (before != DirEntrySync::NoSyncDue).then_some(EntrySync(before))
     }
 
     /// No roll can have created a segment meanwhile, because it would have needed a flush.
     pub(super) fn entries_synced(&mut self) {
-        self.entries = DirEntrySync::Durable;
+        self.entries = DirEntrySync::NoSyncDue;
     }
 
     pub(super) fn entry_sync_failed(&mut self, sync: EntrySync) {
@@ -188,13 +189,13 @@ impl SyncState {
     /// Whether a roll can be deferred without any sync first.
     pub(super) fn is_ready_to_defer(&self, unsynced_max: usize) -> bool {
         self.marker == Marker::Durable
-            && self.entries == DirEntrySync::Durable
+            && self.entries == DirEntrySync::NoSyncDue
             && self.unsynced.len() < unsynced_max
     }
 
     /// The new directory entries are synced together with the old segment.
     pub(super) fn roll_deferred(&mut self, rolled: RolledSegment) {
-        self.entries = DirEntrySync::Durable;
+        self.entries = DirEntrySync::NoSyncDue;
         self.unsynced.push_back(rolled);
     }
 
@@ -224,7 +225,7 @@ impl SyncState {
     pub(crate) fn begin_marker(&mut self) -> bool {
         let creates = self.marker != Marker::Durable
             && !self.is_roll_pending()
-            && self.entries == DirEntrySync::Durable;
+            && self.entries == DirEntrySync::NoSyncDue;
         if creates {
             self.marker = Marker::Unsure;
         }
