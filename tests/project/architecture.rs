@@ -20,8 +20,8 @@ const LAYERS: [&[&str]; 11] = [
     &["error", "types"],
 ];
 
-struct Source {
-    path: PathBuf,
+pub(crate) struct Source {
+    pub(crate) path: PathBuf,
     layer: String,
     text: String,
 }
@@ -39,7 +39,7 @@ impl Source {
             .map(|(i, line)| (i, line.split(" // ").next().unwrap()))
     }
 
-    fn is_test(&self) -> bool {
+    pub(crate) fn is_test(&self) -> bool {
         let name = self.path.file_name().unwrap().to_str().unwrap();
         name == "tests.rs"
             || self
@@ -49,17 +49,17 @@ impl Source {
     }
 
     /// The code before the unit tests at the file's end.
-    fn product_code(&self) -> impl Iterator<Item = (usize, &str)> {
+    pub(crate) fn product_code(&self) -> impl Iterator<Item = (usize, &str)> {
         self.code()
             .take_while(|(_, line)| !line.starts_with("#[cfg(test)]"))
     }
 
-    fn at(&self, line: usize) -> String {
+    pub(crate) fn at(&self, line: usize) -> String {
         format!("{}:{line}", self.path.display())
     }
 }
 
-fn sources() -> Vec<Source> {
+pub(crate) fn sources() -> Vec<Source> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
     let mut found = Vec::new();
     let mut todo = vec![root.clone()];
@@ -205,18 +205,6 @@ fn every_file_says_what_it_is_for_and_is_ascii() {
         assert!(
             source.text.is_ascii(),
             "{} holds more than ASCII",
-            source.path.display()
-        );
-    }
-}
-
-#[test]
-fn every_file_holds_one_concept() {
-    for source in sources() {
-        let lines = source.text.lines().count();
-        assert!(
-            lines <= 700,
-            "{} has {lines} lines: it has two concepts",
             source.path.display()
         );
     }

@@ -10,3 +10,4 @@ mod architecture;
 mod citations;
 mod configuration;
 mod docs;
+mod ownership;

@@ -1,0 +1,271 @@
+//! The parts of `Log` and `Manager` own their state, and call each other in one direction only (design.md).
+
+use std::path::Path;
+
+use crate::architecture::{Source, sources};
+
+/// A module, the types that hold its state, and the modules that it may call. Names are separated by blanks.
+type Part = (&'static str, &'static str, &'static str);
+
+/// A struct that consists of parts, in the layer of the same name.
+struct Owner {
+    name: &'static str,
+    /// The modules with its methods, which may call every part.
+    front: &'static str,
+    /// Any other module is a helper, and may call only these parts.
+    helpers_call: &'static str,
+    parts: &'static [Part],
+}
+
+const OWNERS: [Owner; 2] = [
+    Owner {
+        name: "Log",
+        front: "mod api cursor",
+        helpers_call: "dir local",
+        parts: &[
+            ("dir", "DirHealth Shared Monitor SyncRequests SpillFs", ""),
+            ("local", "LocalLog", "dir"),
+            ("published", "Published Truncation", "dir local"),
+            ("read", "Reader", "dir local published"),
+            (
+                "writer",
+                "Writer WriterGuard SyncState",
+                "dir local published",
+            ),
+            ("flush", "Flusher FlushGuard", "dir local published writer"),
+            ("read_only", "Refresher", "local published writer"),
+            ("remove", "Remover", "dir local published writer flush"),
+        ],
+    },
+    Owner {
+        name: "Manager",
+        front: "mod api tasks",
+        helpers_call: "",
+        parts: &[
+            ("context", "Context", ""),
+            ("schedule", "Schedule", ""),
+            ("report", "Report", ""),
+            ("registry", "Registry Update", "context"),
+            ("dirs", "Dirs LogDir", "context report registry"),
+            ("cleaning", "Cleaning", "context"),
+            ("unattended", "Unattended", "context"),
+            ("on_roll", "OnRoll", "context dirs cleaning unattended"),
+            (
+                "topics",
+                "Topics",
+                "context report registry dirs cleaning on_roll",
+            ),
+            ("groups", "Groups", "context registry dirs topics"),
+            (
+                "retention",
+                "Retention",
+                "context registry dirs cleaning unattended groups",
+            ),
+            (
+                "compaction",
+                "Compaction",
+                "context registry dirs cleaning unattended on_roll topics retention",
+            ),
+            (
+                "lifecycle",
+                "Lifecycle",
+                "context report registry dirs cleaning on_roll topics groups retention",
+            ),
+            ("startup", "", "context report registry dirs topics"),
+        ],
+    },
+];
+
+fn has(list: &str, name: &str) -> bool {
+    list.split(' ').any(|listed| listed == name)
+}
+
+impl Owner {
+    /// The source files of its layer, each with its module.
+    fn files(&self) -> Vec<(String, Source)> {
+        let root = Path::new(env!("CARGO_MANIFEST_DIR"))
+            .join("src")
+            .join(self.name.to_lowercase());
+        let with_module = |source: Source| {
+            let first = source.path.strip_prefix(&root).ok()?.iter().next()?;
+            Some((first.to_str()?.trim_end_matches(".rs").to_owned(), source))
+        };
+        sources()
+            .into_iter()
+            .filter(|source| !source.is_test())
+            .filter_map(with_module)
+            .collect()
+    }
+
+    /// Returns what is wrong with a line of code in `module`.
+    fn forbidden_use(&self, module: &str, line: &str) -> Option<String> {
+        if has(self.front, module) {
+            return None;
+        }
+        let own = self.parts.iter().find(|part| part.0 == module);
+        let calls = own.map_or(self.helpers_call, |part| part.2);
+        // Outside of strings. A path such as `SegmentFileKind::Log`, or a variant, names something else.
+        let code: String = line
+            .split('"')
+            .step_by(2)
+            .collect::<String>()
+            .replace("Kind::Log", "");
+        let names_type = |name: &str| {
+            let mut words = code.split(|c: char| !c.is_alphanumeric() && c != '_');
+            !name.is_empty() && code != format!("{name},") && words.any(|word| word == name)
+        };
+        let names_module = |name: &str| {
+            ["super", "log", "manager"]
+                .iter()
+                .any(|root| code.contains(&format!("{root}::{name}::")))
+        };
+        if names_type(self.name) || self.front.split(' ').any(names_module) {
+            return Some(format!("{module} refers to {}", self.name));
+        }
+        let others = self
+            .parts
+            .iter()
+            .filter(|part| part.0 != module && !has(calls, part.0));
+        let mut used = others.filter(|part| {
+            names_module(part.0) || own.is_some() && part.1.split(' ').any(names_type)
+        });
+        used.next()
+            .map(|part| format!("{module} may not call {}", part.0))
+    }
+}
+
+/// The lines of the fields of a struct.
+fn fields_of<'a>(source: &'a Source, name: &str) -> Option<Vec<&'a str>> {
+    let mut lines = source.product_code().map(|(_, line)| line);
+    let first = lines.find(|line| {
+        ['<', '(', ' ']
+            .iter()
+            .any(|next| line.contains(&format!("struct {name}{next}")))
+    })?;
+    Some(match first.rsplit_once(name) {
+        Some((_, tuple)) if first.ends_with(';') => vec![tuple],
+        _ => lines.take_while(|line| *line != "}").collect(),
+    })
+}
+
+#[test]
+fn parts_call_only_earlier_parts_and_never_their_owner() {
+    let mut wrong = Vec::new();
+    for owner in &OWNERS {
+        for (at, part) in owner.parts.iter().enumerate() {
+            let is_earlier = |name| owner.parts[..at].iter().any(|earlier| earlier.0 == name);
+            assert!(part.2.split_whitespace().all(is_earlier), "{}", part.0);
+        }
+        for (module, source) in owner.files() {
+            for (number, line) in source.product_code() {
+                wrong.extend(
+                    owner
+                        .forbidden_use(&module, line)
+                        .map(|why| format!("{}: {why}", source.at(number))),
+                );
+            }
+        }
+    }
+    assert!(wrong.is_empty(), "{wrong:#?}");
+}
+
+#[test]
+fn planted_calls_are_found() {
+    let [log, manager] = &OWNERS;
+    for (owner, module, line) in [
+        (log, "writer", "use super::flush::Flusher;"),
+        (log, "writer", "fn roll(flusher: &Flusher) {"),
+        (log, "published", "impl Log {"),
+        (log, "segments", "use crate::log::writer::Writer;"),
+        (manager, "registry", "use crate::manager::dirs::LogDir;"),
+        (manager, "retention", "fn retain(manager: &Manager) {"),
+    ] {
+        assert!(
+            owner.forbidden_use(module, line).is_some(),
+            "{module}: {line}"
+        );
+    }
+}
+
+#[test]
+fn an_owner_has_few_fields_and_its_parts_expose_none() {
+    for owner in &OWNERS {
+        let files = owner.files();
+        let fields = |module: &str, name: &str| {
+            let mut here = files.iter().filter(|(of, _)| of == module);
+            here.find_map(|(_, source)| fields_of(source, name))
+                .unwrap_or_else(|| panic!("{module} has no struct {name}"))
+        };
+        assert!(
+            (5..=13).contains(&fields("mod", owner.name).len()),
+            "{}",
+            owner.name
+        );
+        for (module, types, _) in owner.parts {
+            for name in types.split_whitespace() {
+                let exposed = fields(module, name)
+                    .into_iter()
+                    .find(|field| field.contains("pub(") || field.contains("pub "));
+                assert_eq!(exposed, None, "{name}");
+            }
+        }
+        for (_, source) in &files {
+            for (number, line) in source
+                .product_code()
+                .filter(|(_, line)| line.starts_with("pub"))
+            {
+                let field = line.split_once(": ").filter(|_| !line.contains("fn "));
+                let exposed = line.split_once("->").or(field).map_or("", |(_, of)| of);
+                let is_raw = ["Atomic", "Mutex<", "RwLock<", "ArcSwap"]
+                    .iter()
+                    .any(|raw| exposed.contains(raw));
+                assert!(!is_raw, "{}: {line}", source.at(number));
+            }
+        }
+    }
+}
+
+/// Rust keeps other modules from these fields, but not the other files of `published`.
+#[test]
+fn one_file_changes_the_offsets_and_the_segment_list() {
+    for field in ["recovery_point", "segments", "start", "truncations"] {
+        let changes = |source: &Source| {
+            let code: String = source.product_code().map(|(_, line)| line).collect();
+            ["store", "fetch_", "rcu", "swap", "compare_"]
+                .iter()
+                .any(|change| code.contains(&format!(".{field}.{change}")))
+        };
+        let files = OWNERS[0].files().into_iter().map(|(_, source)| source);
+        let changing: Vec<_> = files.filter(changes).map(|source| source.path).collect();
+        assert!(
+            matches!(&changing[..], [only] if only.ends_with("published/mod.rs")),
+            "{field}: {changing:?}"
+        );
+    }
+}
+
+#[test]
+fn one_file_holds_the_set_of_logs() {
+    let holds_logs = |source: &Source| {
+        source.product_code().any(|(_, line)| {
+            line.contains("RwLock<Logs>") || line.contains("RwLock<Vec<FailedLog>>")
+        })
+    };
+    let mut holders = OWNERS[1].files();
+    holders.retain(|(_, source)| holds_logs(source));
+    assert!(matches!(&holders[..], [(_, only)] if only.path.ends_with("manager/registry.rs")));
+}
+
+#[test]
+fn the_sync_state_does_no_io() {
+    let files = OWNERS[0].files();
+    let (_, source) = files
+        .iter()
+        .find(|(_, source)| source.path.ends_with("sync_state.rs"))
+        .unwrap();
+    for (number, line) in source.product_code() {
+        for word in ["FileSystem", "LocalLog", "Result", ".sync", "Mutex"] {
+            assert!(!line.contains(word), "{}: {word}", source.at(number));
+        }
+    }
+}
