@@ -1,5 +1,4 @@
-//! A log as the copy of another one in this process: how far both are the same, and what the copy takes next. Implements
-//! manager.md 9.2.
+//! Lets the future log of a move catch up with its source. Implements manager.md 9.2.
 
 use crate::error::{ErrorKind, Result};
 use crate::format::batch::BatchHeader;
@@ -11,24 +10,24 @@ use crate::types::Offset;
 /// How much is copied at a time, unless one batch is larger.
 const CHUNK_BYTES: usize = 1 << 20;
 
-/// What became of a step of copying.
+/// The result of one step of copying.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CopyStep {
-    /// So many bytes came.
+    /// This many bytes were copied.
     Appended(u64),
     /// The source has nothing more.
     CaughtUp,
-    /// The source has lost what the copy would take next: the copy must begin anew at `first`, and start at `start`.
+    /// The source has deleted the next records. The copy must be truncated fully to `first`, and start at `start`.
     BeginAt {
-        /// Where the first batch begins that the source still has; its end if there is none.
+        /// The base offset of the source's first batch, or its log end offset if it has none.
         first: Offset,
-        /// Where the source starts.
+        /// The log start offset of the source.
         start: Offset,
     },
 }
 
 impl Log {
-    /// Appends what `source` has next to this log, its copy. `buffer` is kept for the next step.
+    /// Appends the next batches of `source` to this log, its copy. `buffer` is reused by the next step.
     #[doc(hidden)]
     pub fn copy_from(&self, source: &Log, buffer: &mut Vec<u8>) -> Result<CopyStep> {
         let (own_end, start) = (self.end_offset(), source.start_offset());
@@ -36,16 +35,16 @@ impl Log {
         let from = own_end.max(start);
         let found = match read_at(source, from, max_bytes, buffer) {
             Err(e) if e.kind() == ErrorKind::OffsetOutOfRange && from < source.start_offset() => {
-                // Its start has just gone on.
+                // The log start offset has just risen.
                 return Ok(CopyStep::Appended(0));
             }
             other => other?,
         };
         let batches = buffer.get(..found).unwrap_or_default();
-        // What lies in a wrapper of an old format only its content tells; none of it can be asked for below the start.
+        // The base offset of a compressed message of an old format is inside it, so the log start offset is used instead.
         let first = BatchHeader::parse(batches).filter(BatchHeader::is_v2);
         let first = first.map_or(start, |first| first.base_offset.min(start));
-        // A batch that the source starts within is not to be cut: the copy begins below its own start then.
+        // If the source starts inside a batch, the copy takes that batch whole.
         let is_empty = own_end <= self.start_offset();
         if own_end < start && own_end != first || is_empty && own_end > first {
             return Ok(CopyStep::BeginAt { first, start });
@@ -62,8 +61,7 @@ impl Log {
         Ok(CopyStep::Appended(appended.bytes_appended))
     }
 
-    /// Up to where this log, an older copy of `source`, has the same batches, if it has others behind: they are not of the
-    /// source. `None` if all that it has is.
+    /// The offset from which this log, an older copy, differs from `source`. `None` if all its batches match.
     #[doc(hidden)]
     pub fn first_difference(&self, source: &Log) -> Result<Option<Offset>> {
         let from = self.start_offset().max(source.start_offset());
@@ -82,7 +80,7 @@ impl Log {
     }
 }
 
-/// Reads whole batches into `buffer`, which grows for a batch that needs it. How many bytes.
+/// Reads whole batches into `buffer`, which grows if the first one needs it. Returns the number of bytes.
 fn read_at(log: &Log, from: Offset, max_bytes: usize, buffer: &mut Vec<u8>) -> Result<usize> {
     let options = ReadOptions {
         isolation: Isolation::LogEnd,
@@ -105,11 +103,11 @@ fn read_at(log: &Log, from: Offset, max_bytes: usize, buffer: &mut Vec<u8>) -> R
     }
 }
 
-/// The batches of a log, one after the other.
+/// Iterates over the batches of a log.
 struct Batches<'l> {
     log: &'l Log,
     buffer: Vec<u8>,
-    /// What of the buffer is still to be given.
+    /// The part of the buffer that was not returned yet.
     left: std::ops::Range<usize>,
     next: Offset,
 }
@@ -124,7 +122,7 @@ impl<'l> Batches<'l> {
         }
     }
 
-    /// The next one, and the offset behind it.
+    /// Returns the next batch and the offset after it.
     fn next(&mut self) -> Result<Option<(&[u8], Offset)>> {
         if self.left.is_empty() {
             if self.next >= self.log.end_offset() {

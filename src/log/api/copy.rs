@@ -1,9 +1,8 @@
-//! A copy of a log for an owner that knows nothing of who wrote it: a broker that serves the partition from now on.
+//! Copies a log for a broker that adopts it. Implements records.md 11, state.md 6.2, 7.3.
 //!
-//! Records, offsets, indexes and the list of aborted transactions are as they were. Leader epochs are not above the one from
-//! which the owner goes on: to it later ones would be from the future. Producers are forgotten: the owner gives their ids to
-//! others, whose first batches would be taken for repetitions. Promise: the copy is durable, and a load of it, as of a log
-//! that was closed in order, finds nothing to do. Implements records.md 11, state.md 6.2, 7.3.
+//! Records, offsets, indexes and aborted transactions are unchanged. Leader epochs are capped at the broker's, which would
+//! reject later ones. Producers are dropped, because the broker assigns their ids to others, whose first batches would look
+//! like duplicates. The copy is durable, and loads as after a clean shutdown.
 
 use std::path::Path;
 
@@ -20,8 +19,9 @@ use crate::types::{LeaderEpoch, Offset};
 const CHUNK_BYTES: usize = 1 << 20;
 
 impl Log {
-    /// Closes the log and copies it into `dir`, an empty directory of `fs`. `latest` is the owner's leader epoch.
-    /// INVALID_TXN_STATE if a transaction is open: nobody could end it in the copy. On any other error the log is closed.
+    /// Closes the log and copies it into `dir`, an empty directory of `fs`. `latest` is the broker's leader epoch.
+    /// INVALID_TXN_STATE if a transaction is open, because it could never end in the copy. After any other error the log is
+    /// closed.
     #[doc(hidden)]
     pub fn close_and_copy(
         &self,
@@ -54,7 +54,7 @@ impl Log {
                 copy_file(self.local.fs(), &from, fs, &path_of(dir, base, kind), cap)?;
             }
         }
-        // The last segment is empty and its snapshot has no producer: whatever a later load reads anew begins here.
+        // The last segment is empty and its snapshot has no producers, so a later recovery starts from there.
         let end = self.end_offset();
         fs.open(&path_of(dir, end, SegmentFileKind::Log), OpenMode::Create)?
             .sync()?;
@@ -75,7 +75,7 @@ impl Log {
     }
 }
 
-/// Copies a file, its time too, durably; with a `cap` it is a `.log` whose leader epochs come down to that.
+/// Copies a file and its modification time durably. `cap` limits the leader epochs in a `.log` file.
 fn copy_file(
     from_fs: &dyn FileSystem,
     from: &Path,
@@ -102,7 +102,7 @@ fn copy_file(
     target.sync()
 }
 
-/// Leader epochs lie outside the checksums: nothing else of a batch changes.
+/// The leader epoch is outside the checksum, so nothing else in a batch changes.
 fn cap_epochs(log: &dyn File, latest: LeaderEpoch) -> Result<()> {
     let len = log.len()?;
     let mut position = 0;

@@ -1,8 +1,7 @@
-//! The segment files of a log whose directory another process changes, and what has become of them since the last look.
+//! Lists the segment files of a log that another process changes, and compares two listings.
 //!
-//! A directory is not listed at one moment: a file that is renamed meanwhile may be missed, and files of before and after a
-//! replacement may be met together. So a listing counts only once a second one says the same of all that is below the active
-//! segment, where its owner changes something seldom.
+//! Listing a directory is not atomic: it may miss a file that is being renamed, or mix files from before and after a swap. A
+//! listing is therefore used only once a second one agrees on all closed segments, which the owner rarely changes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -14,31 +13,31 @@ use crate::log::load::list_segment_files;
 use crate::log::segments::SegmentList;
 use crate::types::Offset;
 
-/// How often a directory is listed whose files change meanwhile.
+/// The most listings of a directory that keeps changing.
 const LISTINGS_MAX: usize = 10;
 
 /// The segment files of a directory.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Listing {
-    /// Which file each `.log` is.
+    /// The identity of each `.log` file.
     logs: BTreeMap<Offset, FileIdentity>,
     /// All files of segments that are in use or about to be.
     files: BTreeSet<SegmentFile>,
 }
 
-/// What a look at the directory found of the segments below the active one, and of that.
+/// How the segments up to the active one have changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Below {
-    /// All as before.
+    /// Not at all.
     Unchanged,
-    /// Some are gone, or others are in their place.
+    /// Closed segments were deleted or replaced.
     Changed,
-    /// The log must be loaded anew: its active segment is another one, or a replacement is half done.
+    /// The log must be loaded again: the active segment was replaced, or a swap is in progress.
     Unknown,
 }
 
 impl Listing {
-    /// Lists a directory once; `None` if a file went away meanwhile.
+    /// Lists a directory once. Returns `None` if a file was deleted meanwhile.
     fn take(fs: &dyn FileSystem, dir: &Path) -> Result<Option<Self>> {
         let mut taken = Self::default();
         for file in list_segment_files(fs, dir)? {
@@ -58,7 +57,7 @@ impl Listing {
         Ok(Some(taken))
     }
 
-    /// Lists a directory until what lies below the active segment stands still; `None` if it does not.
+    /// Lists a directory until its closed segments are stable. Returns `None` if they keep changing.
     pub(super) fn settled(fs: &dyn FileSystem, dir: &Path) -> Result<Option<Self>> {
         let mut before: Option<Self> = None;
         for _ in 0..LISTINGS_MAX {
@@ -74,8 +73,7 @@ impl Listing {
         Ok(None)
     }
 
-    /// Whether segments that this listing has, and a later one does not, are gone. A name may be missed that is put in place
-    /// while a directory is listed.
+    /// Whether the segments that are missing from the later listing `now` were really deleted, and not just being renamed.
     pub(super) fn are_gone_since(
         &self,
         now: &Self,
@@ -89,7 +87,7 @@ impl Listing {
         {
             let live = SegmentFile::live(base, SegmentFileKind::Log);
             let swap = live.in_state(FileState::Swap);
-            // One of the two is there all the time while a segment is replaced: they are asked for in turns.
+            // One of the two names exists throughout a swap, so they are checked alternately.
             for file in [live, swap, live, swap, live] {
                 let is_known = now.files.contains(&file);
                 if !is_known && exists(fs, &dir.join(file.name()))? {
@@ -100,24 +98,22 @@ impl Listing {
         Ok(true)
     }
 
-    /// Whether a list of segments has just the bases that lie below the active one here.
+    /// Whether `segments` has exactly the closed segments of this listing.
     pub(super) fn has_bases(&self, segments: &SegmentList, active: Offset) -> bool {
         let own = segments.iter().map(|segment| segment.base_offset());
         self.bases_below(active)
             .eq(own.filter(|&base| base < active))
     }
 
-    /// Which file the `.log` with this base is.
+    /// The identity of the `.log` file with this base offset.
     pub(super) fn log(&self, base: Offset) -> Option<FileIdentity> {
         self.logs.get(&base).copied()
     }
 
-    /// The bases below one.
     pub(super) fn bases_below(&self, active: Offset) -> impl Iterator<Item = Offset> {
         self.logs.range(..active).map(|(&base, _)| base)
     }
 
-    /// The lowest base above one.
     pub(super) fn base_above(&self, active: Offset) -> Option<Offset> {
         self.logs
             .range(active.next()..)
@@ -125,7 +121,7 @@ impl Listing {
             .map(|(&base, _)| base)
     }
 
-    /// Whether segments are being put in the place of others.
+    /// Whether a swap is in progress.
     pub(super) fn is_replacing(&self) -> bool {
         self.files.iter().any(|file| file.state == FileState::Swap)
     }
@@ -138,7 +134,7 @@ impl Listing {
         self.logs.range(..active).eq(other.logs.range(..active)) && files(self) == files(other)
     }
 
-    /// What has become of the segments up to the active one, from the last look to this one.
+    /// Compares the segments up to the active one with those of the later listing `now`.
     pub(super) fn below(&self, now: &Self, active: Offset) -> Below {
         if self.log(active) != now.log(active) {
             Below::Unknown
