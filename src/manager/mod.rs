@@ -181,9 +181,9 @@ pub enum Role {
 pub struct OpenCounts {
     /// Segments that were recovered.
     pub segments_recovered: u64,
-    /// Bytes that were cut off.
+    /// Bytes that were truncated.
     pub bytes_truncated: u64,
-    /// Segments whose indexes were made anew.
+    /// Segments whose indexes were rebuilt.
     pub indexes_rebuilt: u64,
 }
 

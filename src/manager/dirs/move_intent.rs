@@ -1,9 +1,8 @@
-//! What tells, after a crash, that a log was on its way out of a directory when its copy in another one took its place.
+//! The note by which a startup completes a move that a crash interrupted. Implements manager.md 9.5.
 //!
-//! For a moment both directories have the partition. Before that moment the old one gets a directory marked `-delete`, which
-//! any owner removes, Kafka too, with the name of the new place in it; at that time the copy is complete and nothing is
-//! appended. Who finds both and the note takes the copy. Who finds the note and not both takes it away before anything is
-//! appended, as it would be wrong then. Implements manager.md 9.5.
+//! For a moment both log directories have the partition. Before that, while the copy is complete and appends wait, the old one
+//! gets a `-delete` directory, which Kafka removes too, with the new path in it. A startup that finds the note and both copies
+//! keeps the new one. Otherwise it removes the note before any append can make it wrong.
 
 use std::ffi::OsStr;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
@@ -105,7 +104,7 @@ impl MoveIntent {
             Err(e) if e.is_not_found() => {}
             other => other?,
         }
-        // An empty one does no harm: whoever opens the directory next removes it.
+        // An empty directory is harmless: the next startup removes it.
         let _ = remove_tree(fs, &self.note);
         Ok(())
     }

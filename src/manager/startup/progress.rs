@@ -1,4 +1,4 @@
-//! How far the recovery of each log has come, on disk: a recovery that is interrupted goes on from there (compatibility.md D90).
+//! Checkpoints the progress of recovery, so that an interrupted one resumes (compatibility.md D90).
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
