@@ -305,10 +305,10 @@ int main(int argc, char **argv) {
     EXPECT(KLOG_ERR_CLOSED, left.next);
     EXPECT(KLOG_ERR_CLOSED, left.poll);
     EXPECT(KLOG_ERR_CLOSED, klog_appender_add(appender, records, 1, -1, &ticket, &err));
-    EXPECT(KLOG_ERR_CLOSED, klog_appender_wait(appender, ticket, -1, never, NULL, &err));
+    EXPECT(KLOG_OK, klog_appender_wait(appender, ticket, -1, never, NULL, &err)); /* the close stored the queued record */
     left.options.cancel.id = 0;
     EXPECT(KLOG_ERR_CLOSED, klog_waiter_arm(left.waiter, log, &left.options, 0, &err));
-    EXPECT(KLOG_ERR_CLOSED, klog_appender_close(appender, 0, &err)); /* what it held is lost, but it is closed */
+    EXPECT(KLOG_OK, klog_appender_close(appender, 0, &err));
     EXPECT(KLOG_ERR_STALE_HANDLE, klog_appender_close(appender, 0, &err));
     EXPECT(KLOG_OK, klog_waiter_close(left.waiter));
     EXPECT(KLOG_OK, klog_cursor_close(left.cursor));
