@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use super::dirs::LogDir;
 use super::registry::contains;
@@ -492,7 +491,7 @@ impl Manager {
     /// Bytes that the views of its logs hold ([`Log::view`]).
     #[must_use]
     pub fn pinned_bytes(&self) -> u64 {
-        self.monitor().pinned_bytes().load(Ordering::SeqCst)
+        self.monitor().pinned_bytes()
     }
 
     /// Sends a listener the findings of startup, the standing events, and then all new events.

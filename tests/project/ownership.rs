@@ -104,15 +104,17 @@ impl Owner {
         }
         let own = self.parts.iter().find(|part| part.0 == module);
         let calls = own.map_or(self.helpers_call, |part| part.2);
-        // Outside of strings. A path such as `SegmentFileKind::Log`, or a variant, names something else.
-        let code: String = line
-            .split('"')
-            .step_by(2)
-            .collect::<String>()
-            .replace("Kind::Log", "");
+        let code: String = line.split('"').step_by(2).collect();
+        // A variant, such as `Task::Retention`, names something else.
         let names_type = |name: &str| {
+            let is_variant = code == format!("{name},") || code.starts_with(&format!("{name} ="));
+            let code = ["Kind", "Task", "Upkeep", "Self"]
+                .iter()
+                .fold(code.clone(), |code, of| {
+                    code.replace(&format!("{of}::{name}"), "")
+                });
             let mut words = code.split(|c: char| !c.is_alphanumeric() && c != '_');
-            !name.is_empty() && code != format!("{name},") && words.any(|word| word == name)
+            !name.is_empty() && !is_variant && words.any(|word| word == name)
         };
         let names_module = |name: &str| {
             ["super", "log", "manager"]

@@ -27,7 +27,7 @@ pub(crate) use checkpoint_files::Urgency;
 pub(crate) use events::EventListener;
 pub use events::{Event, EventKind};
 pub use monitor::FlushStats;
-pub(crate) use monitor::Monitor;
+pub(crate) use monitor::{Monitor, PinCount};
 use spill::SpilledFiles;
 pub(crate) use sync_requests::SyncRequests;
 

@@ -29,6 +29,16 @@ pub struct FlushStats {
     pub total_ns: u64,
 }
 
+/// A view's share of the pinned bytes.
+#[derive(Debug)]
+pub(crate) struct PinCount(Arc<AtomicU64>, u64);
+
+impl Drop for PinCount {
+    fn drop(&mut self) {
+        self.0.fetch_sub(self.1, Ordering::SeqCst);
+    }
+}
+
 impl Monitor {
     pub(crate) fn new(clock: Arc<dyn Clock>) -> Self {
         Self {
@@ -73,8 +83,14 @@ impl Monitor {
     }
 
     /// Bytes that views hold.
-    pub(crate) fn pinned_bytes(&self) -> &Arc<AtomicU64> {
-        &self.pinned_bytes
+    pub(crate) fn pinned_bytes(&self) -> u64 {
+        self.pinned_bytes.load(Ordering::SeqCst)
+    }
+
+    /// Adds the bytes of a view until the result is dropped.
+    pub(crate) fn count_pinned(&self, bytes: u64) -> PinCount {
+        self.pinned_bytes.fetch_add(bytes, Ordering::SeqCst);
+        PinCount(Arc::clone(&self.pinned_bytes), bytes)
     }
 
     /// Flushes so far.

@@ -5,12 +5,11 @@
 //! a truncation, and a truncation announces itself and then checks for pins, so one sees the other.
 
 use std::os::fd::RawFd;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::{Place, ReadCut, ReadOptions, ReadResult, Reader};
 use crate::error::Result;
 use crate::io::{PinMemory, PinnedBytes};
+use crate::log::dir::PinCount;
 use crate::types::Offset;
 
 /// Stored batches of one segment.
@@ -48,30 +47,7 @@ pub struct View {
     position: u64,
     is_first_larger: bool,
     readable_upto: Offset,
-    _count: Count,
-}
-
-/// A view's share of the manager's pinned bytes.
-#[derive(Debug)]
-struct Count {
-    of: Arc<AtomicU64>,
-    bytes: u64,
-}
-
-impl Count {
-    fn new(of: &Arc<AtomicU64>, bytes: u64) -> Self {
-        of.fetch_add(bytes, Ordering::SeqCst);
-        Self {
-            of: Arc::clone(of),
-            bytes,
-        }
-    }
-}
-
-impl Drop for Count {
-    fn drop(&mut self) {
-        self.of.fetch_sub(self.bytes, Ordering::SeqCst);
-    }
+    _count: PinCount,
 }
 
 impl View {
@@ -157,7 +133,7 @@ impl Reader {
             position: found.position,
             is_first_larger: found.is_first_larger,
             readable_upto,
-            _count: Count::new(self.local.shared().monitor().pinned_bytes(), bytes),
+            _count: self.local.shared().monitor().count_pinned(bytes),
         })
     }
 }
