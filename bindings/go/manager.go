@@ -127,7 +127,7 @@ func Open(ctx context.Context, dirs []string, opts *Options) (*Manager, error) {
 	if status := C.klog_manager_open(&with, &m.c, &err); status != C.KLOG_OK {
 		return nil, newError(status, &err)
 	}
-	m.warnings = startWarnings(m)
+	m.warnings = startWarnings(m, opts.ReadOnly)
 	return m, nil
 }
 

@@ -34,11 +34,16 @@ type warnings struct {
 }
 
 // startWarnings returns nil if logging is off or cannot start.
-func startWarnings(m *Manager) *warnings {
+func startWarnings(m *Manager, readOnly bool) *warnings {
 	if warningsOff.Load() {
 		return nil
 	}
-	stream, err := openEvents(m.c, warningKinds, 0)
+	kinds := warningKinds
+	if readOnly {
+		// It recovers in memory only, which is normal beside a running owner. Its reads report corruption.
+		kinds &^= EventRecovered | EventRepaired
+	}
+	stream, err := openEvents(m.c, kinds, 0)
 	if err != nil {
 		slog.Warn("klog cannot log warnings", "error", err)
 		return nil

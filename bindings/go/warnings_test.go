@@ -28,6 +28,10 @@ func captureLog(t *testing.T) *logged {
 func (l *logged) Write(p []byte) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	// With the tag klog_debug, the garbage collector reports the handles of earlier tests at any time.
+	if bytes.Contains(p, []byte("collected without having been closed")) {
+		return len(p), nil
+	}
 	return l.text.Write(p)
 }
 
@@ -73,6 +77,7 @@ func TestRecoveryIsLoggedAndOrdinaryUseIsNot(t *testing.T) {
 		appendValues(t, logOf(t, manager, nil), "v")
 		expectError(t, end(manager), nil)
 	}
+	expectError(t, must[*klog.Manager](t)(klog.Open(ctx, dirs, &klog.Options{ReadOnly: true})).Close(), nil)
 	expectEqual(t, output.String(), "")
 	expectError(t, must[*klog.Manager](t)(klog.Open(ctx, dirs, nil)).Abandon(), nil)
 	output.expect(t, "WARN recovered ", 1)

@@ -34,12 +34,14 @@ final class Warnings {
     }
 
     /** Starts logging. Returns null if the process is out of handles or threads; the manager works without it. */
-    static Warnings start(long manager) {
+    static Warnings start(long manager, boolean readOnly) {
+        // A read-only manager recovers in memory only, which is normal beside a running owner. Its reads report corruption.
+        int mask = readOnly ? MASK & ~(EventType.RECOVERED.code() | EventType.REPAIRED.code()) : MASK;
         Warnings warnings = new Warnings();
         HANDLES.addAndGet(2);
         try {
             warnings.cancel = Call.number((calls, frame) -> calls.cancelCreate(frame.number(), frame.error()));
-            warnings.stream = Call.number((calls, frame) -> calls.eventsOpen(manager, MASK, 0, frame.number(), 0, frame.error()));
+            warnings.stream = Call.number((calls, frame) -> calls.eventsOpen(manager, mask, 0, frame.number(), 0, frame.error()));
             warnings.thread.setDaemon(true);
             warnings.thread.setContextClassLoader(null);
             warnings.thread.start();

@@ -94,6 +94,15 @@ class WarningsTest {
     }
 
     @Test
+    void aReaderBesideARunningOwnerLogsNothing() {
+        try (KlogManager owner = KlogManager.open(new KlogManagerOptions(dir))) {
+            appended(owner, KlogConfig.topic().set("retention.ms", -1)).close();
+            KlogManager.open(new KlogManagerOptions(dir).readOnly(true)).close();
+        }
+        assertEquals(0, messages.size(), messages.toString());
+    }
+
+    @Test
     void warningsAreLoggedWhileTheManagerIsOpen() throws InterruptedException {
         try (KlogManager manager = KlogManager.open(new KlogManagerOptions(dir).background(true))) {
             applyDefaultRetention(manager);
