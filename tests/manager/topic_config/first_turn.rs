@@ -83,7 +83,7 @@ fn other_logs_follow_when_a_call_finds_the_disk_full() {
         |manager| {
             manager
                 .set_topic_config("kept", &overrides("retention.ms=-1"))
-                .unwrap()
+                .unwrap();
         },
     ];
     for call in calls {

@@ -83,10 +83,10 @@ fn overdue_work_is_reported_unless_the_program_runs_it() {
     let tick: Run = |manager| drop(manager.tick());
     let cases: [(&str, &str, Run); 3] = [
         ("retention.ms=1000", "retention", |manager| {
-            drop(manager.retain_all(Pass::Apply))
+            drop(manager.retain_all(Pass::Apply));
         }),
         ("cleanup.policy=compact", "compaction", |manager| {
-            drop(manager.clean(&t0(manager), &CleanOptions::default()))
+            drop(manager.clean(&t0(manager), &CleanOptions::default()));
         }),
         ("flush.ms=100", "the flush", tick),
     ];
