@@ -65,6 +65,7 @@ fn struct_size_error<T: Growable>(size: u32) -> Error {
 }
 
 /// Whether an output struct can be written: not null, of a size that this ABI has known.
+#[inline]
 pub(crate) fn check_output<T: Growable>(pointer: *mut T, name: &str) -> Result<()> {
     check_required(pointer, name)?;
     let size = growable_size(pointer);
@@ -165,6 +166,7 @@ pub(crate) fn bytes<'a>(pointer: *const c_void, len: usize, name: &str) -> Resul
 }
 
 /// A buffer that a caller lends for writing; null only with capacity 0.
+#[inline]
 pub(crate) fn buffer<'a>(pointer: *mut c_void, len: usize, name: &str) -> Result<&'a mut [u8]> {
     if len == 0 {
         return Ok(&mut []);

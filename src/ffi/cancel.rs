@@ -65,6 +65,7 @@ pub(crate) fn go_on(cancel: klog_cancel, timeout_ms: i64) -> Result<impl FnMut()
 }
 
 /// The token that a call carries; none for a null handle.
+#[inline]
 pub(crate) fn token(cancel: klog_cancel) -> Result<Option<Held>> {
     match cancel.id {
         0 => Ok(None),

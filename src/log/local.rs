@@ -169,6 +169,7 @@ impl LocalLog {
         *self.topic_id.lock() = Some(id);
     }
 
+    #[inline]
     pub(super) fn check_open(&self) -> Result<()> {
         let (kind, what) = match self.status.load(Ordering::SeqCst) {
             OPEN => return Ok(()),

@@ -65,6 +65,7 @@ impl GrowingIndexes {
     }
 
     /// The entries below `target` of other indexes of the same segment (log.md 2.18).
+    #[inline]
     pub(super) fn below(
         capacity: IndexCapacity,
         target: Offset,
@@ -168,12 +169,14 @@ impl OffsetSurroundings {
 
     /// The bytes from the batch of the last entry at or below the offset up to that of the first one at or above it, or to the
     /// end of the segment. Empty if one entry is both.
+    #[inline]
     pub(super) fn below(&self, end: u64) -> Range<u64> {
         let start = self.floor.map_or(0, |e| u64::from(e.position));
         start..self.ceiling.map_or(end, |e| u64::from(e.position))
     }
 
     /// The bytes from the batch of the first entry at or above the offset up to that of the next one.
+    #[inline]
     pub(super) fn above(&self, end: u64) -> Option<Range<u64>> {
         let start = u64::from(self.ceiling?.position);
         let behind = self.behind.map_or(end, |e| u64::from(e.position));

@@ -123,6 +123,7 @@ impl Log {
 
     /// The first offset that can be read.
     #[must_use]
+    #[inline]
     pub fn start_offset(&self) -> Offset {
         self.published.start_offset()
     }
@@ -155,6 +156,7 @@ impl Log {
 
     /// The log end and the watermarks, as of one moment.
     #[must_use]
+    #[inline]
     pub fn ends(&self) -> (LogEnd, Watermarks) {
         self.published.ends()
     }

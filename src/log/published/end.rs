@@ -24,6 +24,7 @@ pub struct LogEnd {
 
 impl LogEnd {
     /// How many bytes of a segment are below this end.
+    #[inline]
     pub(crate) fn bytes_of(self, segment: &Segment) -> u64 {
         match segment.base_offset().cmp(&self.segment_base) {
             std::cmp::Ordering::Less => segment.size_bytes(),

@@ -73,6 +73,7 @@ impl Published {
     }
 
     /// As [`Self::segments`], but cheaper for a short read.
+    #[inline]
     pub(super) fn borrow_segments(&self) -> Guard<Arc<SegmentList>> {
         self.segments.load()
     }
@@ -93,6 +94,7 @@ impl Published {
         self.replace_segments(|segment| segment.base_offset() < base, &[]);
     }
 
+    #[inline]
     pub(super) fn ends(&self) -> (LogEnd, Watermarks) {
         self.end.load_all()
     }
@@ -107,6 +109,7 @@ impl Published {
         self.notify();
     }
 
+    #[inline]
     pub(super) fn start_offset(&self) -> Offset {
         Offset(self.start.load(SeqCst))
     }
@@ -181,11 +184,13 @@ impl Published {
         blocked.flatten().map_or(Ok(()), Err)
     }
 
+    #[inline]
     pub(super) fn truncations(&self) -> u64 {
         self.truncations.load(SeqCst)
     }
 
     /// Whether no truncation was running when the counter was `truncations`, and none has started since.
+    #[inline]
     pub(super) fn is_unchanged_since(&self, truncations: u64) -> bool {
         truncations.is_multiple_of(2) && self.truncations() == truncations
     }
