@@ -373,15 +373,19 @@ pub(crate) struct CatArgs {
     #[arg(long)]
     pub(crate) print_partition: bool,
     /// Start at an offset, `start`, `end`, `-N` (N offsets before the end), a time (2026-01-31T12:00:00+01:00, -1h) or
-    /// `@MS` (ms since 1970).
+    /// `@MS` (ms since 1970). A time selects the records whose timestamp is at or after it.
     #[arg(long, value_name = "PLACE", default_value = "start", value_parser = parse_place, allow_hyphen_values = true)]
     pub(crate) from: Place,
-    /// Stop before this position [default: end].
+    /// Stop before this position [default: end]. A time selects the records whose timestamp is before it, wherever they are
+    /// in the log.
     #[arg(long, value_name = "PLACE", value_parser = parse_place, allow_hyphen_values = true)]
     pub(crate) to: Option<Place>,
     /// Stop after N records.
     #[arg(long, short = 'n', value_name = "N")]
     pub(crate) count: Option<u64>,
+    /// Print only the last N selected records of each partition.
+    #[arg(long, value_name = "N")]
+    pub(crate) last: Option<u64>,
     /// Print only records with this key.
     #[arg(long, value_name = "TEXT")]
     pub(crate) key: Option<String>,
@@ -395,7 +399,7 @@ pub(crate) struct CatArgs {
     /// consumer drops the aborted ones itself.
     #[arg(long)]
     pub(crate) committed: bool,
-    /// Wait for new records at the end of the log, until interrupted.
+    /// Wait for new records at the end of the log, until interrupted or until --to is reached.
     #[arg(long, short = 'f')]
     pub(crate) follow: bool,
     /// How records are written.

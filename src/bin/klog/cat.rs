@@ -8,18 +8,17 @@ use std::time::Duration;
 use klog::error::{Error, ErrorKind, Result};
 use klog::format::batches::Batches;
 use klog::format::record::Record;
-use klog::log::{Cursor, CursorOptions, FirstBatch, Isolation, Log, ReadOptions, TimeTarget};
-use klog::types::{Offset, TimestampMs};
+use klog::log::{Cursor, CursorOptions, FirstBatch, Isolation, Log, ReadOptions};
+use klog::types::Offset;
 
-use super::args::{CatArgs, Place};
+use super::args::CatArgs;
+use super::range::{RECORDS_AT_ONCE, Range, is_following};
 use super::records::Format;
 use super::warnings::{Topics, Warnings};
 use super::{Failure, config_args, memory, output_error, select, tell};
 
 /// How often a log that is followed is looked at.
 const FOLLOW_PAUSE: Duration = Duration::from_millis(100);
-/// Records that are taken from the log at once.
-const RECORDS_AT_ONCE: usize = 1000;
 /// Bytes that are read of raw batches at once, if none is larger.
 const RAW_BYTES: usize = 1 << 20;
 
@@ -34,7 +33,7 @@ pub(crate) fn cat(args: &CatArgs) -> std::result::Result<ExitCode, Failure> {
         let usage = |text| Err(Failure::Usage(Error::invalid_argument(text)));
         if !filter.is_empty() {
             return usage(
-                "raw batches cannot be filtered: --key, --key-prefix, --header and --count need another format",
+                "raw batches cannot be filtered: --key, --key-prefix, --header, --count and --last need another format",
             );
         }
         if selection.only.len() > 1 || args.print_partition {
@@ -53,13 +52,16 @@ pub(crate) fn cat(args: &CatArgs) -> std::result::Result<ExitCode, Failure> {
     findings.retain(|f| {
         f.partition
             .as_ref()
-            .is_some_and(|partition| selection.only.contains(partition))
+            .is_some_and(|partition| selection.only.binary_search(partition).is_ok())
     });
     tell(&findings);
     let warnings = Warnings::of(&manager, Topics::None)?;
     let is_named = args.print_partition
         || (matches!(format, Format::Json) && args.log.name.is_topic(&selection));
-    let reader = |log: &Arc<Log>| Reader::new(args, log, format.prefix(log.partition(), is_named));
+    let reader = |log: &Arc<Log>| {
+        let prefix = format.prefix(log.partition(), is_named);
+        Reader::new(args, log, &format, &filter, prefix)
+    };
     let readers = logs.iter().map(reader).collect::<Result<Vec<_>>>()?;
     let mut printer = Printer {
         out: std::io::BufWriter::with_capacity(1 << 16, std::io::stdout().lock()),
@@ -82,48 +84,36 @@ pub(crate) fn cat(args: &CatArgs) -> std::result::Result<ExitCode, Failure> {
 /// The range of one partition that is printed.
 struct Reader {
     cursor: Cursor,
-    from: Offset,
-    upto: Offset,
+    range: Range,
     prefix: String,
 }
 
 impl Reader {
-    fn new(args: &CatArgs, log: &Arc<Log>, prefix: String) -> Result<Self> {
-        let from = offset_of(log, args.from)?;
-        let upto = match args.to {
-            Some(place) => offset_of(log, place)?,
-            None if args.follow => Offset::MAX,
-            None => log.end_offset(),
-        };
+    fn new(
+        args: &CatArgs,
+        log: &Arc<Log>,
+        format: &Format,
+        filter: &Filter,
+        prefix: String,
+    ) -> Result<Self> {
         let options = CursorOptions {
             isolation: args.isolation(),
             batch_bytes_max: args.max_batch_bytes,
             ..CursorOptions::default()
         };
+        let mut range = Range::new(args, log)?;
+        match (format, args.last) {
+            (Format::Raw, _) => range.end_at_last_in_time(log, options),
+            (_, Some(count)) => range.keep_last(log, options, count, |record| filter.wants(record)),
+            (_, None) => Ok(()),
+        }
+        .map_err(|e| with_advice(e, log))?;
         Ok(Self {
-            cursor: log.cursor(from, options),
-            from,
-            upto,
+            cursor: log.cursor(range.from, options),
+            range,
             prefix,
         })
     }
-}
-
-fn offset_of(log: &Log, place: Place) -> Result<Offset> {
-    Ok(match place {
-        Place::Start => log.start_offset(),
-        Place::End => log.end_offset(),
-        Place::Offset(offset) => Offset(offset),
-        Place::BeforeEnd(n) => Offset(log.end_offset().0.saturating_sub(n)).max(log.start_offset()),
-        Place::Time(ms) => {
-            let found = log.offset_for_timestamp(TimeTarget::At(TimestampMs(ms)))?;
-            // What comes later is later in time too, as far as producers' clocks go.
-            match found {
-                Some(record) => record.offset,
-                None => log.end_offset(),
-            }
-        }
-    })
 }
 
 /// Which records are wanted.
@@ -152,7 +142,7 @@ impl Filter {
             key: args.key.as_ref().map(|key| key.as_bytes().to_vec()),
             key_prefix: args.key_prefix.as_ref().map(|key| key.as_bytes().to_vec()),
             headers: headers.collect::<Result<_>>()?,
-            has_count: args.count.is_some(),
+            has_count: args.count.or(args.last).is_some(),
         })
     }
 
@@ -205,9 +195,10 @@ impl<W: Write> Printer<W> {
         look: impl Fn() -> Result<()>,
     ) -> Result<()> {
         let pause = Pause::new();
+        let mut is_waiting = args.follow;
         loop {
             for mut reader in std::mem::take(&mut readers) {
-                if !self.print_available(args, &mut reader, format)? && args.follow {
+                if !self.print_available(args, &mut reader, format)? && is_waiting {
                     memory::lift();
                     readers.push(reader);
                 }
@@ -217,6 +208,8 @@ impl<W: Write> Printer<W> {
             }
             self.flush()?;
             pause.wait();
+            // Decided before the refresh, so that the last round has every record that arrived in time.
+            is_waiting = is_following(args);
             look()?;
         }
     }
@@ -232,7 +225,9 @@ impl<W: Write> Printer<W> {
         loop {
             let place = reader.cursor.position();
             // The cursor reports a start beyond the end of the log.
-            if self.left == 0 || (place >= reader.upto && reader.from <= log.end_offset()) {
+            if self.left == 0
+                || (place >= reader.range.upto && reader.range.from <= log.end_offset())
+            {
                 return Ok(true);
             }
             let records = match reader.cursor.next_records(RECORDS_AT_ONCE) {
@@ -244,10 +239,12 @@ impl<W: Write> Printer<W> {
                 }
             };
             for (i, record) in records.iter().enumerate() {
-                if record.offset >= reader.upto || self.left == 0 {
+                if record.offset >= reader.range.upto || self.left == 0 {
                     return Ok(true);
                 }
-                let Some(batch) = records.batch_of(i).filter(|_| self.filter.wants(&record)) else {
+                let is_wanted =
+                    reader.range.has_time(record.timestamp) && self.filter.wants(&record);
+                let Some(batch) = records.batch_of(i).filter(|_| is_wanted) else {
                     continue;
                 };
                 self.left -= 1;
@@ -267,7 +264,8 @@ impl<W: Write> Printer<W> {
     ) -> Result<()> {
         let log = reader.cursor.log();
         let mut buffer = vec![0; RAW_BYTES];
-        let mut next = reader.from;
+        let mut next = reader.range.from;
+        let mut is_waiting = args.follow;
         let options = ReadOptions {
             max_bytes: RAW_BYTES,
             first_batch: FirstBatch::Always,
@@ -275,7 +273,7 @@ impl<W: Write> Printer<W> {
             ..ReadOptions::default()
         };
         let pause = Pause::new();
-        while next < reader.upto {
+        while next < reader.range.upto {
             let read = match log.read(next, &mut buffer, &options) {
                 Err(e) if e.kind() == ErrorKind::BufferTooSmall => {
                     let needed = usize::try_from(e.position().unwrap_or(0)).unwrap_or(usize::MAX);
@@ -305,7 +303,7 @@ impl<W: Write> Printer<W> {
             let mut batches = Batches::new(buffer.get(..read.bytes).unwrap_or_default());
             while let Ok(Some(batch)) = batches.next_batch() {
                 next = batch.header().last_offset.next();
-                if batch.header().is_v2() && batch.header().base_offset >= reader.upto {
+                if batch.header().is_v2() && batch.header().base_offset >= reader.range.upto {
                     return Ok(());
                 }
                 self.out
@@ -313,7 +311,7 @@ impl<W: Write> Printer<W> {
                     .map_err(|e| output_error(&e))?;
             }
             if let Err(e) = batches.next_batch() {
-                if next < reader.upto {
+                if next < reader.range.upto {
                     let located = log.check_batch_at(next).err().unwrap_or(e);
                     next = passed_over(&located, args, log, next)?;
                 }
@@ -321,11 +319,12 @@ impl<W: Write> Printer<W> {
             }
             next = next.max(read.next_offset);
             if read.bytes == 0 {
-                if !args.follow {
+                if !is_waiting {
                     return Ok(());
                 }
                 self.flush()?;
                 pause.wait();
+                is_waiting = is_following(args);
                 look()?;
             }
         }

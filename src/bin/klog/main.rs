@@ -28,6 +28,7 @@ mod manual;
 mod memory;
 mod node;
 mod progress;
+mod range;
 mod records;
 mod report;
 mod retain;

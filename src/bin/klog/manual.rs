@@ -111,7 +111,7 @@ Examples:
 
 pub(crate) const CAT: &str = "\
 Examples:
-  klog cat /var/lib/kafka/data orders-0 --from -10
+  klog cat /var/lib/kafka/data orders-0 --last 10
   klog cat /var/lib/kafka/data orders-0 --from @2026-01-31T12:00:00Z --format json
   klog cat /var/lib/kafka/data orders --from -1h --template '%p %k %v'
   klog cat /var/lib/kafka/data orders-0 --from end --follow";

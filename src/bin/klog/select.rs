@@ -169,7 +169,7 @@ impl Name {
     }
 }
 
-/// Selects the named logs of the directories, or all logs without names.
+/// Selects the named logs of the directories, or all logs without names. The selected partitions are sorted.
 pub(crate) fn logs(dirs: Vec<PathBuf>, names: &[Name]) -> Result<Selection> {
     let all = partitions(&dirs)?;
     let mut only = BTreeSet::new();
