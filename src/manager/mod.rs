@@ -228,7 +228,7 @@ impl Manager {
         let topics = Arc::new(Topics::new(&lower, &options, stored));
         let groups = Arc::new(Groups::new(&lower, &topics));
         let retention = Arc::new(Retention::new(&lower, &groups));
-        let lifecycle = Lifecycle::new(&lower, &topics, &groups, &retention, &options);
+        let lifecycle = Lifecycle::new(&lower, &topics, &groups, &options);
         lifecycle.admit_loaded(&mut report)?;
         Ok(Self {
             compaction: Compaction::new(&lower, &topics, &retention),

@@ -69,7 +69,7 @@ const OWNERS: [Owner; 2] = [
             (
                 "lifecycle",
                 "Lifecycle",
-                "context report registry dirs cleaning on_roll topics groups retention",
+                "context report registry dirs cleaning on_roll topics groups",
             ),
             ("startup", "", "context report registry dirs topics"),
         ],

@@ -82,9 +82,19 @@ impl Log {
     /// to one. A follower appends any number. An incomplete batch at the end is ignored; without a whole one the result has the
     /// offsets -1. [`Error::record_errors`] lists invalid records.
     pub fn append_batches(&self, bytes: &[u8], options: &AppendOptions) -> Result<AppendResult> {
+        self.append_batches_under(&self.local.config(), bytes, options)
+    }
+
+    /// As [`Self::append_batches`], with the limits of `config`.
+    #[inline]
+    pub(super) fn append_batches_under(
+        &self,
+        config: &LogConfig,
+        bytes: &[u8],
+        options: &AppendOptions,
+    ) -> Result<AppendResult> {
         self.local.check_changeable()?;
         check_expected_end(&self.local, self.end_offset(), options)?;
-        let config = self.local.config();
         let (origin, epoch) = (options.origin, options.leader_epoch);
         let size_bytes = bytes.len() as u64;
         let analysis = validation::analyze(
@@ -99,14 +109,14 @@ impl Log {
         }
         if matches!(origin, Origin::Client | Origin::Coordinator) {
             let now = self.now();
-            let mut validated = validation::validate_leader(bytes, &analysis, origin, &config, now)
+            let mut validated = validation::validate_leader(bytes, &analysis, origin, config, now)
                 .inspect_err(|e| self.counters.refused(e, size_bytes))?;
             let incoming = Incoming::Assigned {
                 bytes: &mut validated.bytes,
                 header: validated.header,
             };
             let log_append_time = validated.log_append_time;
-            let done = self.append_incoming(incoming, log_append_time, &config, options)?;
+            let done = self.append_incoming(incoming, log_append_time, config, options)?;
             self.counters.appended(&done, size_bytes);
             return Ok(done);
         }
@@ -114,7 +124,7 @@ impl Log {
             bytes: bytes.get(..analysis.valid_bytes).unwrap_or_default(),
             batches: &analysis.batches,
         };
-        self.append_incoming(incoming, TimestampMs::NONE, &config, options)
+        self.append_incoming(incoming, TimestampMs::NONE, config, options)
     }
 
     /// Appends the marker that ends a transaction. `options` may set the leader epoch, the durability, the transaction version

@@ -1,5 +1,7 @@
 //! Lets the future log of a move catch up with its source. Implements manager.md 9.2.
 
+use std::sync::Arc;
+
 use crate::error::{ErrorKind, Result};
 use crate::format::batch::BatchHeader;
 use crate::log::{
@@ -17,7 +19,7 @@ pub enum CopyStep {
     Appended(u64),
     /// The source has nothing more.
     CaughtUp,
-    /// The source has deleted the next records. The copy must be truncated fully to `first`, and start at `start`.
+    /// The source has deleted the next records, or was truncated fully. The copy must be truncated fully to `first`, and start at `start`.
     BeginAt {
         /// The base offset of the source's first batch, or its log end offset if it has none.
         first: Offset,
@@ -30,9 +32,17 @@ impl Log {
     /// Appends the next batches of `source` to this log, its copy. `buffer` is reused by the next step.
     #[doc(hidden)]
     pub fn copy_from(&self, source: &Log, buffer: &mut Vec<u8>) -> Result<CopyStep> {
-        let (own_end, start) = (self.end_offset(), source.start_offset());
-        let max_bytes = CHUNK_BYTES.min(self.config().segment_bytes as usize);
-        let from = own_end.max(start);
+        let (own_first, own_end) = (self.first_readable(), self.end_offset());
+        let (readable, start) = (source.first_readable(), source.start_offset());
+        // A truncation of the source has lowered its start, or has left offsets between its start and its first segment.
+        let starts_elsewhere = own_first > readable || own_first < readable && start < readable;
+        let from = if starts_elsewhere {
+            readable
+        } else {
+            own_end.max(readable)
+        };
+        let mut config = self.config();
+        let max_bytes = CHUNK_BYTES.min(config.segment_bytes as usize);
         let found = match read_at(source, from, max_bytes, buffer) {
             Err(e) if e.kind() == ErrorKind::OffsetOutOfRange && from < source.start_offset() => {
                 // The log start offset has just risen.
@@ -41,30 +51,40 @@ impl Log {
             other => other?,
         };
         let batches = buffer.get(..found).unwrap_or_default();
-        // The base offset of a compressed message of an old format is inside it, so the log start offset is used instead.
+        // The base offset of a compressed message of an old format is inside it, so the first readable offset is used instead.
         let first = BatchHeader::parse(batches).filter(BatchHeader::is_v2);
-        let first = first.map_or(start, |first| first.base_offset.min(start));
+        let first = first.map_or(readable, |first| first.base_offset.min(readable));
         // If the source starts inside a batch, the copy takes that batch whole.
-        let is_empty = own_end <= self.start_offset();
-        if own_end < start && own_end != first || is_empty && own_end > first {
+        if starts_elsewhere || own_end <= readable && own_end != first {
             return Ok(CopyStep::BeginAt { first, start });
         }
         if batches.is_empty() {
             return Ok(CopyStep::CaughtUp);
+        }
+        if found > config.segment_bytes as usize {
+            // The batch was stored before `segment.bytes` was lowered. It gets a segment of its own.
+            Arc::make_mut(&mut config).segment_bytes = u32::try_from(found).unwrap_or(u32::MAX);
         }
         let options = AppendOptions {
             origin: Origin::Replication,
             epoch_rule: LeaderEpochRule::TakeAny,
             ..AppendOptions::default()
         };
-        let appended = self.append_batches(batches, &options)?;
+        let appended = self.append_batches_under(&config, batches, &options)?;
         Ok(CopyStep::Appended(appended.bytes_appended))
+    }
+
+    /// The log start offset, or the base offset of the first segment if a full truncation has left that higher.
+    fn first_readable(&self) -> Offset {
+        // In this order, because retention raises the log start offset before it deletes a segment.
+        let base = self.segments().first().map(|first| first.base_offset());
+        self.start_offset().max(base.unwrap_or(Offset::ZERO))
     }
 
     /// The offset from which this log, an older copy, differs from `source`. `None` if all its batches match.
     #[doc(hidden)]
     pub fn first_difference(&self, source: &Log) -> Result<Option<Offset>> {
-        let from = self.start_offset().max(source.start_offset());
+        let from = self.first_readable().max(source.first_readable());
         if from >= self.end_offset() {
             return Ok(None);
         }
@@ -76,12 +96,16 @@ impl Log {
             }
             same_below = next;
         }
-        Ok(None)
+        // A truncation inside a batch leaves the end beyond the last batch, where the source may have records.
+        Ok(Some(same_below).filter(|&offset| offset < self.end_offset()))
     }
 }
 
 /// Reads whole batches into `buffer`, which grows if the first one needs it. Returns the number of bytes.
 fn read_at(log: &Log, from: Offset, max_bytes: usize, buffer: &mut Vec<u8>) -> Result<usize> {
+    if from >= log.end_offset() {
+        return log.check_open().map(|()| 0);
+    }
     let options = ReadOptions {
         isolation: Isolation::LogEnd,
         max_bytes,
@@ -125,9 +149,6 @@ impl<'l> Batches<'l> {
     /// Returns the next batch and the offset after it.
     fn next(&mut self) -> Result<Option<(&[u8], Offset)>> {
         if self.left.is_empty() {
-            if self.next >= self.log.end_offset() {
-                return Ok(None);
-            }
             let read = read_at(self.log, self.next, CHUNK_BYTES, &mut self.buffer)?;
             if read == 0 {
                 return Ok(None);

@@ -1,6 +1,7 @@
 //! The operations that add, replace and remove logs after startup, and the close. Implements manager.md 3, 8-10.
 
 mod adopt;
+mod catch_up;
 mod create;
 mod delete;
 mod moving;
@@ -20,7 +21,6 @@ use super::groups::Groups;
 use super::on_roll::OnRoll;
 use super::registry::Registry;
 use super::report::Report;
-use super::retention::Retention;
 use super::topics::Topics;
 use super::{Access, LowerParts, ManagerOptions};
 use crate::error::Result;
@@ -44,7 +44,6 @@ pub(super) struct Lifecycle {
     on_roll: Arc<OnRoll>,
     topics: Arc<Topics>,
     groups: Arc<Groups>,
-    retention: Arc<Retention>,
 }
 
 impl Lifecycle {
@@ -52,7 +51,6 @@ impl Lifecycle {
         lower: &LowerParts,
         topics: &Arc<Topics>,
         groups: &Arc<Groups>,
-        retention: &Arc<Retention>,
         options: &ManagerOptions,
     ) -> Self {
         let is_read_only = options.access == Access::ReadOnly;
@@ -67,7 +65,6 @@ impl Lifecycle {
             on_roll: Arc::clone(&lower.on_roll),
             topics: Arc::clone(topics),
             groups: Arc::clone(groups),
-            retention: Arc::clone(retention),
         }
     }
 

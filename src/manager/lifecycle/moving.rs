@@ -9,19 +9,17 @@ use std::path::Path;
 use std::sync::{Arc, Weak};
 
 use super::Lifecycle;
+use super::catch_up::Move;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::names::{MAX_NAME_BYTES, marked_dir_name};
 use crate::format::uuid::Uuid;
 use crate::log::{
-    CopyStep, EventKind, LoadOptions, Log, LogPlace, PropertiesFile, Shutdown, Stored, Urgency,
+    EventKind, LoadOptions, Log, LogPlace, PropertiesFile, Shutdown, Stored, Urgency,
     copy_quarantine, copy_writer_history,
 };
 use crate::manager::dirs::{LogDir, MoveIntent, delete_path, load_options, remove_tree};
 use crate::manager::{HighWatermarks, Role};
 use crate::types::TopicPartition;
-
-/// The most rounds in which the future log catches up before appends have to wait for it.
-const ROUNDS_MAX: usize = 16;
 
 impl Lifecycle {
     pub(crate) fn move_log(
@@ -45,7 +43,9 @@ impl Lifecycle {
         // Cleaning only one of the two logs would make them differ.
         let moved = self.cleaning.hold(partition).and_then(|_paused| {
             copy_quarantine(self.context.fs(), &log.dir(), &future.dir())?;
-            self.copy_and_swap(log, &future, to, &mut proceed)
+            let mut moving = Move::new(log, &future);
+            self.catch_up(&mut moving, &mut proceed)?;
+            self.swap(&mut moving, to)
         });
         if moved.is_err() && !was_interrupted {
             let _no_swap = self.registry.block_swaps();
@@ -112,78 +112,16 @@ impl Lifecycle {
         Ok(future)
     }
 
-    fn copy_and_swap(
-        &self,
-        log: &Arc<Log>,
-        future: &Arc<Log>,
-        to: &LogDir,
-        proceed: &mut dyn FnMut() -> Result<()>,
-    ) -> Result<()> {
-        let mut copy = Copy {
-            log,
-            future,
-            buffer: Vec::new(),
-            truncations_seen: None,
-        };
-        for _ in 0..ROUNDS_MAX {
-            proceed()?;
-            let copied = self.catch_up(&mut copy, proceed)?;
-            // Most of the copy is synced before the log is frozen.
-            future.flush()?;
-            if copied == 0 {
-                break;
-            }
-        }
-        loop {
-            proceed()?;
-            if self.swap(&mut copy, to)? {
-                return Ok(());
-            }
-        }
-    }
-
-    /// Copies until the future log has all records of the log. Returns the number of bytes copied.
-    fn catch_up(
-        &self,
-        copy: &mut Copy<'_>,
-        proceed: &mut dyn FnMut() -> Result<()>,
-    ) -> Result<u64> {
-        let (log, future) = (copy.log, copy.future);
-        let mut copied = 0;
-        loop {
-            proceed()?;
-            self.context.check_open()?;
-            log.check_open()?;
-            let truncations = log.cut_count();
-            if copy.truncations_seen != Some(truncations) {
-                if let Some(first) = future.first_difference(log)? {
-                    self.retention.truncate_to(future, first)?;
-                }
-                copy.truncations_seen = Some(truncations);
-            }
-            match future.copy_from(log, &mut copy.buffer)? {
-                CopyStep::Appended(bytes) => copied += bytes,
-                CopyStep::BeginAt { first, start } => {
-                    self.retention.truncate_fully(future, first, Some(start))?;
-                }
-                CopyStep::CaughtUp if log.cut_count() == truncations => return Ok(copied),
-                CopyStep::CaughtUp => {}
-            }
-        }
-    }
-
-    /// Replaces the log's files with those of the future log. Returns false if the log was truncated since they were compared.
-    fn swap(&self, copy: &mut Copy<'_>, to: &LogDir) -> Result<bool> {
+    /// Replaces the log's files with those of the future log.
+    fn swap(&self, moving: &mut Move<'_>, to: &LogDir) -> Result<()> {
         let _swapping = self.registry.begin_swap();
         self.context.check_open()?;
-        let (fs, log, future) = (self.context.fs(), copy.log, copy.future);
+        let (fs, log, future) = (self.context.fs(), moving.log, moving.future);
         let (from, partition) = (self.dirs.of_registered(log)?, log.partition());
         from.health().check()?;
         to.health().check()?;
         let frozen = log.freeze()?;
-        if !copy.catch_up_with_frozen()? {
-            return Ok(false);
-        }
+        self.catch_up_with_frozen(moving, &frozen)?;
         if future.start_offset() < log.start_offset() {
             future.delete_records(log.start_offset().min(future.end_offset()))?;
         }
@@ -233,8 +171,7 @@ impl Lifecycle {
         let removed = intent.put_away(fs, partition).map_err(failed)?;
         self.dirs.deletions().schedule(from, removed, Weak::new());
         intent.clear(fs).map_err(failed)?;
-        self.dirs.checkpoint(from, Urgency::Now)?;
-        Ok(true)
+        self.dirs.checkpoint(from, Urgency::Now)
     }
 
     /// Loads a closed future log that was renamed to `path`.
@@ -289,30 +226,5 @@ impl Lifecycle {
             self.dirs.deletions().schedule(dir, removed, Weak::new());
         }
         Ok(())
-    }
-}
-
-/// A log and the future log that is catching up with it.
-struct Copy<'m> {
-    log: &'m Arc<Log>,
-    future: &'m Arc<Log>,
-    buffer: Vec<u8>,
-    /// The log's truncation count when the two were last found to agree.
-    truncations_seen: Option<u64>,
-}
-
-impl Copy<'_> {
-    /// Copies the remaining records of the frozen log. Returns false if the future log must be truncated first.
-    fn catch_up_with_frozen(&mut self) -> Result<bool> {
-        if self.truncations_seen != Some(self.log.cut_count()) {
-            return Ok(false);
-        }
-        loop {
-            match self.future.copy_from(self.log, &mut self.buffer)? {
-                CopyStep::Appended(_) => {}
-                CopyStep::CaughtUp => return Ok(true),
-                CopyStep::BeginAt { .. } => return Ok(false),
-            }
-        }
     }
 }

@@ -11,6 +11,7 @@
 use crate::support;
 
 mod crashes;
+mod finishing;
 mod meanwhile;
 mod whole;
 

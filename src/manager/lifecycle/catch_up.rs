@@ -1,0 +1,164 @@
+//! Keeps the future log of a move equal to a log that is appended to, truncated and deleted from.
+//!
+//! The future log catches up in a bounded number of rounds while the log is in use, and once more when it is frozen.
+//! A move therefore ends however fast the log changes.
+
+use std::sync::Arc;
+
+use super::Lifecycle;
+use crate::error::Result;
+use crate::log::{CopyStep, Frozen, Log};
+use crate::manager::dirs::Limit;
+use crate::types::Offset;
+
+/// The most rounds in which the future log catches up before appends have to wait for it.
+const ROUNDS_MAX: usize = 16;
+
+/// A log and the future log that is catching up with it.
+pub(super) struct Move<'m> {
+    pub(super) log: &'m Arc<Log>,
+    pub(super) future: &'m Arc<Log>,
+    buffer: Vec<u8>,
+    /// The log's truncation count when the two were last found to agree.
+    truncations_seen: Option<u64>,
+}
+
+enum Step {
+    /// Batches were copied, or the logs were found to agree.
+    Advanced,
+    CaughtUp,
+    /// The future log must be truncated before it can continue.
+    Truncate(Truncation),
+}
+
+#[derive(Clone, Copy)]
+enum Truncation {
+    To(Offset),
+    Fully { first: Offset, start: Offset },
+}
+
+impl<'m> Move<'m> {
+    pub(super) fn new(log: &'m Arc<Log>, future: &'m Arc<Log>) -> Self {
+        Self {
+            log,
+            future,
+            buffer: Vec::new(),
+            truncations_seen: None,
+        }
+    }
+
+    /// Whether the log has not been truncated since the two were compared.
+    fn is_compared(&self) -> bool {
+        self.truncations_seen == Some(self.log.cut_count())
+    }
+
+    /// Compares the logs if necessary, or else copies the next batches.
+    fn step(&mut self) -> Result<Step> {
+        if !self.is_compared() {
+            let truncations = self.log.cut_count();
+            let truncation = self.compare()?;
+            self.truncations_seen = Some(truncations);
+            return Ok(truncation.map_or(Step::Advanced, Step::Truncate));
+        }
+        Ok(match self.future.copy_from(self.log, &mut self.buffer)? {
+            CopyStep::Appended(_) => Step::Advanced,
+            CopyStep::CaughtUp => Step::CaughtUp,
+            CopyStep::BeginAt { first, start } => {
+                Step::Truncate(Truncation::Fully { first, start })
+            }
+        })
+    }
+
+    /// Returns the truncation that leaves the future log only with records of the log.
+    fn compare(&self) -> Result<Option<Truncation>> {
+        let difference = self.future.first_difference(self.log)?;
+        let start = self.log.start_offset();
+        let shares_none = difference.unwrap_or(self.future.end_offset()) <= start;
+        if shares_none && self.future.size_bytes() > 0 {
+            // Its records below the log start offset cannot be compared, and may leave a transaction open.
+            let first = start;
+            return Ok(Some(Truncation::Fully { first, start }));
+        }
+        Ok(difference.map(Truncation::To))
+    }
+}
+
+impl Lifecycle {
+    /// Copies and syncs as much as possible while the log is in use.
+    pub(super) fn catch_up(
+        &self,
+        moving: &mut Move<'_>,
+        proceed: &mut dyn FnMut() -> Result<()>,
+    ) -> Result<()> {
+        for _ in 0..ROUNDS_MAX {
+            let was_idle = self.copy_round(moving, proceed)?;
+            moving.future.flush()?;
+            proceed()?;
+            if was_idle && moving.is_compared() {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Copies up to the present log end offset, or until the log is truncated. Returns whether there was nothing to do.
+    fn copy_round(
+        &self,
+        moving: &mut Move<'_>,
+        proceed: &mut dyn FnMut() -> Result<()>,
+    ) -> Result<bool> {
+        let (log, future) = (moving.log, moving.future);
+        let (end, truncations) = (log.end_offset(), log.cut_count());
+        let mut is_first = true;
+        loop {
+            proceed()?;
+            self.context.check_open()?;
+            log.check_open()?;
+            let start = log.start_offset();
+            match moving.step() {
+                Ok(Step::CaughtUp) => return Ok(is_first),
+                Ok(Step::Advanced) => {}
+                Ok(Step::Truncate(truncation)) => {
+                    let _no_swap = self.registry.block_swaps();
+                    self.truncate_future(future, truncation)?;
+                }
+                // The records were removed during the step. An error with another cause recurs when the log is frozen.
+                Err(_) if (log.start_offset(), log.cut_count()) != (start, truncations) => {
+                    return Ok(false);
+                }
+                Err(e) => return Err(e),
+            }
+            if future.end_offset().max(log.start_offset()) >= end || log.cut_count() != truncations
+            {
+                return Ok(false);
+            }
+            is_first = false;
+        }
+    }
+
+    /// Makes the future log equal to the frozen log. The caller holds the swap lock.
+    pub(super) fn catch_up_with_frozen(&self, moving: &mut Move<'_>, _: &Frozen<'_>) -> Result<()> {
+        loop {
+            match moving.step()? {
+                Step::Advanced => {}
+                Step::CaughtUp => return Ok(()),
+                Step::Truncate(truncation) => self.truncate_future(moving.future, truncation)?,
+            }
+        }
+    }
+
+    /// Lowers the checkpoints of a future log, and truncates it. The caller holds the swap lock, shared or exclusive.
+    fn truncate_future(&self, future: &Arc<Log>, truncation: Truncation) -> Result<()> {
+        self.context.check_open()?;
+        future.check_open()?;
+        let dir = self.dirs.of_registered(future)?;
+        dir.health().check()?;
+        let (Truncation::To(end) | Truncation::Fully { first: end, .. }) = truncation;
+        let truncate = || match truncation {
+            Truncation::To(end) => future.truncate_to(end).map(drop),
+            Truncation::Fully { first, start } => future.truncate_fully(first, Some(start)),
+        };
+        self.dirs
+            .checkpoint_and_change(dir, future, Limit::NoneAbove(end), truncate)
+    }
+}
