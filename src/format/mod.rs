@@ -14,6 +14,7 @@ pub mod checkpoint;
 mod checksum_line;
 pub(crate) mod cluster_metadata;
 pub mod codec;
+pub(crate) mod commit_identity;
 pub mod control;
 pub mod crc;
 pub mod decoder;

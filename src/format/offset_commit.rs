@@ -1,5 +1,9 @@
 //! The offset commits in `__consumer_offsets`. The topic's other records describe group membership and are ignored.
 
+use std::io::Write as _;
+use std::sync::Arc;
+
+use super::commit_identity::CommitIdentity;
 use super::schema::{self, Bytes, Thrown, group};
 use super::uuid::Uuid;
 use crate::error::{Error, Result};
@@ -17,9 +21,28 @@ const TOPIC_ID_TAG: i32 = 0;
 #[derive(Clone, Debug)]
 pub(crate) struct Commit {
     pub(crate) offset: Offset,
-    pub(crate) metadata: String,
+    pub(crate) metadata: Metadata,
     pub(crate) time: TimestampMs,
     pub(crate) topic_id: Option<Uuid>,
+}
+
+/// The metadata field of a commit.
+#[derive(Clone, Debug)]
+pub(crate) enum Metadata {
+    /// What a Kafka client stored.
+    Text(Box<str>),
+    /// What klog stored. Commits with the same identity share it.
+    Identity(Arc<CommitIdentity>),
+}
+
+impl Metadata {
+    /// The text of a Kafka client, which is empty for klog's commits.
+    pub(crate) fn text(&self) -> &str {
+        match self {
+            Self::Text(text) => text,
+            Self::Identity(_) => "",
+        }
+    }
 }
 
 /// Fails unless `group` is a name that a key can hold.
@@ -42,13 +65,25 @@ pub(crate) fn write_key(out: &mut Vec<u8>, group: &str, partition: &TopicPartiti
     out.extend(partition.partition.to_be_bytes());
 }
 
-/// Writes a value without a leader epoch and with empty metadata.
-pub(crate) fn write_value(out: &mut Vec<u8>, offset: Offset, time: TimestampMs) {
+/// Writes a value without a leader epoch or a topic id.
+pub(crate) fn write_value(out: &mut Vec<u8>, commit: &Commit) {
     out.extend(VALUE_VERSION.to_be_bytes());
-    out.extend(offset.0.to_be_bytes());
+    out.extend(commit.offset.0.to_be_bytes());
     out.extend((-1_i32).to_be_bytes());
+    let length_at = out.len();
     out.extend(0_i16.to_be_bytes());
-    out.extend(time.0.to_be_bytes());
+    match &commit.metadata {
+        Metadata::Text(text) => out.extend(text.as_bytes()),
+        // Writing to a vector cannot fail.
+        Metadata::Identity(identity) => _ = write!(out, "{identity}"),
+    }
+    if let Some((length, text)) = out
+        .get_mut(length_at..)
+        .and_then(<[u8]>::split_first_chunk_mut)
+    {
+        *length = i16::try_from(text.len()).unwrap_or(i16::MAX).to_be_bytes();
+    }
+    out.extend(commit.time.0.to_be_bytes());
 }
 
 /// Returns the group and the partition, or `None` for another type of record.
@@ -91,7 +126,7 @@ pub(crate) fn parse_value(value: &[u8]) -> Result<Commit> {
         }
         Ok(Commit {
             offset,
-            metadata,
+            metadata: Metadata::Text(metadata.into()),
             time,
             topic_id,
         })

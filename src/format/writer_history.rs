@@ -20,7 +20,7 @@ const ENTRIES_MAX: usize = 1000;
 const FORGOTTEN: (Offset, Uuid) = (Offset::ZERO, Uuid::ZERO);
 
 /// Who appended at an offset.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum WrittenBy {
     /// The writer that created the log, or software that keeps no history.
     Creator,
@@ -53,12 +53,35 @@ impl WriterHistory {
     /// The lowest offset at which a writer started after `writer`. Returns `None` if there is none, or if it is not known.
     #[must_use]
     pub fn first_offset_after(&self, writer: WrittenBy) -> Option<Offset> {
-        let skipped = match writer {
-            WrittenBy::Creator if !self.0.contains(&FORGOTTEN) => 0,
-            WrittenBy::Writer(id) => self.0.iter().position(|entry| entry.1 == id)? + 1,
-            _ => return None,
+        if writer == WrittenBy::Unknown {
+            return None;
+        }
+        self.starts_after(writer)?.min()
+    }
+
+    /// The offset below which no record was replaced since `writer` appended. Returns `None` if the history lacks it.
+    pub(crate) fn unchanged_below(&self, writer: WrittenBy) -> Option<Offset> {
+        Some(self.starts_after(writer)?.min().unwrap_or(Offset::MAX))
+    }
+
+    /// The offset at which a writer with an id started.
+    pub(crate) fn start_of(&self, writer: WrittenBy) -> Option<Offset> {
+        let WrittenBy::Writer(id) = writer else {
+            return None;
         };
-        self.0.iter().skip(skipped).map(|(start, _)| *start).min()
+        let entry = self.0.iter().rfind(|entry| entry.1 == id);
+        entry.map(|(start, _)| *start)
+    }
+
+    /// The start offsets of the writers after `writer`, or `None` if the history lacks it.
+    fn starts_after(&self, writer: WrittenBy) -> Option<impl Iterator<Item = Offset>> {
+        let skipped = match writer {
+            WrittenBy::Creator if self.0.contains(&FORGOTTEN) => return None,
+            WrittenBy::Creator => 0,
+            WrittenBy::Writer(id) => self.0.iter().rposition(|entry| entry.1 == id)? + 1,
+            WrittenBy::Unknown => self.0.iter().position(|entry| *entry == FORGOTTEN)? + 1,
+        };
+        Some(self.0.iter().skip(skipped).map(|(start, _)| *start))
     }
 
     /// Adds the latest writer, and drops the oldest if there are too many.

@@ -11,6 +11,7 @@ use super::dir::spill::{self, SpillFs};
 use super::dir::{DirHealth, Event, EventKind, Shared};
 use crate::config::LogConfig;
 use crate::error::{Error, ErrorKind, Result};
+use crate::format::commit_identity::LogIdentity;
 use crate::format::partition_metadata;
 use crate::format::uuid::Uuid;
 use crate::io::{Clock, FileSystem, replace_file};
@@ -48,6 +49,8 @@ pub(super) struct LocalLog {
     config: ArcSwap<LogConfig>,
     status: AtomicU8,
     topic_id: Mutex<Option<Uuid>>,
+    /// A cache of the files that identify the records. Only `topic_id` is locked after it.
+    identity: Mutex<Option<Arc<LogIdentity>>>,
 }
 
 /// The current directories of a log, which a move replaces (manager.md 9).
@@ -77,6 +80,7 @@ impl LocalLog {
             config: ArcSwap::new(Arc::clone(config)),
             status: AtomicU8::new(OPEN),
             topic_id: Mutex::new(topic_id),
+            identity: Mutex::default(),
         }
     }
 
@@ -161,7 +165,26 @@ impl LocalLog {
         replace_file(&*self.fs, &path, &partition_metadata::write(id))
             .map_err(|e| self.record_error(e))?;
         *known = Some(id);
+        drop(known);
+        self.forget_identity();
         Ok(())
+    }
+
+    /// Returns the cached identity, or calls `read`. A read-only log caches nothing, because its owner changes the files.
+    pub(super) fn identity(
+        &self,
+        read: impl FnOnce() -> Result<Option<LogIdentity>>,
+    ) -> Result<Option<Arc<LogIdentity>>> {
+        let mut cached = self.identity.lock();
+        if cached.is_none() || self.is_read_only() {
+            *cached = read()?.map(Arc::new);
+        }
+        Ok(cached.clone())
+    }
+
+    /// Must follow each change of the files that identify the records.
+    pub(super) fn forget_identity(&self) {
+        *self.identity.lock() = None;
     }
 
     /// Takes the topic id that the owner of a read-only log has stored.

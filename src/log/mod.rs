@@ -15,6 +15,7 @@ mod cursor;
 mod dir;
 mod epoch_file;
 mod flush;
+mod identity;
 mod load;
 mod local;
 mod lock_order;

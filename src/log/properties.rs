@@ -6,7 +6,7 @@
 use std::path::Path;
 
 use crate::error::Result;
-use crate::format::log_properties::{FILE, NEW_FILE};
+use crate::format::log_properties::{FILE, NEW_FILE, parse};
 use crate::io::{FileSystem, OpenMode, read_file, remove_file_if_exists, replace_file};
 
 /// The bytes of a `klog.properties`.
@@ -20,7 +20,8 @@ pub(crate) struct PropertiesFile {
 impl PropertiesFile {
     /// Reads the file of a partition directory, under either name.
     pub(crate) fn read(fs: &dyn FileSystem, dir: &Path) -> Result<Option<Self>> {
-        for (name, is_new) in [(FILE, false), (NEW_FILE, true)] {
+        // The log's first flush may rename the file between the first two attempts.
+        for (name, is_new) in [(FILE, false), (NEW_FILE, true), (FILE, false)] {
             if let Some(content) = read_file(fs, &dir.join(name))? {
                 return Ok(Some(Self { content, is_new }));
             }
@@ -38,12 +39,19 @@ impl PropertiesFile {
         })
     }
 
-    /// Copies the file of one partition directory, if it has one, durably to another.
+    /// Copies the file of one partition directory durably to another. If there is none, `to` loses the id of another log.
     pub(crate) fn copy(fs: &dyn FileSystem, from: &Path, to: &Path) -> Result<()> {
-        match Self::read(fs, from)? {
-            Some(file) => replace_file(fs, &to.join(FILE), &file.content),
-            None => Ok(()),
+        if let Some(file) = Self::read(fs, from)? {
+            return replace_file(fs, &to.join(FILE), &file.content);
         }
+        let held = Self::read(fs, to)?.and_then(|file| parse(&file.content).ok());
+        if held.is_none_or(|held| held.log_id.is_none()) {
+            return Ok(());
+        }
+        for name in [NEW_FILE, FILE] {
+            remove_file_if_exists(fs, &to.join(name))?;
+        }
+        fs.sync_dir(to)
     }
 
     /// Stores the file. For a new log the caller syncs the directory afterwards.

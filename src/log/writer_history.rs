@@ -14,7 +14,7 @@ use crate::io::{
 };
 use crate::types::Offset;
 
-fn read(fs: &dyn FileSystem, dir: &Path) -> Result<WriterHistory> {
+pub(super) fn read(fs: &dyn FileSystem, dir: &Path) -> Result<WriterHistory> {
     let path = dir.join(FILE);
     let found = read_parsed(fs, &path, SMALL_FILE_BYTES_MAX, WriterHistory::parse)?;
     Ok(found.map_or_else(WriterHistory::default, |parsed| {
@@ -56,6 +56,7 @@ pub(super) fn add_writer(local: &LocalLog, end: Offset) -> Result<()> {
     }
     let mut history = load(local)?;
     history.add(end, Uuid::random()?);
-    replace_file(local.fs(), &local.dir().join(FILE), &history.write())
-        .map_err(|e| local.record_error(e))
+    let stored = replace_file(local.fs(), &local.dir().join(FILE), &history.write());
+    local.forget_identity();
+    stored.map_err(|e| local.record_error(e))
 }

@@ -428,7 +428,8 @@ impl Manager {
         self.store_position(log, group, None, WriteDurability::Synced)
     }
 
-    /// Returns the position of `group` in `log`. If the log was shortened, the position is lowered with it.
+    /// Returns the position of `group` in `log`. If the log was shortened or its records were replaced, the position is
+    /// lowered, and a [`crate::EventKind::Repaired`] event reports that.
     pub fn committed_offset(&self, log: &Log, group: &str) -> Result<Option<Offset>> {
         self.groups.committed_offset(log, group)
     }

@@ -15,6 +15,7 @@ mod append;
 mod batch;
 mod calls;
 mod codec;
+mod commit_identity;
 mod control;
 mod directory;
 mod disk;
@@ -196,6 +197,12 @@ pub(crate) const TARGETS: &[Target] = &[
         body: own_files::move_note,
         seeds: own_files::note_seeds,
         mutations: 300,
+    },
+    Target {
+        name: "commit_identity",
+        body: commit_identity::body,
+        seeds: commit_identity::seeds,
+        mutations: 600,
     },
     Target {
         name: "offset_commit",

@@ -5,12 +5,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use crate::error::{Error, Result};
-use crate::log::{Event, EventKind, Log, Refreshed, Stored};
+use crate::format::commit_identity::LogIdentity;
+use crate::log::{Event, EventKind, Log, Refreshed, Stored, identity};
 use crate::types::Offset;
 
 /// The committed positions of consumer groups. The caller must hold no lock of a log.
 pub(crate) trait Consumers: Debug + Send + Sync {
-    /// Durably lowers the positions that are beyond the log end.
+    /// Durably lowers the positions that are beyond the log end, or whose records were replaced.
     fn rewind_to_end(&self, log: &Log) -> Result<()>;
 
     /// A group's position, made durable first.
@@ -58,6 +59,20 @@ impl Log {
             .consumers
             .get()
             .is_some_and(|own| std::ptr::addr_eq(Arc::as_ptr(own), consumers))
+    }
+
+    /// What identifies its records to committed offsets, or `None` if its directory is offline or gone.
+    pub(crate) fn identity(&self) -> Result<Option<Arc<LogIdentity>>> {
+        self.local.identity(|| identity::read(&self.local))
+    }
+
+    /// Publishes a warning that a group's position is `offset`, below the one that it committed.
+    pub(crate) fn report_lowered_position(&self, offset: Offset, text: String) {
+        self.local.emit(EventKind::Repaired, |event| Event {
+            offset: Some(offset),
+            text,
+            ..event
+        });
     }
 
     pub(crate) fn link_checkpoints(&self, checkpoints: Arc<dyn OwnerCheckpoints>) {

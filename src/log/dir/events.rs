@@ -43,7 +43,8 @@ event_kinds! {
     Lost = 0, "lost";
     /// Unflushed bytes were checked at startup; some may have been truncated.
     Recovered = 1, "recovered";
-    /// A derived file was missing or invalid and was rebuilt, or a checkpoint or metadata file was replaced.
+    /// A derived file was missing or invalid and was rebuilt, or a checkpoint or metadata file was replaced. Also: a
+    /// committed offset no longer fits its log, and was lowered to `offset`.
     Repaired = 2, "repaired";
     /// Something that is not Kafka's was found and left alone.
     Ignored = 3, "ignored";

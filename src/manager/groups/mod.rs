@@ -3,7 +3,11 @@
 //! No record is ever appended below a position that a crash could leave on disk. So positions are lowered, and synced,
 //! before the first append to a loaded log and before a truncation, and they are deleted before a log is created.
 //! Opening a directory neither reads nor writes them.
+//!
+//! A restore, a forced copy or a lost commit bypasses that order. So each commit also names its records, and every use of
+//! a position checks them against the log (`position`).
 
+mod position;
 mod shard;
 mod store;
 
@@ -20,6 +24,7 @@ use crate::format::offset_commit::{OFFSETS_TOPIC, check_group};
 use crate::log::{Cursor, CursorOptions, Log, WriteDurability};
 use crate::types::{Offset, TimestampMs, TopicPartition};
 
+use position::Consumed;
 use store::Store;
 
 /// A commit compacts its offsets log once this many bytes, and a third of the log, are obsolete.
@@ -219,7 +224,9 @@ impl Groups {
             // That directory may be offline after a power cut, when a position beyond the log end would have to be lowered.
             log.flush_appended(offset)?;
         }
-        shard.write(&offsets, log.partition(), group, offset)?;
+        let mut consumed = Consumed::new(log);
+        let position = offset.map(|offset| (&mut consumed, offset));
+        shard.write(&offsets, log.partition(), group, position)?;
         let due = shard.take_due(OBSOLETE_BYTES_MAX, &offsets);
         drop(state);
         if durability == WriteDurability::Synced {
@@ -298,7 +305,7 @@ impl Groups {
             return truncate();
         }
         let mut state = self.store.lock();
-        state.rewind(log.partition(), Some(target.min(log.end_offset())))?;
+        state.rewind(log.partition(), Some((log, target.min(log.end_offset()))))?;
         truncate()
     }
 }

@@ -1,12 +1,15 @@
 //! One partition of `__consumer_offsets`, and the positions that replaying it yields.
 
-use std::collections::{BTreeMap, HashMap};
+use std::cell::Cell;
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::{Arc, Weak};
 
+use super::position::Consumed;
 use crate::error::{Error, Result};
 use crate::format::builder::BatchBuilder;
+use crate::format::commit_identity::CommitIdentity;
 use crate::format::control;
-use crate::format::offset_commit::{self, Commit};
+use crate::format::offset_commit::{self, Commit, Metadata};
 use crate::format::record::{Header, Record};
 use crate::log::{AppendOptions, ControlRecords, CursorOptions, Log};
 use crate::manager::topics::BrokerOffsets;
@@ -18,14 +21,26 @@ const LOCAL: Header<'static> = Header {
     value: None,
 };
 
-/// The bytes of a stored commit, apart from its key.
-const COMMIT_BYTES: usize = 100;
+/// The bytes of a stored commit, apart from its key and value.
+const COMMIT_BYTES: usize = 76;
 
 #[derive(Debug)]
 pub(super) struct Entry {
     pub(super) commit: Commit,
     /// The offset of its record in the offsets log.
     pub(super) at: Offset,
+    /// Whether an event has reported that the offset no longer fits its log.
+    pub(super) is_reported: Cell<bool>,
+}
+
+impl Entry {
+    fn new(commit: Commit, at: Offset) -> Self {
+        Self {
+            commit,
+            at,
+            is_reported: Cell::new(false),
+        }
+    }
 }
 
 /// Entries by partition and group.
@@ -38,6 +53,8 @@ pub(super) struct Shard {
     /// Where the replay continues.
     next: i64,
     table: Table,
+    /// The identities in the table. Most groups of a partition have the same one.
+    identities: HashSet<Arc<CommitIdentity>>,
     /// The commits of open transactions.
     pending: HashMap<ProducerId, Table>,
     /// The last corruption and the offset after it. It may hide a commit that replaced any earlier entry.
@@ -87,17 +104,30 @@ impl Shard {
         })
     }
 
-    /// Durably lowers a partition's positions to `limit`, or deletes them for `None`.
+    /// Durably corrects a partition's positions and lowers them to a limit, or deletes them for `None`.
     pub(super) fn rewind(
         &mut self,
         log: &Arc<Log>,
         partition: &TopicPartition,
-        limit: Option<Offset>,
+        limit: Option<(&Log, Offset)>,
     ) -> Result<()> {
-        let entries = self.table.get(partition).into_iter().flatten();
-        let beyond = entries.filter(|(_, entry)| Some(entry.commit.offset) > limit);
-        for group in beyond.map(|(group, _)| group.clone()).collect::<Vec<_>>() {
-            self.write(log, partition, &group, limit)?;
+        let mut limit = limit.map(|(consumed, limit)| (Consumed::new(consumed), limit));
+        let mut changes = Vec::new();
+        for (group, entry) in self.table.get(partition).into_iter().flatten() {
+            let Some((consumed, limit)) = &mut limit else {
+                changes.push((group.clone(), None));
+                continue;
+            };
+            let lowered = consumed
+                .position(group, entry, true)?
+                .map(|at| at.min(*limit));
+            if let Some(offset) = lowered.filter(|offset| *offset < entry.commit.offset) {
+                changes.push((group.clone(), Some(offset)));
+            }
+        }
+        for (group, offset) in changes {
+            let consumed = limit.as_mut().map(|(consumed, _)| consumed);
+            self.write(log, partition, &group, consumed.zip(offset))?;
         }
         self.catch_up(log)?;
         // This covers earlier rewinds too: if a power cut undid one, the higher position would return.
@@ -168,12 +198,20 @@ impl Shard {
         match record.value.map(offset_commit::parse_value).transpose()? {
             Some(commit) if record.is_transactional => {
                 let groups = self.pending.entry(producer).or_default().entry(partition);
-                groups.or_default().insert(group, Entry { commit, at });
+                groups.or_default().insert(group, Entry::new(commit, at));
             }
-            commit => {
+            mut commit => {
+                let is_local = record.headers.eq([LOCAL]);
+                // A Kafka client may commit another offset with the metadata that it has fetched.
+                if let Some(commit) = commit.as_mut().filter(|_| is_local)
+                    && let Some(identity) = CommitIdentity::parse(commit.metadata.text())
+                {
+                    commit.metadata = self.share(identity);
+                }
                 let has_replaced = self.set(&partition, &group, commit, at);
-                if record.headers.eq([LOCAL]) {
-                    self.count_local(key.len(), has_replaced);
+                if is_local {
+                    let bytes = key.len() + record.value.map_or(0, <[u8]>::len);
+                    self.count_local(bytes, has_replaced);
                 }
             }
         }
@@ -183,7 +221,7 @@ impl Shard {
     /// Applies a committed transaction. The order of the records decides, not that of the markers, as in compaction.
     fn complete(&mut self, commits: Table) {
         for (partition, groups) in commits {
-            for (group, Entry { commit, at }) in groups {
+            for (group, Entry { commit, at, .. }) in groups {
                 if self
                     .get(&partition, &group)
                     .is_none_or(|known| known.at < at)
@@ -192,6 +230,15 @@ impl Shard {
                 }
             }
         }
+    }
+
+    fn share(&mut self, identity: CommitIdentity) -> Metadata {
+        if let Some(known) = self.identities.get(&identity) {
+            return Metadata::Identity(Arc::clone(known));
+        }
+        let identity = Arc::new(identity);
+        self.identities.insert(Arc::clone(&identity));
+        Metadata::Identity(identity)
     }
 
     /// Sets or deletes an entry. Returns whether there was one.
@@ -207,14 +254,20 @@ impl Shard {
             .get_mut(partition)
             .and_then(|groups| groups.get_mut(group));
         let before = known.as_ref().map(|entry| entry.commit.offset);
+        if let Some(Metadata::Identity(replaced)) = known.as_ref().map(|e| &e.commit.metadata)
+            // Only this entry and the set refer to it.
+            && Arc::strong_count(replaced) == 2
+        {
+            self.identities.remove(&**replaced);
+        }
         if commit.as_ref().map(|commit| commit.offset) < before {
             self.rewound_upto = self.rewound_upto.max(at.saturating_next().0);
         }
         match (commit, known) {
-            (Some(commit), Some(known)) => *known = Entry { commit, at },
+            (Some(commit), Some(known)) => *known = Entry::new(commit, at),
             (Some(commit), None) => {
                 let groups = self.table.entry(partition.clone()).or_default();
-                groups.insert(group.to_owned(), Entry { commit, at });
+                groups.insert(group.to_owned(), Entry::new(commit, at));
             }
             (None, _) => {
                 for table in self.pending.values_mut().chain([&mut self.table]) {
@@ -230,10 +283,10 @@ impl Shard {
         before.is_some()
     }
 
-    fn count_local(&mut self, key_bytes: usize, has_replaced: bool) {
+    fn count_local(&mut self, bytes: usize, has_replaced: bool) {
         self.is_local = true;
         if has_replaced {
-            self.obsolete_bytes += (key_bytes + COMMIT_BYTES) as u64;
+            self.obsolete_bytes += (bytes + COMMIT_BYTES) as u64;
         }
     }
 
@@ -243,19 +296,33 @@ impl Shard {
         log: &Log,
         partition: &TopicPartition,
         group: &str,
-        offset: Option<Offset>,
+        position: Option<(&mut Consumed<'_>, Offset)>,
     ) -> Result<()> {
         let time = log.now();
+        let mut commit = None;
+        if let Some((consumed, offset)) = position {
+            let identity = consumed.identify(offset)?;
+            commit = Some(Commit {
+                offset,
+                metadata: identity.map_or_else(|| Metadata::Text("".into()), |id| self.share(id)),
+                time,
+                topic_id: None,
+            });
+        }
         self.scratch.clear();
         offset_commit::write_key(&mut self.scratch, group, partition);
         let key_bytes = self.scratch.len();
-        if let Some(offset) = offset {
-            offset_commit::write_value(&mut self.scratch, offset, time);
+        if let Some(commit) = &commit {
+            offset_commit::write_value(&mut self.scratch, commit);
         }
         let (key, value) = self.scratch.split_at(key_bytes);
         self.builder.clear();
-        self.builder
-            .push(time, Some(key), offset.map(|_| value), [LOCAL].into_iter())?;
+        self.builder.push(
+            time,
+            Some(key),
+            commit.as_ref().map(|_| value),
+            [LOCAL].into_iter(),
+        )?;
         let at = log
             .append(&mut self.builder, &AppendOptions::default())?
             .last_offset;
@@ -263,14 +330,8 @@ impl Shard {
         // Otherwise the program has appended to the log itself, and the next replay finds both.
         if at.0 == self.next {
             self.next += 1;
-            let commit = offset.map(|offset| Commit {
-                offset,
-                metadata: String::new(),
-                time,
-                topic_id: None,
-            });
             let has_replaced = self.set(partition, group, commit, at);
-            self.count_local(key_bytes, has_replaced);
+            self.count_local(self.scratch.len(), has_replaced);
         }
         if log.high_watermark() <= at {
             log.raise_high_watermark(at.next())?;

@@ -10,7 +10,8 @@ use std::sync::{Arc, Weak};
 use parking_lot::Mutex;
 
 use super::GroupOffset;
-use super::shard::{Entry, Shard};
+use super::position::Consumed;
+use super::shard::Shard;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::offset_commit::OFFSETS_TOPIC;
 use crate::format::partitioner::partition_for_group;
@@ -63,7 +64,7 @@ impl Store {
 impl Consumers for Store {
     fn rewind_to_end(&self, log: &Log) -> Result<()> {
         let mut state = self.lock();
-        state.rewind(log.partition(), Some(log.end_offset()))
+        state.rewind(log.partition(), Some((log, log.end_offset())))
     }
 
     fn durable_position(&self, log: &Log, group: &str) -> Result<Option<Offset>> {
@@ -165,7 +166,9 @@ impl State {
         let (_, shard) = self.home(group)?;
         let entry = shard.get(log.partition(), group);
         shard.check_intact(entry)?;
-        Ok(entry.and_then(|entry| effective(entry, Some(log), shard.is_only_copy(broker))))
+        entry.map_or(Ok(None), |entry| {
+            Consumed::new(log).position(group, entry, shard.is_only_copy(broker))
+        })
     }
 
     /// All positions, or those of one group. `logs` is sorted by partition.
@@ -199,18 +202,23 @@ impl State {
             for (partition, groups) in shard.table() {
                 let index = logs.binary_search_by(|log| log.partition().cmp(partition));
                 let log = index.ok().map(|index| &*logs[index]);
+                let mut consumed = log.map(Consumed::new);
                 for (group, entry) in groups {
-                    if only.is_none_or(|only| only == group)
-                        && may_store(number, Some(group))
-                        && let Some(offset) = effective(entry, log, shard.is_only_copy(broker))
-                    {
+                    if only.is_some_and(|only| only != group) || !may_store(number, Some(group)) {
+                        continue;
+                    }
+                    let position = match &mut consumed {
+                        Some(log) => log.position(group, entry, shard.is_only_copy(broker))?,
+                        None => Some(entry.commit.offset).filter(|at| *at >= Offset::ZERO),
+                    };
+                    if let Some(offset) = position {
                         found.push(GroupOffset {
                             group: group.clone(),
                             partition: partition.clone(),
                             offset,
                             log_end: log.map(Log::end_offset),
                             commit_time: entry.commit.time,
-                            metadata: entry.commit.metadata.clone(),
+                            metadata: entry.commit.metadata.text().to_owned(),
                         });
                     }
                 }
@@ -220,11 +228,11 @@ impl State {
         Ok(found)
     }
 
-    /// Durably lowers a partition's positions to `limit`, or deletes them for `None`.
+    /// Durably corrects a partition's positions and lowers them to a limit, or deletes them for `None`.
     pub(super) fn rewind(
         &mut self,
         partition: &TopicPartition,
-        limit: Option<Offset>,
+        limit: Option<(&Log, Offset)>,
     ) -> Result<()> {
         let explain = |e: Error| {
             e.context(format_args!(
@@ -247,15 +255,4 @@ impl State {
         };
         self.shards().try_for_each(rewind).map_err(explain)
     }
-}
-
-/// The position that an entry stands for, including a correction that the next append will store.
-fn effective(entry: &Entry, log: Option<&Log>, is_only_copy: bool) -> Option<Offset> {
-    let ids = entry.commit.topic_id.zip(log.and_then(Log::topic_id));
-    let end = log
-        .filter(|_| is_only_copy)
-        .map_or(Offset::MAX, Log::end_offset);
-    let is_valid =
-        entry.commit.offset >= Offset::ZERO && ids.is_none_or(|(stored, own)| stored == own);
-    is_valid.then_some(entry.commit.offset.min(end))
 }

@@ -1,6 +1,7 @@
 //! The committed offsets of consumer groups.
 
 mod model;
+mod replaced;
 mod retention;
 
 use std::fs;

@@ -1,0 +1,83 @@
+//! The position that a stored commit stands for in the log as it is now.
+
+use std::sync::Arc;
+
+use super::shard::Entry;
+use crate::error::Result;
+use crate::format::commit_identity::{CommitIdentity, LogIdentity};
+use crate::format::offset_commit::Metadata;
+use crate::log::Log;
+use crate::types::Offset;
+
+/// A log that groups consume. Its identity is read at first use.
+///
+/// The caller holds the store's lock, which excludes truncation, and has replayed the commits. The identity of a read-only
+/// log is therefore at least as new as they are.
+pub(super) struct Consumed<'l> {
+    log: &'l Log,
+    identity: Option<Arc<LogIdentity>>,
+}
+
+impl<'l> Consumed<'l> {
+    pub(super) fn new(log: &'l Log) -> Self {
+        Self {
+            log,
+            identity: None,
+        }
+    }
+
+    fn identity(&mut self) -> Result<Option<&LogIdentity>> {
+        if self.identity.is_none() {
+            self.identity = self.log.identity()?;
+        }
+        Ok(self.identity.as_deref())
+    }
+
+    /// What a commit of `offset` stores to name its records.
+    pub(super) fn identify(&mut self, offset: Offset) -> Result<Option<CommitIdentity>> {
+        Ok(self.identity()?.map(|log| CommitIdentity::new(log, offset)))
+    }
+
+    /// The position of a group, including a correction that the next append will store. Reports a correction once.
+    /// Unless `is_only_copy`, the position may be valid beyond the log end.
+    pub(super) fn position(
+        &mut self,
+        group: &str,
+        entry: &Entry,
+        is_only_copy: bool,
+    ) -> Result<Option<Offset>> {
+        let (log, committed) = (self.log, entry.commit.offset);
+        let ids = entry.commit.topic_id.zip(log.topic_id());
+        if committed < Offset::ZERO || ids.is_some_and(|(stored, own)| stored != own) {
+            return Ok(None);
+        }
+        let mut valid = Some(committed);
+        if let Metadata::Identity(then) = &entry.commit.metadata
+            && let Some(now) = self.identity()?
+        {
+            valid = then.valid_below(now, committed);
+        }
+        let fitting = valid.unwrap_or(log.start_offset().min(committed));
+        let position = if is_only_copy {
+            fitting.min(log.end_offset())
+        } else {
+            fitting
+        };
+        // The commits of a read-only manager may be newer than its last refresh of the log.
+        let is_corrected = fitting < committed || position < committed && !log.is_followed();
+        if is_corrected && !entry.is_reported.replace(true) {
+            let why = match valid {
+                None => {
+                    "it was committed for another log of this name, or long after the restored backup"
+                }
+                Some(_) if position < fitting => "the log has lost the records from there on",
+                Some(_) => "the records from there on were removed or replaced after the commit",
+            };
+            let text = format!(
+                "the committed offset of group {group} is lowered from {committed} to {position}: {why}"
+            );
+            log.report_lowered_position(position, text);
+        }
+        Ok(Some(position))
+    }
+}
