@@ -599,6 +599,11 @@ inline Struct klog_init() {
 #define KLOG_ERRF_PATH_CUT 32
 
 /**
+ * klog_error.flags: a truncation removed records that the cursor had passed; see klog_cursor_next.
+ */
+#define KLOG_ERRF_LOG_TRUNCATED 64
+
+/**
  * Success.
  */
 #define KLOG_OK 0
@@ -928,7 +933,7 @@ inline Struct klog_init() {
 /**
  * Identifies the struct layouts and constants of this header, for klog_abi_check.
  */
-#define KLOG_LAYOUT_HASH 4881513801442910978
+#define KLOG_LAYOUT_HASH 2865642932060465720
 
 /**
  * The result of a call: KLOG_OK or a KLOG_ERR_ constant.
@@ -2427,9 +2432,11 @@ klog_status klog_manager_open(const klog_manager_options *opts,
 /**
  * Refreshes a read-only manager with the changes that the owning process has made since the last refresh, for one log
  * or, with a null log (id 0), for all. The cost is proportional to the changes. A partly written batch is not yet
- * visible. A log is refreshed automatically while it is waited for, and by a read whose segment has been deleted.
+ * visible. A log is refreshed automatically while it is waited for, and by a read that is beyond its end or whose
+ * segment has been deleted. New partitions and changes of the stored topic configuration need this call.
  *
- * Handles stay valid and cursors keep their position. Handles of a deleted log return
+ * Handles stay valid, also when the log moves between the manager's directories. Cursors keep their position unless
+ * the log was truncated below it; see klog_cursor_next. Handles of a deleted log return
  * KLOG_ERR_UNKNOWN_TOPIC_OR_PARTITION, even if it was re-created. If one log fails, the others are still refreshed and
  * the first error is returned. On a writable manager the call does nothing.
  *
@@ -2968,6 +2975,10 @@ klog_status klog_cursor_open(klog_log log,
  * Checksums are verified. Corruption is reported once, after the records that precede it, and the next call resumes
  * after it.
  *
+ * A truncation drops the records that the cursor has read ahead. If it removed records below the cursor's position,
+ * one call returns KLOG_ERR_OFFSET_OUT_OF_RANGE with KLOG_ERRF_LOG_TRUNCATED, even if cap is 0. err->offset is then the
+ * first offset that was removed, and the next call resumes at out->next_offset.
+ *
  * Thread class T1 (one thread at a time), cost class C2 (page cache I/O) or, with timeout_ms, C4 (may wait). records
  * is required unless cap is 0; out is required; err is nullable.
  */
@@ -2995,7 +3006,7 @@ klog_status klog_cursor_next_packed(klog_cursor cursor,
 
 /**
  * Moves the cursor to offset, which is checked by the next read. Records returned earlier become invalid. offset may
- * also be a KLOG_OFFSET_ constant.
+ * also be a KLOG_OFFSET_ constant. Earlier truncations are no longer reported.
  *
  * Thread class T1 (one thread at a time), cost class C1 (no I/O) or, with KLOG_OFFSET_LAST, C2 (page cache I/O). err
  * is nullable.
@@ -3646,7 +3657,7 @@ klog_status klog_cancel_close(klog_cancel cancel);
  *
  * Errors: KLOG_ERR_TIMED_OUT; KLOG_ERR_CANCELLED; KLOG_ERR_CLOSED if the handle or manager is closed;
  * KLOG_ERR_UNKNOWN_TOPIC_OR_PARTITION if the log is deleted; KLOG_ERR_OFFSET_OUT_OF_RANGE if truncation removes
- * opts->offset during the wait (err->offset is the new log end offset); KLOG_ERR_DIR_OFFLINE.
+ * opts->offset during the wait (err->offset is the offset truncated to); KLOG_ERR_DIR_OFFLINE.
  *
  * Thread class T0 (thread-safe), cost class C4 (may wait). opts is required; offset and err are nullable.
  */

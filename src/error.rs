@@ -469,7 +469,15 @@ impl Error {
         self
     }
 
-    /// Returns the offset at which reading can resume after a corrupt range. The range starts at [`Self::offset`].
+    /// Whether a cursor reports that a truncation removed records that it had passed. The kind is OFFSET_OUT_OF_RANGE,
+    /// [`Self::offset`] is the first offset that was removed, and the cursor is at [`Self::resume_offset`].
+    #[must_use]
+    pub fn is_log_truncation(&self) -> bool {
+        self.0.kind == ErrorKind::OffsetOutOfRange && self.0.resume_offset.is_some()
+    }
+
+    /// Returns the offset at which reading can resume after a corrupt range or a [truncation](Self::is_log_truncation). The
+    /// affected offsets start at [`Self::offset`].
     #[must_use]
     pub fn resume_offset(&self) -> Option<i64> {
         self.0.resume_offset

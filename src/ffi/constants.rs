@@ -227,6 +227,8 @@ pub const KLOG_ERRF_CALLER_BUG: u32 = 8;
 pub const KLOG_ERRF_MESSAGE_CUT: u32 = 16;
 /// klog_error.flags: path was truncated.
 pub const KLOG_ERRF_PATH_CUT: u32 = 32;
+/// klog_error.flags: a truncation removed records that the cursor had passed; see klog_cursor_next.
+pub const KLOG_ERRF_LOG_TRUNCATED: u32 = 64;
 
 // The statuses. Names equal Kafka's wherever Kafka has the error.
 /// Success.

@@ -118,6 +118,10 @@ pub(super) fn open_cursor(
 /// Checksums are verified. Corruption is reported once, after the records that precede it, and the next call resumes
 /// after it.
 ///
+/// A truncation drops the records that the cursor has read ahead. If it removed records below the cursor's position,
+/// one call returns KLOG_ERR_OFFSET_OUT_OF_RANGE with KLOG_ERRF_LOG_TRUNCATED, even if cap is 0. err->offset is then the
+/// first offset that was removed, and the next call resumes at out->next_offset.
+///
 /// Thread class T1 (one thread at a time), cost class C2 (page cache I/O) or, with timeout_ms, C4 (may wait). records
 /// is required unless cap is 0; out is required; err is nullable.
 #[unsafe(no_mangle)]
@@ -283,8 +287,15 @@ fn take(
     let patience = open.waits.patience()?.ended_by(ending);
     let taken = next_records_waiting(&mut open.cursor, max, open.waits.min_bytes, &patience);
     let taken = taken.map(|_| ());
-    if matches!(&taken, Err(e) if e.kind() == ErrorKind::TimedOut) {
-        copy_growable(out, offsets_of(&open.log, open.cursor.position().0));
+    if let Err(error) = &taken {
+        if error.is_log_truncation()
+            && let Some(told) = &mut open.batches
+        {
+            *told = ToldBatches::default();
+        }
+        if error.is_log_truncation() || error.kind() == ErrorKind::TimedOut {
+            copy_growable(out, offsets_of(&open.log, open.cursor.position().0));
+        }
     }
     taken
 }
@@ -358,7 +369,7 @@ pub(super) fn lend(record: &Record<'_>, headers: &[klog_header]) -> klog_record 
 }
 
 /// Moves the cursor to offset, which is checked by the next read. Records returned earlier become invalid. offset may
-/// also be a KLOG_OFFSET_ constant.
+/// also be a KLOG_OFFSET_ constant. Earlier truncations are no longer reported.
 ///
 /// Thread class T1 (one thread at a time), cost class C1 (no I/O) or, with KLOG_OFFSET_LAST, C2 (page cache I/O). err
 /// is nullable.

@@ -99,6 +99,7 @@ fn flags(error: &Error) -> u32 {
         (kind.is_fatal(), KLOG_ERRF_FATAL),
         (error.took_dir_offline(), KLOG_ERRF_DIR_OFFLINE),
         (kind.is_caller_bug(), KLOG_ERRF_CALLER_BUG),
+        (error.is_log_truncation(), KLOG_ERRF_LOG_TRUNCATED),
     ]
     .iter()
     .filter(|(on, _)| *on)

@@ -154,9 +154,11 @@ fn resolve(options: &klog_manager_options) -> Result<Arc<Resolved>> {
 
 /// Refreshes a read-only manager with the changes that the owning process has made since the last refresh, for one log
 /// or, with a null log (id 0), for all. The cost is proportional to the changes. A partly written batch is not yet
-/// visible. A log is refreshed automatically while it is waited for, and by a read whose segment has been deleted.
+/// visible. A log is refreshed automatically while it is waited for, and by a read that is beyond its end or whose
+/// segment has been deleted. New partitions and changes of the stored topic configuration need this call.
 ///
-/// Handles stay valid and cursors keep their position. Handles of a deleted log return
+/// Handles stay valid, also when the log moves between the manager's directories. Cursors keep their position unless
+/// the log was truncated below it; see klog_cursor_next. Handles of a deleted log return
 /// KLOG_ERR_UNKNOWN_TOPIC_OR_PARTITION, even if it was re-created. If one log fails, the others are still refreshed and
 /// the first error is returned. On a writable manager the call does nothing.
 ///

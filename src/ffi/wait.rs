@@ -27,7 +27,7 @@ use crate::types::Offset;
 ///
 /// Errors: KLOG_ERR_TIMED_OUT; KLOG_ERR_CANCELLED; KLOG_ERR_CLOSED if the handle or manager is closed;
 /// KLOG_ERR_UNKNOWN_TOPIC_OR_PARTITION if the log is deleted; KLOG_ERR_OFFSET_OUT_OF_RANGE if truncation removes
-/// opts->offset during the wait (err->offset is the new log end offset); KLOG_ERR_DIR_OFFLINE.
+/// opts->offset during the wait (err->offset is the offset truncated to); KLOG_ERR_DIR_OFFLINE.
 ///
 /// Thread class T0 (thread-safe), cost class C4 (may wait). opts is required; offset and err are nullable.
 #[unsafe(no_mangle)]

@@ -84,6 +84,22 @@ impl WriterHistory {
         Some(self.0.iter().skip(skipped).map(|(start, _)| *start))
     }
 
+    /// The offset at which the writer of `offset` started.
+    pub(crate) fn start_of_writer(&self, offset: Offset) -> Offset {
+        let entry = self.0.iter().rfind(|(start, _)| *start <= offset);
+        entry.map_or(Offset::ZERO, |(start, _)| *start)
+    }
+
+    /// The first offset that is known to have another writer in the history `later`.
+    pub(crate) fn first_difference(&self, later: &Self) -> Option<Offset> {
+        let starts = self.0.iter().chain(&later.0).map(|(start, _)| *start);
+        let differs = |at: &Offset| match (self.writer_of(*at), later.writer_of(*at)) {
+            (_, WrittenBy::Unknown) | (WrittenBy::Unknown, WrittenBy::Creator) => false,
+            (before, now) => before != now,
+        };
+        starts.filter(differs).min()
+    }
+
     /// Adds the latest writer, and drops the oldest if there are too many.
     pub(crate) fn add(&mut self, start: Offset, id: Uuid) {
         self.0.push((start, id));

@@ -137,6 +137,14 @@ impl LocalLog {
         self.home.store(copy.home.load_full());
     }
 
+    /// Continues in the directory that the owner of a read-only log has moved it to.
+    pub(super) fn mirror_move(&self, place: &LogPlace) {
+        self.home.store(Arc::new(Home {
+            dir: place.dir.as_path().into(),
+            health: Arc::clone(&place.health),
+        }));
+    }
+
     pub(super) fn sync_dir(&self) -> Result<()> {
         self.fs.sync_dir(&self.dir())
     }

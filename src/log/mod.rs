@@ -42,7 +42,7 @@ use crate::error::Result;
 use crate::format::uuid::Uuid;
 use crate::types::{TimestampMs, TopicPartition};
 
-pub(crate) use api::{Consumers, LogListener, OwnerCheckpoints};
+pub(crate) use api::{Consumers, LogListener, OwnerDirs};
 pub use api::{CopyStep, Frozen, LastOfProducer, LastOfProducers, LogInfo};
 pub use append_options::{
     AppendOptions, AppendResult, LeaderEpochRule, ProducerStamp, TxnMarker, WriteDurability,
@@ -61,6 +61,7 @@ pub(crate) use properties::PropertiesFile;
 pub use published::{Condition, LogEnd, WaitKind, Watermarks};
 pub(crate) use published::{Enlisted, Watch};
 pub use read::{FirstBatch, Isolation, ReadCut, ReadOptions, ReadResult, TimeTarget, View};
+pub(crate) use read_only::FileVersion;
 pub use read_only::{Refreshed, Stored};
 pub use remove::{Deleted, Expired, RetentionInput, SegmentAge, Shape, expired_segments};
 pub(crate) use replay::TxnReplay;

@@ -177,7 +177,8 @@ impl Manager {
     }
 
     /// Refreshes a read-only manager with what the owner has appended, rolled, cleaned, truncated, deleted and created since
-    /// the last refresh. Handles stay valid and see the changes. Those of a deleted log return UNKNOWN_TOPIC_OR_PARTITION,
+    /// the last refresh. Handles stay valid and see the changes, including a new topic configuration and a move between
+    /// the manager's directories. Those of a deleted log return UNKNOWN_TOPIC_OR_PARTITION,
     /// even if its name was reused. The cost is proportional to the changes. Returns the first failure after trying all
     /// logs. Does nothing in a manager that owns its directories.
     pub fn refresh(&self) -> Result<()> {

@@ -19,6 +19,7 @@ use crate::types::{Offset, TimestampMs};
 #[derive(Debug)]
 pub struct SegmentCut {
     size_bytes: u64,
+    first_removed: Offset,
     indexes: GrowingIndexes,
     max_timestamp: MaxTimestamp,
     aborted: usize,
@@ -30,6 +31,11 @@ impl SegmentCut {
     #[must_use]
     pub fn size_bytes(&self) -> u64 {
         self.size_bytes
+    }
+
+    /// The base offset of the batch that holds the target, or else the target.
+    pub(crate) fn first_removed(&self) -> Offset {
+        self.first_removed
     }
 
     /// Entries of the transaction index that are left.
@@ -52,8 +58,15 @@ impl Segment {
         if max_timestamp.timestamp.is_some() {
             max_timestamp = self.max_timestamp_below(size_bytes, &indexes)?;
         }
+        let mut removed = BatchScan::headers(Arc::clone(&self.file), size_bytes..self.size_bytes());
+        let first_removed = match removed.next_batch() {
+            Ok(Some(batch)) => batch.header.base_offset.max(self.base_offset).min(target),
+            Err(e) if !e.is_corrupt_data() => return Err(e),
+            Ok(None) | Err(_) => target,
+        };
         Ok(SegmentCut {
             size_bytes,
+            first_removed,
             indexes,
             max_timestamp,
             aborted: self.aborted_below(target)?,

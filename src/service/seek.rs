@@ -24,6 +24,7 @@ impl Cursor {
         while last.is_none() && upto > self.log().start_offset() {
             let from = (upto + -length).max(self.log().start_offset());
             match self.last_between(from, upto) {
+                Err(e) if e.is_log_truncation() => return self.seek_to_last(),
                 // Retention ran meanwhile.
                 Err(e)
                     if e.kind() == ErrorKind::OffsetOutOfRange
@@ -49,12 +50,16 @@ impl Cursor {
     /// Returns the record at `offset`; the cursor continues after it. Returns `None` at the log end, and if the record
     /// was compacted away or is hidden by the cursor's options. Fails with OFFSET_OUT_OF_RANGE outside the log.
     pub fn get(&mut self, offset: Offset) -> Result<Option<Record<'_>>> {
-        self.seek(offset);
-        if self
-            .next_records(1)?
-            .get(0)
-            .is_some_and(|record| record.offset != offset)
-        {
+        let found = loop {
+            self.seek(offset);
+            match self.next_records(1) {
+                Ok(records) => break records.get(0).map(|record| record.offset),
+                // The truncation overlapped this call, which depends on no earlier record.
+                Err(e) if e.is_log_truncation() => {}
+                Err(e) => return Err(e),
+            }
+        };
+        if found.is_some_and(|found| found != offset) {
             self.give_back(0);
         }
         Ok(self.given_last().get(0))

@@ -7,7 +7,7 @@ use super::patience::{Look, Patience, wait_for};
 use crate::error::{Error, ErrorKind, Result};
 use crate::io::Deadline;
 use crate::log::{
-    Condition, Cursor, Isolation, Log, ReadOptions, ReadResult, RecordSlice, View, WaitKind,
+    Condition, Cursor, Isolation, Log, ReadOptions, ReadResult, RecordSlice, View, WaitKind, Watch,
 };
 use crate::types::Offset;
 
@@ -50,7 +50,10 @@ pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// # }
 /// ```
 pub fn wait(log: &Log, condition: Condition, patience: &Patience<'_>) -> Result<Offset> {
-    let mut watch = log.published().watch(condition);
+    wait_until(log, log.published().watch(condition), patience)
+}
+
+fn wait_until(log: &Log, mut watch: Watch, patience: &Patience<'_>) -> Result<Offset> {
     let watched = watch.clone();
     wait_for(
         patience,
@@ -82,9 +85,11 @@ pub const fn kind_of(isolation: Isolation) -> WaitKind {
 }
 
 /// Waits until there are `min_bytes` to be read from `start` on, one at least, or patience ends. What is less then is
-/// enough for `read`, which comes in any case but for a call that was cancelled, and a log that was closed.
+/// enough for `read`, which comes in any case but for a call that was cancelled, and a log that was closed. A truncation
+/// below `start` since the counter was `truncations` ends the wait too.
 fn wait_to_read(
     log: &Log,
+    truncations: u64,
     start: Offset,
     isolation: Isolation,
     min_bytes: u64,
@@ -95,7 +100,8 @@ fn wait_to_read(
         offset: start,
         min_bytes,
     };
-    match wait(log, condition, patience) {
+    let watch = log.published().watch(condition).since(truncations);
+    match wait_until(log, watch, patience) {
         Ok(_) => Ok(Waited::ItIsThere),
         Err(e) if e.kind() == ErrorKind::TimedOut => Ok(Waited::InVain),
         // Of a log that was cut the read tells.
@@ -178,11 +184,20 @@ fn take_waiting<T>(
     let min_bytes = min_bytes.min(options.max_bytes as u64);
     let mut waited = Waited::ItIsThere;
     // Out of its range there is nothing to wait for.
+    let truncations = log.cut_count();
     if start >= log.start_offset() && start <= log.end_offset() {
-        waited = wait_to_read(log, start, options.isolation, min_bytes, patience)?;
+        waited = wait_to_read(
+            log,
+            truncations,
+            start,
+            options.isolation,
+            min_bytes,
+            patience,
+        )?;
     }
     let mut from = start;
     loop {
+        let truncations = log.cut_count();
         let taken = take()?;
         let came = came_to(&taken);
         // Without bytes it may be there, and not to be given: larger than what was asked for.
@@ -194,7 +209,7 @@ fn take_waiting<T>(
         }
         // What is there was cleaned away, or left out by the bound: something must come behind it.
         from = from.max(came.next_offset);
-        waited = wait_to_read(log, from, options.isolation, 0, patience)?;
+        waited = wait_to_read(log, truncations, from, options.isolation, 0, patience)?;
     }
 }
 
@@ -216,14 +231,21 @@ pub fn next_records_waiting<'c>(
     let is_in_range = start >= log.start_offset() && start <= log.end_offset();
     let mut waited = Waited::ItIsThere;
     if min_bytes > 1 && !cursor.has_read_ahead() && is_in_range {
-        waited = wait_to_read(&log, start, isolation, min_bytes, patience)?;
+        waited = wait_to_read(
+            &log,
+            cursor.truncations(),
+            start,
+            isolation,
+            min_bytes,
+            patience,
+        )?;
     }
     while cursor.next_records(max)?.is_empty() {
         let place = cursor.position();
         if waited == Waited::InVain {
             return Err(nothing_came(place));
         }
-        waited = wait_to_read(&log, place, isolation, 0, patience)?;
+        waited = wait_to_read(&log, cursor.truncations(), place, isolation, 0, patience)?;
     }
     Ok(cursor.given_last())
 }

@@ -332,8 +332,18 @@ fn cuts_epochs_and_watermarks() {
     let mut was_cut = 7;
     ok(|e| klog_truncate_to(t, 10, &raw mut was_cut, e));
     assert_eq!(was_cut, 0);
+    let mut cursor = klog_cursor { id: 0 };
+    ok(|e| klog_cursor_open(t, 10, null(), &raw mut cursor, e));
     ok(|e| klog_truncate_to(t, 8, &raw mut was_cut, e));
     assert_eq!((was_cut, end_offset(t)), (1, 8));
+    let (mut read, mut error) = (init!(klog_read_result), init!(klog_error));
+    for status in [KLOG_ERR_OFFSET_OUT_OF_RANGE, KLOG_ERR_END] {
+        let next = klog_cursor_next(cursor, null_mut(), 0, &raw mut read, &raw mut error);
+        assert_eq!((next, read.next_offset), (status, 8));
+        let is_flagged = error.flags & KLOG_ERRF_LOG_TRUNCATED != 0;
+        assert_eq!(is_flagged, status != KLOG_ERR_END);
+    }
+    assert_eq!(klog_cursor_close(cursor), KLOG_OK);
     refused(KLOG_ERR_INVALID_ARGUMENT, "-1", |e| {
         klog_truncate_to(t, -1, null_mut(), e)
     });

@@ -1,4 +1,4 @@
-//! The calls from a log up to its manager: consumer positions, hooks into appends, and a read-only log's checkpoints.
+//! The calls from a log up to its manager: consumer positions, hooks into appends, and a read-only log's directories.
 
 use std::fmt::Debug;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock};
 
 use crate::error::{Error, Result};
 use crate::format::commit_identity::LogIdentity;
-use crate::log::{Event, EventKind, Log, Refreshed, Stored, identity};
+use crate::log::{Event, EventKind, Log, LogPlace, Stored, identity};
 use crate::types::Offset;
 
 /// The committed positions of consumer groups. The caller must hold no lock of a log.
@@ -18,9 +18,13 @@ pub(crate) trait Consumers: Debug + Send + Sync {
     fn durable_position(&self, log: &Log, group: &str) -> Result<Option<Offset>>;
 }
 
-/// The checkpoint files of a directory that another process owns.
-pub(crate) trait OwnerCheckpoints: Debug + Send + Sync {
+/// The directories of a read-only manager, which another process owns.
+pub(crate) trait OwnerDirs: Debug + Send + Sync {
+    /// The log's entries in the checkpoint files of its directory.
     fn stored(&self, log: &Log) -> Result<Stored>;
+
+    /// The log's place in each directory, with its entries in the checkpoint files there.
+    fn places(&self, log: &Log) -> Result<Vec<(LogPlace, Stored)>>;
 }
 
 /// The manager's hooks into appends. They run in the appending thread, with no lock of the log held.
@@ -44,7 +48,7 @@ pub(crate) struct Link {
     consumers: OnceLock<Arc<dyn Consumers>>,
     /// Whether a position may be beyond the log end, because a crash or a repair shortened the log.
     is_unchecked: AtomicBool,
-    checkpoints: OnceLock<Arc<dyn OwnerCheckpoints>>,
+    owner: OnceLock<Arc<dyn OwnerDirs>>,
 }
 
 impl Log {
@@ -75,8 +79,12 @@ impl Log {
         });
     }
 
-    pub(crate) fn link_checkpoints(&self, checkpoints: Arc<dyn OwnerCheckpoints>) {
-        self.link.checkpoints.get_or_init(|| checkpoints);
+    pub(crate) fn link_owner(&self, dirs: Arc<dyn OwnerDirs>) {
+        self.link.owner.get_or_init(|| dirs);
+    }
+
+    pub(super) fn owner_dirs(&self) -> Option<&dyn OwnerDirs> {
+        self.link.owner.get().map(|dirs| &**dirs)
     }
 
     pub(crate) fn link_listener(&self, listener: Arc<dyn LogListener>) {
@@ -167,23 +175,5 @@ impl Log {
                 ..event
             });
         }
-    }
-
-    /// Whether a read-only manager serves this log.
-    pub(crate) fn is_followed(&self) -> bool {
-        self.link.checkpoints.get().is_some()
-    }
-
-    /// Refreshes a read-only log for a caller that waits for it.
-    pub(crate) fn poll_owner(&self) -> Result<()> {
-        let Some(checkpoints) = self.link.checkpoints.get() else {
-            return Ok(());
-        };
-        match self.refresh(Some(&checkpoints.stored(self)?)) {
-            Ok(Refreshed::Gone) => self.mark_deleted(),
-            Err(e) if !e.is_changed_meanwhile() => return Err(e),
-            Ok(Refreshed::UpToDate) | Err(_) => {}
-        }
-        Ok(())
     }
 }

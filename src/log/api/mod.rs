@@ -8,10 +8,11 @@ mod freeze;
 mod info;
 mod link;
 mod read;
+mod refresh;
 mod remove;
 
 pub use catch_up::CopyStep;
 pub use freeze::Frozen;
 pub use info::{LastOfProducer, LastOfProducers, LogInfo};
 pub(super) use link::Link;
-pub(crate) use link::{Consumers, LogListener, OwnerCheckpoints};
+pub(crate) use link::{Consumers, LogListener, OwnerDirs};

@@ -1,12 +1,11 @@
-//! Reads, which start again after a truncation, and the refresh of a read-only log.
+//! Reads, which start again after a truncation.
 
 use std::ops::Range;
 use std::sync::Arc;
 
-use crate::error::{Error, Result};
+use crate::error::{Error, ErrorKind, Result};
 use crate::format::txn_index::AbortedTxn;
-use crate::log::read_only::ATTEMPTS_MAX;
-use crate::log::{Log, ReadOptions, ReadResult, Refreshed, SegmentList, Stored, TimeTarget, View};
+use crate::log::{Log, ReadOptions, ReadResult, SegmentList, TimeTarget, View};
 use crate::segment::RecordTime;
 use crate::types::{Offset, TimestampMs};
 
@@ -99,16 +98,24 @@ impl Log {
         }))
     }
 
-    /// Repeats `read` until no truncation has overlapped it, and no file that it missed was deleted meanwhile.
+    /// Whether a read may have failed because it saw an outdated state of the log.
+    #[cold]
+    fn may_be_stale(&self, error: &Error) -> bool {
+        let is_beyond_end = self.refresher.is_some()
+            && error.kind() == ErrorKind::OffsetOutOfRange
+            && error.offset() >= Some(self.start_offset().0);
+        error.is_not_found() || error.is_corrupt_data() || is_beyond_end
+    }
+
+    /// Repeats `read` until no truncation has overlapped it, and no file that it missed was deleted meanwhile. A read-only
+    /// log is refreshed before an offset beyond its end is rejected.
     fn consistently<T>(&self, mut read: impl FnMut() -> Result<T>) -> Result<T> {
         let mut refreshes = 0;
         loop {
             let truncations = self.published.truncations();
             let list = self.published.borrow_segments();
             let result = read();
-            let lacks_data = result
-                .as_ref()
-                .is_err_and(|e: &Error| e.is_not_found() || e.is_corrupt_data());
+            let lacks_data = result.as_ref().is_err_and(|e| self.may_be_stale(e));
             let is_outdated = lacks_data && !Arc::ptr_eq(&list, &self.segments());
             if self.published.is_unchanged_since(truncations)
                 && !is_outdated
@@ -118,33 +125,5 @@ impl Log {
             }
             std::hint::spin_loop();
         }
-    }
-
-    /// Refreshes a read-only log whose owner may have deleted what a read needed. Returns whether to read again: after the
-    /// first refresh, and then while each one changes the segments.
-    fn refresh_for_read(&self, refreshes: &mut usize) -> Result<bool> {
-        if self.refresher.is_none() || *refreshes >= ATTEMPTS_MAX {
-            return Ok(false);
-        }
-        let (segments, truncations) = (self.segments(), self.published.truncations());
-        if self.refresh(None)? == Refreshed::Gone {
-            self.mark_deleted();
-        }
-        *refreshes += 1;
-        let is_same =
-            Arc::ptr_eq(&segments, &self.segments()) && truncations == self.published.truncations();
-        Ok(*refreshes == 1 || !is_same)
-    }
-
-    /// Applies what the owner of a read-only log has changed, and its checkpoints if `stored` is given. A batch that is still
-    /// being written is left for later. A log that this process owns is always up to date.
-    #[doc(hidden)]
-    pub fn refresh(&self, stored: Option<&Stored>) -> Result<Refreshed> {
-        self.check_open()?;
-        self.refresher
-            .as_ref()
-            .map_or(Ok(Refreshed::UpToDate), |refresher| {
-                refresher.refresh(stored)
-            })
     }
 }

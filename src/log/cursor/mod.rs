@@ -4,6 +4,7 @@
 //! decompressed. What a call lends is good until the next one. The place is kept inside a batch too.
 
 mod fast;
+mod truncation;
 
 use std::sync::Arc;
 
@@ -56,7 +57,7 @@ pub struct Cursor {
     /// Records below are passed over: the offset that was asked for lies inside a batch. Later the place in front of the
     /// batch: what a damaged log has below it would lead back here for ever.
     wanted_from: Offset,
-    /// Where the next read begins. It never goes back.
+    /// Where the next read begins. Only a seek or a truncation lowers it.
     next: Offset,
     /// Whole batches as they were read; the first `filled` bytes count.
     buffer: Vec<u8>,
@@ -82,6 +83,8 @@ pub struct Cursor {
     origin: (Offset, u64),
     /// Whether the corruption at which a read-only log ends has been reported.
     has_reported_end: bool,
+    /// The truncation counter of the log for which the position and the read-ahead are valid.
+    truncations: u64,
 }
 
 #[derive(Clone, Copy)]
@@ -222,6 +225,7 @@ impl Log {
             pending: None,
             origin: (Offset::NONE, 0),
             has_reported_end: false,
+            truncations: self.published.truncations(),
         }
     }
 }
@@ -260,8 +264,9 @@ impl Cursor {
             || self.batch_at < self.filled
     }
 
-    /// Goes on from `offset`. Whether it can be read shows at the next call.
+    /// Moves to `offset`, which the next call checks. Earlier truncations are no longer reported.
     pub fn seek(&mut self, offset: Offset) {
+        self.truncations = self.log.published.truncations();
         self.wanted_from = offset;
         self.next = offset;
         self.filled = 0;
@@ -295,7 +300,13 @@ impl Cursor {
 
     /// Up to `max` records from the cursor's place on; none at the log end. They are lent until the next call. A corrupt
     /// range fails one call, after the records before it. The next call resumes at [`Error::resume_offset`].
+    ///
+    /// A truncation drops the records that were read ahead. If it removed records below the position, one call fails with
+    /// [`Error::is_log_truncation`], even one for 0 records, and the cursor moves to [`Error::resume_offset`].
     pub fn next_records(&mut self, max: usize) -> Result<RecordSlice<'_>> {
+        if self.log.published.truncations() != self.truncations {
+            self.handle_truncation()?;
+        }
         if self.given_again < self.given.len() {
             self.given.drain(..self.given_again);
             let rest = self.given.get(..max).unwrap_or(&self.given);
@@ -310,15 +321,13 @@ impl Cursor {
         self.given.clear();
         self.groups.clear();
         self.decoder.discard_consumed();
-        if let Some((error, _)) = self.pending.take() {
+        if let Some((error, _)) = self.pending.take_if(|_| max > 0) {
             return Err(error);
         }
         while self.given.len() < max && self.decoder.inflated().len() < INFLATED_BYTES_MAX {
             // What was given points into the buffer, so it is not read anew before the next call.
             let at_end_of_buffer = self.current.is_none() && self.batch_at >= self.filled;
-            if at_end_of_buffer
-                && (!self.given.is_empty() || !(self.read_one_batch(max)? || self.read_on()?))
-            {
+            if at_end_of_buffer && (!self.given.is_empty() || !self.fill(max)?) {
                 break;
             }
             if self.current.is_none() && self.give_plain_batches(max) {

@@ -5,6 +5,7 @@
 //! counter has changed meanwhile.
 
 mod end;
+mod history;
 mod waits;
 mod watch;
 
@@ -24,6 +25,7 @@ use crate::types::Offset;
 
 use end::PublishedEnd;
 pub use end::{LogEnd, Watermarks};
+use history::{History, Removed};
 pub(crate) use waits::Enlisted;
 use waits::WaitList;
 pub(crate) use watch::Watch;
@@ -37,6 +39,8 @@ pub(crate) struct Published {
     end: PublishedEnd,
     /// Counts the starts and ends of [`Truncation`]s, so it is odd during one.
     truncations: AtomicU64,
+    /// Changes only while `truncations` is odd.
+    history: Mutex<History>,
     start: AtomicI64,
     /// The log start offset in the checkpoint, and the local one, when the log was loaded.
     starts_at_load: (Offset, Offset),
@@ -58,6 +62,7 @@ impl Published {
             segments: ArcSwap::from_pointee(loaded.segments.clone()),
             end: PublishedEnd::default(),
             truncations: AtomicU64::new(0),
+            history: Mutex::default(),
             start: AtomicI64::new(loaded.log_start.0),
             starts_at_load: (options.log_start, loaded.log_start),
             recovery_point: AtomicI64::new(loaded.recovery_point.0),
@@ -195,6 +200,12 @@ impl Published {
         truncations.is_multiple_of(2) && self.truncations() == truncations
     }
 
+    /// The first offset below `position` that a truncation has removed since the counter was `truncations`.
+    pub(super) fn first_removed_below(&self, position: Offset, truncations: u64) -> Option<Offset> {
+        let history = self.history.lock();
+        history.lower(position, truncations, |removed| removed.first)
+    }
+
     /// Makes readers start again until the result is dropped. The caller holds the append lock.
     pub(super) fn begin_truncation(&self) -> Truncation<'_> {
         self.truncations.fetch_add(1, SeqCst);
@@ -206,6 +217,17 @@ impl Published {
 pub(super) struct Truncation<'a>(&'a Published);
 
 impl Truncation<'_> {
+    /// Records for cursors and waiters that the offsets from `first` on are removed, and that the log will end at `target`.
+    /// Precedes the publication of that end.
+    pub(super) fn record(&self, first: Offset, target: Offset) {
+        let removed = Removed {
+            first: first.min(target),
+            target,
+            old_end: self.0.end_offset(),
+        };
+        self.0.history.lock().add(self.0.truncations() + 1, removed);
+    }
+
     /// Shortens the log. No offset is stable until the writer has rebuilt the producers, because markers may be deleted.
     pub(super) fn shorten(
         &self,

@@ -32,8 +32,7 @@ struct Entries {
     waiting: BTreeMap<u64, Entry>,
     /// The waiters by the offset that must be passed, for each [`WaitKind`].
     by_offset: [BTreeSet<(Offset, u64)>; WaitKind::ALL.len()],
-    /// The log end offset and the truncation counter at the last check.
-    end_seen: Offset,
+    /// The truncation counter at the last check.
     truncations_seen: u64,
     /// The directory that wakes this list when it goes offline.
     health: Weak<DirHealth>,
@@ -75,7 +74,6 @@ impl Default for Entries {
             next_id: 0,
             waiting: BTreeMap::new(),
             by_offset: <[_; WaitKind::ALL.len()]>::default(),
-            end_seen: Offset::ZERO,
             truncations_seen: 0,
             health: Weak::new(),
             at_end: Vec::new(),
@@ -120,12 +118,8 @@ impl Entries {
         } else {
             self.truncations_seen = truncations;
             // The log may have been truncated below any of them.
-            for entry in self.waiting.values() {
-                entry.watch.saw_end(self.end_seen);
-            }
             ids.extend(self.waiting.keys());
         }
-        self.end_seen = log.end_offset();
         ids.retain(|id| {
             let entry = self.waiting.get_mut(id);
             entry.is_some_and(|entry| entry.watch.is_due(log))
@@ -201,8 +195,7 @@ impl Published {
         let mut entries = self.waits.entries();
         self.waits.register_with(&mut entries, &health);
         if entries.waiting.is_empty() {
-            // These were not updated while the list was empty.
-            entries.end_seen = self.end_offset();
+            // It was not updated while the list was empty.
             entries.truncations_seen = self.truncations();
         }
         let id = entries.add(Entry {

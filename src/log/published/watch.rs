@@ -1,9 +1,6 @@
 //! The condition of a waiter: one of the log's ends has passed an offset, with enough bytes in between. Nothing here sleeps.
 //! Implements log.md 1.1 and klog_wait_options of klog.h.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-
 use super::{LogEnd, Published};
 use crate::error::{ErrorKind, Result};
 use crate::types::Offset;
@@ -47,9 +44,8 @@ pub struct Condition {
 #[derive(Clone, Debug)]
 pub(crate) struct Watch {
     condition: Condition,
-    /// Whether the offset was ever at or below the log end offset. If it is beyond the end later, the log was truncated. Clones
-    /// share this, so that a sleeping waiter learns of it.
-    was_inside: Arc<AtomicBool>,
+    /// The truncation counter when the wait began.
+    truncations: u64,
     /// Where bytes are counted from.
     from: Option<Place>,
 }
@@ -62,51 +58,37 @@ struct Place {
     position: u64,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Verdict {
-    /// The end has passed the offset, and has this value.
-    Passed(Offset),
-    /// The log was truncated below the offset.
-    Truncated,
-    NotYet,
-}
-
-fn verdict(offset: Offset, value: Offset, log_end: Offset, was_inside: bool) -> Verdict {
-    if value > offset {
-        Verdict::Passed(value)
-    } else if was_inside && offset > log_end {
-        Verdict::Truncated
-    } else {
-        Verdict::NotYet
-    }
-}
-
 impl Watch {
     pub(crate) fn condition(&self) -> &Condition {
         &self.condition
     }
 
-    /// Records a log end offset that was reached during the wait.
-    pub(super) fn saw_end(&self, log_end: Offset) {
-        if self.condition.offset <= log_end {
-            self.was_inside.store(true, Ordering::SeqCst);
+    /// Also reports the truncations since the counter was `truncations`.
+    pub(crate) fn since(self, truncations: u64) -> Self {
+        Self {
+            truncations,
+            ..self
         }
     }
 
     /// Whether [`Published::look_for`] would return an offset or a truncation. May run under the append lock.
     pub(super) fn is_due(&mut self, log: &Published) -> bool {
-        let (end, value) = log.ends_of(self.condition.kind);
-        match self.verdict(value, end.offset) {
-            Verdict::Passed(value) => self.has_bytes(log, end, value),
-            Verdict::Truncated => true,
-            Verdict::NotYet => false,
-        }
+        self.passed(log).is_some() || self.truncated_to(log).is_some()
     }
 
-    fn verdict(&self, value: Offset, log_end: Offset) -> Verdict {
-        self.saw_end(log_end);
-        let was_inside = self.was_inside.load(Ordering::SeqCst);
-        verdict(self.condition.offset, value, log_end, was_inside)
+    /// The awaited end, if the condition holds.
+    fn passed(&mut self, log: &Published) -> Option<Offset> {
+        let (end, value) = log.ends_of(self.condition.kind);
+        (value > self.condition.offset && self.has_bytes(log, end, value)).then_some(value)
+    }
+
+    /// The lowest offset below the awaited one that the log was truncated to, even if it has grown again.
+    fn truncated_to(&self, log: &Published) -> Option<Offset> {
+        if log.truncations() == self.truncations {
+            return None;
+        }
+        let (offset, history) = (self.condition.offset, log.history.lock());
+        history.lower(offset, self.truncations, |removed| removed.target)
     }
 
     /// Whether there are enough bytes between the offset and `upto`. An error counts as enough, so that the read reports it.
@@ -147,7 +129,7 @@ impl Place {
 impl Published {
     /// Begins to watch for a condition.
     pub(crate) fn watch(&self, condition: Condition) -> Watch {
-        let end = self.ends().0;
+        let (truncations, end) = (self.truncations(), self.ends().0);
         let from = if condition.min_bytes > 1 && condition.offset <= end.offset {
             Place::of(self, condition.offset, end).ok()
         } else {
@@ -155,33 +137,26 @@ impl Published {
         };
         Watch {
             condition,
-            was_inside: Arc::new(AtomicBool::new(condition.offset <= end.offset)),
+            truncations,
             from,
         }
     }
 
     /// Returns the awaited end once the condition holds, and `None` until then. Fails if the log is closed, deleted or offline,
-    /// and with OFFSET_OUT_OF_RANGE and the log end offset if it was truncated below the offset.
+    /// and with OFFSET_OUT_OF_RANGE and the target of the truncation if it was truncated below the offset.
     pub(crate) fn look_for(&self, watch: &mut Watch) -> Result<Option<Offset>> {
         self.local.check_open()?;
-        let (end, value) = self.ends_of(watch.condition.kind);
-        match watch.verdict(value, end.offset) {
-            Verdict::Passed(value) if watch.has_bytes(self, end, value) => {
-                return Ok(Some(value));
-            }
-            Verdict::Truncated => {
-                let text = format!(
-                    "the log {} was truncated: it ends at {}, below the awaited offset {}",
-                    self.local.partition(),
-                    end.offset,
-                    watch.condition.offset
-                );
-                return Err(self
-                    .local
-                    .error(ErrorKind::OffsetOutOfRange, text)
-                    .at_offset(end.offset));
-            }
-            Verdict::Passed(_) | Verdict::NotYet => {}
+        if let Some(value) = watch.passed(self) {
+            return Ok(Some(value));
+        }
+        if let Some(target) = watch.truncated_to(self) {
+            let text = format!(
+                "the log {} was truncated to offset {target}, below the awaited offset {}",
+                self.local.partition(),
+                watch.condition.offset
+            );
+            let error = self.local.error(ErrorKind::OffsetOutOfRange, text);
+            return Err(error.at_offset(target));
         }
         self.local.health().check()?;
         Ok(None)
@@ -224,24 +199,5 @@ impl Published {
             bytes += below.saturating_sub(before);
         }
         Ok(bytes)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_end_passes_an_offset_when_it_is_above_and_a_cut_shows_only_to_who_was_inside() {
-        let of = |value, end, inside| verdict(Offset(10), Offset(value), Offset(end), inside);
-        assert_eq!(of(11, 11, true), Verdict::Passed(Offset(11)));
-        assert_eq!(of(10, 10, true), Verdict::NotYet);
-        // The high watermark may be behind.
-        assert_eq!(of(3, 12, true), Verdict::NotYet);
-        assert_eq!(of(9, 9, true), Verdict::Truncated);
-        // Who waits for what is to come is not cut.
-        assert_eq!(of(9, 9, false), Verdict::NotYet);
-        // A recovery point may lie above the end.
-        assert_eq!(of(11, 9, true), Verdict::Passed(Offset(11)));
     }
 }

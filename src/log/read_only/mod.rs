@@ -2,30 +2,33 @@
 //!
 //! Nothing is written, and the directory is not locked. The log is loaded on an overlay, so it shows what recovery would leave.
 //! A refresh reads only what the owner has changed since: appended batches ([`replay`]), new, deleted and replaced segments,
-//! and the log start offset. After a truncation, or if the active segment was replaced, the log is loaded again ([`reload`]).
+//! and the log start offset. After a truncation, or if the active segment was replaced, the log is loaded again ([`reload`]),
+//! and its cursors learn which records were removed ([`lineage`]).
 //!
 //! Readers continue in a deleted file while it is open. One that was closed meanwhile is never mistaken for another of its
 //! name; the reader refreshes the log and tries again.
 
 mod corruption;
+mod lineage;
 mod listing;
 mod reload;
 mod replay;
 
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
 
 use super::load::{HighWatermark, LoadOptions, Loaded, Source};
-use super::local::LocalLog;
+use super::local::{LocalLog, LogPlace};
 use super::lock_order::{Held, Level};
 use super::published::Published;
 use super::segments::segment_options;
 use super::writer::Writer;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::uuid::Uuid;
-use crate::format::{epoch_checkpoint, partition_metadata};
+use crate::format::{epoch_checkpoint, log_properties};
 use crate::io::{
     Clock, FileIdentity, FileSystem, OverlayFs, SMALL_FILE_BYTES_MAX, Stat, SystemClock,
     read_parsed,
@@ -34,6 +37,8 @@ use crate::segment::{IndexFiles, Scanned, Segment};
 use crate::state::epochs::EpochCache;
 use crate::types::{Offset, TimestampMs};
 
+pub(crate) use lineage::FileVersion;
+use lineage::{Ids, Writers};
 use listing::{Below, Listing};
 use replay::Progress;
 
@@ -59,7 +64,7 @@ pub struct Stored {
 pub enum Refreshed {
     /// It is up to date.
     UpToDate,
-    /// The log was deleted or moved: its directory is missing or holds another log.
+    /// The log was deleted, replaced by another one, or moved out of the manager's directories.
     Gone,
 }
 
@@ -72,12 +77,19 @@ pub(super) struct Refresher {
     producer_expiration_ms: i64,
     /// Held during a refresh. In the lock order it takes the place of the flush lock.
     seen: Mutex<Seen>,
+    /// Versions of the writer history and the leader epoch checkpoint that reuse no known offset. A leaf lock.
+    harmless: Mutex<[FileVersion; 2]>,
+    /// Whether `klog.properties` may have changed since the manager read it.
+    has_new_properties: AtomicBool,
 }
 
 /// What the last refresh saw.
 #[derive(Debug)]
 pub(super) struct Seen {
     dir: FileIdentity,
+    log_id: Option<Uuid>,
+    properties: FileVersion,
+    writers: Writers,
     listed: Listed,
     listing: Listing,
     /// Whether the log was loaded and not refreshed since. It may lack changes made during the load.
@@ -129,14 +141,19 @@ enum Attempt {
     Again,
     /// The log must be loaded again. It is known to be valid below this offset.
     Reload(Offset),
+    /// The directory holds another log.
+    Gone,
 }
 
 /// Loads a log without changing it.
 pub(super) fn load(source: Source<'_>) -> Result<(Loaded, Seen)> {
     let (identity, options) = (source.fs.stat(source.dir)?.identity, source.options);
-    let (loaded, listing) = reload::load(source)?;
+    let (loaded, listing, writers) = reload::load(source)?;
     let seen = Seen {
         dir: identity,
+        log_id: None,
+        properties: FileVersion::MISSING,
+        writers,
         listed: Listed::NEVER,
         listing,
         is_new: true,
@@ -167,29 +184,34 @@ impl Refresher {
             writer: Arc::clone(writer),
             producer_expiration_ms: options.producer_expiration_ms,
             seen: Mutex::new(seen),
+            harmless: Mutex::new([FileVersion::MISSING; 2]),
+            has_new_properties: AtomicBool::new(false),
         }
     }
 
-    /// Applies the owner's changes since the last refresh, with its checkpoints if they were read again.
-    pub(super) fn refresh(&self, stored: Option<&Stored>) -> Result<Refreshed> {
+    /// Applies the owner's changes since the last refresh, with its checkpoints if they were read again. If the log's
+    /// directory has disappeared, the log is searched in `places`.
+    pub(super) fn refresh(
+        &self,
+        stored: Option<&Stored>,
+        places: impl Fn() -> Result<Vec<(LogPlace, Stored)>>,
+    ) -> Result<Refreshed> {
         let _order = Held::enter(Level::Flush);
         let seen = &mut *self.seen.lock();
         seen.stored = stored.copied().unwrap_or(seen.stored);
         for attempt in 1..=ATTEMPTS_MAX {
-            let Some(stat) = self.stat_dir(seen)? else {
-                return Ok(Refreshed::Gone);
+            let step = match self.stat_dir(seen)? {
+                Some(stat) => self.refresh_once(seen, &stat),
+                None => self.relocate(seen, &places),
             };
-            let is_done = self.refresh_once(seen, &stat).and_then(|step| match step {
-                Attempt::Done => Ok(true),
-                Attempt::Again => Ok(false),
-                Attempt::Reload(valid_below) => {
-                    seen.listed = Listed::NEVER;
-                    self.reload(seen, valid_below).map(|()| false)
-                }
-            });
-            match is_done {
-                Ok(true) => break,
-                Ok(false) => {}
+            let step = match step {
+                Ok(Attempt::Done) => break,
+                Ok(Attempt::Gone) => return Ok(Refreshed::Gone),
+                Ok(Attempt::Reload(valid_below)) => self.reload(seen, valid_below, None),
+                other => other.map(drop),
+            };
+            match step {
+                Ok(()) => {}
                 Err(e) if e.is_changed_meanwhile() && attempt < ATTEMPTS_MAX => {
                     seen.listed = Listed::NEVER;
                 }
@@ -198,6 +220,15 @@ impl Refresher {
         }
         // Whatever is still changing is left to the next refresh.
         Ok(Refreshed::UpToDate)
+    }
+
+    pub(super) fn mark_properties_changed(&self) {
+        self.has_new_properties.store(true, Ordering::SeqCst);
+    }
+
+    /// Returns whether a refresh has found a new `klog.properties` since the last call.
+    pub(super) fn take_properties_change(&self) -> bool {
+        self.has_new_properties.swap(false, Ordering::SeqCst)
     }
 
     /// Returns `None` if the log's directory was deleted or replaced.
@@ -214,7 +245,9 @@ impl Refresher {
         let is_current = seen.listed.is_current(dir.modified);
         if !is_current {
             let now = SystemClock.monotonic();
-            self.refresh_topic_id()?;
+            if !self.refresh_ids(seen)? {
+                return Ok(Attempt::Gone);
+            }
             let Some(listing) = Listing::settled(self.local.fs(), &self.local.dir())? else {
                 return Ok(Attempt::Again);
             };
@@ -225,10 +258,15 @@ impl Refresher {
             seen.listing = listing;
             is_relisted = true;
         }
-        if self.was_truncated(seen.last.as_ref())? {
+        if !self.refresh_writers(seen)? || self.was_truncated(seen.last.as_ref())? {
             return Ok(Attempt::Reload(Offset::ZERO));
         }
+        let end = self.published.end_offset();
         let progress = self.replay(seen)?;
+        // The batches may be those of a writer that has just started.
+        if self.published.end_offset() > end && !self.refresh_writers(seen)? {
+            return Ok(Attempt::Reload(Offset::ZERO));
+        }
         if is_relisted
             && let Some(lines) = self.read_file(epoch_checkpoint::FILE, epoch_checkpoint::parse)?
         {
@@ -275,18 +313,29 @@ impl Refresher {
         Ok(None)
     }
 
-    /// The owner may store the topic id after creating the log. A different id means another log: NOT_FOUND.
-    fn refresh_topic_id(&self) -> Result<()> {
-        let Some(found) = self.read_file(partition_metadata::FILE, partition_metadata::parse)?
-        else {
-            return Ok(());
-        };
-        match self.local.topic_id() {
-            None => self.local.mirror_topic_id(found),
-            Some(id) if id == found || id == Uuid::ZERO => {}
-            Some(_) => return Err(gone(&self.local.dir())),
+    fn ids(&self, seen: &Seen) -> Ids {
+        Ids {
+            log: seen.log_id,
+            topic: self.local.topic_id(),
         }
-        Ok(())
+    }
+
+    /// Learns the ids that the owner has stored. Returns false if they are those of another log.
+    fn refresh_ids(&self, seen: &mut Seen) -> Result<bool> {
+        let (fs, dir) = (self.local.fs(), self.local.dir());
+        let properties = FileVersion::of(fs, &dir.join(log_properties::FILE))?;
+        let (known, found) = (self.ids(seen), Ids::read(fs, &dir)?);
+        if known.matches(&found) == Some(false) {
+            return Ok(false);
+        }
+        seen.log_id = known.log.or(found.log);
+        if let (None, Some(id)) = (known.topic, found.topic) {
+            self.local.mirror_topic_id(id);
+        }
+        if std::mem::replace(&mut seen.properties, properties) != properties {
+            self.mark_properties_changed();
+        }
+        Ok(true)
     }
 
     /// Returns `None` if the file is missing or invalid, as it may be while the owner writes it.

@@ -1,18 +1,21 @@
-//! Loads a read-only log, at first and after each truncation.
+//! Loads a read-only log, at first and after each truncation or move.
 
 use std::sync::Arc;
 
+use super::lineage::{Ids, Writers};
 use super::listing::Listing;
-use super::{ATTEMPTS_MAX, Refresher, Seen, gone, overlay};
+use super::{ATTEMPTS_MAX, Attempt, Listed, Refresher, Seen, Stored, gone, overlay};
 use crate::error::Result;
 use crate::io::exists;
 use crate::log::corruption_rules::{CorruptionRules, Custody};
 use crate::log::load::{self, HighWatermark, LoadOptions, Loaded, Source};
+use crate::log::local::LogPlace;
 use crate::log::producer_log::Shutdown;
 use crate::types::Offset;
 
-/// Loads a log, and returns the listing from before the load. Starts again if the owner deletes a file meanwhile.
-pub(super) fn load(source: Source<'_>) -> Result<(Loaded, Listing)> {
+/// Loads a log, and returns the listing and the writer history from before the load. Starts again if the owner deletes a
+/// file or reuses offsets meanwhile.
+pub(super) fn load(source: Source<'_>) -> Result<(Loaded, Listing, Writers)> {
     let rules = &CorruptionRules {
         custody: Custody::ReadOnly,
         ..source.rules.clone()
@@ -24,26 +27,61 @@ pub(super) fn load(source: Source<'_>) -> Result<(Loaded, Listing)> {
             Err(e) if !e.is_changed_meanwhile() => return Err(e),
             Err(_) if !exists(&**source.fs, source.dir)? => return Err(gone(source.dir)),
             Err(_) if loads < ATTEMPTS_MAX => {}
+            Ok((_, _, writers))
+                if loads < ATTEMPTS_MAX && !writers.is_current(&**source.fs, source.dir)? => {}
             outcome => return outcome,
         }
     }
 }
 
-fn load_once(source: Source<'_>) -> Result<(Loaded, Listing)> {
+fn load_once(source: Source<'_>) -> Result<(Loaded, Listing, Writers)> {
     // Before the load, so that the next refresh detects what is replaced during it.
     let listing = Listing::settled(&**source.fs, source.dir)?.unwrap_or_default();
+    let writers = Writers::read(&**source.fs, source.dir)?;
     let fs = &overlay(source.fs);
     let loaded = load::load(Source { fs, ..source })?;
     for segment in &loaded.segments {
         // Read now, because it may be replaced together with its segment.
         segment.aborted_txns()?;
     }
-    Ok((loaded, listing))
+    Ok((loaded, listing, writers))
 }
 
 impl Refresher {
-    /// Loads the log again. Running reads start again, and handles stay valid.
-    pub(super) fn reload(&self, seen: &mut Seen, valid_below: Offset) -> Result<()> {
+    /// Continues in the first of `places` that holds this log, which its owner has moved or restored.
+    pub(super) fn relocate(
+        &self,
+        seen: &mut Seen,
+        places: impl Fn() -> Result<Vec<(LogPlace, Stored)>>,
+    ) -> Result<Attempt> {
+        // Twice, because the log may move to a directory that was just searched.
+        for _ in 0..2 {
+            for (place, stored) in places()? {
+                let identity = match self.local.fs().stat(&place.dir) {
+                    Err(e) if e.is_not_found() => continue,
+                    stat => stat?.identity,
+                };
+                let found = Ids::read(self.local.fs(), &place.dir)?;
+                if self.ids(seen).matches(&found) == Some(true) {
+                    seen.stored = stored;
+                    self.reload(seen, Offset::ZERO, Some(&place))?;
+                    seen.dir = identity;
+                    return Ok(Attempt::Again);
+                }
+            }
+        }
+        Ok(Attempt::Gone)
+    }
+
+    /// Loads the log again, from `place` if it has moved. Running reads start again, and handles stay valid.
+    pub(super) fn reload(
+        &self,
+        seen: &mut Seen,
+        valid_below: Offset,
+        place: Option<&LogPlace>,
+    ) -> Result<()> {
+        seen.listed = Listed::NEVER;
+        let dir = place.map_or_else(|| self.local.dir(), |place| place.dir.as_path().into());
         let is_watermark_manual = self.writer.lock().is_watermark_manual();
         let options = LoadOptions {
             // The owner may be writing.
@@ -61,18 +99,26 @@ impl Refresher {
             spare_threads: Arc::default(),
             new_name: None,
         };
-        let (loaded, listing) = load(Source {
+        let (loaded, listing, writers) = load(Source {
             fs: self.local.shared_fs(),
             clock: self.local.clock(),
-            dir: &self.local.dir(),
+            dir: &dir,
             options: &options,
             rules: &CorruptionRules::default(),
         })?;
+        if self.ids(seen).matches(&Ids::read(self.local.fs(), &dir)?) == Some(false) {
+            // The next attempt finds the other log.
+            return Err(gone(&dir));
+        }
+        let first_removed = self.first_removed(seen, &loaded, &writers)?;
         seen.last = loaded.writer.segment().last_batch()?;
         seen.listing = listing;
+        seen.writers = writers;
         seen.is_new = true;
         let topic_id = loaded.topic_id;
-        self.writer.lock().reload(loaded, &options);
+        self.writer
+            .lock()
+            .reload(loaded, &options, first_removed, place);
         if let Some(id) = topic_id {
             self.local.mirror_topic_id(id);
         }

@@ -30,7 +30,7 @@ impl Remover {
         };
         // Read first, so that an unreadable segment fails the call without a change.
         let plan = kept.plan_cut(target)?;
-        let aborted = plan.aborted();
+        let (aborted, first_removed) = (plan.aborted(), plan.first_removed());
         let list = segments.without_above(kept.base_offset());
         let above = &segments.as_slice()[list.len()..];
         let (start, high_watermark) = (
@@ -38,7 +38,7 @@ impl Remover {
             writer.high_watermark().min(target),
         );
         let truncated = writer
-            .begin_truncation(list, start, high_watermark, target, || {
+            .begin_truncation(list, start, high_watermark, target, first_removed, || {
                 kept.take_cut(plan, self.local.clock().now()).map(Some)
             })
             .and_then(|()| self.retire_from_last(&mut writer, above))
@@ -71,7 +71,9 @@ impl Remover {
         let all = self.published.segments();
         let (none, high_watermark) = (SegmentList::new([]), target.max(start));
         let truncated = writer
-            .begin_truncation(none, start, high_watermark, target, || Ok(None))
+            .begin_truncation(none, start, high_watermark, target, Offset::ZERO, || {
+                Ok(None)
+            })
             .and_then(|()| self.retire_from_last(writer, all.as_slice()))
             .and_then(|()| writer.restart());
         writer.end_truncation(truncated)

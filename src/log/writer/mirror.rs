@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use super::{State, WriterGuard};
 use crate::format::batch::{Batch, BatchHeader};
+use crate::log::dir::{Event, EventKind};
 use crate::log::load::{LoadOptions, Loaded};
+use crate::log::local::LogPlace;
 use crate::log::report::LoadNotes;
 use crate::segment::{Segment, SegmentWriter};
 use crate::state::epochs::EpochCache;
@@ -67,11 +69,31 @@ impl WriterGuard<'_> {
         *self.state.epochs.cache_mut() = stored;
     }
 
-    /// Switches to a new load of the log.
-    pub(crate) fn reload(&mut self, loaded: Loaded, options: &LoadOptions) {
+    /// Switches to a new load of the log, which lacks the known records from `first_removed` on. `place` is its new
+    /// directory if it has moved.
+    pub(crate) fn reload(
+        &mut self,
+        loaded: Loaded,
+        options: &LoadOptions,
+        first_removed: Option<Offset>,
+        place: Option<&LogPlace>,
+    ) {
         let truncation = self.published.begin_truncation();
+        if let Some(first) = first_removed {
+            truncation.record(first, first);
+        }
+        if let Some(place) = place {
+            self.local.mirror_move(place);
+            self.published.move_waiters();
+        }
         truncation.reload(&loaded);
         *self.state = State::new(loaded, options);
         self.publish();
+        drop(truncation);
+        self.published.notify();
+        if let offset @ Some(_) = first_removed {
+            self.local
+                .emit(EventKind::Truncated, |event| Event { offset, ..event });
+        }
     }
 }

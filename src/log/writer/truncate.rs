@@ -15,13 +15,15 @@ use crate::segment::{SegmentWriter, path_of};
 use crate::types::Offset;
 
 impl WriterGuard<'_> {
-    /// Shows readers the log that ends at `offset`, before any file changes. `reopen` returns the new active segment, if one remains.
+    /// Shows readers the log that ends at `offset` and lacks the records from `first_removed` on, before any file changes.
+    /// `reopen` returns the new active segment, if one remains.
     pub(crate) fn begin_truncation(
         &mut self,
         segments: SegmentList,
         start: Offset,
         high_watermark: Offset,
         offset: Offset,
+        first_removed: Offset,
         reopen: impl FnOnce() -> Result<Option<SegmentWriter>>,
     ) -> Result<()> {
         let truncation = self.published.begin_truncation();
@@ -34,6 +36,7 @@ impl WriterGuard<'_> {
             self.state.end = offset;
             self.state.is_recorded = false;
             self.state.set_high_watermark(high_watermark);
+            truncation.record(first_removed.max(self.published.start_offset()), offset);
             truncation.shorten(
                 segments,
                 start,

@@ -92,7 +92,7 @@ impl Lifecycle {
         self.topics.admit(log);
     }
 
-    /// Connects a log to the committed offsets and, if it is read-only, to its owner's checkpoints.
+    /// Connects a log to the committed offsets and, if it is read-only, to its owner's directories.
     fn link(&self, log: &Arc<Log>) {
         if let Some(refresher) = &self.refresher {
             refresher.link(log);

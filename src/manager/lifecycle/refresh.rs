@@ -11,8 +11,8 @@ use parking_lot::Mutex;
 use super::Lifecycle;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::names::{DirKind, classify_dir};
-use crate::io::{EntryKind, FileIdentity, FileSystem, exists};
-use crate::log::{Log, OwnerCheckpoints, Refreshed, Stored};
+use crate::io::{Clock, EntryKind, FileSystem, exists};
+use crate::log::{DirHealth, FileVersion, Log, LogPlace, OwnerDirs, Refreshed, Stored};
 use crate::manager::Role;
 use crate::manager::context::Context;
 use crate::manager::dirs::{Checkpoints, Dirs, LogDir};
@@ -21,7 +21,7 @@ use crate::types::{TimestampMs, TopicPartition};
 
 /// What a read-only manager keeps between two refreshes.
 pub(super) struct Refresher {
-    dirs: Vec<Arc<OwnersDir>>,
+    dirs: Arc<Vec<OwnersDir>>,
     /// The wall time at which producers were last expired.
     expired_at: Mutex<TimestampMs>,
 }
@@ -30,26 +30,25 @@ impl Refresher {
     pub(super) fn new(context: &Context, dirs: &Dirs) -> Self {
         let of = |dir: &LogDir| OwnersDir {
             fs: context.shared_fs(),
+            clock: Arc::clone(context.clock()),
             path: dir.path().to_path_buf(),
+            health: Arc::clone(dir.health()),
             cached: Mutex::default(),
         };
         Self {
-            dirs: dirs.all().iter().map(of).map(Arc::new).collect(),
+            dirs: Arc::new(dirs.all().iter().map(of).collect()),
             expired_at: Mutex::new(context.clock().now()),
         }
     }
 
-    /// Lets a read-only log refresh itself while a caller waits for it.
+    /// Lets a read-only log refresh itself, and follow a move.
     pub(super) fn link(&self, log: &Log) {
-        let is_parent = |dir: &&Arc<OwnersDir>| log.dir().parent() == Some(&dir.path);
-        if let Some(dir) = self.dirs.iter().find(is_parent) {
-            log.link_checkpoints(dir.clone());
-        }
+        log.link_owner(self.dirs.clone());
     }
 
     fn checkpoints(&self, dir: &LogDir) -> Result<Arc<Checkpoints>> {
         let found = self.dirs.iter().find(|other| other.path == dir.path());
-        found.map_or_else(|| Ok(Arc::default()), |dir| dir.checkpoints())
+        found.map_or_else(|| Ok(Arc::default()), OwnersDir::checkpoints)
     }
 }
 
@@ -57,15 +56,17 @@ impl Refresher {
 #[derive(Debug)]
 struct OwnersDir {
     fs: Arc<dyn FileSystem>,
+    clock: Arc<dyn Clock>,
     path: PathBuf,
+    health: Arc<DirHealth>,
     cached: Mutex<Cached>,
 }
 
 /// A directory's checkpoints as they were last read.
 #[derive(Debug, Default)]
 struct Cached {
-    /// Identifies the files that they were read from. The owner replaces each file as a whole.
-    files: Vec<Option<(FileIdentity, TimestampMs, u64)>>,
+    /// The files that they were read from.
+    files: Vec<FileVersion>,
     checkpoints: Arc<Checkpoints>,
 }
 
@@ -75,11 +76,7 @@ impl OwnersDir {
         let mut cached = self.cached.lock();
         let mut files = Vec::new();
         for name in Checkpoints::FILES {
-            files.push(match self.fs.stat(&self.path.join(name)) {
-                Ok(stat) => Some((stat.identity, stat.modified, stat.len)),
-                Err(e) if e.is_not_found() => None,
-                Err(e) => return Err(e),
-            });
+            files.push(FileVersion::of(&*self.fs, &self.path.join(name))?);
         }
         if files != cached.files {
             // A malformed file is treated as empty.
@@ -90,9 +87,28 @@ impl OwnersDir {
     }
 }
 
-impl OwnerCheckpoints for OwnersDir {
+impl OwnerDirs for Vec<OwnersDir> {
     fn stored(&self, log: &Log) -> Result<Stored> {
-        Ok(self.checkpoints()?.stored(log.partition()))
+        let path = log.dir();
+        let dir = self.iter().find(|dir| path.parent() == Some(&dir.path));
+        let checkpoints = dir.map_or_else(|| Ok(Arc::default()), OwnersDir::checkpoints)?;
+        Ok(checkpoints.stored(log.partition()))
+    }
+
+    fn places(&self, log: &Log) -> Result<Vec<(LogPlace, Stored)>> {
+        let partition = log.partition();
+        let place = |dir: &OwnersDir| {
+            let place = LogPlace {
+                partition: partition.clone(),
+                dir: dir.path.join(partition.to_string()),
+                fs: Arc::clone(&dir.fs),
+                clock: Arc::clone(&dir.clock),
+                health: Arc::clone(&dir.health),
+            };
+            Ok((place, dir.checkpoints()?.stored(partition)))
+        };
+        let online = self.iter().filter(|dir| dir.health.check().is_ok());
+        online.map(place).collect()
     }
 }
 
@@ -114,14 +130,21 @@ impl Lifecycle {
         let _loading = self.registry.lock_loading();
         self.context.check_open()?;
         let (mut first, mut found) = (Ok(()), Vec::new());
+        let logs = self.registry.logs();
         for dir in self.dirs.online() {
-            let listed = refresher.checkpoints(dir).and_then(|checkpoints| {
-                for log in self.registry.logs().iter().filter(|log| dir.holds(log)) {
+            let refreshed = refresher.checkpoints(dir).map(|checkpoints| {
+                for log in logs.iter().filter(|log| dir.holds(log)) {
                     let refreshed = self.refresh_one(log, &checkpoints.stored(log.partition()));
                     first = first.clone().and(refreshed);
                 }
-                self.find_new(dir, &checkpoints)
             });
+            first = first.and(refreshed);
+        }
+        first = first.and(self.topics.reread_changed(&logs));
+        // After all logs, because a deleted one may have been created again in any directory.
+        for dir in self.dirs.online() {
+            let checkpoints = refresher.checkpoints(dir);
+            let listed = checkpoints.and_then(|checkpoints| self.find_new(dir, &checkpoints));
             first = first.and(listed.map(|new| found.extend(new)));
         }
         // A transient failure is recorded again below if it persists.
@@ -174,7 +197,7 @@ impl Lifecycle {
         let stored = refresher.checkpoints(dir)?.stored(partition);
         self.refresh_one(log, &stored)?;
         if log.check_open().is_ok() {
-            return Ok(());
+            return self.topics.reread_changed(std::slice::from_ref(log));
         }
         let _loading = self.registry.lock_loading();
         self.context.check_open()?;

@@ -3,6 +3,7 @@
 //! A log reads its configuration at each use, or when its next segment starts (config.md 5.11). A log that is created or
 //! loaded during a change gets the new configuration too: either it is already registered, or it reads the new one.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::{StoredTopics, Topics};
@@ -90,6 +91,29 @@ impl Topics {
             self.apply_config(topics, partitions_of(logs, topic));
             Ok(())
         })
+    }
+
+    /// Reads the stored configuration again for the topics of those read-only `logs` whose owner has changed it.
+    pub(crate) fn reread_changed(&self, logs: &[Arc<Log>]) -> Result<()> {
+        let changed = logs.iter().filter(|log| log.take_properties_change());
+        let names: BTreeSet<&str> = changed.map(|log| &*log.partition().topic).collect();
+        if names.is_empty() {
+            return Ok(());
+        }
+        let (logs, mut topics) = (self.registry.read(), self.stored.lock());
+        let mut first = Ok(());
+        for topic in names {
+            topics.remove_topic(topic);
+            for log in partitions_of(&logs, topic) {
+                topics.read(self.context.fs(), log.partition(), &log.dir());
+                if topics.is_unread(log.partition()) {
+                    log.mark_properties_changed();
+                }
+            }
+            first = first.and(topics.accept_passed(topic, &self.config()));
+            self.apply_config(&mut topics, partitions_of(&logs, topic));
+        }
+        first
     }
 
     /// As [`Self::reconfigure`], for a change that is stored. On a full disk, other topics may free space for it.

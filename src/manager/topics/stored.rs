@@ -243,6 +243,19 @@ impl StoredTopics {
         topic.members.is_empty() && self.by_name.remove(&*partition.topic).is_some()
     }
 
+    /// Removes a topic with all its partitions.
+    pub(super) fn remove_topic(&mut self, name: &str) {
+        self.by_name.remove(name);
+    }
+
+    /// Whether an I/O error prevented reading the partition's file.
+    pub(super) fn is_unread(&self, partition: &TopicPartition) -> bool {
+        let member = self.member(partition);
+        member.is_some_and(
+            |(_, member)| matches!(&member.file, FileState::Unreadable(e) if e.is_io()),
+        )
+    }
+
     /// Replaces a topic's stored overrides, in memory, with those that the program passed.
     pub(crate) fn accept_passed(&mut self, name: &str, config: &Resolved) -> Result<()> {
         match (

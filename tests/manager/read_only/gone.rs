@@ -74,9 +74,8 @@ fn a_partition_that_goes_to_another_directory_is_found_there() {
     for _ in 0..2 {
         follower.refresh().unwrap();
     }
-    let unknown = ErrorKind::UnknownTopicOrPartition;
-    assert_eq!(t.check_open().unwrap_err().kind(), unknown);
     let moved = followed(&follower, "t-0");
+    assert!(std::sync::Arc::ptr_eq(&t, &moved), "the handle stays valid");
     assert_eq!(
         (moved.dir(), offsets(&moved, 0).len()),
         (std::sync::Arc::from(other.join("t-0")), 5)

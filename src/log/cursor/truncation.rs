@@ -1,0 +1,67 @@
+//! How a cursor reacts to a truncation of its log.
+
+use super::Cursor;
+use crate::error::{ErrorKind, Result};
+
+impl Cursor {
+    /// Drops the read-ahead after the truncation counter has changed. If the cursor had passed removed records, moves it to
+    /// the offset to resume at, and fails.
+    #[cold]
+    pub(super) fn handle_truncation(&mut self) -> Result<()> {
+        let (position, has_reported_end) = (self.position(), self.has_reported_end);
+        let published = &self.log.published;
+        let (truncations, removed, resume) = loop {
+            let truncations = published.truncations();
+            let removed = published.first_removed_below(position, self.truncations);
+            let first_base = published.segments().first().map(|s| s.base_offset());
+            let resume = removed.max(first_base).max(Some(published.start_offset()));
+            if published.is_unchanged_since(truncations) {
+                break (truncations, removed, resume);
+            }
+            std::hint::spin_loop();
+        };
+        let Some((removed, resume)) = removed.zip(resume) else {
+            self.seek(position);
+            (self.truncations, self.has_reported_end) = (truncations, has_reported_end);
+            return Ok(());
+        };
+        self.seek(resume);
+        self.truncations = truncations;
+        let text = format!(
+            "the log {} was truncated: records from offset {removed} on were removed, and the cursor was at offset \
+             {position}; the next read resumes at offset {resume}",
+            self.log.partition()
+        );
+        let error = self.log.local.error(ErrorKind::OffsetOutOfRange, text);
+        Err(error.at_offset(removed).resuming_at(Some(resume.0)))
+    }
+
+    /// Fills the empty buffer with batches that continue the records returned so far. Returns whether there were any.
+    #[inline]
+    pub(super) fn fill(&mut self, max_records: usize) -> Result<bool> {
+        loop {
+            let from = self.next;
+            let mut filled = match self.read_one_batch(max_records) {
+                Ok(false) => self.read_on(),
+                other => other,
+            };
+            if self.log.refresher.is_some()
+                && matches!(filled, Ok(true))
+                && let Err(error) = self.log.refresh_if_overwritten()
+            {
+                self.batch_at = self.filled;
+                filled = Err(error);
+            }
+            if self.log.published.truncations() == self.truncations {
+                return filled;
+            }
+            self.next = from;
+            self.handle_truncation()?;
+        }
+    }
+
+    /// The truncation counter for which the position is valid.
+    pub(crate) fn truncations(&self) -> u64 {
+        self.truncations
+    }
+}

@@ -1,0 +1,90 @@
+//! The recent truncations of a log. A cursor or a waiter remembers the truncation counter, and asks what happened since.
+
+use crate::types::Offset;
+
+/// The most truncations that are kept apart. Older ones are merged, which can only lower the offset that is reported.
+const ENTRIES_MAX: usize = 1024;
+
+/// What one truncation removed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Removed {
+    /// The first offset that was removed. It is below `target` if that was inside a batch, or if the whole log was removed.
+    pub(super) first: Offset,
+    /// The log end offset after the truncation.
+    pub(super) target: Offset,
+    /// The log end offset before it.
+    pub(super) old_end: Offset,
+}
+
+/// Each truncation with the value of the truncation counter at its end, oldest first.
+#[derive(Debug, Default)]
+pub(super) struct History(Vec<(u64, Removed)>);
+
+impl History {
+    pub(super) fn add(&mut self, counter: u64, removed: Removed) {
+        if self.0.len() == ENTRIES_MAX {
+            let (_, oldest) = self.0.remove(0);
+            if let Some((_, next)) = self.0.first_mut() {
+                next.first = next.first.min(oldest.first);
+                next.target = next.target.min(oldest.target);
+                next.old_end = next.old_end.max(oldest.old_end);
+            }
+        }
+        self.0.push((counter, removed));
+    }
+
+    /// Lowers `position` to the `bound` of each truncation since `counter`. Returns `None` if none was below it. A position
+    /// beyond the old log end offset never referred to removed records, and stays.
+    pub(super) fn lower(
+        &self,
+        position: Offset,
+        counter: u64,
+        bound: fn(&Removed) -> Offset,
+    ) -> Option<Offset> {
+        let since = self.0.iter().filter(|(at, _)| *at > counter);
+        let lowered = since.fold(position, |position, (_, removed)| {
+            if position <= removed.old_end {
+                position.min(bound(removed))
+            } else {
+                position
+            }
+        });
+        (lowered < position).then_some(lowered)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn removed(target: i64, old_end: i64) -> Removed {
+        Removed {
+            first: Offset(target),
+            target: Offset(target),
+            old_end: Offset(old_end),
+        }
+    }
+
+    #[test]
+    fn only_later_truncations_below_a_position_inside_the_log_lower_it() {
+        let mut history = History::default();
+        history.add(2, removed(3, 12));
+        history.add(4, removed(9, 10));
+        let lower = |position, counter| history.lower(Offset(position), counter, |r| r.target);
+        assert_eq!(lower(10, 0), Some(Offset(3)));
+        assert_eq!(lower(10, 2), Some(Offset(9)));
+        assert_eq!(lower(10, 3), Some(Offset(9)), "seen while it was running");
+        assert_eq!([lower(10, 4), lower(9, 2), lower(11, 2)], [None; 3]);
+    }
+
+    #[test]
+    fn merged_truncations_are_still_reported() {
+        let mut history = History::default();
+        for n in 1..=3000_u32 {
+            history.add(2 * u64::from(n), removed(n.into(), i64::from(n) + 1));
+        }
+        assert_eq!(history.0.len(), ENTRIES_MAX);
+        assert_eq!(history.lower(Offset(2), 0, |r| r.first), Some(Offset(1)));
+        assert_eq!(history.lower(Offset(2900), 5798, |r| r.first), None);
+    }
+}

@@ -1,0 +1,238 @@
+//! Decides whether a directory still holds the same log, and from which offset on its records were replaced.
+//!
+//! The ids in `klog.properties` and `partition.metadata` identify the log. klog records each reuse of offsets in the writer
+//! history, and a broker in the leader epochs. The last known batch reveals changes by anything else.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use super::{Refresher, Seen};
+use crate::error::Result;
+use crate::format::batch::BatchHeader;
+use crate::format::uuid::Uuid;
+use crate::format::writer_history::{self, WriterHistory};
+use crate::format::{epoch_checkpoint, log_properties, partition_metadata};
+use crate::io::{FileIdentity, FileSystem, SMALL_FILE_BYTES_MAX, read_parsed};
+use crate::log::load::Loaded;
+use crate::log::lock_order::{Held, Level};
+use crate::log::properties::PropertiesFile;
+use crate::log::segments::SegmentList;
+use crate::segment::BatchScan;
+use crate::state::epochs::EpochCache;
+use crate::types::{Offset, TimestampMs};
+
+/// Identifies one version of a file that its owner replaces as a whole, or its absence.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct FileVersion(FileIdentity, TimestampMs, u64);
+
+impl FileVersion {
+    pub(crate) const MISSING: Self = Self(
+        FileIdentity {
+            device: 0,
+            inode: 0,
+            born_ns: 0,
+        },
+        TimestampMs::NONE,
+        0,
+    );
+
+    pub(crate) fn of(fs: &dyn FileSystem, path: &Path) -> Result<Self> {
+        match fs.stat(path) {
+            Ok(stat) => Ok(Self(stat.identity, stat.modified, stat.len)),
+            Err(e) if e.is_not_found() => Ok(Self::MISSING),
+            Err(e) => Err(e),
+        }
+    }
+}
+
+/// The ids of a log. Each may be stored only after the log was created.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Ids {
+    pub(super) log: Option<Uuid>,
+    pub(super) topic: Option<Uuid>,
+}
+
+impl Ids {
+    /// An invalid file has no id: its owner may be writing it.
+    pub(super) fn read(fs: &dyn FileSystem, dir: &Path) -> Result<Self> {
+        let properties = PropertiesFile::read(fs, dir)?;
+        let (path, parse) = (
+            dir.join(partition_metadata::FILE),
+            partition_metadata::parse,
+        );
+        Ok(Self {
+            log: properties.and_then(|file| log_properties::parse(&file.content).ok()?.log_id),
+            topic: read_parsed(fs, &path, SMALL_FILE_BYTES_MAX, parse)?.and_then(Result::ok),
+        })
+    }
+
+    /// Whether both belong to the same log. Returns `None` if they have no kind of id in common.
+    pub(super) fn matches(&self, other: &Self) -> Option<bool> {
+        let topics = self.topic.filter(|id| *id != Uuid::ZERO).zip(other.topic);
+        let pairs = [self.log.zip(other.log), topics].into_iter().flatten();
+        pairs.map(|(a, b)| a == b).reduce(|a, b| a && b)
+    }
+}
+
+/// A writer history, and the version of the file that it was read from.
+#[derive(Clone, Debug)]
+pub(super) struct Writers {
+    version: FileVersion,
+    history: WriterHistory,
+}
+
+impl Writers {
+    pub(super) fn read(fs: &dyn FileSystem, dir: &Path) -> Result<Self> {
+        let version = FileVersion::of(fs, &dir.join(writer_history::FILE))?;
+        let history = crate::log::writer_history::read(fs, dir)?;
+        Ok(Self { version, history })
+    }
+
+    pub(super) fn is_current(&self, fs: &dyn FileSystem, dir: &Path) -> Result<bool> {
+        Ok(FileVersion::of(fs, &dir.join(writer_history::FILE))? == self.version)
+    }
+
+    /// The first offset below `end` that has another writer in `newer`.
+    fn first_reused(&self, newer: &Self, end: Offset) -> Option<Offset> {
+        let first = self.history.first_difference(&newer.history);
+        first.filter(|first| *first < end)
+    }
+}
+
+impl Refresher {
+    /// Updates the writer history. Returns false, without a change, if known offsets were reused.
+    pub(super) fn refresh_writers(&self, seen: &mut Seen) -> Result<bool> {
+        let (fs, dir) = (self.local.fs(), self.local.dir());
+        if !seen.writers.is_current(fs, &dir)? {
+            let (now, end) = (Writers::read(fs, &dir)?, self.published.end_offset());
+            if seen.writers.first_reused(&now, end).is_some() {
+                return Ok(false);
+            }
+            // The file is also missing once the directory has moved away.
+            if now.version != FileVersion::MISSING {
+                seen.writers = now;
+            }
+        }
+        Ok(true)
+    }
+
+    /// Whether the owner has reused known offsets since the last refresh, so that a read may have returned the new records.
+    /// Usually takes two `stat` calls.
+    pub(crate) fn is_overwritten(&self) -> Result<bool> {
+        let (fs, dir) = (self.local.fs(), self.local.dir());
+        let versions = [
+            FileVersion::of(fs, &dir.join(writer_history::FILE))?,
+            FileVersion::of(fs, &dir.join(epoch_checkpoint::FILE))?,
+        ];
+        if *self.harmless.lock() == versions {
+            return Ok(false);
+        }
+        let _order = Held::enter(Level::Flush);
+        let seen = self.seen.lock();
+        let end = self.published.end_offset();
+        if !seen.writers.is_current(fs, &dir)? {
+            let now = Writers::read(fs, &dir)?;
+            // A deleted log can be read until the next refresh.
+            if now.version != FileVersion::MISSING && seen.writers.first_reused(&now, end).is_some()
+            {
+                return Ok(true);
+            }
+        }
+        let lines = self.read_file(epoch_checkpoint::FILE, epoch_checkpoint::parse)?;
+        let stored = EpochCache::from_lines(&lines.unwrap_or_default());
+        if first_of_newer_epoch(self.writer.lock().epochs(), &stored).is_some_and(|at| at < end) {
+            return Ok(true);
+        }
+        *self.harmless.lock() = versions;
+        Ok(false)
+    }
+
+    /// The first known offset whose record `loaded` lacks or has replaced, apart from retention and compaction.
+    pub(super) fn first_removed(
+        &self,
+        seen: &Seen,
+        loaded: &Loaded,
+        writers: &Writers,
+    ) -> Result<Option<Offset>> {
+        let (start, end) = (self.published.start_offset(), self.published.end_offset());
+        let (known, epochs) = (self.writer.lock().epochs().clone(), loaded.epochs.cache());
+        let is_replaced = match &seen.last {
+            Some(last) => last_batch_below(&loaded.segments, last.header.last_offset.next())?
+                .is_some_and(|found| replaces(&found, &last.header)),
+            None => false,
+        };
+        let by_epoch = if is_replaced || loaded.end < end {
+            first_of_other_epoch(&known, epochs)
+        } else {
+            first_of_newer_epoch(&known, epochs)
+        };
+        let reused = seen.writers.first_reused(writers, end);
+        let reused = reused.into_iter().chain(by_epoch).filter(|at| *at < end);
+        let first = match reused.min() {
+            Some(reused) => self.start_of_gap(seen, loaded, reused)?,
+            // Nothing says where the change begins.
+            None if is_replaced => start,
+            None => end,
+        };
+        Ok(Some(first.min(loaded.end)).filter(|first| *first < end))
+    }
+
+    /// A truncation to an offset inside a batch removes the whole batch, and leaves a gap before the offset `reused`. Returns
+    /// where that gap starts. The gaps of compaction and of earlier truncations do not count.
+    fn start_of_gap(&self, seen: &Seen, loaded: &Loaded, reused: Offset) -> Result<Offset> {
+        if self.local.config().cleanup_policy.compact || reused <= loaded.log_start {
+            return Ok(reused);
+        }
+        let before = last_batch_below(&loaded.segments, reused)?;
+        let gap = before.map_or(Offset::ZERO, |batch| batch.last_offset.next());
+        let lowest = seen.writers.history.start_of_writer(reused);
+        Ok(gap.max(lowest).max(loaded.log_start).min(reused))
+    }
+}
+
+/// Where the first epoch of `now` starts that is newer than all `known` ones.
+fn first_of_newer_epoch(known: &EpochCache, now: &EpochCache) -> Option<Offset> {
+    let latest = known.latest()?;
+    let newer = now.entries().iter().find(|entry| entry.epoch > latest);
+    newer.map(|entry| entry.start_offset)
+}
+
+/// The first offset that has a different epoch in the two caches.
+fn first_of_other_epoch(known: &EpochCache, now: &EpochCache) -> Option<Offset> {
+    let entries = known.entries().iter().chain(now.entries());
+    let differs = |at: &Offset| {
+        let epochs = known.epoch_for_offset(*at).zip(now.epoch_for_offset(*at));
+        epochs.is_some_and(|(known, now)| known != now)
+    };
+    entries.map(|e| e.start_offset).filter(differs).min()
+}
+
+/// Whether `found` has offsets of the batch `known`, and is neither that batch nor what compaction or salvage left of it.
+fn replaces(found: &BatchHeader, known: &BatchHeader) -> bool {
+    let is_cleaned = found.record_count == 0
+        || (found.last_offset, found.leader_epoch) == (known.last_offset, known.leader_epoch)
+            && (found.record_count < known.record_count
+                || found.attributes.has_delete_horizon() && !known.attributes.has_delete_horizon());
+    known.is_v2() && found.last_offset >= known.base_offset && found != known && !is_cleaned
+}
+
+/// The last batch that starts below `offset`, up to any corruption.
+fn last_batch_below(segments: &SegmentList, offset: Offset) -> Result<Option<BatchHeader>> {
+    for segment in segments.iter().rev().filter(|s| s.base_offset() < offset) {
+        let entry = segment.with_indexes(|indexes| indexes.floor_offset(offset + -1))?;
+        let bytes = entry.map_or(0, |entry| u64::from(entry.position))..segment.size_bytes();
+        let mut scan = BatchScan::headers(Arc::clone(segment.file()), bytes);
+        let mut last = None;
+        loop {
+            match scan.next_batch() {
+                Ok(Some(batch)) if batch.header.base_offset < offset => last = Some(batch.header),
+                Err(e) if !e.is_corrupt_data() => return Err(e),
+                _ => break,
+            }
+        }
+        if last.is_some() {
+            return Ok(last);
+        }
+    }
+    Ok(None)
+}
