@@ -133,6 +133,8 @@ public:
     bool is_fatal() const noexcept { return (raw_.flags & KLOG_ERRF_FATAL) != 0; }
     bool is_dir_offline() const noexcept { return (raw_.flags & KLOG_ERRF_DIR_OFFLINE) != 0; }
     bool is_caller_bug() const noexcept { return (raw_.flags & KLOG_ERRF_CALLER_BUG) != 0; }
+    /** Whether a truncation removed records that the Cursor had passed. The Cursor resumes at its position(). */
+    bool is_log_truncation() const noexcept { return (raw_.flags & KLOG_ERRF_LOG_TRUNCATED) != 0; }
     std::string_view message() const noexcept { return std::string_view(raw_.message, raw_.message_len); }
     std::filesystem::path path() const { return std::string(raw_.path, raw_.path_len); }
     const klog_error &raw() const noexcept { return raw_; }

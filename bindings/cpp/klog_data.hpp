@@ -108,7 +108,7 @@ public:
 
     /**
      * Returns the next records; empty at the log end or after a timeout. They are valid until the next call or the
-     * Cursor's destruction, so keep the Cursor in a variable.
+     * Cursor's destruction, so keep the Cursor in a variable. After a truncation, see Error::is_log_truncation().
      */
     Result<Records> next() {
         forget();

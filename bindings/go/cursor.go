@@ -44,6 +44,8 @@ type Cursor struct {
 	result C.klog_read_result
 	err    C.klog_error
 	record Record
+	// Manager.truncations when the buffer was last known to be valid.
+	truncations uint64
 }
 
 // Cursor opens a cursor at an offset, which may be inside a batch. The first Next checks the offset.
@@ -93,6 +95,9 @@ func position(c C.klog_cursor, offset int64) int64 {
 // At the log end it returns io.EOF, and a later call returns newer records. With ReadOptions.Follow it waits instead,
 // without holding a thread, until a record arrives, ctx is done, or the cursor or log is closed. The cursor keeps its
 // position. Corruption is reported once, and the next call resumes after it.
+//
+// If a truncation removes records that the cursor has passed, one call fails with ErrOffsetOutOfRange, and the next one
+// continues at Error.ResumeOffset.
 func (c *Cursor) Next(ctx context.Context) (*Record, error) {
 	if done := ctx.Done(); done != nil {
 		select {
@@ -103,6 +108,11 @@ func (c *Cursor) Next(ctx context.Context) (*Record, error) {
 	}
 	if c.closed.Load() || c.log.manager.isClosed.Load() {
 		return nil, c.log.named(statusError(C.KLOG_ERR_CLOSED))
+	}
+	if c.packed.left != 0 && c.truncations != c.log.manager.truncations.Load() {
+		if err := c.checkTruncation(); err != nil {
+			return nil, err
+		}
 	}
 	if c.packed.left == 0 {
 		if err := c.fill(ctx); err != nil {
@@ -124,8 +134,7 @@ func (c *Cursor) fill(ctx context.Context) error {
 		if c.closed.Load() {
 			return c.log.named(statusError(C.KLOG_ERR_CLOSED))
 		}
-		c.result.struct_size = C.sizeof_klog_read_result
-		c.err.struct_size = C.sizeof_klog_error
+		c.prepareRead()
 		status := C.klog_cursor_next_packed(c.c, unsafe.Pointer(unsafe.SliceData(c.buf)), C.size_t(len(c.buf)), &c.result, &c.err)
 		switch status {
 		case C.KLOG_OK:
@@ -139,15 +148,54 @@ func (c *Cursor) fill(ctx context.Context) error {
 			if c.follow == nil {
 				return io.EOF
 			}
-			if err := c.follow.await(ctx, c.log, c.next, c.follow.MinBytes, c.gone); err != nil {
+			if err := c.follow.await(ctx, c.log, c.next, c.follow.MinBytes, c); err != nil {
 				return err
 			}
 		case C.KLOG_ERR_BUFFER_TOO_SMALL:
 			c.buf = make([]byte, max(int(c.result.bytes_needed), 2*len(c.buf)))
 		default:
-			return c.log.failed(status, &c.err)
+			if !c.isTruncation(status) {
+				return c.log.failed(status, &c.err)
+			}
+			if err := c.resume(); err != nil {
+				return err
+			}
 		}
 	}
+}
+
+func (c *Cursor) prepareRead() {
+	c.truncations = c.log.manager.truncations.Load()
+	c.result.struct_size = C.sizeof_klog_read_result
+	c.err.struct_size = C.sizeof_klog_error
+}
+
+func (c *Cursor) isTruncation(status C.klog_status) bool {
+	return status == C.KLOG_ERR_OFFSET_OUT_OF_RANGE && c.err.flags&C.KLOG_ERRF_LOG_TRUNCATED != 0
+}
+
+// checkTruncation asks the library for a truncation without reading a record. The next read reports any other error.
+func (c *Cursor) checkTruncation() error {
+	defer runtime.KeepAlive(c)
+	c.prepareRead()
+	if status := C.klog_cursor_next(c.c, nil, 0, &c.result, &c.err); !c.isTruncation(status) {
+		return nil
+	}
+	return c.resume()
+}
+
+// resume handles the truncation that the library has just reported. The library's cursor is ahead by the buffer, so this
+// one fails only if it has passed the removed offset too.
+func (c *Cursor) resume() error {
+	removed, resume := int64(c.err.offset), int64(c.result.next_offset)
+	if c.next <= removed && resume == removed {
+		c.packed.dropFrom(removed)
+		return nil
+	}
+	c.packed.left, c.next = 0, resume
+	failed := c.log.failed(C.KLOG_ERR_OFFSET_OUT_OF_RANGE, &c.err).(*Error)
+	failed.ResumeOffset = resume
+	return failed
 }
 
 // Batch describes the batch of the last record. It requires ReadOptions.BatchInfo.
@@ -169,8 +217,8 @@ func (c *Cursor) SeekTo(offset int64) error {
 }
 
 // All yields the records up to the log end or, with ReadOptions.Follow, until ctx is done. A record is valid until the
-// next iteration; use Record.Clone to keep it. Iteration continues after the error of a corrupt batch, and stops when
-// ctx is done or the cursor cannot read any further.
+// next iteration; use Record.Clone to keep it. Iteration continues after the error of a corrupt batch or a
+// truncation, and stops when ctx is done or the cursor cannot read any further.
 func (c *Cursor) All(ctx context.Context) iter.Seq2[Record, error] {
 	return func(yield func(Record, error) bool) {
 		for {
@@ -194,7 +242,8 @@ func (c *Cursor) All(ctx context.Context) iter.Seq2[Record, error] {
 // goesOn is whether a cursor gives more behind an error.
 func goesOn(err error) bool {
 	e, is := err.(*Error)
-	return is && (e.Status == ErrCorruptMessage || e.Status == ErrInvalidRecord || e.Status == ErrUnsupportedCompressionType)
+	return is && (e.Status == ErrCorruptMessage || e.Status == ErrInvalidRecord || e.Status == ErrUnsupportedCompressionType ||
+		e.ResumeOffset >= 0)
 }
 
 // Close closes the cursor and invalidates its records. Closing twice does nothing.

@@ -99,6 +99,16 @@ func (d *decoder) next(r *Record) error {
 	}
 }
 
+// dropFrom discards the records from an offset on.
+func (d *decoder) dropFrom(offset int64) {
+	ahead, dropped := *d, d.left
+	var record Record
+	for ahead.left > 0 && ahead.next(&record) == nil && record.Offset < offset {
+		dropped = ahead.left
+	}
+	d.left -= dropped
+}
+
 // BatchInfo is the header of a stored batch. See ReadOptions.BatchInfo.
 type BatchInfo struct {
 	BaseOffset, LastOffset int64

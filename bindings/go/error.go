@@ -29,7 +29,8 @@ type Error struct {
 	Partition int32
 	// Offset is that of the record concerned, -1 if none.
 	Offset int64
-	// ResumeOffset is where to continue after ReadRaw or Batches met a corrupt batch, -1 otherwise.
+	// ResumeOffset is where to continue after ReadRaw or Batches met a corrupt batch. With ErrOffsetOutOfRange it is
+	// where a Cursor continues after a truncation, which removed the records from Offset on. It is -1 otherwise.
 	ResumeOffset int64
 	// Position is a byte position in a file or buffer, or -1. With ErrBufferTooSmall it may be the required size.
 	Position int64

@@ -210,6 +210,7 @@ func (l *Log) Move(ctx context.Context, toDir int) error {
 // Refresh updates a read-only log with the changes made by the directory's owner.
 func (l *Log) Refresh() error {
 	defer runtime.KeepAlive(l)
+	defer l.manager.truncations.Add(1)
 	err := cError()
 	return l.failed(C.klog_manager_refresh(l.manager.c, l.c, &err), &err)
 }

@@ -9,6 +9,7 @@ import "runtime"
 // contains the offset, and reports whether anything was removed.
 func (l *Log) TruncateTo(offset int64) (bool, error) {
 	defer runtime.KeepAlive(l)
+	defer l.manager.truncations.Add(1)
 	var cut C.uint32_t
 	err := cError()
 	status := C.klog_truncate_to(l.c, C.int64_t(offset), &cut, &err)
@@ -19,6 +20,7 @@ func (l *Log) TruncateTo(offset int64) (bool, error) {
 // if start is -1.
 func (l *Log) TruncateFully(next, start int64) error {
 	defer runtime.KeepAlive(l)
+	defer l.manager.truncations.Add(1)
 	err := cError()
 	return l.failed(C.klog_truncate_fully(l.c, C.int64_t(next), C.int64_t(start), &err), &err)
 }

@@ -58,6 +58,8 @@ type Manager struct {
 	waits     waits
 	once      sync.Once
 	closed    error
+	// Counts the calls that may have truncated a log, so that cursors check their buffers.
+	truncations atomic.Uint64
 
 	manualClock bool
 	warnings    *warnings // nil if they are not logged
@@ -305,6 +307,7 @@ func (m *Manager) Dirs() ([]Dir, error) {
 
 // Refresh updates a read-only manager with the owner's changes. Deleted logs then return ErrUnknownTopicOrPartition.
 func (m *Manager) Refresh() error {
+	defer m.truncations.Add(1)
 	err := cError()
 	return newError(C.klog_manager_refresh(m.c, C.klog_log{}, &err), &err)
 }

@@ -52,17 +52,17 @@ type ReadOptions struct {
 }
 
 // await waits until there is more to be read from an offset on, in the way that the options say.
-func (o *ReadOptions) await(ctx context.Context, l *Log, offset int64, minBytes uint64, gone <-chan struct{}) error {
+func (o *ReadOptions) await(ctx context.Context, l *Log, offset int64, minBytes uint64, cursor *Cursor) error {
 	kind := [...]WaitKind{LogEnd: WaitLogEnd, HighWatermark: WaitHighWatermark, Committed: WaitLastStable}[o.Isolation]
 	within, cancel := ctx, func() {}
 	if o.MaxWait > 0 {
 		within, cancel = context.WithTimeout(ctx, o.MaxWait)
 	}
 	defer cancel()
-	_, err := l.wait(within, wanted{kind, offset, minBytes}, gone)
+	_, err := l.wait(within, wanted{kind, offset, minBytes}, cursor)
 	switch e, _ := err.(*Error); {
-	case err == nil || e.Status == ErrOffsetOutOfRange:
-		// Of a log that was cut the read tells.
+	case err == nil || e.Status == ErrOffsetOutOfRange && e.ResumeOffset < 0:
+		// The next read reports the truncation.
 		return nil
 	case e.Status == ErrCancelled && ctx.Err() == nil:
 		// The time is up: what there is will do.

@@ -50,8 +50,8 @@ func (w wanted) c(timeout C.int64_t) C.klog_wait_options {
 	}
 }
 
-// wait waits until what is wanted is there, ctx is done, or gone is closed.
-func (l *Log) wait(ctx context.Context, what wanted, gone <-chan struct{}) (int64, error) {
+// wait waits until what is wanted is there, ctx is done, or the cursor that it waits for, if any, is closed.
+func (l *Log) wait(ctx context.Context, what wanted, cursor *Cursor) (int64, error) {
 	defer runtime.KeepAlive(l)
 	if ctx.Err() != nil {
 		return 0, l.named(cancelled(ctx))
@@ -64,6 +64,15 @@ func (l *Log) wait(ctx context.Context, what wanted, gone <-chan struct{}) (int6
 	on, err := waits.join(l, what)
 	if err != nil {
 		return 0, l.named(err)
+	}
+	var gone <-chan struct{}
+	if cursor != nil {
+		// The waiter reports only the truncations from now on.
+		if err := cursor.checkTruncation(); err != nil {
+			waits.leave(on)
+			return 0, err
+		}
+		gone = cursor.gone
 	}
 	select {
 	case <-on.answered:

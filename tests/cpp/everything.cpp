@@ -203,7 +203,11 @@ void offsets(klog::Log &log) {
     CHECK(MUST(log.delete_records(4)) == 4);
     CHECK(log.delete_records(99).status() == KLOG_ERR_OFFSET_OUT_OF_RANGE);
     CHECK(MUST(log.truncate_to(14)) && !MUST(log.truncate_to(99)));
+    klog::Cursor cursor = MUST(log.cursor(KLOG_OFFSET_LATEST));
     MUST(log.truncate_fully(100));
+    const auto truncated = cursor.next();
+    CHECK(!truncated && truncated.error().is_log_truncation() && MUST(cursor.position()) == 100);
+    CHECK(MUST(cursor.next()).empty());
     CHECK(MUST(log.end_offset()) == 100);
 }
 

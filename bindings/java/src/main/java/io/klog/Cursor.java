@@ -7,11 +7,15 @@ import java.util.Iterator;
 import java.util.NoSuchElementException;
 import java.util.Optional;
 import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.concurrent.atomic.AtomicLong;
 import java.util.function.Function;
 
 /**
  * Reads the records of a log in order. {@link #next()} returns null at the log end, and newer records on later calls.
  * Checksums are verified. Corruption throws once, and the next call resumes after it.
+ *
+ * <p>If a truncation removes records that the cursor has passed, one call throws {@link
+ * io.klog.errors.OffsetOutOfRangeException}, and the next one continues at {@link KlogException#resumeOffset()}.
  *
  * <p>Not thread-safe: a concurrent call throws {@link ConcurrentModificationException}. Any thread may call {@link
  * #close()}.
@@ -41,11 +45,15 @@ public final class Cursor implements Iterable<RecordView>, AutoCloseable {
     private int at;
     private int end;
     private long position;
+    private final AtomicLong truncations;
+    /** The value of {@link #truncations} when the buffer was last known to be valid. */
+    private long truncationsSeen;
 
-    Cursor(Handle.Children siblings, Waits waits, KlogLog log, long id, OffsetKind endKind, long offset) {
-        this.waits = waits;
+    Cursor(KlogManager manager, KlogLog log, long id, OffsetKind endKind, long offset) {
+        waits = manager.waits;
+        truncations = manager.truncations;
         this.log = log;
-        handle = new Handle(this, id, siblings, cursor -> Library.calls().cursorClose(cursor));
+        handle = new Handle(this, id, manager.children, cursor -> Library.calls().cursorClose(cursor));
         this.endKind = endKind;
         this.position = resolve(offset);
         lend(new RecordBuffer(FIRST_BYTES));
@@ -91,6 +99,9 @@ public final class Cursor implements Iterable<RecordView>, AutoCloseable {
         if (handle.isClosed()) {
             throw Failure.of(Status.CLOSED.code());
         }
+        if (at < end && truncations.get() != truncationsSeen) {
+            checkTruncation();
+        }
         for (;;) {
             for (; at < end; at += memory.bytes.getInt(at)) {
                 if (memory.bytes.get(at + Packed.ENTRY_KIND) == Packed.KIND_RECORD) {
@@ -128,7 +139,13 @@ public final class Cursor implements Iterable<RecordView>, AutoCloseable {
             if (handle.isClosed()) {
                 throw Failure.of(Status.CLOSED.code());
             }
-            return waits.await(wait);
+            return waits.await(wait, this::checkTruncation);
+        } catch (KlogException e) {
+            if (e.status() != Status.OFFSET_OUT_OF_RANGE || e.resumeOffset() >= 0) {
+                throw e;
+            }
+            // The next read reports the truncation.
+            return true;
         } finally {
             waiting = null;
         }
@@ -148,6 +165,7 @@ public final class Cursor implements Iterable<RecordView>, AutoCloseable {
                 if (Klog.DEBUG) {
                     spoil(memory.bytes);
                 }
+                truncationsSeen = truncations.get();
                 long out = frame.out(Layout.READ_RESULT_SIZE);
                 DirectBuffer output = memory.output(frame);
                 int status = Library.calls().cursorNextPacked(handle.id, output.address, memory.capacity(), out, frame.error());
@@ -165,7 +183,7 @@ public final class Cursor implements Iterable<RecordView>, AutoCloseable {
                     if (status != 0) {
                         return false;
                     }
-                } else {
+                } else if (!resumeIfTruncated(status, frame)) {
                     frame.check(status);
                 }
             }
@@ -173,6 +191,45 @@ public final class Cursor implements Iterable<RecordView>, AutoCloseable {
             frame.give();
             busy.set(false);
         }
+    }
+
+    /** Asks the library for a truncation without reading a record. The next read reports any other error. */
+    private void checkTruncation() {
+        enter();
+        Frame frame = Frame.take();
+        try {
+            truncationsSeen = truncations.get();
+            long out = frame.out(Layout.READ_RESULT_SIZE);
+            resumeIfTruncated(Library.calls().cursorNext(handle.id, 0, 0, out, frame.error()), frame);
+        } finally {
+            frame.give();
+            busy.set(false);
+        }
+    }
+
+    /**
+     * Handles a read that reported a truncation; returns false for any other. The library's cursor is ahead by the buffer, so
+     * this one throws only if it has passed the removed offset too.
+     */
+    private boolean resumeIfTruncated(int status, Frame frame) {
+        if (status != Status.OFFSET_OUT_OF_RANGE.code() || (frame.errorInt(Layout.ERROR_FLAGS) & Layout.ERRF_LOG_TRUNCATED) == 0) {
+            return false;
+        }
+        long removed = frame.errorLong(Layout.ERROR_OFFSET);
+        long resume = frame.outLong(Layout.READ_RESULT_NEXT_OFFSET);
+        if (position > removed || resume != removed) {
+            end = at;
+            position = resume;
+            throw Failure.of(status, frame).resumingAt(resume);
+        }
+        ByteBuffer bytes = memory.bytes;
+        int kept = at;
+        while (kept < end
+                && (bytes.get(kept + Packed.ENTRY_KIND) != Packed.KIND_RECORD || bytes.getLong(kept + Packed.ENTRY_OFFSET) < removed)) {
+            kept += bytes.getInt(kept);
+        }
+        end = kept;
+        return true;
     }
 
     /** What was lent before is of no meaning any more; with klog.debug it is seen at once. */

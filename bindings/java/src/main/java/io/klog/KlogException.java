@@ -120,17 +120,18 @@ public class KlogException extends RuntimeException {
     }
 
     /**
-     * Where to continue after {@link KlogLog#read(long, java.nio.ByteBuffer)} met a corrupt batch.
+     * Where to continue after {@link KlogLog#read(long, java.nio.ByteBuffer)} met a corrupt batch, or where a {@link
+     * Cursor} continues after a truncation, which removed the records from {@link #offset()} on.
      *
-     * @return the offset after the corruption; -1 for other errors
+     * @return the offset to resume at; -1 for other errors
      */
     public long resumeOffset() {
         return details().resumeOffset;
     }
 
-    /** Takes the next offset of a failed read, which is 0 unless the library set it. */
+    /** Takes the next offset of a failed read, which is 0 unless the library set it. A truncation may set it to 0. */
     KlogException resumingAt(long nextOffset) {
-        details.resumeOffset = nextOffset > 0 ? nextOffset : -1;
+        details.resumeOffset = nextOffset > 0 || (details.flags & Layout.ERRF_LOG_TRUNCATED) != 0 ? nextOffset : -1;
         return this;
     }
 

@@ -325,7 +325,7 @@ public final class KlogLog implements AutoCloseable {
     }
 
     Cursor newCursor(long cursor, ReadOptions options, long offset) {
-        return new Cursor(manager.children, manager.waits, this, cursor, (options == null ? ReadOptions.DEFAULT : options).end(), offset);
+        return new Cursor(manager, this, cursor, (options == null ? ReadOptions.DEFAULT : options).end(), offset);
     }
 
     /**
@@ -481,7 +481,11 @@ public final class KlogLog implements AutoCloseable {
      * @return whether anything was removed
      */
     public boolean truncateTo(long offset) {
-        return Call.number((calls, frame) -> calls.truncateTo(id(frame), offset, frame.number(), frame.error())) != 0;
+        try {
+            return Call.number((calls, frame) -> calls.truncateTo(id(frame), offset, frame.number(), frame.error())) != 0;
+        } finally {
+            manager.truncations.incrementAndGet();
+        }
     }
 
     /**
@@ -490,7 +494,11 @@ public final class KlogLog implements AutoCloseable {
      * @param newOffset the offset at which the log restarts
      */
     public void truncateFully(long newOffset) {
-        Call.run((calls, frame) -> calls.truncateFully(id(frame), newOffset, -1, frame.error()));
+        try {
+            Call.run((calls, frame) -> calls.truncateFully(id(frame), newOffset, -1, frame.error()));
+        } finally {
+            manager.truncations.incrementAndGet();
+        }
     }
 
     /**

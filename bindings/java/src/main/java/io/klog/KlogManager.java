@@ -10,6 +10,7 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.Executor;
 import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.concurrent.atomic.AtomicLong;
 import java.util.function.BooleanSupplier;
 
 /**
@@ -22,6 +23,8 @@ public final class KlogManager implements AutoCloseable {
     /** Those that are open: a close appends what they hold. */
     private final Set<Appender> appenders = ConcurrentHashMap.newKeySet();
     final Waits waits;
+    /** Counts the calls that may have truncated a log, so that cursors check their buffers. */
+    final AtomicLong truncations = new AtomicLong();
     /** Logs, cursors and event streams that are open. */
     final Handle.Children children = new Handle.Children();
     private final Handle handle;
@@ -294,7 +297,11 @@ public final class KlogManager implements AutoCloseable {
     }
 
     void refresh(KlogLog only) {
-        Call.run((calls, frame) -> calls.managerRefresh(id, only == null ? 0 : only.id(frame), frame.error()));
+        try {
+            Call.run((calls, frame) -> calls.managerRefresh(id, only == null ? 0 : only.id(frame), frame.error()));
+        } finally {
+            truncations.incrementAndGet();
+        }
     }
 
     /**

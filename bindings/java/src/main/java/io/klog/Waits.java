@@ -32,6 +32,11 @@ final class Waits {
 
     /** Waits until it has come, unless it has: true if so, false if the time passed. */
     boolean await(Wait wait) throws InterruptedException {
+        return await(wait, () -> { });
+    }
+
+    /** As {@link #await(Wait)}. Runs {@code check} once the waiter is armed, for what happened before. */
+    boolean await(Wait wait, Runnable check) throws InterruptedException {
         if (Thread.interrupted()) {
             throw new InterruptedException();
         }
@@ -44,6 +49,7 @@ final class Waits {
         refuseOwnThread();
         long key = begin(wait);
         try {
+            check.run();
             return wait.park();
         } finally {
             waiting.remove(key);

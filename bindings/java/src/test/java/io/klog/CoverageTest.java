@@ -24,7 +24,7 @@ class CoverageTest {
     private static final String BATCHES = "for programs without Kafka's own MemoryRecords; a cursor and a builder do the rest";
 
     private static final Map<String, String> NOT_OFFERED = Map.of(
-            "append", STRUCTS, "appendMany", STRUCTS, "appenderAdd", STRUCTS, "cursorNext", STRUCTS, "cursorGet", STRUCTS,
+            "append", STRUCTS, "appendMany", STRUCTS, "appenderAdd", STRUCTS, "cursorGet", STRUCTS,
             "decode", BATCHES, "decodePacked", BATCHES, "encode", BATCHES, "encodePacked", BATCHES);
 
     private static List<String> found(String text, String pattern) {
