@@ -49,7 +49,7 @@ fn handles_and_cursors_follow_a_log_that_moves() {
     owner.truncate_to(&owned, Offset(14)).unwrap();
     move_away();
     put(&owned, 'z', 3);
-    let patience = Patience::of(Duration::from_secs(60));
+    let patience = Patience::of(Duration::from_mins(1));
     let error = next_records_waiting(&mut cursor, 9, 0, &patience).map(drop);
     assert_eq!(error.unwrap_err().resume_offset(), Some(14));
     assert_eq!(drain(&mut cursor), "zzz");
@@ -83,7 +83,7 @@ fn a_read_at_a_newer_offset_refreshes_the_log() {
     let (owned, seen) = pair.logs();
     put(&owned, 'o', 10);
     let mut cursor = seen.cursor(Offset(5), CursorOptions::default());
-    let patience = Patience::of(Duration::from_secs(60));
+    let patience = Patience::of(Duration::from_mins(1));
     let records = next_records_waiting(&mut cursor, 1, 0, &patience).unwrap();
     assert_eq!(records.get(0).unwrap().offset, Offset(5));
     put(&owned, 'o', 10);

@@ -226,7 +226,7 @@ fn a_wait_ends_even_if_the_log_has_grown_back_to_its_offset() {
         .arm(&owned, condition, Deadline::NEVER, (), None)
         .unwrap();
     replace(&pair, &owned, 5, 'n', 5);
-    let patience = Patience::of(Duration::from_secs(60));
+    let patience = Patience::of(Duration::from_mins(1));
     let ready = waiter.poll(1, &patience).unwrap();
     assert_eq!(ready[0].outcome.as_ref().unwrap_err().offset(), Some(5));
     for cursor in &mut cursors {
