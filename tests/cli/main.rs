@@ -13,6 +13,7 @@ mod adoption;
 mod append_input;
 mod brokers;
 mod cat;
+mod cat_follow;
 mod cat_ranges;
 mod closed_pipe;
 mod contract;

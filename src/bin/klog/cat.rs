@@ -2,8 +2,7 @@
 
 use std::io::Write;
 use std::process::ExitCode;
-use std::sync::{Arc, mpsc};
-use std::time::Duration;
+use std::sync::Arc;
 
 use klog::error::{Error, ErrorKind, Result};
 use klog::format::batches::Batches;
@@ -12,13 +11,11 @@ use klog::log::{Cursor, CursorOptions, FirstBatch, Isolation, Log, ReadOptions};
 use klog::types::Offset;
 
 use super::args::CatArgs;
+use super::follow::{Followed, pause};
 use super::range::{RECORDS_AT_ONCE, Range, is_following};
 use super::records::Format;
-use super::warnings::{Topics, Warnings};
-use super::{Failure, config_args, memory, output_error, select, tell};
+use super::{Failure, config_args, memory, output_error, select};
 
-/// How often a log that is followed is looked at.
-const FOLLOW_PAUSE: Duration = Duration::from_millis(100);
 /// Bytes that are read of raw batches at once, if none is larger.
 const RAW_BYTES: usize = 1 << 20;
 
@@ -42,40 +39,20 @@ pub(crate) fn cat(args: &CatArgs) -> std::result::Result<ExitCode, Failure> {
             );
         }
     }
-    let manager = selection.open(&memory::files(), &config)?;
-    let logs = selection
-        .only
-        .iter()
-        .map(|partition| manager.log(partition))
-        .collect::<Result<Vec<_>>>()?;
-    let mut findings = manager.report().to_vec();
-    findings.retain(|f| {
-        f.partition
-            .as_ref()
-            .is_some_and(|partition| selection.only.binary_search(partition).is_ok())
-    });
-    tell(&findings);
-    let warnings = Warnings::of(&manager, Topics::None)?;
-    let is_named = args.print_partition
-        || (matches!(format, Format::Json) && args.log.name.is_topic(&selection));
-    let reader = |log: &Arc<Log>| {
-        let prefix = format.prefix(log.partition(), is_named);
-        Reader::new(args, log, &format, &filter, prefix)
-    };
-    let readers = logs.iter().map(reader).collect::<Result<Vec<_>>>()?;
+    let topic = Some(&*args.log.name.text).filter(|_| args.log.name.is_topic(&selection));
+    let is_named = args.print_partition || (matches!(format, Format::Json) && topic.is_some());
+    let prefix = |log: &Log| format.prefix(log.partition(), is_named);
+    let mut followed = Followed::open(selection, topic, &config)?;
+    let reader = |log: &Arc<Log>| Reader::new(args, log, &format, &filter, prefix(log));
+    let mut readers = followed.logs().map(reader).collect::<Result<Vec<_>>>()?;
     let mut printer = Printer {
         out: std::io::BufWriter::with_capacity(1 << 16, std::io::stdout().lock()),
         left: args.count.unwrap_or(u64::MAX),
         filter,
     };
-    let look = || {
-        memory::lift();
-        warnings.print();
-        logs.iter().try_for_each(|log| manager.refresh_log(log))
-    };
-    match format {
-        Format::Raw => printer.print_raw(args, &readers[0], look)?,
-        format => printer.print_records(args, readers, &format, look)?,
+    match &format {
+        Format::Raw => printer.print_raw(args, &mut readers[0], &mut followed)?,
+        format => printer.print_records(args, readers, format, &mut followed, prefix)?,
     }
     printer.flush()?;
     Ok(ExitCode::SUCCESS)
@@ -96,11 +73,7 @@ impl Reader {
         filter: &Filter,
         prefix: String,
     ) -> Result<Self> {
-        let options = CursorOptions {
-            isolation: args.isolation(),
-            batch_bytes_max: args.max_batch_bytes,
-            ..CursorOptions::default()
-        };
+        let options = args.cursor_options();
         let mut range = Range::new(args, log)?;
         match (format, args.last) {
             (Format::Raw, _) => range.end_at_last_in_time(log, options),
@@ -110,6 +83,15 @@ impl Reader {
         .map_err(|e| with_advice(e, log))?;
         Ok(Self {
             cursor: log.cursor(range.from, options),
+            range,
+            prefix,
+        })
+    }
+
+    fn of_new_partition(args: &CatArgs, log: &Arc<Log>, prefix: String) -> Result<Self> {
+        let range = Range::of_new_partition(args, log)?;
+        Ok(Self {
+            cursor: log.cursor(range.from, args.cursor_options()),
             range,
             prefix,
         })
@@ -192,9 +174,9 @@ impl<W: Write> Printer<W> {
         args: &CatArgs,
         mut readers: Vec<Reader>,
         format: &Format,
-        look: impl Fn() -> Result<()>,
+        followed: &mut Followed<'_>,
+        prefix: impl Fn(&Log) -> String,
     ) -> Result<()> {
-        let pause = Pause::new();
         let mut is_waiting = args.follow;
         loop {
             for mut reader in std::mem::take(&mut readers) {
@@ -207,10 +189,13 @@ impl<W: Write> Printer<W> {
                 return Ok(());
             }
             self.flush()?;
-            pause.wait();
+            pause();
             // Decided before the refresh, so that the last round has every record that arrived in time.
             is_waiting = is_following(args);
-            look()?;
+            followed.refresh()?;
+            for log in followed.open_new(!is_waiting)? {
+                readers.push(Reader::of_new_partition(args, &log, prefix(&log))?);
+            }
         }
     }
 
@@ -259,10 +244,10 @@ impl<W: Write> Printer<W> {
     fn print_raw(
         &mut self,
         args: &CatArgs,
-        reader: &Reader,
-        look: impl Fn() -> Result<()>,
+        reader: &mut Reader,
+        followed: &mut Followed<'_>,
     ) -> Result<()> {
-        let log = reader.cursor.log();
+        let log = &Arc::clone(reader.cursor.log());
         let mut buffer = vec![0; RAW_BYTES];
         let mut next = reader.range.from;
         let mut is_waiting = args.follow;
@@ -272,9 +257,18 @@ impl<W: Write> Printer<W> {
             isolation: args.isolation(),
             ..ReadOptions::default()
         };
-        let pause = Pause::new();
+        let mut is_at_end = false;
         while next < reader.range.upto {
-            let read = match log.read(next, &mut buffer, &options) {
+            // The cursor reads nothing. It only reports a truncation below this offset.
+            reader.cursor.seek(next);
+            if std::mem::take(&mut is_at_end) {
+                self.flush()?;
+                pause();
+                is_waiting = is_following(args);
+                followed.refresh()?;
+            }
+            let read = log.read(next, &mut buffer, &options);
+            let read = match reader.cursor.next_records(0).and(read) {
                 Err(e) if e.kind() == ErrorKind::BufferTooSmall => {
                     let needed = usize::try_from(e.position().unwrap_or(0)).unwrap_or(usize::MAX);
                     if needed <= buffer.len() {
@@ -318,41 +312,27 @@ impl<W: Write> Printer<W> {
                 continue;
             }
             next = next.max(read.next_offset);
-            if read.bytes == 0 {
-                if !is_waiting {
-                    return Ok(());
-                }
-                self.flush()?;
-                pause.wait();
-                is_waiting = is_following(args);
-                look()?;
+            is_at_end = read.bytes == 0;
+            if is_at_end && !is_waiting {
+                return Ok(());
             }
         }
         Ok(())
     }
 }
 
-/// Waits between two looks at a log.
-struct Pause {
-    wait: mpsc::Receiver<()>,
-    _held: mpsc::Sender<()>,
-}
-
-impl Pause {
-    fn new() -> Self {
-        let (held, wait) = mpsc::channel();
-        Self { wait, _held: held }
-    }
-
-    fn wait(&self) {
-        // Nobody sends: it is the time that passes.
-        let _ = self.wait.recv_timeout(FOLLOW_PAUSE);
-    }
-}
-
-/// Returns where to continue after a corrupt range that may be skipped, or after retention overtook `--follow`.
+/// Returns where to continue after a corrupt range that may be skipped, or after `--follow` met retention or a truncation.
 fn passed_over(error: &Error, args: &CatArgs, log: &Log, place: Offset) -> Result<Offset> {
     if let Some(resume) = error.resume_offset() {
+        if error.is_log_truncation() {
+            if !args.follow {
+                return Err(error
+                    .clone()
+                    .context("stopped at a truncation (--follow continues after one)"));
+            }
+            eprintln!("klog: warning: {error}");
+            return Ok(Offset(resume));
+        }
         if !args.skip_corrupt {
             return Err(error
                 .clone()
@@ -376,7 +356,7 @@ fn with_advice(error: Error, log: &Log) -> Error {
             "{}: raise --max-batch-bytes to read it",
             log.partition()
         )),
-        ErrorKind::OffsetOutOfRange => {
+        ErrorKind::OffsetOutOfRange if !error.is_log_truncation() => {
             error.context("the offset is not in the log; `klog ls` prints the valid range")
         }
         _ => error,
@@ -384,6 +364,14 @@ fn with_advice(error: Error, log: &Log) -> Error {
 }
 
 impl CatArgs {
+    fn cursor_options(&self) -> CursorOptions {
+        CursorOptions {
+            isolation: self.isolation(),
+            batch_bytes_max: self.max_batch_bytes,
+            ..CursorOptions::default()
+        }
+    }
+
     fn isolation(&self) -> Isolation {
         if self.committed {
             Isolation::TxnCommitted

@@ -22,6 +22,7 @@ mod du;
 mod dump_log;
 mod expiry;
 mod findings;
+mod follow;
 mod groups;
 mod input;
 mod manual;

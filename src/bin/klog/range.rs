@@ -46,6 +46,19 @@ impl Range {
         })
     }
 
+    /// The range of a partition that appears while following. All its records are new, so only times and `--to OFFSET` apply.
+    pub(crate) fn of_new_partition(args: &CatArgs, log: &Log) -> Result<Self> {
+        let upto = match args.to {
+            Some(Place::Offset(offset)) => Offset(offset),
+            _ => Offset::MAX,
+        };
+        Ok(Self {
+            from: log.start_offset(),
+            upto,
+            ..Self::new(args, log)?
+        })
+    }
+
     pub(crate) fn has_time(&self, time: TimestampMs) -> bool {
         self.since.is_none_or(|since| time >= since) && self.until.is_none_or(|until| time < until)
     }
@@ -192,6 +205,7 @@ pub(crate) fn scan(
                 .iter()
                 .take_while(|record| record.offset < window.end)
                 .try_for_each(|record| visit(Seen::Record(&record))),
+            Err(e) if e.is_log_truncation() => return Err(e),
             Err(e) => {
                 let resume = Offset(e.resume_offset().ok_or(e)?);
                 cursor.seek(resume);
