@@ -249,7 +249,10 @@ impl Stream {
         let read = committed_cursor(&self.log, self.progress.next)
             .next_records(1)
             .map(drop);
-        Ok(read.map_err(|e| self.unreadable(e))?)
+        match read {
+            Err(e) if e.is_log_truncation() => self.check_idle(),
+            read => Ok(read.map_err(|e| self.unreadable(e))?),
+        }
     }
 
     /// Fails if the log no longer continues from what was sent.
@@ -311,6 +314,7 @@ impl Stream {
             ..CursorOptions::default()
         };
         let found = match self.log.cursor(sent.offset, options).next_records(1) {
+            Err(e) if e.is_log_truncation() => return self.replaced(sent, epoch),
             Err(_) if sent.offset < self.log.start_offset() => None,
             records => identify(&records?, 0),
         };
@@ -373,6 +377,11 @@ impl Stream {
         while bytes <= quota {
             let records = match cursor.next_records(RECORDS_AT_ONCE) {
                 Ok(records) => records,
+                Err(e) if e.is_log_truncation() => {
+                    self.read_writers()?;
+                    self.check()?;
+                    break;
+                }
                 Err(e) => {
                     return Err(self
                         .check()
