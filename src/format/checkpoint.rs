@@ -45,6 +45,65 @@ pub fn write(entries: &Offsets) -> Vec<u8> {
     text.into_bytes()
 }
 
+/// The entries of a checkpoint that many logs change one after the other. Rewriting the file for each change would cost
+/// quadratic time, so a change that is safe to lose waits until a sixteenth of the entries have changed.
+#[derive(Debug, Default)]
+pub(crate) struct Buffered {
+    entries: Offsets,
+    unwritten: usize,
+}
+
+impl Buffered {
+    /// Starts with the entries that the file holds.
+    pub(crate) fn new(entries: Offsets) -> Self {
+        Self {
+            entries,
+            unwritten: 0,
+        }
+    }
+
+    pub(crate) fn entries(&self) -> &Offsets {
+        &self.entries
+    }
+
+    pub(crate) fn get(&self, partition: &TopicPartition) -> Option<Offset> {
+        self.entries.get(partition).copied()
+    }
+
+    /// Sets or removes an entry, and returns the old one.
+    pub(crate) fn set(
+        &mut self,
+        partition: &TopicPartition,
+        offset: Option<Offset>,
+    ) -> Option<Offset> {
+        let old = match offset {
+            Some(offset) => self.entries.insert(partition.clone(), offset),
+            None => self.entries.remove(partition),
+        };
+        self.unwritten += usize::from(old != offset);
+        old
+    }
+
+    /// Whether one more change would still not make the file due.
+    pub(crate) fn has_room(&self) -> bool {
+        (self.unwritten + 1) * 16 <= self.entries.len()
+    }
+
+    /// Whether enough entries have changed to pay for rewriting the file.
+    pub(crate) fn is_due(&self) -> bool {
+        self.unwritten * 16 > self.entries.len()
+    }
+
+    /// Passes the content of the file to `store`, if it has changed since that last succeeded.
+    pub(crate) fn flush(&mut self, store: impl FnOnce(Vec<u8>) -> Result<()>) -> Result<()> {
+        if self.unwritten > 0 {
+            store(write(&self.entries))?;
+            self.unwritten = 0;
+        }
+        Ok(())
+    }
+}
+
 /// Walks the lines of a checkpoint with one more field a line than blanks between them. An empty file, and one with
 /// only the version, has no entries. Lines are as Java's reader sees them: they end in LF, CR LF or CR.
 pub(super) fn parse_lines(

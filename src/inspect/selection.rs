@@ -37,14 +37,17 @@ impl Selection {
         Self::new(vec![dir.to_owned()], only.into_iter().cloned().collect())
     }
 
-    pub(super) fn includes(&self, partition: &TopicPartition) -> bool {
-        self.only.is_empty() || self.only.contains(partition)
+    /// Returns a test of whether a partition is selected.
+    pub(super) fn filter(&self) -> impl Fn(&TopicPartition) -> bool {
+        let only: HashSet<_> = self.only.iter().collect();
+        move |partition| only.is_empty() || only.contains(partition)
     }
 
     /// The selected logs. A look may also have loaded those with committed offsets.
     pub(super) fn logs_of(&self, look: &Look) -> Vec<Arc<Log>> {
         let mut logs = look.manager.logs();
-        logs.retain(|log| self.includes(log.partition()));
+        let includes = self.filter();
+        logs.retain(|log| includes(log.partition()));
         logs
     }
 
@@ -71,11 +74,11 @@ impl Selection {
         if self.only.is_empty() {
             return Ok(Arc::clone(base));
         }
-        let mut hidden = HashSet::new();
+        let (mut hidden, includes) = (HashSet::new(), self.filter());
         for dir in &self.dirs {
             let names = base.list(dir)?.into_iter().map(|entry| entry.name);
             hidden.extend(names.filter(|name| {
-                matches!(classify_dir(name), DirKind::Log(of) | DirKind::Future(of) if !self.includes(&of))
+                matches!(classify_dir(name), DirKind::Log(of) | DirKind::Future(of) if !includes(&of))
             }));
         }
         Ok(Arc::new(ReadOnlyFs::hiding(Arc::clone(base), hidden)))
@@ -136,12 +139,8 @@ impl Selection {
     }
 
     pub(super) fn relevant(&self, mut findings: Vec<Finding>) -> Vec<Finding> {
-        findings.retain(|finding| {
-            finding
-                .partition
-                .as_ref()
-                .is_none_or(|partition| self.includes(partition))
-        });
+        let includes = self.filter();
+        findings.retain(|finding| finding.partition.as_ref().is_none_or(&includes));
         findings
     }
 }

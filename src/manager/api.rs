@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use super::compaction::Store;
 use super::dirs::LogDir;
 use super::registry::contains;
 use super::{
@@ -13,7 +14,7 @@ use super::{
 use crate::cleaner::stats::Cleaned;
 use crate::cleaner::watch::{CancelCheck, Progress};
 use crate::config::{ConfigSet, Resolved, TopicOverrides};
-use crate::error::{Error, ErrorKind, Result};
+use crate::error::{Error, Result};
 use crate::format::uuid::Uuid;
 use crate::io::{Clock, wall_time};
 use crate::log::{
@@ -283,10 +284,17 @@ impl Manager {
     /// Retention of one log, whether managed or not. Its policy decides whether records are deleted by log start offset, size
     /// and time, or by log start offset alone.
     pub fn retain(&self, log: &Arc<Log>, pass: Pass) -> Result<Retained> {
+        self.retain_logs(std::slice::from_ref(log), pass)?.remove(0)
+    }
+
+    /// As [`Self::retain`] for each of `logs`, but writes each directory's checkpoints only once. Returns one outcome for each
+    /// log, in their order.
+    pub fn retain_logs(&self, logs: &[Arc<Log>], pass: Pass) -> Result<Vec<Result<Retained>>> {
         self.context.check_open()?;
-        self.topics.warn_about_built_in_age(log);
-        let _paused = self.cleaning.hold(log.partition())?;
-        self.retention.retain(log, &log.config(), pass)
+        for log in logs {
+            self.topics.warn_about_built_in_age(log);
+        }
+        Ok(self.retention.retain_named(logs, pass))
     }
 
     /// Durably truncates a log to `target`: see [`Log::truncate_to`]. Returns whether any record was removed.
@@ -312,7 +320,7 @@ impl Manager {
     /// Runs one pass over a log, whatever its dirty ratio, even if it is marked uncleanable. Returns `None` if there is nothing
     /// to clean. INVALID_CONFIG if its `cleanup.policy` has no `compact`; BUSY if another pass runs on it, CLEAN_PAUSED if it is paused.
     pub fn clean(&self, log: &Arc<Log>, options: &CleanOptions<'_>) -> Result<Option<Cleaned>> {
-        self.compaction.clean(log, options)
+        self.compaction.clean(log, options, Store::Now)
     }
 
     /// As [`Self::clean`], but a failed pass is returned as an outcome. An error means that the call itself is invalid.
@@ -321,16 +329,25 @@ impl Manager {
         partition: &TopicPartition,
         options: &CleanOptions<'_>,
     ) -> Result<Option<CleanedLog>> {
-        let outcome = match self.clean(&self.log(partition)?, options) {
-            // A log that may not be cleaned has had no pass.
-            Err(e) if e.kind() == ErrorKind::InvalidConfig => return Err(e),
-            outcome => outcome.transpose(),
-        };
-        Ok(outcome.map(|outcome| CleanedLog::new(partition, outcome)))
+        Ok(self.clean_logs(&[self.log(partition)?], options)?.pop())
+    }
+
+    /// As [`Self::clean_one`] for each of `logs`, without rewriting the cleaner checkpoint for each. A log with nothing to clean
+    /// has no outcome. If one of them may not be cleaned, none is.
+    pub fn clean_logs(
+        &self,
+        logs: &[Arc<Log>],
+        options: &CleanOptions<'_>,
+    ) -> Result<Vec<CleanedLog>> {
+        self.compaction.clean_logs(logs, options)
     }
 
     /// Runs one pass over the managed, compacted log with the largest dirty ratio, among those that are dirty enough
     /// (cleaner.md 2.6) and not in `skipped`. Returns `None` if there is none.
+    ///
+    /// Calling this until it returns `None` costs time linear in the logs: they are ranked again only after a sixteenth of them
+    /// were cleaned, or after `log.cleaner.backoff.ms`. The cleaner checkpoint may lag by as many passes until `None` is
+    /// returned, the checkpoints are written, or the manager is closed.
     pub fn clean_filthiest(
         &self,
         options: &CleanOptions<'_>,

@@ -53,7 +53,7 @@ pub use context::Access;
 use context::Context;
 use dirs::Dirs;
 pub use dirs::MissingDir;
-pub(crate) use dirs::check_topic_case;
+pub(crate) use dirs::{ForeignCheckpoint, check_topic_case};
 use groups::Groups;
 pub use groups::{GroupOffset, OffsetReset};
 use lifecycle::Lifecycle;

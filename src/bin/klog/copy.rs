@@ -56,7 +56,7 @@ fn plan<'a>(
     let (mut plan, mut seen) = (Plan::new(), BTreeSet::new());
     for (source, paired) in sources.iter().zip(targets.iter().cycle()) {
         let mut partitions = Vec::from_iter(select::partitions(std::slice::from_ref(source))?);
-        partitions.retain(|partition| only.is_empty() || only.contains(partition));
+        partitions.retain(|partition| only.is_empty() || only.binary_search(partition).is_ok());
         select::check_not_elsewhere(targets, &partitions, config)?;
         let mut is_mirror = sources.len() <= targets.len();
         for partition in partitions {

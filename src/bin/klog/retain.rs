@@ -55,7 +55,7 @@ fn apply(
         Some(partition) => vec![manager.log(partition)?],
         None => manager.logs(),
     };
-    let (mut done, mut has_failed) = (Vec::new(), false);
+    let (mut due, mut done, mut has_failed) = (Vec::new(), Vec::new(), false);
     for log in logs {
         let (partition, policy) = (log.partition(), log.config().cleanup_policy);
         if !manager.is_managed(&log) {
@@ -71,9 +71,20 @@ fn apply(
             notes.push(format!("{partition}: left alone: its topic is compacted"));
             continue;
         }
-        match explain_retention(&log).and_then(|why| Ok((why, manager.retain(&log, Pass::Apply)?)))
-        {
-            Ok((why, retained)) => {
+        match explain_retention(&log) {
+            Ok(why) => due.push((log, why)),
+            Err(e) => {
+                notes.push(format!("{partition}: {}: {e}", e.kind()));
+                has_failed = true;
+            }
+        }
+    }
+    let (logs, reasons): (Vec<_>, Vec<_>) = due.into_iter().unzip();
+    let outcomes = manager.retain_logs(&logs, Pass::Apply)?;
+    for ((log, why), outcome) in logs.iter().zip(reasons).zip(outcomes) {
+        let partition = log.partition();
+        match outcome {
+            Ok(retained) => {
                 notes.push(format!("{partition}: {why}"));
                 done.push(retained);
             }

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use super::compare::{Done, Existing, Part, Prefix};
 use super::{Copied, OnConflict, Run};
 use crate::error::{Error, ErrorKind, Result};
-use crate::format::checkpoint::{CLEANER_FILE, LOG_START_FILE};
 use crate::format::names::{FileState, SegmentFile, SegmentFileKind};
 use crate::format::{epoch_checkpoint, partition_metadata, roll_marker};
 use crate::io::{
@@ -120,7 +119,7 @@ impl Run<'_> {
             let held_bytes = twin.map(|at| held[at].size_bytes());
             if held_bytes != Some(part.valid_bytes) || part.same_bytes < part.valid_bytes {
                 if std::mem::take(&mut is_first_change) {
-                    self.recover_from(log.partition(), base)?;
+                    self.checkpoints.borrow_mut().recover_from(log, base)?;
                 }
                 copied.bytes_copied += self.copy_segment(part, held_bytes, &to)?;
                 copied.segments_copied += 1;
@@ -145,7 +144,9 @@ impl Run<'_> {
             &to.join(epoch_checkpoint::FILE),
             &epoch_checkpoint::write(&log.epochs()),
         )?;
-        self.store_offsets(log, &prefix)?;
+        let first = prefix.parts.first().map(|part| part.segment.base_offset());
+        let mut checkpoints = self.checkpoints.borrow_mut();
+        checkpoints.store(log, first, prefix.start..prefix.end)?;
         (copied.start, copied.end, copied.segments) =
             (prefix.start, prefix.end, prefix.parts.len());
         Ok(prefix.corruption)
@@ -156,11 +157,10 @@ impl Run<'_> {
         if self.on_conflict == OnConflict::Overwrite && prefix.corruption.is_none() {
             return Ok(());
         }
-        let is_cleaned = self
-            .offset(self.source, CLEANER_FILE, log.partition())?
-            .is_some();
+        let mut checkpoints = self.checkpoints.borrow_mut();
+        let is_cleaned = checkpoints.source_first_dirty(log)?.is_some();
         let existing = prefix.compare(held, is_cleaned || log.config().cleanup_policy.compact)?;
-        let start = self.offset(self.target, LOG_START_FILE, log.partition())?;
+        let start = checkpoints.target_start(log);
         let starts_later = start.filter(|start| existing.has_batches && *start > prefix.start);
         let conflict = self
             .identity_conflict(log, to, &existing)?
@@ -235,23 +235,5 @@ impl Run<'_> {
         copy_to_file(fs, source, 0..part.valid_bytes, &staged)?;
         fs.rename(&staged, &log)?;
         Ok(part.valid_bytes)
-    }
-
-    fn store_offsets(&self, log: &Log, prefix: &Prefix) -> Result<()> {
-        let partition = log.partition();
-        let first = prefix.parts.first().map(|part| part.segment.base_offset());
-        let start = if log.config().tiered {
-            // The log starts in remote storage.
-            self.offset(self.source, LOG_START_FILE, partition)?
-        } else {
-            Some(prefix.start).filter(|start| Some(*start) > first)
-        };
-        self.set_offset(LOG_START_FILE, partition, start)?;
-        let cleaned = self.offset(self.source, CLEANER_FILE, partition)?;
-        self.set_offset(
-            CLEANER_FILE,
-            partition,
-            cleaned.map(|offset| offset.min(prefix.end)),
-        )
     }
 }

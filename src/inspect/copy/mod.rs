@@ -3,22 +3,24 @@
 //! Both sides are read and compared first (`compare`); only what is new is written (`log`). If the owner deletes or replaces
 //! segments meanwhile, that log is copied again. Finally the copy is recovered, which builds its indexes.
 
+mod checkpoints;
 mod compare;
 mod kraft;
 mod log;
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::path::Path;
 use std::sync::Arc;
 
 use crate::config::Resolved;
 use crate::error::{Error, ErrorKind, Result};
-use crate::format::checkpoint::{self, RECOVERY_POINT_FILE};
 use crate::format::marker;
-use crate::io::{FileSystem, PooledFs, create_dir_all, remove_file_if_exists, replace_file};
+use crate::io::{FileSystem, PooledFs, create_dir_all, remove_file_if_exists};
 use crate::log::{Finding, FindingKind};
 use crate::manager::{Manager, ManagerOptions};
 use crate::types::{Offset, TopicPartition};
+
+use checkpoints::Checkpoints;
 
 /// What became of a log's copy.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -80,9 +82,11 @@ pub fn copy_with(
         ));
     }
     let lock = super::lock(&**fs, target)?;
+    // The source has a pool of its own.
+    let pooled: Arc<dyn FileSystem> = Arc::new(PooledFs::new(Arc::clone(fs), 8));
     let run = Run {
-        // The source has a pool of its own.
-        fs: Arc::new(PooledFs::new(Arc::clone(fs), 8)),
+        checkpoints: RefCell::new(Checkpoints::read(&pooled, source, target, from.logs())?),
+        fs: pooled,
         source,
         target,
         on_conflict,
@@ -107,6 +111,7 @@ pub fn copy_with(
         };
         findings.extend(failure.map(|e| run.failure(Some(log.partition()), &e)));
     }
+    run.checkpoints.borrow_mut().finish()?;
     // The copy needs as many descriptors, and as much memory.
     drop(from);
     if only.is_empty() {
@@ -115,6 +120,7 @@ pub fn copy_with(
                 .err()
                 .map(|e| run.failure(None, &e)),
         );
+        run.checkpoints.borrow_mut().finish()?;
     }
     // Opening takes it again.
     drop(lock);
@@ -156,6 +162,7 @@ struct Run<'a> {
     target: &'a Path,
     on_conflict: OnConflict,
     has_written: Cell<bool>,
+    checkpoints: RefCell<Checkpoints>,
 }
 
 impl Run<'_> {
@@ -177,39 +184,5 @@ impl Run<'_> {
             self.fs.sync_dir(self.target)?;
         }
         Ok(())
-    }
-
-    /// Makes the next load recover the copy from `offset` on.
-    fn recover_from(&self, partition: &TopicPartition, offset: Offset) -> Result<()> {
-        let point = self.offset(self.target, RECOVERY_POINT_FILE, partition)?;
-        self.set_offset(
-            RECOVERY_POINT_FILE,
-            partition,
-            point.map(|point| point.min(offset)),
-        )
-    }
-
-    fn offset(&self, dir: &Path, name: &str, partition: &TopicPartition) -> Result<Option<Offset>> {
-        Ok(super::read_offsets(&*self.fs, &dir.join(name))?
-            .get(partition)
-            .copied())
-    }
-
-    fn set_offset(
-        &self,
-        name: &str,
-        partition: &TopicPartition,
-        offset: Option<Offset>,
-    ) -> Result<()> {
-        let path = self.target.join(name);
-        let mut known = super::read_offsets(&*self.fs, &path)?;
-        let before = match offset {
-            Some(offset) => known.insert(partition.clone(), offset),
-            None => known.remove(partition),
-        };
-        if before == offset {
-            return Ok(());
-        }
-        replace_file(&*self.fs, &path, &checkpoint::write(&known))
     }
 }

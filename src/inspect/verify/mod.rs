@@ -229,7 +229,7 @@ impl Selection {
                 .list(dir)?
                 .iter()
                 .filter_map(partition_of)
-                .filter(|partition| self.includes(partition))
+                .filter(self.filter())
             {
                 if let Some(other) = homes
                     .insert(partition.clone(), dir)
@@ -280,9 +280,10 @@ fn check_dir(
     let has_metadata = entries
         .iter()
         .any(|entry| classify_dir(&entry.name) == DirKind::ClusterMetadata);
+    let includes = selection.filter();
     let is_wanted = |entry: &DirEntry| {
         selection.only.is_empty()
-            || partition_of(entry).is_some_and(|partition| selection.includes(&partition))
+            || partition_of(entry).is_some_and(|partition| includes(&partition))
     };
     report.partition = None;
     report.is_brokers = has_metadata || exists(fs, &dir.join(meta_properties::FILE))?;

@@ -1,6 +1,7 @@
 //! Compaction of a manager's logs: chooses the next log, runs one pass over it and checkpoints the result. Implements
 //! cleaner.md 2.1, 2.6, 2.8, 3.2-3.6, klog.h.
 
+mod choice;
 mod gauges;
 
 use std::collections::BTreeSet;
@@ -10,14 +11,13 @@ use parking_lot::Mutex;
 
 use super::cleaning::{Cleaning, Work};
 use super::context::Context;
-use super::dirs::{Dirs, LogDir};
+use super::dirs::Dirs;
 use super::on_roll::OnRoll;
-use super::registry::{Registry, for_each};
+use super::registry::Registry;
 use super::retention::Retention;
 use super::topics::Topics;
 use super::unattended::{Unattended, Upkeep};
 use super::{LowerParts, Pass, Task};
-use crate::cleaner::choose::filthiest;
 use crate::cleaner::examine::{Active, Examined, examine};
 use crate::cleaner::pass::{self, PassOptions, Purpose, READ_BYTES_MIN, Surroundings};
 use crate::cleaner::stats::{Cleaned, Stats};
@@ -29,6 +29,7 @@ use crate::io::Stopwatch;
 use crate::log::{EventKind, Log};
 use crate::types::{MAX_RELATIVE_OFFSET, Offset, TimestampMs, TopicPartition};
 
+use choice::Ranking;
 use gauges::LastRuns;
 pub use gauges::{CleanerGauges, Uncleanable};
 
@@ -95,7 +96,16 @@ impl CleanedLog {
     }
 }
 
+/// When a first dirty offset is written to the cleaner checkpoint.
+#[derive(Clone, Copy)]
+pub(super) enum Store {
+    Now,
+    /// Together with those of other logs.
+    Buffered,
+}
+
 pub(super) struct Compaction {
+    ranking: Mutex<Ranking>,
     last_runs: Mutex<LastRuns>,
     context: Arc<Context>,
     registry: Arc<Registry>,
@@ -114,6 +124,7 @@ impl Compaction {
         retention: &Arc<Retention>,
     ) -> Self {
         Self {
+            ranking: Mutex::default(),
             last_runs: Mutex::default(),
             context: Arc::clone(&lower.context),
             registry: Arc::clone(&lower.registry),
@@ -130,6 +141,7 @@ impl Compaction {
         &self,
         log: &Arc<Log>,
         options: &CleanOptions<'_>,
+        store: Store,
     ) -> Result<Option<Cleaned>> {
         self.check_allowed(options)?;
         log.check_open()?;
@@ -137,15 +149,7 @@ impl Compaction {
         if &*partition.topic != OFFSETS_TOPIC {
             self.unattended.note(Upkeep::Compaction);
         }
-        let refuse =
-            |text| Error::new(ErrorKind::InvalidConfig, text).in_partition(partition.partition);
-        if let Some(why) = log.config().forbids_deletion() {
-            return Err(refuse(format!("cannot compact {partition}: {why}")));
-        }
-        if !log.config().cleanup_policy.compact {
-            let text = format!("{partition} is not compacted: its cleanup.policy has no compact");
-            return Err(refuse(text));
-        }
+        check_compacted(log)?;
         if options.roll == Roll::First && !options.is_dry() {
             log.roll_for_upkeep()?;
             self.on_roll.retain(log);
@@ -159,63 +163,49 @@ impl Compaction {
         };
         let examined = self.examine(log, checkpoint, options.active())?;
         if examined.cleanable.cleanable_bytes == 0 {
-            self.repair_checkpoint(log, &examined, options)?;
+            self.repair_checkpoint(log, &examined, options, store)?;
             work.end()?;
             return Ok(None);
         }
-        self.run_pass(log, work, &examined, options).map(Some)
+        self.run_pass(log, work, &examined, options, store)
+            .map(Some)
     }
 
-    pub(super) fn clean_filthiest(
+    pub(super) fn clean_logs(
         &self,
+        logs: &[Arc<Log>],
         options: &CleanOptions<'_>,
-        skipped: &BTreeSet<TopicPartition>,
-    ) -> Result<Option<CleanedLog>> {
-        self.check_allowed(options)?;
-        self.unattended.note(Upkeep::Compaction);
-        let mut found = Vec::new();
-        let mut max_dirty_ratio: f64 = 0.0;
-        for log in self.registry.logs() {
-            let config = log.config();
-            if !config.cleanup_policy.compact
-                || config.rules.policy.is_some()
-                || !log.config().rules.is_managed
-                || self.cleaning.is_uncleanable(log.partition())
-                || skipped.contains(log.partition())
-                || !self.dirs.of(&log).is_some_and(LogDir::is_online)
-            {
-                continue;
-            }
-            match self.examine_for_choice(&log, options) {
-                Ok(Some(examined)) => {
-                    let min_ratio = options
-                        .min_dirty_ratio
-                        .unwrap_or(config.min_cleanable_dirty_ratio);
-                    max_dirty_ratio = max_dirty_ratio.max(examined.cleanable.ratio());
-                    if examined.cleanable.is_candidate(min_ratio) {
-                        found.push((log, examined));
-                    }
-                }
-                Ok(None) => {}
-                Err(e) => {
-                    self.cleaning.record_failure(log.partition(), &e);
-                    return Ok(Some(CleanedLog::new(log.partition(), Err(e))));
-                }
-            }
-        }
-        let now = self.context.clock().monotonic();
-        self.last_runs.lock().record_choice(max_dirty_ratio, now);
-        loop {
-            let cleanables: Vec<_> = found.iter().map(|(_, e)| e.cleanable).collect();
-            let Some(at) = filthiest(&cleanables) else {
-                return Ok(None);
+    ) -> Result<Vec<CleanedLog>> {
+        let mut done = Vec::new();
+        logs.iter().try_for_each(|log| check_compacted(log))?;
+        for log in logs {
+            let outcome = match self.clean(log, options, Store::Buffered) {
+                // A log that may not be cleaned has had no pass.
+                Err(e) if e.kind() == ErrorKind::InvalidConfig => return Err(e),
+                outcome => outcome.transpose(),
             };
-            let (log, examined) = found.remove(at);
-            // Another thread may have taken the log meanwhile.
-            if let Some(work) = self.cleaning.begin(log.partition())? {
-                let outcome = self.run_pass(&log, work, &examined, options);
-                return Ok(Some(CleanedLog::new(log.partition(), outcome)));
-            }
+            done.extend(outcome.map(|outcome| CleanedLog::new(log.partition(), outcome)));
+        }
+        self.flush_checkpoints(options).map(|()| done)
+    }
+
+    fn flush_checkpoints(&self, options: &CleanOptions<'_>) -> Result<()> {
+        if options.is_dry() {
+            return Ok(());
+        }
+        // After a close, another process may own the directories.
+        let _no_close = self.registry.block_swaps();
+        let mut dirs = self
+            .dirs
+            .online()
+            .filter(|_| self.context.check_open().is_ok());
+        dirs.try_for_each(|dir| self.dirs.flush_cleaner_offsets(dir))
+    }
+
+    fn store_checkpoint(&self, log: &Log, offset: Offset, store: Store) -> Result<()> {
+        match store {
+            Store::Now => self.dirs.store_cleaner_offset(log, offset),
+            Store::Buffered => self.dirs.buffer_cleaner_offset(log, offset),
         }
     }
 
@@ -231,30 +221,17 @@ impl Compaction {
         examine(log, checkpoint, active, self.context.clock().now())
     }
 
-    fn examine_for_choice(
-        &self,
-        log: &Arc<Log>,
-        options: &CleanOptions<'_>,
-    ) -> Result<Option<Examined>> {
-        let Some(mut work) = self.cleaning.begin(log.partition())? else {
-            return Ok(None);
-        };
-        let examined = self.examine(log, self.dirs.cleaner_offset(log)?, Active::AsItIs)?;
-        self.repair_checkpoint(log, &examined, options)?;
-        work.end()?;
-        Ok(Some(examined))
-    }
-
     /// Rewrites a checkpoint that does not fit the log, whether or not the log is cleaned now (KAFKA-6266).
     fn repair_checkpoint(
         &self,
         log: &Log,
         examined: &Examined,
         options: &CleanOptions<'_>,
+        store: Store,
     ) -> Result<()> {
         if examined.rewrites_checkpoint && !options.is_dry() {
             let first_dirty = examined.cleanable.first_dirty;
-            self.dirs.store_cleaner_offset(log, first_dirty)?;
+            self.store_checkpoint(log, first_dirty, store)?;
         }
         Ok(())
     }
@@ -265,6 +242,7 @@ impl Compaction {
         mut work: Work<'_>,
         examined: &Examined,
         options: &CleanOptions<'_>,
+        store: Store,
     ) -> Result<Cleaned> {
         let (config, clock) = (self.topics.config(), self.context.clock());
         let cleaner = &config.broker.cleaner;
@@ -326,7 +304,7 @@ impl Compaction {
         };
         // A thread that has aborted the pass is about to change the log. One that aborts later waits for the checkpoint.
         let stored = match end.filter(|_| !work.watch().is_aborted()) {
-            Some(end) => self.dirs.store_cleaner_offset(log, end),
+            Some(end) => self.store_checkpoint(log, end, store),
             None => Ok(()),
         };
         let stored = work.end().and(stored);
@@ -359,6 +337,8 @@ impl Compaction {
                     }
                     failed.insert(partition);
                 }
+                // Retention visits every log, so it runs once for each ranking.
+                Some(_) if !self.is_ranking_spent() => return Ok(true),
                 cleaned => {
                     match self.retain_compacted() {
                         // An error would end the caller's loop while other logs are still dirty.
@@ -377,19 +357,21 @@ impl Compaction {
     /// policy, by size and time. A cleaner thread starts at once, so it skips the logs whose configuration the program may
     /// be about to replace.
     fn retain_compacted(&self) -> Result<()> {
-        for_each(self.registry.logs(), |log| {
-            if log.config().cleanup_policy.compact
-                && log.config().rules.is_managed
-                && !self.on_roll.is_unopened(log)
-                && !self.cleaning.is_uncleanable(log.partition())
-                && let Some(mut work) = self.cleaning.begin(log.partition())?
-            {
-                let config = log.config().in_background();
-                let retained = self.retention.retain(log, &config, Pass::Apply);
-                work.end().and(retained)?;
-            }
-            Ok(())
-        })
+        let logs = self.registry.logs();
+        let retained = self
+            .retention
+            .retain_in_background(&logs, Pass::Apply, |log| {
+                let config = log.config();
+                if !config.cleanup_policy.compact
+                    || !config.rules.is_managed
+                    || self.on_roll.is_unopened(log)
+                    || self.cleaning.is_uncleanable(log.partition())
+                {
+                    return Ok(None);
+                }
+                self.cleaning.begin(log.partition())
+            });
+        retained.map(drop)
     }
 
     /// Compacts a partition of `__consumer_offsets`. A failure is an event, because the commit has succeeded.
@@ -402,7 +384,7 @@ impl Compaction {
                 io_bytes_per_second: Some(1e14),
                 ..CleanOptions::default()
             };
-            self.clean(offsets, &options)?;
+            self.clean(offsets, &options, Store::Now)?;
             offsets.remove_due(TimestampMs(i64::MAX))
         };
         if let Err(e) = compact()
@@ -411,6 +393,17 @@ impl Compaction {
             self.context.emit_task_failed(Task::Cleaner, &e);
         }
     }
+}
+
+/// Fails with INVALID_CONFIG unless the log's configuration allows compaction.
+fn check_compacted(log: &Log) -> Result<()> {
+    let (config, partition) = (log.config(), log.partition());
+    let text = match config.forbids_deletion() {
+        Some(why) => format!("cannot compact {partition}: {why}"),
+        None if config.cleanup_policy.compact => return Ok(()),
+        None => format!("{partition} is not compacted: its cleanup.policy has no compact"),
+    };
+    Err(Error::new(ErrorKind::InvalidConfig, text).in_partition(partition.partition))
 }
 
 /// Whether a pass ended early on request.

@@ -145,7 +145,10 @@ impl Dirs {
 
     /// Checkpoints every online directory. Returns the first failure after trying all.
     pub(crate) fn checkpoint_all(&self, urgency: Urgency) -> Result<()> {
-        let outcomes = self.online().map(|dir| self.checkpoint(dir, urgency));
+        let outcomes = self.online().map(|dir| {
+            self.flush_cleaner_offsets(dir)?;
+            self.checkpoint(dir, urgency)
+        });
         outcomes.fold(Ok(()), Result::and)
     }
 

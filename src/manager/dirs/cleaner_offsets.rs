@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use super::{Dirs, LogDir};
 use crate::error::Result;
-use crate::format::checkpoint::{self, CLEANER_FILE, Offsets};
+use crate::format::checkpoint::{self, Buffered, CLEANER_FILE, Offsets};
 use crate::io::{SMALL_FILE_BYTES_MAX, read_parsed, remove_file_if_exists};
 use crate::log::{Log, Urgency};
 use crate::manager::Access;
@@ -18,8 +18,44 @@ impl Dirs {
         let Some(dir) = self.of(log) else {
             return Ok(None);
         };
+        if dir.context.access() == Access::ReadOnly {
+            let mut file = dir.owners_cleaner_offsets.lock();
+            let offset = file.get(dir.context.fs(), log.partition());
+            return offset.map_err(|e| dir.record_error(e));
+        }
         let mut cache = self.cleaner_offsets.lock();
-        Ok(cached(&mut cache, dir)?.get(log.partition()).copied())
+        Ok(cached(&mut cache, dir)?.get(log.partition()))
+    }
+
+    /// As [`Self::store_cleaner_offset`], but a higher offset may stay in memory until [`Self::flush_cleaner_offsets`]. If a
+    /// crash loses it, that range is cleaned again.
+    pub(crate) fn buffer_cleaner_offset(&self, log: &Log, offset: Offset) -> Result<()> {
+        if let Some(dir) = self.of(log).filter(|dir| dir.is_online()) {
+            let mut cache = self.cleaner_offsets.lock();
+            let offsets = cached(&mut cache, dir)?;
+            if offsets.has_room() && offsets.get(log.partition()) <= Some(offset) {
+                offsets.set(log.partition(), Some(offset));
+                return Ok(());
+            }
+        }
+        self.store_cleaner_offset(log, offset)
+    }
+
+    /// Writes the offsets that are only in memory. On a full disk they stay there.
+    pub(crate) fn flush_cleaner_offsets(&self, dir: &LogDir) -> Result<()> {
+        let mut cache = self.cleaner_offsets.lock();
+        let Some(offsets) = cache.get_mut(&dir.path) else {
+            return Ok(());
+        };
+        let fs = dir.context.fs();
+        let write = |content| {
+            dir.health
+                .write_checkpoint(fs, CLEANER_FILE, content, Urgency::Now)
+        };
+        match offsets.flush(write) {
+            Err(e) if e.is_no_space() => Ok(()),
+            written => written,
+        }
     }
 
     pub(crate) fn store_cleaner_offset(&self, log: &Log, offset: Offset) -> Result<()> {
@@ -62,7 +98,7 @@ impl Dirs {
         let Some(dir) = dir else { return Ok(()) };
         dir.health.check()?;
         let mut cache = self.cleaner_offsets.lock();
-        let mut offsets = cached(&mut cache, dir)?.clone();
+        let mut offsets = cached(&mut cache, dir)?.entries().clone();
         if !change(&mut offsets) {
             return Ok(());
         }
@@ -88,7 +124,7 @@ impl Dirs {
             written => written,
         };
         match written {
-            Ok(()) => drop(cache.insert(dir.path.clone(), offsets)),
+            Ok(()) => drop(cache.insert(dir.path.clone(), Buffered::new(offsets))),
             Err(ref e) if e.is_no_space() => {}
             // The file may hold the old or the new entries.
             Err(_) => drop(cache.remove(&dir.path)),
@@ -99,17 +135,18 @@ impl Dirs {
 
 /// The entries of a directory. Its owner reads the file once, because no other process writes it. A malformed file is
 /// treated as empty, so its logs are dirty from their starts, and the next change rewrites it.
-fn cached<'c>(cache: &'c mut BTreeMap<PathBuf, Offsets>, dir: &LogDir) -> Result<&'c Offsets> {
-    if dir.context.access() == Access::ReadOnly {
-        cache.remove(&dir.path);
-    }
+fn cached<'c>(
+    cache: &'c mut BTreeMap<PathBuf, Buffered>,
+    dir: &LogDir,
+) -> Result<&'c mut Buffered> {
     match cache.entry(dir.path.clone()) {
         Entry::Occupied(entry) => Ok(entry.into_mut()),
         Entry::Vacant(entry) => {
             let (fs, path) = (dir.context.fs(), dir.path.join(CLEANER_FILE));
             let read = read_parsed(fs, &path, SMALL_FILE_BYTES_MAX, checkpoint::parse)
                 .map_err(|e| dir.record_error(e))?;
-            Ok(entry.insert(read.and_then(Result::ok).unwrap_or_default()))
+            let entries = read.and_then(Result::ok).unwrap_or_default();
+            Ok(entry.insert(Buffered::new(entries)))
         }
     }
 }

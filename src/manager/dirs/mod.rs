@@ -4,6 +4,7 @@ mod case_folding;
 mod checkpoints;
 mod cleaner_offsets;
 mod deletions;
+mod foreign_checkpoint;
 mod meta;
 mod move_intent;
 mod open;
@@ -19,7 +20,7 @@ use super::context::Context;
 use super::registry::Registry;
 use super::report::Report;
 use crate::error::{Error, ErrorKind, Result};
-use crate::format::checkpoint::Offsets;
+use crate::format::checkpoint::{Buffered, CLEANER_FILE};
 use crate::format::marker;
 use crate::format::meta_properties::MetaProperties;
 use crate::format::uuid::Uuid;
@@ -30,6 +31,7 @@ use crate::types::TopicPartition;
 pub(crate) use case_folding::check_topic_case;
 pub(super) use checkpoints::{Checkpoints, Limit, load_options};
 pub(super) use deletions::{BORROWED_MAX, Deletions, delete_path, remove_oldest, remove_tree};
+pub(crate) use foreign_checkpoint::ForeignCheckpoint;
 pub(super) use move_intent::MoveIntent;
 pub use open::MissingDir;
 pub(super) use open::{ensure_any_online, open_dirs};
@@ -42,7 +44,7 @@ const LOCK_FILE: &str = ".lock";
 pub(super) struct Dirs {
     all: Vec<LogDir>,
     /// The cleaner checkpoints that have been read. Held while such a file is read, changed and written.
-    cleaner_offsets: Mutex<BTreeMap<PathBuf, Offsets>>,
+    cleaner_offsets: Mutex<BTreeMap<PathBuf, Buffered>>,
     deletions: Deletions,
     registry: Arc<Registry>,
 }
@@ -100,6 +102,7 @@ impl Dirs {
             return Err(failure);
         }
         let fs = dir.context.fs();
+        self.flush_cleaner_offsets(dir)?;
         self.checkpoint_logs(dir, logs, Urgency::Now)?;
         dir.health.write_postponed(fs)?;
         // A log that failed to load was not shut down cleanly either.
@@ -133,6 +136,8 @@ pub(super) struct LogDir {
     had_stale_checkpoints: bool,
     /// Held from collecting the offsets until they are written, so that older offsets never overwrite newer ones.
     checkpointing: Mutex<()>,
+    /// The cleaner checkpoint, for a read-only manager.
+    owners_cleaner_offsets: Mutex<ForeignCheckpoint>,
 }
 
 impl LogDir {
@@ -141,6 +146,7 @@ impl LogDir {
         Self {
             context: Arc::clone(context),
             health: Arc::new(DirHealth::watched(path.clone(), shared)),
+            owners_cleaner_offsets: Mutex::new(ForeignCheckpoint::new(path.join(CLEANER_FILE))),
             path,
             meta: RwLock::default(),
             was_clean: false,

@@ -1,11 +1,13 @@
 //! Retention, truncation and delete-records. Implements manager.md 5.1, 5.2, 5.8, 2.2.
 //!
-//! This file holds the manager's whole side of a retention pass. It visits each log and pauses its cleaning. The log raises
-//! its start offset, the directory checkpoints that offset, and only then does the log delete the segments below it.
+//! This file holds the manager's whole side of a retention pass. It visits each log and pauses its cleaning. The logs raise
+//! their start offsets, each directory checkpoints them once, and only then do the logs delete the segments below them.
 
 mod full_disk;
 mod truncate;
 
+use std::cell::{Cell, RefCell};
+use std::path::Path;
 use std::sync::Arc;
 
 use super::LowerParts;
@@ -13,7 +15,7 @@ use super::cleaning::Cleaning;
 use super::context::Context;
 use super::dirs::Dirs;
 use super::groups::Groups;
-use super::registry::{Registry, for_each};
+use super::registry::Registry;
 use super::unattended::{Unattended, Upkeep};
 use crate::config::LogConfig;
 use crate::error::Result;
@@ -70,51 +72,126 @@ impl Retention {
             self.context.check_owned()?;
             self.unattended.note(Upkeep::Retention);
         }
-        let mut done = Vec::new();
-        for_each(self.registry.logs(), |log| {
-            if log.config().rules.is_managed && !log.config().cleanup_policy.compact {
-                // The policy may change to `compact` meanwhile, so the cleaner is paused. A busy log waits for the next pass.
-                if let Some(_paused) = self.cleaning.try_hold(log.partition())? {
-                    done.push(self.retain(log, &log.config().in_background(), pass)?);
-                }
+        self.retain_in_background(&self.registry.logs(), pass, |log| {
+            let config = log.config();
+            if !config.rules.is_managed || config.cleanup_policy.compact {
+                return Ok(None);
             }
-            Ok(())
-        })?;
-        Ok(done)
+            // The policy may change to `compact` meanwhile, so the cleaner is paused. A busy log waits for the next pass.
+            self.cleaning.try_hold(log.partition())
+        })
     }
 
-    /// Applies the retention limits of `config` to one log. The caller excludes the cleaner.
-    pub(super) fn retain(&self, log: &Log, config: &LogConfig, pass: Pass) -> Result<Retained> {
-        self.context.check_open()?;
-        let retained = |deleted, log_start| Retained {
-            partition: log.partition().clone(),
-            deleted,
-            log_start,
-            log_end: log.end_offset(),
-        };
-        if pass == Pass::DryRun {
-            let expired = log.expired_under(config)?;
-            let deleted = Deleted {
-                segments: expired.segments,
-                bytes: expired.bytes,
+    /// One pass over those of `logs` for which `admit` returns a guard against the cleaner. Returns the first failure after
+    /// trying all. A log that is deleted meanwhile is not a failure.
+    pub(super) fn retain_in_background<'a, G>(
+        &self,
+        logs: &'a [Arc<Log>],
+        pass: Pass,
+        admit: impl Fn(&'a Log) -> Result<Option<G>>,
+    ) -> Result<Vec<Retained>> {
+        let outcomes = self.retain_each(logs, pass, |log| {
+            let turn = |guard| (Arc::new(log.config().in_background()), guard);
+            admit(log).map(|guard| guard.map(turn))
+        });
+        outcomes
+            .into_iter()
+            .filter(|(log, outcome)| outcome.is_ok() || !log.is_deleted())
+            .map(|(_, outcome)| outcome)
+            .collect()
+    }
+
+    /// Applies the limits of each log, whether it is managed or not. Aborts a cleaner pass on it. Returns the outcomes in the
+    /// order of `logs`.
+    pub(super) fn retain_named(&self, logs: &[Arc<Log>], pass: Pass) -> Vec<Result<Retained>> {
+        let outcomes = self.retain_each(logs, pass, |log| {
+            let paused = self.cleaning.hold(log.partition())?;
+            Ok(Some((log.config(), paused)))
+        });
+        outcomes.into_iter().map(|(_, outcome)| outcome).collect()
+    }
+
+    /// Runs retention on the logs for which `admit` returns limits and a guard against the cleaner.
+    fn retain_each<'a, G>(
+        &self,
+        logs: &'a [Arc<Log>],
+        pass: Pass,
+        admit: impl Fn(&'a Log) -> Result<Option<(Arc<LogConfig>, G)>>,
+    ) -> Vec<(&'a Log, Result<Retained>)> {
+        let checkpointed = RefCell::new(Vec::new());
+        let (mut outcomes, mut raised) = (Vec::new(), Vec::new());
+        for (index, log) in logs.iter().enumerate() {
+            let log = &**log;
+            let outcome = match self.context.check_open().and_then(|()| admit(log)) {
+                Ok(None) => continue,
+                Ok(Some((config, _guard))) if pass == Pass::DryRun => preview(log, &config),
+                Ok(Some((config, guard))) => {
+                    self.unattended.note(Upkeep::Retention);
+                    let begun = log.spilling(|| log.begin_retention_under(&config));
+                    if matches!(begun, Ok(true)) {
+                        raised.push((index, log, config, guard));
+                        continue;
+                    }
+                    // Nothing has expired, or the log failed. Its checkpoint would not cover the logs that follow.
+                    self.finish(log, &config, begun, &RefCell::default())
+                }
+                Err(e) => Err(e),
             };
-            return Ok(retained(deleted, expired.log_start));
+            outcomes.push((index, log, outcome));
         }
-        self.unattended.note(Upkeep::Retention);
-        let deleted = self.retain_freeing_space(log, config, || self.delete_expired(log, config));
-        log.end_retention();
-        Ok(retained(deleted?, log.start_offset()))
+        for (index, log, config, _guard) in raised {
+            let outcome = self.finish(log, &config, Ok(true), &checkpointed);
+            outcomes.push((index, log, outcome));
+        }
+        outcomes.sort_by_key(|(index, ..)| *index);
+        let without_index = |(_, log, outcome)| (log, outcome);
+        outcomes.into_iter().map(without_index).collect()
     }
 
-    /// Deletes the expired segments. On a full disk the caller frees space and calls this again.
-    fn delete_expired(&self, log: &Log, config: &LogConfig) -> Result<Deleted> {
-        if !log.begin_retention_under(config)? {
-            return Ok(Deleted::default());
-        }
-        // A power failure may undo the renames, so the log start offset is stored first.
-        if let Some(dir) = self.dirs.of(log) {
-            self.dirs.checkpoint(dir, Urgency::Now)?;
-        }
-        log.delete_below_start()
+    /// Deletes the segments below the start offset of a log whose retention has `begun`. `checkpointed` lists the directories
+    /// that have stored that offset already. On a full disk, frees space and begins again.
+    fn finish<'s>(
+        &'s self,
+        log: &Log,
+        config: &LogConfig,
+        begun: Result<bool>,
+        checkpointed: &RefCell<Vec<&'s Path>>,
+    ) -> Result<Retained> {
+        let begun = Cell::new(Some(begun));
+        let deleted = self.retain_freeing_space(log, config, || {
+            let first = begun.take();
+            let is_retry = first.is_none();
+            if !first.unwrap_or_else(|| log.begin_retention_under(config))? {
+                return Ok(Deleted::default());
+            }
+            // A power failure may undo the renames, so the log start offset is stored first.
+            if let Some(dir) = self.dirs.of(log)
+                && (is_retry || !checkpointed.borrow().contains(&dir.path()))
+            {
+                self.dirs.checkpoint(dir, Urgency::Now)?;
+                checkpointed.borrow_mut().push(dir.path());
+            }
+            log.delete_below_start()
+        });
+        log.end_retention();
+        Ok(retained(log, deleted?, log.start_offset()))
+    }
+}
+
+fn preview(log: &Log, config: &LogConfig) -> Result<Retained> {
+    let expired = log.expired_under(config)?;
+    let deleted = Deleted {
+        segments: expired.segments,
+        bytes: expired.bytes,
+    };
+    Ok(retained(log, deleted, expired.log_start))
+}
+
+fn retained(log: &Log, deleted: Deleted, log_start: Offset) -> Retained {
+    Retained {
+        partition: log.partition().clone(),
+        deleted,
+        log_start,
+        log_end: log.end_offset(),
     }
 }

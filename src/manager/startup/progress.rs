@@ -2,23 +2,29 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 
 use crate::error::Result;
-use crate::format::checkpoint::{self, Offsets, RECOVERY_POINT_FILE};
+use crate::format::checkpoint::{Buffered, RECOVERY_POINT_FILE};
 use crate::io::{FileSystem, replace_file};
 use crate::log::{RecoveryProgress, has_spilled};
 use crate::manager::dirs::Checkpoints;
 use crate::manager::opening::LogCounters;
 use crate::types::{Offset, TopicPartition};
 
+/// The progress is stored after this many bytes were recovered for each entry of the checkpoint, if not earlier.
+const BYTES_PER_ENTRY: u64 = 4096;
+
 /// The recovery points of a directory while its logs are loaded.
 #[derive(Debug)]
 pub(super) struct DirProgress {
     fs: Arc<dyn FileSystem>,
     path: PathBuf,
-    recovery_points: Mutex<Offsets>,
+    recovery_points: Mutex<Buffered>,
+    /// The bytes that were recovered since the file was written.
+    recovered_bytes: AtomicU64,
 }
 
 impl DirProgress {
@@ -27,7 +33,8 @@ impl DirProgress {
         Self {
             fs: Arc::clone(fs),
             path: dir.join(RECOVERY_POINT_FILE),
-            recovery_points: Mutex::new(checkpoints.recovery_points().clone()),
+            recovery_points: Mutex::new(Buffered::new(checkpoints.recovery_points().clone())),
+            recovered_bytes: AtomicU64::new(0),
         }
     }
 }
@@ -47,8 +54,16 @@ impl RecoveryProgress for LogProgress {
             return Ok(());
         }
         let mut points = self.dir.recovery_points.lock();
-        points.insert(self.partition.clone(), offset);
-        match replace_file(&*self.dir.fs, &self.dir.path, &checkpoint::write(&points)) {
+        let is_lowered = points.set(&self.partition, Some(offset)) > Some(offset);
+        let worthwhile = points.entries().len() as u64 * BYTES_PER_ENTRY;
+        if !is_lowered
+            && !points.is_due()
+            && self.dir.recovered_bytes.load(Ordering::SeqCst) < worthwhile
+        {
+            return Ok(());
+        }
+        self.dir.recovered_bytes.store(0, Ordering::SeqCst);
+        match points.flush(|content| replace_file(&*self.dir.fs, &self.dir.path, &content)) {
             // An interrupted recovery then repeats some work.
             Err(e) if e.is_no_space() => Ok(()),
             outcome => outcome,
@@ -64,6 +79,7 @@ impl RecoveryProgress for LogProgress {
     }
 
     fn has_read(&self, bytes: u64) {
+        self.dir.recovered_bytes.fetch_add(bytes, Ordering::SeqCst);
         self.counters.add_read(bytes);
     }
 

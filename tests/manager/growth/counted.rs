@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 use klog::config::ConfigSet;
 use klog::format::builder::BatchBuilder;
 use klog::io::sim::{Op, OpKind};
-use klog::io::{ManualClock, SimFs};
+use klog::io::{FileSystem, ManualClock, SimFs};
 use klog::log::{AppendOptions, Log};
 use klog::manager::{Manager, ManagerOptions, MissingDir};
 use klog::types::TimestampMs;
@@ -137,7 +137,16 @@ impl Disk {
         disk
     }
 
+    pub(crate) fn fs(&self) -> Arc<dyn FileSystem> {
+        Arc::new(self.fs.clone())
+    }
+
     pub(crate) fn open(&self) -> Manager {
+        self.open_with(&[])
+    }
+
+    /// Opens it with further keys for the topic.
+    pub(crate) fn open_with(&self, keys: &[(&str, &str)]) -> Manager {
         let mut set = ConfigSet::broker();
         for (key, value) in [
             ("internal.segment.bytes", self.segment_bytes),
@@ -148,9 +157,12 @@ impl Disk {
             set.set_topic("t", key, &value.to_string()).unwrap();
         }
         set.set_topic("t", "cleanup.policy", self.policy).unwrap();
+        for (key, value) in keys {
+            set.set_topic("t", key, value).unwrap();
+        }
         Manager::open(ManagerOptions {
             missing_dir: MissingDir::Create,
-            fs: Arc::new(self.fs.clone()),
+            fs: self.fs(),
             clock: Arc::new(ManualClock::new(TimestampMs(NOW))),
             recovery_threads: Some(1),
             ..ManagerOptions::new(vec!["/data".into()], Arc::new(set.resolve().unwrap()))

@@ -15,4 +15,5 @@
 mod counted;
 mod look_ups;
 mod partitions;
+mod upkeep;
 mod whole_log;
