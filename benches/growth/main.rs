@@ -23,6 +23,7 @@ mod curve;
 mod partitions;
 mod picture;
 mod segments;
+mod upkeep;
 
 #[path = "../support/clock.rs"]
 mod clock;
@@ -47,6 +48,7 @@ struct Sizes {
     megabytes: &'static [u64],
     segments: &'static [u64],
     partitions: &'static [u64],
+    upkeep_partitions: &'static [u64],
     look_ups: u64,
     rounds: usize,
 }
@@ -55,6 +57,7 @@ const USUAL: Sizes = Sizes {
     megabytes: &[1, 10, 100, 1000],
     segments: &[1, 10, 100, 1000],
     partitions: &[1, 10, 100, 1000, 5000],
+    upkeep_partitions: &[300, 1000, 3000, 10_000],
     look_ups: 20_000,
     rounds: 3,
 };
@@ -70,6 +73,7 @@ const SMOKE: Sizes = Sizes {
     megabytes: &[1, 2],
     segments: &[1, 4],
     partitions: &[1, 4],
+    upkeep_partitions: &[1, 4],
     look_ups: 10,
     rounds: 1,
 };
@@ -147,6 +151,13 @@ fn main() {
             x: "partitions",
             y: "seconds",
             curves: of_partitions,
+        },
+        Chart {
+            file: "upkeep",
+            title: "Retention, compaction and copies, over the partitions",
+            x: "partitions",
+            y: "seconds",
+            curves: upkeep::curves(&sizes, place(false).path()),
         },
         Chart {
             file: "memory",
