@@ -9,6 +9,7 @@
 //! Implements cleaner.md 1-9. What a crashed cleaner left in a directory is finished or taken back by `log::load`.
 
 pub mod choose;
+pub(crate) mod erase;
 pub mod examine;
 pub mod filter;
 pub mod grouping;

@@ -208,6 +208,36 @@ impl Rewriter {
         }
     }
 
+    /// Counts the data records of a batch that have this key, and notes that all others are kept.
+    pub(super) fn find_key(&mut self, batch: &Batch<'_>, key: &[u8]) -> Result<u64> {
+        self.judged.clear();
+        self.verdicts.clear();
+        if batch.header().attributes.is_control() {
+            return Ok(0);
+        }
+        let mut found = 0;
+        self.decoder.begin(batch)?;
+        while let Some(record) = self.decoder.next(batch)? {
+            let has_key = record.key == Some(key);
+            found += u64::from(has_key);
+            self.verdicts.push(!has_key);
+        }
+        Ok(found)
+    }
+
+    /// The bytes of a batch without the records that have this key.
+    pub(super) fn without_key<'a>(&'a mut self, batch: &Batch<'a>, key: &[u8]) -> Result<&'a [u8]> {
+        let header = batch.header();
+        match self.find_key(batch, key)? {
+            0 => Ok(batch.bytes()),
+            found if found == self.verdicts.len as u64 => self.empty(header),
+            _ => self.rewrite(
+                batch,
+                header.delete_horizon().filter(|horizon| horizon.0 >= 0),
+            ),
+        }
+    }
+
     /// A batch that says what the old one said, without a record.
     fn empty(&mut self, header: &BatchHeader) -> Result<&[u8]> {
         self.builder.clear();

@@ -35,10 +35,17 @@ pub fn parse(content: &[u8]) -> Result<Offsets> {
     Ok(entries)
 }
 
-/// Writes a checkpoint of offsets.
+/// Whether a checkpoint can have an entry for this topic. White space separates fields and lines, and cannot be escaped. No
+/// valid topic has any, but a directory such as `Copy of orders-0` is loaded as a log.
+pub(crate) fn can_name(topic: &str) -> bool {
+    !topic.contains([' ', '\t', '\n', '\x0b', '\x0c', '\r'])
+}
+
+/// Writes a checkpoint of offsets. Omits topics with white space in their names, which would make the file unreadable.
 #[must_use]
 pub fn write(entries: &Offsets) -> Vec<u8> {
-    let mut text = format!("0\n{}\n", entries.len());
+    let entries = entries.iter().filter(|(name, _)| can_name(&name.topic));
+    let mut text = format!("0\n{}\n", entries.clone().count());
     for (partition, offset) in entries {
         let _ = writeln!(text, "{} {} {offset}", partition.topic, partition.partition);
     }

@@ -11,7 +11,7 @@ use crate::format::names::{DirKind, classify_dir};
 use crate::format::offset_commit::OFFSETS_TOPIC;
 use crate::io::{Clock, FileSystem, ManualClock, ReadOnlyFs};
 use crate::log::{Finding, Log};
-use crate::manager::{Access, BrokerView, Manager, ManagerOptions};
+use crate::manager::{Access, BrokerTopic, BrokerView, Manager, ManagerOptions};
 use crate::types::{TimestampMs, TopicPartition};
 
 /// Log directories, and the logs in them to inspect. No method writes or takes a lock.
@@ -136,6 +136,11 @@ impl Selection {
         partition: &TopicPartition,
     ) -> Option<Vec<i32>> {
         BrokerView::read(fs, &self.dirs, &config.broker).other_replicas(fs, &self.dirs, partition)
+    }
+
+    /// What the broker that owns the directories knows about a topic.
+    pub fn broker_topic(&self, fs: &dyn FileSystem, config: &Resolved, topic: &str) -> BrokerTopic {
+        BrokerView::read(fs, &self.dirs, &config.broker).topic(topic)
     }
 
     pub(super) fn relevant(&self, mut findings: Vec<Finding>) -> Vec<Finding> {

@@ -29,6 +29,7 @@ mod read_only;
 mod real;
 #[cfg(any(test, feature = "sim"))]
 pub mod sim;
+mod stream;
 pub mod thread;
 mod unmapped;
 mod wait_fd;
@@ -58,6 +59,7 @@ pub use read_only::ReadOnlyFs;
 pub use real::RealFs;
 #[cfg(any(test, feature = "sim"))]
 pub use sim::SimFs;
+pub use stream::read_stream;
 pub use unmapped::UnmappedFs;
 pub use wait_fd::WaitFd;
 pub use watched::{FileOperation, FileWatch, WatchedFs};

@@ -9,7 +9,7 @@ use super::dirs::LogDir;
 use super::registry::contains;
 use super::{
     Access, Adopted, CleanOptions, CleanedLog, CleanerGauges, CreateOptions, DirInfo, DirStats,
-    FailedLog, GroupOffset, Manager, OffsetReset, OpenCounts, Pass, Retained, Snapshot,
+    Erased, FailedLog, GroupOffset, Manager, OffsetReset, OpenCounts, Pass, Retained, Snapshot,
 };
 use crate::cleaner::stats::Cleaned;
 use crate::cleaner::watch::{CancelCheck, Progress};
@@ -127,6 +127,12 @@ impl Manager {
     /// the default `file.delete.delay.ms`, or by the manager that opens the directory next; on a full disk, at once.
     pub fn delete_log(&self, partition: &TopicPartition) -> Result<()> {
         self.lifecycle.delete_log(partition)
+    }
+
+    /// As [`Self::delete_log`] for each of `partitions`, but writes each directory's checkpoints only once. If one of them has
+    /// no log, none is deleted. Any other failure ends the call.
+    pub fn delete_logs(&self, partitions: &[TopicPartition]) -> Result<()> {
+        self.lifecycle.delete_logs(partitions)
     }
 
     /// Removes the directories of deleted logs whose delay has passed: the task `kafka-delete-logs`. Returns when the next one
@@ -315,6 +321,28 @@ impl Manager {
     /// Durably deletes the records below `before`: see [`Log::delete_records`]. Returns the new log start offset.
     pub fn delete_records(&self, log: &Arc<Log>, before: Offset) -> Result<Offset> {
         self.retention.delete_records(log, before)
+    }
+
+    /// As [`Self::delete_records`] for each log and offset, but writes each directory's checkpoints only once. Returns one
+    /// outcome for each, in their order.
+    #[must_use]
+    pub fn delete_records_of(&self, targets: &[(Arc<Log>, Offset)]) -> Vec<Result<Offset>> {
+        self.retention.delete_records_of(targets)
+    }
+
+    /// Removes every record with `key` from the files of a log, whatever its cleanup policy is. Other records keep their
+    /// offsets, and no tombstone is written. Records that are appended during the call may remain.
+    ///
+    /// Reads the whole log, and fails before any change if it is corrupt, or if a batch is larger than `batch_bytes_max`. BUSY
+    /// if a cleaner pass runs on the log, CLEAN_PAUSED if its cleaning is paused. An interrupted call can be repeated.
+    pub fn erase_key(
+        &self,
+        log: &Arc<Log>,
+        key: &[u8],
+        pass: Pass,
+        batch_bytes_max: Option<usize>,
+    ) -> Result<Erased> {
+        self.compaction.erase_key(log, key, pass, batch_bytes_max)
     }
 
     /// Runs one pass over a log, whatever its dirty ratio, even if it is marked uncleanable. Returns `None` if there is nothing

@@ -46,6 +46,7 @@ use crate::io::{Clock, FileSystem, RealFs, SystemClock};
 use crate::log::Custody;
 use crate::types::TopicPartition;
 
+pub use crate::cleaner::erase::Erased;
 use cleaning::Cleaning;
 use compaction::Compaction;
 pub use compaction::{CleanOptions, CleanedLog, CleanerGauges, Roll, Uncleanable, total};
@@ -70,7 +71,7 @@ pub use stats::{DirStats, Snapshot};
 pub use tasks::TickResult;
 pub(crate) use topics::BrokerView;
 use topics::Topics;
-pub use topics::stored_log_id;
+pub use topics::{BrokerTopic, stored_log_id};
 use unattended::Unattended;
 
 /// How a manager is opened.

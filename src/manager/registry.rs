@@ -214,7 +214,11 @@ impl Update<'_> {
         let (counts, topic) = (log.counts(), &*log.partition().topic);
         let (all_topics, topics) = &mut *self.1.deleted.lock();
         *all_topics += counts;
-        if self.0.keys().any(|other| *other.topic == *topic) {
+        let mut following = self.0.range(TopicPartition::new(topic, i32::MIN)..);
+        if following
+            .next()
+            .is_some_and(|(other, _)| *other.topic == *topic)
+        {
             *topics.entry(topic.to_owned()).or_default() += counts;
         } else {
             topics.remove(topic);

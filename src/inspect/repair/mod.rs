@@ -6,13 +6,14 @@
 
 mod guard;
 mod mend;
+mod scope;
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::verify::{Severity, Verdict, verify};
-use super::{lock, read_offsets};
+use super::verify::{Severity, Verdict};
+use super::{Selection, lock, read_offsets};
 use crate::config::Resolved;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::checkpoint::{self, Offsets, RECOVERY_POINT_FILE};
@@ -138,18 +139,30 @@ pub fn plan_with(
     config: &Arc<Resolved>,
     method: Method,
 ) -> Result<(Plan, Vec<Cost>)> {
-    dry_run(base, dir, config, method).map(|(plan, costs, _)| (plan, costs))
+    plan_logs(base, dir, &[], config, method)
+}
+
+/// As [`plan_with`], for `only` these logs of `dir`, or for all if none is named.
+pub fn plan_logs(
+    base: &Arc<dyn FileSystem>,
+    dir: &Path,
+    only: &[TopicPartition],
+    config: &Arc<Resolved>,
+    method: Method,
+) -> Result<(Plan, Vec<Cost>)> {
+    dry_run(base, dir, only, config, method).map(|(plan, costs, _)| (plan, costs))
 }
 
 /// Also returns the files that the repair writes without changing them in the end.
 fn dry_run(
     base: &Arc<dyn FileSystem>,
     dir: &Path,
+    only: &[TopicPartition],
     config: &Arc<Resolved>,
     method: Method,
 ) -> Result<(Plan, Vec<Cost>, BTreeSet<PathBuf>)> {
     let mut plan = Plan {
-        verdict: verify(&**base, dir, None)?,
+        verdict: Selection::in_dir(dir, only).verify(&**base)?,
         changes: Vec::new(),
         findings: Vec::new(),
     };
@@ -161,8 +174,9 @@ fn dry_run(
     let dir = &absolute(dir)?;
     let overlay = Arc::new(OverlayFs::new(super::pooled(base)));
     let fs: Arc<dyn FileSystem> = Arc::clone(&overlay) as Arc<dyn FileSystem>;
-    let costs = prepare(&fs, dir, &plan.verdict, method, Some(&overlay))?;
-    plan.findings = recover(&fs, dir, config)?;
+    let was_clean = exists(&*fs, &dir.join(marker::FILE))?;
+    let costs = prepare(&fs, dir, only, &plan.verdict, method, Some(&overlay))?;
+    plan.findings = recover(&fs, dir, only, config, was_clean)?;
     for path in overlay.changed_paths() {
         let Ok(inside) = path.strip_prefix(dir) else {
             continue;
@@ -194,8 +208,20 @@ pub fn apply_with(
     quarantine: &Path,
     method: Method,
 ) -> Result<(Repaired, Vec<Cost>)> {
+    apply_logs(fs, dir, &[], config, quarantine, method)
+}
+
+/// As [`apply_with`], for `only` these logs of `dir`, or for all if none is named. No file of another log changes.
+pub fn apply_logs(
+    fs: &Arc<dyn FileSystem>,
+    dir: &Path,
+    only: &[TopicPartition],
+    config: &Arc<Resolved>,
+    quarantine: &Path,
+    method: Method,
+) -> Result<(Repaired, Vec<Cost>)> {
     let lock = lock(&**fs, dir)?;
-    let (plan, costs, scratch) = dry_run(fs, dir, config, method)?;
+    let (plan, costs, scratch) = dry_run(fs, dir, only, config, method)?;
     if !plan.verdict.is_damaged() {
         let left = plan.verdict.clone();
         return Ok((
@@ -211,10 +237,18 @@ pub fn apply_with(
     let kept = keep(&**fs, dir, quarantine, &plan)?;
     let root = &absolute(dir)?;
     let guarded = guard::guarded(fs, root, &plan.changes, scratch);
-    prepare(&super::pooled(&guarded), root, &plan.verdict, method, None)?;
+    let was_clean = exists(&**fs, &root.join(marker::FILE))?;
+    prepare(
+        &super::pooled(&guarded),
+        root,
+        only,
+        &plan.verdict,
+        method,
+        None,
+    )?;
     // The recovery takes it anew.
     drop(lock);
-    let findings = recover(&guarded, root, config)?;
+    let findings = recover(&guarded, root, only, config, was_clean)?;
     let has_failed = |findings: &[Finding], log: &Option<TopicPartition>| {
         findings
             .iter()
@@ -228,7 +262,7 @@ pub fn apply_with(
         }
     }
     let quarantine = kept.then(|| quarantine.to_path_buf());
-    let left = verify(&**fs, dir, None)?;
+    let left = Selection::in_dir(dir, only).verify(&**fs)?;
     Ok((
         Repaired {
             plan,
@@ -243,13 +277,16 @@ pub fn apply_with(
 fn prepare(
     fs: &Arc<dyn FileSystem>,
     dir: &Path,
+    only: &[TopicPartition],
     verdict: &Verdict,
     method: Method,
     overlay: Option<&OverlayFs>,
 ) -> Result<Vec<Cost>> {
     let mut points = read_offsets(&**fs, &dir.join(RECOVERY_POINT_FILE))?;
     let mut costs = Vec::new();
-    for partition in damaged_logs(&**fs, dir, verdict)? {
+    let selection = Selection::in_dir(dir, only);
+    let damaged = damaged_logs(&**fs, dir, verdict)?.into_iter();
+    for partition in damaged.filter(selection.filter()) {
         let log = dir.join(partition.to_string());
         let point = points.get(&partition).copied().unwrap_or(Offset::ZERO);
         let salvage = match mend::mend(fs, &log, point)
@@ -333,14 +370,30 @@ fn forget(fs: &dyn FileSystem, dir: &Path, verdict: &Verdict, points: &Offsets) 
     )
 }
 
-fn recover(fs: &Arc<dyn FileSystem>, dir: &Path, config: &Arc<Resolved>) -> Result<Vec<Finding>> {
+fn recover(
+    fs: &Arc<dyn FileSystem>,
+    dir: &Path,
+    only: &[TopicPartition],
+    config: &Arc<Resolved>,
+    was_clean: bool,
+) -> Result<Vec<Finding>> {
     let options = ManagerOptions {
-        fs: Arc::clone(fs),
+        fs: match only {
+            [] => Arc::clone(fs),
+            only => scope::limited(fs, dir, only),
+        },
         ..super::load_options(vec![dir.to_path_buf()], config)
     };
+    let shutdown = marker::write(options.broker_epoch);
     let manager = Manager::open_with(options, Custody::Repair)?;
-    let findings = manager.report().to_vec();
+    let findings = Selection::in_dir(dir, only).relevant(manager.report().to_vec());
+    let are_loaded = only.iter().all(|log| manager.log(log).is_ok());
     manager.close()?;
+    // The close writes no marker beside logs that it could not load, but those are as clean as they were.
+    if !only.is_empty() && was_clean && are_loaded {
+        let _lock = lock(&**fs, dir)?;
+        replace_file(&**fs, &dir.join(marker::FILE), &shutdown)?;
+    }
     Ok(findings)
 }
 

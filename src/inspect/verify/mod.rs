@@ -334,6 +334,10 @@ fn check_entry(
         _ if entry.name == kraft::BOOTSTRAP => kraft::snapshot(fs, &path, report),
         _ if entry.kind != EntryKind::Dir => small_files::name_in_dir(&path, entry, report),
         DirKind::Log(partition) => {
+            if !crate::format::checkpoint::can_name(&partition.topic) {
+                let what = "the name of this directory has white space";
+                report.note(&path, None, what, words::UNNAMEABLE);
+            }
             partition::check(fs, &path, fs.list(&path)?, &partition, known, report)?;
         }
         DirKind::ClusterMetadata => kraft::check(fs, &path, known, report)?,

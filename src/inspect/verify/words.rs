@@ -110,3 +110,7 @@ pub(super) const DUPLICATE: Words = Words {
     cost: "a broker does not start with two copies of a partition",
     mend: "comparing them with `klog ls`, and moving the outdated one out of the log directories",
 };
+pub(super) const UNNAMEABLE: Words = Words {
+    cost: "no checkpoint can name this log, and a broker that loads it writes checkpoints that it cannot read",
+    mend: "moving it out of the log directory",
+};

@@ -13,11 +13,12 @@ use super::cleaning::{Cleaning, Work};
 use super::context::Context;
 use super::dirs::Dirs;
 use super::on_roll::OnRoll;
-use super::registry::Registry;
+use super::registry::{Registry, contains};
 use super::retention::Retention;
 use super::topics::Topics;
 use super::unattended::{Unattended, Upkeep};
 use super::{LowerParts, Pass, Task};
+use crate::cleaner::erase::{Erased, Eraser};
 use crate::cleaner::examine::{Active, Examined, examine};
 use crate::cleaner::pass::{self, PassOptions, Purpose, READ_BYTES_MIN, Surroundings};
 use crate::cleaner::stats::{Cleaned, Stats};
@@ -187,6 +188,36 @@ impl Compaction {
             done.extend(outcome.map(|outcome| CleanedLog::new(log.partition(), outcome)));
         }
         self.flush_checkpoints(options).map(|()| done)
+    }
+
+    pub(super) fn erase_key(
+        &self,
+        log: &Arc<Log>,
+        key: &[u8],
+        pass: Pass,
+        batch_bytes_max: Option<usize>,
+    ) -> Result<Erased> {
+        self.context.check_open()?;
+        log.check_open()?;
+        let mut eraser = Eraser::new(log, key, batch_bytes_max);
+        if pass == Pass::DryRun {
+            return eraser.count();
+        }
+        self.context.check_owned()?;
+        let partition = log.partition();
+        let dir = self
+            .dirs
+            .of(log)
+            .filter(|_| contains(&self.registry.read(), log));
+        let Some(dir) = dir else {
+            let message = format!("the log {partition} belongs to another manager");
+            return Err(self.registry.unknown(partition, message));
+        };
+        // A close, a move and a truncation wait for the end of this work.
+        let Some(_work) = self.cleaning.begin(partition)? else {
+            return Err(self.cleaning.not_free(partition));
+        };
+        eraser.erase().map_err(|e| dir.record_error(e))
     }
 
     fn flush_checkpoints(&self, options: &CleanOptions<'_>) -> Result<()> {

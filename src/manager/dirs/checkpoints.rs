@@ -184,36 +184,47 @@ impl Dirs {
         limit: Limit,
         change: impl FnOnce() -> Result<T>,
     ) -> Result<T> {
+        self.checkpoint_and_change_logs(dir, &[(log, limit)], change)
+    }
+
+    /// As [`Self::checkpoint_and_change`], for several logs.
+    pub(crate) fn checkpoint_and_change_logs<T>(
+        &self,
+        dir: &LogDir,
+        limits: &[(&Arc<Log>, Limit)],
+        change: impl FnOnce() -> Result<T>,
+    ) -> Result<T> {
         let logs = self.registry.logs();
-        // Held until the log has changed, so that no other thread checkpoints its old offsets.
+        // Held until the logs have changed, so that no other thread checkpoints their old offsets.
         let _checkpointing = dir.checkpointing.lock();
-        let write = |limit| {
+        let is_truncation = (limits.iter()).any(|(_, limit)| matches!(limit, Limit::NoneAbove(_)));
+        let write = |limits: &[(&Arc<Log>, Limit)]| {
             let mut offsets = Checkpoints::default();
             self.add_futures(dir, &mut offsets);
             for other in logs.iter().filter(|other| dir.holds(other)) {
-                let is_changed = Arc::ptr_eq(other, log);
-                offsets.add(other, if is_changed { limit } else { Limit::None });
+                offsets.add(other, Limit::None);
             }
-            if !logs.iter().any(|other| Arc::ptr_eq(other, log)) {
-                // It is a future log.
-                offsets.add(log, limit);
+            for (log, limit) in limits {
+                offsets.add(log, *limit);
             }
-            let urgency = |name: &str| match limit {
-                Limit::NoneAbove(_) => Urgency::Now,
-                Limit::StartAtLeast(_) if name == LOG_START_FILE => Urgency::Now,
-                Limit::StartAtLeast(_) | Limit::None => Urgency::BeforeAppend,
+            let urgency = |name: &str| {
+                if is_truncation || (!limits.is_empty() && name == LOG_START_FILE) {
+                    Urgency::Now
+                } else {
+                    Urgency::BeforeAppend
+                }
             };
             self.write(dir, offsets, urgency)
                 .map_err(|e| dir.record_error(e))
         };
-        let outcome = write(limit).and_then(|()| change());
+        let outcome = write(limits).and_then(|()| change());
         // A start offset that did not fit on the disk needs no undoing.
         if outcome.as_ref().is_err_and(|e| !e.is_no_space())
-            && matches!(limit, Limit::StartAtLeast(_))
+            && !is_truncation
             && dir.health.check().is_ok()
         {
-            // The failed change has deleted nothing. If this write fails too, the next checkpoint corrects the file.
-            let _ = write(Limit::None);
+            // The change that failed has deleted nothing. If this write fails too, the next checkpoint corrects the file.
+            let _ = write(&[]);
         }
         outcome
     }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use super::{Dirs, LogDir};
 use crate::error::Result;
@@ -85,6 +86,20 @@ impl Dirs {
             stored.is_some()
         })?;
         Ok(stored)
+    }
+
+    /// Removes the entries of logs in `dir` with one write.
+    pub(crate) fn remove_cleaner_offsets(&self, dir: &LogDir, logs: &[&Arc<Log>]) -> Result<()> {
+        let Some(first) = logs.first() else {
+            return Ok(());
+        };
+        self.change_cleaner_offsets(Some(dir), first.partition(), |offsets| {
+            let before = offsets.len();
+            for log in logs {
+                offsets.remove(log.partition());
+            }
+            offsets.len() < before
+        })
     }
 
     /// Changes the entries of a directory, and writes them if `change` returns true. Drops the entries of partitions that

@@ -14,24 +14,47 @@ use crate::types::{TimestampMs, TopicPartition};
 
 impl Lifecycle {
     pub(crate) fn delete_log(&self, partition: &TopicPartition) -> Result<()> {
+        self.delete_logs(std::slice::from_ref(partition))
+    }
+
+    pub(crate) fn delete_logs(&self, partitions: &[TopicPartition]) -> Result<()> {
         self.context.check_writable()?;
         let _no_swap = self.registry.block_swaps();
-        let log = self.registry.log(partition)?;
-        let dir = self.dirs.of_registered(&log)?;
-        dir.health().check()?;
-        self.unregister_and_rename(&log, dir)?;
-        self.cleaning.clear_uncleanable(partition);
-        dir.emit(EventKind::LogDeleted, partition);
-        if let Some(future) = self.registry.future(partition) {
-            self.delete_future(&future)?;
+        let mut logs = Vec::new();
+        for partition in partitions {
+            let log = self.registry.log(partition)?;
+            self.dirs.of_registered(&log)?.health().check()?;
+            logs.push(log);
         }
-        match self.dirs.checkpoint(dir, Urgency::Now) {
+        self.dirs.all().iter().try_for_each(|dir| {
+            let here: Vec<_> = logs.iter().filter(|log| dir.holds(log)).collect();
+            self.delete_from(dir, &here)
+        })
+    }
+
+    /// Deletes logs of one directory, up to the first failure, and then checkpoints it.
+    fn delete_from(&self, dir: &LogDir, logs: &[&Arc<Log>]) -> Result<()> {
+        if logs.len() > 1 {
+            self.dirs.remove_cleaner_offsets(dir, logs)?;
+        }
+        let deleted = logs.iter().try_for_each(|log| {
+            let partition = log.partition();
+            self.unregister_and_rename(log, dir)?;
+            self.cleaning.clear_uncleanable(partition);
+            dir.emit(EventKind::LogDeleted, partition);
+            let future = self.registry.future(partition);
+            future.map_or(Ok(()), |future| self.delete_future(&future))
+        });
+        if !dir.is_online() || !logs.iter().any(|log| log.is_deleted()) {
+            return deleted;
+        }
+        deleted.and(match self.dirs.checkpoint(dir, Urgency::Now) {
             Err(e) if e.is_no_space() => {
                 self.dirs.remove_waiting_files(dir);
                 self.dirs.checkpoint(dir, Urgency::BeforeAppend)
             }
             outcome => outcome,
-        }
+        })
     }
 
     fn unregister_and_rename(&self, log: &Arc<Log>, dir: &LogDir) -> Result<()> {

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use super::Retention;
 use crate::error::{Error, ErrorKind, Result};
+use crate::format::checkpoint::can_name;
 use crate::log::Log;
 use crate::manager::dirs::Limit;
 use crate::types::Offset;
@@ -54,12 +55,45 @@ impl Retention {
             return log.delete_records(before);
         }
         self.delete_records_freeing_space(log, target, || {
+            self.raise_starts(&[(log, target)])?;
+            Ok(log.start_offset())
+        })
+    }
+
+    pub(crate) fn delete_records_of(&self, targets: &[(Arc<Log>, Offset)]) -> Vec<Result<Offset>> {
+        for dir in self.dirs.online() {
+            let here = targets.iter().filter(|(log, target)| {
+                dir.holds(log) && *target > log.start_offset() && *target <= log.high_watermark()
+            });
+            let here: Vec<_> = here.map(|(log, target)| (log, *target)).collect();
+            // After a failure, each log is tried alone below, which frees space or returns its own error.
+            let _ = self.raise_starts(&here);
+        }
+        let delete = |(log, before): &(Arc<Log>, Offset)| self.delete_records(log, *before);
+        targets.iter().map(delete).collect()
+    }
+
+    /// Raises the start offsets of logs in one directory.
+    fn raise_starts(&self, targets: &[(&Arc<Log>, Offset)]) -> Result<()> {
+        let mut limits = Vec::new();
+        for &(log, target) in targets {
+            if !can_name(&log.partition().topic) {
+                return Err(Error::new(
+                    ErrorKind::InvalidTopic,
+                    format!(
+                        "cannot store a log start offset for {}, because its name has white space; rename the directory",
+                        log.partition()
+                    ),
+                ));
+            }
             // The checkpoint entry must not outlive the log.
             log.ensure_named()?;
-            // The checkpoint comes first, so that records that a reader saw deleted cannot return.
-            self.change(log, Limit::StartAtLeast(target), || {
-                log.delete_records(target)
-            })
+            limits.push((log, Limit::StartAtLeast(target)));
+        }
+        // The checkpoint comes first, so that records that a reader saw deleted cannot return.
+        self.change(&limits, || {
+            let mut all = targets.iter();
+            all.try_for_each(|(log, target)| log.delete_records(*target).map(drop))
         })
     }
 
@@ -88,27 +122,30 @@ impl Retention {
         target: Offset,
         run: impl FnOnce() -> Result<T>,
     ) -> Result<T> {
-        self.change(log, Limit::NoneAbove(target), || {
+        self.change(&[(log, Limit::NoneAbove(target))], || {
             self.groups.rewinding(log, target, run)
         })
     }
 
-    /// Changes where a log starts or ends, after checkpointing offsets that are safe both before and after the change.
+    /// Changes where logs of one directory start or end, after checkpointing offsets that are safe both before and after the change.
     fn change<T>(
         &self,
-        log: &Arc<Log>,
-        limit: Limit,
+        limits: &[(&Arc<Log>, Limit)],
         change: impl FnOnce() -> Result<T>,
     ) -> Result<T> {
         // A log that moves meanwhile would leave its offsets in another directory.
         let _no_swap = self.registry.block_swaps();
         self.context.check_writable()?;
-        log.check_open()?;
-        let Some(dir) = self.dirs.of(log) else {
-            let text = format!("the log {} belongs to another manager", log.partition());
-            return Err(Error::new(ErrorKind::UnknownTopicOrPartition, text));
-        };
+        let home = limits.first().and_then(|(log, _)| self.dirs.of(log));
+        for (log, _) in limits {
+            log.check_open()?;
+            if !home.is_some_and(|dir| dir.holds(log)) {
+                let text = format!("the log {} belongs to another manager", log.partition());
+                return Err(Error::new(ErrorKind::UnknownTopicOrPartition, text));
+            }
+        }
+        let Some(dir) = home else { return change() };
         dir.health().check()?;
-        self.dirs.checkpoint_and_change(dir, log, limit, change)
+        self.dirs.checkpoint_and_change_logs(dir, limits, change)
     }
 }

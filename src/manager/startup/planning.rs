@@ -8,6 +8,7 @@ use std::sync::{Arc, Weak};
 use super::progress::{DirProgress, LogProgress};
 use crate::config::Purpose;
 use crate::error::{Error, ErrorKind, Result};
+use crate::format::checkpoint::can_name;
 use crate::format::names::{DirKind, classify_dir};
 use crate::io::{DirEntry, EntryKind, FileSystem};
 use crate::log::{FindingKind, LoadOptions, SpareThreads, check_link};
@@ -72,6 +73,14 @@ impl Plan<'_> {
             }
         }
         found.sort();
+        for (_, partition, _) in found.iter().filter(|(_, log, _)| !can_name(&log.topic)) {
+            let text = "its name has white space, so no checkpoint covers it; rename it, or move it out of the log directory";
+            report.add(
+                FindingKind::Ignored,
+                (dir.path(), Some(partition)),
+                text.to_owned(),
+            );
+        }
         let shutdown = dir.take_marker(fs)?;
         let progress = Arc::new(DirProgress::new(&options.fs, dir.path(), dir.checkpoints()));
         let counters = self.opening.plan(index, found.len());

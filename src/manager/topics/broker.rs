@@ -23,6 +23,24 @@ pub(in crate::manager) struct BrokerOffsets {
     pub(in crate::manager) is_shared: bool,
 }
 
+/// What the broker that owns some log directories knows about a topic.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum BrokerTopic {
+    /// No broker owns them, or its metadata has no such topic.
+    None,
+    /// The broker's metadata cannot be read, for this reason.
+    Unknown(String),
+    /// The cluster has the topic.
+    #[non_exhaustive]
+    Known {
+        /// Its number of partitions.
+        partitions: i32,
+        /// Whether the cluster has other brokers, which may hold replicas.
+        is_shared: bool,
+    },
+}
+
 /// The signs of a broker in a set of log directories, and its metadata.
 #[derive(Debug)]
 pub(crate) struct BrokerView {
@@ -42,7 +60,8 @@ enum Metadata {
     Intact {
         topics: HashMap<String, (Uuid, Result<TopicOverrides>)>,
         defaults: DynamicDefaults,
-        offsets: Option<BrokerOffsets>,
+        partition_counts: HashMap<Uuid, i32>,
+        is_shared: bool,
     },
 }
 
@@ -120,9 +139,36 @@ impl BrokerView {
     }
 
     pub(super) fn offsets(&self) -> Option<BrokerOffsets> {
-        match self.metadata {
-            Metadata::Intact { offsets, .. } => offsets,
+        match self.topic(OFFSETS_TOPIC) {
+            BrokerTopic::Known {
+                partitions,
+                is_shared,
+            } if partitions > 0 => Some(BrokerOffsets {
+                partitions,
+                is_shared,
+            }),
             _ => None,
+        }
+    }
+
+    pub(crate) fn topic(&self, topic: &str) -> BrokerTopic {
+        match &self.metadata {
+            Metadata::NoBroker => BrokerTopic::None,
+            Metadata::Absent | Metadata::Unusable(_) => {
+                BrokerTopic::Unknown(self.doubt(topic, None))
+            }
+            Metadata::Intact {
+                topics,
+                partition_counts,
+                is_shared,
+                ..
+            } => match topics.get(topic) {
+                Some((id, _)) => BrokerTopic::Known {
+                    partitions: partition_counts.get(id).copied().unwrap_or(0),
+                    is_shared: *is_shared,
+                },
+                None => BrokerTopic::None,
+            },
         }
     }
 
@@ -213,16 +259,10 @@ fn parse(metadata: &ClusterMetadata, node_id: Option<i32>) -> Result<Metadata> {
         .topics
         .iter()
         .map(|(id, name)| (name.clone(), (*id, overrides(name))));
-    let offsets = metadata
-        .topics
-        .iter()
-        .find(|(_, name)| *name == OFFSETS_TOPIC);
-    let partitions = offsets.and_then(|(id, _)| metadata.partition_counts.get(id));
+    let counts = metadata.partition_counts.iter();
     Ok(Metadata::Intact {
-        offsets: partitions.map(|&partitions| BrokerOffsets {
-            partitions,
-            is_shared: metadata.brokers.len() > 1,
-        }),
+        partition_counts: counts.map(|(id, count)| (*id, *count)).collect(),
+        is_shared: metadata.brokers.len() > 1,
         topics: topics.collect(),
         defaults,
     })

@@ -26,6 +26,7 @@ use crate::log::{Event, EventKind, FindingKind, Log};
 use crate::types::TopicPartition;
 
 pub(super) use broker::BrokerOffsets;
+pub use broker::BrokerTopic;
 pub(crate) use broker::BrokerView;
 pub(super) use stored::StoredTopics;
 pub use stored::stored_log_id;

@@ -1,0 +1,124 @@
+//! Removes every record with one key from a log's files, whatever its cleanup policy is.
+//!
+//! Only the segments that hold the key are rewritten, through the cleaner's swap. Other records keep their offsets. A batch that
+//! loses all its records stays as an empty one, so producer sequences, transactions and the range of offsets remain complete.
+
+use std::sync::Arc;
+
+use super::output::Files;
+use super::pass::PassOptions;
+use super::rewrite::Rewriter;
+use super::source::Source;
+use super::superseded::Superseded;
+use crate::error::Result;
+use crate::log::{Log, Shape, with_limits};
+use crate::segment::Segment;
+use crate::types::{MAX_RELATIVE_OFFSET, Offset, TimestampMs, to_usize};
+
+/// What was erased from a log, or would be.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Erased {
+    /// The records with the key, including tombstones, aborted records and those below the log start offset.
+    pub records: u64,
+    /// The segments that hold them.
+    pub segments: usize,
+}
+
+/// Finds and removes one key in one log. The caller excludes the cleaner.
+pub(crate) struct Eraser<'a> {
+    log: &'a Log,
+    key: &'a [u8],
+    options: PassOptions,
+    rewriter: Rewriter,
+}
+
+impl<'a> Eraser<'a> {
+    pub(crate) fn new(log: &'a Log, key: &'a [u8], held_bytes_max: Option<usize>) -> Self {
+        let body_bytes_max = to_usize(u64::from(log.config().max_decompressed_message_bytes));
+        let superseded = Superseded::new(Offset::ZERO, Offset::ZERO, 0);
+        Self {
+            log,
+            key,
+            options: PassOptions {
+                held_bytes_max,
+                ..PassOptions::new(log.now(), 0)
+            },
+            rewriter: Rewriter::new(body_bytes_max, held_bytes_max, superseded),
+        }
+    }
+
+    /// Counts the records with the key, and changes nothing.
+    pub(crate) fn count(&mut self) -> Result<Erased> {
+        self.find().map(|(found, _)| found)
+    }
+
+    /// Removes the records with the key, and the files that held them. Corruption anywhere in the log fails this before any
+    /// change, because a corrupt batch may hold the key.
+    pub(crate) fn erase(&mut self) -> Result<Erased> {
+        let (_, shape) = self.log.segments_and_shape();
+        let (found, holders) = self.find()?;
+        if let Some(last) = holders.last() {
+            if last.base_offset() == self.log.ends().0.segment_base {
+                self.log.roll_for_upkeep()?;
+            }
+            self.log.flush()?;
+        }
+        for segment in holders {
+            self.rewrite(&segment, shape)?;
+            // One segment at a time needs the least free space.
+            drop(segment);
+            self.log.remove_due(TimestampMs(i64::MAX))?;
+        }
+        // Segments that were deleted earlier may hold the key too.
+        self.log.remove_due(TimestampMs(i64::MAX))?;
+        Ok(found)
+    }
+
+    /// Also returns the segments that hold the key.
+    fn find(&mut self) -> Result<(Erased, Vec<Arc<Segment>>)> {
+        let (mut records, mut holders) = (0, Vec::new());
+        let segments = self.log.segments();
+        for (segment, limit) in with_limits(segments.as_slice(), Offset::MAX) {
+            let before = records;
+            let mut source = Source::new(segment, 0..segment.size_bytes(), limit, &self.options);
+            while let Some(scanned) = source.next()? {
+                let batch = source.reader.bytes_of(&scanned);
+                records += batch
+                    .and_then(|batch| self.rewriter.find_key(&batch, self.key))
+                    .map_err(|e| source.name.put_on(e, &scanned))?;
+            }
+            if records > before {
+                holders.push(Arc::clone(segment));
+            }
+        }
+        let segments = holders.len();
+        Ok((Erased { records, segments }, holders))
+    }
+
+    fn rewrite(&mut self, segment: &Arc<Segment>, shape: Shape) -> Result<()> {
+        let aborted = segment.aborted_txns()?;
+        let bytes_max = u64::from(MAX_RELATIVE_OFFSET);
+        let mut files = Files::begin(
+            self.log,
+            segment.base_offset(),
+            segment.modified()?,
+            bytes_max,
+        )?;
+        let mut source = Source::new(segment, 0..segment.size_bytes(), Offset::MAX, &self.options);
+        while let Some(scanned) = source.next()? {
+            let locate = |e| source.name.put_on(e, &scanned);
+            let batch = source.reader.bytes_of(&scanned).map_err(locate)?;
+            let bytes = self
+                .rewriter
+                .without_key(&batch, self.key)
+                .map_err(locate)?;
+            let marker =
+                aborted.binary_search_by_key(&scanned.header.last_offset, |txn| txn.last_offset);
+            files.add(bytes, marker.ok().and_then(|at| aborted.get(at)).copied())?;
+        }
+        files.finish()?;
+        self.log
+            .replace_segments(files.hand_over(), std::slice::from_ref(segment), shape)
+    }
+}
