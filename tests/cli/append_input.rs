@@ -57,8 +57,8 @@ fn headers_keep_their_order_and_repetitions_in_every_form() {
 
 #[test]
 fn only_a_deliberate_tombstone_becomes_one() {
+    assert_stored(JSON, r#"{"key":"k"}"#, "k|\\N|\n", "stored as a tombstone");
     for line in [
-        r#"{"key":"k"}"#,
         r#"{"key":"k","value":null}"#,
         r#"{"key":"k","payload":null}"#,
     ] {

@@ -291,7 +291,7 @@ fn wrong_usage_is_2_and_help_is_0() {
         &[][..],
         &["ls"],
         &["frob"],
-        &["ls", "a", "b"],
+        &["ls", "a", "b", "c"],
         &["dump", "a", "t-0", "u-0"],
         &["ls", "--frob", "a"],
     ] {

@@ -71,6 +71,8 @@ fn the_readme_examples_run() {
 fn each_runbook_procedure_solves_its_problem() {
     const CORRUPT: &str =
         "printf X | dd of=data/orders-0/00000000000000000012.log bs=1 seek=70 conv=notrunc";
+    const GROUP: &str =
+        "klog groups data --group mail --reset-offsets --topic orders --to-latest --apply";
     for section in include_str!("../../docs/runbook.md").split("\n## ").skip(1) {
         // The fault to set up, and the records left afterwards. orders-0 starts with 27, in batches of 3.
         let (fault, log, records) = match section.lines().next().unwrap() {
@@ -82,7 +84,10 @@ fn each_runbook_procedure_solves_its_problem() {
             "The disk is full" => ("", "orders-0", 0),
             "A segment is corrupt" => (CORRUPT, "orders-0", 24),
             "A topic does not shrink" => (COMPACTED, "users-0", 3),
-            "Back up and restore" => ("", "orders-0", 27),
+            "Replay or skip records for a group" => (GROUP, "orders-0", 27),
+            "Delete old or bad records" => ("", "orders-0", 12),
+            "Erase a key" => ("", "users-0", 14),
+            "Delete a topic" | "Back up and restore" => ("", "orders-0", 27),
             other => panic!("no scenario for the section {other:?}"),
         };
         let shell = Shell::new();
@@ -129,6 +134,10 @@ fn the_help_examples_run() {
             let shell = Shell::new();
             shell.run(FILES);
             shell.run(COMPACTED);
+            if example.contains("--reset-offsets") {
+                // One partition is not a valid offsets topic.
+                shell.run("rm -r data/__consumer_offsets-7");
+            }
             if example.contains("klog adopt") {
                 shell.run(EMPTY_TOPIC);
             }

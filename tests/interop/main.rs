@@ -24,6 +24,7 @@ mod appends;
 mod broker;
 mod clean_close;
 mod cleaner;
+mod commands;
 mod copied;
 mod damaged;
 mod differential;

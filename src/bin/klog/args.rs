@@ -9,7 +9,7 @@ use klog::types::TopicPartition;
 
 use super::records::{Format, Template};
 use super::select::{self, Name};
-use super::{manual, memory, values};
+use super::{manual, memory, remove, values};
 
 /// Inspect, verify, repair, copy and compact Kafka log directories.
 ///
@@ -35,7 +35,7 @@ pub(crate) struct Args {
 pub(crate) enum Command {
     /// List the logs with their offsets and sizes (read-only).
     #[command(after_long_help = manual::LS)]
-    Ls(DirArgs),
+    Ls(crate::ls::LsArgs),
     /// Rank topics by the disk space that they use (read-only).
     ///
     /// Reads only file sizes. Stray, deleted and future logs and the metadata log have their own lines.
@@ -82,7 +82,10 @@ pub(crate) enum Command {
     /// DIR holds it, and prints the command that aborts the transaction to standard error.
     #[command(after_long_help = manual::TRANSACTIONS)]
     Transactions(TransactionsArgs),
-    /// Print the committed offsets and the lag of consumer groups (read-only).
+    /// Print the committed offsets and the lag of consumer groups (read-only), or reset or delete the offsets.
+    ///
+    /// --reset-offsets and --delete-offsets take the options of kafka-consumer-groups.sh. They print a plan, which --apply
+    /// carries out. In a broker's directory they require a cluster of one broker.
     #[command(after_long_help = manual::GROUPS)]
     Groups(super::groups::GroupsArgs),
     /// Print the state of each producer (read-only).
@@ -103,9 +106,9 @@ pub(crate) enum Command {
         /// Where and how.
         #[command(flatten)]
         dir: DirArgs,
-        /// Limit the command to this partition.
-        #[arg(value_name = "TOPIC-PARTITION", value_parser = parse_partition)]
-        partition: Option<TopicPartition>,
+        /// Limit the command to this partition or topic.
+        #[arg(value_name = "TOPIC-PARTITION", value_parser = Name::parse)]
+        name: Option<Name>,
         /// Use this as the current time, e.g. 2026-01-31, +7d or ms since 1970 [default: the system clock].
         #[arg(long = "now-ms", value_name = "TIME", value_parser = values::time, allow_hyphen_values = true)]
         now_ms: Option<i64>,
@@ -115,7 +118,7 @@ pub(crate) enum Command {
     },
     /// Compact the logs that have reached their minimum dirty ratio.
     ///
-    /// Prints one line per pass. A named partition is compacted whatever its dirty ratio; its cleanup.policy must
+    /// Prints one line per pass. A named partition or topic is compacted whatever its dirty ratio; its cleanup.policy must
     /// include compact.
     ///
     /// To apply each topic's own policy, pass the broker's --properties, or --config klog.unmanaged.topics=manage in an
@@ -125,13 +128,37 @@ pub(crate) enum Command {
         /// Where and how.
         #[command(flatten)]
         dir: DirArgs,
-        /// Compact only this partition, in one pass.
-        #[arg(value_name = "TOPIC-PARTITION", value_parser = parse_partition)]
-        partition: Option<TopicPartition>,
+        /// Compact only this partition, or each partition of this topic, in one pass.
+        #[arg(value_name = "TOPIC-PARTITION", value_parser = Name::parse)]
+        name: Option<Name>,
         /// How it is cleaned.
         #[command(flatten)]
         clean: CleanArgs,
     },
+    /// Print a plan to delete the records before an offset or time; --apply carries it out.
+    ///
+    /// Raises the log start offset, as kafka-delete-records.sh does, and removes the segments below it. Deleted records in
+    /// the first remaining segment stay on the disk until that segment is removed.
+    #[command(after_long_help = remove::records::MANUAL)]
+    DeleteRecords(remove::records::DeleteRecordsArgs),
+    /// Print a plan to delete the end of a partition; --apply carries it out.
+    ///
+    /// New records reuse the deleted offsets. Committed offsets beyond the new end are lowered, except in a cluster of
+    /// several brokers.
+    #[command(after_long_help = remove::truncate::MANUAL)]
+    Truncate(remove::truncate::TruncateArgs),
+    /// Print a plan to erase the records with one key from the disk; --apply carries it out.
+    ///
+    /// Rewrites the segments that hold the key, whatever the cleanup.policy is. Other records keep their offsets. Replicas,
+    /// backups and quarantine directories are not reached.
+    #[command(after_long_help = remove::erase::MANUAL)]
+    Erase(remove::erase::EraseArgs),
+    /// Print a plan to delete a topic; --apply carries it out.
+    ///
+    /// Deletes its logs, configuration and committed offsets. A broker's topic is refused, because the cluster's metadata
+    /// would bring it back.
+    #[command(after_long_help = remove::topic::MANUAL)]
+    DeleteTopic(remove::topic::DeleteTopicArgs),
     /// Copy a log written by klog into an existing topic of a stopped broker.
     ///
     /// The broker's partition must be empty. The copy gets the broker's topic id and leader epoch 0. Producer state is
@@ -161,6 +188,8 @@ pub(crate) enum Command {
     #[command(after_long_help = manual::CAT)]
     Cat(CatArgs),
     /// Append records from standard input, in any format that `cat` prints or as `kcat -J` prints them.
+    ///
+    /// With a topic, each record goes to the partition that Kafka's Java producer chooses for its key.
     #[command(after_long_help = manual::APPEND)]
     Append(AppendArgs),
     /// Check every file for corruption. Read-only.
@@ -230,8 +259,11 @@ impl Command {
     pub(crate) fn loads(&self) -> (Vec<&Path>, &[TopicPartition]) {
         match self {
             Self::DumpLog(_) | Self::Completions { .. } | Self::Man { .. } => (vec![], &[]),
-            Self::Ls(dir)
-            | Self::Recover(dir)
+            Self::DeleteRecords(args) => (vec![&args.log.dir.dir], &[]),
+            Self::Truncate(args) => (vec![&args.log.dir.dir], &[]),
+            Self::Erase(args) => (vec![&args.log.dir.dir], &[]),
+            Self::DeleteTopic(args) => (vec![&args.dir.dir], &[]),
+            Self::Recover(dir)
             | Self::Retain { dir, .. }
             | Self::Clean { dir, .. }
             | Self::Repair(RepairArgs { dir, .. }) => (vec![&dir.dir], &[]),
@@ -245,6 +277,7 @@ impl Command {
             Self::Du(args) => (vec![&args.dir], &[]),
             Self::Dump { dir, partition } => (vec![&dir.dir], partition.as_slice()),
             Self::Transactions(TransactionsArgs { dir, name, .. })
+            | Self::Ls(crate::ls::LsArgs { dir, name, .. })
             | Self::Stat(StatArgs { dir, name, .. })
             | Self::Report(ReportArgs { dir, name, .. }) => (
                 vec![&dir.dir],
@@ -260,6 +293,27 @@ impl Command {
             Self::Producers(log) => (vec![&log.dir.dir], std::slice::from_ref(&log.partition)),
             Self::Adopt { source, broker, .. } => (vec![source, &broker.dir], &[]),
             Self::Copy(args) => (vec![&args.source, &args.target], &[]),
+        }
+    }
+
+    /// Whether it may replay the committed offsets: to show or change them, to lower them, or for `klog.retention.groups`.
+    pub(crate) fn reads_groups(&self) -> bool {
+        match self {
+            #[cfg(feature = "cluster")]
+            Self::Push(_) | Self::Pull(_) => true,
+            other => matches!(
+                other,
+                Self::Groups(_)
+                    | Self::Report(_)
+                    | Self::Stat(_)
+                    | Self::Retain { .. }
+                    | Self::Clean { .. }
+                    | Self::Append(_)
+                    | Self::Adopt { .. }
+                    | Self::Truncate(_)
+                    | Self::Erase(_)
+                    | Self::DeleteTopic(_)
+            ),
         }
     }
 }
@@ -280,7 +334,7 @@ pub(crate) struct CleanArgs {
     #[arg(
         long,
         value_name = "N",
-        requires = "partition",
+        requires = "name",
         allow_negative_numbers = true
     )]
     pub(crate) first_dirty_offset: Option<i64>,
@@ -295,7 +349,7 @@ pub(crate) struct CleanArgs {
     #[arg(long, value_name = "SIZE", value_parser = values::size::<usize>, default_value_t = memory::BATCH_BYTES)]
     pub(crate) max_batch_bytes: usize,
     /// Roll first, so that the records of the active segment are compacted too.
-    #[arg(long, requires = "partition")]
+    #[arg(long, requires = "name")]
     pub(crate) roll: bool,
     /// Only report what would be removed (read-only).
     #[arg(long)]
@@ -357,7 +411,7 @@ pub(crate) struct ConfigArgs {
     /// Set a broker key, a topic key for the named partition, or a topic key for TOPIC.
     #[arg(long = "config", value_name = "[TOPIC:]KEY=VALUE")]
     pub(crate) pairs: Vec<String>,
-    /// Read a server.properties file; `topic.NAME.KEY` lines set topic keys.
+    /// Read a server.properties file or pipe; `topic.NAME.KEY` lines set topic keys.
     #[arg(long, value_name = "FILE")]
     pub(crate) properties: Vec<PathBuf>,
 }
@@ -419,13 +473,16 @@ pub(crate) struct CatArgs {
 pub(crate) struct AppendArgs {
     /// Which log.
     #[command(flatten)]
-    pub(crate) log: LogArgs,
+    pub(crate) log: TopicArgs,
     /// How the records are written.
     #[command(flatten)]
     pub(crate) format: FormatArgs,
     /// Create the log, and DIR, if they do not exist.
     #[arg(long)]
     pub(crate) create: bool,
+    /// With --create, take the name as a topic and give it N partitions.
+    #[arg(long, value_name = "N", requires = "create", value_parser = clap::value_parser!(i32).range(1..=100_000))]
+    pub(crate) partitions: Option<i32>,
     /// Keep the offsets in the input, as a follower does; raw batches always keep theirs.
     #[arg(long)]
     pub(crate) keep_offsets: bool,
@@ -541,7 +598,10 @@ pub(crate) struct RepairArgs {
     /// The directory and how it is read.
     #[command(flatten)]
     pub(crate) dir: DirArgs,
-    /// Do it. The directory's broker has to be stopped.
+    /// Repair only this partition or topic. No file of another log changes.
+    #[arg(value_name = "TOPIC-PARTITION", value_parser = Name::parse)]
+    pub(crate) name: Option<Name>,
+    /// Carry out the plan. The directory's broker must be stopped.
     #[arg(long)]
     pub(crate) apply: bool,
     /// The folder for what is cut; not inside of DIR. DIR.quarantine-TIME without it.
@@ -637,7 +697,7 @@ pub(crate) enum Place {
     Time(i64),
 }
 
-fn parse_place(text: &str) -> Result<Place, String> {
+pub(crate) fn parse_place(text: &str) -> Result<Place, String> {
     let is_number = |digits: &str| digits.bytes().all(|byte| byte.is_ascii_digit());
     let number = |digits: &str| digits.parse().map_err(|e| format!("invalid offset: {e}"));
     match (text, text.split_at_checked(1)) {

@@ -9,20 +9,21 @@ use klog::cleaner::stats::Cleaned;
 use klog::error::{Error, ErrorKind, Result};
 use klog::inspect::stat::explain_cleaning;
 use klog::manager::{CleanOptions, CleanedLog, Manager, Pass, Roll};
-use klog::types::{Offset, TopicPartition};
+use klog::types::Offset;
 
 use super::args::{CleanArgs, DirArgs};
+use super::select::Name;
 use super::upkeep::{Invocation, NO_OPTIONS};
 use super::warnings::Topics;
 use super::{Failure, memory, output_error};
 
-/// Cleans one log, or all that are dirty enough, and prints a line for each pass.
+/// Cleans the named logs, or all that are dirty enough, and prints a line for each pass.
 pub(crate) fn clean(
     dir: &DirArgs,
-    partition: Option<&TopicPartition>,
+    name: Option<&Name>,
     args: &CleanArgs,
 ) -> std::result::Result<ExitCode, Failure> {
-    let run = Invocation::new(dir, partition, args.now_ms, args.dry_run)?;
+    let run = Invocation::new(dir, name, args.now_ms, args.dry_run)?;
     memory::allow_batches(args.max_batch_bytes);
     memory::allow_map(args.map_bytes, &run.config);
     let options = CleanOptions {
@@ -47,9 +48,9 @@ pub(crate) fn clean(
                 "cleaned error".to_owned()
             }
         };
-        let written = match partition {
-            Some(_) => writeln!(out, "{line}"),
-            None => writeln!(out, "{} {line}", log.partition),
+        let written = match name {
+            Some(name) if !name.is_topic(&run.selection) => writeln!(out, "{line}"),
+            _ => writeln!(out, "{} {line}", log.partition),
         };
         written.map_err(|e| output_error(&e))?;
     }
@@ -77,16 +78,15 @@ fn apply(
     notes: &mut Vec<String>,
 ) -> Result<Vec<CleanedLog>> {
     let mut done = Vec::new();
-    let logs = if let Some(partition) = run.partition {
-        let log = manager.log(partition)?;
-        if log.config().cleanup_policy.compact && !run.has_options() {
+    let logs = run.logs(manager)?;
+    if let Some(name) = run.name {
+        if logs.iter().any(|log| log.config().cleanup_policy.compact) && !run.has_options() {
             return Err(Error::new(
                 ErrorKind::InvalidConfig,
-                format!("{partition}: {NO_OPTIONS}"),
+                format!("{}: {NO_OPTIONS}", name.text),
             ));
         }
-        done.extend(manager.clean_one(partition, options)?);
-        vec![log]
+        done = manager.clean_logs(&logs, options)?;
     } else {
         let mut skipped = BTreeSet::new();
         while let Some(pass) = manager.clean_filthiest(options, &skipped)? {
@@ -96,8 +96,7 @@ fn apply(
             }
             done.push(pass);
         }
-        manager.logs()
-    };
+    }
     let succeeded: BTreeMap<_, _> = done
         .iter()
         .map(|pass| (&pass.partition, pass.outcome.is_ok()))
@@ -110,7 +109,7 @@ fn apply(
                 .entry("cleanup.policy")
                 .map(|rule| format!("{partition}: compaction under {rule}")),
             (Some(false), _) => None,
-            (None, Some(note)) if run.partition.is_none() => Some(note),
+            (None, Some(note)) if run.name.is_none() => Some(note),
             (None, _) => {
                 let why = explain_cleaning(manager, &log).unwrap_or_else(|e| e.to_string());
                 Some(format!("{partition}: {why}"))

@@ -10,7 +10,13 @@ use crate::select;
 
 pub(crate) fn parse() -> Result<Args, clap::Error> {
     let words: Vec<OsString> = std::env::args_os().collect();
-    let typed = Args::try_parse_from(&words);
+    let typed = Args::try_parse_from(&words).map_err(|error| {
+        // Only now is the help text worth building.
+        crate::help::command()
+            .try_get_matches_from(&words)
+            .err()
+            .unwrap_or(error)
+    });
     let is_path = |dir: &&Path| select::exists(dir) || dir.to_string_lossy().contains(['/', ',']);
     match &typed {
         Ok(args) if args.command.loads().0.iter().any(is_path) => typed,

@@ -8,7 +8,7 @@ use klog::error::{Error, ErrorKind};
 use klog::log::{Finding, FindingKind};
 use klog::types::TopicPartition;
 
-use super::args::{BrokerArgs, ConfigArgs, DirArgs, LogArgs};
+use super::args::{BrokerArgs, ConfigArgs, DirArgs};
 use super::node::{self, OtherNode, PropertiesFile};
 use super::{Failure, memory, select, values};
 
@@ -42,12 +42,15 @@ pub(crate) fn resolve_for_deletion(
 }
 
 /// As [`resolve_for_deletion`] if `klog.retention.on.roll` is set, otherwise as [`resolve`].
-pub(crate) fn resolve_for_append(args: &LogArgs) -> Result<Arc<Resolved>, Failure> {
+pub(crate) fn resolve_for_append(
+    args: &DirArgs,
+    named: &TopicPartition,
+) -> Result<Arc<Resolved>, Failure> {
     let set = ConfigSet::broker_for(Purpose::Command);
-    let (set, files) = read(set, &args.dir.config, Some(&args.partition))?;
+    let (set, files) = read(set, &args.config, Some(named))?;
     let config = finish(&set)?;
     if config.broker.retention_on_roll {
-        return finish_for(set, &files, &args.dir.dir, OtherNode::Refuse);
+        return finish_for(set, &files, &args.dir, OtherNode::Refuse);
     }
     Ok(config)
 }

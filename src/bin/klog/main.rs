@@ -24,13 +24,16 @@ mod expiry;
 mod findings;
 mod follow;
 mod groups;
+mod help;
 mod input;
+mod ls;
 mod manual;
 mod memory;
 mod node;
 mod progress;
 mod range;
 mod records;
+mod remove;
 mod report;
 mod retain;
 mod select;
@@ -109,10 +112,17 @@ fn run(command: &Command) -> std::result::Result<ExitCode, Failure> {
     let (lists, only) = command.loads();
     let dirs: Vec<_> = lists.into_iter().flat_map(select::split).collect();
     memory::allow_logs(&dirs, only);
+    if command.reads_groups() {
+        memory::allow_groups(&dirs);
+    }
     dirs.iter()
         .try_for_each(|dir| klog::inspect::check_level(&klog::RealFs, dir))?;
     match command {
-        Command::Ls(dir) => Ok(ls(dir)?),
+        Command::Ls(args) => ls::ls(args),
+        Command::DeleteRecords(args) => remove::records::delete_records(args),
+        Command::Truncate(args) => remove::truncate::truncate(args),
+        Command::Erase(args) => remove::erase::erase(args),
+        Command::DeleteTopic(args) => remove::topic::delete_topic(args),
         Command::Dump { dir, partition } => until_pipe_closes(dump_dir(dir, partition.as_ref())),
         // Where it comes first, it was run before clap read the command line.
         Command::DumpLog(_) => Err(Failure::Usage(Error::invalid_argument(
@@ -121,15 +131,11 @@ fn run(command: &Command) -> std::result::Result<ExitCode, Failure> {
         Command::Recover(dir) => Ok(recover(dir)?),
         Command::Retain {
             dir,
-            partition,
+            name,
             now_ms,
             dry_run,
-        } => retain::retain(dir, partition.as_ref(), *now_ms, *dry_run),
-        Command::Clean {
-            dir,
-            partition,
-            clean,
-        } => clean::clean(dir, partition.as_ref(), clean),
+        } => retain::retain(dir, name.as_ref(), *now_ms, *dry_run),
+        Command::Clean { dir, name, clean } => clean::clean(dir, name.as_ref(), clean),
         Command::Adopt {
             source,
             broker,
@@ -195,19 +201,6 @@ fn completions(shell: clap_complete::Shell) -> std::result::Result<ExitCode, Fai
         .write_all(&text)
         .map_err(|e| output_error(&e))?;
     Ok(ExitCode::SUCCESS)
-}
-
-fn ls(args: &DirArgs) -> std::result::Result<ExitCode, Failure> {
-    let config = config_args::resolve(&args.config, None)?;
-    let fs = memory::files();
-    let (lines, findings) = progress::show("reading", || {
-        Selection::new(args.dirs(), Vec::new()).list(&fs, &config)
-    })?;
-    let mut out = terminal::stdout();
-    for line in lines {
-        writeln!(out, "{line}").map_err(|e| output_error(&e))?;
-    }
-    Ok(tell(&findings))
 }
 
 fn dump_dir(

@@ -49,7 +49,8 @@ Output:
   TOPIC-PARTITION start=S end=E segments=N bytes=B dir=PATH
 
 Examples:
-  klog ls /var/lib/kafka/data";
+  klog ls /var/lib/kafka/data
+  klog ls /var/lib/kafka/data orders --json";
 
 pub(crate) const DUMP: &str = "\
 Examples:
@@ -71,10 +72,13 @@ pub(crate) const GROUPS: &str = "\
 Output:
   GROUP TOPIC PARTITION CURRENT-OFFSET LOG-END-OFFSET LAG
   The last two are - for a partition that is not in DIR.
+  reset TOPIC-PARTITION group=G old=OFFSET new=OFFSET
+  delete TOPIC-PARTITION group=G old=OFFSET
 
 Examples:
   klog groups /var/lib/kafka/data
-  klog groups /var/lib/kafka/data --json";
+  klog groups /var/lib/kafka/data --json
+  klog groups data --group mail --reset-offsets --topic orders --to-earliest --apply";
 
 pub(crate) const TRANSACTIONS: &str = "\
 Output:
@@ -119,6 +123,7 @@ Examples:
 pub(crate) const APPEND: &str = "\
 Examples:
   printf 'order-7 paid\\n' | klog append data orders-0 --create --template '%k %v'
+  printf 'user-7 gold\\n' | klog append data tiers --create --partitions 3 --template '%k %v'
   klog append data lines-0 --create --template %V < server.properties
   klog cat a orders-0 --format json | klog append b orders-0 --create --format json
   klog cat a orders-0 --format raw | klog append b orders-0 --create --format raw";
@@ -136,6 +141,7 @@ Examples:
 pub(crate) const REPAIR: &str = "\
 Examples:
   klog repair /var/lib/kafka/data
+  klog repair /var/lib/kafka/data orders-0 --salvage
   klog repair /var/lib/kafka/data --apply --quarantine /var/tmp/cut";
 
 pub(crate) const COPY: &str = "\

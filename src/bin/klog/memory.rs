@@ -27,6 +27,8 @@ pub(crate) const MAP_BYTES: u64 = 24 * MIB;
 pub(crate) const BATCH_BYTES: usize = 16 << 20;
 /// No segment is larger, so no file counts for more.
 const SEGMENT_BYTES_MAX: u64 = 2048 * MIB;
+/// A position takes up to 1.5 KB in memory, and about 50 bytes in a batch of commits.
+const BYTES_PER_OFFSETS_BYTE: u64 = 32;
 /// Takes the place of all that is reckoned here. It is no option, as those of `dump-log` are Kafka's.
 const VARIABLE: &str = "KLOG_MAX_MEMORY_MB";
 
@@ -36,7 +38,7 @@ static CEILING: Ceiling = Ceiling::new(|f, max_bytes| {
     write!(
         f,
         "klog: KLOG_ERR_NO_MEMORY: stopped, because these files need more than {mib} MiB: they have very many \
-         producers, transactions or epochs, very large batches, or a segment that must be split. Nothing is lost. Check \
+         producers, transactions, groups or epochs, very large batches, or a segment that must be split. Nothing is lost. Check \
          them with `klog verify`, or run the command again with {VARIABLE}={} or higher",
         mib.saturating_mul(8)
     )
@@ -85,6 +87,18 @@ pub(crate) fn allow_logs(dirs: &[PathBuf], only: &[TopicPartition]) {
         }
     }
     allow(bulk.memory_bytes());
+}
+
+/// Makes room for the committed offsets in the directories, which are replayed into memory.
+pub(crate) fn allow_groups(dirs: &[PathBuf]) {
+    let mut bulk = Bulk::default();
+    for dir in dirs {
+        let logs = crate::select::offsets_logs(std::slice::from_ref(dir));
+        for log in logs.unwrap_or_default() {
+            bulk.add_log(&dir.join(log.to_string()));
+        }
+    }
+    allow(bulk.stored_bytes.saturating_mul(BYTES_PER_OFFSETS_BYTE));
 }
 
 /// Makes room for batches of this size.

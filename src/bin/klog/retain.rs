@@ -6,9 +6,9 @@ use std::process::ExitCode;
 use klog::error::Result;
 use klog::inspect::explain_retention;
 use klog::manager::{Manager, Pass, Retained};
-use klog::types::TopicPartition;
 
 use super::args::DirArgs;
+use super::select::Name;
 use super::upkeep::{Invocation, NO_OPTIONS};
 use super::warnings::Topics;
 use super::{Failure, output_error};
@@ -16,16 +16,21 @@ use super::{Failure, output_error};
 /// Deletes expired segments and prints a line for each log that was examined. Standard error gets the reasons.
 pub(crate) fn retain(
     args: &DirArgs,
-    partition: Option<&TopicPartition>,
+    name: Option<&Name>,
     now_ms: Option<i64>,
     dry_run: bool,
 ) -> std::result::Result<ExitCode, Failure> {
-    let run = Invocation::new(args, partition, now_ms, dry_run)?;
-    if let Some(named) = partition.filter(|_| !run.has_options()) {
-        eprintln!("klog: {named}: {NO_OPTIONS}");
+    let run = Invocation::new(args, name, now_ms, dry_run)?;
+    if let Some(named) = name.filter(|_| !run.has_options()) {
+        eprintln!("klog: {}: {NO_OPTIONS}", named.text);
         return Ok(ExitCode::FAILURE);
     }
-    let topics = partition.cloned().map_or(Topics::All, Topics::Of);
+    let topics = run
+        .selection
+        .only
+        .first()
+        .cloned()
+        .map_or(Topics::All, Topics::Of);
     let ((done, has_failed), loaded) = run.on_manager("deleting", topics, |manager, notes| {
         apply(&run, manager, notes)
     })?;
@@ -51,20 +56,16 @@ fn apply(
     manager: &Manager,
     notes: &mut Vec<String>,
 ) -> Result<(Vec<Retained>, bool)> {
-    let logs = match run.partition {
-        Some(partition) => vec![manager.log(partition)?],
-        None => manager.logs(),
-    };
     let (mut due, mut done, mut has_failed) = (Vec::new(), Vec::new(), false);
-    for log in logs {
+    for log in run.logs(manager)? {
         let (partition, policy) = (log.partition(), log.config().cleanup_policy);
         if !manager.is_managed(&log) {
             notes.extend(run.left_alone(&log));
-            has_failed |= run.partition.is_some();
+            has_failed |= run.name.is_some();
             continue;
         }
         // In a broker, the cleaner does the retention of compacted logs.
-        if run.partition.is_none()
+        if run.name.is_none()
             && policy.compact
             && !(policy.delete && run.config.broker.cleaner.enable)
         {

@@ -1,6 +1,6 @@
 //! Resolves the directories and the topic or partition names of a command line.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
@@ -11,8 +11,11 @@ use klog::format::names::{
     CLUSTER_METADATA_TOPIC, DirKind, check_topic, classify_dir, parse_topic_partition,
 };
 use klog::inspect::Selection;
-use klog::io::{FileSystem, RealFs, read_file};
+use klog::io::{FileSystem, RealFs, read_file, read_stream};
 use klog::types::TopicPartition;
+use parking_lot::Mutex;
+
+pub(crate) const OFFSETS_TOPIC: &str = "__consumer_offsets";
 
 /// Splits a list in the form of `log.dirs`. A comma in the name of an existing directory does not separate.
 pub(crate) fn split(typed: &Path) -> Vec<PathBuf> {
@@ -52,10 +55,25 @@ pub(crate) fn broker_config(files: &[PathBuf]) -> Result<BrokerConfig> {
 }
 
 pub(crate) fn read_properties(path: &Path) -> Result<Vec<u8>> {
+    read_input(path, "properties")
+}
+
+/// Reads a file or a pipe that an option names. A command may need it more than once, so a pipe's content is kept.
+pub(crate) fn read_input(path: &Path, kind: &str) -> Result<Vec<u8>> {
+    const PIPE_BYTES_MAX: u64 = 4 << 20;
+    static PIPES: Mutex<BTreeMap<PathBuf, Vec<u8>>> = Mutex::new(BTreeMap::new());
+    let mut pipes = PIPES.lock();
+    if let Some(content) = pipes.get(path) {
+        return Ok(content.clone());
+    }
+    if let Some(content) = read_stream(path, PIPE_BYTES_MAX)? {
+        pipes.insert(path.to_owned(), content.clone());
+        return Ok(content);
+    }
     read_file(&RealFs, path)?.ok_or_else(|| {
         Error::new(
             ErrorKind::KafkaStorage,
-            format!("the properties file {} does not exist", path.display()),
+            format!("the {kind} file {} does not exist", path.display()),
         )
     })
 }
@@ -137,6 +155,12 @@ pub(crate) fn warn_if_known(dirs: Vec<PathBuf>, partition: &TopicPartition, conf
     }
 }
 
+/// The partitions of the offsets topic that the directories hold.
+pub(crate) fn offsets_logs(dirs: &[PathBuf]) -> Result<Vec<TopicPartition>> {
+    let all = partitions(dirs)?.into_iter();
+    Ok(all.filter(|log| &*log.topic == OFFSETS_TOPIC).collect())
+}
+
 /// The name of a partition or of a topic. If both exist, it means the partition.
 #[derive(Clone, Debug)]
 pub(crate) struct Name {
@@ -156,6 +180,23 @@ impl Name {
             text: text.to_owned(),
             partition,
         })
+    }
+
+    /// Parses a name that can only be that of a topic.
+    pub(crate) fn topic(text: &str) -> std::result::Result<Self, String> {
+        check_topic(text).map_err(|e| e.to_string())?;
+        Ok(Self {
+            text: text.to_owned(),
+            partition: None,
+        })
+    }
+
+    /// Fails if the name may stand for the KRaft metadata log.
+    pub(crate) fn check_changeable(&self) -> Result<()> {
+        check_changeable(&self.text)?;
+        self.partition
+            .as_ref()
+            .map_or(Ok(()), |named| check_changeable(&named.topic))
     }
 
     /// The partition that the name may stand for.
@@ -186,7 +227,12 @@ pub(crate) fn logs(dirs: Vec<PathBuf>, names: &[Name]) -> Result<Selection> {
             }
             None if of_topic.is_empty() => {
                 let text = format!(
-                    "there is no topic or partition {}; `klog ls` lists the logs",
+                    "there is no topic{} {}; `klog ls` lists the logs",
+                    if parse_topic_partition(&name.text).is_some() {
+                        ""
+                    } else {
+                        " or partition"
+                    },
                     name.text
                 );
                 return Err(Error::new(ErrorKind::UnknownTopicOrPartition, text));

@@ -1,4 +1,4 @@
-//! What `klog retain` and `klog clean` share: opening the directory, and explaining which logs they skip.
+//! What the commands that remove records share: opening the directory or a preview of it, and explaining which logs they skip.
 
 use std::collections::BTreeSet;
 use std::process::ExitCode;
@@ -10,16 +10,19 @@ use klog::inspect::Selection;
 use klog::io::{Clock, ManualClock, SystemClock};
 use klog::log::Log;
 use klog::manager::{Manager, ManagerOptions};
-use klog::types::{TimestampMs, TopicPartition};
+use klog::types::TimestampMs;
 
 use super::args::DirArgs;
+use super::select::Name;
 use super::warnings::{Topics, Warnings};
 use super::{Failure, config_args, memory, progress, select, tell};
 
-/// One run of either command.
+/// One run of such a command.
 pub(crate) struct Invocation<'a> {
     pub(crate) args: &'a DirArgs,
-    pub(crate) partition: Option<&'a TopicPartition>,
+    pub(crate) name: Option<&'a Name>,
+    /// The partitions that the name stands for.
+    pub(crate) selection: Selection,
     pub(crate) config: Arc<Resolved>,
     now_ms: Option<i64>,
     pub(crate) dry_run: bool,
@@ -32,18 +35,36 @@ pub(crate) const NO_OPTIONS: &str = "no configuration was given; pass --properti
 impl<'a> Invocation<'a> {
     pub(crate) fn new(
         args: &'a DirArgs,
-        partition: Option<&'a TopicPartition>,
+        name: Option<&'a Name>,
         now_ms: Option<i64>,
         dry_run: bool,
     ) -> std::result::Result<Self, Failure> {
-        partition.map_or(Ok(()), |named| select::check_changeable(&named.topic))?;
+        let selection = match name {
+            Some(name) => {
+                name.check_changeable()?;
+                select::logs(args.dirs(), std::slice::from_ref(name))?
+            }
+            None => Selection::new(args.dirs(), Vec::new()),
+        };
         Ok(Self {
             args,
-            partition,
-            config: config_args::resolve_for_deletion(args, partition)?,
+            name,
+            config: config_args::resolve_for_deletion(args, selection.only.first())?,
+            selection,
             now_ms,
             dry_run,
         })
+    }
+
+    /// The named logs, or all logs without a name.
+    pub(crate) fn logs(&self, manager: &Manager) -> Result<Vec<Arc<Log>>> {
+        match &*self.selection.only {
+            [] => Ok(manager.logs()),
+            only => only
+                .iter()
+                .map(|partition| manager.log(partition))
+                .collect(),
+        }
     }
 
     pub(crate) fn has_options(&self) -> bool {
@@ -74,11 +95,8 @@ impl<'a> Invocation<'a> {
         let dir = &self.args.dir;
         let (done, findings) = if self.dry_run {
             progress::show("reading", || {
-                Selection::new(
-                    self.args.dirs(),
-                    self.partition.into_iter().cloned().collect(),
-                )
-                .preview(&memory::files(), &self.config, now, work)
+                self.selection
+                    .preview(&memory::files(), &self.config, now, work)
             })?
         } else {
             progress::show(activity, || -> Result<_> {
@@ -119,9 +137,11 @@ impl<'a> Invocation<'a> {
         let mut warned = BTreeSet::new();
         for log in manager.logs() {
             let partition = log.partition();
-            if self
-                .partition
-                .map_or_else(|| manager.is_managed(&log), |named| named == partition)
+            let is_affected = match self.name {
+                Some(_) => self.selection.only.binary_search(partition).is_ok(),
+                None => manager.is_managed(&log),
+            };
+            if is_affected
                 && let Some(warning) = log.config().policy_warning()
                 && warned.insert(partition.topic.clone())
             {
@@ -138,9 +158,10 @@ impl<'a> Invocation<'a> {
             all.chain(failed.iter().map(|log| &log.partition))
                 .any(|partition| *partition.topic == *topic)
         };
-        let note = |topic: &str| match self.partition {
+        let note = |topic: &str| match self.selection.only.first() {
             Some(named) if *named.topic != *topic => Some(format!(
-                "the keys for topic {topic} do not apply to {named}"
+                "the keys for topic {topic} do not apply to {}",
+                self.name.map_or("", |name| &name.text)
             )),
             None if !exists(topic) => Some(format!(
                 "topic {topic} does not exist in {}",

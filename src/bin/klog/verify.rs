@@ -10,6 +10,7 @@ use klog::error::{Error, Result};
 use klog::inspect::repair::{self, Cost, Fate, Method, Plan};
 use klog::inspect::verify::{Flaw, Verdict};
 use klog::io::{Clock, FileSystem, RealFs, SystemClock};
+use klog::types::TopicPartition;
 use serde_json::json;
 
 use super::args::{RepairArgs, VerifyArgs};
@@ -107,23 +108,52 @@ fn to_json(flaw: &Flaw) -> serde_json::Value {
 
 /// Says what a repair would do, or does it.
 pub(crate) fn repair(args: &RepairArgs) -> std::result::Result<ExitCode, Failure> {
-    let config = config_args::resolve(&args.dir.config, None)?;
-    let dirs = args.dir.dirs();
+    let dirs = logs_by_dir(args)?;
+    let named = dirs.first().and_then(|(_, only)| only.first());
+    let config = config_args::resolve(&args.dir.config, named)?;
     if dirs.len() > 1 && args.quarantine.is_some() {
         return Err(Failure::Usage(Error::invalid_argument(
             "--quarantine serves one log directory; omit it, or repair the directories one by one",
         )));
     }
     let mut code = ExitCode::SUCCESS;
-    for dir in dirs {
-        if repair_dir(args, &dir, &config)? != ExitCode::SUCCESS {
+    for (dir, only) in dirs {
+        if repair_dir(args, &dir, &only, &config)? != ExitCode::SUCCESS {
             code = ExitCode::FAILURE;
         }
     }
     Ok(code)
 }
 
-fn repair_dir(args: &RepairArgs, dir: &Path, config: &Arc<Resolved>) -> Result<ExitCode> {
+/// The directories to repair, each with its named logs. Without a name, all directories with no logs named.
+fn logs_by_dir(args: &RepairArgs) -> Result<Vec<(PathBuf, Vec<TopicPartition>)>> {
+    let dirs = args.dir.dirs();
+    let Some(name) = &args.name else {
+        return Ok(dirs.into_iter().map(|dir| (dir, Vec::new())).collect());
+    };
+    name.check_changeable()?;
+    let selection = select::logs(dirs, std::slice::from_ref(name))?;
+    let mut found = Vec::new();
+    for dir in selection.dirs {
+        let mut only = selection.only.clone();
+        only.retain(|partition| select::exists(&dir.join(partition.to_string())));
+        if !only.is_empty() {
+            found.push((dir, only));
+        }
+    }
+    if found.is_empty() {
+        let text = format!("there is no log {}; `klog ls` lists the logs", name.text);
+        return Err(Error::new(klog::ErrorKind::UnknownTopicOrPartition, text));
+    }
+    Ok(found)
+}
+
+fn repair_dir(
+    args: &RepairArgs,
+    dir: &Path,
+    only: &[TopicPartition],
+    config: &Arc<Resolved>,
+) -> Result<ExitCode> {
     let fs = memory::files();
     let quarantine = match &args.quarantine {
         Some(path) => path.clone(),
@@ -136,8 +166,9 @@ fn repair_dir(args: &RepairArgs, dir: &Path, config: &Arc<Resolved>) -> Result<E
         Method::Truncate
     };
     if !args.apply {
-        let (plan, costs) =
-            progress::show("planning", || repair::plan_with(&fs, dir, config, method))?;
+        let (plan, costs) = progress::show("planning", || {
+            repair::plan_logs(&fs, dir, only, config, method)
+        })?;
         write_plan(&mut out, &plan, &costs, method).map_err(|e| output_error(&e))?;
         if plan.verdict.is_damaged() {
             let place = quarantine.display();
@@ -148,7 +179,7 @@ fn repair_dir(args: &RepairArgs, dir: &Path, config: &Arc<Resolved>) -> Result<E
         return Ok(ExitCode::SUCCESS);
     }
     let (done, costs) = progress::show("repairing", || {
-        repair::apply_with(&fs, dir, config, &quarantine, method)
+        repair::apply_logs(&fs, dir, only, config, &quarantine, method)
     })?;
     write_plan(&mut out, &done.plan, &costs, method)
         .and_then(|()| match &done.quarantine {

@@ -73,13 +73,13 @@ fn retention_is_linear_in_partitions() {
         };
         [
             count("delete", |manager| {
-                drop(manager.retain_all(Pass::Apply).unwrap())
+                drop(manager.retain_all(Pass::Apply).unwrap());
             }),
             count("delete", |manager| {
-                drop(manager.retain_logs(&manager.logs(), Pass::Apply).unwrap())
+                drop(manager.retain_logs(&manager.logs(), Pass::Apply).unwrap());
             }),
             count("compact,delete", |manager| {
-                manager.run(Task::Cleaner).unwrap()
+                manager.run(Task::Cleaner).unwrap();
             }),
         ]
     });

@@ -1,5 +1,7 @@
 //! Reads a record from the JSON of `klog cat` or `kcat -J`.
 
+use std::collections::BTreeSet;
+
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use klog::error::{Error, Result};
@@ -37,7 +39,7 @@ const METADATA: [&str; 13] = [
 ];
 const VERBATIM: &str = "to store each line as a value, use --template %V";
 
-pub(super) fn read(line: &[u8]) -> Result<Incoming> {
+pub(super) fn read(line: &[u8], number: u64) -> Result<Incoming> {
     // kcat copies binary data into its strings. Reading each byte as one character preserves it.
     let text = std::str::from_utf8(line);
     let parsed = match text {
@@ -68,7 +70,7 @@ pub(super) fn read(line: &[u8]) -> Result<Incoming> {
     });
     let epoch = object.number(&["leader_epoch"])?.unwrap_or(-1);
     let timestamp_type = object.one_of(&["timestamp_type", "tstype"])?;
-    Ok(Incoming {
+    let record = Incoming {
         offset: object.number(&["offset"])?,
         timestamp: object.number(&[object.preferring("timestamp", "ts")])?,
         is_append_time: matches!(timestamp_type, Some((_, Node::Text(name))) if name == "append" || name == "logappend"),
@@ -79,7 +81,17 @@ pub(super) fn read(line: &[u8]) -> Result<Incoming> {
         leader_epoch: LeaderEpoch(
             i32::try_from(epoch).map_err(|_| wrong("leader_epoch", "a 32-bit integer"))?,
         ),
-    })
+    };
+    if !object.has_value() {
+        warn_once(
+            "no value",
+            format_args!(
+                "line {number} has no \"value\" and is stored as a tombstone, which deletes its key in a compacted topic; \
+                 write \"value\":null if that is meant"
+            ),
+        );
+    }
+    Ok(record)
 }
 
 /// The fields of a record or of a header.
@@ -95,6 +107,10 @@ impl<'a> Object<'a> {
         self.fields.iter().any(|(known, _)| known == name)
     }
 
+    fn has_value(self) -> bool {
+        self.has("value") || self.has("value_base64") || self.has("payload")
+    }
+
     fn preferring(self, name: &'a str, alias: &'a str) -> &'a str {
         if self.has(name) { name } else { alias }
     }
@@ -104,12 +120,18 @@ impl<'a> Object<'a> {
         let refuse = |why: String| Err(Error::invalid_argument(format!("{why}; {VERBATIM}")));
         let is_known = |name: &&str| CONTENT.contains(name) || METADATA.contains(name);
         let names = self.fields.iter().map(|(name, _)| name.as_str());
-        let has_value = self.has("value") || self.has("value_base64") || self.has("payload");
-        for name in names.filter(|name| !is_known(name)) {
+        let has_value = self.has_value();
+        let mut absent = None;
+        let mut seen = BTreeSet::new();
+        for name in names.filter(|name| !is_known(name) && seen.insert(*name)) {
+            let absent = absent
+                .get_or_insert_with(|| CONTENT.map(|known| (!self.has(known)).then_some(known)));
+            let lower = name.to_lowercase();
+            let chars = lower.chars().count();
             let is_meant = |known: &&&str| {
-                strsim::osa_distance(&name.to_lowercase(), known) <= 1 && !self.has(known)
+                chars.abs_diff(known.len()) <= 1 && strsim::osa_distance(&lower, known) <= 1
             };
-            if let Some(meant) = CONTENT.iter().find(is_meant) {
+            if let Some(meant) = absent.iter().flatten().find(is_meant) {
                 return refuse(format!("unknown field {name:?} (did you mean {meant:?}?)"));
             }
             if !has_value {

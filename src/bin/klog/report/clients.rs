@@ -50,8 +50,7 @@ impl Clients {
     ) -> Result<()> {
         let producers = self.open.iter().map(|(_, open)| open.producer_id).collect();
         self.ids = transactions::ids_of(&selection.dirs, config, &producers)?;
-        let mut logs = Vec::from_iter(select::partitions(&selection.dirs)?);
-        logs.retain(|partition| &*partition.topic == "__consumer_offsets");
+        let logs = select::offsets_logs(&selection.dirs)?;
         if logs.is_empty() {
             return Ok(());
         }
@@ -67,7 +66,7 @@ impl Clients {
             Err(e) => self.positions_error = Some(e),
         }
         self.positions.retain(|position| {
-            selection.only.is_empty() || selection.only.contains(&position.partition)
+            selection.only.is_empty() || selection.only.binary_search(&position.partition).is_ok()
         });
         self.positions
             .sort_by_key(|position| std::cmp::Reverse(position.lag()));

@@ -1,5 +1,8 @@
 //! `klog groups`.
 
+mod change;
+mod scenario;
+
 use std::io::Write;
 use std::process::ExitCode;
 
@@ -15,16 +18,21 @@ use super::{Failure, config_args, memory, output_error, progress, tell};
 pub(crate) struct GroupsArgs {
     #[command(flatten)]
     pub(crate) dir: DirArgs,
-    /// Show only this group.
+    /// Show or change only this group.
     #[arg(long, value_name = "NAME")]
     group: Option<String>,
     /// Print one JSON object per row.
     #[arg(long)]
     json: bool,
+    #[command(flatten)]
+    change: change::ChangeArgs,
 }
 
 /// Prints the committed offsets and the lag of consumer groups.
 pub(crate) fn groups(args: &GroupsArgs) -> Result<ExitCode, Failure> {
+    if args.change.is_requested() {
+        return change::change(args);
+    }
     let config = config_args::resolve(&args.dir.config, None)?;
     let (rows, mut findings) = progress::show("reading", || -> klog::Result<_> {
         let manager =
@@ -71,18 +79,15 @@ fn to_json(row: &GroupOffset) -> serde_json::Value {
 fn write_table(out: &mut dyn Write, rows: &[GroupOffset]) -> std::io::Result<()> {
     let number =
         |value: Option<i64>| value.map_or_else(|| "-".to_owned(), |value| value.to_string());
-    let mut lines = vec![
-        [
-            "GROUP",
-            "TOPIC",
-            "PARTITION",
-            "CURRENT-OFFSET",
-            "LOG-END-OFFSET",
-            "LAG",
-        ]
-        .map(String::from),
+    let header = [
+        "GROUP",
+        "TOPIC",
+        "PARTITION",
+        "CURRENT-OFFSET",
+        "LOG-END-OFFSET",
+        "LAG",
     ];
-    lines.extend(rows.iter().map(|row| {
+    let cells = |row: &GroupOffset| {
         [
             escape(&row.group),
             escape(&row.partition.topic),
@@ -91,17 +96,13 @@ fn write_table(out: &mut dyn Write, rows: &[GroupOffset]) -> std::io::Result<()>
             number(row.log_end.map(|end| end.0)),
             number(row.lag()),
         ]
-    }));
+    };
+    let lines = || std::iter::once(header.map(String::from)).chain(rows.iter().map(cells));
     // One very long name must not widen every row.
-    let widths: [usize; 5] = std::array::from_fn(|column| {
-        lines
-            .iter()
-            .map(|line| line[column].chars().count())
-            .max()
-            .unwrap_or(0)
-            .min(80)
+    let widths = lines().fold([0; 5], |widths, line| {
+        std::array::from_fn(|column| widths[column].max(line[column].chars().count()).min(80))
     });
-    for [cells @ .., lag] in &lines {
+    for [cells @ .., lag] in lines() {
         for (cell, width) in cells.iter().zip(widths) {
             write!(out, "{cell:width$} ")?;
         }

@@ -1,0 +1,88 @@
+//! The list of commands in `klog --help`, grouped by task. clap itself prints a single list.
+
+use clap::{Command, CommandFactory};
+
+use crate::args::Args;
+
+const COLUMNS: usize = 100;
+
+/// A command that is not named here is listed in the last group.
+const TASKS: [(&str, &[&str]); 8] = [
+    ("Read and write records", &["cat", "append", "offsets"]),
+    (
+        "Inspect logs",
+        &[
+            "ls",
+            "du",
+            "stat",
+            "report",
+            "transactions",
+            "producers",
+            "dump",
+            "dump-log",
+        ],
+    ),
+    (
+        "Manage topics and groups",
+        &["config", "groups", "delete-topic"],
+    ),
+    ("Free disk space", &["retain", "clean"]),
+    (
+        "Remove chosen records",
+        &["delete-records", "truncate", "erase"],
+    ),
+    ("Check and repair", &["verify", "repair", "recover"]),
+    ("Back up and move", &["copy", "adopt", "push", "pull"]),
+    ("Get help", &["man", "completions", "help"]),
+];
+
+/// The definition of the command line, with the grouped list in its help.
+pub(crate) fn command() -> Command {
+    let mut all = Args::command();
+    all.build();
+    let position = |command: &Command| {
+        let mut tasks = TASKS.iter().enumerate();
+        let found = tasks.find_map(|(task, (_, names))| {
+            Some((
+                task,
+                names.iter().position(|name| *name == command.get_name())?,
+            ))
+        });
+        found.unwrap_or((TASKS.len() - 1, usize::MAX))
+    };
+    let mut commands: Vec<_> = all.get_subcommands().collect();
+    commands.sort_by_key(|command| position(command));
+    let width = commands
+        .iter()
+        .map(|command| command.get_name().len())
+        .max()
+        .unwrap_or(0);
+    let header = all.get_styles().get_header();
+    let mut list = Vec::new();
+    for group in commands.chunk_by(|a, b| position(a).0 == position(b).0) {
+        list.push(format!(
+            "{header}{}:{header:#}",
+            TASKS[position(group[0]).0].0
+        ));
+        for command in group {
+            let about = command
+                .get_about()
+                .map(ToString::to_string)
+                .unwrap_or_default();
+            let mut line = format!("  {:width$} ", command.get_name());
+            for word in about.split(' ') {
+                if line.len() + word.len() >= COLUMNS {
+                    list.push(std::mem::replace(&mut line, " ".repeat(width + 3)));
+                }
+                line.extend([" ", word]);
+            }
+            list.push(line);
+        }
+        list.push(String::new());
+    }
+    let template = format!(
+        "{{about-with-newline}}\n{{usage-heading}} {{usage}}\n\n{}\n{header}Options:{header:#}\n{{options}}{{after-help}}",
+        list.join("\n")
+    );
+    Args::command().help_template(template)
+}

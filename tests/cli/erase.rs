@@ -1,0 +1,105 @@
+//! `klog erase`.
+#![allow(
+    clippy::unwrap_used,
+    clippy::disallowed_methods,
+    reason = "a failure fails the test"
+)]
+
+use std::fs;
+
+use crate::brokers::assert_prints;
+use crate::examples::Shell;
+use crate::removal::plan_and_apply;
+
+/// It has no repetition, so every codec but gzip stores it literally. The test also searches the decompressed records.
+const SECRET: &str = "Zq8#vK2!xW";
+
+#[test]
+fn no_file_holds_the_value_afterwards_in_any_codec() {
+    for codec in ["none", "gzip", "snappy", "lz4", "zstd"] {
+        let shell = Shell::on("klog-0.1.0");
+        // The key is alone in a batch, among others, below the log start offset, and in the active segment.
+        shell.run(&format!(
+            "add() {{ printf '%s\\n' \"$@\" | klog append app t-0 --create --template '%k %v' --codec {codec} \\
+                 --config internal.segment.bytes=200; }}
+             add 'me {SECRET}' 'a 1' 'a 2'; add 'me {SECRET}'; add 'b 3' 'mee 4'; add 'a 5' 'me {SECRET}' 'c 6'
+             klog delete-records app t-0 --before 1 --apply; klog copy app backup"
+        ));
+        let holders = |dir: &str| {
+            let files = fs::read_dir(shell.path().join(dir)).unwrap();
+            let contents = files.map(|file| fs::read(file.unwrap().path()).unwrap());
+            let holds = |bytes: &Vec<u8>| {
+                bytes
+                    .windows(SECRET.len())
+                    .any(|part| part == SECRET.as_bytes())
+            };
+            contents.filter(holds).count()
+        };
+        let decoded = || {
+            let dump = shell.run(
+                "for file in app/t-0/*.log*; do klog dump-log --print-data-log --files $file; done",
+            );
+            dump.matches(SECRET).count()
+        };
+        assert!(
+            decoded() == 3 && (codec == "gzip" || holders("app/t-0") > 0),
+            "{codec}"
+        );
+        let plan = plan_and_apply(&shell, "klog erase app t --key me");
+        assert!(plan.starts_with("erase t-0 records=3 "), "{plan}");
+        assert_eq!((decoded(), holders("app/t-0")), (0, 0), "{codec}");
+        assert_eq!(
+            shell.run("klog verify app >&2; klog cat app t-0 --template '%o %k %v'"),
+            "1 a 1\n2 a 2\n4 b 3\n5 mee 4\n6 a 5\n8 c 6\n"
+        );
+        shell.run("klog copy app backup; cmp <(klog cat app t-0) <(klog cat backup t-0)");
+    }
+}
+
+#[test]
+fn transactions_and_old_formats_keep_their_other_records() {
+    for (fixture, name, key) in [
+        ("kafka-4.4.0-broker", "payments-0", "acct-7"),
+        ("kafka-legacy", "old-mixed-0", ""),
+        ("kafka-legacy", "old-m0-gzip-0", ""),
+    ] {
+        let shell = Shell::on(fixture);
+        // The old logs have no leader epoch checkpoint, which a repair builds.
+        shell.run(&format!(
+            "klog recover data; klog repair data {name} --apply"
+        ));
+        let records = |filter: &str| {
+            shell.run(&format!(
+                "for more in '' --committed; do klog cat data {name} $more; done {filter}
+                 klog transactions data {name} --now-ms 0; klog producers data {name}"
+            ))
+        };
+        let expected = records(&format!("| awk -F'\\t' '$3 != \"{key}\"'"));
+        assert_ne!(records(""), expected);
+        shell.run(&format!(
+            "klog erase data {name} --key '{key}' --apply; klog verify data {name}"
+        ));
+        assert_eq!(records(""), expected, "{name}");
+    }
+}
+
+#[test]
+fn it_says_what_it_cannot_reach_and_stops_at_corruption() {
+    let shell = Shell::on("klog-0.1.0");
+    shell.run("printf X | dd of=data/orders-0/00000000000000000012.log bs=1 seek=70 conv=notrunc");
+    let erase = "klog erase data orders-0 --key-base64 /g== --tombstone --apply";
+    assert_prints(
+        &shell,
+        &format!("{erase} # exits with 1"),
+        "00000000000000000012.log",
+    );
+    shell.run("klog repair data --salvage --apply");
+    assert_prints(&shell, erase, " tombstone=30\n");
+    assert_eq!(
+        shell.run("klog cat data orders-0 --template '%o %k %v' | grep xfe"),
+        "30 \\xfe \\N\n"
+    );
+    for part in ["replicas, backups, the quarantine", "/data.quarantine-"] {
+        assert_prints(&shell, "klog erase data orders --key order-7", part);
+    }
+}
