@@ -12,6 +12,7 @@ mod support;
 mod case_folding;
 mod config_changes;
 mod directories;
+mod erase;
 mod events;
 mod everyday_reads;
 mod groups;
