@@ -95,7 +95,14 @@ impl Topics {
 
     /// Reads the stored configuration again for the topics of those read-only `logs` whose owner has changed it.
     pub(crate) fn reread_changed(&self, logs: &[Arc<Log>]) -> Result<()> {
-        let changed = logs.iter().filter(|log| log.take_properties_change());
+        // Each partition reports a change of its topic, and its first refresh reports one too. One reading serves them all.
+        let is_current = |log: &Log| {
+            let topics = self.stored.lock();
+            topics.is_current(self.context.fs(), log.partition(), &log.dir())
+        };
+        let changed = logs
+            .iter()
+            .filter(|log| log.take_properties_change() && !is_current(log));
         let names: BTreeSet<&str> = changed.map(|log| &*log.partition().topic).collect();
         if names.is_empty() {
             return Ok(());

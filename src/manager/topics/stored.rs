@@ -206,6 +206,31 @@ impl StoredTopics {
         }
     }
 
+    /// Whether the files in `dir` still say what was read of this partition, and hold its topic's present settings.
+    pub(super) fn is_current(
+        &self,
+        fs: &dyn FileSystem,
+        partition: &TopicPartition,
+        dir: &Path,
+    ) -> bool {
+        let topic = self.by_name.get(&*partition.topic);
+        let member = topic.and_then(|topic| topic.members.get(&partition.partition));
+        let (Some(topic), Some(member), Ok(Some(file))) =
+            (topic, member, PropertiesFile::read(fs, dir))
+        else {
+            return false;
+        };
+        let was_read = if file.is_new {
+            matches!(member.file, FileState::Stale)
+        } else {
+            matches!(member.file, FileState::Holds(held) if held == version(topic.stored.as_ref()))
+        };
+        was_read
+            && log_properties::parse(&file.content)
+                .is_ok_and(|found| found.topic == topic.stored && found.log_id == member.log_id)
+            && member.topic_id == self.broker.topic_id(fs, dir)
+    }
+
     /// Adds a partition that klog creates, and returns the content of its file. A topic's first partition stores
     /// `initial`.
     pub(super) fn create(
