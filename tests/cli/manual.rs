@@ -20,9 +20,9 @@ pub(crate) fn commands() -> Vec<String> {
     let help = klog(["--help"]).stdout;
     let names: Vec<String> = help
         .lines()
-        .skip_while(|line| !line.starts_with("Usage:"))
-        .take_while(|line| *line != "Options:")
-        .filter(|line| line.starts_with("  "))
+        .skip_while(|line| !line.starts_with("Commands:"))
+        .skip(1)
+        .take_while(|line| line.starts_with("  "))
         // The rest of a long description stands further in.
         .filter(|line| !line.starts_with("   "))
         .filter_map(|line| line.split_whitespace().next())

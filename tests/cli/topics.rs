@@ -118,15 +118,16 @@ fn properties_may_come_from_a_pipe() {
 fn the_help_groups_every_command_by_task() {
     let help = Shell::on("klog-0.1.0").run("klog --help");
     let group = |title: &str| {
-        let lines = help.lines().skip_while(|line| *line != title).skip(1);
-        let entries = lines
-            .take_while(|line| !line.is_empty())
+        let (_, rest) = help.split_once(&format!("== {title} ==\n")).unwrap();
+        let entries = rest
+            .lines()
+            .take_while(|line| !line.is_empty() && !line.ends_with("=="))
             .filter(|line| !line.starts_with("   "));
         entries
             .map(|line| line.split_whitespace().next().unwrap())
             .collect::<Vec<_>>()
     };
-    assert_eq!(group("Check and repair:"), ["verify", "repair", "recover"]);
+    assert_eq!(group("Check and repair"), ["verify", "repair", "recover"]);
     // A command without a task would be listed here.
-    assert_eq!(group("Get help:"), ["man", "completions", "help"]);
+    assert_eq!(group("Get help"), ["man", "completions", "help"]);
 }

@@ -57,7 +57,7 @@ def describe(old="", new=""):
     def klog(arguments):
         return output(arguments).replace(old, new)
 
-    commands = klog("--help").split("Usage:")[1].split("\nOptions:\n")[0]
+    commands = klog("--help").split("Commands:\n")[1].split("\n\n")[0]
     for command in re.findall(r"^  (?!help)([\w-]+)", commands, re.M):
         yield from (f"{command} {line}" for line in options(klog(f"{command} --help")))
     for sample in SAMPLES:

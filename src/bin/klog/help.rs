@@ -1,4 +1,7 @@
 //! The list of commands in `klog --help`, grouped by task. clap itself prints a single list.
+//!
+//! Scripts read the list as clap prints it: it starts at `Commands:`, ends at a blank line, and only the names are indented
+//! by two spaces. The title of a group is therefore indented like the rest of a long description.
 
 use clap::{Command, CommandFactory};
 
@@ -58,12 +61,11 @@ pub(crate) fn command() -> Command {
         .max()
         .unwrap_or(0);
     let header = all.get_styles().get_header();
-    let mut list = Vec::new();
+    let mut list = vec![format!("{header}Commands:{header:#}")];
+    let indent = " ".repeat(width + 3);
     for group in commands.chunk_by(|a, b| position(a).0 == position(b).0) {
-        list.push(format!(
-            "{header}{}:{header:#}",
-            TASKS[position(group[0]).0].0
-        ));
+        let title = TASKS[position(group[0]).0].0;
+        list.push(format!("{indent} {header}== {title} =={header:#}"));
         for command in group {
             let about = command
                 .get_about()
@@ -72,16 +74,15 @@ pub(crate) fn command() -> Command {
             let mut line = format!("  {:width$} ", command.get_name());
             for word in about.split(' ') {
                 if line.len() + word.len() >= COLUMNS {
-                    list.push(std::mem::replace(&mut line, " ".repeat(width + 3)));
+                    list.push(std::mem::replace(&mut line, indent.clone()));
                 }
                 line.extend([" ", word]);
             }
             list.push(line);
         }
-        list.push(String::new());
     }
     let template = format!(
-        "{{about-with-newline}}\n{{usage-heading}} {{usage}}\n\n{}\n{header}Options:{header:#}\n{{options}}{{after-help}}",
+        "{{about-with-newline}}\n{{usage-heading}} {{usage}}\n\n{}\n\n{header}Options:{header:#}\n{{options}}{{after-help}}",
         list.join("\n")
     );
     Args::command().help_template(template)
