@@ -61,6 +61,13 @@ func TestEntriesOfOtherKindsAreSkipped(t *testing.T) {
 	}
 }
 
+func TestAMalformedBufferEndsAnIteration(t *testing.T) {
+	_, err := decodeAll(nil)
+	if err == nil || err.(*Error).ResumeOffset != -1 || goesOn(err) {
+		t.Errorf("%#v", err)
+	}
+}
+
 // No bytes make the decoder leave its buffer or go on for ever.
 func FuzzDecoder(f *testing.F) {
 	whole := sample().packed()
