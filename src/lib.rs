@@ -119,8 +119,8 @@ pub use {
         TimeTarget, TxnMarker, View, WaitKind, WriteDurability,
     },
     manager::{
-        Access, CleanOptions, CleanedLog, CreateOptions, GroupOffset, HighWatermarks, Manager,
-        ManagerOptions, MissingDir, OffsetReset, OpenProgress, Pass, Retained, Roll, Task,
+        Access, CleanOptions, CleanedLog, CreateOptions, Erased, GroupOffset, HighWatermarks,
+        Manager, ManagerOptions, MissingDir, OffsetReset, OpenProgress, Pass, Retained, Roll, Task,
         TickResult,
     },
     service::{
