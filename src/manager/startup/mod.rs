@@ -50,10 +50,14 @@ pub(super) fn load(
         spare_threads: Arc::default(),
         deletions: Deletions::default(),
     };
+    let mut recoveries = Vec::new();
     for (index, dir) in dirs.iter_mut().enumerate() {
         if dir.is_online() {
             match plan.list_logs(index, dir, report) {
-                Ok(planned) => jobs.extend(planned),
+                Ok((planned, progress)) => {
+                    jobs.extend(planned);
+                    recoveries.push((index, progress));
+                }
                 Err(e) => dir.fail(e, report),
             }
         }
@@ -86,6 +90,11 @@ pub(super) fn load(
         (job, outcome)
     };
     let outcomes = load_all(load, &spare_threads, jobs, threads.max(1) * dirs.len());
+    for (index, progress) in recoveries {
+        if dirs[index].is_online() {
+            progress.finish();
+        }
+    }
     opening.end();
     for (job, outcome) in outcomes {
         let subject = (dirs[job.dir].path(), Some(&job.partition));

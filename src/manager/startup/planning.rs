@@ -47,13 +47,14 @@ pub(super) struct Plan<'a> {
 }
 
 impl Plan<'_> {
-    /// Reads a directory's checkpoints, removes its clean-shutdown marker, and lists the logs to load.
+    /// Reads a directory's checkpoints, removes its clean-shutdown marker, and lists the logs to load. Also returns the
+    /// progress that they share.
     pub(super) fn list_logs(
         &self,
         index: usize,
         dir: &mut LogDir,
         report: &mut Report,
-    ) -> Result<Vec<Job>> {
+    ) -> Result<(Vec<Job>, Arc<DirProgress>)> {
         let (options, fs) = (self.options, &*self.options.fs);
         dir.read_checkpoints(fs, report)?;
         let mut found = Vec::new();
@@ -109,7 +110,7 @@ impl Plan<'_> {
             },
             partition,
         });
-        Ok(jobs.collect())
+        Ok((jobs.collect(), progress))
     }
 
     /// Completes the interrupted moves out of `dir` for which both directories hold the log: the old one is deleted.

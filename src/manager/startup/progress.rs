@@ -37,6 +37,17 @@ impl DirProgress {
             recovered_bytes: AtomicU64::new(0),
         }
     }
+
+    /// Stores the progress that is still in memory once all logs are loaded. A failure only makes the next recovery repeat
+    /// some work, and the next checkpoint reports it if it persists.
+    pub(super) fn finish(&self) {
+        let _ = self.store(&mut self.recovery_points.lock());
+    }
+
+    fn store(&self, points: &mut Buffered) -> Result<()> {
+        self.recovered_bytes.store(0, Ordering::SeqCst);
+        points.flush(|content| replace_file(&*self.fs, &self.path, &content))
+    }
 }
 
 /// That of one log.
@@ -62,8 +73,7 @@ impl RecoveryProgress for LogProgress {
         {
             return Ok(());
         }
-        self.dir.recovered_bytes.store(0, Ordering::SeqCst);
-        match points.flush(|content| replace_file(&*self.dir.fs, &self.dir.path, &content)) {
+        match self.dir.store(&mut points) {
             // An interrupted recovery then repeats some work.
             Err(e) if e.is_no_space() => Ok(()),
             outcome => outcome,
