@@ -4,6 +4,7 @@
 
 use crate::support;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
@@ -11,6 +12,7 @@ use klog::ErrorKind;
 use klog::log::{AppendOptions, CursorOptions, Isolation, WriteDurability};
 use klog::manager::{CleanOptions, CreateOptions, Pass, Task};
 use klog::types::{Offset, TopicPartition};
+use parking_lot::Mutex;
 
 use support::engine::{Home, NOW, builder, rec, t0};
 
@@ -121,6 +123,8 @@ fn hc43_b_readers_of_a_log_that_rolls_and_is_cut_see_only_what_was_written() {
     let is_done = AtomicBool::new(false);
     let read = AtomicU64::new(0);
     let cuts = AtomicU64::new(0);
+    // The targets of truncations that the high watermark may have passed before they ran.
+    let targets = &Mutex::new(BTreeSet::new());
     std::thread::scope(|scope| {
         for reader in 0..4 {
             let (log, is_done, read) = (&log, &is_done, &read);
@@ -139,16 +143,19 @@ fn hc43_b_readers_of_a_log_that_rolls_and_is_cut_see_only_what_was_written() {
                 while !is_done.load(Ordering::SeqCst) {
                     let records = match cursor.next_records(64) {
                         Ok(records) => records,
+                        Err(e) if e.is_log_truncation() => {
+                            let removed = e.offset().unwrap();
+                            assert!(removed < next && targets.lock().contains(&removed), "{e:?}");
+                            next = removed;
+                            continue;
+                        }
                         Err(e) => {
                             assert!(is_benign(e.kind()), "{e:?}");
                             continue;
                         }
                     };
                     for record in records.iter() {
-                        assert_eq!(
-                            record.offset.0, next,
-                            "below the high watermark nothing is cut"
-                        );
+                        assert_eq!(record.offset.0, next, "no record is skipped or repeated");
                         next += 1;
                         let value = String::from_utf8_lossy(record.value.unwrap()).into_owned();
                         let (offset, _) = value.split_once(' ').unwrap();
@@ -162,7 +169,7 @@ fn hc43_b_readers_of_a_log_that_rolls_and_is_cut_see_only_what_was_written() {
         scope.spawn(move || {
             while !is_done2.load(Ordering::SeqCst) {
                 let high_watermark = log2.high_watermark();
-                // What lies above it was acknowledged to nobody.
+                targets.lock().insert(high_watermark.0);
                 if manager2.truncate_to(&log2, high_watermark).unwrap() {
                     cuts2.fetch_add(1, Ordering::SeqCst);
                 }
