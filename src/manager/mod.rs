@@ -89,7 +89,8 @@ pub struct ManagerOptions {
     pub fs: Arc<dyn FileSystem>,
     /// The wall clock.
     pub clock: Arc<dyn Clock>,
-    /// Threads that load and close logs, for each directory; `None` is `num.recovery.threads.per.data.dir`.
+    /// Threads that load and close logs, for each directory; `None` is `num.recovery.threads.per.data.dir`. With 0
+    /// the calling thread does all of it.
     pub recovery_threads: Option<usize>,
     /// The broker epoch for the clean-shutdown marker; -1 for none.
     pub broker_epoch: i64,

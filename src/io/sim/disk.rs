@@ -58,6 +58,8 @@ pub(super) struct Disk {
     pub(super) diverged: BTreeSet<Ino>,
     /// Modification times come from this, one more with each change: deterministic and rising.
     ticks: i64,
+    /// How often each directory has changed, which serves as its modification time.
+    dir_changes: BTreeMap<Ino, i64>,
 }
 
 impl Disk {
@@ -73,6 +75,7 @@ impl Disk {
             locks: BTreeSet::new(),
             diverged: BTreeSet::new(),
             ticks: 0,
+            dir_changes: BTreeMap::new(),
         }
     }
 
@@ -118,6 +121,7 @@ impl Disk {
         if let Some(Node::Dir { names, pending, .. }) = self.nodes.get_mut(&dir) {
             apply_names(names, &change);
             pending.push(change);
+            *self.dir_changes.entry(dir).or_default() += 1;
         }
     }
 
@@ -219,11 +223,12 @@ impl Disk {
     }
 
     pub(super) fn stat(&self, ino: Ino) -> Stat {
+        let changes = self.dir_changes.get(&ino).copied().unwrap_or(0);
         let (kind, len, modified) = match self.nodes.get(&ino) {
             Some(Node::File {
                 content, modified, ..
             }) => (EntryKind::File, content.len() as u64, *modified),
-            _ => (EntryKind::Dir, 0, TimestampMs(0)),
+            _ => (EntryKind::Dir, 0, TimestampMs(changes)),
         };
         Stat {
             kind,
@@ -368,6 +373,20 @@ impl Disk {
             Node::File { .. } => None,
         });
         names.flatten().copied().collect()
+    }
+
+    /// The inodes of `dir` and of everything below it.
+    pub(super) fn inodes_below(&self, dir: &Path) -> BTreeSet<Ino> {
+        let mut found = BTreeSet::new();
+        let mut todo = Vec::from_iter(self.lookup(dir));
+        while let Some(ino) = todo.pop() {
+            if found.insert(ino)
+                && let Some(Node::Dir { names, .. }) = self.nodes.get(&ino)
+            {
+                todo.extend(names.values());
+            }
+        }
+        found
     }
 
     pub(super) fn take_lock(&mut self, path: &Path) -> bool {

@@ -136,10 +136,11 @@ struct Shared {
     disk: Disk,
     counts: Counts,
     faults: Vec<Fault>,
-    capacity_bytes: u64,
+    /// The most bytes that the files below a directory may have.
+    capacities: BTreeMap<PathBuf, u64>,
     capacity_inodes: usize,
-    /// How often each file is open.
-    open: BTreeMap<Ino, usize>,
+    /// How often each file is open, and the path under which it was first opened.
+    open: BTreeMap<Ino, (usize, PathBuf)>,
     failed_syncs: Vec<PathBuf>,
     powered: bool,
     trace: Option<Vec<Op>>,
@@ -171,7 +172,7 @@ impl SimFs {
             disk,
             counts: Counts::default(),
             faults: Vec::new(),
-            capacity_bytes: u64::MAX,
+            capacities: BTreeMap::new(),
             capacity_inodes: usize::MAX,
             open: BTreeMap::new(),
             failed_syncs: Vec::new(),
@@ -235,7 +236,30 @@ impl SimFs {
 
     /// How many bytes all files together may have; writes beyond it store what fits and fail with ENOSPC.
     pub fn set_capacity(&self, bytes: u64) {
-        self.shared.lock().capacity_bytes = bytes;
+        self.set_capacity_below(Path::new("/"), bytes);
+    }
+
+    /// As [`Self::set_capacity`], for the files below `dir`, as if a volume were mounted there.
+    pub fn set_capacity_below(&self, dir: &Path, bytes: u64) {
+        let capacities = &mut self.shared.lock().capacities;
+        if bytes == u64::MAX {
+            capacities.remove(dir);
+        } else {
+            capacities.insert(dir.to_path_buf(), bytes);
+        }
+    }
+
+    /// The bytes that the files below `dir` occupy, including removed files that are still open.
+    #[must_use]
+    pub fn bytes_used_below(&self, dir: &Path) -> u64 {
+        self.shared.lock().bytes_used_below(dir)
+    }
+
+    /// The open files, by the path under which each was first opened.
+    #[must_use]
+    pub fn open_files(&self) -> Vec<PathBuf> {
+        let shared = self.shared.lock();
+        shared.open.values().map(|(_, path)| path.clone()).collect()
     }
 
     /// Leaves space for `count` more files or directories; creating another fails with ENOSPC.
@@ -282,9 +306,23 @@ impl Shared {
         inodes
     }
 
-    fn bytes_used(&self) -> u64 {
+    fn bytes_used_below(&self, dir: &Path) -> u64 {
+        let mut inodes = self.disk.inodes_below(dir);
+        let open = self.open.iter().filter(|(_, (_, at))| at.starts_with(dir));
+        inodes.extend(open.map(|(ino, _)| ino));
         let len = |ino| self.disk.content(ino).len() as u64;
-        self.allocated().into_iter().map(len).sum()
+        inodes.into_iter().map(len).sum()
+    }
+
+    /// How many bytes the file at `path` may grow.
+    fn bytes_free_for(&self, path: &Path) -> u64 {
+        let path = Path::new("/").join(path);
+        let volumes = self.capacities.iter();
+        volumes
+            .filter(|(dir, _)| path.starts_with(dir))
+            .map(|(dir, capacity)| capacity.saturating_sub(self.bytes_used_below(dir)))
+            .min()
+            .unwrap_or(u64::MAX)
     }
 
     fn check_free_inode(&self, path: &Path) -> Result<()> {
@@ -400,7 +438,8 @@ impl FileSystem for SimFs {
                 .map_err(|errno| os_error("create", path, errno))?,
             None => return Err(os_error("open", path, libc::ENOENT)),
         };
-        *shared.open.entry(ino).or_default() += 1;
+        let first = || (0, Path::new("/").join(path));
+        shared.open.entry(ino).or_insert_with(first).0 += 1;
         Ok(Arc::new(SimFile {
             fs: self.clone(),
             ino,
@@ -536,8 +575,8 @@ struct SimFile {
 impl Drop for SimFile {
     fn drop(&mut self) {
         let open = &mut self.fs.shared.lock().open;
-        if let Some(count @ 2..) = open.remove(&self.ino) {
-            open.insert(self.ino, count - 1);
+        if let Some((count @ 2.., path)) = open.remove(&self.ino) {
+            open.insert(self.ino, (count - 1, path));
         }
     }
 }
@@ -563,10 +602,7 @@ impl File for SimFile {
         }
         let end = position + buf.len() as u64;
         let grows = end.saturating_sub(shared.disk.content(self.ino).len() as u64);
-        let room = match shared.capacity_bytes {
-            u64::MAX => u64::MAX,
-            capacity => capacity.saturating_sub(shared.bytes_used()),
-        };
+        let room = shared.bytes_free_for(&self.path);
         if grows > room {
             let stored = buf.len() - to_usize((grows - room).min(buf.len() as u64));
             shared.disk.write(self.ino, position, &buf[..stored]);

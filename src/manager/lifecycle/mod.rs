@@ -151,7 +151,7 @@ impl Lifecycle {
         let config = self.topics.config();
         let configured = config.broker.num_recovery_threads_per_data_dir;
         let per_dir = self.recovery_threads.unwrap_or(configured as usize);
-        let threads = (per_dir.max(1) * self.dirs.all().len()).min(logs.len());
+        let threads = (per_dir * self.dirs.all().len()).min(logs.len());
         if threads <= 1 {
             return logs.iter().map(|log| (log, log.close())).collect();
         }

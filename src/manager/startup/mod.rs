@@ -89,7 +89,7 @@ pub(super) fn load(
         });
         (job, outcome)
     };
-    let outcomes = load_all(load, &spare_threads, jobs, threads.max(1) * dirs.len());
+    let outcomes = load_all(load, &spare_threads, jobs, (threads * dirs.len()).max(1));
     for (index, progress) in recoveries {
         if dirs[index].is_online() {
             progress.finish();
