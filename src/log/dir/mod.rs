@@ -100,6 +100,8 @@ pub struct NewName(u64);
 struct NewNames {
     made: AtomicU64,
     durable: Mutex<u64>,
+    /// The sequence number that covers the last removal.
+    removed: AtomicU64,
 }
 
 impl DirHealth {
@@ -147,6 +149,20 @@ impl DirHealth {
         fs.sync_dir(&self.path).map_err(|e| self.judge(e))?;
         *durable = made;
         Ok(())
+    }
+
+    /// Records that a partition directory was removed or renamed. [`Self::sync_removed_names`] makes that durable.
+    pub(crate) fn name_removed(&self) {
+        self.names
+            .removed
+            .fetch_max(self.name_made().0, Ordering::SeqCst);
+    }
+
+    pub(crate) fn sync_removed_names(&self, fs: &dyn FileSystem) -> Result<()> {
+        match self.names.removed.load(Ordering::SeqCst) {
+            0 => Ok(()),
+            removed => self.sync_name(fs, NewName(removed)),
+        }
     }
 
     pub(super) fn shared(&self) -> &Arc<Shared> {

@@ -62,7 +62,9 @@ impl Deletions {
                 context.revoke_files_below(&deletion.path);
                 log.release_segments();
             }
-            if let Err(error) = remove_tree(context.fs(), &deletion.path) {
+            // If the rename were lost, the log would return without some of its segments.
+            let renamed = deletion.health.sync_removed_names(context.fs());
+            if let Err(error) = renamed.and_then(|()| remove_tree(context.fs(), &deletion.path)) {
                 outcome = outcome.and(Err(error));
                 self.0.lock().push(deletion);
             }

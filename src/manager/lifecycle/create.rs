@@ -1,7 +1,7 @@
 //! Creates a log. Implements manager.md 3.
 
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use super::Lifecycle;
 use super::placement::{Candidate, by_preference};
@@ -13,7 +13,9 @@ use crate::format::uuid::Uuid;
 use crate::io::{exists, replace_file};
 use crate::log::{EventKind, HighWatermark, LoadOptions, Log, LogPlace, PropertiesFile, Shutdown};
 use crate::manager::HighWatermarks;
-use crate::manager::dirs::{Checkpoints, LogDir, check_topic_case, load_options, remove_tree};
+use crate::manager::dirs::{
+    Checkpoints, LogDir, check_topic_case, delete_path, load_options, remove_tree,
+};
 use crate::manager::registry::Logs;
 use crate::types::TopicPartition;
 
@@ -82,7 +84,7 @@ impl Lifecycle {
         }
         self.groups.forget_positions(partition)?;
         let create = |dir: &LogDir| self.create_in(dir, partition, options, overrides);
-        let log = Arc::new(self.create_somewhere(options, update.logs(), create)?);
+        let log = Arc::new(self.create_somewhere(partition, options, update.logs(), create)?);
         update.add(&log);
         if let Some(dir) = self.dirs.of(&log) {
             dir.emit(EventKind::LogCreated, partition);
@@ -94,6 +96,7 @@ impl Lifecycle {
     /// Creates a log in the requested directory, or else in the most preferred one that works.
     fn create_somewhere(
         &self,
+        partition: &TopicPartition,
         options: &CreateOptions,
         logs: &Logs,
         create: impl Fn(&LogDir) -> Result<Log>,
@@ -122,9 +125,11 @@ impl Lifecycle {
         let order = by_preference(&dirs.iter().map(candidate).collect::<Vec<_>>());
         let mut last = Error::new(ErrorKind::KafkaStorage, "no log directory is left");
         for dir in order.into_iter().filter_map(|at| dirs.get(at)) {
+            let has_remains =
+                || exists(self.context.fs(), &dir.partition_path(partition)).unwrap_or(false);
             match create(dir) {
-                // The directory failed, not the log.
-                Err(e) if !dir.is_online() => last = e,
+                // The directory failed, not the log. What remains there would be a second copy at the next startup.
+                Err(e) if !dir.is_online() && !has_remains() => last = e,
                 other => return other,
             }
         }
@@ -175,6 +180,9 @@ impl Lifecycle {
         let (fs, config) = (self.context.fs(), self.topics.config());
         let stored = Checkpoints::default().stored(partition);
         let mut load = load_options(&config, stored, partition, HighWatermarks::FollowEnd);
+        // Otherwise a power cut could bring back an earlier attempt in another directory.
+        let mut others = self.dirs.online();
+        others.try_for_each(|other| other.health().sync_removed_names(fs))?;
         let existed = exists(fs, path);
         let create = |_| {
             check_topic_case(fs, dir.path(), &partition.topic)?;
@@ -197,7 +205,7 @@ impl Lifecycle {
             let error = dir.record_error(e);
             if matches!(existed, Ok(false))
                 && dir.is_online()
-                && let Err(e) = remove_tree(fs, path).and_then(|()| dir.sync())
+                && let Err(e) = self.remove_remains(dir, path, partition)
             {
                 // The remaining files would be a second log of the partition.
                 let e = e.context("the remains of a log that could not be created");
@@ -205,6 +213,22 @@ impl Lifecycle {
             }
             error.context(format_args!("create {partition}"))
         })
+    }
+
+    /// Removes a log that could not be created. Without descriptors, its files and the sync are left for later.
+    fn remove_remains(&self, dir: &LogDir, path: &Path, partition: &TopicPartition) -> Result<()> {
+        let fs = self.context.fs();
+        match remove_tree(fs, path).and_then(|()| dir.sync()) {
+            Err(e) if e.kind() == ErrorKind::NoFiles => {}
+            other => return other,
+        }
+        if fs.remove_dir(path).is_err_and(|e| !e.is_not_found()) {
+            let marked = delete_path(dir.path(), partition)?;
+            fs.rename(path, &marked)?;
+            self.dirs.deletions().schedule(dir, marked, Weak::new());
+        }
+        dir.health().name_removed();
+        Ok(())
     }
 }
 

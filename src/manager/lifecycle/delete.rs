@@ -48,12 +48,19 @@ impl Lifecycle {
         if !dir.is_online() || !logs.iter().any(|log| log.is_deleted()) {
             return deleted;
         }
-        deleted.and(match self.dirs.checkpoint(dir, Urgency::Now) {
+        let deleted = deleted.and(match self.dirs.checkpoint(dir, Urgency::Now) {
             Err(e) if e.is_no_space() => {
                 self.dirs.remove_waiting_files(dir);
                 self.dirs.checkpoint(dir, Urgency::BeforeAppend)
             }
             outcome => outcome,
+        });
+        deleted.map_err(|e| match logs {
+            [log] => e.context(format_args!(
+                "{} is deleted, but a power cut may bring it back",
+                log.partition()
+            )),
+            _ => e,
         })
     }
 
@@ -85,9 +92,11 @@ impl Lifecycle {
         update.remove_deleted(log);
         self.topics.delete_partition(partition);
         if is_renamed {
-            dir.sync().map_err(failed)?;
+            dir.health().name_removed();
             let log = Arc::downgrade(log);
             self.dirs.deletions().schedule(dir, path, log);
+            let synced = dir.health().sync_removed_names(self.context.fs());
+            synced.map_err(failed)?;
         } else if let Err(error) = self.remove_in_place(log, dir).map_err(failed) {
             // A new log of this name must not inherit the remaining segments.
             self.registry

@@ -219,10 +219,16 @@ impl Lifecycle {
 
     fn remove_copy(&self, dir: &LogDir, partition: &TopicPartition, path: &Path) -> Result<()> {
         let removed = delete_path(dir.path(), partition)?;
-        dir.rename(path, &removed)
-            .map_err(|e| dir.record_error(e))?;
+        let fs = self.context.fs();
+        fs.rename(path, &removed).map_err(|e| dir.record_error(e))?;
+        dir.health().name_removed();
+        let synced = match dir.health().sync_removed_names(fs) {
+            // The copy has lost its name, so the caller must forget it even if the sync has to wait.
+            Err(e) if e.kind() != ErrorKind::NoFiles => return Err(dir.record_error(e)),
+            synced => synced,
+        };
         // It has no readers and may be what fills the disk, so it is removed at once.
-        if remove_tree(self.context.fs(), &removed).is_err() {
+        if synced.and_then(|()| remove_tree(fs, &removed)).is_err() {
             self.dirs.deletions().schedule(dir, removed, Weak::new());
         }
         Ok(())
