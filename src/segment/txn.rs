@@ -105,11 +105,11 @@ impl Segment {
         let bytes = (count * ENTRY_BYTES) as u64;
         let mut known = self.aborted.lock();
         *known = None;
-        match self
-            .fs
-            .open(&self.path(SegmentFileKind::TxnIndex), OpenMode::ReadWrite)
-        {
-            Ok(file) if file.len()? > bytes => {
+        let path = self.path(SegmentFileKind::TxnIndex);
+        // An append that failed for lack of descriptors must be undone without one.
+        match self.fs.stat(&path) {
+            Ok(stat) if stat.len > bytes => {
+                let file = self.fs.open(&path, OpenMode::ReadWrite)?;
                 file.set_len(bytes)?;
                 file.sync()
             }
