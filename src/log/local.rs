@@ -240,6 +240,7 @@ impl LocalLog {
         self.spill_fs.is_none()
     }
 
+    #[inline]
     pub(super) fn is_deleted(&self) -> bool {
         self.status.load(Ordering::SeqCst) == DELETED
     }

@@ -304,7 +304,7 @@ impl Cursor {
     /// A truncation drops the records that were read ahead. If it removed records below the position, one call fails with
     /// [`Error::is_log_truncation`], even one for 0 records, and the cursor moves to [`Error::resume_offset`].
     pub fn next_records(&mut self, max: usize) -> Result<RecordSlice<'_>> {
-        if self.log.published.truncations() != self.truncations {
+        if self.log.published.truncations() != self.truncations || self.log.local.is_deleted() {
             self.handle_truncation()?;
         }
         if self.given_again < self.given.len() {

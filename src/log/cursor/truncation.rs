@@ -5,9 +5,12 @@ use crate::error::{ErrorKind, Result};
 
 impl Cursor {
     /// Drops the read-ahead after the truncation counter has changed. If the cursor had passed removed records, moves it to
-    /// the offset to resume at, and fails.
+    /// the offset to resume at, and fails. The read-ahead of a deleted log is never returned.
     #[cold]
     pub(super) fn handle_truncation(&mut self) -> Result<()> {
+        if self.log.local.is_deleted() {
+            self.log.local.check_open()?;
+        }
         let (position, has_reported_end) = (self.position(), self.has_reported_end);
         let published = &self.log.published;
         let (truncations, removed, resume) = loop {
