@@ -88,6 +88,12 @@ impl Writers {
         Ok(Self { version, history })
     }
 
+    /// Whether the log in `dir` has the latest of these writers, which identifies a log without an id.
+    pub(super) fn continues_in(&self, fs: &dyn FileSystem, dir: &Path) -> Result<bool> {
+        let latest = self.history.writer_of(Offset::MAX);
+        Ok(Self::read(fs, dir)?.history.start_of(latest).is_some())
+    }
+
     pub(super) fn is_current(&self, fs: &dyn FileSystem, dir: &Path) -> Result<bool> {
         Ok(FileVersion::of(fs, &dir.join(writer_history::FILE))? == self.version)
     }

@@ -94,6 +94,8 @@ pub(super) struct Seen {
     listing: Listing,
     /// Whether the log was loaded and not refreshed since. It may lack changes made during the load.
     is_new: bool,
+    /// Whether the checkpointed log start offset has fallen, which a truncation causes.
+    has_start_fallen: bool,
     /// The last batch of the active segment. If it differs now, the log was truncated.
     last: Option<Scanned>,
     stored: Stored,
@@ -157,6 +159,7 @@ pub(super) fn load(source: Source<'_>) -> Result<(Loaded, Seen)> {
         listed: Listed::NEVER,
         listing,
         is_new: true,
+        has_start_fallen: false,
         last: loaded.writer.segment().last_batch()?,
         stored: Stored {
             recovery_point: options.recovery_point,
@@ -198,10 +201,11 @@ impl Refresher {
     ) -> Result<Refreshed> {
         let _order = Held::enter(Level::Flush);
         let seen = &mut *self.seen.lock();
+        seen.has_start_fallen |= stored.is_some_and(|now| now.log_start < seen.stored.log_start);
         seen.stored = stored.copied().unwrap_or(seen.stored);
         for attempt in 1..=ATTEMPTS_MAX {
             let step = match self.stat_dir(seen)? {
-                Some(stat) => self.refresh_once(seen, &stat),
+                Some(stat) => self.refresh_once(seen, &stat, attempt == 1),
                 None => self.relocate(seen, &places),
             };
             let step = match step {
@@ -240,7 +244,7 @@ impl Refresher {
         }
     }
 
-    fn refresh_once(&self, seen: &mut Seen, dir: &Stat) -> Result<Attempt> {
+    fn refresh_once(&self, seen: &mut Seen, dir: &Stat, is_first: bool) -> Result<Attempt> {
         let mut is_relisted = false;
         let is_current = seen.listed.is_current(dir.modified);
         if !is_current {
@@ -251,6 +255,11 @@ impl Refresher {
             let Some(listing) = Listing::settled(self.local.fs(), &self.local.dir())? else {
                 return Ok(Attempt::Again);
             };
+            // A load that finds the log start offset beyond the last batch rolls in memory, while the owner keeps its segment.
+            let active = self.published.ends().0.segment_base;
+            if is_first && seen.listing.log(active).is_none() && !listing.is_replacing() {
+                return Ok(Attempt::Reload(Offset::ZERO));
+            }
             if let Some(next) = self.compare(seen, &listing)? {
                 return Ok(next);
             }
@@ -276,7 +285,7 @@ impl Refresher {
                 .mirror_epochs(epochs, seen.stored.log_start);
         }
         self.apply_checkpoints(seen);
-        seen.is_new = false;
+        (seen.is_new, seen.has_start_fallen) = (false, false);
         Ok(match progress {
             Progress::AtEnd => Attempt::Done,
             Progress::Rolled => {
@@ -413,7 +422,7 @@ impl Refresher {
             .first()
             .map_or(end, |s| s.base_offset());
         let start = stored.log_start.min(end).max(first);
-        if seen.is_new {
+        if seen.is_new || seen.has_start_fallen {
             self.published.mirror_start(start);
         }
         writer.raise_start(start);

@@ -62,7 +62,13 @@ impl Refresher {
                     stat => stat?.identity,
                 };
                 let found = Ids::read(self.local.fs(), &place.dir)?;
-                if self.ids(seen).matches(&found) == Some(true) {
+                let is_same = match self.ids(seen).matches(&found) {
+                    Some(is_same) => is_same,
+                    // An empty log has no records that another could be mistaken for.
+                    None if self.published.end_offset() == Offset::ZERO => seen.log_id.is_none(),
+                    None => seen.writers.continues_in(self.local.fs(), &place.dir)?,
+                };
+                if is_same {
                     seen.stored = stored;
                     self.reload(seen, Offset::ZERO, Some(&place))?;
                     seen.dir = identity;

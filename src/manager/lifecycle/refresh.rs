@@ -273,7 +273,7 @@ impl Lifecycle {
 }
 
 /// Whether a load that failed with `error` may succeed without a repair: the owner removed files or bytes during the load,
-/// or was moving the partition.
+/// or was moving the partition, or a system call failed.
 fn is_transient(error: &Error) -> bool {
-    error.is_changed_meanwhile() || error.kind() == ErrorKind::DuplicateLog
+    error.is_changed_meanwhile() || error.kind() == ErrorKind::DuplicateLog || error.is_io()
 }
