@@ -21,5 +21,6 @@ mod full_files;
 mod log_model;
 mod new_logs;
 mod power_cuts;
+mod simulation;
 mod torture;
 mod whole_script;

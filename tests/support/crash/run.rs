@@ -5,14 +5,19 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 
+use klog::io::Stopwatch;
+
 /// What the environment asks for.
 pub(crate) struct Seeds {
     first: u64,
     count: u64,
+    /// No seed starts after this many seconds.
+    seconds: Option<u64>,
 }
 
 impl Seeds {
     /// `KLOG_SEED` for one, `KLOG_SEEDS` for another number than `count`; with both, so many from that one on.
+    /// `KLOG_SECONDS` runs seeds for that long instead.
     pub(crate) fn from_env(count: u64) -> Self {
         let read = |name: &str| {
             let text = std::env::var(name).ok()?;
@@ -21,15 +26,16 @@ impl Seeds {
                     .unwrap_or_else(|_| panic!("{name}={text} is no number")),
             )
         };
-        match read("KLOG_SEED") {
-            Some(seed) => Self {
-                first: seed,
-                count: read("KLOG_SEEDS").unwrap_or(1),
-            },
-            None => Self {
-                first: 0,
-                count: read("KLOG_SEEDS").unwrap_or(count),
-            },
+        let (seed, seconds) = (read("KLOG_SEED"), read("KLOG_SECONDS"));
+        let count = match (seconds, seed) {
+            (Some(_), _) => u64::from(u32::MAX),
+            (None, Some(_)) => 1,
+            (None, None) => count,
+        };
+        Self {
+            first: seed.unwrap_or(0),
+            count: read("KLOG_SEEDS").unwrap_or(count),
+            seconds,
         }
     }
 
@@ -47,13 +53,17 @@ impl Seeds {
     /// end with `KLOG_KEEP_GOING`, each problem in one line.
     pub(crate) fn run(&self, test: &str, check: impl Fn(u64) -> Result<(), String> + Sync) {
         let keep_going = std::env::var_os("KLOG_KEEP_GOING").is_some();
+        let watch = Stopwatch::start();
         let next = AtomicU64::new(self.first);
         let end = self.first + self.count;
         let failed = AtomicU64::new(0);
         let work = || {
             loop {
                 let seed = next.fetch_add(1, Ordering::SeqCst);
-                if seed >= end || (failed.load(Ordering::SeqCst) > 0 && !keep_going) {
+                let is_late = self
+                    .seconds
+                    .is_some_and(|s| watch.elapsed_ns() / 1_000_000_000 >= s);
+                if seed >= end || is_late || (failed.load(Ordering::SeqCst) > 0 && !keep_going) {
                     return;
                 }
                 let told = Told { test, seed };

@@ -1,0 +1,301 @@
+//! Appends of every kind.
+
+use std::sync::Arc;
+
+use klog::format::builder::BatchOptions;
+use klog::{
+    AppendOptions, AppendResult, Appender, AppenderOptions, BatchBuilder, Codec, CreateOptions,
+    ErrorKind, LeaderEpoch, Log, Offset, Origin, Patience, ProducerId, ProducerStamp, TxnMarker,
+    WriteDurability,
+};
+
+use super::machine::VOLUMES;
+use super::model::{Entry, IDEMPOTENT_PRODUCER, LogModel, Producer};
+use super::observe::Loss;
+use super::rules::{Checked, Rule};
+use super::script::{LOGS, Mode, Records, Via};
+use super::world::{Outcome, TOPICS, World, partition, topic_of};
+
+/// More than a record's share of a batch header and of a codec's frame.
+const OVERHEAD_BYTES: u64 = 150;
+
+pub(super) fn durability(sync: bool) -> WriteDurability {
+    if sync {
+        WriteDurability::Synced
+    } else {
+        WriteDurability::PageCache
+    }
+}
+
+fn builder_of(entries: &[Entry]) -> klog::Result<BatchBuilder> {
+    let mut builder = BatchBuilder::new();
+    for entry in entries {
+        entry.push_into(&mut builder)?;
+    }
+    Ok(builder)
+}
+
+fn send(
+    log: &Arc<Log>,
+    entries: &[Entry],
+    via: Via,
+    mut options: AppendOptions,
+) -> klog::Result<AppendResult> {
+    match via {
+        Via::Compressed => options.codec = Some(Codec::Snappy),
+        Via::Conditional => options.expected_log_end = Some(Offset(entries[0].batch)),
+        Via::Encoded => {
+            let mut builder = builder_of(entries)?;
+            return log.append_batches(builder.finish(&BatchOptions::default())?, &options);
+        }
+        Via::Replica => {
+            let mut bytes = Vec::new();
+            for entry in entries.chunks(1) {
+                bytes.extend_from_slice(builder_of(entry)?.finish(&BatchOptions {
+                    base_offset: Offset(entry[0].batch),
+                    leader_epoch: LeaderEpoch(0),
+                    ..BatchOptions::default()
+                })?);
+            }
+            options.origin = Origin::Replication;
+            return log.append_batches(&bytes, &options);
+        }
+        Via::Appender => {
+            let options = AppenderOptions {
+                append: options,
+                ..AppenderOptions::default()
+            };
+            let appender = Appender::open(log, options)?;
+            let fill = |builder: &mut _| entries.iter().try_for_each(|e| e.push_into(builder));
+            let ticket = appender.add(&Patience::ENDLESS, fill)?;
+            return appender.wait(ticket, &Patience::ENDLESS);
+        }
+        Via::Builder | Via::Idempotent | Via::Transaction(_) => {}
+    }
+    log.append(&mut builder_of(entries)?, &options)
+}
+
+/// Sends the idempotent producer's last batch again. `None` if it has none.
+pub(super) fn resend(
+    model: &LogModel,
+) -> Option<impl FnOnce(&Arc<Log>) -> klog::Result<AppendResult> + use<>> {
+    let last = model.producers.get(&IDEMPOTENT_PRODUCER)?;
+    let entries = model.entries.range(last.last_batch.clone());
+    let entries: Vec<Entry> = entries.map(|(_, entry)| entry.clone()).collect();
+    let options = AppendOptions {
+        producer: Some(ProducerStamp {
+            id: ProducerId(IDEMPOTENT_PRODUCER),
+            epoch: last.epoch,
+            base_sequence: last.next_sequence - i32::try_from(entries.len()).unwrap(),
+            is_transactional: false,
+        }),
+        ..AppendOptions::default()
+    };
+    Some(move |log: &Arc<Log>| send(log, &entries, Via::Idempotent, options))
+}
+
+impl World {
+    /// Creates a log if it does not exist. Returns whether it does now.
+    fn create(&mut self, log: usize) -> Checked<bool> {
+        if self.logs[log].is_some() {
+            return Ok(true);
+        }
+        let topic = topic_of(log);
+        let is_first = (0..LOGS).all(|i| topic_of(i) != topic || self.logs[i].is_none());
+        let overrides = is_first.then(|| self.overrides(topic));
+        let options = CreateOptions {
+            dir: Some(VOLUMES[log % 2].into()),
+            ..CreateOptions::default()
+        };
+        self.doubts[log].is_created = true;
+        let created = self.owner_call(
+            |manager| {
+                if let Some(overrides) = overrides {
+                    manager.set_topic_config(TOPICS[topic], &overrides)?;
+                }
+                manager.get_or_create_log(&partition(log), &options)
+            },
+            |world, e| world.explains_corruption(Some(log), e),
+        )?;
+        if matches!(created, Outcome::Done(_)) {
+            self.logs[log] = Some(LogModel::default());
+        } else {
+            // A follower may have seen the attempt.
+            self.note_removal(log, -1);
+        }
+        Ok(self.logs[log].is_some())
+    }
+
+    /// The state of a producer. One whose state the log may have lost starts a new epoch.
+    fn producer(&mut self, log: usize, id: i64) -> Producer {
+        let epoch = i16::try_from(self.sent.len()).unwrap();
+        let known = self.model(log).producers.get(&id).cloned();
+        known.unwrap_or(Producer {
+            epoch,
+            ..Producer::default()
+        })
+    }
+
+    fn register(&mut self, log: usize, offset: i64, mut entry: Entry) -> Entry {
+        let id = self.sent.len() as u64 + 1;
+        entry.id = id;
+        self.sent.insert(id, (log, offset, entry.clone()));
+        entry
+    }
+
+    pub(super) fn append(&mut self, log: usize, records: Records, via: Via, sync: bool) -> Checked {
+        if !self.create(log)? {
+            return Ok(());
+        }
+        let (base, now) = (self.model(log).end, self.now());
+        let (transaction, producer_id) = match via {
+            Via::Transaction(id) => (Some(id), Some(id)),
+            _ => (
+                None,
+                (via == Via::Idempotent).then_some(IDEMPOTENT_PRODUCER),
+            ),
+        };
+        let producer = producer_id.map(|id| (id, self.producer(log, id)));
+        let entry = |(offset, key)| {
+            let entry = Entry {
+                key: key % 6,
+                size: records.size,
+                timestamp: now - records.age_ms,
+                batch: if via == Via::Replica { offset } else { base },
+                bytes: records.size as u64 + OVERHEAD_BYTES,
+                producer: transaction,
+                ..Entry::default()
+            };
+            self.register(log, offset, entry)
+        };
+        let entries: Vec<Entry> = (base..)
+            .zip(records.key..)
+            .take(records.count)
+            .map(entry)
+            .collect();
+        let options = AppendOptions {
+            durability: durability(sync),
+            producer: producer.as_ref().map(|(id, producer)| ProducerStamp {
+                id: ProducerId(*id),
+                epoch: producer.epoch,
+                base_sequence: producer.next_sequence,
+                is_transactional: transaction.is_some(),
+            }),
+            ..AppendOptions::default()
+        };
+        let is_stored = self.store(log, &entries, sync, |log| send(log, &entries, via, options))?;
+        let model = self.model(log);
+        match producer {
+            Some((id, mut producer)) if is_stored => {
+                producer.next_sequence += i32::try_from(records.count).unwrap();
+                producer.last_batch = base..model.end;
+                model.producers.insert(id, producer);
+            }
+            Some((id, _)) if self.owner.must_reopen => drop(self.model(log).producers.remove(&id)),
+            _ => {}
+        }
+        Ok(())
+    }
+
+    pub(super) fn end_transaction(&mut self, log: usize, id: i64, commit: bool) -> Checked {
+        let (offset, producer) = (self.model(log).end, self.producer(log, id));
+        let entry = Entry {
+            batch: offset,
+            bytes: OVERHEAD_BYTES,
+            producer: Some(id),
+            marker: Some(commit),
+            ..Entry::default()
+        };
+        let entry = self.register(log, offset, entry);
+        let marker = TxnMarker {
+            producer_id: ProducerId(id),
+            producer_epoch: producer.epoch,
+            commit,
+            coordinator_epoch: 0,
+        };
+        let append = |log: &Arc<Log>| log.append_marker(&marker, &AppendOptions::default());
+        self.store(log, &[entry], false, append).map(drop)
+    }
+
+    /// Makes an append and updates the model. Returns whether the records are known to be stored.
+    fn store(
+        &mut self,
+        log: usize,
+        entries: &[Entry],
+        sync: bool,
+        append: impl FnOnce(&Arc<Log>) -> klog::Result<AppendResult> + Send,
+    ) -> Checked<bool> {
+        let (handle, base) = (self.log(log)?, self.model(log).end);
+        let is_expected = |world: &Self, e: &klog::Error| {
+            e.kind() == ErrorKind::RecordListTooLarge || world.explains_corruption(Some(log), e)
+        };
+        match self.owner_call(|_| append(&handle), is_expected)? {
+            Outcome::Done(done) => {
+                let model = self.model(log);
+                model.append(entries);
+                if (done.first_offset.0, done.last_offset.0 + 1) != (base, model.end) {
+                    return Rule::StoredOnce
+                        .broken(format!("at offset {base} it returns {done:?}"));
+                }
+                for (_, entry) in model.entries.range_mut(base..) {
+                    entry.bytes = done.bytes_appended.div_ceil(entries.len() as u64);
+                }
+                if sync {
+                    model.set_durable_below(model.end);
+                }
+                Ok(true)
+            }
+            Outcome::Refused(e) if handle.end_offset().0 > base => {
+                self.tolerate(Rule::FailedIsAbsent.broken(format!("it is stored despite {e:?}")))?;
+                self.model(log).append(entries);
+                Ok(true)
+            }
+            Outcome::Refused(_) => Ok(false),
+            Outcome::Unknown => {
+                self.doubts[log].appended = entries.to_vec();
+                Ok(false)
+            }
+        }
+    }
+
+    pub(super) fn retry(&mut self, log: usize) -> Checked {
+        let (handle, end) = (self.log(log)?, self.model(log).end);
+        let Some(resend) = resend(self.model(log)) else {
+            return Ok(());
+        };
+        let is_expected = |world: &Self, e: &klog::Error| {
+            e.kind() == ErrorKind::RecordListTooLarge || world.explains_corruption(Some(log), e)
+        };
+        self.owner_call(|_| resend(&handle), is_expected)?;
+        if handle.end_offset().0 > end {
+            return Rule::StoredOnce.broken("the retry is stored again");
+        }
+        Ok(())
+    }
+
+    pub(super) fn flood(&mut self, log: usize) -> Checked {
+        for size in [350, 1]
+            .into_iter()
+            .filter(|_| self.has(Mode::SmallDisks))
+            .collect::<Vec<_>>()
+        {
+            self.running.refusal = None;
+            for key in 0..60 {
+                if self.running.refusal.is_some() || self.is_stopping() {
+                    break;
+                }
+                let records = Records {
+                    count: 1,
+                    key,
+                    size,
+                    age_ms: 0,
+                };
+                self.append(log, records, Via::Builder, false)?;
+                if !self.is_stopping() {
+                    self.observe(Loss::Nothing)?;
+                }
+            }
+        }
+        Ok(())
+    }
+}

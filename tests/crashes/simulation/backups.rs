@@ -1,0 +1,398 @@
+//! Backups, restores and `verify`.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use klog::inspect::copy::{OnConflict, copy_with};
+use klog::{
+    Access, Deadline, Error, ErrorKind, FileSystem, Finding, FindingKind, Isolation, Job, Log,
+    Manager, Resolved, SimFs, TopicPartition,
+};
+
+use super::appends::resend;
+use super::machine::{BACKUP, Process, VOLUMES, clear};
+use super::model::{LogModel, Seen, State};
+use super::reads::{check_position, scan};
+use super::rules::{Checked, Rule};
+use super::script::{GROUPS, LOGS, Op};
+use super::world::{Outcome, TOPICS, World, partition};
+
+/// A backup that has run during this step.
+struct Run {
+    dir: usize,
+    /// What it reported, if it succeeded.
+    findings: Option<Vec<Finding>>,
+}
+
+#[derive(Default)]
+pub(super) struct Backups {
+    /// What the backup holds.
+    logs: [Option<LogModel>; LOGS],
+    /// The states that each log has had during this step, if the step has a backup.
+    versions: [Vec<Option<LogModel>>; LOGS],
+    runs: Vec<Run>,
+    /// Whether the backup may hold records that the source has lost.
+    may_conflict: bool,
+}
+
+impl Backups {
+    /// Whether the backup has this log, or any log for `None`.
+    pub(super) fn has(&self, log: Option<usize>) -> bool {
+        log.map_or(self.logs.iter().any(Option::is_some), |log| {
+            self.logs[log].is_some()
+        })
+    }
+
+    pub(super) fn note_removal(&mut self) {
+        self.may_conflict = true;
+    }
+
+    pub(super) fn note_versions(&mut self, ops: &[Op], logs: &[Option<LogModel>]) {
+        if ops.iter().any(|op| matches!(op, Op::Backup(..))) {
+            for (versions, log) in self.versions.iter_mut().zip(logs) {
+                versions.push(log.clone());
+            }
+        }
+    }
+}
+
+/// Copies as `klog copy` does.
+fn copy(
+    fs: &Arc<dyn FileSystem>,
+    (from, to): (usize, usize),
+    only: &[TopicPartition],
+    config: &Arc<Resolved>,
+    on_conflict: OnConflict,
+) -> klog::Result<Vec<Finding>> {
+    let (from, to) = (Path::new(VOLUMES[from]), Path::new(VOLUMES[to]));
+    let (_, findings) = copy_with(fs, from, to, only, config, on_conflict)?;
+    match findings.iter().find(|f| f.kind == FindingKind::Failed) {
+        Some(f) => Err(Error::new(f.status.unwrap_or(ErrorKind::Bug), &f.text)),
+        None => Ok(findings),
+    }
+}
+
+fn finish(job: klog::Result<Job>) -> klog::Result<Vec<Finding>> {
+    let job = job?;
+    job.wait(Deadline::NEVER)?;
+    Ok(job.findings().to_vec())
+}
+
+fn backup_job(fs: Arc<dyn FileSystem>, dir: usize) -> klog::Result<Vec<Finding>> {
+    finish(Job::backup(
+        fs,
+        Path::new(VOLUMES[dir]),
+        Path::new(VOLUMES[BACKUP]),
+    ))
+}
+
+/// The model of a copy that has the same records as `source`, up to where it ends.
+fn model_of_copy(copy: &Arc<Log>, source: &LogModel) -> Checked<LogModel> {
+    let mut model = source.clone();
+    let (start, end) = (copy.start_offset().0, copy.end_offset().0);
+    if end > model.end {
+        return Rule::Backup.broken(format!("it ends at {end}, beyond {}", model.end));
+    }
+    model.lose_tail(end);
+    (model.start, model.lowest_start) = (start, start);
+    for isolation in [Isolation::LogEnd, Isolation::TxnCommitted] {
+        let checked = scan(copy, isolation).and_then(|read| read.check(&model));
+        checked.or_else(|v| Rule::Backup.broken(v.text))?;
+    }
+    Ok(model)
+}
+
+impl World {
+    pub(super) fn back_up(&mut self, dir: usize, overwrites: bool) -> Checked {
+        let ((process, fs), config) = (self.machine.spawn(), self.broker_config());
+        // A job loads logs in several threads, whose calls have no fixed order.
+        let is_alone = self.running.ops.len() == 1;
+        let result = self.call(&process, || match overwrites {
+            true => copy(&fs, (dir, BACKUP), &[], &config, OnConflict::Overwrite),
+            false if is_alone => backup_job(fs, dir),
+            false => copy(&fs, (dir, BACKUP), &[], &config, OnConflict::Refuse),
+        })?;
+        let is_expected = |world: &Self, e: &Error| {
+            !overwrites && world.backups.may_conflict && e.message().contains("--force")
+                || world.has_corruption(None)
+        };
+        let result = result.map_err(|e| {
+            if is_alone {
+                e
+            } else {
+                e.context("beside the owner")
+            }
+        });
+        let findings = match self.judge(&process, result, is_expected)? {
+            Outcome::Done(findings) => Some(findings),
+            _ => None,
+        };
+        self.backups.runs.push(Run { dir, findings });
+        Ok(())
+    }
+
+    /// Starts over with an empty backup.
+    pub(super) fn clear_backup(&mut self) {
+        clear(&self.machine.disk, Path::new(VOLUMES[BACKUP]));
+        self.backups = Backups::default();
+    }
+
+    /// Opens a copy of the backup, so that the checks do not change it.
+    fn open_backup(&self, disk: SimFs) -> Checked<Manager> {
+        let mut options = self.options(Arc::new(disk), &VOLUMES[BACKUP..], Access::Own);
+        options.config = Arc::new(klog::ConfigSet::broker().resolve().unwrap());
+        Manager::open(options).or_else(|e| Rule::Backup.broken(format!("it does not open: {e:?}")))
+    }
+
+    /// Checks the backup after a step that has updated it or cut the power.
+    pub(super) fn check_backup(&mut self) -> Checked {
+        let runs = std::mem::take(&mut self.backups.runs);
+        let versions = std::mem::take(&mut self.backups.versions);
+        let cuts_power = self
+            .running
+            .ops
+            .iter()
+            .any(|op| matches!(op, Op::PowerCut(_)));
+        if runs.is_empty() && !(cuts_power && self.backups.has(None)) {
+            return Ok(());
+        }
+        let manager = self.open_backup(self.machine.disk.after_kill())?;
+        let state = match runs.iter().any(|run| run.findings.is_none()) {
+            true => "after a failed update",
+            false if self.running.inner_count > 0 => "after an update beside the owner",
+            false => "after an update",
+        };
+        for (log, versions) in versions.iter().enumerate() {
+            let checked = self.check_copy(&manager, log, versions, &runs);
+            let what = format!("the backup of {} {state}", partition(log));
+            if self.tolerate(checked.map_err(|v| v.context(what)))? {
+                self.clear_backup();
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    fn check_copy(
+        &mut self,
+        manager: &Manager,
+        log: usize,
+        versions: &[Option<LogModel>],
+        runs: &[Run],
+    ) -> Checked {
+        let old = self.backups.logs[log].take();
+        let is_in = |dir| {
+            versions
+                .iter()
+                .all(|v| v.as_ref().is_some_and(|v| v.dir == dir))
+        };
+        let succeeded = runs.iter().filter(|run| run.findings.is_some());
+        let is_updated = succeeded.clone().any(|run| is_in(run.dir));
+        let copy = match manager.log(&partition(log)) {
+            Ok(copy) => copy,
+            Err(_) if old.is_none() && !is_updated => return Ok(()),
+            Err(e) => return Rule::Backup.broken(format!("it is missing: {e:?}")),
+        };
+        let newest_first = versions.iter().rev().flatten();
+        let sources: Vec<_> = newest_first
+            .chain(old.iter().filter(|_| !is_updated))
+            .collect();
+        let (start, end) = (copy.start_offset().0, copy.end_offset().0);
+        if sources
+            .iter()
+            .all(|source| end < source.stored_end() && !source.has_corruption())
+        {
+            return Rule::Backup.broken(format!("it ends early, at {end}"));
+        }
+        if sources
+            .iter()
+            .all(|source| start > source.start.max(source.deletable_below))
+        {
+            return Rule::Backup.broken(format!("it starts late, at {start}"));
+        }
+        let is_revived = |source: &&LogModel| {
+            let deleted = start..source.lowest_start.min(end);
+            source
+                .first_missed(deleted, Isolation::LogEnd, |_| false)
+                .is_some()
+        };
+        if sources.iter().all(is_revived) {
+            return Rule::Backup.broken(format!("it has deleted records from {start} on"));
+        }
+        let models = sources.iter().map(|source| model_of_copy(&copy, source));
+        let model = models
+            .reduce(|first, next| first.or_else(|v| next.map_err(|_| v)))
+            .unwrap()?;
+        for (group, name) in GROUPS.iter().enumerate() {
+            if let Ok(Some(position)) = manager.committed_offset(&copy, name) {
+                check_position(&model, group, position.0, &self.consumed[group])?;
+            }
+        }
+        if let Some(resend) = resend(&model).filter(|_| is_updated && self.running.inner_count == 0)
+            && resend(&copy).is_ok()
+            && copy.end_offset().0 > end
+        {
+            self.tolerate(Rule::Backup.broken("the backup has forgotten a producer"))?;
+        }
+        let names_it = |finding: &Finding| finding.partition == Some(partition(log));
+        let mut reports = succeeded.filter(|run| run.dir == model.dir);
+        if versions.iter().all(Option::is_none)
+            && reports.any(|run| !run.findings.iter().flatten().any(names_it))
+        {
+            self.tolerate(Rule::Backup.broken("the backup keeps a deleted log without a report"))?;
+        }
+        self.backups.logs[log] = Some(model);
+        Ok(())
+    }
+
+    pub(super) fn restore(&mut self, only: Option<usize>) -> Checked {
+        self.close()?;
+        self.stop();
+        let dir = only
+            .and_then(|log| self.logs[log].as_ref())
+            .map_or(0, |model| model.dir);
+        if only.is_none() {
+            for volume in &VOLUMES[..2] {
+                clear(&self.machine.disk, Path::new(volume));
+            }
+        }
+        let ((_, fs), config) = (self.machine.spawn(), self.broker_config());
+        let partitions = Vec::from_iter(only.map(partition));
+        let restored = self.machine.with_space(|| {
+            copy(
+                &fs,
+                (BACKUP, dir),
+                &partitions,
+                &config,
+                OnConflict::Overwrite,
+            )
+        });
+        if let Err(e) = restored
+            && !self.has_corruption(None)
+        {
+            return Rule::Backup.broken(format!("the restore fails: {e:?}"));
+        }
+        let has_corruption = only.is_some() && self.has_corruption(None);
+        for log in (0..LOGS).filter(|&log| only.is_none_or(|only| only == log)) {
+            let had_gap = only.is_some() && self.logs[log].as_ref().is_some_and(LogModel::has_gap);
+            self.forget(log);
+            self.logs[log] = self.backups.logs[log].clone().map(|model| LogModel {
+                durable_below: Some(model.end),
+                commits: Default::default(),
+                is_restored_over_gap: had_gap,
+                producers: std::collections::BTreeMap::new(),
+                ..model
+            });
+        }
+        let loss = self.start()?;
+        (0..TOPICS.len()).try_for_each(|topic| self.restate_config(topic))?;
+        let observed = self.observe(loss);
+        observed.map_err(|v| {
+            if has_corruption {
+                v.context("a restore beside a corrupt log")
+            } else {
+                v
+            }
+        })
+    }
+
+    pub(super) fn run_verify(&mut self, dir: usize) -> Checked<(Arc<Process>, klog::Result<()>)> {
+        let (process, fs) = self.machine.spawn();
+        let verify = || finish(Job::verify(fs, Path::new(VOLUMES[dir]))).map(drop);
+        let result = self.call(&process, verify)?;
+        Ok((process, result))
+    }
+
+    pub(super) fn verify(&mut self, dir: usize) -> Checked {
+        let inner_count = self.running.inner_count;
+        let (process, result) = self.run_verify(dir)?;
+        let Err(e) = result else { return Ok(()) };
+        let faults = &self.running.faults;
+        // A crashed directory is not healthy until it has been recovered.
+        let is_excused = process.is_dead()
+            || self.is_stopping()
+            || self.has_corruption(None)
+            || faults.io_error
+            || faults.no_descriptors && e.message().contains("os error 24");
+        if !is_excused {
+            let is_busy =
+                self.running.inner_count > inner_count || self.running.ops[0] != Op::Verify(dir);
+            let state = if is_busy { "a busy" } else { "an idle" };
+            self.tolerate(Rule::Verify.broken(format!("it fails {state} directory: {e:?}")))?;
+        }
+        Ok(())
+    }
+
+    /// Checks that the owner, the follower and a new backup return the same records.
+    pub(super) fn compare(&mut self) -> Checked {
+        let disk = self.machine.disk.after_kill();
+        clear(&disk, Path::new(VOLUMES[BACKUP]));
+        for dir in 0..2 {
+            if let Err(e) = backup_job(Arc::new(disk.clone()), dir) {
+                if !self.has_corruption(None) {
+                    self.tolerate(Rule::Backup.broken(format!("a new backup fails: {e:?}")))?;
+                }
+                return Ok(());
+            }
+        }
+        let backup = self.open_backup(disk)?;
+        for log in 0..LOGS {
+            if self.logs[log].is_none() || self.has_corruption(Some(log)) {
+                continue;
+            }
+            let own = self.log(log)?;
+            let others = [
+                ("the follower", self.followed(log)?),
+                ("a new backup", backup.log(&partition(log)).ok()),
+            ];
+            for (name, other) in others {
+                let model = self.model(log).clone();
+                let checked = self.with_descriptors(|_| compare_logs(&own, other.as_ref(), &model));
+                let what = format!("{name} of {}", partition(log));
+                self.tolerate(checked.map_err(|v| v.context(what)))?;
+            }
+        }
+        Ok(())
+    }
+}
+
+fn compare_logs(own: &Arc<Log>, other: Option<&Arc<Log>>, model: &LogModel) -> Checked {
+    let Some(other) = other else {
+        return Rule::Agreement.broken("it lacks the log");
+    };
+    // A deletion that has failed may have moved the start offset in memory only, or in the checkpoint only.
+    let start = other.start_offset().0;
+    if start < model.lowest_start.min(other.end_offset().0)
+        || start > model.start.max(model.deletable_below)
+    {
+        return Rule::Agreement.broken(format!(
+            "it starts at {start}, the owner at {}",
+            model.start
+        ));
+    }
+    for isolation in [Isolation::LogEnd, Isolation::TxnCommitted] {
+        let read = |log| {
+            let mut records = scan(log, isolation)?.records;
+            records.retain(|seen| seen.offset >= start.max(model.start));
+            Ok(records)
+        };
+        let (expected, found) = (read(own)?, read(other)?);
+        if found == expected {
+            continue;
+        }
+        let is_prefix = found.starts_with(&expected) || expected.starts_with(&found);
+        let mut deleted = model.entries.range(..start.max(model.start));
+        let is_forgotten = deleted.any(|(_, entry)| entry.state == State::Open);
+        let why = if is_forgotten && is_prefix && isolation == Isolation::TxnCommitted {
+            ", after a partly deleted open transaction"
+        } else {
+            ""
+        };
+        let offsets = |records: &[Seen]| records.iter().map(|seen| seen.offset).collect::<Vec<_>>();
+        let (expected, found) = (offsets(&expected), offsets(&found));
+        return Rule::Agreement.broken(format!(
+            "with {isolation:?} it has {found:?}, the owner {expected:?}{why}"
+        ));
+    }
+    Ok(())
+}

@@ -1,0 +1,250 @@
+//! The owner's operations that delete, truncate, move or configure a log, and its upkeep.
+
+use std::path::Path;
+
+use klog::{CleanOptions, ConfigSet, Error, ErrorKind, Offset, Pass, Roll, TopicOverrides};
+
+use super::machine::VOLUMES;
+use super::rules::{Checked, Rule};
+use super::script::{LOGS, Op};
+use super::world::{Outcome, TOPICS, World, partition, topic_of};
+
+/// A move that takes more steps never ends.
+const MOVE_STEPS_MAX: u32 = 5000;
+
+fn overrides_of<'k>(keys: impl IntoIterator<Item = (&'k str, &'k str)>) -> TopicOverrides {
+    let mut config = ConfigSet::topic();
+    for (key, value) in keys {
+        config.set(key, value).unwrap();
+    }
+    config.topic_overrides().unwrap()
+}
+
+impl World {
+    /// Whether upkeep may fail so, because of corruption or an operation that overlaps it.
+    fn explains_upkeep(&self, log: Option<usize>, error: &Error) -> bool {
+        let has = |is_it: fn(&Op) -> bool| self.running.ops.iter().any(is_it);
+        match error.kind() {
+            ErrorKind::Busy | ErrorKind::CleanAborted | ErrorKind::CleanPaused => {
+                self.running.ops.len() > 1
+            }
+            ErrorKind::UnknownTopicOrPartition => has(|op| matches!(op, Op::Delete(_))),
+            _ => self.explains_corruption(log, error),
+        }
+    }
+
+    pub(super) fn maintain_all(&mut self, op: Op) -> Checked {
+        self.owner_call(
+            |manager| match op {
+                Op::Tick => manager.tick().map(drop),
+                _ => manager.checkpoint(),
+            },
+            |world, e| world.explains_upkeep(None, e),
+        )?;
+        // A tick does not fail with its cleaner.
+        let faults = &self.running.faults;
+        let is_faulty = faults.no_space || faults.no_descriptors || faults.io_error;
+        self.owner.may_be_halfway |= op == Op::Tick && is_faulty;
+        Ok(())
+    }
+
+    pub(super) fn maintain(&mut self, log: usize, op: Op) -> Checked {
+        let (handle, end) = (self.log(log)?, self.model(log).end);
+        let removals = self.readers.removal_count(log);
+        let outcome = self.owner_call(
+            |manager| match op {
+                Op::Roll(_) => handle.roll().map(drop),
+                Op::Flush(_) => handle.flush(),
+                Op::Compact(_, roll) => {
+                    let options = CleanOptions {
+                        roll: if roll { Roll::First } else { Roll::Leave },
+                        ..CleanOptions::default()
+                    };
+                    manager.clean(&handle, &options).map(drop)
+                }
+                _ => manager.retain(&handle, Pass::Apply).map(drop),
+            },
+            |world, e| {
+                let mut configs = world.configs[topic_of(log)].iter();
+                e.kind() == ErrorKind::InvalidConfig && configs.any(|c| !c.has_policy("compact"))
+                    || world.explains_upkeep(Some(log), e)
+            },
+        )?;
+        match (op, outcome) {
+            (Op::Flush(_), Outcome::Done(())) if self.readers.removal_count(log) == removals => {
+                self.model(log).set_durable_below(end);
+            }
+            (Op::Compact(..) | Op::Retain(_), Outcome::Refused(e)) => {
+                self.owner.may_be_halfway |= e.is_io();
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    pub(super) fn move_log(&mut self, log: usize, cancel_after: Option<u32>) -> Checked {
+        let (handle, to) = (self.log(log)?, 1 - self.model(log).dir);
+        let mut steps = 0;
+        let count_step = || {
+            steps += 1;
+            if steps > cancel_after.unwrap_or(MOVE_STEPS_MAX) {
+                return Err(Error::new(ErrorKind::Cancelled, "the move is cancelled"));
+            }
+            Ok(())
+        };
+        let outcome = self.owner_call(
+            |manager| manager.move_log(&handle, Path::new(VOLUMES[to]), count_step),
+            |world, e| e.kind() == ErrorKind::Cancelled || world.explains_upkeep(Some(log), e),
+        )?;
+        match outcome {
+            _ if steps > MOVE_STEPS_MAX => return Rule::Progress.broken("the move does not end"),
+            Outcome::Refused(e) => self.owner.may_be_halfway |= e.is_io(),
+            Outcome::Done(())
+                if self.running.ops.len() == 1 && !handle.dir().starts_with(VOLUMES[to]) =>
+            {
+                return Rule::StateIsKept.broken("the log has not moved");
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    pub(super) fn delete_records(&mut self, log: usize, percent: i64) -> Checked {
+        let (handle, model) = (self.log(log)?, self.model(log));
+        let before = model.start + (model.end - model.start) * percent / 100;
+        let is_new = before > model.start;
+        model.deletable_below = model.deletable_below.max(before);
+        let outcome = self.owner_call(
+            |manager| manager.delete_records(&handle, Offset(before)),
+            |world, e| world.explains_corruption(Some(log), e),
+        )?;
+        if matches!(outcome, Outcome::Done(_)) && is_new {
+            let model = self.model(log);
+            model.lowest_start = before;
+            model.set_durable_below(0);
+        }
+        Ok(())
+    }
+
+    pub(super) fn truncate(&mut self, log: usize, percent: i64) -> Checked {
+        let (handle, model) = (self.log(log)?, self.model(log));
+        let target = model.end * percent / 100;
+        if target == model.end {
+            return Ok(());
+        }
+        let from = model.entries.get(&target).map_or(target, |e| e.batch);
+        let call = |manager: &klog::Manager| manager.truncate_to(&handle, Offset(target));
+        if self.remove_tail(log, from, call)? {
+            let model = self.model(log);
+            model.truncate(from);
+            model.end = target;
+            model.lowest_start = model.lowest_start.min(target);
+            model.set_durable_below(0);
+            // To a follower the log ends with its last stored batch.
+            let stored_end = model.stored_end().max(model.start.min(from));
+            self.note_removal(log, stored_end);
+        }
+        Ok(())
+    }
+
+    pub(super) fn truncate_fully(&mut self, log: usize, percent: i64) -> Checked {
+        let (handle, target) = (self.log(log)?, self.model(log).end * percent / 100);
+        let call = |manager: &klog::Manager| manager.truncate_fully(&handle, Offset(target), None);
+        if self.remove_tail(log, 0, call)? {
+            self.model(log).restart_at(target);
+        } else {
+            self.doubts[log].restarted_at = Some(target);
+        }
+        Ok(())
+    }
+
+    /// Makes a call that removes the offsets from `from` on, and returns whether it succeeded. If not, it may have stopped
+    /// halfway.
+    fn remove_tail<T: Send>(
+        &mut self,
+        log: usize,
+        from: i64,
+        call: impl FnOnce(&klog::Manager) -> klog::Result<T> + Send,
+    ) -> Checked<bool> {
+        self.note_removal(log, from);
+        let model = self.model(log);
+        model.lower_commits(from);
+        model.producers.clear();
+        let outcome = self.owner_call(call, |world, e| world.explains_corruption(Some(log), e))?;
+        // A reader inside the call has not seen the end of it.
+        self.note_removal(log, from);
+        let is_done = matches!(outcome, Outcome::Done(_));
+        if !is_done {
+            self.doubts[log].truncated_from = Some(from);
+            self.owner.must_reopen = true;
+        }
+        Ok(is_done)
+    }
+
+    pub(super) fn delete(&mut self, log: usize) -> Checked {
+        let outcome = self.owner_call(
+            |manager| manager.delete_log(&partition(log)),
+            |world, e| world.explains_corruption(Some(log), e),
+        )?;
+        match outcome {
+            Outcome::Done(()) => self.forget(log),
+            Outcome::Refused(e) if !e.message().contains("is deleted, but") => {}
+            Outcome::Refused(_) | Outcome::Unknown => {
+                self.owner.must_reopen = true;
+                self.doubts[log].is_deleted = true;
+                self.note_removal(log, -1);
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn overrides(&self, topic: usize) -> TopicOverrides {
+        overrides_of(self.configs[topic].last().unwrap().0.clone())
+    }
+
+    /// States a topic's configuration again, as a program does that cannot rely on the stored one.
+    pub(super) fn restate_config(&mut self, topic: usize) -> Checked {
+        let (manager, overrides) = (self.manager(), self.overrides(topic));
+        let state = || manager.set_topic_config(TOPICS[topic], &overrides);
+        let stated = self.with_descriptors(|world| world.machine.with_space(state));
+        stated.or_else(|e| Rule::Progress.broken(format!("stating the configuration: {e:?}")))
+    }
+
+    pub(super) fn configure(
+        &mut self,
+        topic: usize,
+        key: &'static str,
+        value: &'static str,
+    ) -> Checked {
+        let configs = &mut self.configs[topic];
+        let mut config = configs.last().unwrap().clone();
+        config.0.insert(key, value);
+        configs.push(config.clone());
+        if (0..LOGS).all(|log| topic_of(log) != topic || self.logs[log].is_none()) {
+            return Ok(());
+        }
+        let change = overrides_of([(key, value)]);
+        let outcome = self.owner_call(
+            |manager| manager.alter_topic_config(TOPICS[topic], &change, &[]),
+            |_, _| false,
+        )?;
+        match outcome {
+            Outcome::Done(()) => self.check_config(topic),
+            Outcome::Refused(_) => {
+                self.configs[topic].pop();
+                self.check_config(topic)
+            }
+            Outcome::Unknown => Ok(()),
+        }
+    }
+
+    fn check_config(&self, topic: usize) -> Checked {
+        let config = self.configs[topic].last().unwrap();
+        for log in (0..LOGS).filter(|&log| topic_of(log) == topic && self.logs[log].is_some()) {
+            if !super::observe::has_config(&*self.log(log)?, config) {
+                return Rule::StateIsKept.broken(format!("{} lacks {config:?}", partition(log)));
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,119 @@
+//! The features of the simulation, and how often each pair of them met.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+use super::script::{Op, Via};
+
+macro_rules! features {
+    ($($name:ident),* $(,)?) => {
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+        pub(super) enum Feature { $($name),* }
+
+        impl Feature {
+            pub(super) const ALL: &[Self] = &[$(Self::$name),*];
+        }
+    };
+}
+
+features! {
+    Append, Idempotence, Transaction, Cursor, Follower, Group, Retention, OnRoll, Compaction, DeleteRecords, Configuration,
+    Truncation, Move, Deletion, Backup, Restore, Verify, Restart, Kill, PowerCut, FullDisk, Descriptors, IoError, Corruption,
+    Tick, Overlap,
+}
+
+impl Feature {
+    pub(super) fn of(op: Op) -> Self {
+        match op {
+            Op::Append(_, _, Via::Idempotent, _) | Op::Retry(_) => Self::Idempotence,
+            Op::Append(_, _, Via::Transaction(_), _) | Op::EndTransaction(..) => Self::Transaction,
+            Op::Append(..)
+            | Op::Roll(_)
+            | Op::Flush(_)
+            | Op::Checkpoint
+            | Op::Wait(_)
+            | Op::Compare => Self::Append,
+            Op::Read(..) => Self::Cursor,
+            Op::Follow(..) => Self::Follower,
+            Op::Consume(..) => Self::Group,
+            Op::Tick => Self::Tick,
+            Op::Retain(_) => Self::Retention,
+            Op::Compact(..) => Self::Compaction,
+            Op::DeleteRecords(..) => Self::DeleteRecords,
+            Op::Configure(..) => Self::Configuration,
+            Op::Truncate(..) | Op::TruncateFully(..) => Self::Truncation,
+            Op::Move(..) => Self::Move,
+            Op::Delete(_) => Self::Deletion,
+            Op::Backup(..) => Self::Backup,
+            Op::Restore(_) => Self::Restore,
+            Op::Verify(_) => Self::Verify,
+            Op::Restart => Self::Restart,
+            Op::Kill => Self::Kill,
+            Op::PowerCut(_) => Self::PowerCut,
+            Op::Flood(_) | Op::Fill(_) | Op::Free => Self::FullDisk,
+            Op::Descriptors(_) => Self::Descriptors,
+            Op::IoError => Self::IoError,
+            Op::Corrupt(..) => Self::Corruption,
+        }
+    }
+}
+
+/// What one run used. An operation that was skipped does not count.
+#[derive(Debug, Default)]
+pub(super) struct Used {
+    pub(super) features: BTreeSet<Feature>,
+    /// The pairs of which one ran inside the other.
+    pub(super) overlaps: BTreeSet<(Feature, Feature)>,
+}
+
+/// For each pair of features, the runs that used both and the runs in which they overlapped.
+#[derive(Default)]
+pub(super) struct Coverage(BTreeMap<(Feature, Feature), (u64, u64)>);
+
+impl Coverage {
+    pub(super) fn add(&mut self, used: &Used) {
+        for &one in &used.features {
+            for &other in used.features.range(one..) {
+                let overlaps = |pair| used.overlaps.contains(&pair);
+                let counts = self.0.entry((one, other)).or_default();
+                counts.0 += 1;
+                counts.1 += u64::from(overlaps((one, other)) || overlaps((other, one)));
+            }
+        }
+    }
+
+    fn counts(&self, one: Feature, other: Feature) -> (u64, u64) {
+        let pair = (one.min(other), one.max(other));
+        self.0.get(&pair).copied().unwrap_or_default()
+    }
+
+    /// The pair that met least often, and in how many runs.
+    pub(super) fn rarest(&self) -> (u64, Feature, Feature) {
+        let with_all = |&one| {
+            let count = move |&other| (self.counts(one, other).0, one, other);
+            Feature::ALL.iter().map(count)
+        };
+        Feature::ALL.iter().flat_map(with_all).min().unwrap()
+    }
+}
+
+impl fmt::Display for Coverage {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(
+            f,
+            "runs that used both features (lower left), and in which one ran inside the other (upper right):"
+        )?;
+        write!(f, "{:13}", "")?;
+        for column in Feature::ALL {
+            write!(f, " {:>6.6}", format!("{column:?}"))?;
+        }
+        for &row in Feature::ALL {
+            write!(f, "\n{:13}", format!("{row:?}"))?;
+            for &column in Feature::ALL {
+                let (met, overlapped) = self.counts(row, column);
+                write!(f, " {:6}", if column <= row { met } else { overlapped })?;
+            }
+        }
+        Ok(())
+    }
+}

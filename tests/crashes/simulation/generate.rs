@@ -1,0 +1,230 @@
+//! Draws a script from a seed. Each seed enables a random subset of the features.
+
+use super::coverage::Feature;
+use super::script::{CURSORS, Class, GROUPS, LOGS, Mode, Op, Records, Script, Step, Via};
+use crate::crash::Random;
+
+const STEPS: usize = 70;
+
+/// The values of each topic key, the first being its initial one.
+pub(super) const TOPIC_KEYS: [(&str, &[&str]); 9] = [
+    ("cleanup.policy", &["delete", "compact", "compact,delete"]),
+    ("retention.ms", &["-1", "1000", "600000"]),
+    ("retention.bytes", &["-1", "800", "3000"]),
+    ("klog.retention.groups", &["", "g", "g,h"]),
+    ("internal.segment.bytes", &["1200", "500", "4000"]),
+    ("index.interval.bytes", &["150", "0", "4096"]),
+    ("compression.type", &["producer", "lz4"]),
+    ("flush.messages", &["1000000", "4"]),
+    ("preallocate", &["false", "true"]),
+];
+
+struct Generator {
+    random: Random,
+    features: Vec<Feature>,
+    /// Most operations go to the log of the previous one, so that features meet on one log.
+    log: usize,
+}
+
+pub(super) fn generate(seed: u64) -> Script {
+    let mut random = Random::new(seed ^ 0x7369_6d75_6c61_7465);
+    let share = *random.pick(&[3, 5, 7, 9]);
+    let mut features = Feature::ALL.to_vec();
+    features.retain(|&feature| feature == Feature::Append || random.below(10) < share);
+    let mut generator = Generator {
+        random,
+        features,
+        log: 0,
+    };
+    Script {
+        modes: generator.modes(),
+        steps: generator.steps(),
+    }
+}
+
+impl Generator {
+    fn has(&self, feature: Feature) -> bool {
+        self.features.contains(&feature)
+    }
+
+    fn modes(&mut self) -> Vec<Mode> {
+        let mut modes = vec![
+            Mode::Salvage,
+            Mode::Mmap,
+            Mode::FewFiles,
+            Mode::DeferRolls,
+            Mode::RollByTime,
+            Mode::NoDeleteDelay,
+        ];
+        modes.retain(|_| self.random.one_in(3));
+        modes.extend(self.has(Feature::Tick).then_some(Mode::Ticks));
+        modes.extend(self.has(Feature::OnRoll).then_some(Mode::OnRoll));
+        modes.extend((self.has(Feature::FullDisk) && self.flag()).then_some(Mode::SmallDisks));
+        modes
+    }
+
+    fn steps(&mut self) -> Vec<Step> {
+        let mut steps = Vec::new();
+        for log in [0, LOGS - 1] {
+            for (key, values) in TOPIC_KEYS {
+                let value = *self.random.pick(values);
+                let is_wanted = match key {
+                    "cleanup.policy" => self.has(Feature::Compaction),
+                    "retention.ms" | "retention.bytes" => self.has(Feature::Retention),
+                    _ => self.flag(),
+                };
+                if is_wanted && value != values[0] {
+                    steps.push(Step::Run(Op::Configure(log, key, value)));
+                }
+            }
+        }
+        for _ in 0..STEPS {
+            let outer = self.op();
+            steps.push(Step::Run(outer));
+            if self.has(Feature::Overlap) {
+                self.overlap(outer, &mut steps);
+            }
+        }
+        steps
+    }
+
+    /// Adds operations inside `outer`, spread over about as many calls as it makes.
+    fn overlap(&mut self, outer: Op, steps: &mut Vec<Step>) {
+        let (calls, odds) = match outer {
+            Op::Move(..) | Op::Backup(..) => (160, 1),
+            Op::Compact(..) | Op::Verify(_) | Op::Restart | Op::Kill | Op::PowerCut(_) => (90, 2),
+            Op::Follow(..) | Op::Retain(_) | Op::Tick | Op::Truncate(..) => (40, 2),
+            Op::TruncateFully(..) | Op::DeleteRecords(..) | Op::Delete(_) | Op::Roll(_) => (25, 3),
+            _ if outer.class() == Class::Fault => return,
+            _ => (10, 6),
+        };
+        if !self.random.one_in(odds) {
+            return;
+        }
+        let count = 1 + self.random.below(4);
+        for _ in 0..count {
+            let inner = if self.has(Feature::IoError) && self.random.one_in(10) {
+                Op::IoError
+            } else {
+                self.op()
+            };
+            let gap = if self.flag() {
+                calls
+            } else {
+                calls / count / 2
+            };
+            if outer.admits(inner) {
+                let gap = u32::try_from(self.random.below(gap + 1)).unwrap();
+                steps.push(Step::At(gap, inner));
+            }
+        }
+    }
+
+    fn flag(&mut self) -> bool {
+        self.random.one_in(2)
+    }
+
+    fn percent(&mut self) -> i64 {
+        *self.random.pick(&[0, 20, 40, 50, 60, 80, 90, 100])
+    }
+
+    fn feature(&mut self) -> Feature {
+        let weight = |feature: &Feature| match feature {
+            Feature::Append => 12 + self.features.len(),
+            Feature::Transaction | Feature::Cursor | Feature::Follower | Feature::Group => 8,
+            Feature::Retention | Feature::Compaction | Feature::Tick | Feature::Backup => 5,
+            Feature::Truncation | Feature::DeleteRecords | Feature::FullDisk => 4,
+            Feature::Move | Feature::Idempotence | Feature::Descriptors => 3,
+            Feature::Deletion | Feature::Restore | Feature::Corruption => 1,
+            Feature::OnRoll | Feature::Overlap | Feature::IoError => 0,
+            _ => 2,
+        };
+        let mut left = self.random.below(self.features.iter().map(weight).sum());
+        for feature in &self.features {
+            match left.checked_sub(weight(feature)) {
+                Some(rest) => left = rest,
+                None => return *feature,
+            }
+        }
+        Feature::Append
+    }
+
+    fn append(&mut self, via: Via) -> Op {
+        let records = Records {
+            count: *self.random.pick(&[1, 1, 2, 3, 5]),
+            key: self.random.below(6),
+            size: *self.random.pick(&[0, 10, 10, 40, 40, 120, 200]),
+            age_ms: *self.random.pick(&[0, 0, 0, 0, 5000]),
+        };
+        Op::Append(self.log, records, via, self.random.one_in(4))
+    }
+
+    fn plain_op(&mut self) -> Op {
+        match self.random.below(20) {
+            0 | 1 => Op::Roll(self.log),
+            2 => Op::Flush(self.log),
+            3 | 4 => Op::Wait(*self.random.pick(&[10, 1500, 61_000, 700_000])),
+            5 if self.flag() => Op::Checkpoint,
+            5 => Op::Compare,
+            _ => {
+                let via = *self.random.pick(&[
+                    Via::Builder,
+                    Via::Builder,
+                    Via::Compressed,
+                    Via::Encoded,
+                    Via::Replica,
+                    Via::Appender,
+                    Via::Conditional,
+                ]);
+                self.append(via)
+            }
+        }
+    }
+
+    fn op(&mut self) -> Op {
+        if self.random.one_in(5) {
+            self.log = self.random.below(LOGS);
+        }
+        let (log, flag, rare) = (self.log, self.flag(), self.random.one_in(5));
+        let (cursor, dir) = (self.random.below(CURSORS), self.random.below(2));
+        let most = *self.random.pick(&[1, 3, 8, 1000]);
+        let producer = *self.random.pick(&[1, 2]);
+        match self.feature() {
+            Feature::Idempotence if self.random.one_in(3) => Op::Retry(log),
+            Feature::Idempotence => self.append(Via::Idempotent),
+            Feature::Transaction if self.flag() => Op::EndTransaction(log, producer, flag),
+            Feature::Transaction => self.append(Via::Transaction(producer)),
+            Feature::Cursor => Op::Read(log, cursor, most),
+            Feature::Follower => Op::Follow(log, cursor, most, !rare),
+            Feature::Group => Op::Consume(log, self.random.below(GROUPS.len()), most, flag),
+            Feature::Retention => Op::Retain(log),
+            Feature::Compaction => Op::Compact(log, flag),
+            Feature::DeleteRecords => Op::DeleteRecords(log, self.percent()),
+            Feature::Configuration => {
+                let (key, values) = *self.random.pick(&TOPIC_KEYS);
+                Op::Configure(log, key, values[self.random.below(values.len())])
+            }
+            Feature::Truncation if rare => Op::TruncateFully(log, self.percent() * 2),
+            Feature::Truncation => Op::Truncate(log, self.percent()),
+            Feature::Move => Op::Move(log, rare.then(|| *self.random.pick(&[1, 3, 6]))),
+            Feature::Deletion => Op::Delete(log),
+            Feature::Backup => Op::Backup(dir, flag),
+            Feature::Restore => Op::Restore(flag.then_some(log)),
+            Feature::Verify => Op::Verify(dir),
+            Feature::Restart => Op::Restart,
+            Feature::Kill => Op::Kill,
+            Feature::PowerCut => Op::PowerCut(self.random.next() % 1000),
+            Feature::FullDisk if flag => Op::Free,
+            Feature::FullDisk if rare => Op::Flood(log),
+            Feature::FullDisk => Op::Fill(self.random.below(3)),
+            Feature::Descriptors => Op::Descriptors(!self.random.one_in(3)),
+            Feature::Corruption => {
+                Op::Corrupt(if rare { LOGS } else { log }, self.random.below(101), flag)
+            }
+            Feature::Tick => Op::Tick,
+            Feature::Append | Feature::OnRoll | Feature::Overlap | Feature::IoError => {
+                self.plain_op()
+            }
+        }
+    }
+}

@@ -1,0 +1,176 @@
+//! The simulated disk with its volumes, and the processes that use it.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
+
+use klog::io::{EntryKind, FileOperation, FileWatch, WatchedFs};
+use klog::{Error, FileSystem, SimFs};
+use parking_lot::Mutex;
+
+use super::gate::Gate;
+
+/// The two log directories and the backup.
+pub(super) const VOLUMES: [&str; 3] = ["/a", "/b", "/backup"];
+pub(super) const BACKUP: usize = 2;
+pub(super) const SMALL_DISK_BYTES: u64 = 24_000;
+/// A process that makes more file system calls in one operation is stuck.
+const CALLS_MAX: u64 = 100_000;
+
+/// A process, as the file system sees it.
+#[derive(Debug, Default)]
+pub(super) struct Process {
+    is_dead: AtomicBool,
+    lacks_descriptors: AtomicBool,
+    calls: AtomicU64,
+    gate: Mutex<Option<Arc<Gate>>>,
+}
+
+impl Process {
+    /// Makes all its further calls fail without an effect.
+    pub(super) fn kill(&self) {
+        self.is_dead.store(true, SeqCst);
+    }
+
+    pub(super) fn is_dead(&self) -> bool {
+        self.is_dead.load(SeqCst)
+    }
+
+    pub(super) fn lacks_descriptors(&self) -> bool {
+        self.lacks_descriptors.load(SeqCst)
+    }
+
+    pub(super) fn set_lacks_descriptors(&self, lacks: bool) {
+        self.lacks_descriptors.store(lacks, SeqCst);
+    }
+
+    pub(super) fn set_gate(&self, gate: Option<Arc<Gate>>) {
+        *self.gate.lock() = gate;
+    }
+
+    /// Whether it has made too many calls since this was last asked.
+    pub(super) fn take_is_stuck(&self) -> bool {
+        self.calls.swap(0, SeqCst) > CALLS_MAX
+    }
+}
+
+impl FileWatch for Process {
+    fn before(&self, operation: FileOperation, path: &Path) -> klog::Result<()> {
+        use FileOperation::{List, Lock, Open, SyncDir};
+        let gate = self.gate.lock().clone();
+        if let Some(gate) = gate {
+            gate.pass();
+        }
+        let errno = if self.is_dead() || self.calls.fetch_add(1, SeqCst) > CALLS_MAX {
+            libc::EIO
+        } else if self.lacks_descriptors() && matches!(operation, Open | List | Lock | SyncDir) {
+            libc::EMFILE
+        } else {
+            return Ok(());
+        };
+        let error = std::io::Error::from_raw_os_error(errno);
+        Err(Error::from_io(operation.name(), path, &error))
+    }
+}
+
+pub(super) struct Machine {
+    pub(super) disk: SimFs,
+    size: u64,
+    capacities: [u64; 3],
+    failed_syncs: usize,
+}
+
+impl Machine {
+    /// A machine whose volumes have `size` bytes each.
+    pub(super) fn new(size: u64) -> Self {
+        let disk = SimFs::new();
+        for volume in VOLUMES {
+            disk.create_dir(Path::new(volume)).unwrap();
+        }
+        disk.sync_all();
+        let machine = Self {
+            disk,
+            size,
+            capacities: [size; 3],
+            failed_syncs: 0,
+        };
+        machine.apply_capacities();
+        machine
+    }
+
+    /// Starts a process, and returns the file system that it uses.
+    pub(super) fn spawn(&self) -> (Arc<Process>, Arc<dyn FileSystem>) {
+        let process = Arc::new(Process::default());
+        let fs = WatchedFs::new(Arc::new(self.disk.clone()), process.clone());
+        (process, Arc::new(fs))
+    }
+
+    /// Continues on what a power cut has left.
+    pub(super) fn boot(&mut self, disk: SimFs) {
+        self.disk = disk;
+        self.failed_syncs = 0;
+        self.apply_capacities();
+    }
+
+    /// Whether a sync has failed since this was last asked.
+    pub(super) fn take_has_failed_sync(&mut self) -> bool {
+        let count = self.disk.failed_syncs().len();
+        std::mem::replace(&mut self.failed_syncs, count) < count
+    }
+
+    pub(super) fn bytes_used(&self, volume: usize) -> u64 {
+        self.disk.bytes_used_below(Path::new(VOLUMES[volume]))
+    }
+
+    /// Lets another program take the free space of a volume.
+    pub(super) fn fill(&mut self, volume: usize) {
+        self.capacities[volume] = self.capacities[volume].min(self.bytes_used(volume));
+        self.apply_capacities();
+    }
+
+    pub(super) fn free(&mut self) {
+        self.capacities = [self.size; 3];
+        self.apply_capacities();
+    }
+
+    /// Replaces the volumes with ones that never fill.
+    pub(super) fn enlarge(&mut self) {
+        self.size = u64::MAX;
+        self.free();
+    }
+
+    /// Whether a write may fail for lack of space.
+    pub(super) fn is_limited(&self) -> bool {
+        self.capacities != [u64::MAX; 3]
+    }
+
+    /// Runs an operator's work on volumes without a limit.
+    pub(super) fn with_space<T>(&self, work: impl FnOnce() -> T) -> T {
+        for volume in VOLUMES {
+            self.disk.set_capacity_below(Path::new(volume), u64::MAX);
+        }
+        let result = work();
+        self.apply_capacities();
+        result
+    }
+
+    fn apply_capacities(&self) {
+        for (volume, capacity) in VOLUMES.iter().zip(self.capacities) {
+            self.disk.set_capacity_below(Path::new(volume), capacity);
+        }
+    }
+}
+
+/// Durably removes everything in a directory.
+pub(super) fn clear(disk: &SimFs, dir: &Path) {
+    for entry in disk.list(dir).unwrap() {
+        let path = dir.join(entry.name);
+        if entry.kind == EntryKind::Dir {
+            clear(disk, &path);
+            disk.remove_dir(&path).unwrap();
+        } else {
+            disk.remove_file(&path).unwrap();
+        }
+    }
+    disk.sync_dir(dir).unwrap();
+}

@@ -1,0 +1,65 @@
+//! One seeded simulation of the whole system: every feature at once, on the simulated disk. See docs/testing.md.
+//!
+//! `generate` draws a `script`, `world` runs it on a `machine`, and `observe` compares the logs with their `model`. `rules`
+//! lists what is checked. To add a feature, give it an `Op`, a `Feature`, and a method of `World`.
+
+mod appends;
+mod backups;
+mod changes;
+mod coverage;
+mod gate;
+mod generate;
+mod machine;
+mod model;
+mod observe;
+mod progress;
+mod reads;
+mod regressions;
+mod restarts;
+mod rules;
+mod script;
+mod shrink;
+mod world;
+
+use std::collections::BTreeMap;
+
+use parking_lot::Mutex;
+
+use crate::crash::run::Seeds;
+use coverage::Coverage;
+
+const SEEDS: u64 = 600;
+
+#[test]
+fn every_rule_holds_with_all_features_mixed() {
+    let totals = Mutex::new((Coverage::default(), BTreeMap::<&str, u64>::new()));
+    let seeds = Seeds::from_env(SEEDS);
+    let shrinks = std::env::var_os("KLOG_KEEP_GOING").is_none();
+    seeds.run("crashes simulation", |seed| {
+        let script = generate::generate(seed);
+        let summary = shrink::run(&script).map_err(|violation| {
+            if !shrinks {
+                return violation.to_string();
+            }
+            let (script, violation) = shrink::shrink(script, violation);
+            format!("{violation}\n{}", shrink::print(&script))
+        })?;
+        let (coverage, known) = &mut *totals.lock();
+        coverage.add(&summary.used);
+        for fault in summary.known {
+            *known.entry(fault).or_default() += 1;
+        }
+        Ok(())
+    });
+    let (coverage, known) = totals.into_inner();
+    println!("{coverage}");
+    for (fault, runs) in known {
+        println!("known fault in {runs} runs: {fault}");
+    }
+    let (runs, one, other) = coverage.rarest();
+    println!("the rarest pair is {one:?} with {other:?}, in {runs} runs");
+    assert!(
+        runs >= 10 || !seeds.are_all_of(SEEDS),
+        "too little is covered"
+    );
+}

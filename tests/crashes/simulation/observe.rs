@@ -1,0 +1,302 @@
+//! Compares the owner's logs with their models, and takes over what the rules leave open.
+
+use std::sync::Arc;
+
+use klog::{ErrorKind, Isolation, Log, Offset};
+
+use super::machine::VOLUMES;
+use super::model::{Config, Entry, LogModel};
+use super::reads::scan;
+use super::rules::{Checked, Rule};
+use super::script::{Class, LOGS, Mode, Op};
+use super::world::{World, partition, topic_of};
+
+/// What may have been lost since the last observation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Loss {
+    Nothing,
+    /// The owner has restarted.
+    Memory,
+    /// The power was cut, or a sync has failed.
+    Unsynced,
+}
+
+/// What a call with an unknown outcome may have done to a log.
+#[derive(Debug, Default)]
+pub(super) struct Doubt {
+    pub(super) appended: Vec<Entry>,
+    /// The first offset that a truncation removes.
+    pub(super) truncated_from: Option<i64>,
+    pub(super) restarted_at: Option<i64>,
+    pub(super) is_deleted: bool,
+    /// This lasts until the log exists.
+    pub(super) is_created: bool,
+    /// The log was corrupt when this step began.
+    pub(super) was_corrupt: bool,
+}
+
+pub(super) fn has_config(log: &Log, config: &Config) -> bool {
+    let overrides = &log.config().overrides;
+    let mut keys = config.0.iter();
+    keys.all(|(key, value)| overrides.get(key).as_deref() == Some(value))
+}
+
+impl World {
+    /// Marks what retention and compaction may delete from now until the step ends.
+    pub(super) fn allow_deletions(&mut self) {
+        let compacts = |op: &Op| matches!(op, Op::Compact(..) | Op::Tick);
+        let (now, compacts) = (self.now(), self.running.ops.iter().any(compacts));
+        for (log, model) in self.logs.iter_mut().enumerate() {
+            let Some(model) = model else { continue };
+            self.doubts[log].was_corrupt |= model.has_corruption();
+            for config in &self.configs[topic_of(log)] {
+                if compacts {
+                    model.allow_compaction(config, &self.consumed, now);
+                }
+                model.allow_retention(config, &self.consumed, now);
+            }
+        }
+        self.backups.note_versions(&self.running.ops, &self.logs);
+    }
+
+    pub(super) fn observe(&mut self, loss: Loss) -> Checked {
+        let mut stored_ends = [0; LOGS];
+        for (log, model) in self.logs.iter_mut().enumerate() {
+            let Some(model) = model else { continue };
+            stored_ends[log] = model.end;
+            model.append(&std::mem::take(&mut self.doubts[log].appended));
+        }
+        self.allow_deletions();
+        for (log, end) in stored_ends.into_iter().enumerate() {
+            self.observe_log(log, end, loss)
+                .map_err(|v| v.context(partition(log)))?;
+        }
+        self.backups.note_versions(&self.running.ops, &self.logs);
+        Ok(())
+    }
+
+    /// Forgets a log that no longer exists.
+    pub(super) fn forget(&mut self, log: usize) {
+        self.logs[log] = None;
+        self.doubts[log].is_created = false;
+        self.note_removal(log, -1);
+    }
+
+    /// Records that the offsets from `offset` on may be reused.
+    pub(super) fn note_removal(&mut self, log: usize, offset: i64) {
+        self.readers.note_removal(log, offset);
+        self.backups.note_removal();
+    }
+
+    /// Observes one log, whose acknowledged records end at `acknowledged`.
+    fn observe_log(&mut self, log: usize, acknowledged: i64, loss: Loss) -> Checked {
+        let may_be_deleted = std::mem::take(&mut self.doubts[log].is_deleted);
+        let is_new = |model: &LogModel| loss == Loss::Unsynced && model.durable_below.is_none();
+        let may_lack_config = self.logs[log].as_ref().is_none_or(is_new);
+        let found = match (self.manager().log(&partition(log)), &self.logs[log]) {
+            (Ok(found), Some(_)) => found,
+            (Ok(found), None) if self.doubts[log].is_created => {
+                self.logs[log] = Some(LogModel::default());
+                found
+            }
+            (Ok(_), None) => return Rule::NoRemovedRecord.broken("the deleted log is back"),
+            (Err(e), _) if e.kind() != ErrorKind::UnknownTopicOrPartition => {
+                return Rule::NoFalseAlarm.broken(format!("it does not load: {e:?}"));
+            }
+            (Err(_), None) => return Ok(()),
+            (Err(_), Some(model)) if may_be_deleted || is_new(model) => {
+                self.forget(log);
+                return Ok(());
+            }
+            (Err(_), Some(_)) => return Rule::StoredOnce.broken("the log is gone"),
+        };
+        if loss > Loss::Nothing {
+            self.truncate_at_gap(log, &found, loss)?;
+        }
+        let (start, end) = (found.start_offset().0, found.end_offset().0);
+        self.observe_end(log, start..end, acknowledged, loss)?;
+        self.observe_start(log, start)?;
+        let model = self.model(log);
+        model.dir = usize::from(found.dir().starts_with(VOLUMES[1]));
+        if found.recovery_point().0 > 0 {
+            model.set_durable_below(found.recovery_point().0);
+        }
+        let configs = &mut self.configs[topic_of(log)];
+        match configs
+            .iter()
+            .rposition(|config| has_config(&found, config))
+        {
+            Some(at) => configs[at..].rotate_left(1),
+            None if may_lack_config => self.restate_config(topic_of(log))?,
+            None => {
+                let text = format!("its configuration is {:?}", found.config().overrides);
+                self.tolerate(Rule::StateIsKept.broken(text))?;
+                self.restate_config(topic_of(log))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Salvage keeps the batches after a torn one, and a segment that is recovered for its index loses only its own tail. Both
+    /// are reported, and may drop markers. The program needs a prefix, so it truncates the log there.
+    fn truncate_at_gap(&mut self, log: usize, found: &Arc<Log>, loss: Loss) -> Checked {
+        let (manager, salvages) = (self.manager(), self.has(Mode::Salvage));
+        let is_reported = |word| {
+            let mut findings = manager.report().iter();
+            findings.any(|f| f.partition == Some(partition(log)) && f.text.contains(word))
+        };
+        let model = self.model(log);
+        let corrupt = model.entries.iter().find(|(_, entry)| entry.is_corrupt);
+        let gap = match corrupt {
+            _ if loss == Loss::Unsynced && is_reported("salvaged") => {
+                model.durable_below.or(Some(0))
+            }
+            Some((&offset, _)) if !salvages && is_reported("klog-quarantine") => Some(offset),
+            _ => None,
+        };
+        if let Some(gap) = gap {
+            let truncate = || manager.truncate_to(found, found.start_offset().max(Offset(gap)));
+            let truncated = self.machine.with_space(truncate);
+            truncated.or_else(|e| Rule::Progress.broken(format!("{e:?}")))?;
+        }
+        Ok(())
+    }
+
+    fn observe_end(
+        &mut self,
+        log: usize,
+        found: std::ops::Range<i64>,
+        acknowledged: i64,
+        loss: Loss,
+    ) -> Checked {
+        let report = self.manager();
+        let mut findings = report.report().iter();
+        let was_reported = findings.any(|finding| finding.partition == Some(partition(log)));
+        let doubt = &mut self.doubts[log];
+        let (mut truncated, restarted) = (doubt.truncated_from.take(), doubt.restarted_at.take());
+        let model = self.model(log);
+        if restarted == Some(found.start) && found.is_empty() {
+            model.restart_at(found.start);
+        }
+        if loss > Loss::Nothing && was_reported {
+            let corrupt = model.entries.iter_mut().filter(|(_, e)| e.is_corrupt);
+            for (&offset, entry) in corrupt {
+                entry.removable_by = Some(-1);
+                if found.end <= offset.max(found.start) {
+                    truncated = Some(truncated.map_or(offset, |from| from.min(offset)));
+                }
+            }
+        }
+        let mut kept_below = truncated.map_or(acknowledged, |from| from.min(acknowledged));
+        if loss == Loss::Unsynced {
+            kept_below = kept_below.min(model.durable_below.unwrap_or(0));
+            model
+                .producers
+                .retain(|_, last| last.last_batch.end <= kept_below);
+            for commit in &mut model.commits {
+                commit.acknowledged = commit.synced;
+            }
+        }
+        if loss > Loss::Nothing {
+            // As in Kafka, a load may forget a producer whose last batch was deleted.
+            model
+                .producers
+                .retain(|_, last| last.last_batch.start >= found.start);
+        }
+        let (end, expected) = (found.end, model.end);
+        if end > expected {
+            return Rule::FailedIsAbsent.broken(format!("it ends at {end}, not {expected}"));
+        }
+        if let Some(lost) = model.first_missed(end..kept_below, Isolation::LogEnd, |_| false) {
+            return Rule::StoredOnce.broken(format!("it ends at {end} and has lost {lost}"));
+        }
+        if truncated.is_some() {
+            model.truncate(end);
+        } else if end < expected {
+            model.lose_tail(end);
+        }
+        if end < expected || kept_below < found.start && loss > Loss::Nothing {
+            self.note_removal(
+                log,
+                if end > found.start {
+                    end
+                } else {
+                    kept_below.min(end)
+                },
+            );
+        } else if loss == Loss::Unsynced {
+            // The offsets log may be shorter than its backup.
+            self.backups.note_removal();
+        }
+        Ok(())
+    }
+
+    fn observe_start(&mut self, log: usize, start: i64) -> Checked {
+        let model = self.model(log);
+        let allowed = model
+            .start
+            .max(model.deletable_below)
+            .max(model.expired_below);
+        if let Some(lost) = model.first_missed(allowed..start, Isolation::LogEnd, |_| false) {
+            return Rule::DeletionIsAllowed.broken(format!("it starts at {start}, after {lost}"));
+        }
+        let deleted = start..model.lowest_start;
+        if let Some(back) = model.first_missed(deleted, Isolation::LogEnd, |_| false) {
+            return Rule::NoRemovedRecord.broken(format!("the deleted offset {back} is back"));
+        }
+        model.start = start;
+        model.lowest_start = model.lowest_start.min(start);
+        Ok(())
+    }
+
+    /// Runs the checks that need an idle owner, and ends the allowances of the step.
+    pub(super) fn end_step(&mut self) -> Checked {
+        let may_rewrite = |op: &Op| match op {
+            Op::Compact(..)
+            | Op::Tick
+            | Op::Move(..)
+            | Op::Truncate(..)
+            | Op::TruncateFully(..)
+            | Op::Kill
+            | Op::PowerCut(_)
+            | Op::IoError => true,
+            _ => op.class() == Class::Alone,
+        };
+        if self.running.ops.iter().any(may_rewrite) {
+            self.with_descriptors(Self::check_contents)?;
+        }
+        self.check_backup()?;
+        for configs in &mut self.configs {
+            configs.drain(..configs.len() - 1);
+        }
+        for (model, doubt) in self.logs.iter_mut().zip(&mut self.doubts) {
+            doubt.was_corrupt = false;
+            if let Some(model) = model {
+                model.expired_below = 0;
+            }
+        }
+        Ok(())
+    }
+
+    /// Runs a check in the owner's process, which has descriptors meanwhile.
+    pub(super) fn with_descriptors<T>(&mut self, check: impl FnOnce(&mut Self) -> T) -> T {
+        let lacks = self.owner.process.lacks_descriptors();
+        self.owner.process.set_lacks_descriptors(false);
+        let result = check(self);
+        self.owner.process.set_lacks_descriptors(lacks);
+        result
+    }
+
+    fn check_contents(&mut self) -> Checked {
+        for log in 0..LOGS {
+            let Some(model) = &self.logs[log] else {
+                continue;
+            };
+            for isolation in [Isolation::LogEnd, Isolation::TxnCommitted] {
+                let checked = scan(&self.log(log)?, isolation).and_then(|read| read.check(model));
+                checked.map_err(|v| v.context(format_args!("reading {}", partition(log))))?;
+            }
+        }
+        Ok(())
+    }
+}

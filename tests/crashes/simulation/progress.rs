@@ -1,0 +1,174 @@
+//! The end of every run: faults stop, consumers catch up, every call succeeds, and resources return to their bounds.
+
+use std::path::Path;
+
+use super::machine::VOLUMES;
+use super::rules::{Checked, Rule};
+use super::script::{CURSORS, GROUPS, LOGS, Op, Records, Via};
+use super::world::World;
+
+/// How often a call is tried, with upkeep in between.
+const ATTEMPTS: usize = 3;
+/// An emptied log keeps its active segment, and the offsets log a compacted one beside it.
+const SEGMENTS_MAX: usize = 2;
+/// A segment has up to four files.
+const OPEN_FILES_MAX: usize = (LOGS + 1) * SEGMENTS_MAX * 4;
+
+const ONE_RECORD: Records = Records {
+    count: 1,
+    key: 0,
+    size: 10,
+    age_ms: 0,
+};
+
+impl World {
+    pub(super) fn check_progress(&mut self) -> Checked {
+        for op in [Op::Free, Op::Descriptors(true), Op::Compare] {
+            self.step(op)?;
+        }
+        for log in 0..LOGS {
+            if self.logs[log]
+                .as_ref()
+                .is_some_and(super::model::LogModel::has_corruption)
+            {
+                self.insist(Op::Delete(log))?;
+            }
+            self.catch_up(log)?;
+        }
+        // What a program does about a full disk.
+        for log in 0..LOGS {
+            self.insist(Op::Configure(log, "retention.bytes", "800"))?;
+            self.insist(Op::DeleteRecords(log, 100))?;
+            self.insist(Op::Retain(log))?;
+        }
+        self.clear_backup();
+        for log in 0..LOGS {
+            for op in [
+                Op::Append(log, ONE_RECORD, Via::Builder, true),
+                Op::EndTransaction(log, 1, true),
+                Op::EndTransaction(log, 2, false),
+                Op::Move(log, None),
+                Op::Configure(log, "cleanup.policy", "compact,delete"),
+                Op::Compact(log, true),
+                Op::Append(log, ONE_RECORD, Via::Idempotent, false),
+                Op::Flush(log),
+            ] {
+                self.insist(op)?;
+            }
+            self.catch_up(log)?;
+            self.insist(Op::DeleteRecords(log, 100))?;
+        }
+        self.run_upkeep()?;
+        self.run_upkeep()?;
+        for op in [
+            Op::Checkpoint,
+            Op::Backup(0, false),
+            Op::Backup(1, false),
+            Op::Verify(0),
+            Op::Verify(1),
+        ] {
+            self.insist(op)?;
+        }
+        self.check_bounds()
+    }
+
+    fn catch_up(&mut self, log: usize) -> Checked {
+        for group in 0..GROUPS.len() {
+            self.insist(Op::Consume(log, group, usize::MAX, false))?;
+        }
+        for cursor in 0..CURSORS {
+            self.insist(Op::Read(log, cursor, 1000))?;
+            self.insist(Op::Follow(log, cursor, 1000, true))?;
+        }
+        Ok(())
+    }
+
+    fn run_upkeep(&mut self) -> Checked {
+        (0..LOGS).try_for_each(|log| self.step(Op::Retain(log)))?;
+        self.step(Op::Wait(700_000))?;
+        self.step(Op::Tick)
+    }
+
+    /// Repeats an operation until it succeeds.
+    fn insist(&mut self, op: Op) -> Checked {
+        let mut errors = Vec::new();
+        while errors.len() < ATTEMPTS {
+            self.step(op)?;
+            match self.running.refusal.take() {
+                Some(e) if !self.explains_corruption(None, &e) => errors.push(e),
+                _ => return Ok(()),
+            }
+            if !matches!(op, Op::Read(..) | Op::Follow(..)) {
+                self.run_upkeep()?;
+            }
+        }
+        let text = format!("{op:?} keeps failing: {:?}", errors.last().unwrap());
+        self.tolerate(Rule::Progress.broken(text))?;
+        self.machine.enlarge();
+        self.step(op)
+    }
+
+    fn check_bounds(&mut self) -> Checked {
+        let disk = self.machine.disk.clone();
+        let mut problems = Vec::new();
+        self.followed(0)?;
+        let dirs = VOLUMES[..2].iter().map(Path::new);
+        let files: Vec<_> = dirs.flat_map(|dir| disk.files_below(dir)).collect();
+        let mut segments = std::collections::BTreeMap::<_, usize>::new();
+        for (path, _) in &files {
+            let name = path.to_string_lossy();
+            let marks = [".deleted", ".cleaned", ".swap", "-delete/", "-future/"];
+            let is_roll_marker = name.contains(&i64::MAX.to_string());
+            if let Some(mark) = marks
+                .iter()
+                .find(|mark| name.contains(*mark) && !is_roll_marker)
+            {
+                let ticks = if self.has(super::script::Mode::Ticks) {
+                    "with"
+                } else {
+                    "without"
+                };
+                problems.push(format!("{ticks} ticks, a {mark} file is left: {name}"));
+            } else if path.extension().is_some_and(|suffix| suffix == "log") {
+                *segments.entry(path.parent().unwrap()).or_default() += 1;
+            }
+        }
+        for (dir, count) in segments
+            .into_iter()
+            .filter(|(_, count)| *count > SEGMENTS_MAX)
+        {
+            problems.push(format!("{} has {count} segments", dir.display()));
+        }
+        let named: usize = files.iter().map(|(_, bytes)| bytes.len()).sum();
+        let removed_bytes =
+            |world: &Self| world.machine.bytes_used(0) + world.machine.bytes_used(1) - named as u64;
+        let with_follower = removed_bytes(self);
+        self.readers.stop_follower();
+        if removed_bytes(self) < with_follower {
+            problems.push("the follower keeps removed files open".to_owned());
+        }
+        if removed_bytes(self) > 0 {
+            problems.push(format!(
+                "the owner keeps removed files open: {:?}",
+                disk.open_files()
+            ));
+        }
+        if disk.open_files().len() > OPEN_FILES_MAX && problems.is_empty() {
+            problems.push(format!("too many files are open: {:?}", disk.open_files()));
+        }
+        let handles = self.manager().logs();
+        self.close()?;
+        if !disk.open_files().is_empty() {
+            problems.push("the handles of a closed manager keep files open".to_owned());
+        }
+        drop(handles);
+        self.stop();
+        if !disk.open_files().is_empty() {
+            problems.push(format!("files stay open for good: {:?}", disk.open_files()));
+        }
+        for problem in problems {
+            self.tolerate(Rule::Bounds.broken(problem))?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,434 @@
+//! Cursors, the read-only manager and consumer groups.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use klog::{
+    Access, Cursor, CursorOptions, Error, ErrorKind, Isolation, Log, Manager, Offset, OffsetReset,
+};
+
+use super::appends::durability;
+use super::machine::{Process, VOLUMES};
+use super::model::{Entry, Ids, LogModel, Seen};
+use super::observe::has_config;
+use super::rules::{Checked, Rule};
+use super::script::{GROUPS, LOGS};
+use super::world::{Outcome, World, partition, topic_of};
+
+/// The options of the cursor or group with this number.
+pub(super) fn options_of(number: usize) -> CursorOptions {
+    CursorOptions {
+        isolation: [Isolation::LogEnd, Isolation::TxnCommitted][number],
+        ..CursorOptions::default()
+    }
+}
+
+/// What a new cursor has returned.
+#[derive(Debug)]
+pub(super) struct Scan {
+    isolation: Isolation,
+    pub(super) records: Vec<Seen>,
+    pub(super) from: i64,
+    position: i64,
+    is_at_end: bool,
+    has_met_corruption: bool,
+}
+
+impl Scan {
+    /// Reads about `most` records, and continues after corrupt ranges.
+    fn take(mut cursor: Cursor, most: usize) -> klog::Result<Self> {
+        let mut scan = Self {
+            isolation: cursor.isolation(),
+            records: Vec::new(),
+            from: cursor.position().0,
+            position: 0,
+            is_at_end: false,
+            has_met_corruption: false,
+        };
+        let mut errors = 0;
+        while !scan.is_at_end && scan.records.len() < most {
+            match cursor.next_records(most) {
+                Ok(records) => {
+                    scan.is_at_end = records.is_empty();
+                    scan.records.extend(records.iter().map(Seen::of));
+                }
+                Err(e) if e.kind() == ErrorKind::CorruptMessage && errors < 10 => errors += 1,
+                Err(e) => return Err(e),
+            }
+        }
+        scan.has_met_corruption = errors > 0;
+        scan.position = cursor.position().0;
+        Ok(scan)
+    }
+
+    pub(super) fn check(&self, model: &LogModel) -> Checked {
+        if self.has_met_corruption && !model.has_corruption() {
+            return Rule::NoFalseAlarm.broken("a read reports corruption");
+        }
+        for seen in &self.records {
+            model.check_record(seen, self.isolation)?;
+        }
+        if !self.records.is_sorted_by(|a, b| a.offset < b.offset) {
+            return Rule::StoredOnce.broken("a read returns a record twice");
+        }
+        let ids: Ids = self.records.iter().map(|seen| seen.id).collect();
+        let is_excused = |e: &Entry| ids.contains(&e.id) || e.is_corrupt && self.has_met_corruption;
+        let offsets = self.from..reach(model, self.isolation, self.position, self.is_at_end);
+        if let Some(missed) = model.first_missed(offsets, self.isolation, is_excused) {
+            let (isolation, position) = (self.isolation, self.position);
+            let text = format!("a read with {isolation:?} up to {position} lacks offset {missed}");
+            return Rule::NoSkippedRecord.broken(text);
+        }
+        if self.is_at_end && !model.has_corruption() {
+            model.check_tombstones(&self.records, self.position)?;
+        }
+        Ok(())
+    }
+}
+
+/// The offset below which a cursor must have returned everything.
+fn reach(model: &LogModel, isolation: Isolation, position: i64, is_at_end: bool) -> i64 {
+    position.max(if is_at_end {
+        model.readable_end(isolation)
+    } else {
+        0
+    })
+}
+
+/// Reads a whole log.
+pub(super) fn scan(log: &Arc<Log>, isolation: Isolation) -> Checked<Scan> {
+    let options = CursorOptions {
+        isolation,
+        ..CursorOptions::default()
+    };
+    Scan::take(log.cursor(log.start_offset(), options), usize::MAX)
+        .or_else(|e| Rule::NoFalseAlarm.broken(format!("{e:?}")))
+}
+
+/// Checks that a group that resumes at `position` has passed all records before it.
+pub(super) fn check_position(
+    model: &LogModel,
+    group: usize,
+    position: i64,
+    consumed: &Ids,
+) -> Checked {
+    let isolation = options_of(group).isolation;
+    let is_excused = |e: &Entry| consumed.contains(&e.id);
+    match model.first_missed(model.start..position, isolation, is_excused) {
+        Some(missed) => Rule::NoSkippedRecord.broken(format!(
+            "group {} resumes at {position} and never gets offset {missed}{}",
+            GROUPS[group],
+            if model.is_restored_over_gap {
+                ", restored over a gap"
+            } else {
+                ""
+            }
+        )),
+        None => Ok(()),
+    }
+}
+
+/// A cursor that lives across steps.
+struct Reader {
+    cursor: Cursor,
+    /// The lowest position that it has had.
+    from: i64,
+    passed: Ids,
+    /// How many of its log's removals it had to notice so far.
+    removals_seen: usize,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Side {
+    Owner,
+    Follower,
+}
+
+#[derive(Default)]
+pub(super) struct Readers {
+    follower: Option<(Arc<Process>, Arc<Manager>)>,
+    /// By side, log and number.
+    cursors: BTreeMap<(Side, usize, usize), Reader>,
+    /// For each log, the first offset of each truncation, or -1 where the whole log was replaced.
+    removals: [Vec<i64>; LOGS],
+    /// How many of them the follower had to notice so far.
+    refreshed: [usize; LOGS],
+}
+
+impl Readers {
+    pub(super) fn note_removal(&mut self, log: usize, offset: i64) {
+        self.removals[log].push(offset);
+    }
+
+    pub(super) fn removal_count(&self, log: usize) -> usize {
+        self.removals[log].len()
+    }
+
+    pub(super) fn drop_owner_cursors(&mut self) {
+        self.cursors.retain(|(side, ..), _| *side != Side::Owner);
+    }
+
+    pub(super) fn stop_follower(&mut self) {
+        self.cursors.retain(|(side, ..), _| *side != Side::Follower);
+        self.follower = None;
+    }
+}
+
+impl World {
+    pub(super) fn read(&mut self, log: usize, number: usize, most: usize) -> Checked {
+        let (process, handle) = (Arc::clone(&self.owner.process), self.log(log)?);
+        let key = (Side::Owner, log, number);
+        self.read_cursor(key, &process, Some(handle), most, true)
+    }
+
+    pub(super) fn follow(
+        &mut self,
+        log: usize,
+        number: usize,
+        most: usize,
+        refresh: bool,
+    ) -> Checked {
+        let is_current = (refresh || self.readers.follower.is_none()) && self.refresh_follower()?;
+        let Some((process, manager)) = self.readers.follower.clone() else {
+            return Ok(());
+        };
+        let handle = manager.log(&partition(log)).ok();
+        self.read_cursor(
+            (Side::Follower, log, number),
+            &process,
+            handle,
+            most,
+            is_current,
+        )
+    }
+
+    /// The follower's handle of a log, after a refresh.
+    pub(super) fn followed(&mut self, log: usize) -> Checked<Option<Arc<Log>>> {
+        let is_current = self.refresh_follower()? || self.refresh_follower()?;
+        let follower = self.readers.follower.as_ref().filter(|_| is_current);
+        Ok(follower.and_then(|(_, manager)| manager.log(&partition(log)).ok()))
+    }
+
+    /// Opens or refreshes the read-only manager. Returns whether it must now agree with the models.
+    fn refresh_follower(&mut self) -> Checked<bool> {
+        let inner_count = self.running.inner_count;
+        let (process, result) = if let Some((process, manager)) = self.readers.follower.clone() {
+            let refreshed = self.call(&process, || manager.refresh())?;
+            (process, refreshed)
+        } else {
+            let (process, fs) = self.machine.spawn();
+            let options = self.options(fs, &VOLUMES[..2], Access::ReadOnly);
+            let opened = self.call(&process, || Manager::open(options))?;
+            let opened = opened.map(|manager| {
+                let follower = (Arc::clone(&process), Arc::new(manager));
+                self.readers.follower = (!process.is_dead()).then_some(follower);
+            });
+            (process, opened)
+        };
+        let outcome = self.judge(&process, result, |world, e| {
+            world.explains_corruption(None, e)
+        })?;
+        let was_disturbed = self.running.inner_count > inner_count || self.running.faults.io_error;
+        if !matches!(outcome, Outcome::Done(())) || was_disturbed || !self.is_model_exact() {
+            return Ok(false);
+        }
+        let (_, manager) = self.readers.follower.clone().unwrap();
+        if manager.dirs().iter().any(|dir| dir.failure.is_some()) {
+            // A directory that failed at the open stays offline until the next one.
+            self.readers.stop_follower();
+            return Ok(false);
+        }
+        for log in 0..LOGS {
+            self.readers.refreshed[log] = self.readers.removal_count(log);
+            let config = self.configs[topic_of(log)].last().unwrap();
+            let text = match (manager.log(&partition(log)), &self.logs[log]) {
+                _ if self.has_corruption(Some(log)) => continue,
+                (Ok(found), Some(_)) if has_config(&found, config) => continue,
+                (Ok(_), Some(_)) => "has another configuration".to_owned(),
+                (Ok(_), None) if self.doubts[log].is_created => continue,
+                (Ok(_), None) => "has the deleted log".to_owned(),
+                // A log that it has not seen yet is in both directories for a moment of a move.
+                (Err(e), _)
+                    if e.kind() == ErrorKind::DuplicateLog && self.running.ops.len() > 1 =>
+                {
+                    continue;
+                }
+                (Err(e), Some(_)) => format!("lacks the log: {e:?}"),
+                (Err(_), None) => continue,
+            };
+            let text = format!("{}: the refreshed follower {text}", partition(log));
+            self.tolerate(Rule::Agreement.broken(text))?;
+        }
+        Ok(true)
+    }
+
+    fn open_reader(&self, (side, log, number): (Side, usize, usize), handle: &Arc<Log>) -> Reader {
+        Reader {
+            cursor: handle.cursor(handle.start_offset(), options_of(number)),
+            from: handle.start_offset().0,
+            passed: Ids::new(),
+            removals_seen: match side {
+                Side::Owner => self.readers.removal_count(log),
+                Side::Follower => self.readers.refreshed[log],
+            },
+        }
+    }
+
+    /// Makes one call of a cursor, which is opened on `handle` if necessary. `is_current` says whether its manager has seen all
+    /// changes.
+    fn read_cursor(
+        &mut self,
+        key: (Side, usize, usize),
+        process: &Arc<Process>,
+        handle: Option<Arc<Log>>,
+        most: usize,
+        is_current: bool,
+    ) -> Checked {
+        let (side, log, _) = key;
+        let kept = self.readers.cursors.remove(&key);
+        let Some(mut reader) = kept.or_else(|| handle.map(|handle| self.open_reader(key, &handle)))
+        else {
+            return Ok(());
+        };
+        let (before, inner_count) = (reader.cursor.position().0, self.running.inner_count);
+        let result = self.call(process, || {
+            let records = reader.cursor.next_records(most);
+            records.map(|records| records.iter().map(Seen::of).collect::<Vec<_>>())
+        })?;
+        let is_current =
+            is_current && self.running.inner_count == inner_count && self.is_model_exact();
+        let removed_from = self.readers.removals[log][reader.removals_seen..]
+            .iter()
+            .min()
+            .copied();
+        let start = reader.cursor.log().start_offset();
+        let is_expected = |world: &Self, e: &Error| match e.kind() {
+            // Files may change or vanish under a follower that has not been refreshed.
+            _ if side == Side::Follower && !is_current => true,
+            _ if removed_from.is_some_and(|from| from < before) => true,
+            ErrorKind::OffsetOutOfRange => before < start.0 || world.has_corruption(Some(log)),
+            _ => world.explains_corruption(Some(log), e),
+        };
+        match self.judge(process, result, is_expected)? {
+            Outcome::Done(records) => {
+                if records.first().is_some_and(|first| first.offset < before) {
+                    return Rule::StoredOnce.broken("the cursor goes back without an error");
+                }
+                reader.passed.extend(records.iter().map(|seen| seen.id));
+                self.check_sent(log, &records)?;
+                if is_current {
+                    self.check_cursor(&mut reader, key, &records)?;
+                }
+            }
+            Outcome::Refused(e) if e.kind() == ErrorKind::UnknownTopicOrPartition => return Ok(()),
+            Outcome::Refused(e) if e.kind() == ErrorKind::CorruptMessage => {
+                let entries = self.logs[log]
+                    .iter()
+                    .flat_map(|model| model.entries.values());
+                reader
+                    .passed
+                    .extend(entries.filter(|e| e.is_corrupt).map(|e| e.id));
+            }
+            Outcome::Refused(e) if e.kind() == ErrorKind::OffsetOutOfRange => {
+                let position = reader.cursor.position();
+                if position < start || position > reader.cursor.log().end_offset() {
+                    reader.cursor.seek(start);
+                }
+                reader.passed.extend(self.ids_below(log, start));
+            }
+            Outcome::Refused(_) | Outcome::Unknown => {}
+        }
+        reader.from = reader.from.min(reader.cursor.position().0);
+        if !process.is_dead() {
+            self.readers.cursors.insert(key, reader);
+        }
+        Ok(())
+    }
+
+    fn ids_below(&self, log: usize, offset: Offset) -> Ids {
+        let model = self.logs[log].iter();
+        model.flat_map(|model| model.ids_below(offset.0)).collect()
+    }
+
+    /// Checks that records were once sent to these offsets.
+    fn check_sent(&self, log: usize, records: &[Seen]) -> Checked {
+        let was_sent = |seen: &&Seen| {
+            let sent = self.sent.get(&seen.id);
+            sent.is_some_and(|(to, at, entry)| (*to, *at) == (log, seen.offset) && entry.is(seen))
+        };
+        match records.iter().find(|seen| !was_sent(seen)) {
+            Some(seen) => Rule::StoredOnce.broken(format!("nobody has sent {seen:?}")),
+            None => Ok(()),
+        }
+    }
+
+    fn check_cursor(
+        &self,
+        reader: &mut Reader,
+        key: (Side, usize, usize),
+        records: &[Seen],
+    ) -> Checked {
+        let (side, log, _) = key;
+        let Some(model) = &self.logs[log] else {
+            return match records {
+                [] => Ok(()),
+                _ => Rule::NoRemovedRecord.broken("the cursor reads a deleted log"),
+            };
+        };
+        let (isolation, position) = (reader.cursor.isolation(), reader.cursor.position().0);
+        // A read-only manager may end a log at its corruption.
+        let may_stop = side == Side::Follower && model.has_corruption();
+        for seen in records {
+            model.check_record(seen, isolation)?;
+        }
+        let offsets =
+            reader.from..reach(model, isolation, position, records.is_empty() && !may_stop);
+        let is_excused = |e: &Entry| {
+            reader.passed.contains(&e.id) || e.was_aborted && isolation == Isolation::TxnCommitted
+        };
+        if let Some(missed) = model.first_missed(offsets, isolation, is_excused) {
+            let text = format!("the cursor is at {position} and has not returned offset {missed}");
+            return Rule::NoSkippedRecord.broken(text);
+        }
+        reader.passed.extend(model.ids_below(position));
+        reader.removals_seen = self.readers.removal_count(log);
+        Ok(())
+    }
+
+    pub(super) fn consume(&mut self, log: usize, group: usize, most: usize, sync: bool) -> Checked {
+        let (handle, name) = (self.log(log)?, GROUPS[group]);
+        let is_expected = |world: &Self, e: &Error| world.explains_corruption(Some(log), e);
+        let resume = |manager: &Manager| {
+            let resume = |reset| manager.resume(&handle, name, reset, options_of(group));
+            let cursor = resume(OffsetReset::Error).or_else(|e| match e.kind() {
+                ErrorKind::OffsetOutOfRange => resume(OffsetReset::Earliest),
+                _ => Err(e),
+            });
+            Scan::take(cursor?, most)
+        };
+        let Outcome::Done(scan) = self.owner_call(resume, is_expected)? else {
+            return Ok(());
+        };
+        let model = self.logs[log].as_ref().unwrap();
+        check_position(model, group, scan.from, &self.consumed[group])?;
+        scan.check(model)?;
+        let committed = model.commits[group].acknowledged;
+        if scan.from < committed && !self.has_corrupt_offsets {
+            let text = format!("group {name} resumes at {}, not {committed}", scan.from);
+            return Rule::StateIsKept.broken(text);
+        }
+        self.consumed[group].extend(model.ids_below(scan.position));
+        let commit = |manager: &Manager| {
+            manager.commit_offset(&handle, name, Offset(scan.position), durability(sync))
+        };
+        if let Outcome::Done(()) = self.owner_call(commit, is_expected)? {
+            let model = self.model(log);
+            model.commits[group].acknowledged = scan.position;
+            if sync && scan.position > 0 {
+                model.commits[group].synced = scan.position;
+                model.set_durable_below(scan.position);
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,153 @@
+//! Shrunk scripts of faults that the simulation has found.
+
+use super::script::Op::{
+    Append, Compare, Consume, Delete, DeleteRecords, Descriptors, EndTransaction, Follow, IoError,
+    Kill, Move, PowerCut, Read, Truncate,
+};
+use super::script::Step::{At, Run};
+use super::script::Via::{Builder, Transaction};
+use super::script::{Mode, Op, Records, Script, Step};
+use super::shrink::{print, run};
+
+const RECORDS: Records = Records {
+    count: 3,
+    key: 0,
+    size: 10,
+    age_ms: 0,
+};
+const APPEND: Op = Append(0, RECORDS, Builder, false);
+
+fn check(modes: &[Mode], steps: &[Step]) {
+    let script = Script {
+        modes: modes.to_vec(),
+        steps: steps.to_vec(),
+    };
+    if let Err(violation) = run(&script) {
+        panic!("{violation}\n{}", print(&script));
+    }
+}
+
+#[test]
+fn a_cursor_returns_no_read_ahead_of_a_deleted_log() {
+    check(&[], &[Run(APPEND), Run(Read(0, 0, 1)), Run(Delete(0))]);
+}
+
+#[test]
+fn creating_a_log_without_descriptors_leaves_its_directory_online() {
+    for calls in 0..8 {
+        check(
+            &[],
+            &[
+                Run(APPEND),
+                At(calls, Descriptors(false)),
+                Run(PowerCut(calls.into())),
+            ],
+        );
+    }
+}
+
+#[test]
+fn deleting_a_log_without_descriptors_says_whether_it_is_deleted() {
+    for calls in 0..8 {
+        check(
+            &[],
+            &[Run(APPEND), Run(Delete(0)), At(calls, Descriptors(false))],
+        );
+    }
+}
+
+#[test]
+fn an_abort_without_descriptors_can_be_repeated() {
+    let begin = Append(0, RECORDS, Transaction(1), false);
+    check(
+        &[],
+        &[
+            Run(begin),
+            Run(Descriptors(false)),
+            Run(EndTransaction(0, 1, false)),
+        ],
+    );
+}
+
+#[test]
+fn a_move_without_descriptors_forgets_the_copy_that_it_has_renamed() {
+    check(
+        &[],
+        &[
+            Run(APPEND),
+            Run(Move(0, Some(3))),
+            Run(Descriptors(false)),
+            Run(Move(0, None)),
+        ],
+    );
+}
+
+#[test]
+fn a_directory_that_fails_while_the_offsets_log_is_created_leaves_no_second_copy() {
+    for calls in 0..14 {
+        let append = Append(1, RECORDS, Builder, true);
+        check(
+            &[],
+            &[
+                Run(append),
+                Run(Consume(1, 0, 3, false)),
+                At(calls, IoError),
+            ],
+        );
+    }
+}
+
+#[test]
+fn a_follower_loads_a_log_again_after_a_read_error() {
+    for calls in 0..12 {
+        let append = Append(0, RECORDS, Builder, true);
+        check(
+            &[],
+            &[Run(append), Run(Follow(0, 0, 3, true)), At(calls, IoError)],
+        );
+    }
+}
+
+#[test]
+fn a_follower_follows_the_move_of_a_log_without_an_id() {
+    let follow = Follow(0, 0, 3, true);
+    check(
+        &[],
+        &[
+            Run(APPEND),
+            At(1, Kill),
+            Run(APPEND),
+            Run(follow),
+            Run(Move(0, None)),
+        ],
+    );
+    check(&[], &[Run(APPEND), At(1, follow), Run(Move(0, None))]);
+}
+
+#[test]
+fn a_follower_sees_appends_after_a_truncation_inside_a_deleted_batch() {
+    let truncate = [
+        Run(APPEND),
+        Run(DeleteRecords(0, 100)),
+        Run(Truncate(0, 70)),
+    ];
+    check(
+        &[],
+        &[&truncate[..], &[Run(Compare), Run(APPEND), Run(Kill)]].concat(),
+    );
+}
+
+#[test]
+fn a_follower_lowers_its_start_after_a_truncation_during_a_refresh() {
+    for calls in (0..60).step_by(4) {
+        let delete = [
+            Run(APPEND),
+            Run(DeleteRecords(0, 80)),
+            Run(Follow(0, 0, 1, true)),
+        ];
+        check(
+            &[],
+            &[&delete[..], &[At(calls, Truncate(0, 0)), At(4, APPEND)]].concat(),
+        );
+    }
+}

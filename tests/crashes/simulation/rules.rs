@@ -1,0 +1,112 @@
+//! The rules that users rely on, and the faults that are known to break them.
+
+use std::fmt;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Rule {
+    /// An acknowledged append is stored once, at the offsets that it returned.
+    StoredOnce,
+    /// A failed append or change is absent, unless its error says that the outcome is unknown.
+    FailedIsAbsent,
+    /// No reader or group passes a record without an error or a report.
+    NoSkippedRecord,
+    /// No reader gets a removed record.
+    NoRemovedRecord,
+    /// A committed read returns no aborted or open transaction.
+    OnlyCommitted,
+    /// Every deleted record has a rule.
+    DeletionIsAllowed,
+    /// Acknowledged commits and configuration changes stay.
+    StateIsKept,
+    /// The owner, a refreshed reader and a new backup agree.
+    Agreement,
+    /// Every error has a cause.
+    NoFalseAlarm,
+    /// `verify` passes a healthy directory and fails a corrupt one.
+    Verify,
+    /// A backup restores to a state that its source had.
+    Backup,
+    /// Once faults stop, every call succeeds within a bounded number of steps.
+    Progress,
+    /// Once faults stop, disk use and open files return to their bounds.
+    Bounds,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Violation {
+    pub(super) rule: Rule,
+    pub(super) text: String,
+}
+
+pub(super) type Checked<T = ()> = Result<T, Violation>;
+
+impl Rule {
+    pub(super) fn broken<T>(self, text: impl Into<String>) -> Checked<T> {
+        Err(Violation {
+            rule: self,
+            text: text.into(),
+        })
+    }
+}
+
+impl Violation {
+    pub(super) fn context(self, what: impl fmt::Display) -> Self {
+        let text = format!("{what}: {}", self.text);
+        Self { text, ..self }
+    }
+
+    /// The known fault that this is, if any. `KLOG_KNOWN=none` reports them like any other.
+    pub(super) fn known(&self) -> Option<&'static str> {
+        let fits = |known: &&Known| {
+            known.rule == self.rule && known.words.iter().all(|word| self.text.contains(word))
+        };
+        let is_off = std::env::var_os("KLOG_KNOWN").is_some_and(|value| value == "none");
+        let found = KNOWN.iter().find(fits).filter(|_| !is_off);
+        found.map(|known| known.name)
+    }
+}
+
+impl fmt::Display for Violation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:?}: {}", self.rule, self.text)
+    }
+}
+
+/// A fault that is not fixed yet. A run counts it, and continues if the models still describe the logs.
+struct Known {
+    name: &'static str,
+    rule: Rule,
+    /// The text of the violation has all of these.
+    words: &'static [&'static str],
+}
+
+const fn known(name: &'static str, rule: Rule, words: &'static [&'static str]) -> Known {
+    Known { name, rule, words }
+}
+
+#[rustfmt::skip]
+const KNOWN: &[Known] = &[
+    known("a commit or a configuration change needs space", Rule::Progress, &["keeps failing", "NO_SPACE"]),
+    known("an append whose sync lacks space or descriptors is stored", Rule::FailedIsAbsent, &["stored despite"]),
+    known("deleted files stay without a tick", Rule::Bounds, &["without ticks"]),
+    known("the offsets log inherits log.roll.ms", Rule::Bounds, &["__consumer_offsets-0 has"]),
+    known("removed files stay open", Rule::Bounds, &["keeps removed files open"]),
+    known("handles keep the files of a closed manager open", Rule::Bounds, &["of a closed manager"]),
+    known("verify takes a writer's changes for damage", Rule::Verify, &["a busy directory"]),
+    known("verify takes an open log's preallocated space for damage", Rule::Verify, &["the size field 0"]),
+    known("verify takes deleted offsets for lost records", Rule::Verify, &["offsets ", " are missing"]),
+    known("verify takes an open log's preallocated space for damage", Rule::Verify, &["are not a whole batch"]),
+    known("verify takes an index that waits for space for damage", Rule::Verify, &["index: the file is missing"]),
+    known("verify takes the gap after a truncation for damage", Rule::Verify, &["beyond the log end offset"]),
+    known("a failed update spoils the backup", Rule::Backup, &["after a failed update"]),
+    known("a backup beside a writer is a state that the log never had", Rule::Backup, &["beside the owner"]),
+    known("a backup has positions that do not fit its records", Rule::NoSkippedRecord, &["the backup of"]),
+    known("a backup of an idle log finds that its segments keep changing", Rule::NoFalseAlarm, &["changed 20 times"]),
+    known("a backup of an idle log finds that its segments keep changing", Rule::Backup, &["changed 20 times"]),
+    known("a backup forgets producers whose batches were deleted", Rule::Backup, &["forgotten a producer"]),
+    known("a backup fails beside a writer", Rule::NoFalseAlarm, &["Backup(", "beside the owner"]),
+    known("restoring one log recovers a corrupt one beside it", Rule::StoredOnce, &["a restore beside a corrupt log"]),
+    known("a log is restored without its positions", Rule::NoSkippedRecord, &["resumes at", "restored over a gap"]),
+    known("a load forgets an open transaction whose records were deleted", Rule::Agreement, &["partly deleted open transaction"]),
+    known("a backup keeps a deleted log", Rule::Backup, &["keeps a deleted log"]),
+];

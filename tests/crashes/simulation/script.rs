@@ -1,0 +1,201 @@
+//! The scripts that the simulation runs. Their `Debug` form is Rust, so a printed script can be pasted into a test.
+
+/// The logs are `t-0`, `t-1` and `u-0`.
+pub(super) const LOGS: usize = 3;
+/// The groups are `g` and `h`. The second one reads committed records.
+pub(super) const GROUPS: [&str; 2] = ["g", "h"];
+/// Each log has this many cursors in the owner and in the read-only manager. The second one reads committed records.
+pub(super) const CURSORS: usize = 2;
+
+/// A choice that holds for a whole run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Mode {
+    /// The program calls `tick`.
+    Ticks,
+    /// `klog.retention.on.roll`.
+    OnRoll,
+    /// `klog.on.corruption=salvage`.
+    Salvage,
+    /// `klog.read.mmap`.
+    Mmap,
+    /// A low `klog.max.open.files`.
+    FewFiles,
+    /// Every roll defers its sync.
+    DeferRolls,
+    /// `log.roll.ms` is a minute.
+    RollByTime,
+    /// Deleted files are removed without a delay.
+    NoDeleteDelay,
+    /// Each log directory, and the backup, has a small volume of its own.
+    SmallDisks,
+}
+
+/// How records are appended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Via {
+    Builder,
+    Compressed,
+    Encoded,
+    /// As a follower replica appends: one batch for each record.
+    Replica,
+    Appender,
+    /// With an expected log end offset.
+    Conditional,
+    Idempotent,
+    /// In the transaction of the producer with this id.
+    Transaction(i64),
+}
+
+/// The records of an append. Their keys count up from `key`, and a size of 0 is a tombstone.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Records {
+    pub(super) count: usize,
+    pub(super) key: usize,
+    pub(super) size: usize,
+    pub(super) age_ms: i64,
+}
+
+/// One operation. The first number names a log, unless stated otherwise. An operation that makes no sense is skipped.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Op {
+    /// Appends, and creates the log if necessary. The flag asks for a sync.
+    Append(usize, Records, Via, bool),
+    /// Sends the idempotent producer's last batch again.
+    Retry(usize),
+    /// Commits or aborts the transaction of a producer.
+    EndTransaction(usize, i64, bool),
+    /// Appends until the small disk is full.
+    Flood(usize),
+    Roll(usize),
+    Flush(usize),
+    Checkpoint,
+    /// A cursor of the owner reads up to this many records.
+    Read(usize, usize, usize),
+    /// The same in the read-only manager. The flag refreshes it first.
+    Follow(usize, usize, usize, bool),
+    /// A group resumes, reads up to this many records and commits. The flag asks for a sync.
+    Consume(usize, usize, usize, bool),
+    /// Compares what the owner, the read-only manager and a new backup return.
+    Compare,
+    /// Milliseconds pass.
+    Wait(i64),
+    Tick,
+    Retain(usize),
+    /// The flag rolls first.
+    Compact(usize, bool),
+    /// Deletes this percentage of the offsets.
+    DeleteRecords(usize, i64),
+    /// Sets one key of the log's topic.
+    Configure(usize, &'static str, &'static str),
+    /// Keeps this percentage of the offsets.
+    Truncate(usize, i64),
+    /// Restarts the log at this percentage of its end offset.
+    TruncateFully(usize, i64),
+    /// Moves the log to the other directory, or cancels the move after this many steps.
+    Move(usize, Option<u32>),
+    Delete(usize),
+    /// Backs up a directory. The flag overwrites logs that conflict.
+    Backup(usize, bool),
+    /// Stops the owner, and copies one log, or both directories, back from the backup.
+    Restore(Option<usize>),
+    /// Verifies a directory.
+    Verify(usize),
+    Restart,
+    Kill,
+    /// Cuts the power, with this seed for what survives.
+    PowerCut(u64),
+    /// Another program takes the free space of a directory, or of the backup for 2.
+    Fill(usize),
+    /// It releases the space.
+    Free,
+    /// States whether the owner's process can open files.
+    Descriptors(bool),
+    /// The next file system call fails with EIO.
+    IoError,
+    /// Stops the owner and flips a bit in the batch at this percentage of a log, or of the offsets log for 3. The flag kills
+    /// the owner.
+    Corrupt(usize, usize, bool),
+}
+
+/// A line of a script.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Step {
+    Run(Op),
+    /// Runs inside the last `Run`, once that has made this many more file system calls. If it ends first, runs after it.
+    At(u32, Op),
+}
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Script {
+    pub(super) modes: Vec<Mode>,
+    pub(super) steps: Vec<Step>,
+}
+
+/// What an operation may overlap with.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Class {
+    /// Changes what the model holds.
+    Change,
+    /// Work of the owner that keeps the records, or deletes them by a rule.
+    Upkeep,
+    /// Reads in another process.
+    Outside,
+    /// Changes the machine.
+    Fault,
+    /// Stops the owner, or needs it to be idle.
+    Alone,
+}
+
+impl Step {
+    pub(super) fn op(self) -> Op {
+        let (Self::Run(op) | Self::At(_, op)) = self;
+        op
+    }
+}
+
+impl Op {
+    pub(super) fn class(self) -> Class {
+        match self {
+            Self::Append(..)
+            | Self::Retry(_)
+            | Self::EndTransaction(..)
+            | Self::Flood(_)
+            | Self::Consume(..)
+            | Self::DeleteRecords(..)
+            | Self::Configure(..)
+            | Self::Truncate(..)
+            | Self::TruncateFully(..)
+            | Self::Delete(_) => Class::Change,
+            Self::Roll(_)
+            | Self::Flush(_)
+            | Self::Checkpoint
+            | Self::Read(..)
+            | Self::Tick
+            | Self::Retain(_)
+            | Self::Compact(..)
+            | Self::Move(..) => Class::Upkeep,
+            Self::Follow(..) | Self::Backup(..) | Self::Verify(_) => Class::Outside,
+            Self::Kill
+            | Self::PowerCut(_)
+            | Self::Fill(_)
+            | Self::Free
+            | Self::Descriptors(_)
+            | Self::IoError
+            | Self::Wait(_) => Class::Fault,
+            Self::Compare | Self::Restore(_) | Self::Restart | Self::Corrupt(..) => Class::Alone,
+        }
+    }
+
+    /// Whether `inner` can run inside this operation. Two changes do not overlap, so that the model knows their order.
+    pub(super) fn admits(self, inner: Self) -> bool {
+        let is_same = std::mem::discriminant(&self) == std::mem::discriminant(&inner);
+        match (self.class(), inner.class()) {
+            _ if matches!(self, Self::Compare | Self::Restore(_) | Self::Corrupt(..)) => false,
+            (_, Class::Fault) => true,
+            (_, Class::Alone) => false,
+            (_, Class::Outside) => !is_same,
+            (Class::Upkeep | Class::Outside, _) => !(is_same && matches!(self, Self::Read(..))),
+            _ => false,
+        }
+    }
+}

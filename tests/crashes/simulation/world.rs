@@ -1,0 +1,490 @@
+//! Runs the steps of a script, one inside the other where it says so, and judges the results of calls.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+
+use klog::io::sim::Fault;
+use klog::{
+    Clock, Error, ErrorKind, Log, Manager, ManualClock, SimFs, TimestampMs, TopicPartition,
+};
+
+use super::backups::Backups;
+use super::coverage::{Feature, Used};
+use super::gate::{FinishOnDrop, Gate};
+use super::generate::TOPIC_KEYS;
+use super::machine::{Machine, Process, SMALL_DISK_BYTES};
+use super::model::{Config, Entry, Ids, LogModel};
+use super::observe::{Doubt, Loss};
+use super::reads::Readers;
+use super::rules::{Checked, Rule};
+use super::script::{Class, GROUPS, LOGS, Mode, Op, Script, Step};
+use crate::crash::T;
+
+pub(super) const TOPICS: [&str; 2] = ["t", "u"];
+
+pub(super) fn topic_of(log: usize) -> usize {
+    log / 2
+}
+
+pub(super) fn partition(log: usize) -> TopicPartition {
+    TopicPartition::new(TOPICS[topic_of(log)], i32::from(log == 1))
+}
+
+/// How a call ended, as far as the program can tell.
+pub(super) enum Outcome<T> {
+    Done(T),
+    /// It failed for a reason, and has changed nothing.
+    Refused(Error),
+    /// The process died, or the error says that the outcome is unknown.
+    Unknown,
+}
+
+/// A process, and its manager once that is open.
+#[derive(Default)]
+pub(super) struct Program {
+    pub(super) process: Arc<Process>,
+    pub(super) manager: Option<Arc<Manager>>,
+    /// It was told to reopen.
+    pub(super) must_reopen: bool,
+    /// A call with several steps has failed, after which a log may have to be reopened.
+    pub(super) may_be_halfway: bool,
+}
+
+/// The faults that have occurred during a step.
+#[derive(Default)]
+pub(super) struct Faults {
+    pub(super) no_space: bool,
+    pub(super) no_descriptors: bool,
+    pub(super) io_error: bool,
+}
+
+/// The step that is running: an operation and those inside it.
+#[derive(Default)]
+pub(super) struct Running {
+    pub(super) ops: Vec<Op>,
+    /// The inner operations that have not run yet.
+    waiting: VecDeque<(u32, Op)>,
+    /// While an inner operation runs, the paused call and its process.
+    paused: Option<(Arc<Gate>, Arc<Process>)>,
+    /// How many inner operations have run.
+    pub(super) inner_count: usize,
+    pub(super) faults: Faults,
+    /// The last error that was excused.
+    pub(super) refusal: Option<Error>,
+}
+
+/// What a run has seen.
+#[derive(Debug, Default)]
+pub(super) struct Summary {
+    pub(super) used: Used,
+    pub(super) known: BTreeSet<&'static str>,
+}
+
+pub(super) struct World {
+    modes: Vec<Mode>,
+    pub(super) machine: Machine,
+    pub(super) clock: Arc<ManualClock>,
+    pub(super) owner: Program,
+    /// What the disk holds once the power is back.
+    pub(super) after_power_cut: Option<SimFs>,
+    pub(super) logs: [Option<LogModel>; LOGS],
+    pub(super) doubts: [Doubt; LOGS],
+    /// The configurations that each topic may have during this step. The last one is current.
+    pub(super) configs: [Vec<Config>; TOPICS.len()],
+    /// Every record that was ever sent, by id, with its log and offset.
+    pub(super) sent: BTreeMap<u64, (usize, i64, Entry)>,
+    /// What each group has passed.
+    pub(super) consumed: [Ids; GROUPS.len()],
+    pub(super) has_corrupt_offsets: bool,
+    pub(super) readers: Readers,
+    pub(super) backups: Backups,
+    pub(super) running: Running,
+    pub(super) summary: Summary,
+}
+
+/// Runs a script, and then checks that the system makes progress.
+pub(super) fn simulate(script: &Script) -> Checked<Summary> {
+    let mut world = World::new(&script.modes);
+    let mut checked = world
+        .restart()
+        .and_then(|()| world.run_steps(&script.steps));
+    let used = std::mem::take(&mut world.summary.used);
+    if checked.is_ok() {
+        checked = world.check_progress().map_err(|v| v.context("at the end"));
+    }
+    world.tolerate(checked)?;
+    Ok(Summary {
+        used,
+        ..world.summary
+    })
+}
+
+impl World {
+    fn new(modes: &[Mode]) -> Self {
+        let has = |mode| modes.contains(&mode);
+        let config = Config(TOPIC_KEYS.map(|(key, values)| (key, values[0])).into());
+        let mut summary = Summary::default();
+        let features = &mut summary.used.features;
+        features.extend(has(Mode::OnRoll).then_some(Feature::OnRoll));
+        Self {
+            modes: modes.to_vec(),
+            machine: Machine::new(if has(Mode::SmallDisks) {
+                SMALL_DISK_BYTES
+            } else {
+                u64::MAX
+            }),
+            clock: Arc::new(ManualClock::new(TimestampMs(T))),
+            owner: Program::default(),
+            after_power_cut: None,
+            logs: Default::default(),
+            doubts: Default::default(),
+            configs: [vec![config.clone()], vec![config]],
+            sent: BTreeMap::new(),
+            consumed: Default::default(),
+            has_corrupt_offsets: false,
+            readers: Readers::default(),
+            backups: Backups::default(),
+            running: Running::default(),
+            summary,
+        }
+    }
+
+    pub(super) fn has(&self, mode: Mode) -> bool {
+        self.modes.contains(&mode)
+    }
+
+    pub(super) fn now(&self) -> i64 {
+        self.clock.now().0
+    }
+
+    pub(super) fn manager(&self) -> Arc<Manager> {
+        Arc::clone(self.owner.manager.as_ref().unwrap())
+    }
+
+    /// The owner's handle of a log that the model has.
+    pub(super) fn log(&self, log: usize) -> Checked<Arc<Log>> {
+        let found = self.manager().log(&partition(log));
+        found.or_else(|e| Rule::StoredOnce.broken(format!("{e:?}")))
+    }
+
+    pub(super) fn model(&mut self, log: usize) -> &mut LogModel {
+        self.logs[log].as_mut().unwrap()
+    }
+
+    /// Passes over a known fault, and returns whether there was one.
+    pub(super) fn tolerate(&mut self, checked: Checked) -> Checked<bool> {
+        let Err(violation) = checked else {
+            return Ok(false);
+        };
+        self.summary
+            .known
+            .insert(violation.known().ok_or(violation)?);
+        Ok(true)
+    }
+
+    fn run_steps(&mut self, steps: &[Step]) -> Checked {
+        for steps in steps.chunk_by(|_, next| matches!(next, Step::At(..))) {
+            let inner = steps[1..].iter().map(|step| match *step {
+                Step::At(calls, op) => (calls, op),
+                Step::Run(_) => unreachable!("it starts a chunk"),
+            });
+            self.step_with(steps[0].op(), inner.collect())?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn step(&mut self, op: Op) -> Checked {
+        self.step_with(op, VecDeque::new())
+    }
+
+    fn step_with(&mut self, outer: Op, inner: VecDeque<(u32, Op)>) -> Checked {
+        let (waiting, later): (VecDeque<_>, VecDeque<_>) =
+            inner.into_iter().partition(|(_, op)| outer.admits(*op));
+        let ops = waiting.iter().map(|(_, op)| *op);
+        self.running = Running {
+            ops: std::iter::once(outer).chain(ops).collect(),
+            waiting,
+            ..Running::default()
+        };
+        self.running.faults.no_space = self.machine.is_limited();
+        self.running.faults.no_descriptors = self.owner.process.lacks_descriptors();
+        self.run_outer(outer)
+            .map_err(|v| v.context(format_args!("{outer:?}")))?;
+        let left = std::mem::take(&mut self.running.waiting);
+        left.into_iter()
+            .chain(later)
+            .try_for_each(|(_, op)| self.step(op))
+    }
+
+    fn run_outer(&mut self, op: Op) -> Checked {
+        self.allow_deletions();
+        self.run(op)?;
+        self.check_online()?;
+        if self.is_stopping() {
+            self.restart()?;
+        } else {
+            self.observe(Loss::Nothing)?;
+        }
+        self.end_step()
+    }
+
+    /// Whether the owner has stopped, or is about to restart.
+    pub(super) fn is_stopping(&self) -> bool {
+        let is_online = |manager: &Arc<Manager>| manager.dirs().iter().all(|d| d.failure.is_none());
+        self.owner.process.is_dead()
+            || self.owner.must_reopen
+            || !self.owner.manager.as_ref().is_some_and(is_online)
+    }
+
+    fn check_online(&self) -> Checked {
+        let mut dirs = self.owner.manager.iter().flat_map(|manager| manager.dirs());
+        let is_excused = self.running.faults.io_error || self.owner.process.is_dead();
+        match dirs.find_map(|dir| dir.failure) {
+            Some(e) if !is_excused => Rule::NoFalseAlarm.broken(format!("went offline: {e:?}")),
+            _ => Ok(()),
+        }
+    }
+
+    /// Whether the model describes the owner's logs right now.
+    pub(super) fn is_model_exact(&self) -> bool {
+        let is_quiet = matches!(self.running.ops[0].class(), Class::Upkeep | Class::Outside);
+        (self.running.paused.is_none() || is_quiet) && !self.is_stopping()
+    }
+
+    /// Makes a call in `process`, with the waiting operations inside it.
+    pub(super) fn call<T: Send>(
+        &mut self,
+        process: &Arc<Process>,
+        work: impl FnOnce() -> T + Send,
+    ) -> Checked<T> {
+        let result = if let Some((gate, _)) = &self.running.paused {
+            gate.set_may_block(Arc::ptr_eq(process, &self.owner.process));
+            let result = work();
+            gate.set_may_block(true);
+            result
+        } else if let Some(&(calls, _)) = self.running.waiting.front() {
+            let gate = Arc::new(Gate::new(calls));
+            process.set_gate(Some(Arc::clone(&gate)));
+            self.running.paused = Some((Arc::clone(&gate), Arc::clone(process)));
+            let result = std::thread::scope(|scope| {
+                let thread = scope.spawn(|| {
+                    let _finish = FinishOnDrop(&gate);
+                    work()
+                });
+                let checked = self.run_inner(&gate);
+                checked.map(|()| thread.join().unwrap())
+            });
+            self.running.paused = None;
+            process.set_gate(None);
+            self.machine.disk.clear_faults();
+            if !Arc::ptr_eq(process, &self.owner.process) {
+                process.set_lacks_descriptors(false);
+            }
+            result?
+        } else {
+            work()
+        };
+        if process.take_is_stuck() {
+            return Rule::Progress.broken("the call does not end");
+        }
+        Ok(result)
+    }
+
+    fn run_inner(&mut self, gate: &Gate) -> Checked {
+        let _finish = FinishOnDrop(gate);
+        while gate.wait_for_pause() {
+            let Some((_, op)) = self.running.waiting.pop_front() else {
+                break;
+            };
+            gate.set_may_block(true);
+            self.running.inner_count += 1;
+            let observe = |world: &mut Self| {
+                if op.class() != Class::Fault && world.is_model_exact() {
+                    world.observe(Loss::Nothing)?;
+                }
+                world.allow_deletions();
+                Ok(())
+            };
+            let ran = observe(self).and_then(|()| self.run(op));
+            ran.and_then(|()| observe(self))
+                .map_err(|v| v.context(format_args!("inside it {op:?}")))?;
+            match self.running.waiting.front() {
+                Some(&(calls, _)) => gate.resume(calls),
+                None => break,
+            }
+        }
+        Ok(())
+    }
+
+    /// Makes a call of the owner. `is_expected` accepts errors that no fault explains.
+    pub(super) fn owner_call<T: Send>(
+        &mut self,
+        work: impl FnOnce(&Manager) -> klog::Result<T> + Send,
+        is_expected: impl Fn(&Self, &Error) -> bool,
+    ) -> Checked<Outcome<T>> {
+        let (process, manager) = (Arc::clone(&self.owner.process), self.manager());
+        let result = self.call(&process, || work(&manager))?;
+        let outcome = self.judge(&process, result, is_expected)?;
+        self.owner.must_reopen |= matches!(outcome, Outcome::Unknown);
+        Ok(outcome)
+    }
+
+    /// Checks that an error has a cause.
+    pub(super) fn judge<T>(
+        &mut self,
+        process: &Process,
+        result: klog::Result<T>,
+        is_expected: impl Fn(&Self, &Error) -> bool,
+    ) -> Checked<Outcome<T>> {
+        let error = match result {
+            _ if process.is_dead() => return Ok(Outcome::Unknown),
+            Ok(value) => return Ok(Outcome::Done(value)),
+            Err(error) => error,
+        };
+        self.running.refusal = Some(error.clone());
+        let faults = &self.running.faults;
+        let is_owner = std::ptr::eq(process, &raw const *self.owner.process);
+        match error.kind() {
+            ErrorKind::NoSpace if faults.no_space => Ok(Outcome::Refused(error)),
+            ErrorKind::NoFiles if faults.no_descriptors => Ok(Outcome::Refused(error)),
+            ErrorKind::KafkaStorage | ErrorKind::DirOffline
+                if faults.io_error || is_owner && self.owner.may_be_halfway =>
+            {
+                Ok(Outcome::Unknown)
+            }
+            _ if is_expected(self, &error) => Ok(Outcome::Refused(error)),
+            _ => {
+                self.tolerate(Rule::NoFalseAlarm.broken(format!("{error:?}")))?;
+                Ok(Outcome::Unknown)
+            }
+        }
+    }
+
+    /// Whether `error` comes from corruption in a log or in the offsets log.
+    pub(super) fn explains_corruption(&self, log: Option<usize>, error: &Error) -> bool {
+        error.kind() == ErrorKind::CorruptMessage && self.has_corruption(log)
+    }
+
+    /// Whether the offsets log is corrupt, or the given log, or any log for `None`.
+    pub(super) fn has_corruption(&self, log: Option<usize>) -> bool {
+        let is_corrupt = |i: usize| {
+            self.doubts[i].was_corrupt
+                || self.logs[i].as_ref().is_some_and(LogModel::has_corruption)
+        };
+        self.has_corrupt_offsets || log.map_or_else(|| (0..LOGS).any(is_corrupt), is_corrupt)
+    }
+
+    fn run(&mut self, op: Op) -> Checked {
+        let needs_log = match op {
+            Op::Retry(log)
+            | Op::EndTransaction(log, ..)
+            | Op::Roll(log)
+            | Op::Flush(log)
+            | Op::Read(log, ..)
+            | Op::Consume(log, ..)
+            | Op::Retain(log)
+            | Op::Compact(log, _)
+            | Op::DeleteRecords(log, _)
+            | Op::Truncate(log, _)
+            | Op::TruncateFully(log, _)
+            | Op::Move(log, _)
+            | Op::Delete(log) => Some(log),
+            _ => None,
+        };
+        let needs_owner = !matches!(op.class(), Class::Fault | Class::Outside);
+        if needs_log.is_some_and(|log| self.logs[log].is_none())
+            || needs_owner && self.is_stopping()
+            || op == Op::Tick && !self.has(Mode::Ticks)
+            || op == Op::IoError && self.running.paused.is_none()
+            || matches!(op, Op::Restore(log) if !self.backups.has(log))
+        {
+            return Ok(());
+        }
+        let used = &mut self.summary.used;
+        used.features.insert(Feature::of(op));
+        if self.running.paused.is_some() {
+            used.features.insert(Feature::Overlap);
+            let outer = Feature::of(self.running.ops[0]);
+            used.overlaps.insert((outer, Feature::of(op)));
+        }
+        self.dispatch(op)
+    }
+
+    fn dispatch(&mut self, op: Op) -> Checked {
+        match op {
+            Op::Append(log, records, via, sync) => self.append(log, records, via, sync),
+            Op::Retry(log) => self.retry(log),
+            Op::EndTransaction(log, producer, commit) => {
+                self.end_transaction(log, producer, commit)
+            }
+            Op::Flood(log) => self.flood(log),
+            Op::Read(log, cursor, most) => self.read(log, cursor, most),
+            Op::Follow(log, cursor, most, refresh) => self.follow(log, cursor, most, refresh),
+            Op::Consume(log, group, most, sync) => self.consume(log, group, most, sync),
+            Op::Compare => self.compare(),
+            Op::Checkpoint | Op::Tick => self.maintain_all(op),
+            Op::Roll(log) | Op::Flush(log) | Op::Retain(log) | Op::Compact(log, _) => {
+                self.maintain(log, op)
+            }
+            Op::Move(log, cancel_after) => self.move_log(log, cancel_after),
+            Op::DeleteRecords(log, percent) => self.delete_records(log, percent),
+            Op::Configure(log, key, value) => self.configure(topic_of(log), key, value),
+            Op::Truncate(log, percent) => self.truncate(log, percent),
+            Op::TruncateFully(log, percent) => self.truncate_fully(log, percent),
+            Op::Delete(log) => self.delete(log),
+            Op::Backup(dir, overwrite) => self.back_up(dir, overwrite),
+            Op::Restore(log) => self.restore(log),
+            Op::Verify(dir) => self.verify(dir),
+            Op::Restart => self.close().map(drop),
+            Op::Corrupt(log, percent, kill) => self.corrupt(log, percent, kill),
+            _ => {
+                self.inject(op);
+                Ok(())
+            }
+        }
+    }
+
+    fn inject(&mut self, fault: Op) {
+        let paused = self.running.paused.as_ref().map(|(_, process)| process);
+        let processes = || paused.into_iter().chain([&self.owner.process]);
+        match fault {
+            Op::Wait(ms) => self.clock.advance(ms),
+            // A follower is another program, but a job dies with the owner.
+            Op::Kill if matches!(self.running.ops[0], Op::Follow(..)) => self.owner.process.kill(),
+            Op::Kill => processes().for_each(|process| process.kill()),
+            Op::PowerCut(seed) => {
+                processes().for_each(|process| process.kill());
+                self.readers.stop_follower();
+                let disk = self.machine.disk.after_power_cut(seed);
+                // Operations that still run use the old disk.
+                self.running
+                    .waiting
+                    .retain(|(_, op)| op.class() == Class::Fault || paused.is_none());
+                self.after_power_cut.get_or_insert(disk);
+            }
+            Op::Fill(volume) => {
+                self.machine.fill(volume);
+                self.running.faults.no_space = true;
+            }
+            Op::Free => self.machine.free(),
+            Op::Descriptors(available) => {
+                for process in processes() {
+                    process.set_lacks_descriptors(!available);
+                }
+                self.running.faults.no_descriptors |= !available;
+            }
+            Op::IoError => {
+                self.machine.disk.inject(Fault {
+                    kind: None,
+                    path_part: String::new(),
+                    skip: 0,
+                    times: 1,
+                    errno: libc::EIO,
+                    stored_bytes: 30,
+                });
+                self.running.faults.io_error = true;
+            }
+            _ => unreachable!("{fault:?} is not a fault"),
+        }
+    }
+}
