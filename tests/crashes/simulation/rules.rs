@@ -107,6 +107,8 @@ const KNOWN: &[Known] = &[
     known("a backup fails beside a writer", Rule::NoFalseAlarm, &["Backup(", "beside the owner"]),
     known("restoring one log recovers a corrupt one beside it", Rule::StoredOnce, &["a restore beside a corrupt log"]),
     known("a log is restored without its positions", Rule::NoSkippedRecord, &["resumes at", "restored over a gap"]),
+    // As in Kafka, a load drops the snapshots at or below the log start offset, while a running log keeps its producers. So two
+    // managers can stop a committed read at different offsets.
     known("a load forgets an open transaction whose records were deleted", Rule::Agreement, &["partly deleted open transaction"]),
     known("a backup keeps a deleted log", Rule::Backup, &["keeps a deleted log"]),
 ];
