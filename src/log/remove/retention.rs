@@ -113,6 +113,8 @@ pub struct Expired {
     pub log_start: Offset,
     /// Whether they include the active segment.
     is_all: bool,
+    /// The log's truncation counter. After a truncation the offsets may belong to other records.
+    truncations: u64,
 }
 
 /// What was deleted of a log.
@@ -132,6 +134,7 @@ impl Remover {
         first_unconsumed: impl FnOnce() -> Offset,
     ) -> Result<Expired> {
         self.local.check_open()?;
+        let truncations = self.published.truncations();
         let (end, watermarks) = self.published.ends();
         let list = self.published.segments();
         let segments: Vec<&Arc<Segment>> = list.iter().collect();
@@ -185,17 +188,19 @@ impl Remover {
                     last.upper.max(self.published.start_offset())
                 }),
             is_all: count > 0 && count == ages.len(),
+            truncations,
         })
     }
 
     /// Raises the log start offset past the expired segments. If they include the active one, the log rolls first.
+    /// If the log was truncated since they were found, they are left to the next pass.
     pub(crate) fn begin_retention(&self, expired: &Expired) -> Result<()> {
         if expired.is_all {
             // Records that are appended meanwhile are beyond `log_start`, and stay.
             self.flusher.roll()?;
         }
         // The leader epoch file follows in the second step, once the new start is stored.
-        self.raise_start(expired.log_start, |_| Ok(()))
+        self.raise_start(expired.log_start, Some(expired.truncations), |_| Ok(()))
     }
 
     /// Raises the log start offset to `before`, and removes the leader epochs below it.
@@ -207,16 +212,21 @@ impl Remover {
                 .error(ErrorKind::OffsetOutOfRange, text)
                 .at_offset(before));
         }
-        self.raise_start(before, |writer| writer.trim_epochs(before))
+        self.raise_start(before, None, |writer| writer.trim_epochs(before))
     }
 
-    /// If `start` is above the log start offset, runs `prepare`, and raises the offset if that succeeds.
+    /// If `start` is above the log start offset, runs `prepare`, and raises the offset if that succeeds. Does nothing if the
+    /// truncation counter differs from `truncations`.
     fn raise_start(
         &self,
         start: Offset,
+        truncations: Option<u64>,
         prepare: impl FnOnce(&mut WriterGuard<'_>) -> Result<()>,
     ) -> Result<()> {
         let (_flush, mut writer) = self.lock_for_deletion(start)?;
+        if truncations.is_some_and(|seen| seen != self.published.truncations()) {
+            return Ok(());
+        }
         let (partition, limit) = (self.local.partition(), writer.high_watermark());
         if start > limit {
             let text = format!(

@@ -1,8 +1,8 @@
 //! Shrunk scripts of faults that the simulation has found.
 
 use super::script::Op::{
-    Append, Compare, Consume, Delete, DeleteRecords, Descriptors, EndTransaction, Follow, IoError,
-    Kill, Move, PowerCut, Read, Truncate,
+    Append, Compare, Configure, Consume, Delete, DeleteRecords, Descriptors, EndTransaction,
+    Follow, IoError, Kill, Move, PowerCut, Read, Retain, Truncate, Wait,
 };
 use super::script::Step::{At, Run};
 use super::script::Via::{Builder, Transaction};
@@ -148,6 +148,24 @@ fn a_follower_lowers_its_start_after_a_truncation_during_a_refresh() {
         check(
             &[],
             &[&delete[..], &[At(calls, Truncate(0, 0)), At(4, APPEND)]].concat(),
+        );
+    }
+}
+
+#[test]
+fn retention_spares_the_records_that_replace_expired_ones() {
+    let expire = [
+        Run(Configure(0, "retention.ms", "1000")),
+        Run(APPEND),
+        Run(Wait(5000)),
+        Run(Retain(0)),
+    ];
+    for calls in 0..8 {
+        let truncate = At(calls, Truncate(0, 0));
+        check(&[], &[&expire[..], &[truncate]].concat());
+        check(
+            &[],
+            &[&expire[..], &[truncate, At(0, APPEND), At(0, APPEND)]].concat(),
         );
     }
 }

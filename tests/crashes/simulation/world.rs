@@ -483,6 +483,8 @@ impl World {
                     stored_bytes: 30,
                 });
                 self.running.faults.io_error = true;
+                // It may hit the rollback of an append that reports another error.
+                self.owner.may_be_halfway |= self.running.faults.no_space;
             }
             _ => unreachable!("{fault:?} is not a fault"),
         }
