@@ -4,6 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use klog::io::FileSystem;
+use klog::io::sim::{Fault, OpKind};
 use klog::manager::{Access, Manager, ManagerOptions};
 use klog::types::Offset;
 
@@ -215,4 +216,29 @@ fn the_quarantine_moves_with_its_partition() {
         .unwrap();
     let saved = disk.read(&other.join("t-0/klog-quarantine/00000000000000000060.log.from-2048"));
     assert_eq!(saved.len(), 8 * BATCH_BYTES);
+}
+
+#[test]
+fn a_salvage_that_keeps_failing_saves_the_bytes_once() {
+    let disk = flipped(1, 0);
+    let saved = || disk.0.files_below(Path::new("/d/t-0/klog-quarantine"));
+    let fail_to_salvage = || {
+        disk.0
+            .inject(Fault::once(OpKind::Write, ".log.cleaned", libc::EACCES));
+        let manager = disk.open("salvage", Access::Own);
+        assert_eq!(manager.failed_logs().len(), 1);
+        manager.abandon();
+        saved()
+    };
+    let first = fail_to_salvage();
+    assert_eq!((first.len(), first[0].1.len()), (1, BATCH_BYTES));
+    assert!(fail_to_salvage() == first);
+    // A copy that a crash interrupted is completed, and one of other bytes is kept.
+    disk.edit(&first[0].0, |bytes| bytes.truncate(100));
+    assert!(fail_to_salvage() == first);
+    disk.edit(&first[0].0, |bytes| bytes[0] ^= 1);
+    let both = fail_to_salvage();
+    assert!(both.len() == 2 && both[1].1 == first[0].1);
+    assert_eq!(disk.open("salvage", Access::Own).failed_logs().len(), 0);
+    assert!(saved() == both);
 }

@@ -5,7 +5,10 @@ use std::path::{Path, PathBuf};
 
 use crate::error::{ErrorKind, Result};
 use crate::format::names::{QUARANTINE_DIR, SegmentFile, SegmentFileKind};
-use crate::io::{EntryKind, FileSystem, OpenMode, copy_to_file, create_dir_all, exists};
+use crate::io::{
+    EntryKind, File, FileSystem, OpenMode, append_range, copy_to_file, create_dir_all, exists,
+    sync_name,
+};
 use crate::segment::Segment;
 
 pub(super) struct Quarantine<'a> {
@@ -21,10 +24,36 @@ impl<'a> Quarantine<'a> {
         }
     }
 
-    /// Copies a range of a segment file durably.
+    /// Copies a range of a segment file durably. A copy that an earlier load has left is reused, and completed if necessary.
     pub(super) fn save(&self, segment: &Segment, range: Range<u64>) -> Result<()> {
+        let source = &**segment.file();
+        for path in self.paths(segment, range.start) {
+            let saved = match self.fs.open(&path, OpenMode::ReadWrite) {
+                Ok(saved) => saved,
+                Err(e) if e.is_not_found() => break,
+                // The operator may have protected it.
+                Err(e) if e.os_errno() == Some(libc::EACCES) => continue,
+                Err(e) => return Err(e),
+            };
+            let len = saved.len()?;
+            if len <= range.end - range.start && has_same_bytes(&*saved, source, range.start)? {
+                append_range(source, range.start + len..range.end, &*saved)
+                    .inspect_err(|_| drop(saved.set_len(len)))?;
+                sync_name(self.fs, &self.dir)?;
+                return self.fs.sync_dir(&self.dir);
+            }
+        }
         self.add(segment, range.start, |path| {
-            copy_to_file(self.fs, &**segment.file(), range, path)
+            copy_to_file(self.fs, source, range, path)
+        })
+    }
+
+    /// The names for the copies of a segment's bytes from `position` on, in the order of their use.
+    fn paths(&self, segment: &Segment, position: u64) -> impl Iterator<Item = PathBuf> {
+        let name = SegmentFile::live(segment.base_offset(), SegmentFileKind::Log).name();
+        (1..=u64::MAX).map(move |number| match number {
+            1 => self.dir.join(format!("{name}.from-{position}")),
+            _ => self.dir.join(format!("{name}.from-{position}.{number}")),
         })
     }
 
@@ -50,17 +79,29 @@ impl<'a> Quarantine<'a> {
         write: impl FnOnce(&Path) -> Result<()>,
     ) -> Result<()> {
         create_dir_all(self.fs, &self.dir)?;
-        let name = SegmentFile::live(segment.base_offset(), SegmentFileKind::Log).name();
-        let mut path = self.dir.join(format!("{name}.from-{position}"));
-        let mut number = 1;
-        while exists(self.fs, &path)? {
-            number += 1;
-            path = self.dir.join(format!("{name}.from-{position}.{number}"));
+        for path in self.paths(segment, position) {
+            if !exists(self.fs, &path)? {
+                // Removing the directory succeeds only if it is still empty.
+                write(&path).inspect_err(|_| drop(self.fs.remove_dir(&self.dir)))?;
+                break;
+            }
         }
-        // Removing the directory succeeds only if it is still empty.
-        write(&path).inspect_err(|_| drop(self.fs.remove_dir(&self.dir)))?;
         self.fs.sync_dir(&self.dir)
     }
+}
+
+/// Whether all of `saved` equals the bytes of `source` from `position` on.
+fn has_same_bytes(saved: &dyn File, source: &dyn File, position: u64) -> Result<bool> {
+    const PIECE_BYTES: usize = 1 << 16;
+    let (mut ours, mut theirs) = (vec![0; PIECE_BYTES], vec![0; PIECE_BYTES]);
+    for at in (0..saved.len()?).step_by(PIECE_BYTES) {
+        let len = saved.read_at(&mut ours, at)?;
+        if source.read_at(&mut theirs[..len], position + at)? < len || ours[..len] != theirs[..len]
+        {
+            return Ok(false);
+        }
+    }
+    Ok(true)
 }
 
 /// Copies the quarantine of a partition that is moving, if it has one. The old directory is deleted after the move.
