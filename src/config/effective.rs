@@ -6,6 +6,7 @@
 use super::broker_keys::REMOTE_LOG_STORAGE_SYSTEM_ENABLE;
 use super::choices::{CleanupPolicy, UnmanagedTopics};
 use super::entry::{ConfigEntry, ConfigSource, DeletionRules, Stated, Suspension};
+use super::internal_topics::{self, OFFSETS};
 use super::log_config::{LogConfig, TopicDefaults, TopicOverrides};
 use super::resolved::Resolved;
 use super::settings::{DynamicDefaults, TopicSettings};
@@ -120,7 +121,16 @@ impl Resolved {
                     .stated_by(ConfigSource::DynamicDefaultBroker),
             );
         }
-        stated.extend(internal_topic(facts.topic).stated_by(ConfigSource::InternalTopic));
+        let internal = match (facts.topic, facts.provenance) {
+            (OFFSETS, Provenance::Created | Provenance::Found) => {
+                stated.retain(|(key, _, source)| {
+                    internal_topics::offsets_inherit(key) || *source == ConfigSource::CommandBroker
+                });
+                TopicOverrides::of_offsets_topic().0
+            }
+            _ => internal_topics::overrides(facts.topic),
+        };
+        stated.extend(internal.stated_by(ConfigSource::InternalTopic));
         stated.sort_by_key(|(.., source)| *source);
         stated
     }
@@ -158,6 +168,8 @@ impl Resolved {
         let forbidden = match facts.provenance {
             _ if config.tiered => Some(Suspension::Tiered),
             Provenance::Broker(..) => None,
+            // Whatever the file said, compaction keeps every committed offset.
+            _ if facts.topic == OFFSETS && !config.cleanup_policy.delete => None,
             _ => facts.is_unreadable.then_some(Suspension::Unreadable),
         };
         let is_managed = forbidden.is_none() && self.manages(facts);
@@ -279,23 +291,4 @@ fn contradicted_policy(facts: &LogFacts<'_>, config: &LogConfig) -> Option<Confi
         source,
         suspended: None,
     })
-}
-
-/// The overrides that keep the records of one of Kafka's internal topics.
-fn internal_topic(topic: &str) -> Values {
-    let mut values = Values::default();
-    let policy = |name: &str| Value::List(vec![name.to_owned()]);
-    match topic {
-        "__consumer_offsets" | "__transaction_state" => {
-            values.set(&CLEANUP_POLICY.def, policy("compact"));
-        }
-        // Their records are deltas, which compaction would lose.
-        "__share_group_state" | "__remote_log_metadata" => {
-            values.set(&CLEANUP_POLICY.def, policy("delete"));
-            values.set(&RETENTION_MS.def, Value::Long(-1));
-            values.set(&RETENTION_BYTES.def, Value::Long(-1));
-        }
-        _ => {}
-    }
-    values
 }

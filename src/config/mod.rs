@@ -20,6 +20,7 @@ mod describe;
 mod dynamic;
 mod effective;
 mod entry;
+mod internal_topics;
 mod key;
 mod log_config;
 mod other_keys;

@@ -18,7 +18,7 @@ use super::dirs::Dirs;
 use super::registry::Registry;
 use super::topics::{Topics, stored_log_id};
 use super::{LowerParts, Role};
-use crate::config::{ConfigSet, TopicOverrides};
+use crate::config::TopicOverrides;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::offset_commit::{OFFSETS_TOPIC, check_group};
 use crate::log::{Cursor, CursorOptions, Log, WriteDurability};
@@ -31,18 +31,6 @@ use store::Store;
 const OBSOLETE_BYTES_MAX: u64 = 8 << 20;
 /// The same for a clean shutdown, which leaves little for the next start to replay.
 const OBSOLETE_BYTES_AT_CLOSE: u64 = 256 << 10;
-
-/// The overrides of the offsets topic, which shield it from defaults that are meant for other topics.
-const OVERRIDES: [(&str, &str); 8] = [
-    ("cleanup.policy", "compact"),
-    ("compression.type", "producer"),
-    ("file.delete.delay.ms", "0"),
-    ("max.message.bytes", "1048588"),
-    ("message.timestamp.type", "LogAppendTime"),
-    ("min.compaction.lag.ms", "0"),
-    ("preallocate", "false"),
-    ("segment.bytes", "104857600"),
-];
 
 /// The position of a group in one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -245,11 +233,7 @@ impl Groups {
                 ),
             ));
         }
-        let mut config = ConfigSet::topic();
-        for (key, value) in OVERRIDES {
-            config.set(key, value)?;
-        }
-        config.topic_overrides()
+        Ok(TopicOverrides::of_offsets_topic())
     }
 
     /// Returns the offsets logs that the caller should compact before a close.

@@ -24,6 +24,10 @@ const LOCAL: Header<'static> = Header {
 /// The bytes of a stored commit, apart from its key and value.
 const COMMIT_BYTES: usize = 76;
 
+/// A log with more segments, of this size on average at most, was rolled by time. Compaction merges them.
+const SMALL_SEGMENTS_MAX: usize = 8;
+const SMALL_SEGMENT_BYTES: u64 = 1 << 20;
+
 #[derive(Debug)]
 pub(super) struct Entry {
     pub(super) commit: Commit,
@@ -67,6 +71,8 @@ pub(super) struct Shard {
     obsolete_bytes: u64,
     /// Whether this manager has written to the log.
     is_written: bool,
+    /// Whether a commit has checked the log for small segments.
+    has_counted_segments: bool,
     builder: BatchBuilder,
     scratch: Vec<u8>,
 }
@@ -97,8 +103,15 @@ impl Shard {
 
     /// Returns the log if this manager has written to it and it should be compacted now. If so, resets its obsolete bytes.
     pub(super) fn take_due(&mut self, least: u64, log: &Arc<Log>) -> Option<Arc<Log>> {
+        if !self.is_written {
+            return None;
+        }
+        let is_scattered = !std::mem::replace(&mut self.has_counted_segments, true) && {
+            let count = log.segments().len();
+            count > SMALL_SEGMENTS_MAX && log.size_bytes() <= count as u64 * SMALL_SEGMENT_BYTES
+        };
         let bytes = &mut self.obsolete_bytes;
-        (self.is_written && *bytes >= least && *bytes >= log.size_bytes() / 3).then(|| {
+        (is_scattered || *bytes >= least && *bytes >= log.size_bytes() / 3).then(|| {
             *bytes = 0;
             Arc::clone(log)
         })

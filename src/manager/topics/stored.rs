@@ -13,6 +13,7 @@ use crate::config::{
 };
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::log_properties::{self, FILE, LogProperties, StoredTopic};
+use crate::format::offset_commit::OFFSETS_TOPIC;
 use crate::format::uuid::Uuid;
 use crate::io::FileSystem;
 use crate::log::PropertiesFile;
@@ -361,6 +362,9 @@ impl StoredTopics {
         let (topic, member) = self.member(partition)?;
         match (self.facts(partition).provenance, &member.file) {
             (Provenance::Broker(..), _) => None,
+            (_, FileState::Unreadable(e)) if &*partition.topic == OFFSETS_TOPIC => Some(format!(
+                "{e}; the log is compacted with its built-in settings"
+            )),
             (_, FileState::Unreadable(e)) if e.kind() == ErrorKind::CorruptState => {
                 Some(format!("{e}; {REMEDY}"))
             }
