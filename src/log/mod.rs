@@ -120,11 +120,16 @@ impl Log {
         let fs = Arc::new(SpillFs::new(place.fs, &place.health, &dir));
         place.fs = fs.clone();
         let load = || load::load(place.source(&dir, options));
-        let loaded = match options.new_name {
+        let mut loaded = match options.new_name {
             Some(_) => load(),
             None => spill::allow(load).inspect_err(|_| fs.discard(&dir)),
         }?;
-        Ok(Self::assemble(place, Some(fs), options, loaded))
+        let retired = std::mem::take(&mut loaded.retired);
+        let (log, notes) = Self::assemble(place, Some(fs), options, loaded);
+        for base in retired {
+            log.remover.remove_later(base);
+        }
+        Ok((log, notes))
     }
 
     /// Opens a log read-only, in a directory that another process may own. `place.fs` is only read from.

@@ -123,22 +123,23 @@ impl Manager {
     }
 
     /// Deletes a log. When this returns, no call finds it and its name can be reused. Its handles return
-    /// UNKNOWN_TOPIC_OR_PARTITION; running reads continue. Its files are removed by [`Manager::remove_deleted`] after
-    /// the default `file.delete.delay.ms`, or by the manager that opens the directory next; on a full disk, at once.
+    /// UNKNOWN_TOPIC_OR_PARTITION; running reads continue. Its files are removed after the default `file.delete.delay.ms`,
+    /// by this manager or the one that opens the directory next; on a full disk, at once.
     pub fn delete_log(&self, partition: &TopicPartition) -> Result<()> {
-        self.lifecycle.delete_log(partition)
+        self.sweep.after(self.lifecycle.delete_log(partition))
     }
 
     /// As [`Self::delete_log`] for each of `partitions`, but writes each directory's checkpoints only once. If one of them has
     /// no log, none is deleted. Any other failure ends the call.
     pub fn delete_logs(&self, partitions: &[TopicPartition]) -> Result<()> {
-        self.lifecycle.delete_logs(partitions)
+        self.sweep.after(self.lifecycle.delete_logs(partitions))
     }
 
     /// Removes the directories of deleted logs whose delay has passed: the task `kafka-delete-logs`. Returns when the next one
     /// is due, or the first failure after trying all. The next call retries a failed removal.
     pub fn remove_deleted(&self) -> Result<Option<TimestampMs>> {
-        let next = self.lifecycle.remove_deleted()?;
+        self.context.check_writable()?;
+        let next = self.sweep.remove_logs(self.clock().monotonic())?;
         Ok(next.map(|due| wall_time(&**self.clock(), due)))
     }
 
@@ -152,7 +153,7 @@ impl Manager {
         to: &Path,
         go_on: impl FnMut() -> Result<()>,
     ) -> Result<()> {
-        self.lifecycle.move_log(log, to, go_on)
+        self.sweep.after(self.lifecycle.move_log(log, to, go_on))
     }
 
     /// Takes a partition over from another manager, for the broker that has its topic. The broker's empty log is replaced by
@@ -207,6 +208,7 @@ impl Manager {
     /// Writes the checkpoints of every directory now. Returns the first failure after trying all directories.
     pub fn checkpoint(&self) -> Result<()> {
         self.context.check_writable()?;
+        self.sweep.after(());
         self.dirs.checkpoint_all(Urgency::Now)
     }
 
@@ -220,6 +222,7 @@ impl Manager {
         for offsets in self.groups.take_due_at_close() {
             self.compaction.compact_offsets(&offsets);
         }
+        self.sweep.after(());
         self.lifecycle.close()
     }
 
@@ -248,7 +251,10 @@ impl Manager {
     /// Changes broker keys: the defaults of topics that do not override them, and the manager's own settings. Either all of
     /// the changes are made or none. INVALID_CONFIG for keys that cannot be changed while logs are open.
     pub fn set_config(&self, changes: &ConfigSet) -> Result<()> {
-        self.topics.set_config(changes)
+        let changed = self.topics.set_config(changes);
+        let _latest = self.topics.block_changes();
+        self.sweep.reconfigure(&self.config());
+        changed
     }
 
     /// Replaces all overrides of a topic, for its present and future partitions, and makes it managed.
@@ -284,7 +290,7 @@ impl Manager {
     /// One pass of retention: the task `kafka-log-retention`. Logs that are compacted are left to the cleaner, unmanaged ones
     /// left alone. Returns the first failure after trying all logs.
     pub fn retain_all(&self, pass: Pass) -> Result<Vec<Retained>> {
-        self.retention.retain_all(pass)
+        self.sweep.after_pass(pass, self.retention.retain_all(pass))
     }
 
     /// Retention of one log, whether managed or not. Its policy decides whether records are deleted by log start offset, size
@@ -300,12 +306,13 @@ impl Manager {
         for log in logs {
             self.topics.warn_about_built_in_age(log);
         }
-        Ok(self.retention.retain_named(logs, pass))
+        self.sweep
+            .after_pass(pass, Ok(self.retention.retain_named(logs, pass)))
     }
 
     /// Durably truncates a log to `target`: see [`Log::truncate_to`]. Returns whether any record was removed.
     pub fn truncate_to(&self, log: &Arc<Log>, target: Offset) -> Result<bool> {
-        self.retention.truncate_to(log, target)
+        self.sweep.after(self.retention.truncate_to(log, target))
     }
 
     /// Durably removes all records of a log, which continues at `target`: see [`Log::truncate_fully`].
@@ -315,7 +322,8 @@ impl Manager {
         target: Offset,
         start: Option<Offset>,
     ) -> Result<()> {
-        self.retention.truncate_fully(log, target, start)
+        self.sweep
+            .after(self.retention.truncate_fully(log, target, start))
     }
 
     /// Durably deletes the records below `before`: see [`Log::delete_records`]. Returns the new log start offset.
@@ -348,7 +356,9 @@ impl Manager {
     /// Runs one pass over a log, whatever its dirty ratio, even if it is marked uncleanable. Returns `None` if there is nothing
     /// to clean. INVALID_CONFIG if its `cleanup.policy` has no `compact`; BUSY if another pass runs on it, CLEAN_PAUSED if it is paused.
     pub fn clean(&self, log: &Arc<Log>, options: &CleanOptions<'_>) -> Result<Option<Cleaned>> {
-        self.compaction.clean(log, options, Store::Now)
+        let cleaned = self.compaction.clean(log, options, Store::Now);
+        self.sweep
+            .after_pass(options.pass.unwrap_or(Pass::Apply), cleaned)
     }
 
     /// As [`Self::clean`], but a failed pass is returned as an outcome. An error means that the call itself is invalid.
@@ -367,7 +377,9 @@ impl Manager {
         logs: &[Arc<Log>],
         options: &CleanOptions<'_>,
     ) -> Result<Vec<CleanedLog>> {
-        self.compaction.clean_logs(logs, options)
+        let cleaned = self.compaction.clean_logs(logs, options);
+        self.sweep
+            .after_pass(options.pass.unwrap_or(Pass::Apply), cleaned)
     }
 
     /// Runs one pass over the managed, compacted log with the largest dirty ratio, among those that are dirty enough
@@ -381,7 +393,9 @@ impl Manager {
         options: &CleanOptions<'_>,
         skipped: &BTreeSet<TopicPartition>,
     ) -> Result<Option<CleanedLog>> {
-        self.compaction.clean_filthiest(options, skipped)
+        let cleaned = self.compaction.clean_filthiest(options, skipped);
+        self.sweep
+            .after_pass(options.pass.unwrap_or(Pass::Apply), cleaned)
     }
 
     /// A turn of the cleaner (cleaner.md 3.2): a pass over the filthiest log, then retention of the compacted logs. Returns

@@ -31,6 +31,7 @@ mod retention;
 mod schedule;
 mod startup;
 mod stats;
+mod sweep;
 mod tasks;
 mod topics;
 mod unattended;
@@ -68,6 +69,7 @@ pub use retention::{Pass, Retained};
 use schedule::Schedule;
 pub use schedule::Task;
 pub use stats::{DirStats, Snapshot};
+use sweep::Sweep;
 pub use tasks::TickResult;
 pub(crate) use topics::BrokerView;
 use topics::Topics;
@@ -138,6 +140,7 @@ pub struct Manager {
     dirs: Arc<Dirs>,
     cleaning: Arc<Cleaning>,
     unattended: Arc<Unattended>,
+    sweep: Arc<Sweep>,
     on_roll: Arc<OnRoll>,
     topics: Arc<Topics>,
     groups: Arc<Groups>,
@@ -219,11 +222,14 @@ impl Manager {
         let schedule = Schedule::new(broker, context.clock().monotonic());
         let cleaning = Arc::new(Cleaning::new(&context, broker));
         let unattended = Unattended::new(&options.config, &context);
+        let dirs = Arc::new(dirs);
+        let sweep = Sweep::new(&options.config, &context, &registry, &dirs);
+        let retains = broker.retention_on_roll;
         let lower = LowerParts {
-            on_roll: OnRoll::new(broker.retention_on_roll, &unattended, &cleaning, &context),
+            on_roll: OnRoll::new(retains, &unattended, &sweep, &cleaning, &context),
             context,
             registry,
-            dirs: Arc::new(dirs),
+            dirs,
             cleaning,
             unattended,
         };
@@ -241,6 +247,7 @@ impl Manager {
             dirs: lower.dirs,
             cleaning: lower.cleaning,
             unattended: lower.unattended,
+            sweep,
             on_roll: lower.on_roll,
             topics,
             groups,

@@ -12,11 +12,12 @@ use super::Task;
 use super::cleaning::{Cleaning, Work};
 use super::context::Context;
 use super::dirs::remove_oldest;
+use super::sweep::Sweep;
 use super::unattended::Unattended;
 use crate::error::{ErrorKind, Result};
 use crate::format::offset_commit::OFFSETS_TOPIC;
 use crate::log::{Event, EventKind, Log, LogListener};
-use crate::types::TopicPartition;
+use crate::types::{TimestampMs, TopicPartition};
 
 /// What a manager does when its logs are opened and rolled.
 #[derive(Debug)]
@@ -25,6 +26,7 @@ pub(super) struct OnRoll {
     /// The loaded logs that have not had their first turn.
     unopened: Mutex<BTreeMap<TopicPartition, Weak<Log>>>,
     unattended: Arc<Unattended>,
+    sweep: Arc<Sweep>,
     cleaning: Arc<Cleaning>,
     context: Arc<Context>,
 }
@@ -33,6 +35,7 @@ impl OnRoll {
     pub(super) fn new(
         retains: bool,
         unattended: &Arc<Unattended>,
+        sweep: &Arc<Sweep>,
         cleaning: &Arc<Cleaning>,
         context: &Arc<Context>,
     ) -> Arc<Self> {
@@ -40,6 +43,7 @@ impl OnRoll {
             retains,
             unopened: Mutex::default(),
             unattended: Arc::clone(unattended),
+            sweep: Arc::clone(sweep),
             cleaning: Arc::clone(cleaning),
             context: Arc::clone(context),
         })
@@ -127,6 +131,7 @@ impl LogListener for OnRoll {
         if self.retains {
             self.retain_unopened(None);
         }
+        self.sweep.after_roll();
         self.unattended.check_rolled(log);
     }
 
@@ -146,5 +151,6 @@ fn remove_expired(log: &Log, _work: Work<'_>) -> Result<()> {
         log.spilling(|| remove_oldest(log, expired.log_start))?;
     }
     log.end_retention();
-    Ok(())
+    // Files that other calls have marked as deleted would exceed the limit too.
+    log.remove_due(TimestampMs(i64::MAX)).map(drop)
 }

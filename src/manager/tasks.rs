@@ -107,7 +107,7 @@ impl Manager {
         match task {
             Task::Retention => {
                 self.on_roll.retain_unopened(None);
-                self.retain_all(Pass::Apply).map(drop)
+                self.retention.retain_all(Pass::Apply).map(drop)
             }
             Task::Flusher => for_each(self.logs(), |log| log.flush_if_due()),
             Task::Checkpoint | Task::HighWatermarks => {
@@ -116,7 +116,8 @@ impl Manager {
                 written.and(open.and_then(|()| self.dirs.checkpoint_all(Urgency::IfChanged)))
             }
             Task::DeleteLogs => {
-                let removed = self.lifecycle.remove_deleted();
+                self.context.check_open()?;
+                let removed = self.sweep.remove_logs(self.clock().monotonic());
                 let idle_ms = self.config().default_log_config().file_delete_delay_ms;
                 let next = match removed {
                     Ok(Some(due)) => due,
@@ -131,13 +132,19 @@ impl Manager {
                     self.dirs.remove_waiting_files(dir);
                 }
                 let now = self.clock().monotonic();
-                let mut next = later(now, DELETE_FILES_IDLE_MS);
-                let removed = for_each(self.logs(), |log| {
-                    next = log.remove_due(now)?.map_or(next, |due| due.min(next));
-                    Ok(())
-                });
+                let removed = self.sweep.remove_segments(now);
+                let idle = later(now, DELETE_FILES_IDLE_MS);
+                let next = match removed {
+                    Ok(Some(due)) if due > now => due.min(idle),
+                    _ => idle,
+                };
                 self.schedule.reschedule(task, next);
-                removed
+                // The logs of an offline directory keep their files.
+                let offline = self.dirs.all().iter().filter(|dir| !dir.is_online());
+                offline
+                    .filter(|dir| self.logs().iter().any(|log| dir.holds(log)))
+                    .try_for_each(|dir| dir.health().check())
+                    .and(removed.map(drop))
             }
             Task::ProducerExpiry => for_each(self.logs(), |log| log.expire_producers().map(drop)),
             Task::Cleaner => {

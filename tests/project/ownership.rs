@@ -49,7 +49,12 @@ const OWNERS: [Owner; 2] = [
             ("dirs", "Dirs LogDir", "context report registry"),
             ("cleaning", "Cleaning", "context"),
             ("unattended", "Unattended", "context"),
-            ("on_roll", "OnRoll", "context dirs cleaning unattended"),
+            ("sweep", "Sweep", "context registry dirs"),
+            (
+                "on_roll",
+                "OnRoll",
+                "context dirs cleaning unattended sweep",
+            ),
             (
                 "topics",
                 "Topics",

@@ -5,6 +5,7 @@
 mod checkpoint_files;
 mod events;
 mod monitor;
+mod removals;
 pub(super) mod spill;
 mod sync_requests;
 
@@ -28,6 +29,7 @@ pub(crate) use events::EventListener;
 pub use events::{Event, EventKind};
 pub use monitor::FlushStats;
 pub(crate) use monitor::{Monitor, PinCount};
+use removals::Removals;
 use spill::SpilledFiles;
 pub(crate) use sync_requests::SyncRequests;
 
@@ -52,6 +54,7 @@ pub(crate) struct Shared {
     corruption: CorruptionRules,
     spilled: Arc<SpilledFiles>,
     syncs: SyncRequests,
+    removals: Removals,
 }
 
 impl Shared {
@@ -61,6 +64,7 @@ impl Shared {
             corruption: CorruptionRules::new(broker, custody),
             spilled: Arc::default(),
             syncs: SyncRequests::new(broker),
+            removals: Removals::default(),
         })
     }
 
@@ -70,6 +74,10 @@ impl Shared {
 
     pub(crate) fn syncs(&self) -> &SyncRequests {
         &self.syncs
+    }
+
+    pub(crate) fn removals(&self) -> &Removals {
+        &self.removals
     }
 
     pub(super) fn corruption(&self) -> &CorruptionRules {
@@ -112,6 +120,7 @@ impl DirHealth {
             monitor: Arc::new(Monitor::new(Arc::new(SystemClock))),
             corruption: CorruptionRules::default(),
             spilled: Arc::default(),
+            removals: Removals::default(),
             syncs: SyncRequests::default(),
         };
         Self::watched(path, Arc::new(shared))

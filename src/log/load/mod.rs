@@ -96,6 +96,8 @@ pub(super) struct Loaded {
     pub(super) epochs: EpochFile,
     pub(super) topic_id: Option<Uuid>,
     pub(super) notes: LoadNotes,
+    /// The base offsets of the segments that loading renamed to `.deleted`.
+    pub(super) retired: Vec<Offset>,
 }
 
 /// The directory to load, and how.
@@ -189,6 +191,7 @@ fn load_once(source: Source<'_>, restart: &mut Option<Restart>) -> Result<Loaded
         segments: Vec::new(),
         snapshots: None,
         outdated: BTreeSet::new(),
+        retired: Vec::new(),
         had_segments: false,
         recovered_below: Offset::ZERO,
         unsynced_from: Offset::MAX,
@@ -227,6 +230,8 @@ struct Loader<'a> {
     snapshots: Option<BTreeSet<Offset>>,
     /// Snapshots above a recovered segment that are still to be removed.
     outdated: BTreeSet<Offset>,
+    /// See [`Loaded::retired`].
+    retired: Vec<Offset>,
     /// Whether any segment was found that holds what the checkpointed log start leaves.
     had_segments: bool,
     /// See [`Loaded::recovered_below`].
@@ -421,6 +426,7 @@ impl Loader<'_> {
             FileState::Live,
             FileState::Deleted,
         )?;
+        self.retired.push(base);
         let mut producers = self.producers()?;
         producers.retire(base)?;
         self.snapshots = Some(producers.into_snapshots());
@@ -507,6 +513,7 @@ impl Loader<'_> {
             epochs: self.epochs,
             topic_id,
             notes: self.notes,
+            retired: self.retired,
         })
     }
 }

@@ -73,7 +73,22 @@ impl Remover {
     /// Renames the files of a segment and the snapshot at its base offset to `.deleted`. The directory is not synced.
     fn retire_segment(&self, writer: &mut WriterGuard<'_>, segment: &Segment) -> Result<()> {
         self.retire_files(segment)?;
-        writer.retire_snapshot(segment.base_offset())
+        self.retire_snapshot(writer, segment.base_offset())
+    }
+
+    /// Queues the segment again if another thread has removed its other files meanwhile.
+    fn retire_snapshot(&self, writer: &mut WriterGuard<'_>, base: Offset) -> Result<()> {
+        writer.retire_snapshot(base)?;
+        if !self
+            .retired
+            .lock()
+            .iter()
+            .rev()
+            .any(|(queued, _)| *queued == base)
+        {
+            self.remove_later(base);
+        }
+        Ok(())
     }
 
     /// As [`Self::retire_segment`], but keeps the snapshot.
@@ -83,10 +98,22 @@ impl Remover {
         }
         segment.detach()?;
         segment.rename_to(FileState::Deleted)?;
+        self.remove_later(segment.base_offset());
+        Ok(())
+    }
+
+    /// Queues the `.deleted` files of a segment for removal after `file.delete.delay.ms`.
+    pub(super) fn remove_later(&self, base: Offset) {
         let delay_ms = self.local.config().file_delete_delay_ms;
         let due = TimestampMs(self.local.clock().monotonic().0.saturating_add(delay_ms));
-        self.retired.lock().push_back((segment.base_offset(), due));
-        Ok(())
+        self.retired.lock().push_back((base, due));
+        self.schedule(due);
+    }
+
+    /// Asks the manager to call [`Self::remove_due`] at `due`.
+    fn schedule(&self, due: TimestampMs) {
+        let removals = self.local.shared().removals();
+        removals.schedule(self.local.partition(), due);
     }
 
     /// Publishes the event for deleted segments and returns their totals.
@@ -118,8 +145,9 @@ impl Remover {
             }
         }
         let mut retired = self.retired.lock();
-        for segment in failed {
-            retired.push_front(segment);
+        for (base, due) in failed {
+            retired.push_front((base, due));
+            self.schedule(due);
         }
         outcome.map(|()| retired.front().map(|(_, due)| *due))
     }

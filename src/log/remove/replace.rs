@@ -172,7 +172,7 @@ impl Remover {
         for segment in old {
             let base = segment.base_offset();
             if new.iter().all(|segment| segment.base_offset() != base) {
-                writer.retire_snapshot(base)?;
+                self.retire_snapshot(&mut writer, base)?;
             }
         }
         Ok(())

@@ -41,14 +41,14 @@ impl Deletions {
         });
     }
 
-    /// Removes the directories whose delay has passed. Returns when the next one is due, in monotonic time.
+    /// Removes the directories whose delay has passed at `now`. Returns when the next one is due, in monotonic time.
     pub(crate) fn remove_due(
         &self,
         context: &Context,
         delay_ms: i64,
+        now: TimestampMs,
     ) -> Result<Option<TimestampMs>> {
         let due = |deletion: &Deletion| TimestampMs(deletion.since.0.saturating_add(delay_ms));
-        let now = context.clock().monotonic();
         self.remove_if(context, |deletion| due(deletion) <= now)?;
         Ok(self.0.lock().iter().map(due).min())
     }

@@ -10,7 +10,7 @@ use crate::log::{EventKind, Log, Urgency};
 use crate::manager::Role;
 use crate::manager::dirs::{LogDir, delete_path, remove_tree};
 use crate::manager::registry::contains;
-use crate::types::{TimestampMs, TopicPartition};
+use crate::types::TopicPartition;
 
 impl Lifecycle {
     pub(crate) fn delete_log(&self, partition: &TopicPartition) -> Result<()> {
@@ -119,13 +119,5 @@ impl Lifecycle {
         log.release_segments();
         remove_tree(fs, &path)?;
         dir.sync()
-    }
-
-    /// Removes the deleted logs whose delay has passed. Returns when the next one is due, in monotonic time.
-    pub(crate) fn remove_deleted(&self) -> Result<Option<TimestampMs>> {
-        self.context.check_writable()?;
-        let config = self.topics.config();
-        let delay_ms = config.default_log_config().file_delete_delay_ms;
-        self.dirs.deletions().remove_due(&self.context, delay_ms)
     }
 }

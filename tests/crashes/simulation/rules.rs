@@ -88,8 +88,6 @@ const fn known(name: &'static str, rule: Rule, words: &'static [&'static str]) -
 const KNOWN: &[Known] = &[
     known("a commit or a configuration change needs space", Rule::Progress, &["keeps failing", "NO_SPACE"]),
     known("an append whose sync lacks space or descriptors is stored", Rule::FailedIsAbsent, &["stored despite"]),
-    known("deleted files stay without a tick", Rule::Bounds, &["without ticks"]),
-    known("the offsets log inherits log.roll.ms", Rule::Bounds, &["__consumer_offsets-0 has"]),
     known("removed files stay open", Rule::Bounds, &["keeps removed files open"]),
     known("handles keep the files of a closed manager open", Rule::Bounds, &["of a closed manager"]),
     known("verify takes a writer's changes for damage", Rule::Verify, &["a busy directory"]),

@@ -2,6 +2,7 @@
 
 mod first_turn;
 mod flush_ms;
+mod leaks;
 mod model;
 mod rules;
 mod size_limit;
