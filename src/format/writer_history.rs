@@ -3,6 +3,8 @@
 //! A *writer* is one period of appends, from opening or truncating a log to the next. It has a random id and never reuses an
 //! offset. So if an offset has the same writer as before, all records up to it are the same, even after they were deleted.
 //! The writer that created the log has no entry.
+//!
+//! Two consecutive entries with one id mark a gap: the log has skipped the offsets from the first to the second.
 
 use super::checksum_line;
 use super::uuid::Uuid;
@@ -69,7 +71,7 @@ impl WriterHistory {
         let WrittenBy::Writer(id) = writer else {
             return None;
         };
-        let entry = self.0.iter().rfind(|entry| entry.1 == id);
+        let entry = self.0.iter().find(|entry| entry.1 == id);
         entry.map(|(start, _)| *start)
     }
 
@@ -81,7 +83,19 @@ impl WriterHistory {
             WrittenBy::Writer(id) => self.0.iter().rposition(|entry| entry.1 == id)? + 1,
             WrittenBy::Unknown => self.0.iter().position(|entry| *entry == FORGOTTEN)? + 1,
         };
-        Some(self.0.iter().skip(skipped).map(|(start, _)| *start))
+        // A gap holds no record that could differ.
+        let starts_gap = |at: usize, id| self.0.get(at + 1).is_some_and(|next| next.1 == id);
+        let later = self.0.iter().enumerate().skip(skipped);
+        let later = later.filter(move |(at, entry)| !starts_gap(*at, entry.1));
+        Some(later.map(|(_, entry)| entry.0))
+    }
+
+    /// Whether the log has skipped offsets up to `end`, or has skipped so often that this is forgotten.
+    pub(crate) fn may_have_gap_until(&self, end: Offset) -> bool {
+        let pairs = self.0.iter().zip(self.0.iter().skip(1));
+        let mut ends = pairs.filter(|(a, b)| a.1 == b.1).map(|(_, b)| b.0);
+        let is_forgotten = self.writer_of(end) == WrittenBy::Unknown;
+        ends.any(|known| known == end || is_forgotten)
     }
 
     /// The offset at which the writer of `offset` started.
@@ -177,6 +191,22 @@ mod tests {
         let later = format!("{body}crc32c={:08x}\n", crc32c(body.as_bytes()));
         let kind = WriterHistory::parse(later.as_bytes()).unwrap_err().kind();
         assert_eq!(kind, ErrorKind::Unsupported);
+    }
+
+    #[test]
+    fn a_gap_replaces_no_record_and_belongs_to_the_next_writer() {
+        let mut history = WriterHistory::default();
+        history.add(Offset(5), id(1));
+        history.add(Offset(7), id(1));
+        assert_eq!(history.unchanged_below(Creator), Some(Offset(7)));
+        assert_eq!(
+            history.start_of(history.writer_of(Offset(6))),
+            Some(Offset(5))
+        );
+        assert_eq!(
+            [5, 7].map(|end| history.may_have_gap_until(Offset(end))),
+            [false, true]
+        );
     }
 
     #[test]

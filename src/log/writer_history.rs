@@ -2,6 +2,7 @@
 //!
 //! A writer's entry is durable before its first record is written, so no crash leaves a record with another writer's id.
 
+use std::ops::Range;
 use std::path::Path;
 
 use super::local::LocalLog;
@@ -14,7 +15,7 @@ use crate::io::{
 };
 use crate::types::Offset;
 
-pub(super) fn read(fs: &dyn FileSystem, dir: &Path) -> Result<WriterHistory> {
+pub(crate) fn read(fs: &dyn FileSystem, dir: &Path) -> Result<WriterHistory> {
     let path = dir.join(FILE);
     let found = read_parsed(fs, &path, SMALL_FILE_BYTES_MAX, WriterHistory::parse)?;
     Ok(found.map_or_else(WriterHistory::default, |parsed| {
@@ -51,11 +52,24 @@ pub(super) fn load(local: &LocalLog) -> Result<WriterHistory> {
 /// Stores a new writer that starts at `end`.
 #[cold]
 pub(super) fn add_writer(local: &LocalLog, end: Offset) -> Result<()> {
+    add(local, &[end])
+}
+
+/// Stores a new writer that skips the offsets of `gap`, so that they are not taken for lost or consumed records.
+#[cold]
+pub(super) fn add_gap(local: &LocalLog, gap: Range<Offset>) -> Result<()> {
+    add(local, &[gap.start, gap.end])
+}
+
+fn add(local: &LocalLog, starts: &[Offset]) -> Result<()> {
     if !is_kept(local) {
         return Ok(());
     }
     let mut history = load(local)?;
-    history.add(end, Uuid::random()?);
+    let id = Uuid::random()?;
+    for start in starts {
+        history.add(*start, id);
+    }
     let stored = replace_file(local.fs(), &local.dir().join(FILE), &history.write());
     local.forget_identity();
     stored.map_err(|e| local.record_error(e))

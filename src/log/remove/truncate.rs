@@ -43,7 +43,8 @@ impl Remover {
             })
             .and_then(|()| self.retire_from_last(&mut writer, above))
             .and_then(|()| writer.truncate_active(aborted));
-        writer.end_truncation(truncated).map(|()| true)
+        writer.end_truncation(truncated)?;
+        writer.record_gap(first_removed).map(|()| true)
     }
 
     pub(crate) fn truncate_fully(&self, target: Offset, start: Offset) -> Result<()> {
@@ -68,7 +69,7 @@ impl Remover {
 
     /// Deletes all segments. Readers see none until the new one exists.
     fn restart(&self, writer: &mut WriterGuard<'_>, target: Offset, start: Offset) -> Result<()> {
-        let all = self.published.segments();
+        let (all, end) = (self.published.segments(), writer.end());
         let (none, high_watermark) = (SegmentList::new([]), target.max(start));
         let truncated = writer
             .begin_truncation(none, start, high_watermark, target, Offset::ZERO, || {
@@ -76,7 +77,8 @@ impl Remover {
             })
             .and_then(|()| self.retire_from_last(writer, all.as_slice()))
             .and_then(|()| writer.restart());
-        writer.end_truncation(truncated)
+        writer.end_truncation(truncated)?;
+        writer.record_gap(end)
     }
 
     fn retire_from_last(

@@ -11,6 +11,7 @@ use crate::io::remove_file_if_exists;
 use crate::log::dir::{Event, EventKind};
 use crate::log::producer_log::Durability;
 use crate::log::segments::create_segment;
+use crate::log::writer_history::add_gap;
 use crate::segment::path_of;
 use crate::types::{Offset, TimestampMs};
 
@@ -183,6 +184,9 @@ impl WriterGuard<'_> {
         let end = self.state.end;
         if !self.state.sync.begin_roll(end, base == active_base) {
             return Ok(RollStep::FlushFirst);
+        }
+        if base > end {
+            add_gap(self.local, end..base)?;
         }
         self.start_segment(base)
             .map_err(|e| self.local.record_error(e))?;

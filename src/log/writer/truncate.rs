@@ -3,7 +3,7 @@
 
 use super::WriterGuard;
 use super::roll::draw_jitter_ms;
-use crate::error::Result;
+use crate::error::{ErrorKind, Result};
 use crate::format::names::SegmentFileKind;
 use crate::io::remove_file_if_exists;
 use crate::log::dir::{Event, EventKind};
@@ -11,6 +11,7 @@ use crate::log::producer_log::Shutdown;
 use crate::log::published::LogEnd;
 use crate::log::report::LoadNotes;
 use crate::log::segments::{SegmentList, create_segment};
+use crate::log::writer_history::add_gap;
 use crate::segment::{SegmentWriter, path_of};
 use crate::types::Offset;
 
@@ -101,6 +102,26 @@ impl WriterGuard<'_> {
             state.epochs.store()?;
         }
         state.producers.restart_at(state.end)
+    }
+
+    /// Notes in the writer history that a truncation has left the offsets from `first_removed` to the log end offset without
+    /// records. A truncation must work on a full disk, where this is skipped.
+    pub(crate) fn record_gap(&mut self, first_removed: Offset) -> Result<()> {
+        let end = self.state.end;
+        if first_removed >= end
+            && self
+                .active()
+                .read_next_offset()
+                .is_ok_and(|next| next >= end)
+        {
+            return Ok(());
+        }
+        match add_gap(self.local, first_removed.min(end)..end) {
+            Ok(()) => self.state.is_recorded = true,
+            Err(e) if e.is_no_space() || e.kind() == ErrorKind::NoFiles => {}
+            Err(e) => return Err(e),
+        }
+        Ok(())
     }
 
     /// Rebuilds the producers if `truncated` succeeded. After a failure the next load finishes the truncation.
