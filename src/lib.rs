@@ -110,7 +110,7 @@ pub use {
         record::{Header, Record},
         uuid::Uuid,
     },
-    inspect::{Job, JobProgress},
+    inspect::{Job, JobProgress, copy::BackupOptions},
     io::{Clock, Deadline, FileSystem, ManualClock, RealFs, SystemClock},
     log::{
         AppendOptions, AppendResult, Condition, ControlRecords, Cursor, CursorOptions, Event,

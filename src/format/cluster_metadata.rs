@@ -31,6 +31,10 @@ pub(crate) struct ClusterMetadata {
     pub(crate) watched: Option<TopicPartition>,
     /// The node ids of its replicas.
     pub(crate) replicas: Vec<i32>,
+    /// The node whose partitions are tracked.
+    pub(crate) node: Option<i32>,
+    /// The partitions that have a replica on it, by topic id.
+    pub(crate) hosted: HashMap<Uuid, BTreeSet<i32>>,
     /// The records of an open metadata transaction, which take effect at its end.
     transaction: Option<Vec<Change>>,
 }
@@ -89,6 +93,11 @@ impl ClusterMetadata {
                             .get(&id)
                             .is_some_and(|name| **name == *watched.topic)
                 };
+                if self.node.is_some_and(|node| replicas.contains(&node)) {
+                    self.hosted.entry(id).or_default().insert(index);
+                } else if let Some(hosted) = self.hosted.get_mut(&id) {
+                    hosted.remove(&index);
+                }
                 if self.watched.as_ref().is_some_and(is_watched) {
                     self.replicas = replicas;
                 }
@@ -103,6 +112,7 @@ impl ClusterMetadata {
             }
             (Change::RemoveTopic(id), None) => {
                 self.partition_counts.remove(&id);
+                self.hosted.remove(&id);
                 if let Some(name) = self.topics.remove(&id) {
                     self.topic_configs.remove(&name);
                 }

@@ -19,6 +19,7 @@ pub mod control;
 pub mod crc;
 pub mod decoder;
 pub mod epoch_checkpoint;
+pub(crate) mod incomplete;
 pub mod legacy;
 pub(crate) mod log_properties;
 pub mod marker;

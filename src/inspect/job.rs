@@ -11,9 +11,9 @@ use std::thread::JoinHandle;
 
 use parking_lot::Mutex;
 
-use super::copy::copy;
+use super::copy::BackupOptions;
 use super::verify::{Severity, verify};
-use super::{check_level, ensure_is_dir};
+use super::{Selection, check_level, ensure_is_dir};
 use crate::config::ConfigSet;
 use crate::error::{Error, ErrorKind, Result};
 use crate::io::{
@@ -78,7 +78,7 @@ impl FileWatch for Shared {
 
 fn is_segment(path: &Path) -> bool {
     path.extension()
-        .is_some_and(|suffix| suffix == "log" || suffix == "cleaned")
+        .is_some_and(|suffix| suffix == "log" || suffix == "staged")
 }
 
 /// Sums the segments that can be listed. The work itself reports the others.
@@ -137,14 +137,34 @@ impl Job {
     /// Starts to copy a verified prefix of each log in `source`, which may be in use, to `target`. An earlier backup
     /// there is brought up to date. A log in `target` that holds other records is left unchanged, and fails the job.
     pub fn backup(fs: Arc<dyn FileSystem>, source: &Path, target: &Path) -> Result<Self> {
-        let (target, config) = (absolute(target)?, Arc::new(ConfigSet::broker().resolve()?));
+        Self::backup_with(fs, source, target, BackupOptions::default())
+    }
+
+    /// As [`Self::backup`], with choices. A log that only `target` has is a [`FindingKind::Ignored`] finding, or a
+    /// [`FindingKind::Repaired`] one if it was pruned.
+    pub fn backup_with(
+        fs: Arc<dyn FileSystem>,
+        source: &Path,
+        target: &Path,
+        options: BackupOptions,
+    ) -> Result<Self> {
+        let (target, config) = (absolute(target)?, ConfigSet::broker().resolve()?);
         Self::start(fs, source, move |fs, source| {
-            let (_, mut findings) = copy(fs, source, &target, &[], &config)?;
+            let targets = std::slice::from_ref(&target);
+            let mut done = Selection::in_dir(source, None).copy(fs, targets, &config, options)?;
             // The others describe a recovery of the source that only happened in memory.
-            findings.retain(|finding| {
+            done.findings.retain(|finding| {
                 matches!(finding.kind, FindingKind::Failed | FindingKind::Ignored)
             });
-            Ok(findings)
+            done.findings
+                .extend(done.removed.into_iter().map(|partition| Finding {
+                    kind: FindingKind::Repaired,
+                    dir: target.clone(),
+                    partition: Some(partition),
+                    status: None,
+                    text: "removed the log, which the source does not have".to_owned(),
+                }));
+            Ok(done.findings)
         })
     }
 

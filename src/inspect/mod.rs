@@ -20,6 +20,7 @@ pub mod stat;
 mod state_lines;
 mod transactions;
 pub mod verify;
+mod view;
 
 pub use batch_text::Print;
 pub use disk_use::{FileUse, Taken, disk_use};
@@ -300,6 +301,15 @@ fn ensure_is_dir(fs: &dyn FileSystem, dir: &Path) -> Result<()> {
         format!("the log directory {} {what}", dir.display()),
     )
     .in_file(dir))
+}
+
+/// Whether `path`, which need not exist, is the directory `dir` or lies below it.
+fn is_within(fs: &dyn FileSystem, path: &Path, dir: &Path) -> Result<bool> {
+    let path = crate::io::absolute(path)?;
+    match path.ancestors().find(|above| fs.stat(above).is_ok()) {
+        Some(above) => Ok(fs.canonicalize(above)?.starts_with(fs.canonicalize(dir)?)),
+        None => Ok(false),
+    }
 }
 
 fn lock(fs: &dyn FileSystem, dir: &Path) -> Result<Box<dyn FileLock>> {

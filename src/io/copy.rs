@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::path::Path;
 
-use super::{File, FileSystem, OpenMode};
+use super::{Audience, File, FileSystem, OpenMode};
 use crate::error::{Error, ErrorKind, Result};
 use crate::types::to_usize;
 
@@ -39,13 +39,18 @@ pub(crate) fn append_range(source: &dyn File, range: Range<u64>, target: &dyn Fi
     target.sync()
 }
 
-/// Writes a range of `source` as the file `path` and syncs the content. A failure leaves no file.
+/// Writes a range of `source` as the file `path`, which only `audience` may read, and syncs the content. A failure leaves no
+/// file.
 pub(crate) fn copy_to_file(
     fs: &dyn FileSystem,
     source: &dyn File,
     range: Range<u64>,
     path: &Path,
+    audience: Audience,
 ) -> Result<()> {
-    let copied = append_range(source, range, &*fs.open(path, OpenMode::Truncate)?);
+    let target = fs.open(path, OpenMode::Truncate)?;
+    let restricted = audience.restrict(fs, path);
+    let copied = restricted.and_then(|()| append_range(source, range, &*target));
+    drop(target);
     copied.inspect_err(|_| drop(fs.remove_file(path)))
 }

@@ -11,6 +11,7 @@
 //! descriptor is close-on-exec; nothing is mapped for writing. Implements design.md, c-abi.md.
 #![allow(clippy::disallowed_methods)] // this is the place that the rule keeps free
 
+mod audience;
 mod bell;
 mod ceiling;
 mod clock;
@@ -44,6 +45,8 @@ use std::sync::Arc;
 use crate::error::{Error, ErrorKind, Result};
 use crate::types::TimestampMs;
 
+pub(crate) use audience::Audience;
+pub use audience::Permissions;
 pub use bell::{Bell, Heard};
 pub use ceiling::{Ceiling, LastWords};
 pub use clock::{Clock, ManualClock, Stopwatch, SystemClock};
@@ -221,6 +224,18 @@ pub trait FileSystem: Send + Sync + Debug {
     fn set_modified(&self, path: &Path, time: TimestampMs) -> Result<()>;
     /// Creates `path` if need be and takes an exclusive lock on it without waiting; `None` if another owner has it.
     fn lock(&self, path: &Path) -> Result<Option<Box<dyn FileLock>>>;
+    /// Whether somebody holds the lock on `path`. Takes no lock and creates no file.
+    fn is_locked(&self, _path: &Path) -> Result<bool> {
+        Ok(false)
+    }
+    /// The permissions of a file or directory, or `None` if this file system has none.
+    fn permissions(&self, _path: &Path) -> Result<Option<Permissions>> {
+        Ok(None)
+    }
+    /// Sets the permission bits of a file or directory.
+    fn set_mode(&self, _path: &Path, _mode: u32) -> Result<()> {
+        Ok(())
+    }
 }
 
 /// Resolves `path` against the working directory. Symbolic links are not followed.

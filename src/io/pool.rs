@@ -636,6 +636,18 @@ impl FileSystem for PooledFs {
     fn lock(&self, path: &Path) -> Result<Option<Box<dyn FileLock>>> {
         self.inner.lock(path)
     }
+
+    fn is_locked(&self, path: &Path) -> Result<bool> {
+        self.inner.is_locked(path)
+    }
+
+    fn permissions(&self, path: &Path) -> Result<Option<super::Permissions>> {
+        self.inner.permissions(path)
+    }
+
+    fn set_mode(&self, path: &Path, mode: u32) -> Result<()> {
+        self.inner.set_mode(path, mode)
+    }
 }
 
 #[cfg(test)]

@@ -93,6 +93,18 @@ impl FileSystem for ReadOnlyFs {
     fn lock(&self, path: &Path) -> Result<Option<Box<dyn FileLock>>> {
         refused("lock", path)
     }
+
+    fn is_locked(&self, path: &Path) -> Result<bool> {
+        self.base.is_locked(path)
+    }
+
+    fn permissions(&self, path: &Path) -> Result<Option<super::Permissions>> {
+        self.base.permissions(path)
+    }
+
+    fn set_mode(&self, path: &Path, _mode: u32) -> Result<()> {
+        refused("set the permissions of", path)
+    }
 }
 
 #[cfg(test)]

@@ -5,17 +5,19 @@ use std::fs;
 use std::ops::Range;
 use std::os::fd::{AsRawFd, OwnedFd, RawFd};
 use std::os::unix::ffi::OsStrExt;
-use std::os::unix::fs::{FileExt, MetadataExt};
+use std::os::unix::fs::{FileExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
-use super::fork::ParentOnlyFile;
+use parking_lot::Mutex;
+
+use super::fork::{ParentOnlyFile, PerProcess};
 use super::mapping::Permit;
 use super::pin::{self, Pin, PinMemory, PinnedBytes};
 use super::{
-    DirEntry, EntryKind, File, FileIdentity, FileLock, FileSystem, Mapping, OpenMode, Stat,
-    descriptor, owner, platform,
+    DirEntry, EntryKind, File, FileIdentity, FileLock, FileSystem, Mapping, OpenMode, Permissions,
+    Stat, descriptor, owner, platform,
 };
 use crate::error::{Error, Result};
 use crate::types::{TimestampMs, to_usize};
@@ -307,6 +309,34 @@ impl FileSystem for RealFs {
         file.set_modified(time).map_err(fail)
     }
 
+    fn is_locked(&self, path: &Path) -> Result<bool> {
+        match test_lock(path) {
+            Err(e) if e.kind() == std::io::ErrorKind::NotFound => Ok(false),
+            // An owner removes the file when it stops.
+            Err(e) if e.kind() == std::io::ErrorKind::PermissionDenied => Ok(true),
+            tested => tested.map_err(|e| Error::from_io("test the lock on", path, &e)),
+        }
+    }
+
+    fn permissions(&self, path: &Path) -> Result<Option<Permissions>> {
+        let metadata = fs::metadata(path).map_err(|e| Error::from_io("stat", path, &e))?;
+        Ok(Some(Permissions {
+            mode: metadata.mode() & 0o7777,
+            group: metadata.gid(),
+        }))
+    }
+
+    fn set_mode(&self, path: &Path, mode: u32) -> Result<()> {
+        // Never through a symbolic link, which another user may control.
+        match descriptor::open(None, path, libc::O_RDONLY | libc::O_NOFOLLOW) {
+            Err(e) if e.raw_os_error() == Some(libc::ELOOP) => Ok(()),
+            opened => {
+                opened.and_then(|file| file.set_permissions(fs::Permissions::from_mode(mode)))
+            }
+        }
+        .map_err(|e| Error::from_io("set the permissions of", path, &e))
+    }
+
     fn lock(&self, path: &Path) -> Result<Option<Box<dyn FileLock>>> {
         loop {
             let file = ParentOnlyFile::open(|| owner::open_writable(path, libc::O_CREAT))
@@ -376,6 +406,33 @@ fn try_lock_whole_file(file: &fs::File) -> std::io::Result<bool> {
     }
 }
 
+/// Whether a lock conflicts with that of [`try_lock_whole_file`].
+#[allow(clippy::cast_possible_truncation)] // constants of libc, all small
+fn test_lock(path: &Path) -> std::io::Result<bool> {
+    /// Files on which a JVM in this process has had its lock, which closing any descriptor of the file would release.
+    static KEPT: PerProcess<Mutex<Vec<(FileIdentity, fs::File)>>> = PerProcess::new();
+    let identity = identity_of(&fs::metadata(path)?);
+    let mut kept = KEPT.lock();
+    let file = match kept.iter().position(|(known, _)| *known == identity) {
+        Some(at) => kept.swap_remove(at).1,
+        None => descriptor::open(None, path, libc::O_RDONLY)?,
+    };
+    // SAFETY: all fields of flock are integers, for which zero is a value.
+    let mut range: libc::flock = unsafe { std::mem::zeroed() };
+    range.l_type = libc::F_WRLCK as libc::c_short;
+    range.l_whence = libc::SEEK_SET as libc::c_short;
+    // SAFETY: the descriptor is open for the duration of the call, and `range` outlives it.
+    if unsafe { libc::fcntl(file.as_raw_fd(), libc::F_OFD_GETLK, &raw mut range) } != 0 {
+        // This file system has no locks, so no owner can run on it.
+        return Ok(false);
+    }
+    let is_locked = range.l_type != libc::F_UNLCK as libc::c_short;
+    if is_locked && range.l_pid.cast_unsigned() == std::process::id() {
+        kept.push((identity, file));
+    }
+    Ok(is_locked)
+}
+
 /// How many descriptors this process may have.
 pub(super) fn descriptor_limit() -> u64 {
     // SAFETY: integers, for which zero is a value.
@@ -401,10 +458,13 @@ mod tests {
         std::os::unix::fs::symlink(&path, &link).unwrap();
         let held = RealFs.lock(&path.join(".lock")).unwrap();
         assert!(held.is_some());
+        assert!(RealFs.is_locked(&link.join(".lock")).unwrap());
         assert!(RealFs.lock(&path.join(".lock")).unwrap().is_none());
         assert!(RealFs.lock(&link.join(".lock")).unwrap().is_none());
         drop(held);
         assert!(!path.join(".lock").exists());
+        fs::write(path.join(".lock"), "").unwrap();
+        assert!(!RealFs.is_locked(&path.join(".lock")).unwrap());
         assert!(RealFs.lock(&path.join(".lock")).unwrap().is_some());
     }
 

@@ -133,6 +133,18 @@ impl FileSystem for UnmappedFs {
     fn lock(&self, path: &Path) -> Result<Option<Box<dyn FileLock>>> {
         self.0.lock(path)
     }
+
+    fn is_locked(&self, path: &Path) -> Result<bool> {
+        self.0.is_locked(path)
+    }
+
+    fn permissions(&self, path: &Path) -> Result<Option<super::Permissions>> {
+        self.0.permissions(path)
+    }
+
+    fn set_mode(&self, path: &Path, mode: u32) -> Result<()> {
+        self.0.set_mode(path, mode)
+    }
 }
 
 #[cfg(test)]

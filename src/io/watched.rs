@@ -261,4 +261,16 @@ impl FileSystem for WatchedFs {
         self.watch.before(FileOperation::Lock, path)?;
         self.base.lock(path)
     }
+
+    fn is_locked(&self, path: &Path) -> Result<bool> {
+        self.base.is_locked(path)
+    }
+
+    fn permissions(&self, path: &Path) -> Result<Option<super::Permissions>> {
+        self.base.permissions(path)
+    }
+
+    fn set_mode(&self, path: &Path, mode: u32) -> Result<()> {
+        self.base.set_mode(path, mode)
+    }
 }

@@ -54,7 +54,7 @@ pub(crate) use dir::spill::has_spilled;
 pub use dir::{DirHealth, Event, EventKind, FlushStats, NewName};
 pub(crate) use dir::{EventListener, Monitor, Shared, SyncRequests, Urgency, Wake};
 pub use load::{HighWatermark, LoadOptions, RecoveryProgress, SpareThreads};
-pub(crate) use load::{check_link, copy_quarantine, open_all};
+pub(crate) use load::{check_link, copy_quarantine, open_all, settle_swaps};
 pub use local::LogPlace;
 pub use producer_log::Shutdown;
 pub(crate) use properties::PropertiesFile;
@@ -71,7 +71,7 @@ pub use segments::SegmentList;
 pub(crate) use segments::with_limits;
 pub use validation::Origin;
 pub use writer::{RollInput, RollReason, should_roll};
-pub(crate) use writer_history::copy_writer_history;
+pub(crate) use writer_history::{copy_writer_history, read as read_writer_history};
 
 use api::Link;
 use counters::LogCounters;

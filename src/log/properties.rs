@@ -44,6 +44,11 @@ impl PropertiesFile {
         if let Some(file) = Self::read(fs, from)? {
             return replace_file(fs, &to.join(FILE), &file.content);
         }
+        Self::remove_id(fs, to)
+    }
+
+    /// Durably removes the file of a partition directory if it has a log id.
+    pub(crate) fn remove_id(fs: &dyn FileSystem, to: &Path) -> Result<()> {
         let held = Self::read(fs, to)?.and_then(|file| parse(&file.content).ok());
         if held.is_none_or(|held| held.log_id.is_none()) {
             return Ok(());

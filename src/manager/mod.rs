@@ -55,7 +55,9 @@ pub use context::Access;
 use context::Context;
 use dirs::Dirs;
 pub use dirs::MissingDir;
-pub(crate) use dirs::{ForeignCheckpoint, check_topic_case};
+pub(crate) use dirs::{
+    ForeignCheckpoint, check_topic_case, has_moved, read_incomplete, remove_tree,
+};
 use groups::Groups;
 pub use groups::{GroupOffset, OffsetReset};
 use lifecycle::Lifecycle;
@@ -71,9 +73,9 @@ pub use schedule::Task;
 pub use stats::{DirStats, Snapshot};
 use sweep::Sweep;
 pub use tasks::TickResult;
-pub(crate) use topics::BrokerView;
 use topics::Topics;
 pub use topics::{BrokerTopic, stored_log_id};
+pub(crate) use topics::{BrokerView, StoredTopics};
 use unattended::Unattended;
 
 /// How a manager is opened.

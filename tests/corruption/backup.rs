@@ -65,3 +65,52 @@ fn only_a_whole_copy_has_the_brokers_metadata() {
         spoil $metadata/*290.log 3000; fails klog copy d b; said 290.log; klog verify b",
     );
 }
+
+#[test]
+fn a_deleted_log_is_reported_and_pruned_on_request() {
+    run("fill s 1 9; echo x | klog append s u-0 --create --template %v; klog copy s b; rm -r s/u-0
+        klog copy s b >out 2>&1; said 'u-0.*--prune'; [ -d b/u-0 ]
+        cp -a s bad; spoil bad/t-0/$first.log 70; fails klog copy bad b --prune; [ -d b/u-0 ]
+        klog copy s b --prune >out; said 'removed u-0'; [ ! -e b/u-0 ]; klog verify b
+        rm -r s/t-0; fails klog copy s b --prune; klog copy s b >out 2>&1; said 'no logs'; [ -d b/t-0 ]");
+}
+
+#[test]
+fn a_target_inside_the_source_and_an_unmounted_source_are_refused() {
+    run("ln -s d link; for to in d/backup-20260131 link/new/b; do fails klog copy d $to; said inside; done
+        [ ! -e d/backup-20260131 ]; [ ! -e d/new ]
+        mkdir -p unmounted/lost+found; fails klog copy unmounted b; said mounted; [ ! -e b ]");
+}
+
+#[test]
+fn a_copy_of_one_topic_says_that_it_lacks_the_positions() {
+    run(
+        "fill s 1 9; klog groups s --group g --reset-offsets --topic t --to-latest --apply
+        klog copy s b t >out 2>&1; said 'offsets.*not copied'
+        klog copy s b t __consumer_offsets >out 2>&1; never 'not copied'",
+    );
+}
+
+#[test]
+fn backups_and_quarantines_are_as_private_as_their_source() {
+    run(
+        "umask 022; open() { [ -z \"$(find \"$@\" -type f -perm /077)\" ] || return 0; return 1; }
+        chmod -R go+rX d; klog copy d b; open b/ledger-0
+        chmod go= d; klog copy d b; klog copy d new
+        for dir in {b,new}/{ledger-0,__cluster_metadata-0}; do fails open $dir; done
+        chmod 755 d; chmod 640 d/$middle; klog copy d group; [ $(stat -c %a group/$middle) = 640 ]
+        chmod 600 d/ledger-0/*; spoil d/$middle 300; cp -a d e
+        klog repair d --apply --quarantine q; [ -d q/ledger-0 ]; fails open q/ledger-0
+        rm e/.kafka_cleanshutdown e/recovery-point-offset-checkpoint; klog recover e
+        [ -d e/ledger-0/klog-quarantine ]; fails open e/ledger-0/klog-quarantine",
+    );
+}
+
+#[test]
+fn verify_reports_a_partition_that_has_vanished() {
+    run(
+        "mkdir e; mv d/ledger-0 e; klog verify d,e >out; never 'is missing, but'
+        fails klog verify d; said 'damage d/ledger-0.*checkpoints'
+        klog recover d; klog verify d >out; said 'note d/ledger-0.*metadata assigns'",
+    );
+}

@@ -187,6 +187,12 @@ pub(crate) const TARGETS: &[Target] = &[
         mutations: 1_000,
     },
     Target {
+        name: "incomplete_copy",
+        body: own_files::incomplete_copy,
+        seeds: own_files::incomplete_seeds,
+        mutations: 200,
+    },
+    Target {
         name: "roll_marker",
         body: own_files::roll_marker,
         seeds: own_files::marker_seeds,

@@ -1,4 +1,4 @@
-//! The files that klog adds to a log directory: `klog.properties`, `klog.writers`, the roll marker and the note of a move.
+//! The files that klog adds to a log directory: `klog.properties`, `klog.writers`, `klog.incomplete`, the roll marker and the note of a move.
 //!
 //! A checksum would reject nearly every mutation, so the first byte of an input can ask for a correct one to be appended.
 
@@ -25,6 +25,7 @@ const ENTRIES: u8 = 2;
 
 const PROPERTIES: &[u8] = include_bytes!("../data/klog-v1.properties");
 const WRITERS: &[u8] = include_bytes!("../data/klog-v1.writers");
+const INCOMPLETE: &[u8] = include_bytes!("../data/klog-v1.incomplete");
 const ROLL_MARKER: &[u8] = include_bytes!("../data/roll-marker-v1");
 
 fn content_of(flags: u8, rest: &[u8]) -> Vec<u8> {
@@ -227,6 +228,30 @@ pub(super) fn writer_seeds() -> Vec<Vec<u8>> {
         .concat(),
         vec![ENTRIES, 1, 10, 5, 20, 2, 30, 2, 40, 7, 50],
     ]
+}
+
+/// Input: flags, the file. Whatever it holds, it marks the directory and costs no record.
+pub(super) fn incomplete_copy(data: &[u8]) {
+    let mut choices = Choices(data);
+    let flags = choices.u8();
+    let disk = SimFs::new();
+    put_segment(&disk, LOG_DIR, 0);
+    put(
+        &disk,
+        &format!("{DIR}/klog.incomplete"),
+        &content_of(flags, choices.0),
+    );
+    let says_so = |text: &str| text.contains("incomplete copy");
+    let verdict = klog::inspect::verify::verify(&disk, DIR.as_ref(), None).unwrap();
+    assert!(verdict.flaws.iter().any(|flaw| says_so(&flaw.what)));
+    let manager = open(&disk);
+    assert!(manager.report().iter().any(|found| says_so(&found.text)));
+    assert_eq!(log_of(&manager).end_offset(), Offset(RECORDS));
+}
+
+pub(super) fn incomplete_seeds() -> Vec<Vec<u8>> {
+    let body = unsealed(INCOMPLETE).unwrap();
+    vec![[&[0], INCOMPLETE].concat(), [&[SEAL], body].concat()]
 }
 
 /// Input: flags, the file. The log crashed, and has an offset gap after each segment.

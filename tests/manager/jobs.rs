@@ -6,10 +6,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use klog::io::{FileOperation, FileWatch, WatchedFs};
-use klog::{Deadline, ErrorKind, Job, Offset, RealFs, WriteDurability};
+use klog::{BackupOptions, Deadline, ErrorKind, FindingKind, Job, Offset, RealFs, WriteDurability};
 
 use crate::support::asleep::woken;
-use crate::support::engine::{Home, fill, scan, t0};
+use crate::support::engine::{Home, fill, log, scan, t0};
 
 fn outcome(job: &Job) -> Result<(), ErrorKind> {
     job.wait(Deadline::NEVER).map_err(|e| e.kind())
@@ -84,7 +84,7 @@ fn await_flag(flag: &AtomicBool) {
 impl FileWatch for Gate {
     fn before(&self, operation: FileOperation, path: &Path) -> klog::Result<()> {
         if operation == FileOperation::Write
-            && path.extension().is_some_and(|suffix| suffix == "log")
+            && path.extension().is_some_and(|suffix| suffix == "staged")
         {
             self.is_reached.store(true, Ordering::SeqCst);
             await_flag(&self.is_open);
@@ -124,4 +124,28 @@ fn the_next_backup_completes_a_cancelled_one() {
         scan(&t0(&target.open()), 0).into_iter().flatten().count(),
         20
     );
+}
+
+#[test]
+fn a_job_overwrites_and_prunes_only_on_request() {
+    let (home, target) = (Home::new(), Home::new());
+    for (home, records) in [(&home, 3), (&target, 5)] {
+        fill(&t0(&home.open()), records);
+    }
+    fill(&log(&target.open(), "u-0"), 1);
+    let backup = |overwrite, prune| {
+        let mut options = BackupOptions::default();
+        (options.overwrite, options.prune) = (overwrite, prune);
+        let job = Job::backup_with(Arc::new(RealFs), &home.dir, &target.dir, options).unwrap();
+        let outcome = outcome(&job);
+        let mut findings = job.findings().iter();
+        let of_u =
+            findings.find(|found| found.partition.as_ref().is_some_and(|of| &*of.topic == "u"));
+        (outcome, of_u.unwrap().kind, target.dir.join("u-0").exists())
+    };
+    let refused = Err(ErrorKind::InvalidArgument);
+    assert_eq!(backup(false, true), (refused, FindingKind::Ignored, true));
+    assert_eq!(backup(true, false), (Ok(()), FindingKind::Ignored, true));
+    assert_eq!(backup(false, true), (Ok(()), FindingKind::Repaired, false));
+    assert_eq!(t0(&target.open()).end_offset(), Offset(3));
 }

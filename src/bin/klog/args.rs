@@ -207,7 +207,8 @@ pub(crate) enum Command {
     /// Copy a verified prefix of each log from SRC to DST. A broker may be running on SRC, but not on DST.
     ///
     /// Run it again to update the backup. Without partition names, a broker's metadata is copied too. The exit status is 1 if the
-    /// source is corrupt, or if a log in DST would lose records that retention or compaction did not delete.
+    /// source is corrupt, or if a log in DST would lose records that retention or compaction did not delete. An interrupted
+    /// update leaves a usable backup; an interrupted first copy is marked as incomplete until it is repeated.
     #[command(after_long_help = manual::COPY)]
     Copy(CopyArgs),
     /// Send committed records to a running Kafka cluster, exactly once (read-only).
@@ -535,6 +536,9 @@ pub(crate) struct CopyArgs {
     /// Overwrite a log in DST that is a different log, or that holds records which SRC lacks.
     #[arg(long)]
     pub(crate) force: bool,
+    /// Remove the logs in DST that SRC does not have, if everything else succeeds.
+    #[arg(long, conflicts_with = "names")]
+    pub(crate) prune: bool,
 }
 
 /// What is told of logs.

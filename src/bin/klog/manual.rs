@@ -147,6 +147,7 @@ Examples:
 pub(crate) const COPY: &str = "\
 Examples:
   klog copy /var/lib/kafka/data /mnt/copy
+  klog copy /var/lib/kafka/data /mnt/copy --prune
   klog copy /var/lib/kafka/data /mnt/copy orders-0 orders-1";
 
 pub(crate) const STAT: &str = "\

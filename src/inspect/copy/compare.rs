@@ -14,14 +14,56 @@ use crate::types::Offset;
 /// A segment of the source.
 pub(super) struct Part {
     pub(super) segment: Arc<Segment>,
-    /// The bytes before its first corrupt range.
-    pub(super) valid_bytes: u64,
-    /// The bytes at its start that the copy holds intact.
-    pub(super) same_bytes: u64,
+    pub(super) read: Read,
 }
 
-/// The source segments that this run has verified and copied, with their sizes. A retry does not read them again.
-pub(super) type Done = BTreeMap<Offset, (FileIdentity, u64)>;
+/// What reading a segment and its copy has shown.
+#[derive(Clone, Copy)]
+pub(super) struct Read {
+    /// The bytes before its first corrupt range, and the offset after them.
+    pub(super) valid_bytes: u64,
+    end: Offset,
+    /// The bytes at its start that the copy holds intact, and the offset after them.
+    pub(super) same_bytes: u64,
+    same_end: Offset,
+    /// Whether the other valid bytes have a record for every offset, so that compaction has removed none.
+    is_dense: bool,
+}
+
+/// The intact source segments that were read, by base offset, with their identity and size.
+pub(super) type Verified = BTreeMap<Offset, ((FileIdentity, u64), Read)>;
+
+/// How the segments of a copy change. The lists hold base offsets in ascending order.
+#[derive(Default)]
+pub(super) struct Layout {
+    /// The segments of the copy after the end of the source.
+    pub(super) beyond: Vec<Offset>,
+    /// The last segment of the copy, if records are appended to it.
+    pub(super) extended: Option<Offset>,
+    /// The new segments with the records that follow those.
+    pub(super) appended: Vec<Offset>,
+    /// The segments that replace everything between the first and the last of them in one swap.
+    pub(super) swapped: Vec<Offset>,
+    /// Obsolete segments at the ends of the swap, which empty ones replace so that the swap covers them.
+    pub(super) bounds: Vec<Offset>,
+    /// The other segments that the source no longer has.
+    pub(super) obsolete: Vec<Offset>,
+    /// The offset after the last batch that both sides have in the same place.
+    pub(super) shared_below: Offset,
+    /// The highest recovery point that is valid throughout the change.
+    pub(super) intact_below: Offset,
+}
+
+impl Layout {
+    pub(super) fn is_staged(&self, base: Offset) -> bool {
+        self.swapped.binary_search(&base).is_ok() || self.appended.binary_search(&base).is_ok()
+    }
+
+    pub(super) fn is_unchanged(&self) -> bool {
+        let lists = [&self.beyond, &self.appended, &self.swapped, &self.obsolete];
+        self.extended.is_none() && lists.iter().all(|list| list.is_empty())
+    }
+}
 
 /// The part of the source that can be copied.
 pub(super) struct Prefix {
@@ -44,7 +86,7 @@ pub(super) struct Existing {
 
 impl Prefix {
     /// Verifies every batch of `log`, and those of the segments `held` by the copy that should be the same.
-    pub(super) fn of(log: &Log, held: &[Arc<Segment>], done: &Done) -> Result<Self> {
+    pub(super) fn of(log: &Log, held: &[Arc<Segment>], verified: &mut Verified) -> Result<Self> {
         let mut prefix = Self {
             parts: Vec::new(),
             start: log.start_offset(),
@@ -52,46 +94,132 @@ impl Prefix {
             corruption: None,
         };
         for (segment, limit) in with_limits(log.segments().as_slice(), log.end_offset()) {
-            let (base, size) = (segment.base_offset(), segment.size_bytes());
-            let mut part = Part {
-                segment: Arc::clone(segment),
-                valid_bytes: size,
-                same_bytes: size,
+            let base = segment.base_offset();
+            let version = (segment.file().identity()?, segment.size_bytes());
+            let read = match verified.get(&base) {
+                Some((known, read)) if *known == version => *read,
+                _ => prefix.verify(segment, limit, twin(held, base))?,
             };
-            if done.get(&base) != Some(&(segment.file().identity()?, size)) {
-                let twin = held.binary_search_by_key(&base, |s| s.base_offset()).ok();
-                prefix.verify(&mut part, limit, twin.map(|at| &*held[at]))?;
-            }
-            prefix.parts.push(part);
+            let segment = Arc::clone(segment);
+            prefix.parts.push(Part { segment, read });
             if prefix.corruption.is_some() {
                 break;
             }
+            verified.insert(base, (version, read));
         }
         Ok(prefix)
     }
 
-    fn verify(&mut self, part: &mut Part, limit: Offset, twin: Option<&Segment>) -> Result<()> {
-        let mut reader = part.segment.reader(limit, Consumer::Inspection);
+    fn verify(&mut self, segment: &Segment, limit: Offset, twin: Option<&Segment>) -> Result<Read> {
+        let mut reader = segment.reader(limit, Consumer::Inspection);
         let mut twin = twin.map(|twin| twin.reader(limit, Consumer::Inspection));
-        part.same_bytes = 0;
+        let mut read = Read {
+            valid_bytes: 0,
+            end: segment.base_offset(),
+            same_bytes: 0,
+            same_end: segment.base_offset(),
+            is_dense: true,
+        };
         loop {
             match reader.step()? {
-                Step::Batch(batch) => match twin.as_mut().map(BatchReader::step).transpose()? {
-                    Some(Step::Batch(held)) if held.header == batch.header => {
-                        part.same_bytes = batch.end();
+                Step::Batch(batch) => {
+                    let (header, end) = (batch.header, batch.header.last_offset.next());
+                    match twin.as_mut().map(BatchReader::step).transpose()? {
+                        Some(Step::Batch(held)) if held.header == header => {
+                            (read.same_bytes, read.same_end) = (batch.end(), end);
+                        }
+                        _ => {
+                            twin = None;
+                            read.is_dense &= i64::from(header.record_count) == end - read.end;
+                        }
                     }
-                    _ => twin = None,
-                },
+                    (read.valid_bytes, read.end) = (batch.end(), end);
+                }
                 Step::Corrupt(lost) => {
-                    part.valid_bytes = lost.bytes.start;
                     self.end = lost.offsets.start;
                     self.start = self.start.min(self.end);
-                    self.corruption = Some(part.segment.error_of(&lost));
-                    return Ok(());
+                    self.corruption = Some(segment.error_of(&lost));
+                    return Ok(read);
                 }
-                Step::End => return Ok(()),
+                Step::End => return Ok(read),
             }
         }
+    }
+
+    /// Plans the change from the segments `held` to these.
+    pub(super) fn layout(&self, held: &[Arc<Segment>], overwrites: bool) -> Layout {
+        let base = |part: &Part| part.segment.base_offset();
+        let has_twin_of = |part: &Part, bytes| {
+            twin(held, base(part)).is_some_and(|twin| twin.size_bytes() == bytes)
+        };
+        let shared = self.parts.iter().filter(|part| part.read.same_bytes > 0);
+        let mut layout = Layout {
+            shared_below: shared
+                .map(|part| part.read.same_end)
+                .max()
+                .unwrap_or(Offset::NONE),
+            intact_below: self.end,
+            ..Layout::default()
+        };
+        // A part of the new records is a state of the source only if compaction has removed none of them.
+        let last_held = held.last().map(|segment| segment.base_offset());
+        let at = self
+            .parts
+            .iter()
+            .position(|part| Some(base(part)) == last_held);
+        let (mut head, tail) = self.parts.split_at(at.unwrap_or(self.parts.len()));
+        match tail {
+            [first, rest @ ..]
+                if !overwrites
+                    && has_twin_of(first, first.read.same_bytes)
+                    && tail.iter().all(|part| part.read.is_dense)
+                    && tail
+                        .iter()
+                        .zip(rest)
+                        .all(|(part, next)| part.read.end == base(next)) =>
+            {
+                layout.extended =
+                    Some(base(first)).filter(|_| first.read.valid_bytes > first.read.same_bytes);
+                layout.appended = rest.iter().map(base).collect();
+                layout.intact_below = first.read.same_end;
+            }
+            _ => head = &self.parts,
+        }
+        let (first, last) = (self.parts.first().map(base), self.parts.last().map(base));
+        let mut changed = Vec::new();
+        for gone in held.iter().map(|segment| segment.base_offset()) {
+            if self.part(gone).is_some() {
+                continue;
+            }
+            if Some(gone) > last && gone >= self.end {
+                layout.beyond.push(gone);
+            } else {
+                layout.obsolete.push(gone);
+                // Retention can be followed segment by segment.
+                if Some(gone) > first || first.is_some_and(|first| twin(held, first).is_none()) {
+                    changed.push(gone);
+                }
+            }
+        }
+        let is_same = |part: &Part| {
+            has_twin_of(part, part.read.valid_bytes)
+                && part.read.same_bytes == part.read.valid_bytes
+        };
+        changed.extend(head.iter().filter(|part| !is_same(part)).map(base));
+        if let (Some(&low), Some(&high)) = (changed.iter().min(), changed.iter().max()) {
+            let swapped = head
+                .iter()
+                .filter(|part| (low..=high).contains(&base(part)));
+            let reach = swapped.clone().map(|part| part.read.end).max();
+            layout.swapped = swapped.map(base).collect();
+            layout.bounds = [low, high].into();
+            layout.bounds.dedup();
+            layout
+                .bounds
+                .retain(|at| self.part(*at).is_none() && (*at == low || Some(*at) >= reach));
+            layout.intact_below = layout.intact_below.min(low);
+        }
+        layout
     }
 
     pub(super) fn part(&self, base: Offset) -> Option<&Part> {
@@ -112,7 +240,7 @@ impl Prefix {
         for (segment, limit) in with_limits(held, Offset::MAX) {
             let same_bytes = self
                 .part(segment.base_offset())
-                .map_or(0, |part| part.same_bytes);
+                .map_or(0, |part| part.read.same_bytes);
             existing.has_batches |= segment.size_bytes() > 0;
             existing.overlaps |= same_bytes > 0;
             if same_bytes == segment.size_bytes() {
@@ -145,6 +273,11 @@ impl Prefix {
         }
         Ok(existing)
     }
+}
+
+fn twin(held: &[Arc<Segment>], base: Offset) -> Option<&Segment> {
+    let at = held.binary_search_by_key(&base, |segment| segment.base_offset());
+    at.ok().map(|at| &*held[at])
 }
 
 /// Returns whether the cleaner could have turned `old` into `new`. It keeps the offset range and the producer of a batch.
@@ -195,18 +328,13 @@ impl Headers<'_> {
                 .flatten();
             self.current = next.map(|batch| batch.header);
             if next.is_none() {
-                let Some(Part {
-                    segment,
-                    valid_bytes,
-                    ..
-                }) = self.parts.split_off_first()
-                else {
+                let Some(Part { segment, read }) = self.parts.split_off_first() else {
                     break;
                 };
                 let room = segment.base_offset()..Offset::MAX;
                 self.reader = Some(BatchReader::of_file(
                     segment.file(),
-                    *valid_bytes,
+                    read.valid_bytes,
                     room,
                     Consumer::Lookup,
                 ));

@@ -1,128 +1,142 @@
 //! Copies what a broker needs besides its partitions: `meta.properties` and the KRaft metadata log.
 
+use std::ffi::OsString;
 use std::path::Path;
-use std::sync::Arc;
 
-use super::{OnConflict, Run};
-use crate::config::Resolved;
+use super::install::store;
+use super::{OVERWRITE, Run};
 use crate::error::{Error, Result};
 use crate::format::meta_properties;
 use crate::format::names::{CLUSTER_METADATA_TOPIC, REMOTE_INDEX_CACHE};
 use crate::inspect::verify::kraft::{BOOTSTRAP, QUORUM_STATE, check_snapshot, snapshot_end};
+use crate::inspect::view::View;
 use crate::io::{
-    OpenMode, SystemClock, copy_to_file, exists, read_file, remove_file_if_exists, replace_file,
+    Audience, FileSystem, OpenMode, copy_to_file, exists, read_file, remove_file_if_exists,
 };
-use crate::log::{DirHealth, HighWatermark, LoadOptions, Log, LogPlace, Shutdown};
-use crate::types::{Offset, TopicPartition};
+use crate::types::TopicPartition;
+
+/// What the metadata log has besides segments.
+pub(super) struct Extras {
+    snapshots: Vec<OsString>,
+    quorum_state: Option<Vec<u8>>,
+}
 
 impl Run<'_> {
     /// Runs after the partitions were copied, so that the metadata knows all of them.
-    pub(super) fn copy_metadata(&self, config: &Resolved) -> Result<()> {
-        let fs = &*self.fs;
-        let meta = read_file(fs, &self.source.join(meta_properties::FILE))?;
-        let meta_path = self.target.join(meta_properties::FILE);
+    pub(super) fn copy_metadata(&mut self, from: usize) -> Result<()> {
+        let source = &self.selection.dirs[from];
+        let meta = read_file(&*self.fs, &source.join(meta_properties::FILE))?;
+        if !self.sources[from].is_mirrored {
+            if meta.is_some() {
+                let text = "meta.properties and __cluster_metadata-0 are not copied, because the target has another \
+                            layout; a full backup needs one target for each source directory";
+                self.warn(source, None, text);
+            }
+            return Ok(());
+        }
+        let (pooled, target) = (
+            self.targets[from].fs.clone(),
+            self.targets[from].path.clone(),
+        );
+        let (fs, meta_path) = (&*pooled, target.join(meta_properties::FILE));
         if let (Some(new), Some(old)) = (&meta, read_file(fs, &meta_path)?)
-            && self.on_conflict == OnConflict::Refuse
+            && !self.options.overwrite
             && meta_properties::parse(&old)
                 .is_ok_and(|old| meta_properties::parse(new).ok() != Some(old))
         {
             return Err(Error::invalid_argument(format!(
                 "{} describes another log directory, so the broker's metadata was not copied; \
-                 name the partitions to copy only those, or pass --force to overwrite it",
+                 name the partitions to copy only those, or overwrite it with {OVERWRITE}",
                 meta_path.display()
             )));
         }
         let partition = TopicPartition::new(CLUSTER_METADATA_TOPIC, 0);
-        if exists(fs, &self.source.join(partition.to_string()))? {
-            self.copy_metadata_log(&partition, config)?;
+        if exists(fs, &source.join(partition.to_string()))?
+            && let Some(staged) = self.stage(from, from, &partition)?
+        {
+            self.targets[from].install(&staged)?;
+            staged.corruption.map_or(Ok(()), Err)?;
         }
-        if exists(fs, &self.source.join(BOOTSTRAP))? {
-            self.copy_snapshot(Path::new(BOOTSTRAP))?;
+        let bootstrap = source.join(BOOTSTRAP);
+        if exists(fs, &bootstrap)? {
+            copy_snapshot(
+                fs,
+                &bootstrap,
+                fs,
+                &target.join(BOOTSTRAP),
+                self.options.overwrite,
+            )?;
         }
         // It marks the logs as tiered where the metadata is stored elsewhere.
-        if exists(fs, &self.source.join(REMOTE_INDEX_CACHE))? {
-            fs.create_dir(&self.target.join(REMOTE_INDEX_CACHE))?;
+        if exists(fs, &source.join(REMOTE_INDEX_CACHE))? {
+            fs.create_dir(&target.join(REMOTE_INDEX_CACHE))?;
         }
-        meta.map_or(Ok(()), |meta| replace_file(fs, &meta_path, &meta))
-    }
-
-    fn copy_metadata_log(&self, partition: &TopicPartition, config: &Resolved) -> Result<()> {
-        let fs = &*self.fs;
-        let name = partition.to_string();
-        let place = |root: &Path| LogPlace {
-            partition: partition.clone(),
-            dir: root.join(&name),
-            fs: Arc::clone(&self.fs),
-            clock: Arc::new(SystemClock),
-            health: Arc::new(DirHealth::new(root.to_path_buf())),
-        };
-        // Kafka keeps no checkpoints for this log and recovers all of it at each start.
-        let options = LoadOptions {
-            shutdown: Shutdown::Unclean,
-            recovery_point: Offset::ZERO,
-            log_start: Offset::ZERO,
-            config: Arc::clone(config.log_config(&partition.topic)),
-            producer_expiration_ms: config.broker.producer_id_expiration_ms,
-            high_watermark: HighWatermark::FollowsEnd,
-            progress: None,
-            spare_threads: Arc::default(),
-            new_name: None,
-        };
-        let (log, _) = Log::follow(place(self.source), &options)?;
-        log.published().check_not_blocked()?;
-        let snapshots = |root: &Path| -> Result<Vec<_>> {
-            let names = fs
-                .list(&root.join(&name))?
-                .into_iter()
-                .map(|entry| entry.name);
-            Ok(names
-                .filter(|file| snapshot_end(file).is_some())
-                .map(|file| Path::new(&name).join(file))
-                .collect())
-        };
-        // Following the source deletes old segments of the copy, which only a valid snapshot can replace.
-        for snapshot in snapshots(self.source)? {
-            unless_deleted(check_snapshot(fs, &self.source.join(snapshot)))?;
-        }
-        let (_, corruption) = self.copy_log(&log, || log.refresh(None).map(drop))?;
-        let current = snapshots(self.source)?;
-        for snapshot in &current {
-            unless_deleted(self.copy_snapshot(snapshot))?;
-        }
-        let state = Path::new(&name).join(QUORUM_STATE);
-        if let Some(content) = read_file(fs, &self.source.join(&state))? {
-            replace_file(fs, &self.target.join(&state), &content)?;
-        }
-        fs.sync_dir(&self.target.join(&name))?;
-        for old in snapshots(self.target)?
-            .iter()
-            .filter(|old| !current.contains(old))
-        {
-            remove_file_if_exists(fs, &self.target.join(old))?;
-        }
-        Log::open(place(self.target), &options)?.0.close()?;
-        corruption.map_or(Ok(()), Err)
-    }
-
-    fn copy_snapshot(&self, relative: &Path) -> Result<()> {
-        let (fs, from, to) = (
-            &*self.fs,
-            self.source.join(relative),
-            self.target.join(relative),
-        );
-        // The content of a snapshot never changes.
-        if self.on_conflict == OnConflict::Refuse && check_snapshot(fs, &to).is_ok() {
-            return Ok(());
-        }
-        check_snapshot(fs, &from)?;
-        let file = fs.open(&from, OpenMode::Read)?;
-        let staged = to.with_extension("checkpoint.part");
-        copy_to_file(fs, &*file, 0..file.len()?, &staged)?;
-        fs.rename(&staged, &to)
+        meta.map_or(Ok(()), |meta| store(fs, &meta_path, &meta))?;
+        fs.sync_dir(&target)?;
+        self.targets[from].mark_complete(meta_properties::FILE);
+        Ok(())
     }
 }
 
-/// A running broker deletes old snapshots.
-fn unless_deleted(outcome: Result<()>) -> Result<()> {
-    outcome.or_else(|e| if e.is_not_found() { Ok(()) } else { Err(e) })
+fn snapshots(fs: &dyn FileSystem, dir: &Path) -> Result<Vec<OsString>> {
+    let names = fs.list(dir)?.into_iter().map(|entry| entry.name);
+    Ok(names.filter(|name| snapshot_end(name).is_some()).collect())
+}
+
+/// Copies the snapshots into `dir`. They come before the segments, because only they can replace the deleted ones.
+pub(super) fn stage(
+    view: &View<'_>,
+    fs: &dyn FileSystem,
+    dir: &Path,
+    overwrites: bool,
+) -> Result<Extras> {
+    let source = &*view.files;
+    let snapshots = snapshots(source, &view.dir)?;
+    for name in &snapshots {
+        copy_snapshot(
+            source,
+            &view.dir.join(name),
+            fs,
+            &dir.join(name),
+            overwrites,
+        )?;
+    }
+    fs.sync_dir(dir)?;
+    Ok(Extras {
+        snapshots,
+        quorum_state: read_file(source, &view.dir.join(QUORUM_STATE))?,
+    })
+}
+
+impl Extras {
+    pub(super) fn install(&self, fs: &dyn FileSystem, dir: &Path) -> Result<()> {
+        if let Some(content) = &self.quorum_state {
+            store(fs, &dir.join(QUORUM_STATE), content)?;
+        }
+        for old in snapshots(fs, dir)? {
+            if !self.snapshots.contains(&old) {
+                remove_file_if_exists(fs, &dir.join(old))?;
+            }
+        }
+        Ok(())
+    }
+}
+
+fn copy_snapshot(
+    source: &dyn FileSystem,
+    from: &Path,
+    fs: &dyn FileSystem,
+    to: &Path,
+    overwrites: bool,
+) -> Result<()> {
+    check_snapshot(source, from)?;
+    let audience = Audience::of(source, from.ancestors().take(2))?;
+    // The content of a snapshot never changes.
+    if !overwrites && check_snapshot(fs, to).is_ok() {
+        return audience.restrict(fs, to);
+    }
+    let file = source.open(from, OpenMode::Read)?;
+    let staged = to.with_extension("checkpoint.part");
+    copy_to_file(fs, &*file, 0..file.len()?, &staged, audience)?;
+    fs.rename(&staged, to)
 }

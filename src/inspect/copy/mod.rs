@@ -1,26 +1,41 @@
 //! Backups of logs, also while their owner runs. Each copy is a verified prefix of its log, shut down cleanly.
 //!
-//! Both sides are read and compared first (`compare`); only what is new is written (`log`). If the owner deletes or replaces
-//! segments meanwhile, that log is copied again. Finally the copy is recovered, which builds its indexes.
+//! A log is read through a stable view and compared with its copy (`compare`). What is new is written beside the copy
+//! (`stage`), and only then becomes part of it (`install`). The committed offsets are staged before all other logs and
+//! installed after them, so they are never ahead of a record.
 
 mod checkpoints;
 mod compare;
+mod install;
 mod kraft;
-mod log;
+mod stage;
+mod target;
 
-use std::cell::{Cell, RefCell};
-use std::path::Path;
+use std::collections::BTreeSet;
+use std::os::unix::ffi::OsStrExt;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use super::view::{Base, LiveDir, holders, partitions};
+use super::{Selection, ensure_is_dir, is_within};
 use crate::config::Resolved;
 use crate::error::{Error, ErrorKind, Result};
-use crate::format::marker;
-use crate::io::{FileSystem, PooledFs, create_dir_all, remove_file_if_exists};
-use crate::log::{Finding, FindingKind};
-use crate::manager::{Manager, ManagerOptions};
+use crate::format::checkpoint::RECOVERY_POINT_FILE;
+use crate::format::crc::crc32c;
+use crate::format::incomplete::{self, Incomplete};
+use crate::format::meta_properties;
+use crate::format::names::{DirKind, classify_dir, parse_topic_partition};
+use crate::format::offset_commit::OFFSETS_TOPIC;
+use crate::io::{EntryKind, FileSystem, absolute, exists};
+use crate::log::{Finding, FindingKind, check_link};
+use crate::manager::{BrokerView, StoredTopics, read_incomplete};
 use crate::types::{Offset, TopicPartition};
 
-use checkpoints::Checkpoints;
+use stage::Staged;
+use target::Target;
+
+/// How each error names the choice to overwrite.
+const OVERWRITE: &str = "--force, or the library's overwrite option";
 
 /// What became of a log's copy.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -49,6 +64,28 @@ pub enum OnConflict {
     Overwrite,
 }
 
+/// What a backup may destroy in its target. By default it only follows the source's retention and compaction.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct BackupOptions {
+    /// Replace a log that is another log of the same name, or that holds records which the source lacks.
+    pub overwrite: bool,
+    /// Remove the logs that the source does not have, if everything else succeeds.
+    pub prune: bool,
+}
+
+/// What a backup has done. It is complete only if no finding is [`FindingKind::Failed`].
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Backup {
+    /// The logs that were copied or found up to date.
+    pub copied: Vec<Copied>,
+    /// The logs that were pruned.
+    pub removed: Vec<TopicPartition>,
+    /// Failures, warnings, and what recovery would do to the source.
+    pub findings: Vec<Finding>,
+}
+
 /// Copies the logs of `source`, or those named, into `target`, which is created if necessary. Logs that `target` holds are
 /// brought up to date; others in it are left alone. Without names, a broker's metadata is copied too.
 ///
@@ -72,117 +109,423 @@ pub fn copy_with(
     config: &Arc<Resolved>,
     on_conflict: OnConflict,
 ) -> Result<(Vec<Copied>, Vec<Finding>)> {
-    let from = super::open_for_reading(fs, source, only, config)?;
-    only.iter()
-        .try_for_each(|partition| from.log(partition).map(drop))?;
-    create_dir_all(&**fs, target)?;
-    if fs.canonicalize(source)? == fs.canonicalize(target)? {
-        return Err(Error::invalid_argument(
-            "a directory cannot be copied onto itself",
-        ));
-    }
-    let lock = super::lock(&**fs, target)?;
-    // The source has a pool of its own.
-    let pooled: Arc<dyn FileSystem> = Arc::new(PooledFs::new(Arc::clone(fs), 8));
-    let run = Run {
-        checkpoints: RefCell::new(Checkpoints::read(&pooled, source, target, from.logs())?),
-        fs: pooled,
-        source,
-        target,
-        on_conflict,
-        has_written: Cell::new(false),
+    let options = BackupOptions {
+        overwrite: on_conflict == OnConflict::Overwrite,
+        prune: false,
     };
-    let mut findings = from.report().to_vec();
-    let mut done = Vec::new();
-    for log in from.logs() {
-        let failure = match run.copy_log(&log, || from.refresh_log(&log)) {
-            Ok((copied, corruption)) => {
-                let end = copied.end;
-                done.push(copied);
-                corruption.map(|e| {
-                    e.context(format_args!(
-                        "the copy is incomplete and ends at offset {end}"
-                    ))
-                })
-            }
-            // Its owner deleted it meanwhile.
-            Err(e) if e.kind() == ErrorKind::UnknownTopicOrPartition && only.is_empty() => None,
-            Err(e) => Some(e),
+    let done = Selection::in_dir(source, only).copy(fs, &[target.to_owned()], config, options)?;
+    Ok((done.copied, done.findings))
+}
+
+impl Selection {
+    /// As [`copy`], for the selected logs. Directories and `targets` are paired in order, except that a log stays in the
+    /// target that already holds it.
+    pub fn copy(
+        &self,
+        fs: &Arc<dyn FileSystem>,
+        targets: &[PathBuf],
+        config: &Resolved,
+        options: BackupOptions,
+    ) -> Result<Backup> {
+        let resolve = |dirs: &[PathBuf]| {
+            dirs.iter()
+                .map(|dir| absolute(dir))
+                .collect::<Result<Vec<_>>>()
         };
-        findings.extend(failure.map(|e| run.failure(Some(log.partition()), &e)));
-    }
-    run.checkpoints.borrow_mut().finish()?;
-    // The copy needs as many descriptors, and as much memory.
-    drop(from);
-    if only.is_empty() {
-        findings.extend(
-            run.copy_metadata(config)
-                .err()
-                .map(|e| run.failure(None, &e)),
-        );
-        run.checkpoints.borrow_mut().finish()?;
-    }
-    // Opening takes it again.
-    drop(lock);
-    if run.has_written.get()
-        || findings
+        self.dirs
             .iter()
-            .all(|finding| finding.kind != FindingKind::Failed)
-    {
-        let copy = Manager::open(ManagerOptions {
-            fs: Arc::clone(fs),
-            ..super::load_options(vec![target.to_path_buf()], config)
-        })?;
-        findings.extend(
-            copy.report()
-                .iter()
-                .filter(|finding| finding.status.is_some())
-                .cloned(),
-        );
-        for copied in &mut done {
-            let info = copy.log(&copied.partition)?.info();
-            if info.log_end_offset < copied.end {
-                let text = format!(
-                    "the copy ends at offset {}, not {}; copy it again",
-                    info.log_end_offset, copied.end
-                );
-                findings.push(run.failure(Some(&copied.partition), &Error::corrupt(text)));
-            }
-            (copied.start, copied.end, copied.segments) =
-                (info.log_start_offset, info.log_end_offset, info.segments);
-        }
-        copy.close()?;
+            .try_for_each(|dir| ensure_is_dir(&**fs, dir))?;
+        let selection = Self::new(resolve(&self.dirs)?, self.only.clone());
+        Run::start(fs, &selection, &resolve(targets)?, config, options)?.finish()
     }
-    Ok((done, findings))
+
+    /// Returns the logs to copy, or the mistake that the arguments show.
+    fn check_copy(
+        &self,
+        fs: &dyn FileSystem,
+        targets: &[PathBuf],
+        options: BackupOptions,
+    ) -> Result<BTreeSet<TopicPartition>> {
+        let invalid = |text: String| Err(Error::invalid_argument(text));
+        if self.dirs.is_empty() || targets.is_empty() {
+            return invalid("a copy needs a source and a target directory".to_owned());
+        }
+        let mut all = partitions(fs, &self.dirs)?;
+        if options.prune && (!self.only.is_empty() || all.is_empty()) {
+            return invalid(
+                "cannot prune: that needs a whole source with at least one log".to_owned(),
+            );
+        }
+        for source in &self.dirs {
+            for target in targets {
+                let (from, to) = (source.display(), target.display());
+                let holds_source = exists(fs, target)? && is_within(fs, source, target)?;
+                match (is_within(fs, target, source)?, holds_source) {
+                    (true, true) => {
+                        return invalid("a directory cannot be copied onto itself".to_owned());
+                    }
+                    (true, false) => {
+                        return invalid(format!(
+                            "{to} is inside the log directory {from}, where it would be taken for a partition or stop a broker; choose a target outside it"
+                        ));
+                    }
+                    (false, true) if options.prune => {
+                        return invalid(format!(
+                            "cannot prune {to}, because it contains the source {from}"
+                        ));
+                    }
+                    _ => {}
+                }
+            }
+            if !is_log_dir(fs, source)? {
+                let text = format!(
+                    "{} holds no logs and is not a log directory; check the path, and that its volume is mounted",
+                    source.display()
+                );
+                return Err(Error::new(ErrorKind::LogDirNotFound, text));
+            }
+        }
+        if let Some(missing) = self.only.iter().find(|partition| !all.contains(partition)) {
+            let text = format!("there is no log {missing}");
+            return Err(Error::new(ErrorKind::UnknownTopicOrPartition, text));
+        }
+        all.retain(self.filter());
+        for partition in &all {
+            if holders(fs, &self.dirs, partition)?.len() > 1 {
+                return invalid(format!(
+                    "two source directories hold {partition}; `klog verify` names them"
+                ));
+            }
+        }
+        Ok(all)
+    }
 }
 
+/// Whether klog or a broker has ever used a directory.
+fn is_log_dir(fs: &dyn FileSystem, dir: &Path) -> Result<bool> {
+    let own = [RECOVERY_POINT_FILE, meta_properties::FILE, incomplete::FILE];
+    let mut entries = fs.list(dir)?.into_iter();
+    let is_used = entries.any(|entry| {
+        own.iter().any(|name| entry.name == *name) || classify_dir(&entry.name) != DirKind::Unknown
+    });
+    Ok(is_used || fs.is_locked(&dir.join(".lock"))?)
+}
+
+fn is_offsets(partition: &TopicPartition) -> bool {
+    &*partition.topic == OFFSETS_TOPIC
+}
+
+/// A directory to copy from.
+struct Source {
+    live: LiveDir<'static>,
+    /// Identifies it in `klog.incomplete`.
+    hash: u32,
+    /// What it lacks of the selected logs, because it is an unfinished copy itself.
+    unfinished: Incomplete,
+    /// Whether it has a target of its own that receives all its logs.
+    is_mirrored: bool,
+}
+
+/// One backup.
 struct Run<'a> {
+    /// For the sources.
     fs: Arc<dyn FileSystem>,
-    source: &'a Path,
-    target: &'a Path,
-    on_conflict: OnConflict,
-    has_written: Cell<bool>,
-    checkpoints: RefCell<Checkpoints>,
+    selection: &'a Selection,
+    config: &'a Resolved,
+    options: BackupOptions,
+    sources: Vec<Source>,
+    targets: Vec<Target>,
+    topics: StoredTopics,
+    planned: BTreeSet<TopicPartition>,
+    has_failed: bool,
+    done: Backup,
 }
 
-impl Run<'_> {
-    fn failure(&self, partition: Option<&TopicPartition>, error: &Error) -> Finding {
-        Finding {
+impl<'a> Run<'a> {
+    /// Checks the arguments, locks the targets, and marks those that start from nothing as incomplete.
+    fn start(
+        base: &Arc<dyn FileSystem>,
+        selection: &'a Selection,
+        paths: &[PathBuf],
+        config: &'a Resolved,
+        options: BackupOptions,
+    ) -> Result<Self> {
+        let (fs, Selection { dirs, only }) = (super::pooled(base), selection);
+        let planned = selection.check_copy(&*fs, paths, options)?;
+        let topics: BTreeSet<_> = only.iter().map(|partition| &partition.topic).collect();
+        let mut sources = Vec::new();
+        for dir in dirs {
+            let mut unfinished = read_incomplete(&*fs, dir)?;
+            unfinished.retain(|name| {
+                only.is_empty()
+                    || parse_topic_partition(name).is_some_and(|of| topics.contains(&of.topic))
+            });
+            sources.push(Source {
+                live: LiveDir::new(Base::Pooled(Arc::clone(&fs)), dir, false),
+                hash: crc32c(fs.canonicalize(dir)?.as_os_str().as_bytes()),
+                unfinished,
+                is_mirrored: only.is_empty() && dirs.len() <= paths.len(),
+            });
+        }
+        let mut targets: Vec<Target> = Vec::new();
+        for (index, path) in paths.iter().enumerate() {
+            if index < dirs.len() || exists(&*fs, path)? {
+                targets.push(Target::open(base, path)?);
+            }
+        }
+        let mut run = Self {
+            topics: StoredTopics::new(BrokerView::read(&*fs, dirs, &config.broker)),
+            fs,
+            selection,
+            config,
+            options,
+            sources,
+            targets,
+            planned,
+            has_failed: false,
+            done: Backup::default(),
+        };
+        run.announce()?;
+        Ok(run)
+    }
+
+    /// Records in each target what it lacks until this run has finished.
+    fn announce(&mut self) -> Result<()> {
+        let (fs, dirs) = (Arc::clone(&self.fs), &self.selection.dirs);
+        let mut missing = vec![Vec::new(); self.targets.len()];
+        let mut is_update = vec![false; self.targets.len()];
+        for partition in &self.planned {
+            let Some(&from) = holders(&*fs, dirs, partition)?.first() else {
+                continue;
+            };
+            let to = self.target_for(from, partition);
+            self.sources[from].is_mirrored &= to == from;
+            if self.targets[to].holds(partition) {
+                is_update[to] = true;
+            } else {
+                missing[to].push((partition.to_string(), self.sources[from].hash));
+            }
+            self.targets[to].checkpoints.expect(partition);
+        }
+        for (from, source) in self.sources.iter().enumerate() {
+            let to = from % self.targets.len();
+            let has_meta = |dir: &Path| exists(&*fs, &dir.join(meta_properties::FILE));
+            if source.is_mirrored && has_meta(&dirs[from])? && !has_meta(&self.targets[to].path)? {
+                missing[to].push((meta_properties::FILE.to_owned(), source.hash));
+            }
+            let inherited = source
+                .unfinished
+                .names()
+                .map(|name| (name.to_owned(), source.hash));
+            self.targets[to].mark_incomplete(inherited)?;
+        }
+        for ((target, missing), is_update) in self.targets.iter_mut().zip(missing).zip(is_update) {
+            // After an interrupted update, a missing log is part of the earlier state.
+            if !is_update || target.is_incomplete() {
+                target.mark_incomplete(missing)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn target_for(&self, source: usize, partition: &TopicPartition) -> usize {
+        let holder = self
+            .targets
+            .iter()
+            .position(|target| target.holds(partition));
+        holder.unwrap_or(source % self.targets.len())
+    }
+
+    fn finish(mut self) -> Result<Backup> {
+        self.report_sources()?;
+        self.copy_logs()?;
+        if self.selection.only.is_empty() {
+            for from in 0..self.sources.len() {
+                if let Err(e) = self.copy_metadata(from) {
+                    self.fail(from % self.targets.len(), None, &e);
+                }
+            }
+            self.report_deleted()?;
+        }
+        let is_whole = self.selection.only.is_empty() && !self.has_failed;
+        for target in &mut self.targets {
+            target.finish(&self.sources, is_whole)?;
+        }
+        self.done
+            .copied
+            .sort_by(|a, b| a.partition.cmp(&b.partition));
+        Ok(self.done)
+    }
+
+    fn copy_logs(&mut self) -> Result<()> {
+        let mut waiting = Vec::new();
+        let (offsets, mut others): (BTreeSet<_>, BTreeSet<_>) =
+            self.planned.iter().cloned().partition(is_offsets);
+        for partition in &offsets {
+            match self.stage_log(partition) {
+                // In a restore the positions move back, which must precede the records.
+                Some((to, staged)) if staged.overwrites => self.install(to, &staged),
+                staged => waiting.extend(staged),
+            }
+        }
+        if self.selection.only.is_empty() {
+            // The staged positions may rely on records in a log that was created since the start.
+            let now = partitions(&*self.fs, &self.selection.dirs)?;
+            others.extend(now.into_iter().filter(|partition| !is_offsets(partition)));
+        }
+        for partition in &others {
+            if let Some((to, staged)) = self.stage_log(partition) {
+                self.install(to, &staged);
+            }
+        }
+        let has_failed = self.has_failed;
+        for (to, staged) in waiting {
+            let target = &self.targets[to];
+            if has_failed && !(staged.is_new && target.is_incomplete()) {
+                target.discard(&staged.copied.partition);
+                let text = "the committed offsets are not updated, because they may be ahead of a log that failed";
+                self.warn(&target.path.clone(), Some(&staged.copied.partition), text);
+            } else {
+                self.install(to, &staged);
+            }
+        }
+        Ok(())
+    }
+
+    /// Stages a log from whichever directory holds it. Returns the index of its target, or `None` if it has failed or was
+    /// deleted.
+    fn stage_log(&mut self, partition: &TopicPartition) -> Option<(usize, Staged)> {
+        let (fs, dirs) = (Arc::clone(&self.fs), &self.selection.dirs);
+        let mut to = self.target_for(0, partition);
+        let mut follow = || {
+            while let Some(&from) = holders(&*fs, dirs, partition)?.first() {
+                to = self.target_for(from, partition);
+                if let Some(staged) = self.stage(from, to, partition)? {
+                    return Ok(Some(staged));
+                }
+            }
+            let (name, kind) = (partition.to_string().into(), EntryKind::Other);
+            let entry = crate::io::DirEntry { name, kind };
+            for dir in dirs {
+                if fs.list(dir)?.contains(&entry) {
+                    check_link(&*fs, dir, &entry)?;
+                }
+            }
+            if self.selection.only.is_empty() {
+                return Ok(None);
+            }
+            let text = format!("the log {partition} was deleted meanwhile");
+            Err(Error::new(ErrorKind::UnknownTopicOrPartition, text))
+        };
+        match follow() {
+            Ok(Some(staged)) => return Some((to, staged)),
+            Ok(None) => {}
+            Err(e) => self.fail(to, Some(partition), &e),
+        }
+        None
+    }
+
+    fn install(&mut self, to: usize, staged: &Staged) {
+        let partition = &staged.copied.partition;
+        match self.targets[to].install(staged) {
+            Ok(copied) => {
+                if let Some(e) = staged.corruption.clone() {
+                    let e = e.context(format_args!(
+                        "the copy is incomplete and ends at offset {}",
+                        copied.end
+                    ));
+                    self.fail(to, Some(partition), &e);
+                }
+                self.done.copied.push(copied);
+            }
+            Err(e) => self.fail(to, Some(partition), &e),
+        }
+    }
+
+    /// Reports what the sources lack, and what is left behind in them.
+    fn report_sources(&mut self) -> Result<()> {
+        let Selection { dirs, only } = self.selection;
+        for (from, dir) in dirs.iter().enumerate() {
+            let source = &self.sources[from];
+            if !source.unfinished.is_empty() {
+                self.done.findings.push(Finding {
+                    kind: FindingKind::Failed,
+                    dir: dir.clone(),
+                    partition: None,
+                    status: Some(ErrorKind::CorruptState),
+                    text: source.unfinished.to_string(),
+                });
+            }
+            let entries = self.fs.list(dir)?;
+            let kinds = entries
+                .iter()
+                .map(|entry| (entry, classify_dir(&entry.name)));
+            let mut has_other_offsets = false;
+            for (entry, kind) in kinds.filter(|(entry, _)| entry.kind == EntryKind::Dir) {
+                match kind {
+                    DirKind::Unknown => {
+                        let text = format!(
+                            "left {} alone: no directory of Kafka's",
+                            entry.name.display()
+                        );
+                        self.warn(dir, None, &text);
+                    }
+                    DirKind::Log(log) => has_other_offsets |= is_offsets(&log),
+                    _ => {}
+                }
+            }
+            if has_other_offsets && !only.is_empty() && !only.iter().any(is_offsets) {
+                let text = format!(
+                    "the committed offsets of consumer groups are not copied; to copy those of all topics, name {OFFSETS_TOPIC} too"
+                );
+                self.warn(dir, None, &text);
+            }
+        }
+        if self.planned.is_empty() {
+            self.warn(&dirs[0], None, "the source holds no logs");
+        }
+        Ok(())
+    }
+
+    /// Reports or removes the logs that only the targets have.
+    fn report_deleted(&mut self) -> Result<()> {
+        let present = partitions(&*self.fs, &self.selection.dirs)?;
+        let mut findings = self.done.findings.iter();
+        let prunes = self.options.prune && findings.all(|found| found.kind != FindingKind::Failed);
+        for to in 0..self.targets.len() {
+            for partition in self.targets[to].logs_other_than(&present) {
+                if !prunes {
+                    let text = "the source does not have this log, and a restore would bring it back; \
+                                remove it with --prune, or the library's prune option";
+                    self.warn(&self.targets[to].path.clone(), Some(&partition), text);
+                } else if let Err(e) = self.targets[to].remove(&partition) {
+                    self.fail(to, Some(&partition), &e);
+                } else {
+                    self.done.removed.push(partition);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn fail(&mut self, to: usize, partition: Option<&TopicPartition>, error: &Error) {
+        self.has_failed = true;
+        self.done.findings.push(Finding {
             kind: FindingKind::Failed,
-            dir: self.target.to_path_buf(),
+            dir: self.targets[to].path.clone(),
             partition: partition.cloned(),
             status: Some(error.kind()),
             text: error.to_string(),
-        }
+        });
     }
 
-    /// Removes the clean-shutdown marker of the target before its first change.
-    fn begin_writing(&self) -> Result<()> {
-        if !self.has_written.replace(true)
-            && remove_file_if_exists(&*self.fs, &self.target.join(marker::FILE))?
-        {
-            self.fs.sync_dir(self.target)?;
-        }
-        Ok(())
+    fn warn(&mut self, dir: &Path, partition: Option<&TopicPartition>, text: &str) {
+        self.done.findings.push(Finding {
+            kind: FindingKind::Ignored,
+            dir: dir.to_path_buf(),
+            partition: partition.cloned(),
+            status: None,
+            text: text.to_owned(),
+        });
     }
 }

@@ -20,8 +20,8 @@ use crate::format::checkpoint::{self, Offsets, RECOVERY_POINT_FILE};
 use crate::format::names::{DirKind, classify_dir};
 use crate::format::{epoch_checkpoint, marker};
 use crate::io::{
-    File, FileSystem, OpenMode, OverlayFs, absolute, copy_to_file, create_dir_all, exists,
-    remove_file_if_exists, replace_file, sync_name,
+    Audience, File, FileSystem, OpenMode, OverlayFs, absolute, copy_to_file, create_dir_all,
+    exists, remove_file_if_exists, replace_file, sync_name,
 };
 use crate::log::{Custody, Finding, Salvage, Shutdown};
 use crate::manager::{Manager, ManagerOptions};
@@ -162,7 +162,7 @@ fn dry_run(
     method: Method,
 ) -> Result<(Plan, Vec<Cost>, BTreeSet<PathBuf>)> {
     let mut plan = Plan {
-        verdict: Selection::in_dir(dir, only).verify(&**base)?,
+        verdict: Selection::in_dir(dir, only).verify_idle(&**base)?,
         changes: Vec::new(),
         findings: Vec::new(),
     };
@@ -262,7 +262,7 @@ pub fn apply_logs(
         }
     }
     let quarantine = kept.then(|| quarantine.to_path_buf());
-    let left = Selection::in_dir(dir, only).verify(&**fs)?;
+    let left = Selection::in_dir(dir, only).verify_idle(&**fs)?;
     Ok((
         Repaired {
             plan,
@@ -471,24 +471,10 @@ fn ensure_outside(fs: &dyn FileSystem, dir: &Path, quarantine: &Path) -> Result<
     if exists(fs, quarantine)? {
         return refuse("is there already");
     }
-    let root = fs.canonicalize(dir)?;
-    let above = quarantine
-        .ancestors()
-        .skip(1)
-        .map(|above| {
-            if above.as_os_str().is_empty() {
-                Path::new(".")
-            } else {
-                above
-            }
-        })
-        .find(|above| fs.stat(above).is_ok());
-    match above {
-        Some(above) if fs.canonicalize(above)?.starts_with(&root) => {
-            refuse("lies inside of the log directory")
-        }
-        _ => Ok(()),
+    if super::is_within(fs, quarantine, dir)? {
+        return refuse("lies inside of the log directory");
     }
+    Ok(())
 }
 
 /// Copies what will go. Whether anything will.
@@ -505,7 +491,9 @@ fn keep(fs: &dyn FileSystem, dir: &Path, quarantine: &Path, plan: &Plan) -> Resu
             create_dir_all(fs, parent)?;
         }
         let source = fs.open(&dir.join(&change.path), OpenMode::Read)?;
-        copy_to_file(fs, &*source, range, &to).map_err(|e| e.context(change.path.display()))?;
+        let audience = Audience::of(fs, change.path.ancestors().map(|path| dir.join(path)))?;
+        copy_to_file(fs, &*source, range, &to, audience)
+            .map_err(|e| e.context(change.path.display()))?;
         sync_name(fs, &to)?;
         any = true;
     }

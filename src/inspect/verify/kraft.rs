@@ -111,12 +111,10 @@ pub(super) fn check(
     let (looked, listed) = (report.verdict.looked, report.verdict.flaws.len());
     // Kafka recovers this log at every start, and leaves its last indexes preallocated.
     let partition = TopicPartition::new(CLUSTER_METADATA_TOPIC, 0);
-    let known = Known {
-        // It starts at one of its snapshots, and no checkpoint says at which.
-        log_starts: &[(partition.clone(), covered)].into(),
-        is_clean: false,
-        ..*known
-    };
+    let mut known = *known;
+    known.facts.is_clean = false;
+    // It starts at one of its snapshots, and no checkpoint says at which.
+    known.facts.log_start = first.map_or(Some(covered), |first| Some(covered.max(first.offset)));
     partition::check(fs, dir, entries, &partition, &known, report)?;
     report.verdict.looked = looked;
     for mut flaw in report.verdict.flaws.split_off(listed) {

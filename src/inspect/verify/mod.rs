@@ -1,4 +1,5 @@
 //! What is damaged in a log directory, found without writing: every file is read as it lies, not as a load would leave it.
+//! Each log is read through a stable view. While its owner runs, a change that may be half done is not damage.
 //!
 //! Memory is bounded whatever a file claims: batches are summed in pieces, indexes are read beside the log, entry by entry.
 //! Reports what recovery would lose or make anew ([`Severity::Damage`]) apart from what is only odd ([`Severity::Note`]).
@@ -9,23 +10,24 @@ mod partition;
 mod segment;
 mod small_files;
 mod txns;
+mod vanished;
 mod words;
 
-use std::cell::OnceCell;
-use std::collections::BTreeMap;
+use std::cell::{OnceCell, RefCell};
+use std::collections::BTreeSet;
 use std::fmt;
 use std::path::{Path, PathBuf};
 
+use super::view::{Base, Facts, LiveDir, holders, partitions};
 use super::{Selection, ensure_is_dir};
-use crate::config::BrokerConfig;
+use crate::config::{BrokerConfig, ConfigSet};
 use crate::error::{Error, ErrorKind, Result};
-use crate::format::checkpoint::Offsets;
-use crate::format::meta_properties;
-use crate::format::names::{DirKind, classify_dir, parse_topic_partition};
+use crate::format::names::{CLUSTER_METADATA_TOPIC, DirKind, classify_dir, parse_topic_partition};
+use crate::format::{incomplete, meta_properties};
 use crate::io::{DirEntry, EntryKind, FileSystem, exists};
-use crate::manager::BrokerView;
+use crate::manager::{BrokerView, StoredTopics, read_incomplete};
 use crate::types::TopicPartition;
-use words::{DUPLICATE, EPOCHS, FOREIGN, LEFTOVER, UNREADABLE, Words};
+use words::{DUPLICATE, EPOCHS, FOREIGN, INCOMPLETE, LEFTOVER, UNREADABLE, Words};
 
 /// How bad a finding is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -130,13 +132,13 @@ const FLAWS_OF_FILE: u64 = 20;
 const FLAWS_MAX: usize = 20_000;
 
 /// What a log is checked against besides its own files.
+#[derive(Clone, Copy)]
 struct Known<'a> {
-    is_clean: bool,
-    /// Whether the log in a partition directory, of this topic, starts in remote storage.
-    is_tiered: &'a dyn Fn(&Path, &str) -> bool,
-    recovery_points: &'a Offsets,
-    log_starts: &'a Offsets,
-    cleaned_upto: &'a Offsets,
+    facts: Facts,
+    /// Whether the log starts in remote storage.
+    is_tiered: &'a dyn Fn() -> bool,
+    /// Whether its stored configuration asks for compaction.
+    is_compact: &'a dyn Fn() -> bool,
 }
 
 /// Where flaws go.
@@ -191,6 +193,22 @@ impl Report {
         self.add(Severity::Damage, path, position, what.into(), words);
     }
 
+    /// Reports damage, or a note if `is_explained`.
+    fn damage_unless(
+        &mut self,
+        is_explained: bool,
+        path: &Path,
+        what: impl Into<String>,
+        words: Words,
+    ) {
+        let severity = if is_explained {
+            Severity::Note
+        } else {
+            Severity::Damage
+        };
+        self.add(severity, path, None, what.into(), words);
+    }
+
     /// Reports an entry that stops a broker: damage in a broker's directory, a note elsewhere.
     fn foreign(&mut self, path: &Path, what: &str) {
         let severity = if self.is_brokers {
@@ -214,54 +232,12 @@ pub fn verify(fs: &dyn FileSystem, dir: &Path, only: Option<&TopicPartition>) ->
 impl Selection {
     /// As [`verify`], for the selected logs. A partition that two directories hold is damage.
     pub fn verify(&self, fs: &dyn FileSystem) -> Result<Verdict> {
-        let mut report = Report {
-            verdict: Verdict::default(),
-            partition: None,
-            last_path: PathBuf::new(),
-            of_last: 0,
-            is_brokers: false,
-            has_old_index: false,
-        };
-        let mut homes = BTreeMap::new();
-        for dir in &self.dirs {
-            ensure_is_dir(fs, dir)?;
-            for partition in fs
-                .list(dir)?
-                .iter()
-                .filter_map(partition_of)
-                .filter(self.filter())
-            {
-                if let Some(other) = homes
-                    .insert(partition.clone(), dir)
-                    .filter(|other| *other != dir)
-                {
-                    let path = dir.join(partition.to_string());
-                    report.partition = Some(partition);
-                    report.damage(
-                        &path,
-                        None,
-                        format!("{} holds this partition too", other.display()),
-                        DUPLICATE,
-                    );
-                }
-            }
-        }
-        if let Some(missing) = self
-            .only
-            .iter()
-            .find(|partition| !homes.contains_key(partition))
-        {
-            let dirs: Vec<_> = self.dirs.iter().map(|dir| dir.to_string_lossy()).collect();
-            let text = format!(
-                "{} has no partition {missing}; `klog ls` lists its partitions",
-                dirs.join(",")
-            );
-            return Err(Error::new(ErrorKind::UnknownTopicOrPartition, text));
-        }
-        for dir in &self.dirs {
-            check_dir(fs, dir, self, &mut report)?;
-        }
-        Ok(report.verdict)
+        Run::new(fs, self, false).run()
+    }
+
+    /// As [`Self::verify`], whether or not the directories are locked.
+    pub(super) fn verify_idle(&self, fs: &dyn FileSystem) -> Result<Verdict> {
+        Run::new(fs, self, true).run()
     }
 }
 
@@ -269,88 +245,203 @@ fn partition_of(entry: &DirEntry) -> Option<TopicPartition> {
     parse_topic_partition(entry.name.to_str()?)
 }
 
-fn check_dir(
-    fs: &dyn FileSystem,
-    dir: &Path,
-    selection: &Selection,
-    report: &mut Report,
-) -> Result<()> {
-    let mut entries = fs.list(dir)?;
-    entries.sort_by(|a, b| a.name.cmp(&b.name));
-    let has_metadata = entries
-        .iter()
-        .any(|entry| classify_dir(&entry.name) == DirKind::ClusterMetadata);
-    let includes = selection.filter();
-    let is_wanted = |entry: &DirEntry| {
-        selection.only.is_empty()
-            || partition_of(entry).is_some_and(|partition| includes(&partition))
-    };
-    report.partition = None;
-    report.is_brokers = has_metadata || exists(fs, &dir.join(meta_properties::FILE))?;
-    let checkpoints = small_files::checkpoints(fs, dir, report)?;
-    small_files::meta(fs, dir, has_metadata, report)?;
-    let broker = OnceCell::new();
-    let read_broker = || BrokerView::read(fs, &selection.dirs, &BrokerConfig::default());
-    let known = Known {
-        is_clean: exists(fs, &dir.join(crate::format::marker::FILE))?,
-        is_tiered: &|log, topic| broker.get_or_init(read_broker).is_tiered(fs, log, topic),
-        recovery_points: &checkpoints.recovery_points,
-        log_starts: &checkpoints.log_starts,
-        cleaned_upto: &checkpoints.cleaned_upto,
-    };
-    for entry in entries
-        .iter()
-        .filter(|entry| entry.kind == EntryKind::File || is_wanted(entry))
-    {
-        let path = dir.join(&entry.name);
-        match check_entry(fs, dir, entry, &known, report) {
-            Ok(()) => {}
-            // A running owner has deleted the partition.
-            Err(e) if e.is_not_found() && !exists(fs, &path)? => {}
-            Err(e) => report.damage(e.path().unwrap_or(&path), None, e.to_string(), UNREADABLE),
-        }
-    }
-    Ok(())
+/// One verification.
+struct Run<'a> {
+    fs: &'a dyn FileSystem,
+    selection: &'a Selection,
+    dirs: Vec<LiveDir<'a>>,
+    broker: OnceCell<BrokerView>,
+    topics: OnceCell<RefCell<StoredTopics>>,
+    /// The logs that were checked.
+    seen: BTreeSet<TopicPartition>,
+    report: Report,
 }
 
-fn check_entry(
-    fs: &dyn FileSystem,
-    dir: &Path,
-    entry: &DirEntry,
-    known: &Known<'_>,
-    report: &mut Report,
-) -> Result<()> {
-    let path = dir.join(&entry.name);
-    let kind = classify_dir(&entry.name);
-    report.has_old_index = false;
-    report.partition = match &kind {
-        DirKind::Log(partition) if entry.kind != EntryKind::File => Some(partition.clone()),
-        _ => None,
-    };
-    if small_files::is_dangling(fs, dir, entry, report) {
-        return Ok(());
+impl<'a> Run<'a> {
+    fn new(fs: &'a dyn FileSystem, selection: &'a Selection, is_idle: bool) -> Self {
+        let live = |dir: &PathBuf| LiveDir::new(Base::Plain(fs), dir, is_idle);
+        Self {
+            fs,
+            selection,
+            dirs: selection.dirs.iter().map(live).collect(),
+            broker: OnceCell::new(),
+            topics: OnceCell::new(),
+            seen: BTreeSet::new(),
+            report: Report {
+                verdict: Verdict::default(),
+                partition: None,
+                last_path: PathBuf::new(),
+                of_last: 0,
+                is_brokers: false,
+                has_old_index: false,
+            },
+        }
     }
-    match kind {
-        _ if entry.name == kraft::BOOTSTRAP => kraft::snapshot(fs, &path, report),
-        _ if entry.kind != EntryKind::Dir => small_files::name_in_dir(&path, entry, report),
-        DirKind::Log(partition) => {
-            if !crate::format::checkpoint::can_name(&partition.topic) {
-                let what = "the name of this directory has white space";
-                report.note(&path, None, what, words::UNNAMEABLE);
+
+    fn run(mut self) -> Result<Verdict> {
+        let (fs, Selection { dirs, only }) = (self.fs, self.selection);
+        dirs.iter().try_for_each(|dir| ensure_is_dir(fs, dir))?;
+        let mut all = partitions(fs, dirs)?;
+        all.retain(self.selection.filter());
+        let is_there = |partition: &TopicPartition| {
+            let name = partition.to_string();
+            all.contains(partition) || dirs.iter().any(|dir| fs.stat(&dir.join(&name)).is_ok())
+        };
+        if let Some(missing) = only.iter().find(|partition| !is_there(partition)) {
+            let dirs: Vec<_> = dirs.iter().map(|dir| dir.to_string_lossy()).collect();
+            let text = format!(
+                "{} has no partition {missing}; `klog ls` lists its partitions",
+                dirs.join(",")
+            );
+            return Err(Error::new(ErrorKind::UnknownTopicOrPartition, text));
+        }
+        if dirs.len() > 1 {
+            let metadata = TopicPartition::new(CLUSTER_METADATA_TOPIC, 0);
+            let metadata = Some(&metadata).filter(|_| only.is_empty());
+            all.iter()
+                .chain(metadata)
+                .try_for_each(|partition| self.check_unique(partition))?;
+        }
+        (0..dirs.len()).try_for_each(|index| self.check_dir(index))?;
+        // These were deleted, or have moved to a directory that was checked before.
+        for partition in &all - &self.seen {
+            for index in holders(fs, dirs, &partition)? {
+                let (name, kind) = (partition.to_string().into(), EntryKind::Dir);
+                self.check_entry(index, &DirEntry { name, kind })?;
             }
-            partition::check(fs, &path, fs.list(&path)?, &partition, known, report)?;
         }
-        DirKind::ClusterMetadata => kraft::check(fs, &path, known, report)?,
-        DirKind::Unknown => {
-            report.foreign(&path, "the name of this directory is not TOPIC-PARTITION");
-        }
-        DirKind::Future(_) => report.note(
-            &path,
-            None,
-            "a copy of a log that is being moved here",
-            LEFTOVER,
-        ),
-        _ => {}
+        Ok(self.report.verdict)
     }
-    Ok(())
+
+    fn check_unique(&mut self, partition: &TopicPartition) -> Result<()> {
+        let dirs = &self.selection.dirs;
+        for pair in holders(self.fs, dirs, partition)?.windows(2) {
+            let what = format!("{} holds this partition too", dirs[pair[0]].display());
+            let path = dirs[pair[1]].join(partition.to_string());
+            self.report.partition = Some(partition.clone());
+            self.report.damage(&path, None, what, DUPLICATE);
+        }
+        Ok(())
+    }
+
+    fn check_dir(&mut self, index: usize) -> Result<()> {
+        let (fs, selection, report) = (self.fs, self.selection, &mut self.report);
+        let dir = &selection.dirs[index];
+        let mut entries = fs.list(dir)?;
+        entries.sort_by(|a, b| a.name.cmp(&b.name));
+        let has_metadata = entries
+            .iter()
+            .any(|entry| classify_dir(&entry.name) == DirKind::ClusterMetadata);
+        report.partition = None;
+        report.is_brokers = has_metadata || exists(fs, &dir.join(meta_properties::FILE))?;
+        let listed = small_files::checkpoints(fs, dir, report)?;
+        small_files::meta(fs, dir, has_metadata, report)?;
+        let includes = selection.filter();
+        let is_wanted = |name: &str| {
+            selection.only.is_empty() || parse_topic_partition(name).is_some_and(|of| includes(&of))
+        };
+        let mut unfinished = read_incomplete(fs, dir)?;
+        unfinished.retain(is_wanted);
+        if !unfinished.is_empty() {
+            let path = dir.join(incomplete::FILE);
+            report.damage(&path, None, unfinished.to_string(), INCOMPLETE);
+        }
+        if selection.only.is_empty() {
+            let is_live = self.dirs[index].is_live()?;
+            vanished::check(fs, &selection.dirs, dir, &listed, is_live, report)?;
+        }
+        entries.retain(|entry| {
+            entry.kind == EntryKind::File
+                || selection.only.is_empty()
+                || partition_of(entry).is_some_and(|partition| includes(&partition))
+        });
+        entries
+            .iter()
+            .try_for_each(|entry| self.check_entry(index, entry))
+    }
+
+    fn check_entry(&mut self, index: usize, entry: &DirEntry) -> Result<()> {
+        let (fs, dir, report) = (self.fs, &self.selection.dirs[index], &mut self.report);
+        let path = dir.join(&entry.name);
+        let kind = classify_dir(&entry.name);
+        report.partition = match &kind {
+            DirKind::Log(partition) if entry.kind != EntryKind::File => Some(partition.clone()),
+            _ => None,
+        };
+        if small_files::is_dangling(fs, dir, entry, report) {
+            return Ok(());
+        }
+        match kind {
+            _ if entry.name == kraft::BOOTSTRAP => kraft::snapshot(fs, &path, report),
+            _ if entry.kind != EntryKind::Dir => small_files::name_in_dir(&path, entry, report),
+            DirKind::Log(partition) => {
+                if !crate::format::checkpoint::can_name(&partition.topic) {
+                    let what = "the name of this directory has white space";
+                    report.note(&path, None, what, words::UNNAMEABLE);
+                }
+                self.check_log(index, &path, &partition)?;
+            }
+            DirKind::ClusterMetadata => {
+                self.check_log(
+                    index,
+                    &path,
+                    &TopicPartition::new(CLUSTER_METADATA_TOPIC, 0),
+                )?;
+            }
+            DirKind::Unknown => {
+                report.foreign(&path, "the name of this directory is not TOPIC-PARTITION");
+            }
+            DirKind::Future(_) => {
+                let what = "a copy of a log that is being moved here";
+                report.note(&path, None, what, LEFTOVER);
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn check_log(&mut self, index: usize, dir: &Path, partition: &TopicPartition) -> Result<()> {
+        let (fs, dirs, report) = (self.fs, &self.selection.dirs, &mut self.report);
+        let read_broker = || BrokerView::read(fs, dirs, &BrokerConfig::default());
+        let before = &report.verdict;
+        let (listed, looked, unlisted) = (before.flaws.len(), before.looked, before.unlisted);
+        let start_over = |report: &mut Report| {
+            report.verdict.flaws.truncate(listed);
+            (report.verdict.looked, report.verdict.unlisted) = (looked, unlisted);
+            (report.of_last, report.has_old_index) = (0, false);
+        };
+        let checked = self.dirs[index].read(dir, partition, |view| {
+            start_over(report);
+            let files = &*view.files;
+            let known = Known {
+                facts: view.facts,
+                is_tiered: &|| {
+                    let broker = self.broker.get_or_init(read_broker);
+                    broker.is_tiered(files, dir, &partition.topic)
+                },
+                is_compact: &|| {
+                    let read = || RefCell::new(StoredTopics::new(read_broker()));
+                    let mut topics = self.topics.get_or_init(read).borrow_mut();
+                    topics.read(files, partition, dir);
+                    let config = ConfigSet::broker().resolve();
+                    config.is_ok_and(|all| topics.config(partition, &all).cleanup_policy.compact)
+                },
+            };
+            if *partition.topic == *CLUSTER_METADATA_TOPIC {
+                return kraft::check(files, dir, &known, report);
+            }
+            partition::check(files, dir, files.list(dir)?, partition, &known, report)
+        });
+        match checked {
+            Ok(Some(())) => _ = self.seen.insert(partition.clone()),
+            // Its owner has deleted or moved it.
+            Ok(None) => start_over(report),
+            Err(e) if e.kind() == ErrorKind::Busy => return Err(e),
+            Err(e) => {
+                self.seen.insert(partition.clone());
+                report.damage(e.path().unwrap_or(dir), None, e.to_string(), UNREADABLE);
+            }
+        }
+        Ok(())
+    }
 }

@@ -4,13 +4,18 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use super::segment::{self, Rank, Walk};
-use super::words::{EPOCHS, IGNORED, LEFTOVER, MISSING, NO_ID, QUARANTINE, REBUILT, SMALL, STATE};
+use super::words::{
+    EPOCHS, GAP, IGNORED, LEFTOVER, MISSING, NO_ID, QUARANTINE, REBUILT, SMALL, STATE, UNDER_WAY,
+    Words,
+};
 use super::{Known, Report, small_files};
 use crate::error::Result;
 use crate::format::epoch_checkpoint;
 use crate::format::names::{FileState, QUARANTINE_DIR, SegmentFile, SegmentFileKind};
 use crate::format::partition_metadata;
+use crate::inspect::view::Facts;
 use crate::io::{DirEntry, EntryKind, FileSystem};
+use crate::log::read_writer_history;
 use crate::segment::path_of;
 use crate::state::epochs::EpochCache;
 use crate::types::{Offset, TopicPartition};
@@ -39,71 +44,85 @@ pub(super) fn check(
     entries.retain(|entry| !small_files::is_dangling(fs, dir, entry, report));
     small_files::properties(fs, dir, report)?;
     small_files::writers(fs, dir, report)?;
+    let Facts {
+        is_live, is_clean, ..
+    } = known.facts;
+    if is_live {
+        entries.retain(|entry| {
+            Path::new(&entry.name)
+                .extension()
+                .is_none_or(|suffix| suffix != "tmp")
+        });
+    }
     let files = sort(dir, &entries, report);
     let bases: Vec<Offset> = files
         .iter()
         .filter(|(_, kinds)| kinds.contains(&SegmentFileKind::Log))
         .map(|(base, _)| *base)
         .collect();
+    let active = bases.last().copied().unwrap_or(Offset::ZERO);
     for (base, kinds) in &files {
         for kind in kinds {
             let path = path_of(dir, *base, *kind);
             if *kind == SegmentFileKind::Snapshot {
-                small_files::producers(fs, &path, report)?;
+                // A snapshot is written in place: before a roll, at a close and after a truncation.
+                if !is_live || *base < bases.iter().nth_back(1).copied().unwrap_or_default() {
+                    small_files::producers(fs, &path, report)?;
+                }
             } else if !kinds.contains(&SegmentFileKind::Log) {
-                report.damage(&path, None, "an index without its log", MISSING);
+                unless_live(is_live, &path, "an index without its log", MISSING, report);
             }
         }
     }
     let lines = small_files::epochs(fs, dir, report)?;
     let has_id = small_files::topic_id(fs, dir, report)?;
-    let cleaned_upto = known
-        .cleaned_upto
-        .get(partition)
-        .copied()
-        .unwrap_or(Offset(-1));
-    let start = known.log_starts.get(partition).copied();
+    let start = known.facts.log_start;
     let first = bases.first().copied().unwrap_or(Offset::ZERO);
-    if let Some(start) =
-        start.filter(|start| *start < first && !(known.is_tiered)(dir, &partition.topic))
-    {
+    // Only a clean shutdown brings the checkpoint up to date with retention.
+    if let Some(start) = start.filter(|start| *start < first && !is_live && !(known.is_tiered)()) {
         let what = format!("offsets {start}..{first} are missing: the log starts at {start}");
         let path = path_of(dir, first, SegmentFileKind::Log);
-        report.damage(&path, None, what, MISSING);
+        report.damage_unless(!is_clean, &path, what, if is_clean { MISSING } else { GAP });
     }
     if bases.is_empty() {
-        report.damage(dir, None, "there is no segment", MISSING);
+        unless_live(is_live, dir, "there is no segment", MISSING, report);
     }
     let cache = lines.as_ref().map(|lines| EpochCache::from_lines(lines));
     // Logs of old formats have none.
     let epochs = cache.clone().filter(|cache| !cache.is_empty());
-    let mut walk = Walk::new(first, start.unwrap_or(first), epochs, cleaned_upto);
-    walk.recovery_point = known
-        .recovery_points
-        .get(partition)
-        .copied()
-        .unwrap_or_default();
+    let mut walk = Walk::new(first, epochs, *known, read_writer_history(fs, dir)?);
     for (i, base) in bases.iter().enumerate() {
         let next = bases.get(i + 1).copied();
         let rank = match next {
             Some(_) => Rank::Sealed,
-            None => Rank::Active {
-                is_clean: known.is_clean,
-            },
+            None => Rank::Active { is_clean },
         };
         segment::check(fs, dir, *base, next, rank, &mut walk, report)?;
     }
     let end = walk.expected;
-    if !walk.has_old {
+    // A running owner trims the epochs before its checkpoint shows the new log start offset, and stores them after a full disk.
+    if !walk.has_old && !is_live {
         for (path, at, what) in walk.unknown_epochs.drain(..) {
             report.damage(&path, Some(at), what, EPOCHS);
         }
     }
-    let active = bases.last().copied().unwrap_or(Offset::ZERO);
-    snapshots(dir, &files, active, end, walk.has_producers, report);
-    epochs_and_id(dir, cache.as_ref(), has_id, &walk, report);
-    points(dir, partition, end, known, report);
+    if !is_live {
+        snapshots(dir, &files, active, end, walk.has_producers, report);
+        epochs_and_id(dir, cache.as_ref(), has_id, &walk, report);
+    }
+    points(dir, partition, &walk, known, report);
     Ok(())
+}
+
+/// Reports damage, or a note if a running owner may be in the middle of a change.
+pub(super) fn unless_live(
+    is_live: bool,
+    path: &Path,
+    what: impl Into<String>,
+    words: Words,
+    report: &mut Report,
+) {
+    report.damage_unless(is_live, path, what, if is_live { UNDER_WAY } else { words });
 }
 
 /// Checks that the log has the epoch checkpoint and the topic id that its batches call for.
@@ -111,7 +130,7 @@ fn epochs_and_id(
     dir: &Path,
     cache: Option<&EpochCache>,
     has_id: bool,
-    walk: &Walk,
+    walk: &Walk<'_>,
     report: &mut Report,
 ) {
     let end = walk.expected;
@@ -120,7 +139,8 @@ fn epochs_and_id(
         None if has_id && walk.has_epochs => {
             report.damage(&path, None, "the file is missing", EPOCHS);
         }
-        Some(cache) if cache.is_empty() && walk.has_epochs => {
+        // A load creates an empty file for a log that an old broker wrote without one.
+        Some(cache) if cache.is_empty() && walk.has_epochs && (has_id || !walk.has_old) => {
             report.damage(
                 &path,
                 None,
@@ -132,7 +152,7 @@ fn epochs_and_id(
             if let Some(entry) = cache
                 .entries()
                 .iter()
-                .find(|entry| entry.start_offset > end)
+                .find(|entry| !walk.reaches(entry.start_offset))
             {
                 let what = format!(
                     "leader epoch {} starts at offset {}, beyond the log end offset {end}",
@@ -196,19 +216,23 @@ fn snapshots(
 fn points(
     dir: &Path,
     partition: &TopicPartition,
-    end: Offset,
+    walk: &Walk<'_>,
     known: &Known<'_>,
     report: &mut Report,
 ) {
+    let end = walk.expected;
     let files = [
         (
-            known.recovery_points,
+            known.facts.recovery_point,
             crate::format::checkpoint::RECOVERY_POINT_FILE,
         ),
-        (known.log_starts, crate::format::checkpoint::LOG_START_FILE),
+        (
+            known.facts.log_start,
+            crate::format::checkpoint::LOG_START_FILE,
+        ),
     ];
-    for (offsets, name) in files {
-        let Some(offset) = offsets.get(partition).filter(|offset| **offset > end) else {
+    for (offset, name) in files {
+        let Some(offset) = offset.filter(|offset| !walk.reaches(*offset)) else {
             continue;
         };
         let path = dir.parent().unwrap_or(dir).join(name);
@@ -218,7 +242,7 @@ fn points(
         } else {
             SMALL
         };
-        report.damage(&path, None, what, words);
+        unless_live(known.facts.is_live, &path, what, words, report);
     }
 }
 

@@ -3,17 +3,19 @@
 use std::path::{Path, PathBuf};
 
 use super::index::{OffsetCheck, TimeCheck, Zeros};
+use super::partition::unless_live;
 use super::txns::{Transactions, TxnCheck};
 use super::words::{
     EPOCHS, GAP, LOST_TAIL, MAGIC, MISSING, ODD_OFFSETS, PREALLOCATED, REBUILT, UNDECODABLE, UNSEEN,
 };
-use super::{Report, index, txns};
+use super::{Known, Report, index, txns};
 use crate::error::{ErrorKind, Result};
 use crate::format::check::Defect;
 use crate::format::codec::Decompressor;
 use crate::format::control::{self, ABORT, COMMIT};
 use crate::format::decoder::RecordDecoder;
 use crate::format::names::SegmentFileKind;
+use crate::format::writer_history::WriterHistory;
 use crate::format::{legacy, log_properties, writer_history};
 use crate::io::{FileSystem, OpenMode, exists};
 use crate::segment::{BatchReader, Consumer, Corruption, Scanned, Step, path_of, proven_end};
@@ -29,7 +31,9 @@ const BODY_BYTES_MAX: usize = 16 << 20;
     clippy::struct_excessive_bools,
     reason = "what was met, each by itself"
 )]
-pub(super) struct Walk {
+pub(super) struct Walk<'a> {
+    known: Known<'a>,
+    writers: WriterHistory,
     /// The next offset.
     pub(super) expected: Offset,
     pub(super) recovery_point: Offset,
@@ -54,22 +58,27 @@ pub(super) struct Walk {
     decoder: RecordDecoder,
 }
 
-impl Walk {
+impl<'a> Walk<'a> {
     pub(super) fn new(
         first: Offset,
-        log_start: Offset,
         epochs: Option<EpochCache>,
-        cleaned_upto: Offset,
+        known: Known<'a>,
+        writers: WriterHistory,
     ) -> Self {
         let mut decoder = RecordDecoder::new();
         decoder.bound_memory(BODY_BYTES_MAX);
         Self {
             expected: first,
-            recovery_point: Offset::ZERO,
+            known,
+            writers,
+            recovery_point: known.facts.recovery_point.unwrap_or_default(),
             txns: Transactions::new(first),
             epochs,
-            cleaned_upto,
-            log_start,
+            cleaned_upto: known.facts.first_dirty.unwrap_or(Offset::NONE),
+            log_start: known
+                .facts
+                .log_start
+                .map_or(first, |start| start.max(first)),
             has_epochs: false,
             has_old: false,
             has_producers: false,
@@ -78,6 +87,11 @@ impl Walk {
             has_gaps: false,
             decoder,
         }
+    }
+
+    /// Whether the batches so far reach `offset`, or a truncation has left the log end offset there.
+    pub(super) fn reaches(&self, offset: Offset) -> bool {
+        offset <= self.expected || self.writers.may_have_gap_until(offset)
     }
 }
 
@@ -95,7 +109,7 @@ pub(super) fn check(
     base: Offset,
     next_base: Option<Offset>,
     rank: Rank,
-    walk: &mut Walk,
+    walk: &mut Walk<'_>,
     report: &mut Report,
 ) -> Result<()> {
     let path = path_of(dir, base, SegmentFileKind::Log);
@@ -114,10 +128,13 @@ pub(super) fn check(
         let is_far = walk.is_last_empty && base.relative_to(walk.expected).is_none();
         // One that replaced segments may have been interrupted before it wrote its checkpoint.
         let is_compacted = walk.cleaned_upto >= Offset::ZERO;
-        if (walk.has_gaps || is_far || is_compacted) && base > walk.cleaned_upto {
-            report.note(&path, None, what, GAP);
-        } else if base > walk.cleaned_upto {
-            report.damage(&path, None, what, MISSING);
+        if base > walk.cleaned_upto.max(walk.log_start) {
+            let is_legal = walk.has_gaps
+                || is_far
+                || is_compacted
+                || walk.reaches(base)
+                || (walk.known.is_compact)();
+            report.damage_unless(is_legal, &path, what, if is_legal { GAP } else { MISSING });
         }
         walk.txns.known_from = base;
     } else if base < walk.expected {
@@ -169,6 +186,7 @@ struct Checks {
     offsets: OffsetCheck,
     times: TimeCheck,
     txns: TxnCheck,
+    skips_indexes: bool,
     gaps: u64,
     first_gap: Option<(u64, Offset, Offset)>,
 }
@@ -180,7 +198,7 @@ impl Checks {
         base: Offset,
         log_bytes: u64,
         rank: Rank,
-        walk: &Walk,
+        walk: &Walk<'_>,
         report: &mut Report,
     ) -> Result<Self> {
         // An open segment has preallocated index files in Kafka. klog writes them when it closes the segment.
@@ -193,18 +211,29 @@ impl Checks {
         let offsets_path = path_of(dir, base, SegmentFileKind::OffsetIndex);
         let times_path = path_of(dir, base, SegmentFileKind::TimeIndex);
         let txns_path = path_of(dir, base, SegmentFileKind::TxnIndex);
-        let offsets = index::offsets(fs, &offsets_path, report)?;
-        let times = index::times(fs, &times_path, report)?;
-        let txns = txns::open(fs, &txns_path, report)?;
-        for (entries, path) in [(&offsets, &offsets_path), (&times, &times_path)] {
-            if entries.is_some() || log_bytes == 0 || exists(fs, path)? {
-                continue;
+        let is_live = walk.known.facts.is_live;
+        let (mut offsets, mut times, mut txns) = (None, None, None);
+        // A running owner is writing the indexes of the active segment, and recovery would rebuild them.
+        let mut is_skipped = is_live && is_open;
+        if !is_skipped {
+            offsets = index::offsets(fs, &offsets_path, report)?;
+            times = index::times(fs, &times_path, report)?;
+            txns = txns::open(fs, &txns_path, report)?;
+            for (entries, path) in [(&offsets, &offsets_path), (&times, &times_path)] {
+                if entries.is_some() || log_bytes == 0 || exists(fs, path)? {
+                    continue;
+                }
+                if !is_open {
+                    // It keeps them in memory while the disk is full.
+                    is_skipped = is_live;
+                    unless_live(is_live, path, "the file is missing", REBUILT, report);
+                } else if !is_written_by_klog(fs, dir)? {
+                    report.note(path, None, "the file is missing", PREALLOCATED);
+                }
             }
-            if !is_open {
-                report.damage(path, None, "the file is missing", REBUILT);
-            } else if !is_written_by_klog(fs, dir)? {
-                report.note(path, None, "the file is missing", PREALLOCATED);
-            }
+        }
+        if is_skipped {
+            (offsets, times, txns) = (None, None, None);
         }
         for entries in [&offsets, &times, &txns].into_iter().flatten() {
             let rest = entries.rest_bytes();
@@ -218,6 +247,7 @@ impl Checks {
             offsets: OffsetCheck::new(offsets, base, zeros),
             times: TimeCheck::new(times, base, zeros),
             txns: TxnCheck::new(txns, txns_path, base, is_compacted),
+            skips_indexes: is_skipped,
             gaps: 0,
             first_gap: None,
         };
@@ -232,7 +262,7 @@ impl Checks {
         &mut self,
         path: &Path,
         lost: &Corruption,
-        walk: &mut Walk,
+        walk: &mut Walk<'_>,
         report: &mut Report,
     ) -> Result<()> {
         let words = match lost.defect {
@@ -265,7 +295,7 @@ impl Checks {
         base: Offset,
         scan: &mut BatchReader<'_>,
         scanned: &Scanned,
-        walk: &mut Walk,
+        walk: &mut Walk<'_>,
         report: &mut Report,
     ) -> Result<()> {
         let (at, header) = (scanned.position, &scanned.header);
@@ -339,7 +369,7 @@ impl Checks {
         path: &Path,
         scan: &mut BatchReader<'_>,
         scanned: &Scanned,
-        walk: &mut Walk,
+        walk: &mut Walk<'_>,
         report: &mut Report,
     ) -> Result<()> {
         let (at, header) = (scanned.position, &scanned.header);
@@ -378,6 +408,10 @@ impl Checks {
             Ok(()) => {}
         }
         match marker {
+            Some(_) if self.skips_indexes => {
+                walk.txns.pass_marker(&batch);
+                Ok(())
+            }
             Some(commit) => self.txns.marker(&batch, !commit, &mut walk.txns, report),
             None => Ok(()),
         }
@@ -387,7 +421,7 @@ impl Checks {
         &mut self,
         path: &Path,
         is_whole: bool,
-        walk: &mut Walk,
+        walk: &mut Walk<'_>,
         report: &mut Report,
     ) -> Result<()> {
         if let Some((at, from, to)) = self.first_gap {

@@ -17,7 +17,8 @@ use crate::log::check_link;
 use crate::types::to_usize;
 
 /// Names of a log directory that are Kafka's, or any system's.
-const NAMES: [&str; 10] = [
+const NAMES: [&str; 11] = [
+    crate::format::incomplete::FILE,
     CLEANER_FILE,
     HIGH_WATERMARK_FILE,
     LOG_START_FILE,
@@ -29,12 +30,6 @@ const NAMES: [&str; 10] = [
     "lost+found",
     "remote-log-index-cache",
 ];
-
-pub(super) struct Checkpoints {
-    pub(super) recovery_points: Offsets,
-    pub(super) log_starts: Offsets,
-    pub(super) cleaned_upto: Offsets,
-}
 
 /// The content of a small file; none if it is not there, or larger than such a file can be, which is told.
 pub(super) fn read_small(
@@ -76,12 +71,8 @@ fn open_upto(
     Ok(Some((file, len)))
 }
 
-/// Reads the checkpoints of a log directory.
-pub(super) fn checkpoints(
-    fs: &dyn FileSystem,
-    dir: &Path,
-    report: &mut Report,
-) -> Result<Checkpoints> {
+/// Checks the checkpoints of a log directory. Returns the partitions that they list, each with an offset that it has reached.
+pub(super) fn checkpoints(fs: &dyn FileSystem, dir: &Path, report: &mut Report) -> Result<Offsets> {
     let mut of = |name: &str| -> Result<Offsets> {
         let path = dir.join(name);
         let content = read_small(fs, &path, report)?.unwrap_or_default();
@@ -103,13 +94,15 @@ pub(super) fn checkpoints(
             }
         }
     };
-    let checkpoints = Checkpoints {
-        recovery_points: of(RECOVERY_POINT_FILE)?,
-        log_starts: of(LOG_START_FILE)?,
-        cleaned_upto: of(CLEANER_FILE)?,
-    };
+    let mut listed = of(RECOVERY_POINT_FILE)?;
+    for (partition, start) in of(LOG_START_FILE)? {
+        let offset = listed.entry(partition).or_default();
+        *offset = start.max(*offset);
+    }
+    // A broker keeps the entries of deleted partitions in these for longer.
+    of(CLEANER_FILE)?;
     of(HIGH_WATERMARK_FILE)?;
-    Ok(checkpoints)
+    Ok(listed)
 }
 
 /// Checks `meta.properties`, which a directory with a metadata log must have.

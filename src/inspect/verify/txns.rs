@@ -29,6 +29,11 @@ impl Transactions {
         }
     }
 
+    /// Ends a transaction without checking its index entry.
+    pub(super) fn pass_marker(&mut self, batch: &Batch<'_>) {
+        self.replay.batch(batch.header(), Some(batch));
+    }
+
     pub(super) fn data(&mut self, header: &BatchHeader) {
         if self.replay.producers() >= OPEN_MAX {
             *self = Self::new(header.base_offset);

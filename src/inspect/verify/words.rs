@@ -114,3 +114,19 @@ pub(super) const UNNAMEABLE: Words = Words {
     cost: "no checkpoint can name this log, and a broker that loads it writes checkpoints that it cannot read",
     mend: "moving it out of the log directory",
 };
+pub(super) const INCOMPLETE: Words = Words {
+    cost: "a restore lacks logs or records",
+    mend: "the same `klog copy` again",
+};
+pub(super) const VANISHED: Words = Words {
+    cost: "the partition's records are lost, unless it was deleted or moved on purpose",
+    mend: "restoring it from a backup or a replica; otherwise nothing, and the next start drops the entry",
+};
+pub(super) const ELSEWHERE: Words = Words {
+    cost: "nothing if another log directory holds it; otherwise the broker starts it empty",
+    mend: "verifying all of log.dirs, separated by commas; otherwise restoring it from a backup or a replica",
+};
+pub(super) const UNDER_WAY: Words = Words {
+    cost: "nothing, if the running owner is changing the log; otherwise as much as after it stops",
+    mend: "verifying again, or after the owner has stopped",
+};

@@ -393,6 +393,10 @@ impl Disk {
         self.locks.insert(path.to_path_buf())
     }
 
+    pub(super) fn is_locked(&self, path: &Path) -> bool {
+        self.locks.contains(path)
+    }
+
     pub(super) fn release_lock(&mut self, path: &Path) {
         self.locks.remove(path);
     }

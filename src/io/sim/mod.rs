@@ -548,6 +548,10 @@ impl FileSystem for SimFs {
             }) as Box<dyn FileLock>
         }))
     }
+
+    fn is_locked(&self, path: &Path) -> Result<bool> {
+        Ok(self.shared.lock().disk.is_locked(path))
+    }
 }
 
 #[derive(Debug)]

@@ -68,6 +68,16 @@ impl Log {
         replace_file(fs, &dir.join(epoch_checkpoint::FILE), &content)
     }
 
+    /// Encodes the producers as a snapshot for the log end offset.
+    pub(crate) fn producer_snapshot(&self) -> Result<Vec<u8>> {
+        let (writer, mut content) = (self.writer.lock(), Vec::new());
+        snapshot::write_pieces(|| writer.producers().stored(), &mut |piece, _| {
+            content.extend_from_slice(piece);
+            Ok(())
+        })?;
+        Ok(content)
+    }
+
     fn open_transaction(&self) -> Option<(i64, Offset)> {
         let writer = self.writer.lock();
         let mut producers = writer.producers().iter();

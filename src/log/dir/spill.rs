@@ -312,6 +312,18 @@ impl FileSystem for SpillFs {
     fn lock(&self, path: &Path) -> Result<Option<Box<dyn FileLock>>> {
         self.disk.lock(path)
     }
+
+    fn is_locked(&self, path: &Path) -> Result<bool> {
+        self.disk.is_locked(path)
+    }
+
+    fn permissions(&self, path: &Path) -> Result<Option<crate::io::Permissions>> {
+        self.disk.permissions(path)
+    }
+
+    fn set_mode(&self, path: &Path, mode: u32) -> Result<()> {
+        self.disk.set_mode(path, mode)
+    }
 }
 
 /// A derived file that is being written to the disk, and moves into memory if it does not fit.

@@ -6,7 +6,6 @@
 
 use std::collections::BTreeSet;
 use std::path::Path;
-use std::sync::Arc;
 
 use crate::error::Result;
 use crate::format::names::{FileState, SegmentFile, SegmentFileKind};
@@ -22,9 +21,15 @@ struct Replaced {
     end: Offset,
 }
 
+/// Completes or undoes an interrupted swap in `dir`, and removes its deleted files, as a load does first.
+pub(crate) fn settle_swaps(fs: &dyn FileSystem, dir: &Path) -> Result<()> {
+    let files = super::list_segment_files(fs, dir)?;
+    settle(fs, dir, files, &mut LoadNotes::default()).map(drop)
+}
+
 /// Puts the directory in order, which has these files. Whether it changed.
 pub(super) fn settle(
-    fs: &Arc<dyn FileSystem>,
+    fs: &dyn FileSystem,
     dir: &Path,
     mut files: Vec<SegmentFile>,
     notes: &mut LoadNotes,
@@ -48,9 +53,9 @@ pub(super) fn settle(
             format!("removed {}: its replacement was not complete", file.name()),
         );
     }
-    changed |= remove_all(&**fs, dir, files.iter().filter(|f| is_of_unfinished(f)))?;
+    changed |= remove_all(fs, dir, files.iter().filter(|f| is_of_unfinished(f)))?;
     changed |= remove_all(
-        &**fs,
+        fs,
         dir,
         files.iter().filter(|f| f.state == FileState::Cleaned),
     )?;
@@ -71,10 +76,10 @@ pub(super) fn settle(
                 ),
             );
             let originals = originals_of(&files);
-            changed |= take_back(&**fs, dir, &originals, notes)?;
+            changed |= take_back(fs, dir, &originals, notes)?;
             let swaps = files.iter().filter(|f| f.state == FileState::Swap);
-            changed |= remove_all(&**fs, dir, swaps.filter(|&f| *f != broken))?;
-            changed |= remove_all(&**fs, dir, [&broken])?;
+            changed |= remove_all(fs, dir, swaps.filter(|&f| *f != broken))?;
+            changed |= remove_all(fs, dir, [&broken])?;
             files.retain(|f| f.state != FileState::Swap && !originals.contains(f));
         }
         Swaps::Complete(range) => {
@@ -97,17 +102,25 @@ pub(super) fn settle(
             let old = files
                 .iter()
                 .filter(|f| f.state == FileState::Live && (is_replaced(f, range) || has_new(f)));
-            changed |= remove_all(&**fs, dir, old)?;
+            changed |= remove_all(fs, dir, old)?;
         }
     }
     // Not before it is known that nothing of it is wanted back.
     changed |= remove_all(
-        &**fs,
+        fs,
         dir,
         files.iter().filter(|f| f.state == FileState::Deleted),
     )?;
+    let mut previous = None;
     for swap in files.iter().filter(|f| f.state == FileState::Swap) {
         changed = true;
+        // The next load would delete a renamed segment that lies between two remaining `.swap` files.
+        if previous
+            .replace(swap.offset)
+            .is_some_and(|base| base != swap.offset)
+        {
+            fs.sync_dir(dir)?;
+        }
         fs.rename(
             &dir.join(swap.name()),
             &dir.join(swap.in_state(FileState::Live).name()),
@@ -203,7 +216,7 @@ enum Swaps {
 }
 
 /// Reads every `.log.swap` whole before anything is replaced: a torn one must not cost the originals.
-fn replaced_by(fs: &Arc<dyn FileSystem>, dir: &Path, files: &[SegmentFile]) -> Result<Swaps> {
+fn replaced_by(fs: &dyn FileSystem, dir: &Path, files: &[SegmentFile]) -> Result<Swaps> {
     let mut range: Option<Replaced> = None;
     for swap in files
         .iter()
@@ -230,7 +243,7 @@ fn replaced_by(fs: &Arc<dyn FileSystem>, dir: &Path, files: &[SegmentFile]) -> R
 /// The offset behind the last batch of a file that holds nothing but good batches with rising offsets from `base` on;
 /// else what is wrong.
 fn whole_segment_end(
-    fs: &Arc<dyn FileSystem>,
+    fs: &dyn FileSystem,
     path: &Path,
     base: Offset,
 ) -> Result<std::result::Result<Offset, String>> {

@@ -24,6 +24,7 @@ use std::sync::Arc;
 pub(crate) use entries::check_link;
 pub(super) use layout::check_layout;
 pub(crate) use layout::open_all;
+pub(crate) use leftovers::settle_swaps;
 pub(crate) use quarantine::copy_quarantine;
 pub use threads::SpareThreads;
 
@@ -170,7 +171,7 @@ fn load_once(source: Source<'_>, restart: &mut Option<Restart>) -> Result<Loaded
     entries::check_links(&**fs, dir, &entries)?;
     note_foreign_entries(&entries, &mut notes);
     let files = segment_files(&entries);
-    let mut changed = leftovers::settle(fs, dir, files.clone(), &mut notes)?;
+    let mut changed = leftovers::settle(&**fs, dir, files.clone(), &mut notes)?;
     let files = if changed {
         list_segment_files(&**fs, dir)?
     } else {

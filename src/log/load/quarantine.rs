@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use crate::error::{ErrorKind, Result};
 use crate::format::names::{QUARANTINE_DIR, SegmentFile, SegmentFileKind};
 use crate::io::{
-    EntryKind, File, FileSystem, OpenMode, append_range, copy_to_file, create_dir_all, exists,
-    sync_name,
+    Audience, EntryKind, File, FileSystem, OpenMode, append_range, copy_to_file, create_dir_all,
+    exists, sync_name,
 };
 use crate::segment::Segment;
 
@@ -44,7 +44,8 @@ impl<'a> Quarantine<'a> {
             }
         }
         self.add(segment, range.start, |path| {
-            copy_to_file(self.fs, source, range, path)
+            let audience = Audience::of(self.fs, [segment.path(SegmentFileKind::Log)])?;
+            copy_to_file(self.fs, source, range, path, audience)
         })
     }
 
@@ -116,8 +117,12 @@ pub(crate) fn copy_quarantine(fs: &dyn FileSystem, from: &Path, to: &Path) -> Re
         .iter()
         .filter(|entry| entry.kind == EntryKind::File)
     {
-        let file = fs.open(&from.join(&entry.name), OpenMode::Read)?;
-        copy_to_file(fs, &*file, 0..file.len()?, &to.join(&entry.name))?;
+        let path = from.join(&entry.name);
+        let (file, audience) = (
+            fs.open(&path, OpenMode::Read)?,
+            Audience::of(fs, [&from, &path])?,
+        );
+        copy_to_file(fs, &*file, 0..file.len()?, &to.join(&entry.name), audience)?;
     }
     fs.sync_dir(&to)
 }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::names::{FileState, SegmentFile, SegmentFileKind};
-use crate::io::{FileSystem, copy_to_file};
+use crate::io::{Audience, FileSystem, copy_to_file};
 use crate::segment::{BatchScan, Segment, SegmentOptions, rename_files};
 use crate::types::{MAX_RELATIVE_OFFSET, Offset, TimestampMs};
 
@@ -43,7 +43,14 @@ pub(super) fn split(
     let modified = segment.modified()?;
     for part in &parts {
         let cleaned = path(part.base, FileState::Cleaned);
-        copy_to_file(&**fs, &**segment.file(), part.start..part.end, &cleaned)?;
+        let audience = Audience::of(&**fs, [segment.path(SegmentFileKind::Log)])?;
+        copy_to_file(
+            &**fs,
+            &**segment.file(),
+            part.start..part.end,
+            &cleaned,
+            audience,
+        )?;
         fs.set_modified(&cleaned, modified)?;
     }
     fs.sync_dir(dir)?;

@@ -7,7 +7,8 @@ use std::sync::Arc;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::names::SegmentFileKind;
 use crate::io::{
-    File, FileIdentity, FileSystem, OverlayFs, copy_to_file, remove_file_if_exists, sync_name,
+    Audience, File, FileIdentity, FileSystem, OverlayFs, copy_to_file, remove_file_if_exists,
+    sync_name,
 };
 use crate::segment::Segment;
 use crate::types::to_usize;
@@ -45,7 +46,10 @@ impl Rewrite {
         let staged = path.with_extension("log.cleaned");
         match overlay {
             Some(overlay) => overlay.substitute(&staged, Arc::new(self))?,
-            None => copy_to_file(fs, &self, 0..self.len()?, &staged)?,
+            None => {
+                let audience = Audience::of(fs, [&path])?;
+                copy_to_file(fs, &self, 0..self.len()?, &staged, audience)?;
+            }
         }
         fs.set_modified(&staged, segment.modified()?)?;
         // Without its offset index a segment is recovered, even below the recovery point.

@@ -94,7 +94,7 @@ pub(in crate::manager) fn delete_path(dir: &Path, partition: &TopicPartition) ->
 }
 
 /// Removes a directory recursively, without following symbolic links. A missing path is not an error.
-pub(in crate::manager) fn remove_tree(fs: &dyn FileSystem, path: &Path) -> Result<()> {
+pub(crate) fn remove_tree(fs: &dyn FileSystem, path: &Path) -> Result<()> {
     match fs.remove_file(path) {
         Err(e) if e.is_not_found() => return Ok(()),
         // Systems differ in the error for unlinking a directory.

@@ -30,10 +30,13 @@ use crate::types::TopicPartition;
 
 pub(crate) use case_folding::check_topic_case;
 pub(super) use checkpoints::{Checkpoints, Limit, load_options};
-pub(super) use deletions::{BORROWED_MAX, Deletions, delete_path, remove_oldest, remove_tree};
+pub(crate) use deletions::remove_tree;
+pub(super) use deletions::{BORROWED_MAX, Deletions, delete_path, remove_oldest};
 pub(crate) use foreign_checkpoint::ForeignCheckpoint;
 pub(super) use move_intent::MoveIntent;
+pub(crate) use move_intent::has_moved;
 pub use open::MissingDir;
+pub(crate) use open::read_incomplete;
 pub(super) use open::{ensure_any_online, open_dirs};
 
 /// Name of the file that holds a directory's lock.

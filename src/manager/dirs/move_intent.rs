@@ -27,6 +27,16 @@ pub(in crate::manager) struct MoveIntent {
     note: PathBuf,
 }
 
+/// Whether the partition directory `from` is the original of a move whose copy has taken its place.
+pub(crate) fn has_moved(fs: &dyn FileSystem, from: &Path) -> Result<bool> {
+    for intent in MoveIntent::find_all(fs, from.parent().unwrap_or(from))? {
+        if intent.from == from && crate::io::exists(fs, &intent.to)? {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
 impl MoveIntent {
     /// A note that is to be written.
     pub(crate) fn new(partition: &TopicPartition, from: &Path, to: &Path) -> Result<Self> {

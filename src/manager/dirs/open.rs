@@ -7,8 +7,12 @@ use super::meta::{check_ensemble, read_meta};
 use super::{LOCK_FILE, LogDir};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::checkpoint::{LOG_START_FILE, RECOVERY_POINT_FILE};
+use crate::format::incomplete::{self, Incomplete};
 use crate::format::names::{DirKind, SegmentFile, SegmentFileKind, classify_dir};
-use crate::io::{EntryKind, FileLock, FileSystem, OpenMode, create_dir_all, sync_name};
+use crate::io::{
+    EntryKind, FileLock, FileSystem, OpenMode, SMALL_FILE_BYTES_MAX, create_dir_all, read_parsed,
+    sync_name,
+};
 use crate::manager::ManagerOptions;
 use crate::manager::context::Context;
 use crate::manager::report::Report;
@@ -103,6 +107,17 @@ pub(in crate::manager) fn open_dirs(
     }
     ensure_any_online(&dirs)?;
     Ok(dirs)
+}
+
+/// What an unfinished copy into `dir` may have left out. Empty if there is none.
+pub(crate) fn read_incomplete(fs: &dyn FileSystem, dir: &Path) -> Result<Incomplete> {
+    let (path, parse) = (dir.join(incomplete::FILE), |content: &[u8]| {
+        Ok(Incomplete::parse(content))
+    });
+    let read = read_parsed(fs, &path, SMALL_FILE_BYTES_MAX, parse)?;
+    Ok(read.map_or_else(Incomplete::default, |parsed| {
+        parsed.unwrap_or_else(|_| Incomplete::parse(&[]))
+    }))
 }
 
 /// Returns the failure of the first directory if all are offline.

@@ -9,10 +9,11 @@ use super::progress::{DirProgress, LogProgress};
 use crate::config::Purpose;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::checkpoint::can_name;
+use crate::format::incomplete;
 use crate::format::names::{DirKind, classify_dir};
 use crate::io::{DirEntry, EntryKind, FileSystem};
 use crate::log::{FindingKind, LoadOptions, SpareThreads, check_link};
-use crate::manager::dirs::{Deletions, LogDir, MoveIntent, load_options};
+use crate::manager::dirs::{Deletions, LogDir, MoveIntent, load_options, read_incomplete};
 use crate::manager::registry::Registry;
 use crate::manager::report::{Report, log_in};
 use crate::manager::topics::{BrokerView, REPLAYED_MAX, StoredTopics, unmanaged_warning};
@@ -59,6 +60,10 @@ impl Plan<'_> {
         dir.read_checkpoints(fs, report)?;
         let mut found = Vec::new();
         let entries = fs.list(dir.path())?;
+        if entries.iter().any(|entry| entry.name == incomplete::FILE) {
+            let text = read_incomplete(fs, dir.path())?.to_string();
+            report.add(FindingKind::Ignored, (dir.path(), None), text);
+        }
         for entry in entries.iter().filter(|e| is_dir(fs, dir.path(), e)) {
             let path = dir.path().join(&entry.name);
             match classify_dir(&entry.name) {

@@ -119,6 +119,24 @@ impl BrokerView {
         (!replicas.is_empty()).then(|| replicas.into_iter().filter(|node| *node != own).collect())
     }
 
+    /// The partitions that the metadata log in `dir` assigns to the node of `dirs`. Empty if that cannot be read.
+    pub(crate) fn assigned(
+        fs: &dyn FileSystem,
+        dirs: &[PathBuf],
+        dir: &Path,
+    ) -> Vec<TopicPartition> {
+        let mut metadata = ClusterMetadata::default();
+        metadata.node = node_id(fs, dirs);
+        let metadata = metadata_log::read_into(fs, dir, metadata).unwrap_or_default();
+        let mut found = Vec::new();
+        for (id, topic) in &metadata.topics {
+            let hosted = metadata.hosted.get(id).into_iter().flatten();
+            found.extend(hosted.map(|index| TopicPartition::new(topic.as_str(), *index)));
+        }
+        found.sort();
+        found
+    }
+
     /// Whether the log in `partition_dir` is tiered: its topic's configuration says so or, where that is unknown, a log
     /// directory holds `remote-log-index-cache`. For an open log, see `LogConfig::tiered`.
     pub(crate) fn is_tiered(&self, fs: &dyn FileSystem, partition_dir: &Path, topic: &str) -> bool {

@@ -25,9 +25,22 @@ pub(super) fn read(
     dir: &Path,
     watched: Option<&TopicPartition>,
 ) -> Result<ClusterMetadata> {
+    let mut metadata = ClusterMetadata::default();
+    metadata.watched = watched.cloned();
+    read_into(fs, dir, metadata)
+}
+
+/// As [`read`], into empty metadata that says what to track.
+pub(super) fn read_into(
+    fs: &dyn FileSystem,
+    dir: &Path,
+    metadata: ClusterMetadata,
+) -> Result<ClusterMetadata> {
     let names: Vec<_> = fs.list(dir)?.into_iter().map(|entry| entry.name).collect();
-    let mut replay = Replay::default();
-    replay.metadata.watched = watched.cloned();
+    let mut replay = Replay {
+        metadata,
+        ..Replay::default()
+    };
     replay.decoder.bound_memory(BATCH_BYTES_MAX);
     let snapshots = names
         .iter()

@@ -28,7 +28,7 @@ use crate::types::TopicPartition;
 pub(super) use broker::BrokerOffsets;
 pub use broker::BrokerTopic;
 pub(crate) use broker::BrokerView;
-pub(super) use stored::StoredTopics;
+pub(crate) use stored::StoredTopics;
 pub use stored::stored_log_id;
 
 /// How many warnings of one kind are replayed to a new event stream. More would push failures out of its queue.

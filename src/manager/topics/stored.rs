@@ -33,7 +33,7 @@ pub fn stored_log_id(fs: &dyn FileSystem, partition_dir: &Path) -> Result<Option
 
 /// Every topic that has a partition in the log directories.
 #[derive(Debug)]
-pub(in crate::manager) struct StoredTopics {
+pub(crate) struct StoredTopics {
     broker: BrokerView,
     by_name: HashMap<String, Topic>,
 }

@@ -17,9 +17,12 @@ use super::rules::{Checked, Rule};
 use super::script::{GROUPS, LOGS, Op};
 use super::world::{Outcome, TOPICS, World, partition};
 
+const INCOMPLETE: &str = "klog.incomplete";
+
 /// A backup that has run during this step.
 struct Run {
     dir: usize,
+    overwrites: bool,
     /// What it reported, if it succeeded.
     findings: Option<Vec<Finding>>,
 }
@@ -33,6 +36,8 @@ pub(super) struct Backups {
     runs: Vec<Run>,
     /// Whether the backup may hold records that the source has lost.
     may_conflict: bool,
+    /// Whether a first or an overwriting run has failed, after which the backup may say that it is incomplete.
+    may_be_incomplete: bool,
 }
 
 impl Backups {
@@ -50,6 +55,12 @@ impl Backups {
     pub(super) fn note_versions(&mut self, ops: &[Op], logs: &[Option<LogModel>]) {
         if ops.iter().any(|op| matches!(op, Op::Backup(..))) {
             for (versions, log) in self.versions.iter_mut().zip(logs) {
+                if let (Some(None), Some(created)) = (versions.last(), log) {
+                    // An append creates its log before it writes to it.
+                    let mut empty = created.clone();
+                    empty.lose_tail(0);
+                    versions.push(Some(empty));
+                }
                 versions.push(log.clone());
             }
         }
@@ -102,10 +113,18 @@ fn model_of_copy(copy: &Arc<Log>, source: &LogModel) -> Checked<LogModel> {
     Ok(model)
 }
 
+/// Whether a log takes the idempotent producer's last batch for a new one.
+fn stores_a_retry(log: &Arc<Log>, model: &LogModel) -> bool {
+    let end = log.end_offset();
+    resend(model).is_some_and(|resend| resend(log).is_ok()) && log.end_offset() > end
+}
+
 impl World {
     pub(super) fn back_up(&mut self, dir: usize, overwrites: bool) -> Checked {
         let ((process, fs), config) = (self.machine.spawn(), self.broker_config());
         // A job loads logs in several threads, whose calls have no fixed order.
+        let holds = |volume: usize, log| self.exists(volume, &partition(log).to_string());
+        let is_first = !(0..LOGS).any(|log| holds(dir, log) && holds(BACKUP, log));
         let is_alone = self.running.ops.len() == 1;
         let result = self.call(&process, || match overwrites {
             true => copy(&fs, (dir, BACKUP), &[], &config, OnConflict::Overwrite),
@@ -127,8 +146,25 @@ impl World {
             Outcome::Done(findings) => Some(findings),
             _ => None,
         };
-        self.backups.runs.push(Run { dir, findings });
+        self.backups.may_be_incomplete |= findings.is_none() && (overwrites || is_first);
+        self.backups.runs.push(Run {
+            dir,
+            overwrites,
+            findings,
+        });
         Ok(())
+    }
+
+    fn exists(&self, volume: usize, name: &str) -> bool {
+        let path = Path::new(VOLUMES[volume]).join(name);
+        self.machine.disk.stat(&path).is_ok()
+    }
+
+    /// Whether the backup's load report says that it is incomplete, and names a log.
+    fn is_unfinished(manager: &Manager, log: usize) -> bool {
+        let name = partition(log).to_string();
+        let says = |text: &str| text.contains("incomplete copy") && text.contains(&name);
+        manager.report().iter().any(|finding| says(&finding.text))
     }
 
     /// Starts over with an empty backup.
@@ -162,7 +198,18 @@ impl World {
             false if self.running.inner_count > 0 => "after an update beside the owner",
             false => "after an update",
         };
+        if self.exists(BACKUP, INCOMPLETE) && !self.backups.may_be_incomplete {
+            return Rule::Backup.broken(format!("it is marked as incomplete {state}"));
+        }
+        let was_overwriting = runs
+            .iter()
+            .any(|run| run.overwrites && run.findings.is_none());
         for (log, versions) in versions.iter().enumerate() {
+            if was_overwriting && self.backups.has(Some(log)) && Self::is_unfinished(&manager, log)
+            {
+                self.clear_backup();
+                break;
+            }
             let checked = self.check_copy(&manager, log, versions, &runs);
             let what = format!("the backup of {} {state}", partition(log));
             if self.tolerate(checked.map_err(|v| v.context(what)))? {
@@ -228,11 +275,22 @@ impl World {
                 check_position(&model, group, position.0, &self.consumed[group])?;
             }
         }
-        if let Some(resend) = resend(&model).filter(|_| is_updated && self.running.inner_count == 0)
-            && resend(&copy).is_ok()
-            && copy.end_offset().0 > end
-        {
-            self.tolerate(Rule::Backup.broken("the backup has forgotten a producer"))?;
+        if is_updated && self.running.inner_count == 0 && stores_a_retry(&copy, &model) {
+            // As in Kafka, a load forgets a producer whose snapshots are at or below the log start offset.
+            let disk = self.machine.disk.after_kill();
+            for volume in VOLUMES {
+                disk.set_capacity_below(Path::new(volume), u64::MAX);
+            }
+            let crashed =
+                Manager::open(self.options(Arc::new(disk), &VOLUMES[..BACKUP], Access::Own));
+            let source = crashed
+                .as_ref()
+                .ok()
+                .map(|manager| manager.log(&partition(log)));
+            if !matches!(&source, Some(Ok(source)) if stores_a_retry(source, &model)) {
+                return Rule::Backup
+                    .broken("it has forgotten a producer that its source keeps across a crash");
+            }
         }
         let names_it = |finding: &Finding| finding.partition == Some(partition(log));
         let mut reports = succeeded.filter(|run| run.dir == model.dir);
@@ -267,33 +325,35 @@ impl World {
                 OnConflict::Overwrite,
             )
         });
-        if let Err(e) = restored
-            && !self.has_corruption(None)
-        {
-            return Rule::Backup.broken(format!("the restore fails: {e:?}"));
+        let is_incomplete = self.exists(dir, INCOMPLETE);
+        let says_so = |e: &Error| is_incomplete && e.message().contains("incomplete copy");
+        match restored {
+            Err(e) if !says_so(&e) && !self.has_corruption(None) => {
+                return Rule::Backup.broken(format!("the restore fails: {e:?}"));
+            }
+            Ok(_) if is_incomplete || only.is_none() && self.exists(BACKUP, INCOMPLETE) => {
+                return Rule::Backup.broken("the restore of an incomplete backup succeeds");
+            }
+            _ => {}
         }
-        let has_corruption = only.is_some() && self.has_corruption(None);
+        if is_incomplete {
+            // The operator accepts what the backup has.
+            let (disk, volume) = (&self.machine.disk, Path::new(VOLUMES[dir]));
+            disk.remove_file(&volume.join(INCOMPLETE)).unwrap();
+            disk.sync_dir(volume).unwrap();
+        }
         for log in (0..LOGS).filter(|&log| only.is_none_or(|only| only == log)) {
-            let had_gap = only.is_some() && self.logs[log].as_ref().is_some_and(LogModel::has_gap);
             self.forget(log);
             self.logs[log] = self.backups.logs[log].clone().map(|model| LogModel {
                 durable_below: Some(model.end),
                 commits: Default::default(),
-                is_restored_over_gap: had_gap,
                 producers: std::collections::BTreeMap::new(),
                 ..model
             });
         }
         let loss = self.start()?;
         (0..TOPICS.len()).try_for_each(|topic| self.restate_config(topic))?;
-        let observed = self.observe(loss);
-        observed.map_err(|v| {
-            if has_corruption {
-                v.context("a restore beside a corrupt log")
-            } else {
-                v
-            }
-        })
+        self.observe(loss)
     }
 
     pub(super) fn run_verify(&mut self, dir: usize) -> Checked<(Arc<Process>, klog::Result<()>)> {

@@ -9,6 +9,7 @@ mod changes;
 mod coverage;
 mod gate;
 mod generate;
+mod interrupted;
 mod machine;
 mod model;
 mod observe;

@@ -162,8 +162,6 @@ pub(super) struct LogModel {
     pub(super) producers: BTreeMap<i64, Producer>,
     /// The index of its log directory.
     pub(super) dir: usize,
-    /// It has replaced a log that had a gap, across which groups may have committed.
-    pub(super) is_restored_over_gap: bool,
 }
 
 impl LogModel {
@@ -247,11 +245,6 @@ impl LogModel {
         let mut stored = self.entries.range(self.start..).rev();
         let last = stored.find(|(_, e)| e.marker.is_none() && e.removable_by.is_none());
         last.map_or(0, |(offset, _)| offset + 1)
-    }
-
-    /// Whether a truncation has left offsets without a record.
-    pub(super) fn has_gap(&self) -> bool {
-        self.is_restored_over_gap || (0..self.end).any(|offset| !self.entries.contains_key(&offset))
     }
 
     pub(super) fn has_corruption(&self) -> bool {

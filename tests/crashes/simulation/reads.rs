@@ -116,13 +116,8 @@ pub(super) fn check_position(
     let is_excused = |e: &Entry| consumed.contains(&e.id);
     match model.first_missed(model.start..position, isolation, is_excused) {
         Some(missed) => Rule::NoSkippedRecord.broken(format!(
-            "group {} resumes at {position} and never gets offset {missed}{}",
-            GROUPS[group],
-            if model.is_restored_over_gap {
-                ", restored over a gap"
-            } else {
-                ""
-            }
+            "group {} resumes at {position} and never gets offset {missed}",
+            GROUPS[group]
         )),
         None => Ok(()),
     }

@@ -90,23 +90,7 @@ const KNOWN: &[Known] = &[
     known("an append whose sync lacks space or descriptors is stored", Rule::FailedIsAbsent, &["stored despite"]),
     known("removed files stay open", Rule::Bounds, &["keeps removed files open"]),
     known("handles keep the files of a closed manager open", Rule::Bounds, &["of a closed manager"]),
-    known("verify takes a writer's changes for damage", Rule::Verify, &["a busy directory"]),
-    known("verify takes an open log's preallocated space for damage", Rule::Verify, &["the size field 0"]),
-    known("verify takes deleted offsets for lost records", Rule::Verify, &["offsets ", " are missing"]),
-    known("verify takes an open log's preallocated space for damage", Rule::Verify, &["are not a whole batch"]),
-    known("verify takes an index that waits for space for damage", Rule::Verify, &["index: the file is missing"]),
-    known("verify takes the gap after a truncation for damage", Rule::Verify, &["beyond the log end offset"]),
-    known("a failed update spoils the backup", Rule::Backup, &["after a failed update"]),
-    known("a backup beside a writer is a state that the log never had", Rule::Backup, &["beside the owner"]),
-    known("a backup has positions that do not fit its records", Rule::NoSkippedRecord, &["the backup of"]),
-    known("a backup of an idle log finds that its segments keep changing", Rule::NoFalseAlarm, &["changed 20 times"]),
-    known("a backup of an idle log finds that its segments keep changing", Rule::Backup, &["changed 20 times"]),
-    known("a backup forgets producers whose batches were deleted", Rule::Backup, &["forgotten a producer"]),
-    known("a backup fails beside a writer", Rule::NoFalseAlarm, &["Backup(", "beside the owner"]),
-    known("restoring one log recovers a corrupt one beside it", Rule::StoredOnce, &["a restore beside a corrupt log"]),
-    known("a log is restored without its positions", Rule::NoSkippedRecord, &["resumes at", "restored over a gap"]),
     // As in Kafka, a load drops the snapshots at or below the log start offset, while a running log keeps its producers. So two
     // managers can stop a committed read at different offsets.
     known("a load forgets an open transaction whose records were deleted", Rule::Agreement, &["partly deleted open transaction"]),
-    known("a backup keeps a deleted log", Rule::Backup, &["keeps a deleted log"]),
 ];

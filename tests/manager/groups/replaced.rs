@@ -107,6 +107,8 @@ fn a_backup_that_refuses_a_re_created_log_does_not_use_its_position() {
     manager.close().unwrap();
     run(&home, 8, Some(8));
     copy(&home, &backup, &[], OnConflict::Refuse);
+    assert_eq!(checked(&backup.open()), (1, Vec::new()));
+    copy(&home, &backup, &[offsets_partition()], OnConflict::Refuse);
     assert_lowered(&backup, 8, 0, OTHER_LOG);
 }
 

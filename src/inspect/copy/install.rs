@@ -1,0 +1,271 @@
+//! Makes staged files part of a copy. A crash at any point leaves a state that the source has had.
+//!
+//! - A new log is completed in a scratch directory, which is then renamed.
+//! - Appended records are added in order, as the source's owner added them.
+//! - Replaced segments change in one swap, which any load completes or undoes.
+//!
+//! Only an overwrite mixes two histories, so the log is marked as incomplete meanwhile.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use super::Copied;
+use super::stage::{Staged, loading, staged_path};
+use super::target::{STAGED, TAIL, Target};
+use crate::error::{Error, Result};
+use crate::format::names::{FileState, SegmentFile, SegmentFileKind};
+use crate::format::writer_history::{self, WriterHistory};
+use crate::format::{epoch_checkpoint, log_properties, partition_metadata, roll_marker, snapshot};
+use crate::io::{
+    EntryKind, FileSystem, OpenMode, append_range, read_parsed, remove_file_if_exists, replace_file,
+};
+use crate::log::{DirHealth, Log, PropertiesFile, Shutdown, settle_swaps};
+use crate::segment::{path_of, remove_files};
+use crate::types::Offset;
+
+impl Target {
+    pub(super) fn install(&mut self, staged: &Staged) -> Result<Copied> {
+        let installed = self.try_install(staged);
+        self.discard(&staged.copied.partition);
+        installed
+    }
+
+    fn try_install(&mut self, staged: &Staged) -> Result<Copied> {
+        let (partition, layout, dir) = (&staged.copied.partition, &staged.layout, &*staged.dir);
+        let (pooled, name, home) = (
+            Arc::clone(&self.fs),
+            partition.to_string(),
+            self.dir_of(partition),
+        );
+        let fs = &*pooled;
+        let was_clean = self.begin_change(&home)?;
+        let recovery_point = self
+            .checkpoints
+            .recover_from(partition, layout.intact_below)?;
+        if staged.overwrites {
+            self.mark_incomplete([(name.clone(), staged.source)])?;
+            remove_foreign(fs, staged)?;
+        }
+        if !staged.is_new {
+            settle_swaps(fs, dir)?;
+        }
+        store_identity(fs, staged)?;
+        // Records that the source has deleted must not show, but the copy must not be empty until the new ones do.
+        let is_start_early =
+            staged.is_new || staged.overwrites || staged.copied.start < layout.shared_below;
+        let Copied { start, end, .. } = staged.copied;
+        let store_start = |target: &mut Self| {
+            let starts = &mut target.checkpoints.starts;
+            starts.set(
+                partition,
+                staged.log_start,
+                staged.log_start.or(Some(start)),
+            )
+        };
+        if is_start_early {
+            store_start(self)?;
+        }
+        let first_dirty = staged.first_dirty;
+        if self.checkpoints.first_dirty.get(partition) > first_dirty {
+            self.checkpoints
+                .first_dirty
+                .set(partition, first_dirty, first_dirty)?;
+        }
+        change_segments(fs, staged)?;
+        if !is_start_early {
+            store_start(self)?;
+        }
+        self.checkpoints
+            .first_dirty
+            .set(partition, first_dirty, first_dirty)?;
+        store(fs, &dir.join(epoch_checkpoint::FILE), &staged.epochs)?;
+
+        let health = DirHealth::new(self.path.clone());
+        let (place, mut options) =
+            loading(Arc::clone(&pooled), health, dir, partition, &staged.config);
+        (options.recovery_point, options.log_start) = (recovery_point, start);
+        if was_clean && layout.is_unchanged() && staged.kraft.is_none() {
+            options.shutdown = Shutdown::Clean;
+        }
+        let (log, _) = Log::open(place, &options)?;
+        let info = log.info();
+        log.close()?;
+        drop(log);
+        if info.log_end_offset < end {
+            let found = info.log_end_offset;
+            return Err(Error::corrupt(format!(
+                "the copy ends at offset {found}, not {end}; copy it again"
+            )));
+        }
+        for (offset, content) in &staged.snapshots {
+            store(
+                fs,
+                &path_of(dir, *offset, SegmentFileKind::Snapshot),
+                content,
+            )?;
+        }
+        if let Some(extras) = &staged.kraft {
+            extras.install(fs, dir)?;
+        }
+        for entry in fs
+            .list(dir)?
+            .iter()
+            .filter(|entry| entry.kind == EntryKind::File)
+        {
+            staged.audience.restrict(fs, &dir.join(&entry.name))?;
+        }
+        fs.sync_dir(dir)?;
+        if staged.is_new {
+            fs.rename(dir, &home)?;
+            fs.sync_dir(&self.path)?;
+        }
+        if staged.kraft.is_none() {
+            self.checkpoints.store_end(partition, info.log_end_offset)?;
+        }
+        self.end_change(&home);
+        if staged.corruption.is_none() {
+            self.mark_complete(&name);
+        }
+        if staged.overwrites {
+            self.store_incomplete()?;
+        }
+        Ok(Copied {
+            start: info.log_start_offset,
+            end: info.log_end_offset,
+            segments: info.segments,
+            ..staged.copied.clone()
+        })
+    }
+}
+
+/// Replaces a small file durably, unless it has this content.
+pub(super) fn store(fs: &dyn FileSystem, path: &Path, content: &[u8]) -> Result<()> {
+    match read_parsed(fs, path, snapshot::BYTES_MAX, |held| Ok(held == content))? {
+        Some(Ok(true)) => Ok(()),
+        _ => replace_file(fs, path, content),
+    }
+}
+
+/// Removes the files that describe the records which are overwritten.
+fn remove_foreign(fs: &dyn FileSystem, staged: &Staged) -> Result<()> {
+    for entry in fs.list(&staged.dir)? {
+        let is_snapshot = SegmentFile::parse(&entry.name).is_some_and(|file| {
+            file.kind == SegmentFileKind::Snapshot && file.offset > staged.layout.shared_below
+        });
+        if is_snapshot {
+            fs.remove_file(&staged.dir.join(entry.name))?;
+        }
+    }
+    fs.sync_dir(&staged.dir)
+}
+
+/// Stores the ids, the configuration and the writer history. As in the source, they precede the records.
+fn store_identity(fs: &dyn FileSystem, staged: &Staged) -> Result<()> {
+    let dir = &staged.dir;
+    if let Some(id) = staged.topic_id {
+        store(
+            fs,
+            &dir.join(partition_metadata::FILE),
+            &partition_metadata::write(id),
+        )?;
+    }
+    let provisional = dir.join(log_properties::NEW_FILE);
+    match &staged.properties {
+        // It is being written, or a power cut came before the first flush. Under this name a load knows that.
+        Some(file) if file.is_new && log_properties::parse(&file.content).is_err() => {
+            PropertiesFile::remove_id(fs, dir)?;
+            store(fs, &provisional, &file.content)?;
+        }
+        Some(file) => {
+            store(fs, &dir.join(log_properties::FILE), &file.content)?;
+            remove_file_if_exists(fs, &provisional)?;
+        }
+        None => PropertiesFile::remove_id(fs, dir)?,
+    }
+    let path = dir.join(writer_history::FILE);
+    if staged.writers != WriterHistory::default() {
+        store(fs, &path, &staged.writers.write())?;
+    } else if remove_file_if_exists(fs, &path)? {
+        fs.sync_dir(dir)?;
+    }
+    Ok(())
+}
+
+fn change_segments(fs: &dyn FileSystem, staged: &Staged) -> Result<()> {
+    let (dir, layout) = (&*staged.dir, &staged.layout);
+    let rename = |base, state| {
+        let name = SegmentFile::live(base, SegmentFileKind::Log)
+            .in_state(state)
+            .name();
+        fs.rename(&staged_path(dir, base, STAGED), &dir.join(name))
+    };
+    // One at a time, so that a power cut leaves no gap.
+    let remove = |base: &Offset| {
+        remove_file_if_exists(fs, &path_of(dir, *base, SegmentFileKind::Log))?;
+        remove_files(fs, dir, *base, FileState::Live)?;
+        fs.sync_dir(dir)
+    };
+    if staged.is_new {
+        return layout
+            .swapped
+            .iter()
+            .try_for_each(|base| rename(*base, FileState::Live));
+    }
+    // The marker of a crashed owner would make recovery take the source's legal gaps for lost tails.
+    if remove_file_if_exists(fs, &dir.join(roll_marker::FILE))? {
+        fs.sync_dir(dir)?;
+    }
+    layout.beyond.iter().rev().try_for_each(remove)?;
+    if let Some(base) = layout.extended {
+        extend(fs, dir, base)?;
+    }
+    for base in &layout.appended {
+        rename(*base, FileState::Live)?;
+        fs.sync_dir(dir)?;
+    }
+    for base in &layout.bounds {
+        fs.open(&staged_path(dir, *base, STAGED), OpenMode::Truncate)?
+            .sync()?;
+    }
+    let mut swapped = [&layout.swapped[..], &layout.bounds].concat();
+    swapped.sort();
+    if let Some((lowest, others)) = swapped.split_first() {
+        // A load drops the set while its lowest file is `.cleaned`.
+        rename(*lowest, FileState::Cleaned)?;
+        fs.sync_dir(dir)?;
+        others
+            .iter()
+            .try_for_each(|base| rename(*base, FileState::Swap))?;
+        fs.sync_dir(dir)?;
+        let path = |state| {
+            dir.join(
+                SegmentFile::live(*lowest, SegmentFileKind::Log)
+                    .in_state(state)
+                    .name(),
+            )
+        };
+        fs.rename(&path(FileState::Cleaned), &path(FileState::Swap))?;
+        fs.sync_dir(dir)?;
+        settle_swaps(fs, dir)?;
+    }
+    layout.obsolete.iter().try_for_each(remove)
+}
+
+/// Appends its staged tail to a segment.
+fn extend(fs: &dyn FileSystem, dir: &Path, base: Offset) -> Result<()> {
+    let [log, indexes @ ..] = SegmentFileKind::OF_SEGMENT.map(|kind| path_of(dir, base, kind));
+    for index in indexes {
+        remove_file_if_exists(fs, &index)?;
+    }
+    fs.sync_dir(dir)?;
+    let path = staged_path(dir, base, TAIL);
+    let (tail, segment) = (
+        fs.open(&path, OpenMode::Read)?,
+        fs.open(&log, OpenMode::ReadWrite)?,
+    );
+    let len = segment.len()?;
+    append_range(&*tail, 0..tail.len()?, &*segment).inspect_err(|_| drop(segment.set_len(len)))?;
+    drop(tail);
+    // The indexes may need its space.
+    fs.remove_file(&path)
+}

@@ -1,0 +1,376 @@
+//! Writes what the copy of a log lacks into files beside it. No load uses them, so the copy does not change.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use super::compare::{Existing, Layout, Part, Prefix, Verified};
+use super::target::{STAGED, TAIL, Target};
+use super::{Copied, OVERWRITE, Run, kraft};
+use crate::config::{LogConfig, OnCorruption, Resolved};
+use crate::error::{Error, Result};
+use crate::format::names::{CLUSTER_METADATA_TOPIC, SegmentFileKind};
+use crate::format::uuid::Uuid;
+use crate::format::writer_history::WriterHistory;
+use crate::format::{epoch_checkpoint, partition_metadata, snapshot};
+use crate::inspect::view::View;
+use crate::io::{
+    Audience, FileIdentity, FileSystem, ManualClock, OverlayFs, SMALL_FILE_BYTES_MAX, copy_to_file,
+    exists, read_parsed,
+};
+use crate::log::{
+    Custody, DirHealth, Finding, HighWatermark, LoadNotes, LoadOptions, Log, LogPlace,
+    PropertiesFile, Shared, Shutdown, check_link, open_all, read_writer_history, settle_swaps,
+};
+use crate::manager::{StoredTopics, check_topic_case, stored_log_id};
+use crate::segment::{Segment, path_of};
+use crate::types::{Offset, TimestampMs, TopicPartition};
+
+/// An update that is ready to be installed. It no longer depends on the source.
+pub(super) struct Staged {
+    pub(super) copied: Copied,
+    /// The directory with the staged files.
+    pub(super) dir: PathBuf,
+    /// Whether the target lacks the log, so that `dir` is a scratch directory.
+    pub(super) is_new: bool,
+    /// Whether the update removes records that neither retention nor compaction has deleted from the source.
+    pub(super) overwrites: bool,
+    /// The corruption at which the copy ends early.
+    pub(super) corruption: Option<Error>,
+    pub(super) layout: Layout,
+    pub(super) source: u32,
+    pub(super) audience: Audience,
+    pub(super) config: Arc<LogConfig>,
+    /// The entries for the checkpoints.
+    pub(super) log_start: Option<Offset>,
+    pub(super) first_dirty: Option<Offset>,
+    pub(super) topic_id: Option<Uuid>,
+    pub(super) properties: Option<PropertiesFile>,
+    pub(super) writers: WriterHistory,
+    pub(super) epochs: Vec<u8>,
+    /// The producer snapshots for the last segment and the log end offset. Replaying the copy would forget the producers
+    /// whose batches were deleted.
+    pub(super) snapshots: BTreeMap<Offset, Vec<u8>>,
+    pub(super) kraft: Option<kraft::Extras>,
+}
+
+pub(super) fn staged_path(dir: &Path, base: Offset, suffix: &str) -> PathBuf {
+    path_of(dir, base, SegmentFileKind::Log).with_extension(suffix)
+}
+
+/// Where and how a log is loaded outside a manager. At time 0 no producer expires.
+pub(super) fn loading(
+    fs: Arc<dyn FileSystem>,
+    health: DirHealth,
+    dir: &Path,
+    partition: &TopicPartition,
+    config: &Arc<LogConfig>,
+) -> (LogPlace, LoadOptions) {
+    let place = LogPlace {
+        partition: partition.clone(),
+        dir: dir.to_path_buf(),
+        fs,
+        clock: Arc::new(ManualClock::new(TimestampMs(0))),
+        health: Arc::new(health),
+    };
+    let options = LoadOptions {
+        shutdown: Shutdown::Unclean,
+        recovery_point: Offset::ZERO,
+        log_start: Offset::ZERO,
+        config: Arc::clone(config),
+        producer_expiration_ms: i64::MAX,
+        high_watermark: HighWatermark::FollowsEnd,
+        progress: None,
+        spare_threads: Arc::default(),
+        new_name: None,
+    };
+    (place, options)
+}
+
+/// The attempts to stage one log.
+struct Stager<'a> {
+    target: &'a Target,
+    partition: &'a TopicPartition,
+    dir: PathBuf,
+    is_new: bool,
+    may_overwrite: bool,
+    source: u32,
+    /// The target as a load would find it.
+    held_fs: Arc<dyn FileSystem>,
+    held: Vec<Arc<Segment>>,
+    /// What earlier attempts have read and written, so that a long log is copied in spite of retention.
+    verified: Verified,
+    written: BTreeMap<PathBuf, (FileIdentity, u64)>,
+}
+
+impl Run<'_> {
+    /// Stages a log of source `from` in target `to`. Returns `None` if that source no longer has it.
+    pub(super) fn stage(
+        &mut self,
+        from: usize,
+        to: usize,
+        partition: &TopicPartition,
+    ) -> Result<Option<Staged>> {
+        let (target, source) = (&self.targets[to], &mut self.sources[from]);
+        let root = &self.selection.dirs[from];
+        let staged = Stager::new(target, partition, self.options.overwrite, source.hash).and_then(
+            |mut stager| {
+                source
+                    .live
+                    .read(&root.join(partition.to_string()), partition, |view| {
+                        let staged = load(view, partition, &mut self.topics, self.config)
+                            .and_then(|(log, notes)| Ok((stager.attempt(view, &log)?, notes)));
+                        view.check().inspect_err(|_| stager.forget()).and(staged)
+                    })
+            },
+        );
+        let Ok(Some((staged, notes))) = staged else {
+            target.discard(partition);
+            return staged.map(|_| None);
+        };
+        let notes = notes.notes.into_iter().filter(|_| staged.kraft.is_none());
+        self.done.findings.extend(notes.map(|(kind, text)| Finding {
+            kind,
+            dir: root.clone(),
+            partition: Some(partition.clone()),
+            status: None,
+            text,
+        }));
+        Ok(Some(staged))
+    }
+}
+
+/// Loads the source read-only. The log continues after corrupt ranges, so that the copy finds them.
+fn load(
+    view: &View<'static>,
+    partition: &TopicPartition,
+    topics: &mut StoredTopics,
+    config: &Resolved,
+) -> Result<(Log, LoadNotes)> {
+    topics.read(&*view.files, partition, &view.dir);
+    topics.accept_passed(&partition.topic, config)?;
+    let mut broker = config.broker.clone();
+    broker.on_corruption = OnCorruption::Salvage;
+    let shared = Shared::new(
+        Arc::new(ManualClock::new(TimestampMs(0))),
+        &broker,
+        Custody::ReadOnly,
+    );
+    let health = DirHealth::watched(view.dir.with_file_name(""), shared);
+    let config = topics.config(partition, config);
+    let (place, mut options) = loading(view.files.clone(), health, &view.dir, partition, &config);
+    // Kafka keeps no checkpoints for the metadata log, and recovers all of it at each start.
+    if *partition.topic != *CLUSTER_METADATA_TOPIC {
+        let stored = |offset: Option<Offset>| offset.unwrap_or_default().max(Offset::ZERO);
+        options.recovery_point = stored(view.facts.recovery_point);
+        options.log_start = stored(view.facts.log_start);
+        if view.facts.is_clean {
+            options.shutdown = Shutdown::Clean;
+        }
+    }
+    let (log, notes) = Log::follow(place, &options)?;
+    log.published().check_not_blocked()?;
+    Ok((log, notes))
+}
+
+impl<'a> Stager<'a> {
+    fn new(
+        target: &'a Target,
+        partition: &'a TopicPartition,
+        may_overwrite: bool,
+        source: u32,
+    ) -> Result<Self> {
+        check_topic_case(&*target.fs, &target.path, &partition.topic)?;
+        let held_fs: Arc<dyn FileSystem> = Arc::new(OverlayFs::new(Arc::clone(&target.fs)));
+        let (mut dir, mut held) = (target.dir_of(partition), Vec::new());
+        let is_new = !exists(&*target.fs, &dir)?;
+        if is_new {
+            if target.holds(partition) {
+                let (name, kind) = (partition.to_string().into(), crate::io::EntryKind::Other);
+                check_link(
+                    &*target.fs,
+                    &target.path,
+                    &crate::io::DirEntry { name, kind },
+                )?;
+            }
+            dir = target.scratch_dir(partition);
+        } else {
+            target.remove_staged(&dir)?;
+            settle_swaps(&*held_fs, &dir)?;
+            held = open_all(&held_fs, &dir.as_path().into())?;
+        }
+        Ok(Self {
+            target,
+            partition,
+            dir,
+            is_new,
+            may_overwrite,
+            source,
+            held_fs,
+            held,
+            verified: Verified::new(),
+            written: BTreeMap::new(),
+        })
+    }
+
+    /// Drops what was read of a log that has been truncated.
+    fn forget(&mut self) {
+        self.verified.clear();
+        self.written.clear();
+    }
+
+    fn attempt(&mut self, view: &View<'_>, log: &Log) -> Result<Staged> {
+        let (fs, source) = (&*self.target.fs, &*view.files);
+        let prefix = Prefix::of(log, &self.held, &mut self.verified)?;
+        let overwrites = self.approve(view, log, &prefix)?;
+        let layout = prefix.layout(&self.held, overwrites);
+        let segments = log.segments();
+        let files = segments
+            .iter()
+            .map(|segment| segment.path(SegmentFileKind::Log));
+        let audience = Audience::of(
+            source,
+            files.chain([view.dir.with_file_name(""), view.dir.clone()]),
+        )?;
+        if self.is_new {
+            fs.create_dir(&self.dir)?;
+        }
+        audience.restrict(fs, &self.dir)?;
+        let mut copied = Copied {
+            partition: self.partition.clone(),
+            start: prefix.start,
+            end: prefix.end,
+            segments: prefix.parts.len(),
+            segments_copied: 0,
+            bytes_copied: 0,
+        };
+        for part in &prefix.parts {
+            let base = part.segment.base_offset();
+            let (from, suffix) = match base {
+                _ if layout.extended == Some(base) => (part.read.same_bytes, TAIL),
+                _ if layout.is_staged(base) => (0, STAGED),
+                _ => continue,
+            };
+            self.write(part, from, staged_path(&self.dir, base, suffix), audience)?;
+            copied.segments_copied += 1;
+            copied.bytes_copied += part.read.valid_bytes - from;
+        }
+        let first = prefix.parts.first().map(|part| part.segment.base_offset());
+        let is_kraft = *self.partition.topic == *CLUSTER_METADATA_TOPIC;
+        Ok(Staged {
+            copied,
+            dir: self.dir.clone(),
+            is_new: self.is_new,
+            overwrites,
+            layout,
+            source: self.source,
+            audience,
+            config: log.config(),
+            log_start: if log.config().tiered {
+                // The log starts in remote storage.
+                view.facts.log_start
+            } else {
+                Some(prefix.start).filter(|start| Some(*start) > first)
+            },
+            first_dirty: view.facts.first_dirty.map(|offset| offset.min(prefix.end)),
+            topic_id: log.topic_id(),
+            properties: PropertiesFile::read(source, &view.dir)?,
+            writers: read_writer_history(source, &view.dir)?,
+            epochs: epoch_checkpoint::write(&log.epochs()),
+            snapshots: match prefix.corruption {
+                None => snapshots(view, log)?,
+                Some(_) => BTreeMap::new(),
+            },
+            kraft: is_kraft
+                .then(|| kraft::stage(view, fs, &self.dir, self.may_overwrite))
+                .transpose()?,
+            corruption: prefix.corruption,
+        })
+    }
+
+    /// Writes the valid bytes of a segment from the position `from` on, unless an earlier attempt has.
+    fn write(&mut self, part: &Part, from: u64, path: PathBuf, audience: Audience) -> Result<()> {
+        let (file, end) = (part.segment.file(), part.read.valid_bytes);
+        let version = (file.identity()?, end);
+        if self.written.remove(&path) != Some(version) {
+            copy_to_file(&*self.target.fs, &**file, from..end, &path, audience)?;
+        }
+        self.written.insert(path, version);
+        Ok(())
+    }
+
+    /// Returns whether the update loses records of the copy, or fails if it may not.
+    fn approve(&self, view: &View<'_>, log: &Log, prefix: &Prefix) -> Result<bool> {
+        if self.is_new {
+            return Ok(false);
+        }
+        let is_compacted = view.facts.first_dirty.is_some() || log.config().cleanup_policy.compact;
+        let existing = prefix.compare(&self.held, is_compacted)?;
+        let start = self.target.checkpoints.starts.get(self.partition);
+        let starts_later = start.filter(|start| existing.has_batches && *start > prefix.start);
+        let conflict = self
+            .identity_conflict(view, log, &existing)?
+            .or(existing.conflict)
+            .or_else(|| {
+                starts_later.map(|start| {
+                    format!(
+                        "it has deleted the records below offset {start}, and the source has not"
+                    )
+                })
+            });
+        let to = self.dir.display();
+        match (conflict, &prefix.corruption) {
+            (None, _) => Ok(false),
+            (Some(_), Some(corruption)) => Err(corruption.clone().context(format_args!(
+                "{to} is unchanged because the source is corrupt"
+            ))),
+            (Some(_), None) if self.may_overwrite => Ok(true),
+            (Some(conflict), None) => Err(Error::invalid_argument(format!(
+                "{to} is unchanged because {conflict}; check the order of source and target, \
+                 copy to a new directory, or overwrite it with {OVERWRITE}"
+            ))),
+        }
+    }
+
+    fn identity_conflict(
+        &self,
+        view: &View<'_>,
+        log: &Log,
+        existing: &Existing,
+    ) -> Result<Option<String>> {
+        let (fs, path) = (&*self.held_fs, self.dir.join(partition_metadata::FILE));
+        let topic_id = read_parsed(fs, &path, SMALL_FILE_BYTES_MAX, partition_metadata::parse)?;
+        let log_id = |fs: &dyn FileSystem, dir: &Path| match stored_log_id(fs, dir) {
+            Err(e) if e.is_io() => Err(e),
+            id => Ok(id.ok().flatten()),
+        };
+        let ids = match topic_id.and_then(Result::ok).zip(log.topic_id()) {
+            Some(ids) => Some(("topic", ids)),
+            None if !existing.has_batches => return Ok(None),
+            None => log_id(fs, &self.dir)?
+                .zip(log_id(&*view.files, &view.dir)?)
+                .map(|ids| ("log", ids)),
+        };
+        Ok(match ids {
+            Some((kind, (own, other))) => (own != other)
+                .then(|| format!("it is another log: its {kind} id is {own}, not {other}")),
+            None => (!existing.overlaps)
+                .then(|| "it shares neither an id nor a batch with the source".to_owned()),
+        })
+    }
+}
+
+/// The source's own snapshots where it has intact ones, and otherwise the producers at its end.
+fn snapshots(view: &View<'_>, log: &Log) -> Result<BTreeMap<Offset, Vec<u8>>> {
+    let (end, mut found) = (log.end_offset(), BTreeMap::new());
+    for offset in [log.ends().0.segment_base, end] {
+        let path = path_of(&view.dir, offset, SegmentFileKind::Snapshot);
+        let parse = |content: &[u8]| snapshot::parse(content).map(|_| content.to_vec());
+        if let Some(Ok(content)) = read_parsed(&*view.files, &path, snapshot::BYTES_MAX, parse)? {
+            found.insert(offset, content);
+        } else if offset == end && end > log.start_offset() {
+            found.insert(offset, log.producer_snapshot()?);
+        }
+    }
+    Ok(found)
+}

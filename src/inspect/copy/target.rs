@@ -1,0 +1,199 @@
+//! A locked directory that receives copies: its clean-shutdown marker, and its record of what is unfinished.
+
+use std::collections::BTreeSet;
+use std::ffi::OsStr;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use super::Source;
+use super::checkpoints::Checkpoints;
+use crate::error::Result;
+use crate::format::incomplete::{self, Incomplete};
+use crate::format::marker;
+use crate::format::names::{DirKind, classify_dir, marked_dir_name};
+use crate::format::uuid::Uuid;
+use crate::io::{
+    EntryKind, FileLock, FileSystem, PooledFs, create_dir_all, exists, remove_file_if_exists,
+    replace_file,
+};
+use crate::manager::{read_incomplete, remove_tree};
+use crate::types::TopicPartition;
+
+/// The suffix of a staged segment.
+pub(super) const STAGED: &str = "staged";
+/// The suffix of the staged bytes that extend a segment.
+pub(super) const TAIL: &str = "tail";
+
+pub(super) struct Target {
+    pub(super) fs: Arc<dyn FileSystem>,
+    pub(super) path: PathBuf,
+    pub(super) checkpoints: Checkpoints,
+    logs: BTreeSet<TopicPartition>,
+    /// The entries that are not shut down cleanly.
+    unclean: BTreeSet<PathBuf>,
+    has_marker: bool,
+    incomplete: Incomplete,
+    /// Whether the file lags behind `incomplete`.
+    has_completed: bool,
+    _lock: Box<dyn FileLock>,
+}
+
+impl Target {
+    /// Creates the directory if necessary, and locks it.
+    pub(super) fn open(base: &Arc<dyn FileSystem>, path: &Path) -> Result<Self> {
+        create_dir_all(&**base, path)?;
+        let lock = crate::inspect::lock(&**base, path)?;
+        // The source has a pool of its own.
+        let fs: Arc<dyn FileSystem> = Arc::new(PooledFs::new(Arc::clone(base), 8));
+        let has_marker = exists(&*fs, &path.join(marker::FILE))?;
+        let (mut logs, mut unclean) = (BTreeSet::new(), BTreeSet::new());
+        let scratch = format!(".{:032}-delete", 0);
+        for entry in fs.list(path)? {
+            let (dir, kind) = (path.join(&entry.name), classify_dir(&entry.name));
+            if !has_marker && matches!(kind, DirKind::Log(_) | DirKind::Future(_)) {
+                unclean.insert(dir.clone());
+            }
+            match kind {
+                DirKind::Log(partition) if entry.kind != EntryKind::File => {
+                    _ = logs.insert(partition);
+                }
+                _ if entry.name.to_string_lossy().ends_with(&scratch) => remove_tree(&*fs, &dir)?,
+                _ => {}
+            }
+        }
+        Ok(Self {
+            checkpoints: Checkpoints::read(&fs, path)?,
+            incomplete: read_incomplete(&*fs, path)?,
+            fs,
+            path: path.to_path_buf(),
+            logs,
+            unclean,
+            has_marker,
+            has_completed: false,
+            _lock: lock,
+        })
+    }
+
+    pub(super) fn holds(&self, partition: &TopicPartition) -> bool {
+        self.logs.contains(partition)
+    }
+
+    pub(super) fn logs_other_than(&self, others: &BTreeSet<TopicPartition>) -> Vec<TopicPartition> {
+        self.logs.difference(others).cloned().collect()
+    }
+
+    pub(super) fn dir_of(&self, partition: &TopicPartition) -> PathBuf {
+        self.path.join(partition.to_string())
+    }
+
+    /// Where a log is while it is created or removed. Any load deletes a directory of this name.
+    pub(super) fn scratch_dir(&self, partition: &TopicPartition) -> PathBuf {
+        self.path
+            .join(marked_dir_name(partition, Uuid::ZERO, "delete"))
+    }
+
+    pub(super) fn is_incomplete(&self) -> bool {
+        !self.incomplete.is_empty()
+    }
+
+    /// Durably records that these entries are unfinished.
+    pub(super) fn mark_incomplete(
+        &mut self,
+        names: impl IntoIterator<Item = (String, u32)>,
+    ) -> Result<()> {
+        let mut marked = self.incomplete.clone();
+        for (name, source) in names {
+            marked.add(&name, source);
+        }
+        if marked == self.incomplete {
+            return Ok(());
+        }
+        self.incomplete = marked;
+        self.store_incomplete()
+    }
+
+    /// Notes that an entry is finished. [`Self::store_incomplete`] makes that durable.
+    pub(super) fn mark_complete(&mut self, name: &str) {
+        self.has_completed |= self.is_incomplete();
+        self.incomplete.remove(name);
+    }
+
+    pub(super) fn store_incomplete(&mut self) -> Result<()> {
+        let path = self.path.join(incomplete::FILE);
+        if self.is_incomplete() {
+            replace_file(&*self.fs, &path, &self.incomplete.write())?;
+        } else if remove_file_if_exists(&*self.fs, &path)? {
+            self.fs.sync_dir(&self.path)?;
+        }
+        self.has_completed = false;
+        Ok(())
+    }
+
+    /// Removes the clean-shutdown marker before the log in `dir` changes. Returns whether the log was shut down cleanly.
+    pub(super) fn begin_change(&mut self, dir: &Path) -> Result<bool> {
+        if self.has_marker {
+            remove_file_if_exists(&*self.fs, &self.path.join(marker::FILE))?;
+            self.fs.sync_dir(&self.path)?;
+            self.has_marker = false;
+        }
+        Ok(self.unclean.insert(dir.to_path_buf()))
+    }
+
+    pub(super) fn end_change(&mut self, dir: &Path) {
+        self.unclean.remove(dir);
+    }
+
+    /// Removes the staged files in a partition directory.
+    pub(super) fn remove_staged(&self, dir: &Path) -> Result<()> {
+        for entry in self.fs.list(dir)? {
+            let path = dir.join(entry.name);
+            if path
+                .extension()
+                .is_some_and(|suffix| [STAGED, TAIL].map(OsStr::new).contains(&suffix))
+            {
+                self.fs.remove_file(&path)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Frees the space of what was staged for a log. The next copy removes whatever is left.
+    pub(super) fn discard(&self, partition: &TopicPartition) {
+        let _ = remove_tree(&*self.fs, &self.scratch_dir(partition));
+        let _ = self.remove_staged(&self.dir_of(partition));
+    }
+
+    /// Deletes a log.
+    pub(super) fn remove(&mut self, partition: &TopicPartition) -> Result<()> {
+        let (dir, scratch) = (self.dir_of(partition), self.scratch_dir(partition));
+        self.fs.rename(&dir, &scratch)?;
+        self.fs.sync_dir(&self.path)?;
+        self.end_change(&dir);
+        self.mark_complete(&partition.to_string());
+        self.checkpoints.forget(partition)?;
+        remove_tree(&*self.fs, &scratch)
+    }
+
+    /// Stores what has waited. `is_whole` says that all of `sources` was copied.
+    pub(super) fn finish(&mut self, sources: &[Source], is_whole: bool) -> Result<()> {
+        self.checkpoints.finish()?;
+        let before = self.incomplete.clone();
+        for source in sources {
+            if is_whole {
+                self.incomplete.remove_source(source.hash);
+            }
+        }
+        for source in sources {
+            for name in source.unfinished.names() {
+                self.incomplete.add(name, source.hash);
+            }
+        }
+        if self.has_completed || self.incomplete != before {
+            self.store_incomplete()?;
+        }
+        if !self.has_marker && self.unclean.is_empty() {
+            replace_file(&*self.fs, &self.path.join(marker::FILE), &marker::write(-1))?;
+        }
+        Ok(())
+    }
+}

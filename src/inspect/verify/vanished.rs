@@ -1,0 +1,76 @@
+//! Finds partitions that the checkpoints or the broker's metadata list, and that no directory holds.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+
+use super::Report;
+use super::words::{ELSEWHERE, VANISHED};
+use crate::error::Result;
+use crate::format::checkpoint::Offsets;
+use crate::format::marker;
+use crate::format::names::{CLUSTER_METADATA_TOPIC, parse_topic_partition};
+use crate::io::{FileSystem, exists};
+use crate::manager::BrokerView;
+use crate::types::{Offset, TopicPartition};
+
+/// Checks `dir`, one of `dirs`, whose checkpoints have the entries `listed`.
+pub(super) fn check(
+    fs: &dyn FileSystem,
+    dirs: &[PathBuf],
+    dir: &Path,
+    listed: &Offsets,
+    is_live: bool,
+    report: &mut Report,
+) -> Result<()> {
+    let present = present(fs, dirs)?;
+    let is_clean = exists(fs, &dir.join(marker::FILE))?;
+    for (partition, offset) in listed {
+        if present.contains(partition) {
+            continue;
+        }
+        // An owner rewrites the checkpoints after a deletion, and a power cut can take a log that was never flushed.
+        let is_explained = is_live || !is_clean && *offset <= Offset::ZERO;
+        let what = format!(
+            "the directory is missing, but the checkpoints list {partition} at offset {offset}"
+        );
+        report.partition = Some(partition.clone());
+        report.damage_unless(
+            is_explained,
+            &dir.join(partition.to_string()),
+            what,
+            VANISHED,
+        );
+    }
+    report.partition = None;
+    let metadata = dir.join(format!("{CLUSTER_METADATA_TOPIC}-0"));
+    if exists(fs, &metadata)? {
+        let mut assigned = BrokerView::assigned(fs, dirs, &metadata);
+        assigned
+            .retain(|partition| !present.contains(partition) && !listed.contains_key(partition));
+        for of_topic in assigned.chunk_by(|a, b| a.topic == b.topic) {
+            let more = match of_topic.len() - 1 {
+                0 => String::new(),
+                more => format!(" and {more} more of its topic"),
+            };
+            let first = &of_topic[0];
+            let what = format!(
+                "the directory is missing, but the metadata assigns {first}{more} to this broker"
+            );
+            report.note(&dir.join(first.to_string()), None, what, ELSEWHERE);
+        }
+    }
+    Ok(())
+}
+
+/// The partitions that have a directory, including one that is marked as deleted, future or stray.
+fn present(fs: &dyn FileSystem, dirs: &[PathBuf]) -> Result<BTreeSet<TopicPartition>> {
+    let mut found = BTreeSet::new();
+    for dir in dirs {
+        for entry in fs.list(dir)? {
+            let name = entry.name.to_string_lossy();
+            let unmarked = name.rsplit_once('.').map(|(partition, _)| partition);
+            found.extend(parse_topic_partition(&name).or_else(|| parse_topic_partition(unmarked?)));
+        }
+    }
+    Ok(found)
+}

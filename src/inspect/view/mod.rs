@@ -1,0 +1,242 @@
+//! Stable views of a log directory that another process may own. Verify and copy read through them.
+//!
+//! A [`View`] shows one partition directory as a crash at one instant would have left it: a fixed listing, open files of
+//! fixed lengths, and checkpoint entries that fit them. Appends, rolls, retention and compaction do not change it.
+//! [`LiveDir::read`] runs a reader on a view, and again on a new one if the log was truncated or moved meanwhile.
+
+mod files;
+mod lineage;
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use crate::error::{Error, ErrorKind, Result};
+use crate::format::checkpoint::{CLEANER_FILE, LOG_START_FILE, RECOVERY_POINT_FILE};
+use crate::format::marker;
+use crate::format::names::{DirKind, classify_dir};
+use crate::io::{EntryKind, FileIdentity, FileSystem, exists};
+use crate::log::settle_swaps;
+use crate::manager::{ForeignCheckpoint, has_moved};
+use crate::types::{Offset, TopicPartition};
+
+pub(super) use files::{Base, Files};
+use lineage::Lineage;
+
+/// How often a directory is listed until two listings agree.
+const LISTINGS_MAX: usize = 200;
+/// How often a reader starts again.
+const READS_MAX: usize = 20;
+
+/// A log directory, with its checkpoints as they were last read.
+pub(super) struct LiveDir<'a> {
+    base: Base<'a>,
+    path: PathBuf,
+    /// Whether the caller knows that nobody else writes, and may hold the lock itself.
+    is_idle: bool,
+    recovery_points: ForeignCheckpoint,
+    log_starts: ForeignCheckpoint,
+    first_dirty: ForeignCheckpoint,
+}
+
+/// What the log directory says about one log.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Facts {
+    /// Whether an owner is running, so that a change may be half done.
+    pub(super) is_live: bool,
+    /// Whether the last owner has shut down cleanly.
+    pub(super) is_clean: bool,
+    pub(super) recovery_point: Option<Offset>,
+    pub(super) log_start: Option<Offset>,
+    pub(super) first_dirty: Option<Offset>,
+}
+
+/// One partition directory at one instant.
+pub(super) struct View<'a> {
+    pub(super) dir: PathBuf,
+    /// A file system in which `dir` does not change.
+    pub(super) files: Arc<Files<'a>>,
+    pub(super) facts: Facts,
+    lineage: Lineage,
+}
+
+impl<'a> LiveDir<'a> {
+    pub(super) fn new(base: Base<'a>, path: &Path, is_idle: bool) -> Self {
+        let checkpoint = |name| ForeignCheckpoint::new(path.join(name));
+        Self {
+            base,
+            path: path.to_path_buf(),
+            is_idle,
+            recovery_points: checkpoint(RECOVERY_POINT_FILE),
+            log_starts: checkpoint(LOG_START_FILE),
+            first_dirty: checkpoint(CLEANER_FILE),
+        }
+    }
+
+    /// Whether an owner is running.
+    pub(super) fn is_live(&self) -> Result<bool> {
+        Ok(!self.is_idle && self.base.fs().is_locked(&self.path.join(".lock"))?)
+    }
+
+    /// Runs `reader` on a view of the log in the subdirectory `dir`, until it has seen one state throughout. Returns `None`
+    /// if the log is no longer there.
+    pub(super) fn read<T>(
+        &mut self,
+        dir: &Path,
+        partition: &TopicPartition,
+        mut reader: impl FnMut(&View<'a>) -> Result<T>,
+    ) -> Result<Option<T>> {
+        let mut last: Option<Error> = None;
+        for _ in 0..READS_MAX {
+            let Some(view) = self.view(dir, partition)? else {
+                return Ok(None);
+            };
+            let outcome = reader(&view);
+            let error = match view.check().and(outcome) {
+                Err(e) if e.is_changed_meanwhile() => e,
+                outcome => return outcome.map(Some),
+            };
+            if !view.facts.is_live && last.is_some_and(|last| last.message() == error.message()) {
+                return Err(error);
+            }
+            last = Some(error);
+        }
+        let why = last.map(|e| e.message().to_owned()).unwrap_or_default();
+        Err(busy(dir, &why))
+    }
+
+    fn view(&mut self, dir: &Path, partition: &TopicPartition) -> Result<Option<View<'a>>> {
+        let mut why = String::new();
+        for _ in 0..LISTINGS_MAX {
+            match self.try_view(dir, partition) {
+                Err(e) if !e.is_changed_meanwhile() => return Err(e),
+                Err(_) if !exists(self.base.fs(), dir)? => return Ok(None),
+                Err(e) => e.message().clone_into(&mut why),
+                Ok(view) => return Ok(Some(view)),
+            }
+        }
+        Err(busy(dir, &why))
+    }
+
+    fn try_view(&mut self, dir: &Path, partition: &TopicPartition) -> Result<View<'a>> {
+        let (before, marker_before) = self.facts(partition)?;
+        let lineage = Lineage::read(self.base.fs(), dir)?;
+        let files = Files::open(self.base.clone(), dir)?;
+        let (after, marker_after) = self.facts(partition)?;
+        files.confirm()?;
+        let is_live = before.is_live || after.is_live || marker_before != marker_after;
+        // An offset rises after the records that it covers were written, and falls before they are truncated.
+        let facts = Facts {
+            is_live,
+            is_clean: after.is_clean && !is_live,
+            recovery_point: before.recovery_point.min(after.recovery_point),
+            log_start: before.log_start.min(after.log_start),
+            first_dirty: after.first_dirty.or(before.first_dirty),
+        };
+        if is_live {
+            if files.has_swap() {
+                settle_swaps(&files, dir)?;
+            }
+            files.hide_unfinished_append(facts.recovery_point.unwrap_or_default())?;
+        }
+        Ok(View {
+            dir: dir.to_path_buf(),
+            files: Arc::new(files),
+            facts,
+            lineage,
+        })
+    }
+
+    /// Also returns the identity of the clean-shutdown marker, which every owner replaces.
+    fn facts(&mut self, partition: &TopicPartition) -> Result<(Facts, Option<FileIdentity>)> {
+        let (is_live, fs) = (self.is_live()?, self.base.fs());
+        let marker = match fs.stat(&self.path.join(marker::FILE)) {
+            Err(e) if e.is_not_found() => None,
+            stat => Some(stat?.identity),
+        };
+        let facts = Facts {
+            is_live,
+            is_clean: marker.is_some(),
+            recovery_point: self.recovery_points.get(fs, partition)?,
+            log_start: self.log_starts.get(fs, partition)?,
+            first_dirty: self.first_dirty.get(fs, partition)?,
+        };
+        Ok((facts, marker))
+    }
+}
+
+impl View<'_> {
+    /// Fails with an error that [`Error::is_changed_meanwhile`] if the owner may have overwritten bytes of this view.
+    pub(super) fn check(&self) -> Result<()> {
+        let now = Lineage::read(self.files.base(), &self.dir)?;
+        match self.lineage.first_change(&now) {
+            Some(offset) if !self.files.ends_by(offset)? => {
+                Err(changed(&self.dir, "it was truncated or replaced"))
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+fn changed(path: &Path, how: &str) -> Error {
+    let text = format!("{} changed while it was read: {how}", path.display());
+    Error::new(ErrorKind::KafkaStorage, text).as_cut_meanwhile()
+}
+
+fn busy(dir: &Path, why: &str) -> Error {
+    let text = format!("the log keeps changing; try again when its owner is less busy: {why}");
+    Error::new(ErrorKind::Busy, text).in_file(dir)
+}
+
+/// The partitions in `dirs`, including one that moves between them meanwhile.
+pub(super) fn partitions(
+    fs: &dyn FileSystem,
+    dirs: &[PathBuf],
+) -> Result<BTreeSet<TopicPartition>> {
+    let mut found = BTreeSet::new();
+    // Twice, because a log may move to a directory that was just listed.
+    for dir in dirs.iter().chain(dirs.iter().rev().skip(1)) {
+        for entry in fs.list(dir)? {
+            if let DirKind::Log(partition) = classify_dir(&entry.name)
+                && entry.kind != EntryKind::File
+            {
+                found.insert(partition);
+            }
+        }
+    }
+    Ok(found)
+}
+
+/// The indexes of the directories that hold a partition now. The original of a finished move does not count.
+pub(super) fn holders(
+    fs: &dyn FileSystem,
+    dirs: &[PathBuf],
+    partition: &TopicPartition,
+) -> Result<Vec<usize>> {
+    let name = partition.to_string();
+    let list = || -> Result<Vec<usize>> {
+        let mut found = Vec::new();
+        for (index, dir) in dirs.iter().enumerate() {
+            if exists(fs, &dir.join(&name))? && found.iter().all(|&at: &usize| dirs[at] != *dir) {
+                found.push(index);
+            }
+        }
+        Ok(found)
+    };
+    let first = list()?;
+    if first.len() == 1 {
+        return Ok(first);
+    }
+    let mut moved = Vec::new();
+    for index in first {
+        if has_moved(fs, &dirs[index].join(&name))? {
+            moved.push(index);
+        }
+    }
+    // A move may have passed between two of the questions.
+    let mut found = list()?;
+    if found.len() > 1 {
+        found.retain(|index| !moved.contains(index));
+    }
+    Ok(found)
+}
