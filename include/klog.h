@@ -174,6 +174,17 @@ inline Struct klog_init() {
 #define KLOG_CLOSE_KEEP_RESULTS 4
 
 /**
+ * klog_backup_start_with: replace a log in the target that is another log of the same name, or that holds records
+ * which the source lacks.
+ */
+#define KLOG_BACKUP_OVERWRITE 1
+
+/**
+ * klog_backup_start_with: remove the logs that the source does not have, if everything else succeeds.
+ */
+#define KLOG_BACKUP_PRUNE 2
+
+/**
  * klog_log_open: create the log if it does not exist.
  */
 #define KLOG_LOG_CREATE 1
@@ -3589,6 +3600,21 @@ klog_status klog_backup_start(const char *dir,
                               klog_error *err);
 
 /**
+ * As klog_backup_start, with KLOG_BACKUP_* flags. klog_job_report names each log that only target has: as "ignored",
+ * or as "repaired" if it was pruned.
+ *
+ * Thread class T0 (thread-safe), cost class C2 (page cache I/O). dir, target and out are required; err is nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_backup_start_with(const char *dir,
+                                   size_t dir_len,
+                                   const char *target,
+                                   size_t target_len,
+                                   uint32_t flags,
+                                   klog_job *out,
+                                   klog_error *err);
+
+/**
  * Waits for a job. Returns KLOG_OK only if the directory is intact or the backup is complete, and otherwise the first
  * failure. Returns KLOG_ERR_TIMED_OUT after timeout_ms (0: do not wait, -1: no limit) while the job continues.
  * progress is written in all these cases.
@@ -3602,8 +3628,8 @@ klog_status klog_job_wait(klog_job job,
                           klog_error *err);
 
 /**
- * Returns everything that a finished job found, in the format of klog_manager_report. The kind is "failed" or, for
- * harmless findings, "ignored". The text is empty while the job runs.
+ * Returns everything that a finished job found, in the format of klog_manager_report. The kind is "failed",
+ * "ignored" for a warning, or "repaired" for a pruned log. The text is empty while the job runs.
  *
  * Thread class T0 (thread-safe), cost class C1 (no I/O). buf may be null with cap 0; needed and err are nullable.
  */

@@ -109,6 +109,12 @@ public:
             return klog_backup_start(dir.c_str(), KLOG_NTS, target.c_str(), KLOG_NTS, out, err);
         });
     }
+    /** As above, with KLOG_BACKUP_OVERWRITE and KLOG_BACKUP_PRUNE. */
+    static Result<Job> backup(const std::filesystem::path &dir, const std::filesystem::path &target, uint32_t flags) {
+        return start([&](klog_job *out, klog_error *err) {
+            return klog_backup_start_with(dir.c_str(), KLOG_NTS, target.c_str(), KLOG_NTS, flags, out, err);
+        });
+    }
     /** Succeeds if the directory is intact or the backup is complete. After KLOG_ERR_TIMED_OUT the job continues. */
     Result<void> wait(std::chrono::milliseconds timeout = std::chrono::milliseconds(-1)) const {
         return detail::call([&](klog_error *err) { return klog_job_wait(raw(), timeout.count(), nullptr, err); });

@@ -31,10 +31,32 @@ func Verify(ctx context.Context, dir string, progress func(JobProgress)) ([]Find
 // error, target holds at least the records appended before the call. A log in target that holds other records is left
 // unchanged, and is an error. The next backup completes a cancelled one. progress is as in Verify.
 func Backup(ctx context.Context, dir, target string, progress func(JobProgress)) ([]Finding, error) {
+	return BackupWith(ctx, dir, target, BackupOptions{}, progress)
+}
+
+// BackupOptions says what a backup may destroy in its target. The zero value only follows the source's retention and
+// compaction.
+type BackupOptions struct {
+	// Overwrite replaces a log that is another log of the same name, or that holds records which the source lacks.
+	Overwrite bool
+	// Prune removes the logs that the source does not have, if everything else succeeds.
+	Prune bool
+}
+
+// BackupWith is Backup with options. The findings name each log that only target has: as "ignored", or as "repaired" if
+// it was pruned.
+func BackupWith(ctx context.Context, dir, target string, options BackupOptions, progress func(JobProgress)) ([]Finding, error) {
+	var flags C.uint32_t
+	if options.Overwrite {
+		flags |= C.KLOG_BACKUP_OVERWRITE
+	}
+	if options.Prune {
+		flags |= C.KLOG_BACKUP_PRUNE
+	}
 	at, size := chars(dir)
 	targetAt, targetSize := chars(target)
 	return runJob(ctx, progress, func(job *C.klog_job, err *C.klog_error) C.klog_status {
-		return C.klog_backup_start(at, size, targetAt, targetSize, job, err)
+		return C.klog_backup_start_with(at, size, targetAt, targetSize, flags, job, err)
 	})
 }
 

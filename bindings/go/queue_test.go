@@ -165,6 +165,22 @@ func TestAReadOnlyLogIsFollowedWithoutRefresh(t *testing.T) {
 	expectEqual(t, seen, "012345")
 }
 
+func TestBackupOverwritesAndPrunesOnRequest(t *testing.T) {
+	dir, other, target := t.TempDir(), t.TempDir(), t.TempDir()
+	appendValues(t, openedAt(t, dir, false), "a")
+	appendValues(t, openedAt(t, other, false), "b")
+	must[[]klog.Finding](t)(klog.Backup(ctx, other, target, nil))
+	deleted := filepath.Join(target, "deleted-0")
+	expectError(t, os.Mkdir(deleted, 0o755), nil)
+	_, err := klog.Backup(ctx, dir, target, nil)
+	expectError(t, err, klog.ErrInvalidArgument)
+	must[[]klog.Finding](t)(klog.BackupWith(ctx, dir, target, klog.BackupOptions{Overwrite: true}, nil))
+	must[os.FileInfo](t)(os.Stat(deleted))
+	must[[]klog.Finding](t)(klog.BackupWith(ctx, dir, target, klog.BackupOptions{Prune: true}, nil))
+	_, err = os.Stat(deleted)
+	expectError(t, err, os.ErrNotExist)
+}
+
 func TestBackupVerifyAndResumingAfterCorruption(t *testing.T) {
 	dir, target := t.TempDir(), t.TempDir()
 	log := appendValues(t, openedAt(t, dir, false), "a", "b", "c")

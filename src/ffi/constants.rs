@@ -35,6 +35,12 @@ pub const KLOG_CLOSE_DISCARD: u32 = 2;
 /// klog_appender_close: keep the handle valid for klog_appender_wait. Close it again without this flag to release it.
 pub const KLOG_CLOSE_KEEP_RESULTS: u32 = 4;
 
+/// klog_backup_start_with: replace a log in the target that is another log of the same name, or that holds records
+/// which the source lacks.
+pub const KLOG_BACKUP_OVERWRITE: u32 = 1;
+/// klog_backup_start_with: remove the logs that the source does not have, if everything else succeeds.
+pub const KLOG_BACKUP_PRUNE: u32 = 2;
+
 /// klog_log_open: create the log if it does not exist.
 pub const KLOG_LOG_CREATE: u32 = 1;
 /// klog_log_open: use klog_log_options.topic_id.

@@ -3,13 +3,16 @@
 use std::ffi::c_char;
 use std::sync::Arc;
 
-use super::args::{check_output, check_required, copy_growable, give_text, path};
+use super::args::{check_flags, check_output, check_required, copy_growable, give_text, path};
 use super::config::put_handle;
+use super::constants::{KLOG_BACKUP_OVERWRITE, KLOG_BACKUP_PRUNE};
 use super::guard::guard;
 use super::handles::{self, Kind, Removed};
 use super::manager::lines;
 use super::types::{klog_error, klog_job, klog_job_progress, klog_status};
+use crate::error::Result;
 use crate::inspect::Job;
+use crate::inspect::copy::BackupOptions;
 use crate::io::{Deadline, RealFs};
 
 /// Starts a job that checks every file of a log directory, as `klog verify` does. It writes nothing and takes no lock,
@@ -47,12 +50,50 @@ pub extern "C" fn klog_backup_start(
     err: *mut klog_error,
 ) -> klog_status {
     guard("klog_backup_start", err, |_| {
-        check_required(out, "out")?;
-        let job = path(dir, dir_len, "dir").and_then(|dir| {
-            Job::backup(Arc::new(RealFs), &dir, &path(target, target_len, "target")?)
-        });
-        put_handle(out, job.and_then(handles::add_job), klog_job { id: 0 })
+        start_backup((dir, dir_len), (target, target_len), 0, out)
     })
+}
+
+/// As klog_backup_start, with KLOG_BACKUP_* flags. klog_job_report names each log that only target has: as "ignored",
+/// or as "repaired" if it was pruned.
+///
+/// Thread class T0 (thread-safe), cost class C2 (page cache I/O). dir, target and out are required; err is nullable.
+#[unsafe(no_mangle)]
+#[must_use]
+pub extern "C" fn klog_backup_start_with(
+    dir: *const c_char,
+    dir_len: usize,
+    target: *const c_char,
+    target_len: usize,
+    flags: u32,
+    out: *mut klog_job,
+    err: *mut klog_error,
+) -> klog_status {
+    guard("klog_backup_start_with", err, |_| {
+        start_backup((dir, dir_len), (target, target_len), flags, out)
+    })
+}
+
+fn start_backup(
+    dir: (*const c_char, usize),
+    target: (*const c_char, usize),
+    flags: u32,
+    out: *mut klog_job,
+) -> Result<()> {
+    check_required(out, "out")?;
+    let start = || {
+        check_flags(flags, KLOG_BACKUP_OVERWRITE | KLOG_BACKUP_PRUNE, "flags")?;
+        let options = BackupOptions {
+            overwrite: flags & KLOG_BACKUP_OVERWRITE != 0,
+            prune: flags & KLOG_BACKUP_PRUNE != 0,
+        };
+        let (dir, target) = (
+            path(dir.0, dir.1, "dir")?,
+            path(target.0, target.1, "target")?,
+        );
+        Job::backup_with(Arc::new(RealFs), &dir, &target, options)
+    };
+    put_handle(out, start().and_then(handles::add_job), klog_job { id: 0 })
 }
 
 /// Waits for a job. Returns KLOG_OK only if the directory is intact or the backup is complete, and otherwise the first
@@ -90,8 +131,8 @@ pub extern "C" fn klog_job_wait(
     })
 }
 
-/// Returns everything that a finished job found, in the format of klog_manager_report. The kind is "failed" or, for
-/// harmless findings, "ignored". The text is empty while the job runs.
+/// Returns everything that a finished job found, in the format of klog_manager_report. The kind is "failed",
+/// "ignored" for a warning, or "repaired" for a pruned log. The text is empty while the job runs.
 ///
 /// Thread class T0 (thread-safe), cost class C1 (no I/O). buf may be null with cap 0; needed and err are nullable.
 #[unsafe(no_mangle)]

@@ -236,6 +236,7 @@ fn call_by_name(name: &str, owner: klog_manager, t: klog_log) -> (klog_status, S
         "klog_group_list" => klog_group_list(owner, null_mut(), 0, null_mut(), e),
         "klog_partition_for_key" => klog_partition_for_key(null(), 0, 1, null_mut(), e),
         "klog_verify_start" => klog_verify_start(null(), 0, null_mut(), e),
+        "klog_backup_start_with" => klog_backup_start_with(null(), 0, null(), 0, 0, null_mut(), e),
         "klog_backup_start" => klog_backup_start(null(), 0, null(), 0, null_mut(), e),
         "klog_job_wait" => klog_job_wait(klog_job { id: 0 }, 0, null_mut(), e),
         "klog_job_report" => klog_job_report(klog_job { id: 0 }, null_mut(), 0, null_mut(), e),

@@ -74,6 +74,11 @@ void jobs(const std::filesystem::path &dir) {
     klog::Job job = MUST(klog::Job::backup(dir / "queue", dir / "backup"));
     MUST(job.wait());
     CHECK(job.progress().bytes_written > 0 && job.progress().bytes_written == job.progress().bytes_total);
+    std::filesystem::create_directory(dir / "backup" / "deleted-0");
+    job = MUST(klog::Job::backup(dir / "queue", dir / "backup", KLOG_BACKUP_OVERWRITE | KLOG_BACKUP_PRUNE));
+    MUST(job.wait());
+    CHECK(!std::filesystem::exists(dir / "backup" / "deleted-0"));
+    CHECK(klog::Job::backup(dir / "queue", dir / "backup", 4).status() == KLOG_ERR_INVALID_ARGUMENT);
     job = MUST(klog::Job::verify(dir / "backup"));
     MUST(job.wait());
     const std::string report = MUST(job.report());

@@ -32,8 +32,21 @@ public final class KlogJob implements AutoCloseable {
      * @return the job, which the caller must close
      */
     public static KlogJob backup(Path dir, Path target) {
-        return new KlogJob((calls, frame) -> calls.backupStart(
-                frame.put(dir.toString()), frame.length(), frame.put(target.toString()), frame.length(), frame.number(), frame.error()));
+        return backup(dir, target, null);
+    }
+
+    /**
+     * Starts a backup with options. {@link #report()} names each log that only the target has: as "ignored", or as "repaired" if
+     * it was pruned.
+     *
+     * @param dir the log directory, which may be open
+     * @param target created or brought up to date
+     * @param options null for the defaults
+     * @return the job, which the caller must close
+     */
+    public static KlogJob backup(Path dir, Path target, BackupOptions options) {
+        return new KlogJob((calls, frame) -> calls.backupStartWith(frame.put(dir.toString()), frame.length(),
+                frame.put(target.toString()), frame.length(), BackupOptions.flags(options), frame.number(), frame.error()));
     }
 
     /**

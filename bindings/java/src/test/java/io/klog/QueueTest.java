@@ -84,6 +84,25 @@ class QueueTest {
     }
 
     @Test
+    void backupOverwritesAndPrunesOnRequest(@TempDir Path target) throws Exception {
+        try (KlogJob job = KlogJob.backup(dir, target)) {
+            assertTrue(job.await(null));
+        }
+        Path deleted = Files.createDirectory(target.resolve("deleted-0"));
+        // The target has deleted records that the source still has.
+        Files.writeString(target.resolve("log-start-offset-checkpoint"), "0\n1\nq 0 2\n");
+        try (KlogJob job = KlogJob.backup(dir, target)) {
+            assertThrows(RuntimeException.class, () -> job.await(null));
+        }
+        try (KlogJob job = KlogJob.backup(dir, target, new BackupOptions().overwrite(true))) {
+            assertTrue(job.await(null) && Files.exists(deleted));
+        }
+        try (KlogJob job = KlogJob.backup(dir, target, new BackupOptions().prune(true))) {
+            assertTrue(job.await(null) && !Files.exists(deleted));
+        }
+    }
+
+    @Test
     void backupVerifyAndResumingAfterCorruption(@TempDir Path target) throws Exception {
         try (KlogJob job = KlogJob.backup(dir, target)) {
             assertTrue(job.await(null));
