@@ -9,7 +9,8 @@ const STACK_BYTES: usize = 512 * 1024;
 
 /// A builder of a thread; to be spawned inside of [`with_signals_blocked`].
 pub fn builder(name: impl Into<String>) -> Builder {
-    Builder::new().name(name.into()).stack_size(STACK_BYTES)
+    let bytes = STACK_BYTES.saturating_add(super::platform::stack_overhead());
+    Builder::new().name(name.into()).stack_size(bytes)
 }
 
 /// Spawns a thread. LIMIT if the system gives none.

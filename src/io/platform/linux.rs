@@ -3,8 +3,11 @@
 use std::ffi::CStr;
 use std::fs::File;
 use std::io;
+use std::num::NonZeroUsize;
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::FileExt;
+
+use once_cell::race::OnceNonZeroUsize;
 
 use super::checked;
 
@@ -46,6 +49,54 @@ pub(crate) fn drop_pages(file: &File) -> io::Result<()> {
         0 | libc::ENOSYS => Ok(()),
         errno => Err(io::Error::from_raw_os_error(errno)),
     }
+}
+
+/// The bytes that the C library takes from a new thread's stack: glibc puts the thread-local variables of the whole program there.
+pub(crate) fn stack_overhead() -> usize {
+    static KNOWN: OnceNonZeroUsize = OnceNonZeroUsize::new();
+    let measure =
+        || NonZeroUsize::MIN.saturating_add(glibc_min_stack().unwrap_or_else(thread_local_bytes));
+    KNOWN.get_or_init(measure).get()
+}
+
+/// The smallest stack that glibc accepts, which includes its own reserve for libraries that are loaded later.
+fn glibc_min_stack() -> Option<usize> {
+    type MinStack = unsafe extern "C" fn(*const libc::pthread_attr_t) -> libc::size_t;
+    // SAFETY: the symbol has had this signature since glibc 2.15, and is called with initialized attributes.
+    unsafe {
+        let symbol = libc::dlsym(libc::RTLD_DEFAULT, c"__pthread_get_minstack".as_ptr());
+        let min_stack = std::mem::transmute::<*mut libc::c_void, Option<MinStack>>(symbol)?;
+        let mut attributes = std::mem::zeroed();
+        libc::pthread_attr_init(&raw mut attributes);
+        let bytes = min_stack(&raw const attributes);
+        libc::pthread_attr_destroy(&raw mut attributes);
+        Some(bytes)
+    }
+}
+
+/// The size of the thread-local variables of all loaded objects, for a statically linked program.
+fn thread_local_bytes() -> usize {
+    unsafe extern "C" fn add(
+        object: *mut libc::dl_phdr_info,
+        _: usize,
+        sum: *mut libc::c_void,
+    ) -> libc::c_int {
+        // SAFETY: the loader passes a valid description with that many headers, and `sum` is the integer below.
+        unsafe {
+            for index in 0..usize::from((*object).dlpi_phnum) {
+                let header = &*(*object).dlpi_phdr.add(index);
+                if header.p_type == libc::PT_TLS {
+                    *sum.cast::<usize>() +=
+                        usize::try_from(header.p_memsz + header.p_align).unwrap_or(0);
+                }
+            }
+        }
+        0
+    }
+    let mut sum = 0_usize;
+    // SAFETY: `sum` outlives the call.
+    unsafe { libc::dl_iterate_phdr(Some(add), (&raw mut sum).cast()) };
+    sum
 }
 
 /// Measures the resident memory of this process.

@@ -65,3 +65,8 @@ impl ResidentMemory {
         usize::try_from(usage.ri_phys_footprint).ok()
     }
 }
+
+/// The bytes that the system takes from a new thread's stack. Thread-local variables are allocated elsewhere.
+pub(crate) fn stack_overhead() -> usize {
+    0
+}

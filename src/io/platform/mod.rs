@@ -20,7 +20,9 @@ mod posix;
 use posix as chosen;
 
 pub(super) use chosen::{Event, Futex, O_PATH, TimedEvent, is_standard_closed};
-pub(super) use os::{O_LARGEFILE, ResidentMemory, drop_pages, exchange, sync_all, sync_data};
+pub(super) use os::{
+    O_LARGEFILE, ResidentMemory, drop_pages, exchange, stack_overhead, sync_all, sync_data,
+};
 
 use std::io;
 
