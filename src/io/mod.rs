@@ -57,6 +57,7 @@ pub use eventfd::EventFd;
 pub use mapping::Mapping;
 pub use overlay::OverlayFs;
 pub use pin::{PinMemory, PinnedBytes};
+pub(crate) use pool::UnlinkWatch;
 pub use pool::{PooledFs, default_max_open};
 pub use read_only::ReadOnlyFs;
 pub use real::RealFs;
@@ -236,6 +237,12 @@ pub trait FileSystem: Send + Sync + Debug {
     fn set_mode(&self, _path: &Path, _mode: u32) -> Result<()> {
         Ok(())
     }
+    /// Whether each open file holds a descriptor of this process. A wrapper should forward this.
+    fn uses_descriptors(&self) -> bool {
+        false
+    }
+    /// Closes the files below a directory that is gone, where that is possible while they are in use.
+    fn release_below(&self, _dir: &Path) {}
 }
 
 /// Resolves `path` against the working directory. Symbolic links are not followed.

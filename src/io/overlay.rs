@@ -70,6 +70,14 @@ impl OverlayFs {
         changed.map(|(path, _)| path.clone()).collect()
     }
 
+    /// Forgets the files of the base that `keep` rejects, with their changes. Each is closed when its last user drops it.
+    pub(crate) fn retain_base_files(&self, keep: impl Fn(&Path) -> bool) {
+        self.names.lock().retain(|path, node| match node {
+            Node::File(file) => file.base.is_none() || keep(path),
+            Node::Gone | Node::Dir => true,
+        });
+    }
+
     fn not_found(action: &str, path: &Path) -> Error {
         Error::from_io(
             action,

@@ -4,8 +4,11 @@
 //! open, and a later sync must not be told that all is well. A file that is renamed is known by its new name. One whose name
 //! goes keeps its descriptor: it could not be opened again.
 
+mod budget;
 mod evict;
 mod mapped;
+mod release;
+mod unlinked;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ffi::{OsStr, OsString};
@@ -25,12 +28,14 @@ use super::{
 use crate::error::{Error, ErrorKind, Result};
 use crate::types::TimestampMs;
 
+pub(crate) use unlinked::UnlinkWatch;
+
 /// Descriptors that are left to the host program and to what klog opens besides.
 const LEFT_TO_OTHERS: u64 = 64;
 /// Fewer than this is no use.
 const LEAST_OPEN: usize = 16;
 
-/// How many files may be open by default: three quarters of what the process may open, less some for others.
+/// How many files all managers and jobs together keep open by default: three quarters of what the process may open, less some for others.
 #[must_use]
 pub fn default_max_open() -> usize {
     let limit = super::real::descriptor_limit();
@@ -50,6 +55,8 @@ pub struct PooledFs {
 #[derive(Debug)]
 struct Pool {
     max_open: usize,
+    /// The limit for all of klog's open files in the process; `None` if this pool's files are not descriptors.
+    budget: Option<usize>,
     state: Mutex<State>,
 }
 
@@ -59,6 +66,9 @@ struct State {
     ring: VecDeque<Weak<Slot>>,
     /// Open files that were dirty when the ring reached them, the latest at the end.
     dirty: VecDeque<Weak<Slot>>,
+    /// Files that must stay open.
+    pinned: Vec<Weak<Slot>>,
+    is_closed: bool,
     evictions: u64,
     /// Failed eviction syncs of files that were dropped since. An index is written through one handle and synced through another.
     unreported: BTreeMap<PathBuf, Error>,
@@ -85,6 +95,8 @@ struct Slot {
     is_pinned: AtomicBool,
     /// Whether its log was deleted, so that it must not be opened again.
     is_revoked: AtomicBool,
+    /// Whether it was closed because another process had removed it.
+    is_unlinked: AtomicBool,
     /// Whether `failed_sync` comes from an eviction, so that no caller has seen it.
     failed_in_eviction: AtomicBool,
     /// The first failed sync. Locked during every sync: Linux reports a failure to only one of two concurrent callers.
@@ -108,15 +120,24 @@ impl Handle {
 
 impl PooledFs {
     /// Over another file system, with at most `max_open` files open; those that must stay open count beyond that.
+    ///
+    /// All pools over the operating system's files also share one budget: [`default_max_open`], or `max_open` if that is more.
     #[must_use]
     pub fn new(inner: Arc<dyn FileSystem>, max_open: usize) -> Self {
+        let pool = Arc::new(Pool {
+            max_open: max_open.max(1),
+            budget: inner
+                .uses_descriptors()
+                .then(|| default_max_open().max(max_open)),
+            state: Mutex::default(),
+        });
+        if pool.budget.is_some() {
+            budget::join(&pool);
+        }
         Self {
             inner,
             maps_reads: false,
-            pool: Arc::new(Pool {
-                max_open: max_open.max(1),
-                state: Mutex::default(),
-            }),
+            pool,
         }
     }
 
@@ -129,21 +150,6 @@ impl PooledFs {
     /// Calls `warn` the first time that a file has to be synced to free its descriptor.
     pub(crate) fn warn_of_limit(&self, warn: impl FnOnce() + Send + 'static) {
         self.pool.state.lock().warning = Some(evict::Warning(Box::new(warn)));
-    }
-
-    /// Closes the files of a deleted log for good, so that removing them takes no descriptors and frees their space.
-    pub(crate) fn revoke_below(&self, dir: &Path) {
-        let mut state = self.pool.state.lock();
-        let slots = state
-            .take_below(dir)
-            .into_iter()
-            .flat_map(|(_, slots)| slots);
-        for slot in slots.filter_map(|slot| slot.upgrade()) {
-            slot.is_revoked.store(true, Ordering::SeqCst);
-            if !slot.is_pinned.load(Ordering::SeqCst) && slot.handle.swap(None).is_some() {
-                state.open = state.open.saturating_sub(1);
-            }
-        }
     }
 
     /// Lets the files of these names stay open: their names go.
@@ -224,6 +230,7 @@ impl Pool {
             slot.is_touched.store(true, Ordering::Relaxed);
             return Ok(handle);
         }
+        self.make_room_in_process();
         self.retrying(|| self.reopen(&mut self.state.lock(), slot, fs))
     }
 
@@ -239,12 +246,8 @@ impl Pool {
         if let Some(handle) = slot.handle.load_full() {
             return Ok(handle);
         }
-        let path = slot.path.load();
-        if slot.is_revoked.load(Ordering::SeqCst) {
-            let message = format!("cannot read {}: its log was deleted", path.display());
-            return Err(Error::new(ErrorKind::UnknownTopicOrPartition, message).in_file(&path));
-        }
-        let file = fs.open(&path, slot.mode)?;
+        state.check_usable(slot)?;
+        let file = fs.open(&slot.path.load(), slot.mode)?;
         slot.check_same(&*file)?;
         let handle = Handle::new(file);
         slot.handle.store(Some(Arc::clone(&handle)));
@@ -255,6 +258,7 @@ impl Pool {
 
     /// Makes room for a file that is about to be opened, and lets it be known by its name.
     fn reserve(&self, slot: &Arc<Slot>) {
+        self.make_room_in_process();
         let mut state = self.state.lock();
         evict::make_room(&mut state, self.max_open);
         state.open += 1;
@@ -270,7 +274,7 @@ impl Pool {
     /// Puts the open file in its slot; who pinned it meanwhile has opened it already.
     fn fill(&self, slot: &Arc<Slot>, file: Arc<dyn File>) {
         let mut state = self.state.lock();
-        if slot.is_pinned.load(Ordering::SeqCst) {
+        if slot.is_pinned.load(Ordering::SeqCst) || state.is_closed {
             state.open = state.open.saturating_sub(1);
             return;
         }
@@ -308,18 +312,7 @@ impl Pool {
         state.forget_name(slot);
     }
 
-    /// The process is out of descriptors: closes half of what is open. Whether that was worth it.
-    fn close_half(&self) -> bool {
-        let mut state = self.state.lock();
-        let is_worth_it = state.open > LEAST_OPEN;
-        if is_worth_it {
-            let half = state.open.div_ceil(2);
-            evict::make_room(&mut state, half);
-        }
-        is_worth_it
-    }
-
-    /// Runs an operation that needs a descriptor. If the process has none, closes half of the pool and tries again.
+    /// Runs an operation that needs a descriptor. If the process has none, closes half of a pool and tries again.
     fn retrying<T>(&self, operation: impl Fn() -> Result<T>) -> Result<T> {
         match operation() {
             Err(e) if e.kind() == ErrorKind::NoFiles && self.close_half() => operation(),
@@ -334,6 +327,10 @@ impl Pool {
             self.reopen(&mut state, slot, fs)?;
             if !slot.is_pinned.swap(true, Ordering::SeqCst) {
                 state.open = state.open.saturating_sub(1);
+                if state.pinned.len() == state.pinned.capacity() {
+                    state.pinned.retain(|slot| slot.strong_count() > 0);
+                }
+                state.pinned.push(Arc::downgrade(slot));
             }
             Ok(())
         })
@@ -437,10 +434,7 @@ impl Drop for PooledFile {
                 .unreported
                 .insert(PathBuf::clone(&self.slot.path.load()), error);
         }
-        let is_open = self.slot.handle.swap(None).is_some();
-        if is_open && !self.slot.is_pinned.load(Ordering::SeqCst) {
-            state.open = state.open.saturating_sub(1);
-        }
+        state.release(&self.slot);
         state.forget_name(&self.slot);
         // Small files come and go; what is left of them must not pile up.
         if state.ring.len() + state.dirty.len() > 2 * state.open + LEAST_OPEN {
@@ -552,6 +546,7 @@ impl FileSystem for PooledFs {
             closed_as: Mutex::new(None),
             is_pinned: AtomicBool::new(false),
             is_revoked: AtomicBool::new(false),
+            is_unlinked: AtomicBool::new(false),
             failed_in_eviction: AtomicBool::new(false),
             failed_sync: Mutex::new(self.pool.state.lock().unreported.get(path).cloned()),
         });
@@ -647,6 +642,10 @@ impl FileSystem for PooledFs {
 
     fn set_mode(&self, path: &Path, mode: u32) -> Result<()> {
         self.inner.set_mode(path, mode)
+    }
+
+    fn release_below(&self, dir: &Path) {
+        self.revoke_below(dir);
     }
 }
 

@@ -42,6 +42,14 @@ fn refused<T>(action: &str, path: &Path) -> Result<T> {
 }
 
 impl FileSystem for ReadOnlyFs {
+    fn uses_descriptors(&self) -> bool {
+        self.base.uses_descriptors()
+    }
+
+    fn release_below(&self, dir: &Path) {
+        self.base.release_below(dir);
+    }
+
     fn open(&self, path: &Path, mode: OpenMode) -> Result<Arc<dyn File>> {
         match mode {
             // Who writes into a file that was opened so is refused by the system.

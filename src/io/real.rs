@@ -8,6 +8,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{FileExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, UNIX_EPOCH};
 
 use parking_lot::Mutex;
@@ -31,6 +32,19 @@ struct RealFile {
     file: fs::File,
     /// The name at opening, for messages.
     path: Box<Path>,
+}
+
+static OPEN_FILES: AtomicUsize = AtomicUsize::new(0);
+
+/// How many files klog has open in this process, apart from those of views and locks.
+pub(super) fn open_file_count() -> usize {
+    OPEN_FILES.load(Ordering::SeqCst)
+}
+
+impl Drop for RealFile {
+    fn drop(&mut self) {
+        OPEN_FILES.fetch_sub(1, Ordering::SeqCst);
+    }
 }
 
 fn kind_of(metadata: &fs::Metadata) -> EntryKind {
@@ -209,6 +223,10 @@ impl File for RealFile {
 }
 
 impl FileSystem for RealFs {
+    fn uses_descriptors(&self) -> bool {
+        true
+    }
+
     fn open(&self, path: &Path, mode: OpenMode) -> Result<Arc<dyn File>> {
         let file = match mode {
             OpenMode::Read => descriptor::open(None, path, libc::O_RDONLY),
@@ -217,6 +235,7 @@ impl FileSystem for RealFs {
             OpenMode::Truncate => owner::open_writable(path, libc::O_CREAT | libc::O_TRUNC),
         }
         .map_err(|e| Error::from_io("open", path, &e))?;
+        OPEN_FILES.fetch_add(1, Ordering::SeqCst);
         Ok(Arc::new(RealFile {
             file,
             path: path.into(),

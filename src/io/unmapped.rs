@@ -86,6 +86,10 @@ impl File for UnmappedFile {
 }
 
 impl FileSystem for UnmappedFs {
+    fn uses_descriptors(&self) -> bool {
+        self.0.uses_descriptors()
+    }
+
     fn open(&self, path: &Path, mode: OpenMode) -> Result<Arc<dyn File>> {
         Ok(Arc::new(UnmappedFile(self.0.open(path, mode)?)))
     }

@@ -201,6 +201,10 @@ impl File for WatchedFile {
 }
 
 impl FileSystem for WatchedFs {
+    fn uses_descriptors(&self) -> bool {
+        self.base.uses_descriptors()
+    }
+
     fn open(&self, path: &Path, mode: OpenMode) -> Result<Arc<dyn File>> {
         self.watch.before(FileOperation::Open, path)?;
         if mode == OpenMode::Truncate {

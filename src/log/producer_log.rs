@@ -163,6 +163,10 @@ impl ProducerLog {
 
     pub(super) fn remove(&mut self, offset: Offset) -> Result<()> {
         remove_file_if_exists(&*self.fs, &self.path(offset))?;
+        if self.snapshots.last() == Some(&offset) {
+            // It needs no sync now, and the descriptor would keep its blocks.
+            self.unsynced = None;
+        }
         self.snapshots.remove(&offset);
         Ok(())
     }

@@ -4,9 +4,11 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use parking_lot::Mutex;
+
 use super::{HighWatermarks, ManagerOptions, Task};
 use crate::error::{Error, ErrorKind, Result};
-use crate::io::{Clock, FileSystem, PooledFs, ReadOnlyFs, default_max_open};
+use crate::io::{Clock, FileSystem, PooledFs, ReadOnlyFs, UnlinkWatch, default_max_open};
 use crate::log::{
     Custody, Event, EventKind, LoadNotes, LoadOptions, Log, LogPlace, Monitor, Shared, SyncRequests,
 };
@@ -28,6 +30,8 @@ pub(super) struct Context {
     fs: Arc<dyn FileSystem>,
     /// The descriptor pool beneath `fs`.
     pool: Arc<PooledFs>,
+    /// Only a read-only manager has one, because another process removes its files.
+    unlink_watch: Mutex<Option<UnlinkWatch>>,
     clock: Arc<dyn Clock>,
     access: Access,
     high_watermarks: HighWatermarks,
@@ -44,6 +48,10 @@ impl Context {
                 Access::Own => pool.clone(),
                 Access::ReadOnly => Arc::new(ReadOnlyFs::new(pool.clone())),
             },
+            unlink_watch: Mutex::new(match options.access {
+                Access::Own => None,
+                Access::ReadOnly => pool.watch_unlinks(),
+            }),
             pool,
             clock: Arc::clone(&options.clock),
             access: options.access,
@@ -72,6 +80,18 @@ impl Context {
     /// Closes the descriptors of all files below `dir`, even if the program still holds a handle.
     pub(super) fn revoke_files_below(&self, dir: &Path) {
         self.pool.revoke_below(dir);
+    }
+
+    /// Closes all descriptors and mappings, even if the program still holds handles to these `logs`. Views have their own.
+    pub(super) fn release_files<'l>(&self, logs: impl Iterator<Item = &'l Arc<Log>>) {
+        drop(self.unlink_watch.lock().take());
+        // First, so that a running read cannot map an index again.
+        self.pool.close();
+        for log in logs {
+            log.segments()
+                .iter()
+                .for_each(|segment| segment.unmap_indexes());
+        }
     }
 
     pub(super) fn clock(&self) -> &Arc<dyn Clock> {

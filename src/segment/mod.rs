@@ -171,6 +171,19 @@ impl Segment {
         }
     }
 
+    /// Drops the mappings of its index files. The next lookup opens them again.
+    pub(crate) fn unmap_indexes(&self) {
+        if matches!(&**self.indexes.load(), Indexes::Closed(cell) if cell.get().is_some()) {
+            self.indexes
+                .store(Arc::new(Indexes::Closed(once_cell::sync::OnceCell::new())));
+        }
+    }
+
+    /// Whether it was opened in `fs`.
+    pub(crate) fn is_in(&self, fs: &dyn FileSystem) -> bool {
+        std::ptr::addr_eq(Arc::as_ptr(&self.fs), fs)
+    }
+
     /// Makes its bytes and its index files durable as they are (log.md 2.24).
     pub fn sync_all(&self) -> Result<()> {
         self.file.sync()?;

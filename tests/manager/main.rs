@@ -23,6 +23,8 @@ mod metrics;
 mod moves;
 mod races;
 mod read_only;
+#[cfg(target_os = "linux")]
+mod released_files;
 mod resting_files;
 mod retention;
 mod topic_config;

@@ -26,9 +26,9 @@ impl fmt::Debug for Warning {
     }
 }
 
-/// Closes files until one more may be open. Releases the pool's lock while it syncs.
-pub(super) fn make_room(state: &mut MutexGuard<'_, State>, max_open: usize) {
-    let mut busy = Vec::new();
+/// Closes files until one more may be open. Releases the pool's lock while it syncs. Returns how many it closed.
+pub(super) fn make_room(state: &mut MutexGuard<'_, State>, max_open: usize) -> usize {
+    let (mut busy, mut closed) = (Vec::new(), 0);
     while state.open >= max_open && busy.len() < BUSY_MAX {
         let Some(slot) = choose(state) else { break };
         if slot.is_dirty.load(Ordering::SeqCst)
@@ -44,11 +44,13 @@ pub(super) fn make_room(state: &mut MutexGuard<'_, State>, max_open: usize) {
         }
         if !slot.is_pinned.load(Ordering::SeqCst) && slot.try_close() {
             state.open = state.open.saturating_sub(1);
+            closed += 1;
         } else {
             busy.push(Arc::downgrade(&slot));
         }
     }
     state.ring.extend(busy);
+    closed
 }
 
 /// Returns the slot if it still has a descriptor that may be closed.

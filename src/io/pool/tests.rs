@@ -222,3 +222,35 @@ fn a_removal_that_is_tried_again_still_leaves_the_file_to_its_reader() {
     fs.remove_file(&path(2)).unwrap();
     assert_eq!(held.read_at(&mut [0; 9], 0).unwrap(), 3);
 }
+
+#[test]
+fn closing_the_pool_closes_files_that_are_dirty_or_have_lost_their_name() {
+    let (disk, fs) = pooled(4);
+    let files = [abc(&fs, "/d/1"), abc(&fs, "/d/2"), abc(&fs, "/d/3")];
+    files[0].write_at(b"x", 0).unwrap();
+    fs.remove_file(&path(2)).unwrap();
+    fs.close();
+    assert_eq!((disk.open_files().len(), fs.open_files()), (0, 0));
+    for file in files {
+        assert_eq!(file.sync().unwrap_err().kind(), ErrorKind::Closed);
+    }
+}
+
+#[test]
+fn a_file_that_another_process_removed_is_closed_once_it_is_idle() {
+    let home = tempfile::tempdir().unwrap();
+    let fs = PooledFs::new(Arc::new(crate::io::RealFs), 4);
+    let paths = ["kept", "removed"].map(|name| home.path().join(name));
+    let [kept, removed] = paths
+        .each_ref()
+        .map(|path| abc(&fs, path.to_str().unwrap()));
+    std::fs::remove_file(&paths[1]).unwrap();
+    for _ in 0..2 {
+        assert_eq!(content(&*removed), *b"abc");
+        fs.pool.close_unlinked();
+    }
+    fs.pool.close_unlinked();
+    assert_eq!((fs.open_files(), content(&*kept)), (1, *b"abc"));
+    std::fs::write(&paths[1], "new").unwrap();
+    assert!(removed.len().unwrap_err().is_not_found());
+}

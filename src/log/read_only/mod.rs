@@ -11,6 +11,7 @@
 mod corruption;
 mod lineage;
 mod listing;
+mod release;
 mod reload;
 mod replay;
 
@@ -92,6 +93,9 @@ pub(super) struct Seen {
     writers: Writers,
     listed: Listed,
     listing: Listing,
+    /// The file system of the last load.
+    overlay: Arc<OverlayFs>,
+    is_gone: bool,
     /// Whether the log was loaded and not refreshed since. It may lack changes made during the load.
     is_new: bool,
     /// Whether the checkpointed log start offset has fallen, which a truncation causes.
@@ -150,7 +154,7 @@ enum Attempt {
 /// Loads a log without changing it.
 pub(super) fn load(source: Source<'_>) -> Result<(Loaded, Seen)> {
     let (identity, options) = (source.fs.stat(source.dir)?.identity, source.options);
-    let (loaded, listing, writers) = reload::load(source)?;
+    let (loaded, listing, writers, overlay) = reload::load(source)?;
     let seen = Seen {
         dir: identity,
         log_id: None,
@@ -158,6 +162,8 @@ pub(super) fn load(source: Source<'_>) -> Result<(Loaded, Seen)> {
         writers,
         listed: Listed::NEVER,
         listing,
+        overlay,
+        is_gone: false,
         is_new: true,
         has_start_fallen: false,
         last: loaded.writer.segment().last_batch()?,
@@ -201,6 +207,9 @@ impl Refresher {
     ) -> Result<Refreshed> {
         let _order = Held::enter(Level::Flush);
         let seen = &mut *self.seen.lock();
+        if seen.is_gone {
+            return Ok(Refreshed::Gone);
+        }
         seen.has_start_fallen |= stored.is_some_and(|now| now.log_start < seen.stored.log_start);
         seen.stored = stored.copied().unwrap_or(seen.stored);
         for attempt in 1..=ATTEMPTS_MAX {
@@ -210,7 +219,10 @@ impl Refresher {
             };
             let step = match step {
                 Ok(Attempt::Done) => break,
-                Ok(Attempt::Gone) => return Ok(Refreshed::Gone),
+                Ok(Attempt::Gone) => {
+                    self.release_all(seen);
+                    return Ok(Refreshed::Gone);
+                }
                 Ok(Attempt::Reload(valid_below)) => self.reload(seen, valid_below, None),
                 other => other.map(drop),
             };
@@ -283,6 +295,9 @@ impl Refresher {
             self.writer
                 .lock()
                 .mirror_epochs(epochs, seen.stored.log_start);
+        }
+        if is_relisted {
+            self.release_unused(seen);
         }
         self.apply_checkpoints(seen);
         (seen.is_new, seen.has_start_fallen) = (false, false);

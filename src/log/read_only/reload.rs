@@ -4,18 +4,21 @@ use std::sync::Arc;
 
 use super::lineage::{Ids, Writers};
 use super::listing::Listing;
-use super::{ATTEMPTS_MAX, Attempt, Listed, Refresher, Seen, Stored, gone, overlay};
+use super::{ATTEMPTS_MAX, Attempt, Listed, Refresher, Seen, Stored, gone};
 use crate::error::Result;
-use crate::io::exists;
+use crate::io::{FileSystem, OverlayFs, exists};
 use crate::log::corruption_rules::{CorruptionRules, Custody};
 use crate::log::load::{self, HighWatermark, LoadOptions, Loaded, Source};
 use crate::log::local::LogPlace;
 use crate::log::producer_log::Shutdown;
 use crate::types::Offset;
 
-/// Loads a log, and returns the listing and the writer history from before the load. Starts again if the owner deletes a
+/// A log, the listing and the writer history from before its load, and the overlay that it was loaded on.
+type Load = (Loaded, Listing, Writers, Arc<OverlayFs>);
+
+/// Loads a log. Starts again if the owner deletes a
 /// file or reuses offsets meanwhile.
-pub(super) fn load(source: Source<'_>) -> Result<(Loaded, Listing, Writers)> {
+pub(super) fn load(source: Source<'_>) -> Result<Load> {
     let rules = &CorruptionRules {
         custody: Custody::ReadOnly,
         ..source.rules.clone()
@@ -27,24 +30,25 @@ pub(super) fn load(source: Source<'_>) -> Result<(Loaded, Listing, Writers)> {
             Err(e) if !e.is_changed_meanwhile() => return Err(e),
             Err(_) if !exists(&**source.fs, source.dir)? => return Err(gone(source.dir)),
             Err(_) if loads < ATTEMPTS_MAX => {}
-            Ok((_, _, writers))
+            Ok((_, _, writers, _))
                 if loads < ATTEMPTS_MAX && !writers.is_current(&**source.fs, source.dir)? => {}
             outcome => return outcome,
         }
     }
 }
 
-fn load_once(source: Source<'_>) -> Result<(Loaded, Listing, Writers)> {
+fn load_once(source: Source<'_>) -> Result<Load> {
     // Before the load, so that the next refresh detects what is replaced during it.
     let listing = Listing::settled(&**source.fs, source.dir)?.unwrap_or_default();
     let writers = Writers::read(&**source.fs, source.dir)?;
-    let fs = &overlay(source.fs);
+    let overlay = Arc::new(OverlayFs::new(Arc::clone(source.fs)));
+    let fs = &(overlay.clone() as Arc<dyn FileSystem>);
     let loaded = load::load(Source { fs, ..source })?;
     for segment in &loaded.segments {
         // Read now, because it may be replaced together with its segment.
         segment.aborted_txns()?;
     }
-    Ok((loaded, listing, writers))
+    Ok((loaded, listing, writers, overlay))
 }
 
 impl Refresher {
@@ -105,7 +109,7 @@ impl Refresher {
             spare_threads: Arc::default(),
             new_name: None,
         };
-        let (loaded, listing, writers) = load(Source {
+        let (loaded, listing, writers, overlay) = load(Source {
             fs: self.local.shared_fs(),
             clock: self.local.clock(),
             dir: &dir,
@@ -119,6 +123,7 @@ impl Refresher {
         let first_removed = self.first_removed(seen, &loaded, &writers)?;
         seen.last = loaded.writer.segment().last_batch()?;
         seen.listing = listing;
+        seen.overlay = overlay;
         seen.writers = writers;
         seen.is_new = true;
         let topic_id = loaded.topic_id;

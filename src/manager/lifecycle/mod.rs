@@ -131,8 +131,8 @@ impl Lifecycle {
             let closed = here.try_for_each(|(_, outcome)| outcome.clone());
             let closed = closed.and_then(|()| self.dirs.shut_down(dir, &logs, self.broker_epoch));
             first = first.and(closed);
-            dir.unlock();
         }
+        self.release(&logs);
         first
     }
 
@@ -141,9 +141,18 @@ impl Lifecycle {
         self.cleaning.abort_all();
         self.context.monitor().events().end();
         let _no_swap = self.registry.begin_swap();
-        for log in self.registry.take_all() {
+        let logs = self.registry.take_all();
+        for log in &logs {
             log.abandon();
         }
+        self.release(&logs);
+    }
+
+    /// Closes all files before the directories are unlocked, because a mapping would keep the next owner's recovery from
+    /// dropping cached pages.
+    fn release(&self, logs: &[Arc<Log>]) {
+        let deleted = self.dirs.deletions().held_logs();
+        self.context.release_files(logs.iter().chain(&deleted));
         self.dirs.all().iter().for_each(LogDir::unlock);
     }
 
