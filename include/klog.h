@@ -907,6 +907,11 @@ inline Struct klog_init() {
 #define KLOG_ERR_CORRUPT_STATE 67
 
 /**
+ * The append would exceed klog.dir.max.bytes, or retention.bytes with klog.on.full=refuse. See klog_wait_for_space.
+ */
+#define KLOG_ERR_LOG_FULL 68
+
+/**
  * A cleaning pass was aborted.
  */
 #define KLOG_ERR_CLEAN_ABORTED 70
@@ -3692,6 +3697,26 @@ klog_status klog_wait(klog_log log,
                       const klog_wait_options *opts,
                       int64_t *offset,
                       klog_error *err);
+
+/**
+ * Waits until the log has space for an append of this many stored bytes. 0 stands for its last append that failed with
+ * KLOG_ERR_LOG_FULL or KLOG_ERR_NO_SPACE. The call frees space as that append would, and checks at least every 50 ms.
+ * Another writer may take the space first, so append in a loop.
+ *
+ * timeout_ms: 0 does not wait, -1 waits indefinitely.
+ *
+ * Errors: KLOG_ERR_TIMED_OUT; KLOG_ERR_CANCELLED; KLOG_ERR_CLOSED if the handle or manager is closed;
+ * KLOG_ERR_RECORD_LIST_TOO_LARGE if the append can never fit; KLOG_ERR_UNKNOWN_TOPIC_OR_PARTITION; KLOG_ERR_READ_ONLY;
+ * KLOG_ERR_DIR_OFFLINE.
+ *
+ * Thread class T0 (thread-safe), cost class C4 (may wait). cancel and err are nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_wait_for_space(klog_log log,
+                                uint64_t bytes,
+                                int64_t timeout_ms,
+                                klog_cancel cancel,
+                                klog_error *err);
 
 /**
  * Opens a waiter, which waits for thousands of logs at once. Register logs with klog_waiter_arm and collect the ready

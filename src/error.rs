@@ -178,6 +178,8 @@ error_kinds! {
     CorruptIndex = 66, "CORRUPT_INDEX", kafka -1;
     /// A checkpoint, snapshot or metadata file is malformed.
     CorruptState = 67, "CORRUPT_STATE", kafka -1;
+    /// The append would exceed `klog.dir.max.bytes`, or `retention.bytes` with `klog.on.full=refuse`.
+    LogFull = 68, "LOG_FULL", kafka 56;
     /// A cleaning pass was aborted.
     CleanAborted = 70, "CLEAN_ABORTED", kafka -1;
     /// Cleaning of the log is paused.
@@ -206,6 +208,7 @@ impl ErrorKind {
                 | Self::QueueFull
                 | Self::Busy
                 | Self::NoSpace
+                | Self::LogFull
                 | Self::NoFiles
                 | Self::CleanAborted
                 | Self::CleanPaused

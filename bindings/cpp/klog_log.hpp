@@ -310,6 +310,15 @@ public:
         });
     }
 
+    /** Waits until an append of this size fits; 0 stands for the last one that did not. See klog_wait_for_space. */
+    Result<void> wait_for_space(std::uint64_t bytes = 0,
+                               std::chrono::milliseconds timeout = std::chrono::milliseconds(-1),
+                               const Cancel *cancel = nullptr) {
+        return detail::call([&](klog_error *err) {
+            return klog_wait_for_space(raw(), bytes, timeout.count(), detail::cancel_of(cancel), err);
+        });
+    }
+
     Result<std::int64_t> end_offset() const noexcept {
         std::int64_t end = -1;
         const klog_status status = klog_log_end_offset(raw(), &end);

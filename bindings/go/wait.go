@@ -36,6 +36,15 @@ func (l *Log) Wait(ctx context.Context, kind WaitKind, offset int64) (int64, err
 	return l.wait(ctx, wanted{kind: kind, offset: offset}, nil)
 }
 
+// WaitForSpace blocks until the log has space for an append of this many stored bytes, or ctx is done. 0 stands for its
+// last append that failed with ErrLogFull or ErrNoSpace. Another writer may take the space first, so append in a loop.
+func (l *Log) WaitForSpace(ctx context.Context, bytes uint64) error {
+	defer runtime.KeepAlive(l)
+	return l.named(cancellable(ctx, func(token C.klog_cancel, err *C.klog_error) C.klog_status {
+		return C.klog_wait_for_space(l.c, C.uint64_t(bytes), -1, token, err)
+	}))
+}
+
 // wanted is what is waited for.
 type wanted struct {
 	kind     WaitKind

@@ -428,3 +428,27 @@ func descriptorNames(t *testing.T) (names []string) {
 	}
 	return names
 }
+
+func TestAWriterWaitsForSpace(t *testing.T) {
+	log := created(t, nil)
+	if err := log.AlterConfig(klog.Config{"retention.bytes": "5000", "klog.on.full": "refuse"}); err != nil {
+		t.Fatal(err)
+	}
+	value := make([]byte, 3000)
+	must[int64](t)(log.AppendOne(nil, value, time.Time{}))
+	if _, err := log.AppendOne(nil, value, time.Time{}); !errors.Is(err, klog.ErrLogFull) {
+		t.Fatal(err)
+	}
+	brief, cancel := context.WithTimeout(context.Background(), 5*time.Millisecond)
+	defer cancel()
+	if err := log.WaitForSpace(brief, 0); !errors.Is(err, context.DeadlineExceeded) {
+		t.Fatal(err)
+	}
+	ctx, done := within(t), make(chan error)
+	go func() { done <- log.WaitForSpace(ctx, 0) }()
+	must[int64](t)(log.DeleteRecords(1))
+	if err := <-done; err != nil {
+		t.Fatal(err)
+	}
+	expectEqual(t, must[int64](t)(log.AppendOne(nil, value, time.Time{})), 1)
+}

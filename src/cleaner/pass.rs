@@ -273,7 +273,7 @@ impl Pass<'_> {
             });
         }
         let limits = GroupLimits {
-            log_bytes: u64::from(self.config.segment_bytes),
+            log_bytes: u64::from(self.config.roll_bytes()),
             index_bytes: u64::from(self.config.segment_index_bytes),
         };
         Ok(group_segments(&sizes, limits, self.dirty.first_uncleanable))

@@ -65,6 +65,8 @@ pub struct BrokerConfig {
     pub on_corruption: OnCorruption,
     /// `klog.retention.on.roll`.
     pub retention_on_roll: bool,
+    /// `klog.dir.max.bytes`; `None` is no limit.
+    pub dir_max_bytes: Option<u64>,
     /// `klog.roll.max.unsynced.segments`.
     pub roll_max_unsynced_segments: u32,
     /// `klog.roll.defer.min.bytes`.
@@ -150,6 +152,7 @@ impl BrokerConfig {
             unmanaged_topics: UnmanagedTopics::from_name(&unmanaged_topics).unwrap_or_default(),
             verify_on_open: values.read(&keys::VERIFY_ON_OPEN),
             retention_on_roll: values.read(&keys::RETENTION_ON_ROLL),
+            dir_max_bytes: u64::try_from(values.read(&keys::DIR_MAX_BYTES)).ok(),
             roll_max_unsynced_segments: values
                 .read(&keys::ROLL_MAX_UNSYNCED_SEGMENTS)
                 .unsigned_abs(),

@@ -1,6 +1,8 @@
 //! The broker keys that klog knows: those of config.md 2, then klog's own of config.md 9.
 
-use super::choices::{CleanupPolicy, Compression, OnCorruption, TimestampType, UnmanagedTopics};
+use super::choices::{
+    CleanupPolicy, Compression, OnCorruption, OnFull, TimestampType, UnmanagedTopics,
+};
 use super::key::{Key, KeyDef, Rule, Scope, keys};
 
 /// Largest array of a JVM: the limit that Kafka sets for decompressed records.
@@ -232,6 +234,12 @@ keys! {
     RETENTION_ON_ROLL: bool = Key::boolean("klog.retention.on.roll", false,
         "Whether retention also runs when the program opens a log and after each roll, in the calling thread, and frees the \
          space at once. Logs that the program has not opened follow at the first roll, tick, full disk or close.");
+    DIR_MAX_BYTES: i64 = Key::long("klog.dir.max.bytes", -1,
+        "Maximum size of all that klog stores in each log directory, at least 1 MiB; -1 for no limit. It needs no thread or \
+         tick. klog.on.full says what happens at the limit.").at_least(-1);
+    ON_FULL: Option<String> = Key::string_or_null("klog.on.full",
+        "What happens at a size limit once nothing expired or consumed is left: refuse appends, or delete the oldest \
+         records. If unset, klog.dir.max.bytes refuses and retention.bytes deletes.").rule(Rule::OneOf(OnFull::NAMES)).dynamic();
     ROLL_MAX_UNSYNCED_SEGMENTS: i32 = Key::int("klog.roll.max.unsynced.segments", 16,
         "How many rolled segments of a log may wait for the background thread, a tick, a flush or the close to sync them. \
          At the limit an append syncs the oldest. With 0 every roll syncs the old segment first.").at_least(0);

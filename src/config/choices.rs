@@ -80,6 +80,18 @@ choice! {
     }
 }
 
+choice! {
+    /// The value of `klog.on.full`: what happens to a topic at a size limit, once nothing expired or consumed is left.
+    #[non_exhaustive]
+    OnFull {
+        /// Appends fail with LOG_FULL.
+        #[default]
+        Refuse = "refuse",
+        /// Its oldest records are deleted.
+        Delete = "delete",
+    }
+}
+
 /// What `cleanup.policy` says. Neither keeps records for ever, both apply both.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct CleanupPolicy {

@@ -92,6 +92,7 @@ impl Resolved {
         config.retention_bytes = config
             .retention_bytes
             .filter(|_| applies_if_named(config.rules.size));
+        config.fit_limits(self.broker.dir_max_bytes);
         config
     }
 

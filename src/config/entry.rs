@@ -218,7 +218,7 @@ impl LogConfig {
     #[must_use]
     pub fn size_limit_warning(&self) -> Option<String> {
         let is_applied = self.cleanup_policy.delete && self.rules.size.is_none();
-        let (limit, segment) = (self.retention_bytes?, self.segment_bytes);
+        let (limit, segment) = (self.retention_bytes?, self.roll_bytes());
         (is_applied && limit < u64::from(segment)).then(|| {
             format!(
                 "retention.bytes={limit} is less than segment.bytes={segment}: retention deletes whole segments, so a log \

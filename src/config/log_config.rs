@@ -4,7 +4,7 @@
 //!
 //! Implements config.md 4.5, 5 and 6.8.
 
-use super::choices::{CleanupPolicy, Compression, TimestampType};
+use super::choices::{CleanupPolicy, Compression, OnFull, TimestampType};
 use super::entry::{ConfigEntry, ConfigSource, DeletionRules, Stated};
 use super::topic_keys as keys;
 use super::value::Value;
@@ -83,6 +83,12 @@ pub struct LogConfig {
     pub tiered: bool,
     /// `klog.retention.groups`.
     pub(crate) retention_groups: Vec<String>,
+    /// `klog.on.full`.
+    pub(crate) on_full: Option<OnFull>,
+    /// `retention.bytes`, if it refuses appends instead of deleting unconsumed records.
+    pub(crate) refuses_above: Option<u64>,
+    /// The largest segment that the size limits allow. A larger batch gets a segment of its own.
+    pub(crate) segment_bytes_max: u32,
     pub(crate) stated: Stated,
     /// See [`Self::policy_warning`].
     pub(crate) contradicted_policy: Option<Box<ConfigEntry>>,
@@ -157,6 +163,11 @@ fn check_compaction_lags(values: &Values) -> Result<()> {
     Err(Error::new(ErrorKind::InvalidConfig, text))
 }
 
+/// The largest segment under a size limit. Space is freed a segment at a time, and compaction needs space for one more.
+pub(crate) fn segment_bytes_within(limit: u64) -> u32 {
+    u32::try_from((limit / 16).clamp(1, 1 << 30)).unwrap_or(u32::MAX)
+}
+
 /// A number whose rule keeps it from being negative.
 pub(super) fn unsigned(number: i32) -> u32 {
     u32::try_from(number).unwrap_or(0)
@@ -200,6 +211,12 @@ impl LogConfig {
             segment_ms: values.read(&keys::SEGMENT_MS),
             tiered: false,
             retention_groups: values.read(&keys::RETENTION_GROUPS).unwrap_or_default(),
+            on_full: values
+                .read(&keys::ON_FULL)
+                .as_deref()
+                .and_then(OnFull::from_name),
+            refuses_above: None,
+            segment_bytes_max: u32::MAX,
             contradicted_policy: None,
             stated: [
                 overrides.0.stated_by(ConfigSource::Topic),
@@ -225,6 +242,27 @@ impl LogConfig {
         }
     }
 
+    /// The size at which a segment is full: `segment.bytes`, or less under a size limit.
+    #[inline]
+    pub(crate) fn roll_bytes(&self) -> u32 {
+        self.segment_bytes.min(self.segment_bytes_max)
+    }
+
+    /// Applies `klog.dir.max.bytes`, and a `retention.bytes` that refuses appends.
+    pub(super) fn fit_limits(&mut self, dir_max_bytes: Option<u64>) {
+        let refuses = self.on_full == Some(OnFull::Refuse) && self.cleanup_policy.delete;
+        self.refuses_above = self
+            .retention_bytes
+            .filter(|_| refuses && self.rules.size.is_none());
+        if let Some(limit) = dir_max_bytes.into_iter().chain(self.refuses_above).min() {
+            self.segment_bytes_max = segment_bytes_within(limit);
+        }
+        if dir_max_bytes.is_some() {
+            // Both would hold space that no record uses.
+            (self.preallocate, self.file_delete_delay_ms) = (false, 0);
+        }
+    }
+
     /// How much earlier a segment rolls by age, in milliseconds, for a random number that is drawn when the segment is
     /// created or loaded (config.md 5.3).
     #[must_use]
@@ -240,7 +278,7 @@ impl LogConfig {
     #[must_use]
     pub fn initial_file_bytes(&self) -> u64 {
         if self.preallocate {
-            u64::from(self.segment_bytes)
+            u64::from(self.roll_bytes())
         } else {
             0
         }

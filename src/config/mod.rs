@@ -37,12 +37,15 @@ mod value;
 mod values;
 
 pub use broker_config::{BrokerConfig, CleanerConfig, CordonedDirs};
-pub use choices::{CleanupPolicy, Compression, OnCorruption, TimestampType, UnmanagedTopics};
+pub use choices::{
+    CleanupPolicy, Compression, OnCorruption, OnFull, TimestampType, UnmanagedTopics,
+};
 pub use describe::{KeyDescription, describe, describe_all};
 pub use effective::Purpose;
 pub(crate) use effective::{LogFacts, Provenance};
 pub use entry::{ConfigEntry, ConfigSource, Suspension};
 pub use key::{Effect, Scope, ValueType};
+pub(crate) use log_config::segment_bytes_within;
 pub use log_config::{LogConfig, TopicDefaults, TopicOverrides};
 pub use properties::{Property, parse_properties};
 pub use resolved::Resolved;

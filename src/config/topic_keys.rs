@@ -1,7 +1,7 @@
 //! The topic keys: Kafka's 38 of config.md 3, each with the broker keys that give its default, and one of klog's.
 
 use super::broker_keys::{INDEX_HINT, MAX_DECOMPRESSED, MIN_INDEX, MIN_SEGMENT, SEGMENT_HINT};
-use super::choices::{CleanupPolicy, Compression, TimestampType};
+use super::choices::{CleanupPolicy, Compression, OnFull, TimestampType};
 use super::key::{Key, KeyDef, Rule, Scope, Synonym, keys};
 
 const HOURS: i64 = 3_600_000;
@@ -61,9 +61,13 @@ keys! {
         .at_least(0).from(&[same("log.index.interval.bytes")]);
     INTERNAL_SEGMENT_BYTES: Option<i32> = Key::int_or_null("internal.segment.bytes",
         "For tests: the segment size, with no minimum. Overrides segment.bytes.").internal();
+    ON_FULL: Option<String> = Key::string_or_null("klog.on.full",
+        "What happens at a size limit once nothing expired or consumed is left: refuse appends, or delete the oldest \
+         records. If unset, klog.dir.max.bytes refuses and retention.bytes deletes.")
+        .rule(Rule::OneOf(OnFull::NAMES)).from(&[same("klog.on.full")]);
     RETENTION_GROUPS: Option<Vec<String>> = Key::list_or_null("klog.retention.groups",
-        "Consumer groups that must have consumed a record before retention.ms or compaction removes it. retention.bytes \
-         still applies.").rule(Rule::Items);
+        "Consumer groups that must have consumed a record before retention.ms or compaction removes it. At a size \
+         limit, consumed records are deleted first; klog.on.full decides about the others.").rule(Rule::Items);
     LEADER_THROTTLED_REPLICAS: Vec<String> = Key::list("leader.replication.throttled.replicas", &[], THROTTLE)
         .rule(Rule::Replicas).stored();
     LOCAL_RETENTION_BYTES: i64 = Key::long("local.retention.bytes", -2, TIERED)

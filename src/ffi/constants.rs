@@ -355,6 +355,8 @@ pub const KLOG_ERR_NO_FILES: i32 = 65;
 pub const KLOG_ERR_CORRUPT_INDEX: i32 = 66;
 /// A checkpoint, snapshot or metadata file is malformed.
 pub const KLOG_ERR_CORRUPT_STATE: i32 = 67;
+/// The append would exceed klog.dir.max.bytes, or retention.bytes with klog.on.full=refuse. See klog_wait_for_space.
+pub const KLOG_ERR_LOG_FULL: i32 = 68;
 /// A cleaning pass was aborted.
 pub const KLOG_ERR_CLEAN_ABORTED: i32 = 70;
 /// Cleaning of the log is paused.

@@ -98,7 +98,7 @@ impl Item for klog_append_item {
         let now = open.log.now();
         with_builder(|builder| {
             push_records(builder, records, now)?;
-            open.log.append(builder, options)
+            open.log.append_before_sync(builder, options)
         })
     }
 
@@ -119,7 +119,7 @@ impl Item for klog_packed_item {
         let now = open.log.now();
         with_builder(|builder| {
             push_packed(builder, &mut reader, now)?;
-            open.log.append(builder, options)
+            open.log.append_before_sync(builder, options)
         })
     }
 
@@ -159,14 +159,10 @@ fn append_all<I: Item>(
     items: &mut [I],
     opts: *const klog_append_options,
 ) -> Result<()> {
-    let wanted = shared_options(&read_input(opts)?)?;
+    let options = shared_options(&read_input(opts)?)?;
     let manager = handles::with_manager(call, manager, Access::Change, |open| {
         Ok(Arc::clone(&open.manager))
     })?;
-    let options = AppendOptions {
-        durability: WriteDurability::PageCache,
-        ..wanted
-    };
     let mut results = Vec::new();
     results.try_reserve(items.len()).map_err(|_| {
         Error::new(
@@ -182,7 +178,7 @@ fn append_all<I: Item>(
         });
         results.push(appended);
     }
-    if wanted.durability == WriteDurability::Synced {
+    if options.durability == WriteDurability::Synced {
         sync_all(&mut results);
     }
     let mut first_failure = Ok(());
@@ -223,7 +219,7 @@ fn sync_all(results: &mut [Result<(Arc<Log>, AppendResult)>]) {
         }
     }
     for (log, end) in ends {
-        let Err(error) = log.flush_appended(end) else {
+        let Err(error) = log.sync_appended(end) else {
             continue;
         };
         for result in &mut *results {

@@ -10,12 +10,13 @@ use super::constants::*;
 use super::guard::guard;
 use super::handles::{self, Access, Kind, Object, Removed};
 use super::types::{
-    klog_error, klog_log, klog_manager, klog_ready, klog_status, klog_wait_options, klog_waiter,
+    klog_cancel, klog_error, klog_log, klog_manager, klog_ready, klog_status, klog_wait_options,
+    klog_waiter,
 };
 use crate::error::{Error, Result};
 use crate::io::Deadline;
 use crate::log::{Condition, WaitKind};
-use crate::service::{Ready, Waiter, wait};
+use crate::service::{Ready, Waiter, wait, wait_for_space};
 use crate::types::Offset;
 
 /// Waits until the offset selected by opts->kind is greater than opts->offset and opts->min_bytes are available, then
@@ -52,6 +53,36 @@ pub extern "C" fn klog_wait(
                 unsafe { offset.write_unaligned(reached.0) };
             }
             Ok(())
+        })
+    })
+}
+
+/// Waits until the log has space for an append of this many stored bytes. 0 stands for its last append that failed with
+/// KLOG_ERR_LOG_FULL or KLOG_ERR_NO_SPACE. The call frees space as that append would, and checks at least every 50 ms.
+/// Another writer may take the space first, so append in a loop.
+///
+/// timeout_ms: 0 does not wait, -1 waits indefinitely.
+///
+/// Errors: KLOG_ERR_TIMED_OUT; KLOG_ERR_CANCELLED; KLOG_ERR_CLOSED if the handle or manager is closed;
+/// KLOG_ERR_RECORD_LIST_TOO_LARGE if the append can never fit; KLOG_ERR_UNKNOWN_TOPIC_OR_PARTITION; KLOG_ERR_READ_ONLY;
+/// KLOG_ERR_DIR_OFFLINE.
+///
+/// Thread class T0 (thread-safe), cost class C4 (may wait). cancel and err are nullable.
+#[unsafe(no_mangle)]
+#[must_use]
+pub extern "C" fn klog_wait_for_space(
+    log: klog_log,
+    bytes: u64,
+    timeout_ms: i64,
+    cancel: klog_cancel,
+    err: *mut klog_error,
+) -> klog_status {
+    guard("klog_wait_for_space", err, |call| {
+        let deadline = Deadline::after(timeout_ms)?;
+        let token = token(cancel)?;
+        handles::with_log(call, log, Access::Change, |open| {
+            let patience = patience(deadline, token.as_ref()).ended_by(&open.ending);
+            wait_for_space(&open.log, bytes, &patience)
         })
     })
 }

@@ -188,6 +188,7 @@ pub fn open_for_reading(
 fn load_options(dirs: Vec<PathBuf>, config: &Resolved) -> ManagerOptions {
     let mut config = config.clone();
     config.broker.retention_on_roll = false;
+    config.broker.dir_max_bytes = None;
     ManagerOptions::new(dirs, Arc::new(config))
 }
 

@@ -66,7 +66,7 @@ pub fn explain_retention(log: &Log) -> Result<String> {
         counted += more;
     }
     causes.extend(
-        log.unconsumed_below(log.expired()?.log_start)
+        log.unconsumed_below(log.expired()?.log_start, "retention.bytes")
             .or_else(|| log.describe_hold()),
     );
     Ok(if !causes.is_empty() {

@@ -30,6 +30,7 @@ mod read_only;
 mod real;
 #[cfg(any(test, feature = "sim"))]
 pub mod sim;
+mod space;
 mod stream;
 pub mod thread;
 mod unmapped;
@@ -63,6 +64,8 @@ pub use read_only::ReadOnlyFs;
 pub use real::RealFs;
 #[cfg(any(test, feature = "sim"))]
 pub use sim::SimFs;
+pub use space::Volume;
+pub(crate) use space::{RESERVE_FILE, Space, SpaceFs, Spaces, is_essential};
 pub use stream::read_stream;
 pub use unmapped::UnmappedFs;
 pub use wait_fd::WaitFd;
@@ -243,6 +246,24 @@ pub trait FileSystem: Send + Sync + Debug {
     }
     /// Closes the files below a directory that is gone, where that is possible while they are in use.
     fn release_below(&self, _dir: &Path) {}
+    /// The volume that holds `dir`. Where that is unknown, a log directory keeps no reserve for a full disk.
+    fn volume(&self, _dir: &Path) -> Option<Volume> {
+        None
+    }
+    /// Creates or resizes a file so that it takes `len` bytes on the disk. If they do not fit, it keeps its length.
+    fn allocate(&self, path: &Path, len: u64) -> Result<()> {
+        allocate_by_writing(&*self.open(path, OpenMode::Create)?, len)
+    }
+}
+
+fn allocate_by_writing(file: &dyn File, len: u64) -> Result<()> {
+    let held = file.len()?;
+    if len <= held {
+        return file.set_len(len);
+    }
+    let zeros = vec![0; crate::types::to_usize(len - held)];
+    file.write_at(&zeros, held)
+        .inspect_err(|_| drop(file.set_len(held)))
 }
 
 /// Resolves `path` against the working directory. Symbolic links are not followed.

@@ -18,7 +18,7 @@ use super::mapping::Permit;
 use super::pin::{self, Pin, PinMemory, PinnedBytes};
 use super::{
     DirEntry, EntryKind, File, FileIdentity, FileLock, FileSystem, Mapping, OpenMode, Permissions,
-    Stat, descriptor, owner, platform,
+    Stat, Volume, allocate_by_writing, descriptor, owner, platform,
 };
 use crate::error::{Error, Result};
 use crate::types::{TimestampMs, to_usize};
@@ -225,6 +225,53 @@ impl File for RealFile {
 impl FileSystem for RealFs {
     fn uses_descriptors(&self) -> bool {
         true
+    }
+
+    fn volume(&self, dir: &Path) -> Option<Volume> {
+        let name = CString::new(dir.as_os_str().as_bytes()).ok()?;
+        // SAFETY: integers, for which zero is a value.
+        let mut found: libc::statvfs = unsafe { std::mem::zeroed() };
+        // SAFETY: the name is NUL-terminated, and the kernel writes into a struct of its own type.
+        let status = unsafe { libc::statvfs(name.as_ptr(), &raw mut found) };
+        #[allow(
+            clippy::useless_conversion,
+            reason = "the types differ between systems"
+        )]
+        let (blocks, unit) = (u64::from(found.f_blocks), u64::from(found.f_frsize));
+        (status == 0).then(|| Volume {
+            // A file system without a size reports no blocks.
+            bytes: Some(blocks.saturating_mul(unit))
+                .filter(|bytes| *bytes > 0)
+                .unwrap_or(u64::MAX),
+            // ZFS and network file systems report a transfer size, but store small files in less.
+            block_bytes: if (4096..=65_536).contains(&unit) {
+                unit
+            } else {
+                4096
+            },
+        })
+    }
+
+    fn allocate(&self, path: &Path, len: u64) -> Result<()> {
+        let fail = |e| Error::from_io("allocate", path, &e);
+        if len > file_size_limit() {
+            // The system call would also raise SIGXFSZ.
+            return Err(fail(std::io::Error::from_raw_os_error(libc::EFBIG)));
+        }
+        let file = RealFile {
+            file: owner::open_writable(path, libc::O_CREAT).map_err(fail)?,
+            path: path.into(),
+        };
+        let held = file.len()?;
+        if len <= held {
+            return file.set_len(len);
+        }
+        match platform::allocate(&file.file, len) {
+            Err(e) if e.raw_os_error() == Some(libc::EOPNOTSUPP) => allocate_by_writing(&file, len),
+            allocated => allocated
+                .map_err(fail)
+                .inspect_err(|_| drop(file.set_len(held))),
+        }
     }
 
     fn open(&self, path: &Path, mode: OpenMode) -> Result<Arc<dyn File>> {
@@ -461,6 +508,16 @@ pub(super) fn descriptor_limit() -> u64 {
         0 => limit.rlim_cur,
         // What every system has by default.
         _ => 1024,
+    }
+}
+
+fn file_size_limit() -> u64 {
+    // SAFETY: integers, for which zero is a value.
+    let mut limit: libc::rlimit = unsafe { std::mem::zeroed() };
+    // SAFETY: the kernel writes into a struct of its own type.
+    match unsafe { libc::getrlimit(libc::RLIMIT_FSIZE, &raw mut limit) } {
+        0 => limit.rlim_cur,
+        _ => u64::MAX,
     }
 }
 

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::pin::{PinMemory, PinnedBytes};
-use super::{DirEntry, File, FileIdentity, FileLock, FileSystem, OpenMode, Stat};
+use super::{DirEntry, File, FileIdentity, FileLock, FileSystem, OpenMode, Stat, Volume};
 use crate::error::Result;
 use crate::types::TimestampMs;
 
@@ -148,6 +148,14 @@ impl FileSystem for UnmappedFs {
 
     fn set_mode(&self, path: &Path, mode: u32) -> Result<()> {
         self.0.set_mode(path, mode)
+    }
+
+    fn volume(&self, dir: &Path) -> Option<Volume> {
+        self.0.volume(dir)
+    }
+
+    fn allocate(&self, path: &Path, len: u64) -> Result<()> {
+        self.0.allocate(path, len)
     }
 }
 

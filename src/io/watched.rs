@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::pin::{PinMemory, PinnedBytes};
-use super::{DirEntry, File, FileIdentity, FileLock, FileSystem, Mapping, OpenMode, Stat};
+use super::{DirEntry, File, FileIdentity, FileLock, FileSystem, Mapping, OpenMode, Stat, Volume};
 use crate::error::Result;
 use crate::types::TimestampMs;
 
@@ -276,5 +276,14 @@ impl FileSystem for WatchedFs {
 
     fn set_mode(&self, path: &Path, mode: u32) -> Result<()> {
         self.base.set_mode(path, mode)
+    }
+
+    fn volume(&self, dir: &Path) -> Option<Volume> {
+        self.base.volume(dir)
+    }
+
+    fn allocate(&self, path: &Path, len: u64) -> Result<()> {
+        self.watch.before(FileOperation::SetLen, path)?;
+        self.base.allocate(path, len)
     }
 }

@@ -108,7 +108,7 @@ impl Manager {
 
     /// Records that the program has opened a log and that its configuration is applied.
     pub(crate) fn log_opened(&self, log: &Log) {
-        self.on_roll.opened(log);
+        self.reclaim.on_roll().opened(log);
     }
 
     /// As [`Self::get_or_create_log`]. If this creates the topic's first partition, it stores `overrides`, so that a
@@ -216,11 +216,12 @@ impl Manager {
     /// the rest; the next open recovers what failed. Closing twice does nothing. A read-only manager writes nothing.
     pub fn close(&self) -> Result<()> {
         if self.context.check_open().is_ok() {
-            self.on_roll.retain_unopened(None);
+            self.reclaim.on_roll().retain_unopened(None);
             self.unattended.check_at_close(&self.logs());
         }
         for offsets in self.groups.take_due_at_close() {
-            self.compaction.compact_offsets(&offsets);
+            self.context
+                .essential(|| self.compaction.compact_now(&offsets));
         }
         self.sweep.after(());
         self.lifecycle.close()
@@ -312,7 +313,8 @@ impl Manager {
 
     /// Durably truncates a log to `target`: see [`Log::truncate_to`]. Returns whether any record was removed.
     pub fn truncate_to(&self, log: &Arc<Log>, target: Offset) -> Result<bool> {
-        self.sweep.after(self.retention.truncate_to(log, target))
+        let truncate = || self.retention.truncate_to(log, target);
+        self.sweep.after(self.context.essential(truncate))
     }
 
     /// Durably removes all records of a log, which continues at `target`: see [`Log::truncate_fully`].
@@ -322,20 +324,22 @@ impl Manager {
         target: Offset,
         start: Option<Offset>,
     ) -> Result<()> {
-        self.sweep
-            .after(self.retention.truncate_fully(log, target, start))
+        let truncate = || self.retention.truncate_fully(log, target, start);
+        self.sweep.after(self.context.essential(truncate))
     }
 
     /// Durably deletes the records below `before`: see [`Log::delete_records`]. Returns the new log start offset.
     pub fn delete_records(&self, log: &Arc<Log>, before: Offset) -> Result<Offset> {
-        self.retention.delete_records(log, before)
+        self.context
+            .essential(|| self.retention.delete_records(log, before))
     }
 
     /// As [`Self::delete_records`] for each log and offset, but writes each directory's checkpoints only once. Returns one
     /// outcome for each, in their order.
     #[must_use]
     pub fn delete_records_of(&self, targets: &[(Arc<Log>, Offset)]) -> Vec<Result<Offset>> {
-        self.retention.delete_records_of(targets)
+        self.context
+            .essential(|| self.retention.delete_records_of(targets))
     }
 
     /// Removes every record with `key` from the files of a log, whatever its cleanup policy is. Other records keep their
@@ -479,8 +483,7 @@ impl Manager {
         offset: Offset,
         durability: WriteDurability,
     ) -> Result<()> {
-        let commit = || self.store_position(log, group, Some(offset), durability);
-        self.on_roll.retrying_if_full(None, commit)
+        self.store_position(log, group, Some(offset), durability)
     }
 
     /// Durably deletes the position of `group` in `log`, if it has one.
@@ -521,10 +524,14 @@ impl Manager {
         let create = |partition: &_, overrides: &_| {
             self.get_or_create_with(partition, &options, Some(overrides))
         };
-        if let Some(offsets) = self.groups.commit(log, group, offset, durability, create)? {
-            self.compaction.compact_offsets(&offsets);
-        }
-        Ok(())
+        let store = || {
+            if let Some(offsets) = self.groups.commit(log, group, offset, durability, create)? {
+                self.compaction.compact_now(&offsets);
+            }
+            Ok(())
+        };
+        let on_roll = self.reclaim.on_roll();
+        on_roll.retrying_if_full(None, || self.context.essential(store))
     }
 
     /// The present statistics. CLOSED after a close.

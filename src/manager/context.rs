@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 
 use super::{HighWatermarks, ManagerOptions, Task};
 use crate::error::{Error, ErrorKind, Result};
-use crate::io::{Clock, FileSystem, PooledFs, ReadOnlyFs, UnlinkWatch, default_max_open};
+use crate::io::{Clock, FileSystem, PooledFs, ReadOnlyFs, SpaceFs, UnlinkWatch, default_max_open};
 use crate::log::{
     Custody, Event, EventKind, LoadNotes, LoadOptions, Log, LogPlace, Monitor, Shared, SyncRequests,
 };
@@ -28,6 +28,8 @@ pub enum Access {
 #[derive(Debug)]
 pub(super) struct Context {
     fs: Arc<dyn FileSystem>,
+    /// The file system that the manager was given.
+    disk: Arc<dyn FileSystem>,
     /// The descriptor pool beneath `fs`.
     pool: Arc<PooledFs>,
     /// Only a read-only manager has one, because another process removes its files.
@@ -45,13 +47,14 @@ impl Context {
         let pool = descriptor_pool(options, shared.monitor());
         Self {
             fs: match options.access {
-                Access::Own => pool.clone(),
+                Access::Own => Arc::new(SpaceFs::new(pool.clone(), shared.spaces())),
                 Access::ReadOnly => Arc::new(ReadOnlyFs::new(pool.clone())),
             },
             unlink_watch: Mutex::new(match options.access {
                 Access::Own => None,
                 Access::ReadOnly => pool.watch_unlinks(),
             }),
+            disk: Arc::clone(&options.fs),
             pool,
             clock: Arc::clone(&options.clock),
             access: options.access,
@@ -67,6 +70,16 @@ impl Context {
 
     pub(super) fn shared_fs(&self) -> Arc<dyn FileSystem> {
         Arc::clone(&self.fs)
+    }
+
+    /// The file system beneath the pool and the size limits.
+    pub(super) fn disk(&self) -> &Arc<dyn FileSystem> {
+        &self.disk
+    }
+
+    /// Runs a change that may use the reserve and the headroom.
+    pub(super) fn essential<T>(&self, change: impl FnOnce() -> T) -> T {
+        self.shared.spaces().essential(change)
     }
 
     /// Loads a log, read-only if the manager is.

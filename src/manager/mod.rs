@@ -25,6 +25,7 @@ mod groups;
 mod lifecycle;
 mod on_roll;
 mod opening;
+mod reclaim;
 mod registry;
 mod report;
 mod retention;
@@ -64,6 +65,7 @@ use lifecycle::Lifecycle;
 pub use lifecycle::{Adopted, CreateOptions};
 use on_roll::OnRoll;
 pub use opening::{DirOpening, LogOpening, OpenProgress};
+use reclaim::Reclaim;
 use registry::Registry;
 use report::Report;
 use retention::Retention;
@@ -143,11 +145,11 @@ pub struct Manager {
     cleaning: Arc<Cleaning>,
     unattended: Arc<Unattended>,
     sweep: Arc<Sweep>,
-    on_roll: Arc<OnRoll>,
     topics: Arc<Topics>,
     groups: Arc<Groups>,
     retention: Arc<Retention>,
-    compaction: Compaction,
+    compaction: Arc<Compaction>,
+    reclaim: Arc<Reclaim>,
     lifecycle: Lifecycle,
 }
 
@@ -240,8 +242,10 @@ impl Manager {
         let retention = Arc::new(Retention::new(&lower, &groups));
         let lifecycle = Lifecycle::new(&lower, &topics, &groups, &options);
         lifecycle.admit_loaded(&mut report)?;
+        let compaction = Arc::new(Compaction::new(&lower, &topics, &retention));
         Ok(Self {
-            compaction: Compaction::new(&lower, &topics, &retention),
+            reclaim: Reclaim::new(&lower, &topics, &compaction),
+            compaction,
             context: lower.context,
             report,
             schedule,
@@ -250,7 +254,6 @@ impl Manager {
             cleaning: lower.cleaning,
             unattended: lower.unattended,
             sweep,
-            on_roll: lower.on_roll,
             topics,
             groups,
             retention,

@@ -1,10 +1,10 @@
-//! Retention without a thread or a tick: `klog.retention.on.roll`.
+//! Retention without a thread or a tick: `klog.retention.on.roll`, and the retries of writes that lack space.
 //!
 //! A log is loaded with its stored configuration, which the program may replace when it opens the log. Retention
 //! therefore waits for that. Logs that the program does not open follow at the first roll, tick, full disk or close.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 
 use parking_lot::Mutex;
 
@@ -14,10 +14,17 @@ use super::context::Context;
 use super::dirs::remove_oldest;
 use super::sweep::Sweep;
 use super::unattended::Unattended;
-use crate::error::{ErrorKind, Result};
+use crate::error::{Error, ErrorKind, Result};
 use crate::format::offset_commit::OFFSETS_TOPIC;
 use crate::log::{Event, EventKind, Log, LogListener};
 use crate::types::{TimestampMs, TopicPartition};
+
+/// The part that frees space. It is above this one, and its caller holds no lock.
+pub(super) trait FreeSpace: Send + Sync {
+    /// Frees some space after `error`, but none of the topic `spared`. `append` has the log and the size of a failed append.
+    /// Returns whether the write should be tried again.
+    fn free_space(&self, error: &Error, append: Option<(&Log, u64)>, spared: Option<&str>) -> bool;
+}
 
 /// What a manager does when its logs are opened and rolled.
 #[derive(Debug)]
@@ -25,6 +32,7 @@ pub(super) struct OnRoll {
     retains: bool,
     /// The loaded logs that have not had their first turn.
     unopened: Mutex<BTreeMap<TopicPartition, Weak<Log>>>,
+    reclaim: OnceLock<Weak<dyn FreeSpace>>,
     unattended: Arc<Unattended>,
     sweep: Arc<Sweep>,
     cleaning: Arc<Cleaning>,
@@ -42,11 +50,16 @@ impl OnRoll {
         Arc::new(Self {
             retains,
             unopened: Mutex::default(),
+            reclaim: OnceLock::new(),
             unattended: Arc::clone(unattended),
             sweep: Arc::clone(sweep),
             cleaning: Arc::clone(cleaning),
             context: Arc::clone(context),
         })
+    }
+
+    pub(super) fn link_reclaim(&self, reclaim: Weak<dyn FreeSpace>) {
+        self.reclaim.get_or_init(|| reclaim);
     }
 
     /// Connects a log. One that was `is_loaded` from disk waits for its first turn.
@@ -88,33 +101,60 @@ impl OnRoll {
         self.retains && !logs.is_empty()
     }
 
-    /// Runs `operation`, and once more if it found the disk full while logs were waiting for their turn.
+    /// Runs `operation` again for as long as it lacks space and some can be freed.
     pub(super) fn retrying_if_full<T>(
         &self,
         spared: Option<&str>,
         operation: impl Fn() -> Result<T>,
     ) -> Result<T> {
-        match operation() {
-            Err(e) if e.is_no_space() && self.retain_unopened(spared) => operation(),
-            outcome => outcome,
+        loop {
+            match operation() {
+                Err(e) if self.frees_space(&e, None, spared) => {}
+                outcome => return outcome,
+            }
         }
     }
 
-    /// Applies retention if the key is set. A failure is an event, because the open or the append has succeeded.
+    fn frees_space(
+        &self,
+        error: &Error,
+        append: Option<(&Log, u64)>,
+        spared: Option<&str>,
+    ) -> bool {
+        let reclaim = self.reclaim.get().and_then(Weak::upgrade);
+        matches!(error.kind(), ErrorKind::NoSpace | ErrorKind::LogFull)
+            && (self.retain_unopened(spared)
+                || reclaim.is_some_and(|reclaim| reclaim.free_space(error, append, spared)))
+    }
+
+    /// Applies retention if the key is set.
     pub(super) fn retain(&self, log: &Log) {
-        if self.retains
-            && log.config().rules.is_managed
-            && let Some(work) = self.cleaning.begin_if_free(log.partition())
-            && let Err(e) = remove_expired(log, work)
-            && !matches!(
-                e.kind(),
-                ErrorKind::Closed | ErrorKind::UnknownTopicOrPartition
-            )
-        {
+        if self.retains {
+            self.remove_expired(log);
+        }
+    }
+
+    /// Removes the expired segments of a managed log at once, and returns whether there were any. A failure is an event.
+    pub(super) fn remove_expired(&self, log: &Log) -> bool {
+        let work = log
+            .config()
+            .rules
+            .is_managed
+            .then(|| self.cleaning.begin_if_free(log.partition()));
+        let removed = work.flatten().map(|work| remove_expired(log, work));
+        let report = |e: &Error| self.report_failure(log, e);
+        removed.is_some_and(|removed| removed.inspect_err(report).unwrap_or(false))
+    }
+
+    pub(super) fn report_failure(&self, log: &Log, error: &Error) {
+        if !matches!(
+            error.kind(),
+            ErrorKind::Closed | ErrorKind::UnknownTopicOrPartition
+        ) {
             self.context.emit(EventKind::TaskFailed, |event| Event {
                 partition: Some(log.partition().clone()),
-                status: Some(e.kind()),
-                text: format!("{}: {e}", Task::Retention.name()),
+                status: Some(error.kind()),
+                text: format!("{}: {error}", Task::Retention.name()),
                 ..event
             });
         }
@@ -135,8 +175,8 @@ impl LogListener for OnRoll {
         self.unattended.check_rolled(log);
     }
 
-    fn free_space(&self) -> bool {
-        self.retain_unopened(None)
+    fn free_space(&self, error: &Error, log: &Log, bytes: u64) -> bool {
+        self.frees_space(error, Some((log, bytes)), None)
     }
 
     fn flush_is_pending(&self) {
@@ -144,13 +184,17 @@ impl LogListener for OnRoll {
     }
 }
 
-fn remove_expired(log: &Log, _work: Work<'_>) -> Result<()> {
+fn remove_expired(log: &Log, _work: Work<'_>) -> Result<bool> {
     let expired = log.expired_under(&log.config().in_background())?;
-    log.warn_of_unconsumed(expired.log_start);
+    log.warn_of_unconsumed(expired.log_start, "retention.bytes");
+    let mut has_removed = false;
     for _ in 0..expired.segments {
-        log.spilling(|| remove_oldest(log, expired.log_start))?;
+        has_removed |= log
+            .spilling(|| remove_oldest(log, expired.log_start))?
+            .is_some();
     }
     log.end_retention();
     // Files that other calls have marked as deleted would exceed the limit too.
-    log.remove_due(TimestampMs(i64::MAX)).map(drop)
+    log.remove_due(TimestampMs(i64::MAX))?;
+    Ok(has_removed)
 }

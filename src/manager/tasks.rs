@@ -30,7 +30,7 @@ impl Manager {
     /// first failure after running all. A read-only manager only expires producers.
     pub fn tick(&self) -> Result<TickResult> {
         self.context.check_open()?;
-        self.on_roll.retain_unopened(None);
+        self.reclaim.on_roll().retain_unopened(None);
         self.run_due()
     }
 
@@ -106,7 +106,7 @@ impl Manager {
         }
         match task {
             Task::Retention => {
-                self.on_roll.retain_unopened(None);
+                self.reclaim.on_roll().retain_unopened(None);
                 self.retention.retain_all(Pass::Apply).map(drop)
             }
             Task::Flusher => for_each(self.logs(), |log| log.flush_if_due()),

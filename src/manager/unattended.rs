@@ -57,7 +57,7 @@ impl Unattended {
         if broker.retention_on_roll {
             unattended.note(Upkeep::Retention);
         }
-        if !broker.cleaner.enable {
+        if !broker.cleaner.enable || broker.dir_max_bytes.is_some() {
             unattended.note(Upkeep::Compaction);
         }
         Arc::new(unattended)
@@ -82,6 +82,7 @@ impl Unattended {
         if self.lacks(Upkeep::Retention)
             && config.cleanup_policy.delete
             && config.rules.size.is_none()
+            && config.refuses_above.is_none()
             && let Some(limit) = config
                 .retention_bytes
                 .filter(|&limit| log.size_bytes() > limit)

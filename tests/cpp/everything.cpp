@@ -250,6 +250,23 @@ void maintenance(klog::Manager &manager, klog::Log &log) {
     CHECK(!log.move_to(7, std::chrono::milliseconds(1), &cancel));
 }
 
+void backpressure(klog::Manager &manager) {
+    klog::Log log = MUST(manager.log("outbox", 0, {KLOG_LOG_CREATE}));
+    klog::Cancel cancel = MUST(klog::Cancel::create());
+    cancel.fire();
+    const std::string value(3000, 'v');
+    klog::Config limit = MUST(klog::Config::topic());
+    MUST(limit.load("retention.ms=-1\nretention.bytes=5000\nklog.on.full=refuse\n"));
+    MUST(log.alter_config(limit));
+    MUST(log.append("k", value));
+    CHECK(log.append("k", value).status() == KLOG_ERR_LOG_FULL);
+    CHECK(log.wait_for_space(0, std::chrono::milliseconds(1)).status() == KLOG_ERR_TIMED_OUT);
+    CHECK(log.wait_for_space(0, std::chrono::milliseconds(-1), &cancel).status() == KLOG_ERR_CANCELLED);
+    MUST(log.delete_records(-1));
+    MUST(log.wait_for_space());
+    CHECK(MUST(log.append("k", value)) == 1);
+}
+
 /* Runs what waits in another thread, and what should end it once it waits, or before: both must do. */
 template <class Waits, class Ends>
 auto ended(Waits &&waits, Ends &&ends) {
@@ -459,6 +476,7 @@ int main(int argc, char **argv) {
         waiting(manager, other);
         many(manager, other);
         cleaning(manager);
+        backpressure(manager);
         MUST(other.delete_log());
     }
 #if KLOG_EXCEPTIONS

@@ -38,7 +38,7 @@ fn the_guide_builds_a_bounded_buffer_that_survives_restarts() {
                     .ok()
             })
             .sum();
-        // 4 MiB hold a little over 400 of the records.
+        // The limit leaves space for more than 400 of the records.
         assert!(
             if restart == 0 { read == 1 } else { read > 400 },
             "{output}"
@@ -55,7 +55,7 @@ fn the_guide_builds_a_bounded_buffer_that_survives_restarts() {
         let bytes: u64 = files
             .map(|file| file.unwrap().metadata().unwrap().len())
             .sum();
-        assert!((4 << 20..=6 << 20).contains(&bytes), "{bytes} bytes");
+        assert!((4_000_000..=6_000_000).contains(&bytes), "{bytes} bytes");
     }
 }
 

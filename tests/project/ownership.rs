@@ -72,6 +72,11 @@ const OWNERS: [Owner; 2] = [
                 "context registry dirs cleaning unattended on_roll topics retention",
             ),
             (
+                "reclaim",
+                "Reclaim",
+                "context registry dirs cleaning on_roll topics compaction",
+            ),
+            (
                 "lifecycle",
                 "Lifecycle",
                 "context report registry dirs cleaning on_roll topics groups",

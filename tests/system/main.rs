@@ -14,7 +14,9 @@ mod support;
 
 mod failures;
 mod host;
+mod limits;
 mod machine;
+mod outbox;
 mod real;
 mod soak;
 mod space;

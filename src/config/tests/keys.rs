@@ -102,6 +102,8 @@ const BROKER: &str = "
     klog.verify.on.open BOOLEAN false - -
     klog.on.corruption STRING truncate - -
     klog.retention.on.roll BOOLEAN false - -
+    klog.dir.max.bytes LONG -1 -1 -
+    klog.on.full STRING null - - dyn
     klog.roll.max.unsynced.segments INT 16 0 -
     klog.roll.defer.min.bytes INT 262144 0 -
     klog.read.mmap BOOLEAN false - -
@@ -122,6 +124,7 @@ const TOPIC: &str = "
     follower.replication.throttled.replicas LIST - - - dyn
     index.interval.bytes INT 4096 0 - dyn
     internal.segment.bytes INT null - - dyn internal
+    klog.on.full STRING null - - dyn
     klog.retention.groups LIST null - - dyn
     leader.replication.throttled.replicas LIST - - - dyn
     local.retention.bytes LONG -2 -2 - dyn

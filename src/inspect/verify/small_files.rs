@@ -171,7 +171,9 @@ pub(super) fn is_dangling(
 /// Tells of a name in a log directory that is nobody's.
 pub(super) fn name_in_dir(path: &Path, entry: &DirEntry, report: &mut Report) {
     let is_known = entry.name.to_str().is_some_and(|name| {
-        NAMES.contains(&name) || Path::new(name).extension().is_some_and(|e| e == "tmp")
+        NAMES.contains(&name)
+            || name == crate::io::RESERVE_FILE
+            || Path::new(name).extension().is_some_and(|e| e == "tmp")
     });
     if !is_known && report.verdict.flaws.len() < super::FLAWS_MAX {
         report.note(path, None, "not a Kafka file", IGNORED);

@@ -25,6 +25,20 @@ pub(crate) fn sync_all(file: &File) -> io::Result<()> {
     file.sync_all()
 }
 
+/// Gives the first `len` bytes their blocks without writing them. EOPNOTSUPP if the file system cannot.
+pub(crate) fn allocate(file: &File, len: u64) -> io::Result<()> {
+    let len = len
+        .try_into()
+        .map_err(|_| io::Error::from_raw_os_error(libc::EFBIG))?;
+    loop {
+        // SAFETY: the descriptor is open.
+        match checked(unsafe { libc::fallocate(file.as_raw_fd(), 0, 0, len) }) {
+            Err(e) if e.kind() == io::ErrorKind::Interrupted => {}
+            outcome => return outcome.map(drop),
+        }
+    }
+}
+
 /// Swaps two names atomically.
 pub(crate) fn exchange(one: &CStr, other: &CStr) -> io::Result<()> {
     // glibc 2.17 and musl have no wrapper for this call.

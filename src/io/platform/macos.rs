@@ -13,6 +13,11 @@ pub(crate) use sync_all as sync_data;
 /// File offsets always have 64 bits.
 pub(crate) const O_LARGEFILE: libc::c_int = 0;
 
+/// The caller writes zeros instead.
+pub(crate) fn allocate(_file: &File, _len: u64) -> io::Result<()> {
+    Err(io::Error::from_raw_os_error(libc::EOPNOTSUPP))
+}
+
 /// The standard library uses `F_FULLFSYNC`, which network file systems reject. Only then is `fsync` used.
 pub(crate) fn sync_all(file: &File) -> io::Result<()> {
     match file.sync_all() {

@@ -139,6 +139,7 @@ struct Shared {
     /// The most bytes that the files below a directory may have.
     capacities: BTreeMap<PathBuf, u64>,
     capacity_inodes: usize,
+    volume: Option<super::Volume>,
     /// How often each file is open, and the path under which it was first opened.
     open: BTreeMap<Ino, (usize, PathBuf)>,
     failed_syncs: Vec<PathBuf>,
@@ -174,6 +175,7 @@ impl SimFs {
             faults: Vec::new(),
             capacities: BTreeMap::new(),
             capacity_inodes: usize::MAX,
+            volume: None,
             open: BTreeMap::new(),
             failed_syncs: Vec::new(),
             powered: true,
@@ -247,6 +249,11 @@ impl SimFs {
         } else {
             capacities.insert(dir.to_path_buf(), bytes);
         }
+    }
+
+    /// Sets what [`FileSystem::volume`] reports, so that log directories keep a reserve. It limits nothing.
+    pub fn set_volume(&self, volume: super::Volume) {
+        self.shared.lock().volume = Some(volume);
     }
 
     /// The bytes that the files below `dir` occupy, including removed files that are still open.
@@ -409,6 +416,10 @@ fn os_error(action: &str, path: &Path, errno: i32) -> Error {
 }
 
 impl FileSystem for SimFs {
+    fn volume(&self, _dir: &Path) -> Option<super::Volume> {
+        self.shared.lock().volume
+    }
+
     fn open(&self, path: &Path, mode: OpenMode) -> Result<Arc<dyn File>> {
         let mut shared = self.shared.lock();
         let existing = shared.disk.lookup(path);

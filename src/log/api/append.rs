@@ -1,7 +1,7 @@
 //! Appends: validation without a lock, then attempts under the append lock, then the flush. Implements log.md 3.
 
 use crate::config::{LogConfig, TimestampType};
-use crate::error::{Error, Result};
+use crate::error::{Error, ErrorKind, Result};
 use crate::format::batch::Batch;
 use crate::format::builder::{BatchBuilder, BatchOptions};
 use crate::format::codec::Codec;
@@ -11,6 +11,13 @@ use crate::log::writer::{Attempt, Incoming, RollStep, check_expected_end};
 use crate::log::{AppendOptions, AppendResult, Log, ProducerStamp, TxnMarker, WriteDurability};
 use crate::state::append_rules::TxnVersion;
 use crate::types::{LeaderEpoch, Offset, TimestampMs};
+
+/// Who syncs a synced append.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Syncer {
+    Append,
+    Caller,
+}
 
 impl Log {
     /// Appends the records of `builder` as one batch, all or nothing. Without records the result has the offsets -1.
@@ -23,11 +30,47 @@ impl Log {
     }
 
     /// As [`Self::append`], for a caller that has just read the clock.
+    #[inline]
     pub(crate) fn append_at(
         &self,
         builder: &mut BatchBuilder,
         options: &AppendOptions,
         now: TimestampMs,
+    ) -> Result<AppendResult> {
+        self.append_built(builder, options, now, Syncer::Append)
+    }
+
+    /// As [`Self::append`], but leaves the sync of a synced append to [`Self::sync_appended`], so that several can share it.
+    #[doc(hidden)]
+    pub fn append_before_sync(
+        &self,
+        builder: &mut BatchBuilder,
+        options: &AppendOptions,
+    ) -> Result<AppendResult> {
+        self.append_built(builder, options, self.now(), Syncer::Caller)
+    }
+
+    /// Makes appended records durable below `upto`. They are in the log already, so no failure is retriable.
+    #[doc(hidden)]
+    pub fn sync_appended(&self, upto: Offset) -> Result<()> {
+        self.flush_appended(upto).map_err(|e| {
+            if !e.kind().is_retriable() {
+                return e;
+            }
+            let text = format!(
+                "the records were appended to {}, but may not survive power loss ({e}); flush instead of appending them again",
+                self.partition()
+            );
+            self.local.error(ErrorKind::KafkaStorage, text)
+        })
+    }
+
+    fn append_built(
+        &self,
+        builder: &mut BatchBuilder,
+        options: &AppendOptions,
+        now: TimestampMs,
+        syncer: Syncer,
     ) -> Result<AppendResult> {
         self.local.check_changeable()?;
         if options.origin != Origin::Client {
@@ -73,6 +116,7 @@ impl Log {
             append_time,
             &config,
             options,
+            syncer,
         )?;
         self.counters.appended(&done, size_bytes);
         Ok(done)
@@ -116,7 +160,8 @@ impl Log {
                 header: validated.header,
             };
             let log_append_time = validated.log_append_time;
-            let done = self.append_incoming(incoming, log_append_time, config, options)?;
+            let done =
+                self.append_incoming(incoming, log_append_time, config, options, Syncer::Append)?;
             self.counters.appended(&done, size_bytes);
             return Ok(done);
         }
@@ -124,7 +169,7 @@ impl Log {
             bytes: bytes.get(..analysis.valid_bytes).unwrap_or_default(),
             batches: &analysis.batches,
         };
-        self.append_incoming(incoming, TimestampMs::NONE, config, options)
+        self.append_incoming(incoming, TimestampMs::NONE, config, options, Syncer::Append)
     }
 
     /// Appends the marker that ends a transaction. `options` may set the leader epoch, the durability, the transaction version
@@ -153,14 +198,22 @@ impl Log {
             self.now(),
             &batch,
         )?;
-        self.append_batches(
-            bytes,
-            &AppendOptions {
-                origin: Origin::Coordinator,
-                txn_version: options.txn_version.or(Some(1)),
-                ..*options
-            },
-        )
+        let options = AppendOptions {
+            origin: Origin::Coordinator,
+            txn_version: options.txn_version.or(Some(1)),
+            ..*options
+        };
+        let append = || self.append_batches(bytes, &options);
+        let is_open = {
+            let writer = self.writer.lock();
+            let producer = writer.producers().get(marker.producer_id);
+            producer.is_some_and(|producer| producer.txn_first_offset.is_some())
+        };
+        if !is_open {
+            return append();
+        }
+        // Consumers cannot pass the transaction until it ends, so they could never free space.
+        self.essential(append)
     }
 
     fn nothing_appended(&self) -> AppendResult {
@@ -181,8 +234,16 @@ impl Log {
         log_append_time: TimestampMs,
         config: &LogConfig,
         options: &AppendOptions,
+        syncer: Syncer,
     ) -> Result<AppendResult> {
         self.prepare_first_append()?;
+        let is_synced = options.durability == WriteDurability::Synced;
+        if is_synced || config.flush_messages < i64::MAX {
+            // The flush would store them after the write, when a failure could no longer leave the log unchanged.
+            while let Err(error) = self.flusher.sync_properties() {
+                self.retry_if_space_is_freed(error, 0)?;
+            }
+        }
         let version = options
             .txn_version
             .map(TxnVersion::from_number)
@@ -206,12 +267,11 @@ impl Log {
                 // A failed write was truncated away, which must be durable before the caller sees the error.
                 Err(error) => Err(self.flusher.sync_rollback(error)),
             };
-            // On a full disk the manager may still have retention to run.
-            prepared.or_else(|e| self.retry_if_space_is_freed(e))?;
+            prepared.or_else(|e| self.retry_if_space_is_freed(e, incoming.size_bytes()))?;
         };
         let is_due = result.bytes_appended > 0 && unflushed >= config.flush_messages;
-        if options.durability == WriteDurability::Synced || is_due {
-            self.flush_appended(result.last_offset.next())?;
+        if (is_synced && syncer == Syncer::Append) || is_due {
+            self.sync_appended(result.last_offset.next())?;
         } else if config.flush_ms < i64::MAX && !self.flusher.flush_within(config.flush_ms) {
             self.notify_listener(|listener| listener.flush_is_pending());
         }

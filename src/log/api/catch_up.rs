@@ -65,6 +65,10 @@ impl Log {
             // The batch was stored before `segment.bytes` was lowered. It gets a segment of its own.
             Arc::make_mut(&mut config).segment_bytes = u32::try_from(found).unwrap_or(u32::MAX);
         }
+        if config.refuses_above.is_some() {
+            // The limit may have been lowered since the batches were stored.
+            Arc::make_mut(&mut config).refuses_above = None;
+        }
         let options = AppendOptions {
             origin: Origin::Replication,
             epoch_rule: LeaderEpochRule::TakeAny,

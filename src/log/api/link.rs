@@ -1,7 +1,7 @@
 //! The calls from a log up to its manager: consumer positions, hooks into appends, and a read-only log's directories.
 
 use std::fmt::Debug;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use crate::error::{Error, Result};
@@ -13,6 +13,9 @@ use crate::types::Offset;
 pub(crate) trait Consumers: Debug + Send + Sync {
     /// Durably lowers the positions that are beyond the log end, or whose records were replaced.
     fn rewind_to_end(&self, log: &Log) -> Result<()>;
+
+    /// A group's position, which power loss may still lower.
+    fn position(&self, log: &Log, group: &str) -> Result<Option<Offset>>;
 
     /// A group's position, made durable first.
     fn durable_position(&self, log: &Log, group: &str) -> Result<Option<Offset>>;
@@ -35,8 +38,8 @@ pub(crate) trait LogListener: Debug + Send + Sync {
     /// An append or the program has rolled the log.
     fn rolled(&self, log: &Log);
 
-    /// An append found the disk full. Returns whether it should be tried again.
-    fn free_space(&self) -> bool;
+    /// An append of `bytes` has met a full disk or a size limit. Returns whether it should be tried again.
+    fn free_space(&self, error: &Error, log: &Log, bytes: u64) -> bool;
 
     /// An append found that the flush for `flush.ms` has not run yet.
     fn flush_is_pending(&self);
@@ -49,6 +52,18 @@ pub(crate) struct Link {
     /// Whether a position may be beyond the log end, because a crash or a repair shortened the log.
     is_unchecked: AtomicBool,
     owner: OnceLock<Arc<dyn OwnerDirs>>,
+    /// The size of the last append that found no space.
+    refused_bytes: AtomicU64,
+}
+
+impl Link {
+    pub(super) fn note_refusal(&self, bytes: u64) {
+        self.refused_bytes.store(bytes, Ordering::SeqCst);
+    }
+
+    pub(super) fn last_refusal(&self) -> u64 {
+        self.refused_bytes.load(Ordering::SeqCst)
+    }
 }
 
 impl Log {
@@ -104,30 +119,41 @@ impl Log {
         {
             self.notify_listener(|listener| listener.before_first_append(self));
             while let Err(error) = consumers.rewind_to_end(self) {
-                self.retry_if_space_is_freed(error)?;
+                self.retry_if_space_is_freed(error, 0)?;
             }
             self.link.is_unchecked.store(false, Ordering::SeqCst);
         }
         Ok(())
     }
 
-    /// Returns `error`, unless it is a full disk and the manager has now run retention.
-    #[cold]
-    pub(super) fn retry_if_space_is_freed(&self, error: Error) -> Result<()> {
-        if error.is_no_space()
-            && self.notify_listener(|listener| listener.free_space()) == Some(true)
-        {
-            return Ok(());
-        }
-        Err(error)
+    /// Whether `klog.retention.groups` names groups, and all have durably consumed the records below `offset`.
+    pub(crate) fn is_consumed_below(&self, offset: Offset) -> bool {
+        let (Some(consumers), config) = (self.link.consumers.get(), self.config()) else {
+            return false;
+        };
+        let has_passed = |group: &String| {
+            let position = consumers.position(self, group);
+            position.is_ok_and(|position| position >= Some(offset))
+        };
+        // The durable positions come last, because they cost a sync.
+        !config.retention_groups.is_empty()
+            && config.retention_groups.iter().all(has_passed)
+            && self.first_unconsumed() >= offset
     }
 
     /// The position and name of the slowest group in `klog.retention.groups`. A missing or unreadable position counts
     /// as the log start offset.
     fn slowest_group(&self) -> Option<(Offset, String)> {
+        self.slowest_group_by(Consumers::durable_position)
+    }
+
+    fn slowest_group_by(
+        &self,
+        position: impl Fn(&(dyn Consumers + 'static), &Log, &str) -> Result<Option<Offset>>,
+    ) -> Option<(Offset, String)> {
         let (consumers, config) = (self.link.consumers.get()?, self.config());
         let positions = config.retention_groups.iter().map(|group| {
-            let position = consumers.durable_position(self, group).ok().flatten();
+            let position = position(&**consumers, self, group).ok().flatten();
             (
                 position.unwrap_or(Offset::ZERO).max(self.start_offset()),
                 group.clone(),
@@ -145,15 +171,15 @@ impl Log {
     /// Names the group that holds records back, if there is one.
     pub(crate) fn describe_hold(&self) -> Option<String> {
         let (position, group) = self
-            .slowest_group()
+            .slowest_group_by(Consumers::position)
             .filter(|(position, _)| *position < self.end_offset())?;
         Some(format!(
             "klog.retention.groups keeps the records from offset {position} for group {group}"
         ))
     }
 
-    /// Describes what the slowest group loses if `retention.bytes` raises the log start offset to `start`.
-    pub(crate) fn unconsumed_below(&self, start: Offset) -> Option<String> {
+    /// Describes what the slowest group loses if the limit `key` raises the log start offset to `start`.
+    pub(crate) fn unconsumed_below(&self, start: Offset, key: &str) -> Option<String> {
         if start <= self.start_offset() {
             return None;
         }
@@ -161,14 +187,14 @@ impl Log {
             .slowest_group()
             .filter(|(position, _)| *position < start)?;
         Some(format!(
-            "retention.bytes deletes offsets {position} to {}, which group {group} has not consumed",
+            "{key} deletes offsets {position} to {}, which group {group} has not consumed",
             start.0 - 1
         ))
     }
 
     /// Publishes [`Self::unconsumed_below`] as a warning.
-    pub(crate) fn warn_of_unconsumed(&self, start: Offset) {
-        if let Some(text) = self.unconsumed_below(start) {
+    pub(crate) fn warn_of_unconsumed(&self, start: Offset, key: &str) {
+        if let Some(text) = self.unconsumed_below(start, key) {
             self.local.emit(EventKind::Config, |event| Event {
                 offset: Some(start),
                 text,

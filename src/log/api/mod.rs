@@ -10,6 +10,7 @@ mod link;
 mod read;
 mod refresh;
 mod remove;
+mod space;
 
 pub use catch_up::CopyStep;
 pub use freeze::Frozen;

@@ -36,7 +36,7 @@ impl Log {
         self.local.check_changeable()?;
         let expired = self.expired_under(config)?;
         if expired.segments > 0 {
-            self.warn_of_unconsumed(expired.log_start);
+            self.warn_of_unconsumed(expired.log_start, "retention.bytes");
             self.remover.begin_retention(&expired)?;
         }
         Ok(expired.segments > 0)
@@ -130,7 +130,12 @@ impl Log {
         old: &[Arc<Segment>],
         shape: Shape,
     ) -> Result<()> {
-        self.remover.replace_segments(new, old, shape)
+        self.remover.replace_segments(new, old, shape)?;
+        if self.local.health().space().limit().is_some() {
+            // The headroom holds one group at a time. A failed removal stays queued.
+            let _ = self.remove_due(TimestampMs(i64::MAX));
+        }
+        Ok(())
     }
 
     /// Runs a deletion, during which derived files that do not fit on the disk are kept in memory.

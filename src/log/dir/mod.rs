@@ -20,7 +20,7 @@ use parking_lot::Mutex;
 use super::corruption_rules::{CorruptionRules, Custody};
 use crate::config::BrokerConfig;
 use crate::error::{Error, ErrorKind, Result};
-use crate::io::{Bell, Clock, FileSystem, SystemClock};
+use crate::io::{Bell, Clock, FileSystem, Space, Spaces, SystemClock};
 use crate::types::TimestampMs;
 
 use checkpoint_files::CheckpointFiles;
@@ -55,6 +55,7 @@ pub(crate) struct Shared {
     spilled: Arc<SpilledFiles>,
     syncs: SyncRequests,
     removals: Removals,
+    spaces: Arc<Spaces>,
 }
 
 impl Shared {
@@ -65,6 +66,7 @@ impl Shared {
             spilled: Arc::default(),
             syncs: SyncRequests::new(broker),
             removals: Removals::default(),
+            spaces: Arc::default(),
         })
     }
 
@@ -78,6 +80,10 @@ impl Shared {
 
     pub(crate) fn removals(&self) -> &Removals {
         &self.removals
+    }
+
+    pub(crate) fn spaces(&self) -> &Arc<Spaces> {
+        &self.spaces
     }
 
     pub(super) fn corruption(&self) -> &CorruptionRules {
@@ -97,6 +103,7 @@ pub struct DirHealth {
     /// When an operation last failed for lack of space, in monotonic time.
     full_at: Mutex<Option<TimestampMs>>,
     checkpoints: CheckpointFiles,
+    space: Arc<Space>,
 }
 
 /// The sequence number of a new partition directory whose entry in the log directory is not synced yet.
@@ -122,6 +129,7 @@ impl DirHealth {
             spilled: Arc::default(),
             removals: Removals::default(),
             syncs: SyncRequests::default(),
+            spaces: Arc::default(),
         };
         Self::watched(path, Arc::new(shared))
     }
@@ -129,6 +137,7 @@ impl DirHealth {
     /// An online directory of a manager.
     pub(crate) fn watched(path: PathBuf, shared: Arc<Shared>) -> Self {
         Self {
+            space: shared.spaces.add(&path),
             path,
             failure: OnceBox::new(),
             shared,
@@ -176,6 +185,10 @@ impl DirHealth {
 
     pub(super) fn shared(&self) -> &Arc<Shared> {
         &self.shared
+    }
+
+    pub(crate) fn space(&self) -> &Arc<Space> {
+        &self.space
     }
 
     pub(crate) fn monitor(&self) -> &Monitor {

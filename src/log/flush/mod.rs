@@ -234,7 +234,8 @@ impl Flusher {
     pub(super) fn sync_properties(&self) -> Result<()> {
         let mut unsynced = self.unsynced_properties.lock();
         if let Some(file) = unsynced.as_ref().filter(|_| !self.local.is_deleted()) {
-            match file.store(self.local.fs(), &self.local.dir()) {
+            let store = || file.store(self.local.fs(), &self.local.dir());
+            match self.local.shared().spaces().essential(store) {
                 // Retention must not wait for the space that it is about to free.
                 Err(e) if e.is_no_space() && spill::is_allowed() => return Ok(()),
                 stored => stored.map_err(|e| self.local.record_error(e))?,

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use super::{Remover, WriterGuard};
-use crate::config::LogConfig;
+use crate::config::{LogConfig, OnFull};
 use crate::error::{ErrorKind, Result};
 use crate::segment::Segment;
 use crate::types::{Offset, TimestampMs};
@@ -127,11 +127,12 @@ pub struct Deleted {
 }
 
 impl Remover {
-    /// Finds the segments that have expired under `config`. By age, none expires from `first_unconsumed()` on.
+    /// Finds the segments that have expired under `config`. By age, none expires from `first_unconsumed()` on, nor by
+    /// size if the topic refuses appends instead.
     pub(crate) fn expired(
         &self,
         config: &LogConfig,
-        first_unconsumed: impl FnOnce() -> Offset,
+        first_unconsumed: impl Fn() -> Offset,
     ) -> Result<Expired> {
         self.local.check_open()?;
         let truncations = self.published.truncations();
@@ -149,12 +150,25 @@ impl Remover {
                 largest_timestamp: TimestampMs::NONE,
             });
         }
-        let input = RetentionInput::of(
+        let mut input = RetentionInput::of(
             config,
             self.published.start_offset(),
             watermarks.high_watermark,
             self.local.clock().now(),
         );
+        if config.on_full == Some(OnFull::Refuse)
+            && let Some(limit) = &mut input.bytes_max
+            && ages.iter().map(|age| age.size_bytes).sum::<u64>() >= *limit
+        {
+            let has_groups = !config.retention_groups.is_empty();
+            let consumed = if has_groups {
+                first_unconsumed()
+            } else {
+                input.log_start
+            };
+            let kept = ages.iter().filter(|age| age.upper > consumed);
+            *limit = (*limit).max(kept.map(|age| age.size_bytes).sum());
+        }
         // A timestamp costs opening the segment's indexes, so only those that decide something are read.
         let by_size = RetentionInput {
             age_max_ms: None,

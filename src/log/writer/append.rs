@@ -31,6 +31,15 @@ pub(crate) enum Incoming<'b> {
     },
 }
 
+impl Incoming<'_> {
+    pub(crate) fn size_bytes(&self) -> u64 {
+        match self {
+            Self::Assigned { bytes, .. } => bytes.len() as u64,
+            Self::Kept { bytes, .. } => bytes.len() as u64,
+        }
+    }
+}
+
 /// The outcome of one attempt under the append lock.
 pub(crate) enum Attempt {
     Appended(AppendResult),
@@ -131,9 +140,24 @@ impl WriterGuard<'_> {
                     }));
                 }
             };
+        let bytes = stamped.bytes.len() as u64;
+        self.claim_space(bytes, config)?;
+        let attempt = self.roll_and_write(&stamped, changes, config, options);
+        self.release_space(bytes);
+        attempt
+    }
+
+    #[inline]
+    fn roll_and_write(
+        &mut self,
+        stamped: &Stamped<'_>,
+        changes: Changes,
+        config: &LogConfig,
+        options: &AppendOptions,
+    ) -> Result<Attempt> {
         let may_flush =
             options.durability == WriteDurability::Synced || config.flush_messages < i64::MAX;
-        let step = self.maybe_roll(&stamped, config, may_flush)?;
+        let step = self.maybe_roll(stamped, config, may_flush)?;
         if step != RollStep::Done {
             let is_roll = step != RollStep::PrepareFirst;
             return Ok(Attempt::Again { step, is_roll });
@@ -145,14 +169,14 @@ impl WriterGuard<'_> {
             });
         }
         if !self.state.is_recorded {
-            add_writer(self.local, end)?;
+            add_writer(self.local, self.state.end)?;
             self.state.is_recorded = true;
         }
         if !may_flush {
             self.request_marker(config);
         }
-        self.write(&stamped, changes)?;
-        Ok(Attempt::Appended(self.result_of(&stamped)))
+        self.write(stamped, changes)?;
+        Ok(Attempt::Appended(self.result_of(stamped)))
     }
 
     #[inline]
@@ -181,7 +205,7 @@ impl WriterGuard<'_> {
         let reason = should_roll(&RollInput {
             base_offset: active.base_offset(),
             size_bytes: active.size_bytes(),
-            max_size_bytes: u64::from(config.segment_bytes),
+            max_size_bytes: u64::from(config.roll_bytes()).max(stamped.bytes.len() as u64),
             incoming_bytes: stamped.bytes.len() as u64,
             incoming_last_offset: stamped.last_offset(),
             incoming_max_timestamp: stamped.max_timestamp(),

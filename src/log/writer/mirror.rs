@@ -87,7 +87,7 @@ impl WriterGuard<'_> {
             self.published.move_waiters();
         }
         truncation.reload(&loaded);
-        *self.state = State::new(loaded, options);
+        *self.state = State::new(self.local, loaded, options);
         self.publish();
         drop(truncation);
         self.published.notify();

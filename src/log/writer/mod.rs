@@ -6,6 +6,7 @@
 
 mod append;
 mod epochs;
+mod limits;
 mod mirror;
 mod producer_changes;
 mod roll;
@@ -29,6 +30,7 @@ use crate::state::producers::Producers;
 use crate::types::Offset;
 
 pub(super) use append::{Attempt, Incoming, check_expected_end};
+use limits::Limits;
 pub(super) use roll::RollStep;
 pub use roll::{RollInput, RollReason, should_roll};
 use sync_state::{EntrySync, Snapshot};
@@ -55,6 +57,7 @@ struct State {
     /// The active segment's share of `segment.jitter.ms` (log.md 2.3).
     roll_jitter_ms: i64,
     sync: SyncState,
+    limits: Limits,
     /// A failure that left the files in a state which only loading can repair.
     broken: Option<Error>,
     /// Whether the writer history already covers the next append.
@@ -72,7 +75,7 @@ pub(super) struct WriterGuard<'a> {
 }
 
 impl State {
-    fn new(loaded: Loaded, options: &LoadOptions) -> Self {
+    fn new(local: &LocalLog, loaded: Loaded, options: &LoadOptions) -> Self {
         let (start, end) = (loaded.log_start, loaded.end);
         let high_watermark = match options.high_watermark {
             HighWatermark::FollowsEnd => end,
@@ -87,6 +90,7 @@ impl State {
             epochs: loaded.epochs,
             roll_jitter_ms: roll::draw_jitter_ms(&options.config),
             sync: SyncState::new(options.new_name),
+            limits: Limits::new(local),
             broken: None,
             is_recorded: options.new_name.is_some(),
             is_frozen: false,
@@ -133,7 +137,7 @@ impl Writer {
         let writer = Self {
             local: Arc::clone(local),
             published: Arc::clone(published),
-            state: Mutex::new(State::new(loaded, options)),
+            state: Mutex::new(State::new(local, loaded, options)),
             thawed: Condvar::new(),
         };
         writer.lock_frozen().publish();

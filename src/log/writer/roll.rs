@@ -162,7 +162,7 @@ impl WriterGuard<'_> {
     pub(super) fn request_marker(&mut self, config: &LogConfig) {
         let (bytes, syncs) = (self.active().size_bytes(), self.local.shared().syncs());
         if self.state.sync.lacks_marker()
-            && bytes >= MARKER_AT_BYTES.min(u64::from(config.segment_bytes) / 2)
+            && bytes >= MARKER_AT_BYTES.min(u64::from(config.roll_bytes()) / 2)
             && syncs.is_worth_deferring(bytes)
         {
             self.state.sync.request_marker();
@@ -221,6 +221,7 @@ impl WriterGuard<'_> {
         if is_new {
             old.close();
         }
+        self.state.limits.segment_closed();
         self.state.roll_jitter_ms = draw_jitter_ms(&config);
         self.published.add_segment(self.active());
         self.publish_end(self.state.end);

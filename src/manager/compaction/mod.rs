@@ -405,24 +405,25 @@ impl Compaction {
         retained.map(drop)
     }
 
-    /// Compacts a partition of `__consumer_offsets`. A failure is an event, because the commit has succeeded.
-    pub(super) fn compact_offsets(&self, offsets: &Arc<Log>) {
+    /// Compacts a whole log for a caller that waits for the space: a commit, or an append at the limit. A failure is an
+    /// event. Returns false if the log was busy.
+    pub(super) fn compact_now(&self, log: &Arc<Log>) -> bool {
         let compact = || {
-            offsets.roll_for_upkeep()?;
-            offsets.flush()?;
+            log.roll_for_upkeep()?;
+            log.flush()?;
             // The caller waits, so a rate that no disk reaches replaces the cleaner's throttle.
             let options = CleanOptions {
                 io_bytes_per_second: Some(1e14),
                 ..CleanOptions::default()
             };
-            self.clean(offsets, &options, Store::Now)?;
-            offsets.remove_due(TimestampMs(i64::MAX))
+            self.clean(log, &options, Store::Now)?;
+            log.remove_due(TimestampMs(i64::MAX))
         };
-        if let Err(e) = compact()
-            && !matches!(e.kind(), ErrorKind::Busy | ErrorKind::Closed)
-        {
-            self.context.emit_task_failed(Task::Cleaner, &e);
+        let Err(error) = compact() else { return true };
+        if !matches!(error.kind(), ErrorKind::Busy | ErrorKind::Closed) {
+            self.context.emit_task_failed(Task::Cleaner, &error);
         }
+        !matches!(error.kind(), ErrorKind::Busy | ErrorKind::CleanPaused)
     }
 }
 

@@ -9,13 +9,14 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::format::checkpoint::{LOG_START_FILE, RECOVERY_POINT_FILE};
 use crate::format::incomplete::{self, Incomplete};
 use crate::format::names::{DirKind, SegmentFile, SegmentFileKind, classify_dir};
+use crate::format::{marker, meta_properties};
 use crate::io::{
-    EntryKind, FileLock, FileSystem, OpenMode, SMALL_FILE_BYTES_MAX, create_dir_all, read_parsed,
-    sync_name,
+    DirEntry, EntryKind, FileLock, FileSystem, OpenMode, SMALL_FILE_BYTES_MAX, create_dir_all,
+    read_parsed, sync_name,
 };
-use crate::manager::ManagerOptions;
 use crate::manager::context::Context;
 use crate::manager::report::Report;
+use crate::manager::{Access, ManagerOptions};
 
 /// What to do about a log directory that does not exist.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
@@ -94,6 +95,21 @@ pub(in crate::manager) fn open_dirs(
         }
     }
     check_ensemble(&dirs, report);
+    for dir in dirs
+        .iter()
+        .filter(|dir| dir.is_online() && options.access == Access::Own)
+    {
+        let limit = options.config.broker.dir_max_bytes;
+        match dir
+            .health
+            .space()
+            .open(context.disk(), limit, is_stored_by_klog)
+        {
+            Err(e) if e.kind() == ErrorKind::InvalidConfig => return Err(e),
+            Err(e) => dir.fail(e, report),
+            Ok(()) => {}
+        }
+    }
     for dir in dirs.iter().filter(|dir| dir.is_online()) {
         let created = [RECOVERY_POINT_FILE, LOG_START_FILE]
             .iter()
@@ -118,6 +134,16 @@ pub(crate) fn read_incomplete(fs: &dyn FileSystem, dir: &Path) -> Result<Incompl
     Ok(read.map_or_else(Incomplete::default, |parsed| {
         parsed.unwrap_or_else(|_| Incomplete::parse(&[]))
     }))
+}
+
+/// Whether `klog.dir.max.bytes` counts an entry of a log directory. The files of other programs may vanish unnoticed.
+fn is_stored_by_klog(entry: &DirEntry) -> bool {
+    if entry.kind == EntryKind::Dir {
+        return classify_dir(&entry.name) != DirKind::Unknown;
+    }
+    let name = entry.name.to_string_lossy();
+    let name = name.strip_suffix(".tmp").unwrap_or(&name);
+    name.ends_with("-checkpoint") || [meta_properties::FILE, marker::FILE].contains(&name)
 }
 
 /// Returns the failure of the first directory if all are offline.

@@ -215,7 +215,10 @@ impl Groups {
         let mut consumed = Consumed::new(log);
         let position = offset.map(|offset| (&mut consumed, offset));
         shard.write(&offsets, log.partition(), group, position)?;
-        let due = shard.take_due(OBSOLETE_BYTES_MAX, &offsets);
+        let due = shard.take_due(
+            OBSOLETE_BYTES_MAX.min(offsets.obsolete_bytes_max()),
+            &offsets,
+        );
         drop(state);
         if durability == WriteDurability::Synced {
             offsets.flush_appended(offsets.end_offset())?;

@@ -67,13 +67,17 @@ impl Consumers for Store {
         state.rewind(log.partition(), Some((log, log.end_offset())))
     }
 
+    fn position(&self, log: &Log, group: &str) -> Result<Option<Offset>> {
+        self.lock().position(log, group)
+    }
+
     fn durable_position(&self, log: &Log, group: &str) -> Result<Option<Offset>> {
         let mut state = self.lock();
         let position = state.position(log, group)?;
         if position.is_some() && !log.is_followed() {
             let (offsets, _) = state.home(group)?;
             drop(state);
-            offsets.flush()?;
+            offsets.essential(|| offsets.flush())?;
         }
         Ok(position)
     }
@@ -251,7 +255,7 @@ impl State {
             if !shard.is_only_copy(broker) {
                 return Ok(());
             }
-            shard.rewind(&log, partition, limit)
+            log.essential(|| shard.rewind(&log, partition, limit))
         };
         self.shards().try_for_each(rewind).map_err(explain)
     }

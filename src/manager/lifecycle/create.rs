@@ -186,6 +186,7 @@ impl Lifecycle {
         let existed = exists(fs, path);
         let create = |_| {
             check_topic_case(fs, dir.path(), &partition.topic)?;
+            dir.health().space().check_new_log()?;
             dir.health().write_postponed(fs)?;
             fs.create_dir(path)?;
             // Nothing is known about the files in a directory that appeared after startup, so they are recovered (manager.md 3.4).

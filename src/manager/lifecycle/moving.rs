@@ -120,7 +120,7 @@ impl Lifecycle {
         let (from, partition) = (self.dirs.of_registered(log)?, log.partition());
         from.health().check()?;
         to.health().check()?;
-        let frozen = log.freeze()?;
+        let frozen = self.context.essential(|| log.freeze())?;
         self.catch_up_with_frozen(moving, &frozen)?;
         if future.start_offset() < log.start_offset() {
             future.delete_records(log.start_offset().min(future.end_offset()))?;
@@ -140,7 +140,8 @@ impl Lifecycle {
         self.dirs.take_cleaner_offset(to, partition)?;
         let intent = MoveIntent::new(partition, &log.dir(), &to.partition_path(partition))?;
         let failed = |e| from.record_error(e);
-        let moved = intent.write(fs).map_err(failed).and_then(|()| {
+        let noted = self.context.essential(|| intent.write(fs));
+        let moved = noted.map_err(failed).and_then(|()| {
             let before = future.dir();
             to.rename(&before, &intent.to)
                 .and_then(|()| self.load_moved(future, to, &intent.to))
@@ -163,6 +164,13 @@ impl Lifecycle {
         self.registry.remove_future(partition);
         drop(frozen);
         to.emit(EventKind::Moved, partition);
+        self.context.essential(|| self.leave(from, log, &intent))
+    }
+
+    /// Removes a log from the directory that it has moved out of.
+    fn leave(&self, from: &LogDir, log: &Log, intent: &MoveIntent) -> Result<()> {
+        let (fs, partition) = (self.context.fs(), log.partition());
+        let failed = |e| from.record_error(e);
         // A crash between these two steps loses the first dirty offset, and the log is cleaned from its start.
         if let Some(offset) = self.dirs.take_cleaner_offset(from, partition)? {
             self.dirs.store_cleaner_offset(log, offset)?;
@@ -171,6 +179,9 @@ impl Lifecycle {
         let removed = intent.put_away(fs, partition).map_err(failed)?;
         self.dirs.deletions().schedule(from, removed, Weak::new());
         intent.clear(fs).map_err(failed)?;
+        if from.health().is_full() {
+            self.dirs.remove_waiting_files(from);
+        }
         self.dirs.checkpoint(from, Urgency::Now)
     }
 

@@ -522,14 +522,13 @@ impl Work<'_> {
         let mut upto = None;
         let mut append = |builder: &mut BatchBuilder| {
             let options = AppendOptions {
-                durability: WriteDurability::PageCache,
                 producer: options.producer.map(|producer| ProducerStamp {
                     base_sequence: self.sequence,
                     ..producer
                 }),
                 ..*options
             };
-            let done = log.append(builder, &options)?;
+            let done = log.append_before_sync(builder, &options)?;
             self.sequence = next_sequence(self.sequence, builder.record_count());
             upto = upto.max(Some(done.last_offset.next()));
             Ok(done)
@@ -547,7 +546,7 @@ impl Work<'_> {
         }
         if options.durability == WriteDurability::Synced
             && let Some(upto) = upto
-            && let Err(error) = log.flush_appended(upto)
+            && let Err(error) = log.sync_appended(upto)
         {
             for (filling, outcome) in &mut self.taken {
                 let results = filling.separate.iter_mut().chain(outcome);

@@ -20,6 +20,7 @@ import io.klog.errors.KlogTimeoutException;
 import io.klog.errors.LogDirLockedException;
 import io.klog.errors.LogDirNotFoundException;
 import io.klog.errors.LogEndMismatchException;
+import io.klog.errors.LogFullException;
 import io.klog.errors.OffsetOutOfRangeException;
 import io.klog.errors.OffsetsOutOfOrderException;
 import io.klog.errors.OutOfOrderSequenceException;
@@ -142,6 +143,8 @@ final class Failure {
             case DIR_OFFLINE:
             case NO_FILES:
                 return new KafkaStorageException(details);
+            case LOG_FULL:
+                return new LogFullException(details);
             case DIR_LOCKED:
                 return new LogDirLockedException(details);
             case LOG_DIR_NOT_FOUND:

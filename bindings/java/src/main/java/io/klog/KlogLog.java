@@ -293,6 +293,18 @@ public final class KlogLog implements AutoCloseable {
     }
 
     /**
+     * Waits until the log has space for an append. Another writer may take the space first, so append in a loop.
+     *
+     * @param bytes the stored size of the append; 0 for the last one that found the log or the disk full
+     * @param timeoutMs the time limit, or -1 for none
+     * @param cancel ends the wait; null for none
+     * @throws io.klog.errors.KlogTimeoutException on timeout
+     */
+    public void awaitSpace(long bytes, long timeoutMs, CancelToken cancel) {
+        Call.run((calls, frame) -> calls.waitForSpace(id(frame), bytes, timeoutMs, CancelToken.id(cancel), frame.error()));
+    }
+
+    /**
      * Opens a cursor at an offset.
      *
      * @param offset the start offset, which the first read checks, or a constant such as {@link Cursor#FROM_EARLIEST} or

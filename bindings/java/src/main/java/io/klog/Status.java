@@ -118,6 +118,8 @@ public enum Status {
     CORRUPT_INDEX(66),
     /** A checkpoint, snapshot or metadata file is malformed. */
     CORRUPT_STATE(67),
+    /** The append would exceed klog.dir.max.bytes, or retention.bytes with klog.on.full=refuse. */
+    LOG_FULL(68),
     /** A cleaning pass was aborted. */
     CLEAN_ABORTED(70),
     /** Cleaning of the log is paused. */

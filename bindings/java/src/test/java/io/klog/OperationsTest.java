@@ -11,7 +11,9 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 import io.klog.errors.CleaningAbortedException;
 import io.klog.errors.InvalidConfigurationException;
 import io.klog.errors.KlogCancelledException;
+import io.klog.errors.KlogTimeoutException;
 import io.klog.errors.LogDirNotFoundException;
+import io.klog.errors.LogFullException;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.util.EnumSet;
@@ -116,6 +118,21 @@ class OperationsTest {
         assertEquals(other.resolve("m-0").toString(), manager.logs().get(0).dir());
         assertTrue(Files.isDirectory(other.resolve("m-0")));
         assertEquals(1, log.append(null, bytes("y")));
+    }
+
+    @Test
+    void aFullLogRefusesAppendsUntilItsRecordsAreDeleted() {
+        KlogLog log = manager.logOrCreate("outbox", 0);
+        try (KlogConfig limit = KlogConfig.topic().set("retention.bytes", "5000").set("klog.on.full", "refuse")) {
+            log.alterConfig(limit);
+        }
+        byte[] value = new byte[3000];
+        log.append(null, value);
+        assertTrue(assertThrows(LogFullException.class, () -> log.append(null, value)).retriable());
+        assertThrows(KlogTimeoutException.class, () -> log.awaitSpace(0, 1, null));
+        log.deleteRecords(1);
+        log.awaitSpace(0, -1, null);
+        assertEquals(1, log.append(null, value));
     }
 
     @Test

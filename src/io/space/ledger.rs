@@ -1,0 +1,301 @@
+//! Counts the files of a log directory against `klog.dir.max.bytes`.
+//!
+//! Each file and directory counts in whole blocks, and as at least one, so the total is never below what `du` shows.
+
+use std::collections::BTreeMap;
+use std::ffi::{OsStr, OsString};
+use std::os::unix::ffi::OsStrExt;
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
+
+use parking_lot::Mutex;
+
+use super::is_essential;
+use crate::config::segment_bytes_within;
+use crate::error::{Error, ErrorKind, Result};
+use crate::io::{EntryKind, FileSystem};
+
+/// The files that the first commit creates, and those of compacting the offsets log.
+const COMMIT_BLOCKS: u64 = 32;
+/// The checkpoint files and their temporary copies.
+const CHECKPOINT_BLOCKS: u64 = 8;
+/// The producer snapshot and the temporary file that closing a log may add.
+const BLOCKS_PER_DIR: u64 = 2;
+
+/// Whether `path` is inside the directory `dir`.
+pub(super) fn is_below(path: &OsStr, dir: &OsStr) -> bool {
+    let rest = path.as_bytes().strip_prefix(dir.as_bytes());
+    rest.is_some_and(|rest| rest.starts_with(b"/") || dir.as_bytes().ends_with(b"/"))
+}
+
+/// The bytes that one file or directory counts for.
+#[derive(Debug)]
+pub(super) struct Entry {
+    /// [`REMOVED`] once it has no name.
+    bytes: AtomicU64,
+    is_dir: bool,
+}
+
+/// No write exceeds this, so a removed file is never charged again.
+const REMOVED: u64 = u64::MAX;
+
+impl Entry {
+    #[inline]
+    pub(super) fn covers(&self, len: u64) -> bool {
+        len <= self.bytes.load(SeqCst)
+    }
+}
+
+type Entries = BTreeMap<OsString, Arc<Entry>>;
+
+#[derive(Debug)]
+pub(super) struct Ledger {
+    limit: u64,
+    block_bytes: u64,
+    /// What upkeep must leave.
+    commit_headroom: u64,
+    /// What appends may use: the limit without the headroom.
+    append_ceiling: u64,
+    /// What the directory counts for when it is empty.
+    fixed: u64,
+    /// The entries, and the running appends.
+    taken: AtomicU64,
+    /// Changed together with the entries.
+    state: Mutex<State>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    entries: Entries,
+    /// The sum of the entries, and the fixed part.
+    used: u64,
+    /// The limit, or more while a directory that was too large when it was opened has not shrunk yet.
+    ceiling: u64,
+}
+
+impl Ledger {
+    pub(super) fn new(limit: u64, block_bytes: u64, reserve_bytes: u64) -> Self {
+        let commit_headroom = (limit / 32).min(32 << 20) + COMMIT_BLOCKS * block_bytes;
+        let upkeep_headroom =
+            u64::from(segment_bytes_within(limit)) + CHECKPOINT_BLOCKS * block_bytes;
+        let fixed = reserve_bytes + block_bytes;
+        Self {
+            limit,
+            block_bytes,
+            commit_headroom,
+            append_ceiling: limit.saturating_sub(commit_headroom + upkeep_headroom),
+            fixed,
+            taken: AtomicU64::new(fixed),
+            state: Mutex::new(State {
+                entries: Entries::new(),
+                used: fixed,
+                ceiling: limit,
+            }),
+        }
+    }
+
+    pub(super) fn limit(&self) -> u64 {
+        self.limit
+    }
+
+    pub(super) fn block_bytes(&self) -> u64 {
+        self.block_bytes
+    }
+
+    /// The largest append that fits beside an empty log and the offsets log.
+    pub(super) fn append_bytes_max(&self) -> u64 {
+        let others = self.fixed + (CHECKPOINT_BLOCKS + COMMIT_BLOCKS) * self.block_bytes;
+        self.append_ceiling.saturating_sub(others)
+    }
+
+    /// Adds a running append, whether or not it fits. Returns whether it does.
+    #[inline]
+    pub(super) fn claim(&self, bytes: u64) -> bool {
+        self.taken.fetch_add(bytes, SeqCst) + bytes <= self.append_ceiling
+    }
+
+    #[inline]
+    pub(super) fn release(&self, bytes: u64) {
+        self.taken.fetch_sub(bytes, SeqCst);
+    }
+
+    /// How many bytes must be freed for an append of `bytes`.
+    pub(super) fn shortfall(&self, bytes: u64) -> u64 {
+        (self.taken.load(SeqCst) + bytes).saturating_sub(self.append_ceiling)
+    }
+
+    /// Adds an existing file or directory tree, whether or not it fits.
+    pub(super) fn count(&self, fs: &dyn FileSystem, path: &Path) -> Result<()> {
+        let stat = match fs.stat(path) {
+            Ok(stat) => stat,
+            // A log that cannot be read fails by itself.
+            Err(e) if !e.kind().is_retriable() => return Ok(()),
+            Err(e) => return Err(e),
+        };
+        let is_dir = stat.kind == EntryKind::Dir;
+        self.insert(&mut self.state.lock(), path, stat.len, is_dir);
+        let entries = match is_dir.then(|| fs.list(path)) {
+            Some(Err(e)) if e.kind().is_retriable() => return Err(e),
+            Some(Ok(entries)) => entries,
+            _ => return Ok(()),
+        };
+        let mut paths = entries.iter().map(|entry| path.join(&entry.name));
+        paths.try_for_each(|path| self.count(fs, &path))
+    }
+
+    /// Gives a directory that has outgrown its limit the headroom to load its logs and to shrink.
+    pub(super) fn accept_present_use(&self) {
+        let mut state = self.state.lock();
+        if state.used > self.limit - self.commit_headroom / 2 {
+            state.ceiling = state.used + (self.limit - self.append_ceiling);
+        }
+    }
+
+    fn blocks_of(&self, len: u64) -> u64 {
+        let rounded = len.max(1).checked_next_multiple_of(self.block_bytes);
+        rounded.unwrap_or(u64::MAX / 2)
+    }
+
+    fn allowance(&self, entry: &Entry) -> u64 {
+        u64::from(entry.is_dir) * BLOCKS_PER_DIR * self.block_bytes
+    }
+
+    fn insert(&self, state: &mut State, path: &Path, len: u64, is_dir: bool) -> Arc<Entry> {
+        let bytes = self.blocks_of(len);
+        let entry = Arc::new(Entry {
+            bytes: AtomicU64::new(bytes),
+            is_dir,
+        });
+        state.used += bytes;
+        self.taken.fetch_add(bytes + self.allowance(&entry), SeqCst);
+        if let Some(replaced) = state.entries.insert(path.into(), Arc::clone(&entry)) {
+            self.discard(state, &replaced);
+        }
+        entry
+    }
+
+    fn discard(&self, state: &mut State, entry: &Entry) {
+        let bytes = entry.bytes.swap(REMOVED, SeqCst);
+        self.taken.fetch_sub(self.allowance(entry), SeqCst);
+        self.credit(state, bytes);
+    }
+
+    fn credit(&self, state: &mut State, bytes: u64) {
+        state.used -= bytes;
+        self.taken.fetch_sub(bytes, SeqCst);
+        if state.used <= self.append_ceiling {
+            state.ceiling = self.limit;
+        }
+    }
+
+    fn check_fits(&self, state: &State, bytes: u64, path: &Path) -> Result<()> {
+        let kept = if is_essential() {
+            0
+        } else {
+            self.commit_headroom / 2
+        };
+        if state.used.saturating_add(bytes) <= state.ceiling - kept {
+            return Ok(());
+        }
+        let (name, limit) = (path.display(), self.limit);
+        let text = format!(
+            "cannot write {name}: its log directory would exceed klog.dir.max.bytes={limit}"
+        );
+        Err(Error::new(ErrorKind::NoSpace, text).in_file(path))
+    }
+
+    pub(super) fn find(&self, path: &Path) -> Option<Arc<Entry>> {
+        self.state.lock().entries.get(path.as_os_str()).cloned()
+    }
+
+    /// Adds a file or directory that is about to be created. Fails with NO_SPACE if it does not fit.
+    pub(super) fn add_new(&self, path: &Path, is_dir: bool) -> Result<Arc<Entry>> {
+        let mut state = self.state.lock();
+        self.check_fits(&state, self.block_bytes, path)?;
+        Ok(self.insert(&mut state, path, 0, is_dir))
+    }
+
+    /// Adds a file that another process has put there.
+    pub(super) fn add_found(&self, path: &Path, len: u64) -> Arc<Entry> {
+        self.insert(&mut self.state.lock(), path, len, false)
+    }
+
+    /// Counts a file as `len` bytes long before it grows. Fails with NO_SPACE if that does not fit.
+    pub(super) fn grow(&self, entry: &Entry, len: u64, path: &Path) -> Result<()> {
+        let mut state = self.state.lock();
+        let more = self.blocks_of(len).saturating_sub(entry.bytes.load(SeqCst));
+        if more > 0 {
+            self.check_fits(&state, more, path)?;
+            entry.bytes.fetch_add(more, SeqCst);
+            state.used += more;
+            self.taken.fetch_add(more, SeqCst);
+        }
+        Ok(())
+    }
+
+    /// Counts a file as `len` bytes long after it was truncated.
+    pub(super) fn shrink(&self, entry: &Entry, len: u64) {
+        let mut state = self.state.lock();
+        let (before, after) = (entry.bytes.load(SeqCst), self.blocks_of(len));
+        if before != REMOVED && after < before {
+            entry.bytes.store(after, SeqCst);
+            self.credit(&mut state, before - after);
+        }
+    }
+
+    /// Forgets a file, or a directory with its content.
+    pub(super) fn remove(&self, path: &Path) {
+        let mut state = self.state.lock();
+        for (_, entry) in take_tree(&mut state.entries, path) {
+            self.discard(&mut state, &entry);
+        }
+    }
+
+    /// Follows a rename. With `is_exchange`, what was at `to` moves to `from`; otherwise it is gone.
+    pub(super) fn rename(&self, from: &Path, to: &Path, is_exchange: bool) {
+        let mut state = self.state.lock();
+        let moved = take_tree(&mut state.entries, from);
+        let replaced = take_tree(&mut state.entries, to);
+        put_tree(&mut state.entries, to, moved);
+        if is_exchange {
+            return put_tree(&mut state.entries, from, replaced);
+        }
+        for (_, entry) in replaced {
+            self.discard(&mut state, &entry);
+        }
+    }
+
+    pub(super) fn forget_missing(&self, fs: &dyn FileSystem, dir_name: &str) -> bool {
+        let is_inside = |path: &&OsString| Path::new(path).iter().any(|part| part == dir_name);
+        let mut paths: Vec<_> = {
+            let state = self.state.lock();
+            state.entries.keys().filter(is_inside).cloned().collect()
+        };
+        paths.retain(|path| fs.stat(path.as_ref()).is_err_and(|e| e.is_not_found()));
+        for path in &paths {
+            self.remove(path.as_ref());
+        }
+        !paths.is_empty()
+    }
+}
+
+/// Entries by the rest of their path after that of a file or directory.
+type Tree = Vec<(OsString, Arc<Entry>)>;
+
+fn take_tree(entries: &mut Entries, path: &Path) -> Tree {
+    let root = path.as_os_str();
+    let mut tree = Vec::from_iter(entries.remove(root).map(|entry| (OsString::new(), entry)));
+    let bound = |after: &str| OsString::from_iter([root, after.as_ref()]);
+    // '0' follows '/'.
+    let below = entries.extract_if(bound("/")..bound("0"), |_, _| true);
+    let rest = |name: &OsStr| OsStr::from_bytes(&name.as_bytes()[root.len()..]).to_owned();
+    tree.extend(below.map(|(name, entry)| (rest(&name), entry)));
+    tree
+}
+
+fn put_tree(entries: &mut Entries, path: &Path, tree: Tree) {
+    for (rest, entry) in tree {
+        entries.insert(OsString::from_iter([path.as_os_str(), &rest]), entry);
+    }
+}

@@ -1,0 +1,282 @@
+//! The space of a log directory: its size limit, and a reserve for the changes that free space.
+//!
+//! Writes have three ranks, and each may take space that the one before must leave:
+//!
+//! | Rank | Under `klog.dir.max.bytes` | On a full disk |
+//! |---|---|---|
+//! | Appends and new logs | Leave the headroom | Fail until the reserve is whole again |
+//! | Upkeep: rolls, checkpoints, compaction | Leave the headroom for commits | Fail |
+//! | [Essential](Spaces::essential): commits, markers, configuration, truncation | May reach the limit | Shrink the reserve |
+
+mod fs;
+mod ledger;
+mod reserve;
+
+use std::cell::Cell;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
+use std::sync::{Arc, OnceLock};
+
+use super::{DirEntry, FileSystem};
+use crate::error::{Error, ErrorKind, Result};
+
+pub(crate) use fs::SpaceFs;
+use ledger::Ledger;
+pub(crate) use reserve::FILE as RESERVE_FILE;
+use reserve::Reserve;
+
+/// The block size of a file system that does not report one.
+const BLOCK_BYTES: u64 = 4096;
+/// A smaller limit would leave too little beside the reserve and the headroom.
+const LIMIT_BLOCKS_MIN: u64 = 256;
+/// What the files of a new log take.
+const NEW_LOG_BLOCKS: u64 = 10;
+
+thread_local! {
+    static IS_ESSENTIAL: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Whether this thread is inside [`Spaces::essential`].
+pub(crate) fn is_essential() -> bool {
+    IS_ESSENTIAL.get()
+}
+
+/// The file system that holds a directory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Volume {
+    /// Its size.
+    pub bytes: u64,
+    /// The unit in which files take space.
+    pub block_bytes: u64,
+}
+
+/// The log directories of a manager.
+#[derive(Debug, Default)]
+pub(crate) struct Spaces(boxcar::Vec<Arc<Space>>);
+
+impl Spaces {
+    /// Adds a directory. It has neither a limit nor a reserve until [`Space::open`].
+    pub(crate) fn add(&self, dir: &Path) -> Arc<Space> {
+        let space = Arc::new(Space::new(dir));
+        self.0.push(Arc::clone(&space));
+        space
+    }
+
+    fn holding(&self, path: &Path) -> Option<&Arc<Space>> {
+        let mut all = self.0.iter().map(|(_, space)| space);
+        all.find(|space| ledger::is_below(path.as_os_str(), space.dir.as_os_str()))
+    }
+
+    /// Runs a small change that may free space, or lets a consumer go on. Afterwards the reserves take back what is free.
+    pub(crate) fn essential<T>(&self, work: impl FnOnce() -> T) -> T {
+        struct End;
+        impl Drop for End {
+            fn drop(&mut self) {
+                IS_ESSENTIAL.set(false);
+            }
+        }
+        if IS_ESSENTIAL.replace(true) {
+            return work();
+        }
+        let outcome = {
+            let _end = End;
+            work()
+        };
+        self.refill();
+        outcome
+    }
+
+    /// Lets the reserves that were used take back what is free, before another process does.
+    pub(crate) fn refill(&self) {
+        let reserves = self.0.iter().filter_map(|(_, space)| space.reserve.get());
+        for reserve in reserves.filter(|reserve| reserve.is_short()) {
+            let _ = reserve.refill();
+        }
+    }
+}
+
+/// The space of one log directory.
+#[derive(Debug)]
+pub(crate) struct Space {
+    dir: PathBuf,
+    ledger: OnceLock<Arc<Ledger>>,
+    reserve: OnceLock<Reserve>,
+    removals: AtomicU64,
+}
+
+impl Space {
+    fn new(dir: &Path) -> Self {
+        Self {
+            dir: dir.to_path_buf(),
+            ledger: OnceLock::new(),
+            reserve: OnceLock::new(),
+            removals: AtomicU64::new(0),
+        }
+    }
+
+    /// Starts to account for the directory, which the caller has locked. `is_own` selects the entries that the limit counts.
+    pub(crate) fn open(
+        &self,
+        fs: &Arc<dyn FileSystem>,
+        limit: Option<u64>,
+        is_own: impl Fn(&DirEntry) -> bool,
+    ) -> Result<()> {
+        let volume = fs.volume(&self.dir);
+        let reserve = volume.map(|volume| Reserve::new(fs, &self.dir, volume, limit));
+        if let Some(limit) = limit {
+            let block = volume.map_or(BLOCK_BYTES, |volume| volume.block_bytes);
+            let least = LIMIT_BLOCKS_MIN * block;
+            if limit < least {
+                let dir = self.dir.display();
+                let text = format!(
+                    "klog.dir.max.bytes={limit} is too small for {dir}; use at least {least}"
+                );
+                return Err(Error::new(ErrorKind::InvalidConfig, text).in_file(&self.dir));
+            }
+            let ledger = Ledger::new(limit, block, reserve.as_ref().map_or(0, Reserve::bytes));
+            for entry in fs.list(&self.dir)? {
+                if entry.name != RESERVE_FILE && is_own(&entry) {
+                    ledger.count(&**fs, &self.dir.join(entry.name))?;
+                }
+            }
+            ledger.accept_present_use();
+            let _ = self.ledger.set(Arc::new(ledger));
+        }
+        if let Some(reserve) = reserve {
+            let _ = self.reserve.set(reserve);
+        }
+        Ok(())
+    }
+
+    /// `klog.dir.max.bytes`.
+    pub(crate) fn limit(&self) -> Option<u64> {
+        self.ledger.get().map(|ledger| ledger.limit())
+    }
+
+    /// Sets `bytes` aside for an append, until [`Self::release`]. Fails with NO_SPACE if the disk has no space for the
+    /// reserve, and with LOG_FULL at the limit.
+    #[inline]
+    pub(crate) fn claim(&self, bytes: u64) -> Result<()> {
+        if let Some(reserve) = self.reserve.get()
+            && !reserve.is_whole()
+        {
+            refill_before_append(reserve)?;
+        }
+        match self.ledger.get() {
+            Some(ledger) if !ledger.claim(bytes) => self.refuse(ledger, bytes),
+            _ => Ok(()),
+        }
+    }
+
+    #[inline]
+    pub(crate) fn release(&self, bytes: u64) {
+        if let Some(ledger) = self.ledger.get() {
+            ledger.release(bytes);
+        }
+    }
+
+    #[cold]
+    fn refuse(&self, ledger: &Ledger, bytes: u64) -> Result<()> {
+        if is_essential() {
+            return Ok(());
+        }
+        ledger.release(bytes);
+        let (dir, limit) = (self.dir.display(), ledger.limit());
+        let most = ledger.append_bytes_max();
+        let error = if bytes > most {
+            let text = format!(
+                "an append of {bytes} bytes can never fit in {dir}, where klog.dir.max.bytes={limit} allows at most {most}; \
+                 append less at once, or raise the limit"
+            );
+            Error::new(ErrorKind::RecordListTooLarge, text)
+        } else {
+            let text = format!(
+                "the log directory {dir} has reached klog.dir.max.bytes={limit}; consume or delete records, and try again"
+            );
+            Error::new(ErrorKind::LogFull, text)
+        };
+        Err(error.in_file(&self.dir))
+    }
+
+    /// Fails as [`Self::claim`] does, but sets nothing aside.
+    pub(crate) fn check(&self, bytes: u64) -> Result<()> {
+        self.claim(bytes).map(|()| self.release(bytes))
+    }
+
+    /// Fails with LOG_FULL if the limit leaves no space for another log, and with NO_SPACE if the reserve is in use.
+    pub(crate) fn check_new_log(&self) -> Result<()> {
+        if self.limit().is_none() && !self.reserve.get().is_some_and(Reserve::is_short) {
+            return Ok(());
+        }
+        self.check(self.new_log_bytes())
+    }
+
+    /// The bytes that a new log needs under the limit.
+    pub(crate) fn new_log_bytes(&self) -> u64 {
+        let block = self.ledger.get().map_or(0, |ledger| ledger.block_bytes());
+        NEW_LOG_BLOCKS * block
+    }
+
+    /// Fails with NO_SPACE unless the disk has `bytes` free beside the reserve.
+    pub(crate) fn probe_disk(&self, bytes: u64) -> Result<()> {
+        let reserve = self.reserve.get();
+        reserve.map_or(Ok(()), |reserve| reserve.probe(bytes))
+    }
+
+    /// Whether removing `files` files with `size` bytes in all could free space for an append of `bytes`.
+    pub(crate) fn would_fit_without(&self, bytes: u64, files: u64, size: u64) -> bool {
+        self.ledger
+            .get()
+            .is_none_or(|ledger| ledger.shortfall(bytes) <= size + files * ledger.block_bytes())
+    }
+
+    /// How many obsolete bytes an offsets log in this directory may hold without using up the headroom for commits.
+    pub(crate) fn obsolete_bytes_max(&self) -> u64 {
+        let short = self.reserve.get().filter(|reserve| reserve.is_short());
+        let on_disk = short.map_or(u64::MAX, |reserve| reserve.bytes() / 8);
+        on_disk.min(self.limit().map_or(u64::MAX, |limit| limit / 128))
+    }
+
+    /// How many files were removed so far.
+    pub(crate) fn removals(&self) -> u64 {
+        self.removals.load(SeqCst)
+    }
+
+    /// Stops counting the files in directories named `dir_name` that another process has removed. Returns whether there
+    /// were any.
+    pub(crate) fn forget_missing(&self, fs: &dyn FileSystem, dir_name: &str) -> bool {
+        let ledger = self.ledger.get();
+        ledger.is_some_and(|ledger| ledger.forget_missing(fs, dir_name))
+    }
+
+    /// Runs a write of `bytes`. If it is essential and the disk is full, shrinks the reserve until the write fits.
+    #[inline]
+    fn writing<T>(&self, bytes: u64, write: impl Fn() -> Result<T>) -> Result<T> {
+        loop {
+            match write() {
+                Err(error) if self.draws(&error, bytes) => {}
+                outcome => return outcome,
+            }
+        }
+    }
+
+    #[cold]
+    fn draws(&self, error: &Error, bytes: u64) -> bool {
+        is_essential()
+            && reserve::is_disk_full(error)
+            && self
+                .reserve
+                .get()
+                .is_some_and(|reserve| reserve.draw(bytes))
+    }
+}
+
+#[cold]
+fn refill_before_append(reserve: &Reserve) -> Result<()> {
+    if is_essential() && reserve.is_short() {
+        return Ok(());
+    }
+    reserve
+        .refill()
+        .or_else(|e| if is_essential() { Ok(()) } else { Err(e) })
+}

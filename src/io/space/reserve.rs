@@ -1,0 +1,132 @@
+//! `klog.reserve`: a file that holds disk space for essential writes. Only its length matters, so it is never read or synced.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU8, Ordering::SeqCst};
+
+use parking_lot::Mutex;
+
+use super::Volume;
+use crate::error::{Error, Result};
+use crate::io::FileSystem;
+
+/// Its name in the log directory.
+pub(crate) const FILE: &str = "klog.reserve";
+
+/// Enough for a first commit, which creates the offsets log, and for the commits until that is compacted.
+const BLOCKS_MIN: u64 = 32;
+const BYTES_MAX: u64 = 256 << 10;
+
+/// Its length has not been checked since the directory was opened.
+const UNKNOWN: u8 = 0;
+const SHORT: u8 = 1;
+const WHOLE: u8 = 2;
+
+#[derive(Debug)]
+pub(super) struct Reserve {
+    fs: Arc<dyn FileSystem>,
+    path: PathBuf,
+    bytes: u64,
+    block_bytes: u64,
+    state: AtomicU8,
+    resizing: Mutex<()>,
+}
+
+/// Unlike the other causes of NO_SPACE, these pass when a file shrinks.
+pub(super) fn is_disk_full(error: &Error) -> bool {
+    error.is_no_space() && matches!(error.os_errno(), Some(libc::ENOSPC | libc::EDQUOT))
+}
+
+impl Reserve {
+    pub(super) fn new(
+        fs: &Arc<dyn FileSystem>,
+        dir: &Path,
+        volume: Volume,
+        limit: Option<u64>,
+    ) -> Self {
+        let share = volume.bytes.min(limit.unwrap_or(u64::MAX)) / 32;
+        let wanted = share.min(BYTES_MAX).max(BLOCKS_MIN * volume.block_bytes);
+        let bytes = wanted.min(volume.bytes / 8);
+        Self {
+            fs: Arc::clone(fs),
+            path: dir.join(FILE),
+            bytes: bytes - bytes % volume.block_bytes,
+            block_bytes: volume.block_bytes,
+            state: AtomicU8::new(UNKNOWN),
+            resizing: Mutex::default(),
+        }
+    }
+
+    /// Its size when it is whole.
+    pub(super) fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
+    #[inline]
+    pub(super) fn is_whole(&self) -> bool {
+        self.state.load(SeqCst) == WHOLE
+    }
+
+    pub(super) fn is_short(&self) -> bool {
+        self.state.load(SeqCst) == SHORT
+    }
+
+    fn len(&self) -> u64 {
+        self.fs.stat(&self.path).map_or(0, |stat| stat.len)
+    }
+
+    /// Frees the space for a write of `bytes`. Returns false if the reserve is empty.
+    pub(super) fn draw(&self, bytes: u64) -> bool {
+        let _resizing = self.resizing.lock();
+        self.state.store(SHORT, SeqCst);
+        let held = self.len();
+        let freed = bytes.max(1).next_multiple_of(self.block_bytes);
+        let left = held.saturating_sub(freed);
+        held > 0 && self.fs.allocate(&self.path, left).is_ok()
+    }
+
+    /// Grows the file as far as the disk allows. Fails with NO_SPACE if it is still short.
+    pub(super) fn refill(&self) -> Result<()> {
+        let _resizing = self.resizing.lock();
+        let mut held = self.len();
+        if held == self.bytes {
+            self.state.store(WHOLE, SeqCst);
+            return Ok(());
+        }
+        let error = match self.fs.allocate(&self.path, self.bytes) {
+            Err(e) if is_disk_full(&e) => e,
+            // The next append tries again.
+            Err(e) if e.kind().is_retriable() && !e.is_no_space() => return Ok(()),
+            // A directory in which the file cannot exist has no reserve, and takes appends all the same.
+            _ => {
+                self.state.store(WHOLE, SeqCst);
+                return Ok(());
+            }
+        };
+        self.state.store(SHORT, SeqCst);
+        let mut blocks = self.bytes.saturating_sub(held) / self.block_bytes;
+        while blocks > 1 {
+            blocks = blocks.div_ceil(2);
+            let longer = self.bytes.min(held + blocks * self.block_bytes);
+            if self.fs.allocate(&self.path, longer).is_ok() {
+                held = longer;
+            }
+        }
+        Err(error.context("the disk is full, and its last space is kept for commits"))
+    }
+
+    /// Fails with NO_SPACE unless `bytes` are free beside the reserve.
+    pub(super) fn probe(&self, bytes: u64) -> Result<()> {
+        self.refill()?;
+        let _resizing = self.resizing.lock();
+        let held = self.len();
+        match self
+            .fs
+            .allocate(&self.path, held + bytes + self.block_bytes)
+        {
+            Err(e) if is_disk_full(&e) => Err(e),
+            Err(_) => Ok(()),
+            Ok(()) => self.fs.allocate(&self.path, held),
+        }
+    }
+}
