@@ -5,7 +5,7 @@
 //! Implements config.md 4.5, 5 and 6.8.
 
 use super::choices::{CleanupPolicy, Compression, OnFull, TimestampType};
-use super::entry::{ConfigEntry, ConfigSource, DeletionRules, Stated};
+use super::entry::{ConfigEntry, ConfigSource, DeletionRules, Stated, Suspension};
 use super::topic_keys as keys;
 use super::value::Value;
 use super::values::Values;
@@ -251,9 +251,9 @@ impl LogConfig {
     /// Applies `klog.dir.max.bytes`, and a `retention.bytes` that refuses appends.
     pub(super) fn fit_limits(&mut self, dir_max_bytes: Option<u64>) {
         let refuses = self.on_full == Some(OnFull::Refuse) && self.cleanup_policy.delete;
-        self.refuses_above = self
-            .retention_bytes
-            .filter(|_| refuses && self.rules.size.is_none());
+        // Whoever appends names the log, so the limit holds for an unmanaged one too.
+        let applies = matches!(self.rules.size, None | Some(Suspension::Unmanaged));
+        self.refuses_above = self.retention_bytes.filter(|_| refuses && applies);
         if let Some(limit) = dir_max_bytes.into_iter().chain(self.refuses_above).min() {
             self.segment_bytes_max = segment_bytes_within(limit);
         }

@@ -263,7 +263,7 @@ impl FileSystem for RealFs {
             path: path.into(),
         };
         let held = file.len()?;
-        if len <= held {
+        if len < held || len == 0 {
             return file.set_len(len);
         }
         match platform::allocate(&file.file, len) {

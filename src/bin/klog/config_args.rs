@@ -41,7 +41,7 @@ pub(crate) fn resolve_for_deletion(
     finish_for(set, &files, &args.dir, OtherNode::Refuse)
 }
 
-/// As [`resolve_for_deletion`] if `klog.retention.on.roll` is set, otherwise as [`resolve`].
+/// As [`resolve_for_deletion`] if `klog.retention.on.roll` or `klog.dir.max.bytes` is set, otherwise as [`resolve`].
 pub(crate) fn resolve_for_append(
     args: &DirArgs,
     named: &TopicPartition,
@@ -49,7 +49,7 @@ pub(crate) fn resolve_for_append(
     let set = ConfigSet::broker_for(Purpose::Command);
     let (set, files) = read(set, &args.config, Some(named))?;
     let config = finish(&set)?;
-    if config.broker.retention_on_roll {
+    if config.broker.retention_on_roll || config.broker.dir_max_bytes.is_some() {
         return finish_for(set, &files, &args.dir, OtherNode::Refuse);
     }
     Ok(config)

@@ -16,6 +16,8 @@ pub(crate) const FILE: &str = "klog.reserve";
 /// Enough for a first commit, which creates the offsets log, and for the commits until that is compacted.
 const BLOCKS_MIN: u64 = 32;
 const BYTES_MAX: u64 = 256 << 10;
+/// What an append may write beside its batch.
+const ROLL_BLOCKS: u64 = 8;
 
 /// Its length has not been checked since the directory was opened.
 const UNKNOWN: u8 = 0;
@@ -88,8 +90,10 @@ impl Reserve {
     /// Grows the file as far as the disk allows. Fails with NO_SPACE if it is still short.
     pub(super) fn refill(&self) -> Result<()> {
         let _resizing = self.resizing.lock();
-        let mut held = self.len();
-        if held == self.bytes {
+        let found = self.fs.stat(&self.path);
+        let (mut held, allocated) = found.map_or((0, 0), |stat| (stat.len, stat.allocated));
+        // A copy of the directory may have made it sparse.
+        if held == self.bytes && allocated >= held {
             self.state.store(WHOLE, SeqCst);
             return Ok(());
         }
@@ -122,7 +126,7 @@ impl Reserve {
         let held = self.len();
         match self
             .fs
-            .allocate(&self.path, held + bytes + self.block_bytes)
+            .allocate(&self.path, held + bytes + ROLL_BLOCKS * self.block_bytes)
         {
             Err(e) if is_disk_full(&e) => Err(e),
             Err(_) => Ok(()),
