@@ -276,7 +276,7 @@ impl World {
     pub(super) fn flood(&mut self, log: usize) -> Checked {
         for size in [350, 1]
             .into_iter()
-            .filter(|_| self.has(Mode::SmallDisks))
+            .filter(|_| self.has(Mode::SmallDisks) || self.has(Mode::DirLimit))
             .collect::<Vec<_>>()
         {
             self.running.refusal = None;

@@ -19,7 +19,7 @@ macro_rules! features {
 features! {
     Append, Idempotence, Transaction, Cursor, Follower, Group, Retention, OnRoll, Compaction, DeleteRecords, Configuration,
     Truncation, Move, Deletion, Backup, Restore, Verify, Restart, Kill, PowerCut, FullDisk, Descriptors, IoError, Corruption,
-    Tick, Overlap,
+    Tick, Overlap, SizeLimit,
 }
 
 impl Feature {

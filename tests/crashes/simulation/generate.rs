@@ -7,11 +7,12 @@ use crate::crash::Random;
 const STEPS: usize = 70;
 
 /// The values of each topic key, the first being its initial one.
-pub(super) const TOPIC_KEYS: [(&str, &[&str]); 9] = [
+pub(super) const TOPIC_KEYS: [(&str, &[&str]); 10] = [
     ("cleanup.policy", &["delete", "compact", "compact,delete"]),
     ("retention.ms", &["-1", "1000", "600000"]),
     ("retention.bytes", &["-1", "800", "3000"]),
     ("klog.retention.groups", &["", "g", "g,h"]),
+    ("klog.on.full", &["delete", "refuse"]),
     ("internal.segment.bytes", &["1200", "500", "4000"]),
     ("index.interval.bytes", &["150", "0", "4096"]),
     ("compression.type", &["producer", "lz4"]),
@@ -60,6 +61,7 @@ impl Generator {
         modes.extend(self.has(Feature::Tick).then_some(Mode::Ticks));
         modes.extend(self.has(Feature::OnRoll).then_some(Mode::OnRoll));
         modes.extend((self.has(Feature::FullDisk) && self.flag()).then_some(Mode::SmallDisks));
+        modes.extend((self.has(Feature::SizeLimit) && self.flag()).then_some(Mode::DirLimit));
         modes
     }
 
@@ -71,6 +73,7 @@ impl Generator {
                 let is_wanted = match key {
                     "cleanup.policy" => self.has(Feature::Compaction),
                     "retention.ms" | "retention.bytes" => self.has(Feature::Retention),
+                    "klog.on.full" => self.has(Feature::SizeLimit),
                     _ => self.flag(),
                 };
                 if is_wanted && value != values[0] {
@@ -135,7 +138,7 @@ impl Generator {
             Feature::Retention | Feature::Compaction | Feature::Tick | Feature::Backup => 5,
             Feature::Truncation | Feature::DeleteRecords | Feature::FullDisk => 4,
             Feature::Move | Feature::Idempotence | Feature::Descriptors => 3,
-            Feature::Deletion | Feature::Restore | Feature::Corruption => 1,
+            Feature::Deletion | Feature::Restore | Feature::Corruption | Feature::SizeLimit => 1,
             Feature::OnRoll | Feature::Overlap | Feature::IoError => 0,
             _ => 2,
         };
@@ -217,6 +220,7 @@ impl Generator {
             Feature::FullDisk if flag => Op::Free,
             Feature::FullDisk if rare => Op::Flood(log),
             Feature::FullDisk => Op::Fill(self.random.below(3)),
+            Feature::SizeLimit => Op::Flood(log),
             Feature::Descriptors => Op::Descriptors(!self.random.one_in(3)),
             Feature::Corruption => {
                 Op::Corrupt(if rare { LOGS } else { log }, self.random.below(101), flag)

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 
-use klog::io::{EntryKind, FileOperation, FileWatch, WatchedFs};
+use klog::io::{EntryKind, FileOperation, FileWatch, Volume, WatchedFs};
 use klog::{Error, FileSystem, SimFs};
 use parking_lot::Mutex;
 
@@ -14,6 +14,10 @@ use super::gate::Gate;
 pub(super) const VOLUMES: [&str; 3] = ["/a", "/b", "/backup"];
 pub(super) const BACKUP: usize = 2;
 pub(super) const SMALL_DISK_BYTES: u64 = 24_000;
+/// Small blocks scale the reserve and the headroom down to these disks.
+const BLOCK_BYTES: u64 = 128;
+/// The lowest limit that such blocks allow.
+pub(super) const DIR_LIMIT_BYTES: u64 = 256 * BLOCK_BYTES;
 /// A process that makes more file system calls in one operation is stuck.
 const CALLS_MAX: u64 = 100_000;
 
@@ -122,6 +126,13 @@ impl Machine {
         self.disk.bytes_used_below(Path::new(VOLUMES[volume]))
     }
 
+    /// The bytes of the files that have a name in a volume, in whole blocks.
+    pub(super) fn du(&self, volume: usize) -> u64 {
+        let files = self.disk.files_below(Path::new(VOLUMES[volume]));
+        let blocks = |bytes: &[u8]| (bytes.len() as u64).next_multiple_of(BLOCK_BYTES);
+        files.iter().map(|(_, bytes)| blocks(bytes)).sum()
+    }
+
     /// Lets another program take the free space of a volume.
     pub(super) fn fill(&mut self, volume: usize) {
         self.capacities[volume] = self.capacities[volume].min(self.bytes_used(volume));
@@ -155,6 +166,10 @@ impl Machine {
     }
 
     fn apply_capacities(&self) {
+        self.disk.set_volume(Volume {
+            bytes: self.size,
+            block_bytes: BLOCK_BYTES,
+        });
         for (volume, capacity) in VOLUMES.iter().zip(self.capacities) {
             self.disk.set_capacity_below(Path::new(volume), capacity);
         }

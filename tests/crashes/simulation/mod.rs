@@ -10,6 +10,7 @@ mod coverage;
 mod gate;
 mod generate;
 mod interrupted;
+mod limits;
 mod machine;
 mod model;
 mod observe;

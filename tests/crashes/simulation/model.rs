@@ -119,6 +119,11 @@ impl Config {
         limit.filter(|&limit| limit >= 0 && self.has_policy("delete"))
     }
 
+    /// Whether `retention.bytes` refuses appends.
+    pub(super) fn refuses(&self) -> bool {
+        self.0["klog.on.full"] == "refuse" && self.limit("retention.bytes").is_some()
+    }
+
     /// Whether `klog.retention.groups` keeps a record. `consumed` has what each group has passed.
     fn holds(&self, entry: &Entry, consumed: &[Ids]) -> bool {
         let is_waiting = |(group, consumed): (&&str, &Ids)| {
@@ -126,6 +131,16 @@ impl Config {
         };
         GROUPS.iter().zip(consumed).any(is_waiting)
     }
+}
+
+/// How `klog.dir.max.bytes` may act on a log during a step.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Limit {
+    None,
+    /// Consumed records may be deleted, because the disk may be full.
+    Far,
+    /// The topic's choice applies too.
+    Near,
 }
 
 /// The lowest offsets that a group may have in a log.
@@ -279,15 +294,29 @@ impl LogModel {
     }
 
     /// Marks the records that retention may delete under `config`, by raising `expired_below`.
-    pub(super) fn allow_retention(&mut self, config: &Config, consumed: &[Ids], now: i64) {
+    pub(super) fn allow_retention(
+        &mut self,
+        config: &Config,
+        consumed: &[Ids],
+        now: i64,
+        dir_limit: Limit,
+    ) {
+        let deletes = config.has_policy("delete");
+        let gives_way = deletes && dir_limit == Limit::Near && config.0["klog.on.full"] == "delete";
+        let frees_consumed = deletes
+            && (dir_limit > Limit::None || config.refuses())
+            && !config.0["klog.retention.groups"].is_empty();
         let mut bytes_after: u64 = self.entries.range(self.start..).map(|(_, e)| e.bytes).sum();
         let mut below = self.end;
         for (&offset, entry) in self.entries.range(self.start..) {
             bytes_after -= entry.bytes;
-            let is_beyond_size = |limit: i64| bytes_after >= limit.unsigned_abs();
+            let is_beyond_size =
+                |limit: i64| !config.refuses() && bytes_after >= limit.unsigned_abs();
             let is_old = |limit| now - entry.timestamp > limit && !config.holds(entry, consumed);
             if offset >= self.deletable_below.max(self.expired_below)
                 && entry.is_due(Isolation::LogEnd)
+                && !gives_way
+                && (!frees_consumed || config.holds(entry, consumed))
                 && !config.limit("retention.bytes").is_some_and(is_beyond_size)
                 && !config.limit("retention.ms").is_some_and(is_old)
             {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use klog::{ErrorKind, Isolation, Log, Offset};
 
 use super::machine::VOLUMES;
-use super::model::{Config, Entry, LogModel};
+use super::model::{Config, Entry, Limit, LogModel};
 use super::reads::scan;
 use super::rules::{Checked, Rule};
 use super::script::{Class, LOGS, Mode, Op};
@@ -46,14 +46,21 @@ impl World {
     pub(super) fn allow_deletions(&mut self) {
         let compacts = |op: &Op| matches!(op, Op::Compact(..) | Op::Tick);
         let (now, compacts) = (self.now(), self.running.ops.iter().any(compacts));
+        let limits = self.limits();
         for (log, model) in self.logs.iter_mut().enumerate() {
             let Some(model) = model else { continue };
+            // A move that this step interrupts may have changed the directory.
+            let limit = if self.running.ops.len() > 1 {
+                limits[0].max(limits[1])
+            } else {
+                limits[model.dir]
+            };
             self.doubts[log].was_corrupt |= model.has_corruption();
             for config in &self.configs[topic_of(log)] {
-                if compacts {
+                if compacts || limit == Limit::Near {
                     model.allow_compaction(config, &self.consumed, now);
                 }
-                model.allow_retention(config, &self.consumed, now);
+                model.allow_retention(config, &self.consumed, now, limit);
             }
         }
         self.backups.note_versions(&self.running.ops, &self.logs);
@@ -262,7 +269,7 @@ impl World {
             | Op::IoError => true,
             _ => op.class() == Class::Alone,
         };
-        if self.running.ops.iter().any(may_rewrite) {
+        if self.running.ops.iter().any(may_rewrite) || self.limits().contains(&Limit::Near) {
             self.with_descriptors(Self::check_contents)?;
         }
         self.check_backup()?;

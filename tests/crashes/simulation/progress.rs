@@ -4,7 +4,7 @@ use std::path::Path;
 
 use super::machine::VOLUMES;
 use super::rules::{Checked, Rule};
-use super::script::{CURSORS, GROUPS, LOGS, Op, Records, Via};
+use super::script::{CURSORS, GROUPS, LOGS, Mode, Op, Records, Via};
 use super::world::World;
 
 /// How often a call is tried, with upkeep in between.
@@ -102,7 +102,12 @@ impl World {
                 self.run_upkeep()?;
             }
         }
-        let text = format!("{op:?} keeps failing: {:?}", errors.last().unwrap());
+        let files = self.machine.disk.files_below(Path::new("/"));
+        let mut largest = Vec::from_iter(files.iter().map(|(path, bytes)| (bytes.len(), path)));
+        largest.sort_by(|a, b| b.cmp(a));
+        largest.truncate(8);
+        let error = errors.last().unwrap();
+        let text = format!("{op:?} keeps failing: {error:?}; the largest files are {largest:?}");
         self.tolerate(Rule::Progress.broken(text))?;
         self.machine.enlarge();
         self.step(op)
@@ -123,7 +128,7 @@ impl World {
                 .iter()
                 .find(|mark| name.contains(*mark) && !is_roll_marker)
             {
-                let ticks = if self.has(super::script::Mode::Ticks) {
+                let ticks = if self.has(Mode::Ticks) {
                     "with"
                 } else {
                     "without"
@@ -133,9 +138,12 @@ impl World {
                 *segments.entry(path.parent().unwrap()).or_default() += 1;
             }
         }
+        // Under the limit, a segment is too small for all committed offsets.
+        let is_split =
+            |dir: &Path| self.has(Mode::DirLimit) && dir.ends_with("__consumer_offsets-0");
         for (dir, count) in segments
             .into_iter()
-            .filter(|(_, count)| *count > SEGMENTS_MAX)
+            .filter(|(dir, count)| *count > SEGMENTS_MAX + usize::from(is_split(dir)))
         {
             problems.push(format!("{} has {count} segments", dir.display()));
         }

@@ -14,13 +14,14 @@ use super::rules::{Checked, Rule};
 use super::script::{LOGS, Mode};
 use super::world::{Outcome, Program, World, partition};
 
-const MODE_KEYS: [(Mode, &str, &str); 7] = [
+const MODE_KEYS: [(Mode, &str, &str); 8] = [
     (Mode::OnRoll, "klog.retention.on.roll", "true"),
     (Mode::Salvage, "klog.on.corruption", "salvage"),
     (Mode::Mmap, "klog.read.mmap", "true"),
     (Mode::FewFiles, "klog.max.open.files", "8"),
     (Mode::DeferRolls, "klog.roll.defer.min.bytes", "0"),
     (Mode::RollByTime, "log.roll.ms", "60000"),
+    (Mode::DirLimit, "klog.dir.max.bytes", "32768"),
     (Mode::NoDeleteDelay, "log.segment.delete.delay.ms", "0"),
 ];
 
@@ -103,6 +104,7 @@ impl World {
             }
             let (process, fs) = self.machine.spawn();
             self.owner = Program {
+                bytes_max: self.bytes_max(),
                 process: Arc::clone(&process),
                 ..Program::default()
             };

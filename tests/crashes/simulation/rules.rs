@@ -86,8 +86,6 @@ const fn known(name: &'static str, rule: Rule, words: &'static [&'static str]) -
 
 #[rustfmt::skip]
 const KNOWN: &[Known] = &[
-    known("a commit or a configuration change needs space", Rule::Progress, &["keeps failing", "NO_SPACE"]),
-    known("an append whose sync lacks space or descriptors is stored", Rule::FailedIsAbsent, &["stored despite"]),
     // As in Kafka, a load drops the snapshots at or below the log start offset, while a running log keeps its producers. So two
     // managers can stop a committed read at different offsets.
     known("a load forgets an open transaction whose records were deleted", Rule::Agreement, &["partly deleted open transaction"]),

@@ -28,6 +28,8 @@ pub(super) enum Mode {
     NoDeleteDelay,
     /// Each log directory, and the backup, has a small volume of its own.
     SmallDisks,
+    /// `klog.dir.max.bytes`.
+    DirLimit,
 }
 
 /// How records are appended.
@@ -64,7 +66,7 @@ pub(super) enum Op {
     Retry(usize),
     /// Commits or aborts the transaction of a producer.
     EndTransaction(usize, i64, bool),
-    /// Appends until the small disk is full.
+    /// Appends until the small disk is full or the limit is reached.
     Flood(usize),
     Roll(usize),
     Flush(usize),

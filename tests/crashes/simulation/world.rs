@@ -48,6 +48,8 @@ pub(super) struct Program {
     pub(super) must_reopen: bool,
     /// A call with several steps has failed, after which a log may have to be reopened.
     pub(super) may_be_halfway: bool,
+    /// The most bytes that it may store in each log directory.
+    pub(super) bytes_max: [u64; 2],
 }
 
 /// The faults that have occurred during a step.
@@ -69,6 +71,8 @@ pub(super) struct Running {
     /// How many inner operations have run.
     pub(super) inner_count: usize,
     pub(super) faults: Faults,
+    /// The log that the running call appends to.
+    pub(super) appends_to: Option<usize>,
     /// The last error that was excused.
     pub(super) refusal: Option<Error>,
 }
@@ -126,6 +130,7 @@ impl World {
         let mut summary = Summary::default();
         let features = &mut summary.used.features;
         features.extend(has(Mode::OnRoll).then_some(Feature::OnRoll));
+        features.extend(has(Mode::DirLimit).then_some(Feature::SizeLimit));
         Self {
             modes: modes.to_vec(),
             machine: Machine::new(if has(Mode::SmallDisks) {
@@ -225,6 +230,11 @@ impl World {
         } else {
             self.observe(Loss::Nothing)?;
         }
+        let faults = &self.running.faults;
+        // An append does not fail with the compaction that it runs.
+        self.owner.may_be_halfway |=
+            self.may_free_space() && (faults.no_space || faults.no_descriptors || faults.io_error);
+        self.check_limit()?;
         self.end_step()
     }
 
@@ -352,6 +362,9 @@ impl World {
             {
                 Ok(Outcome::Unknown)
             }
+            _ if self.explains_refusal(self.running.appends_to, &error) => {
+                Ok(Outcome::Refused(error))
+            }
             _ if is_expected(self, &error) => Ok(Outcome::Refused(error)),
             _ => {
                 self.tolerate(Rule::NoFalseAlarm.broken(format!("{error:?}")))?;
@@ -407,7 +420,16 @@ impl World {
             let outer = Feature::of(self.running.ops[0]);
             used.overlaps.insert((outer, Feature::of(op)));
         }
-        self.dispatch(op)
+        let appends_to = match op {
+            Op::Append(log, ..) | Op::Retry(log) | Op::EndTransaction(log, ..) | Op::Flood(log) => {
+                Some(log)
+            }
+            _ => None,
+        };
+        let outer = std::mem::replace(&mut self.running.appends_to, appends_to);
+        let checked = self.dispatch(op);
+        self.running.appends_to = outer;
+        checked
     }
 
     fn dispatch(&mut self, op: Op) -> Checked {
