@@ -86,7 +86,9 @@ impl World {
     fn run_upkeep(&mut self) -> Checked {
         (0..LOGS).try_for_each(|log| self.step(Op::Retain(log)))?;
         self.step(Op::Wait(700_000))?;
-        self.step(Op::Tick)
+        self.step(Op::Tick)?;
+        // On a real disk a thread releases the removed files of an idle read-only manager. Here a refresh does.
+        self.followed(0).map(drop)
     }
 
     /// Repeats an operation until it succeeds.
