@@ -1,7 +1,7 @@
 /*
  * One path, so many times: for a count of its instructions (tests/run/counted). The work is the same in every run.
  *
- * Usage: counted DIR append|append_one|encode|scan|read|time|time_many|clean|recover|open TIMES
+ * Usage: counted DIR append|append_one|limited|encode|scan|read|time|time_many|clean|recover|open TIMES
  */
 #include <stdio.h>
 #include <stdlib.h>
@@ -16,6 +16,7 @@
 #define MANY 100
 
 static const char *dir;
+static int is_limited;
 static klog_manager manager;
 static klog_error err = KLOG_INIT(klog_error);
 static char keys[LOT][16];
@@ -69,6 +70,10 @@ static void open_manager(void) {
     must(klog_config_create(KLOG_CONFIG_BROKER, &config, &err));
     must(klog_config_set_topic(config, "compacted", KLOG_NTS, "cleanup.policy", KLOG_NTS, "compact", KLOG_NTS, &err));
     must(klog_config_set(config, "num.recovery.threads.per.data.dir", KLOG_NTS, "1", KLOG_NTS, &err));
+    if (is_limited) {
+        must(klog_config_load(config, "klog.dir.max.bytes=1000000000\nlog.retention.bytes=500000000\nklog.on.full=refuse\n",
+                              KLOG_NTS, &err));
+    }
     options.dirs = &dir;
     options.dir_count = 1;
     options.flags = KLOG_OPEN_CREATE_DIRS;
@@ -129,7 +134,7 @@ static void work(const char *what, klog_log log) {
 
     if (strcmp(what, "append") == 0) {
         append(log);
-    } else if (strcmp(what, "append_one") == 0) {
+    } else if (strcmp(what, "append_one") == 0 || is_limited) {
         must(klog_append_one(log, keys[0], 14, value, sizeof value, TIME, NULL, &err));
     } else if (strcmp(what, "encode") == 0) {
         must(klog_encode(records, LOT, NULL, 0, buffer, sizeof buffer, &needed, &err));
@@ -177,6 +182,7 @@ int main(int argc, char **argv) {
         return 2;
     }
     dir = argv[1];
+    is_limited = strcmp(argv[2], "limited") == 0;
     make_records();
     open_manager();
     log = prepare(argv[2]);
