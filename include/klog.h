@@ -949,7 +949,7 @@ inline Struct klog_init() {
 /**
  * Identifies the struct layouts and constants of this header, for klog_abi_check.
  */
-#define KLOG_LAYOUT_HASH 2865642932060465720
+#define KLOG_LAYOUT_HASH 6834528850058539822
 
 /**
  * The result of a call: KLOG_OK or a KLOG_ERR_ constant.
@@ -3043,6 +3043,17 @@ klog_status klog_cursor_position(klog_cursor cursor,
                                  klog_error *err);
 
 /**
+ * Returns how many offsets klog_cursor_resume skipped because retention had deleted the group's position. A group in
+ * klog.retention.groups that has never committed counts from offset 0. For any other cursor the count is 0.
+ *
+ * Thread class T1 (one thread at a time), cost class C1 (no I/O). count is required; err is nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_cursor_skipped(klog_cursor cursor,
+                                uint64_t *count,
+                                klog_error *err);
+
+/**
  * Returns the record at offset or, with KLOG_OFFSET_LAST, the last record, without waiting. It is valid until the next
  * call on the cursor, which continues after it. Returns KLOG_ERR_END at the log end, and if the record was compacted
  * away or is hidden by the cursor's options. Returns KLOG_ERR_OFFSET_OUT_OF_RANGE outside the log.
@@ -3123,7 +3134,8 @@ klog_status klog_group_list(klog_manager manager,
 
 /**
  * Like klog_cursor_open, but starts at a group's committed offset. reset is the KLOG_RESET_ constant that applies if
- * the group has none, or retention has deleted it. Reading commits nothing: call klog_group_commit.
+ * the group has none, or retention has deleted it; klog_cursor_skipped then returns how many offsets it has lost.
+ * Reading commits nothing: call klog_group_commit.
  *
  * Thread class T2 (thread-safe, serialized), cost class C2 (page cache I/O); C3 (may block on disk I/O) for the first
  * call, which replays __consumer_offsets. opts and err are nullable; group and out are required; out is null on
@@ -3789,11 +3801,11 @@ klog_status klog_metric_describe(uint32_t index,
 /**
  * Reads all metrics, in the order of klog_metric_describe, and writes their number to *count. With a log, each value
  * has the narrowest available scope: log, topic, directory or manager. With a null log (id 0), values are summed over
- * the manager, except that RetentionSizeInPercent is the maximum. Returns KLOG_ERR_UNKNOWN_TOPIC_OR_PARTITION for a
- * deleted log or one of another manager.
+ * the manager, except that RetentionSizeInPercent is the maximum. Lag is that of the slowest group. Returns
+ * KLOG_ERR_UNKNOWN_TOPIC_OR_PARTITION for a deleted log or one of another manager.
  *
- * Thread class T0 (thread-safe), cost class C1 (no I/O) or, while a log is uncleanable, C2 (page cache I/O). values is
- * required unless cap is 0; count and err are nullable.
+ * Thread class T0 (thread-safe), cost class C2 (page cache I/O); C3 (may block on disk I/O) for the first call, which
+ * replays __consumer_offsets. values is required unless cap is 0; count and err are nullable.
  */
 KLOG_NODISCARD
 klog_status klog_metrics_read(klog_manager manager,
@@ -3804,11 +3816,27 @@ klog_status klog_metrics_read(klog_manager manager,
                               klog_error *err);
 
 /**
+ * Lists every value with its labels, such as topic, partition and group: the index for klog_metric_describe TAB value,
+ * then TAB name TAB text for each label, then LF. Texts are escaped as in klog_manager_report. With a log, lists only
+ * the values of its topic and partition; a null log (id 0) lists all. The list can grow between calls.
+ *
+ * Thread class T0 (thread-safe), cost class C2 (page cache I/O); C3 (may block on disk I/O) for the first call, which
+ * replays __consumer_offsets. buf may be null with cap 0; needed and err are nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_metrics_list(klog_manager manager,
+                              klog_log only,
+                              char *buf,
+                              size_t cap,
+                              size_t *needed,
+                              klog_error *err);
+
+/**
  * Returns all metrics as text; format must be KLOG_METRICS_OPENMETRICS. *needed is the size including the NUL. The
  * text can grow between calls, so allocate some extra space.
  *
- * Thread class T0 (thread-safe), cost class C1 (no I/O) or, while a log is uncleanable, C2 (page cache I/O). buf may
- * be null with cap 0; needed and err are nullable.
+ * Thread class T0 (thread-safe), cost class C2 (page cache I/O); C3 (may block on disk I/O) for the first call, which
+ * replays __consumer_offsets. buf may be null with cap 0; needed and err are nullable.
  */
 KLOG_NODISCARD
 klog_status klog_metrics_text(klog_manager manager,

@@ -234,6 +234,12 @@ public:
             return klog_metrics_text(raw(), KLOG_METRICS_OPENMETRICS, buf, cap, needed, err);
         });
     }
+    /** Lists every value with its labels, or those of one log's topic and partition, as klog_metrics_list does. */
+    Result<std::string> metrics_list(const Log *only = nullptr) const {
+        return detail::call_for_text([&](char *buf, std::size_t cap, std::size_t *needed, klog_error *err) {
+            return klog_metrics_list(raw(), raw_of(only), buf, cap, needed, err);
+        });
+    }
     /** Returns the metrics of one log or of the manager, in the order of klog_metric_describe. */
     Result<std::vector<std::uint64_t>> metrics(const Log *only = nullptr) const {
         std::vector<std::uint64_t> values;

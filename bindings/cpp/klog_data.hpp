@@ -148,6 +148,11 @@ public:
         return detail::call_for(std::int64_t{-1},
                                 [&](std::int64_t *out, klog_error *err) { return klog_cursor_position(raw(), out, err); });
     }
+    /** How many offsets Log::resume skipped because retention had deleted the group's position. */
+    Result<std::uint64_t> skipped() const {
+        return detail::call_for(std::uint64_t{0},
+                                [&](std::uint64_t *out, klog_error *err) { return klog_cursor_skipped(raw(), out, err); });
+    }
     /** The result of the last read: the next offset and the log's offsets. */
     const klog_read_result &result() const noexcept { return result_; }
     Result<void> close() noexcept { return close_now(); }

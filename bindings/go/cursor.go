@@ -46,6 +46,7 @@ type Cursor struct {
 	record Record
 	// Manager.truncations when the buffer was last known to be valid.
 	truncations uint64
+	skipped     int64
 }
 
 // Cursor opens a cursor at an offset, which may be inside a batch. The first Next checks the offset.
@@ -78,6 +79,10 @@ func (l *Log) newCursor(c C.klog_cursor, from int64, opts *ReadOptions, buf []by
 	cursor.cleanup = guard(cursor, &l.manager.handles, uint64(c.id))
 	return cursor
 }
+
+// Skipped returns how many offsets Log.Resume skipped because retention had deleted the group's position. A group in
+// klog.retention.groups that has never committed counts from offset 0. For any other cursor it is 0.
+func (c *Cursor) Skipped() int64 { return c.skipped }
 
 // position is where a cursor is after it was moved to an offset. Only the library knows what a negative one stands for.
 func position(c C.klog_cursor, offset int64) int64 {

@@ -22,6 +22,7 @@ const (
 )
 
 // Resume opens a cursor at a consumer group's committed offset. Reading commits nothing: call CommitOffset.
+// If retention has deleted that offset, Cursor.Skipped tells how many the group has lost.
 func (l *Log) Resume(group string, reset Reset, opts *ReadOptions) (*Cursor, error) {
 	defer runtime.KeepAlive(l)
 	at, size := chars(group)
@@ -31,7 +32,12 @@ func (l *Log) Resume(group string, reset Reset, opts *ReadOptions) (*Cursor, err
 	if status := C.klog_cursor_resume(l.c, at, size, C.uint32_t(reset), &with, &c, &err); status != C.KLOG_OK {
 		return nil, l.failed(status, &err)
 	}
-	return l.newCursor(c, -1, opts, nil), nil
+	cursor := l.newCursor(c, -1, opts, nil)
+	var skipped C.uint64_t
+	// It fails only if the log is gone, which the next read reports.
+	C.klog_cursor_skipped(c, &skipped, nil)
+	cursor.skipped = int64(skipped)
+	return cursor, nil
 }
 
 // CommitOffset stores the next offset that a group will read: that of the last processed record plus one. Fsync also

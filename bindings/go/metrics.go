@@ -4,7 +4,9 @@ package klog
 import "C"
 
 import (
+	"cmp"
 	"runtime"
+	"strconv"
 	"sync"
 )
 
@@ -67,6 +69,33 @@ func metrics(m *Manager, only C.klog_log) ([]Metric, error) {
 		all[i].Value = uint64(values[i])
 	}
 	return all, nil
+}
+
+// MetricSample is the value of a metric for one directory, topic, partition or group.
+type MetricSample struct {
+	Metric
+	// Labels are those of the OpenMetrics text, such as "topic", "partition" and "group".
+	Labels map[string]string
+}
+
+// MetricSamples returns every value with its labels. Unlike Metrics, it adds nothing up.
+func (m *Manager) MetricSamples() ([]MetricSample, error) {
+	listed, err := text(func(buf *C.char, size C.size_t, needed *C.size_t, err *C.klog_error) C.klog_status {
+		return C.klog_metrics_list(m.c, C.klog_log{}, buf, size, needed, err)
+	})
+	var all []MetricSample
+	for _, line := range lines(listed) {
+		of := fields(line)
+		index, _ := strconv.Atoi(of[0])
+		sample := MetricSample{described()[index], map[string]string{}}
+		sample.Value, _ = strconv.ParseUint(of[1], 10, 64)
+		for i := 2; i+1 < len(of); i += 2 {
+			// Here "-" is a name, not a missing field.
+			sample.Labels[of[i]] = cmp.Or(of[i+1], "-")
+		}
+		all = append(all, sample)
+	}
+	return all, err
 }
 
 // MetricsText returns all metrics in the OpenMetrics text format.

@@ -152,6 +152,23 @@ func TestAGroupResumes(t *testing.T) {
 	expectEqual(t, must[int32](t)(klog.PartitionForKey([]byte("abc"), 1000)), 107)
 }
 
+func TestLossAndLagAreNumbers(t *testing.T) {
+	manager := opened(t, nil)
+	log := appendValues(t, logOf(t, manager, nil), "a", "b", "c", "d")
+	expectError(t, errors.Join(log.CommitOffset("a\tb", 1, klog.PageCache), log.CommitOffset("-", 4, klog.PageCache)), nil)
+	var lags []string
+	for _, sample := range must[[]klog.MetricSample](t)(manager.MetricSamples()) {
+		if sample.Name == "klog:type=Group,name=Lag" {
+			lags = append(lags, fmt.Sprint(sample.Labels, sample.Value))
+		}
+	}
+	expectEqual(t, fmt.Sprint(lags), "[map[group:- partition:0 topic:orders] 0 map[group:a\tb partition:0 topic:orders] 3]")
+	must[int64](t)(log.DeleteRecords(3))
+	cursor := must[*klog.Cursor](t)(log.Resume("a\tb", klog.ResetEarliest, nil))
+	defer cursor.Close()
+	expectEqual(t, cursor.Skipped(), 2)
+}
+
 func TestAReadOnlyLogIsFollowedWithoutRefresh(t *testing.T) {
 	dir := t.TempDir()
 	owner := appendValues(t, openedAt(t, dir, false), "0")

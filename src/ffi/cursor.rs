@@ -413,6 +413,28 @@ pub extern "C" fn klog_cursor_position(
     })
 }
 
+/// Returns how many offsets klog_cursor_resume skipped because retention had deleted the group's position. A group in
+/// klog.retention.groups that has never committed counts from offset 0. For any other cursor the count is 0.
+///
+/// Thread class T1 (one thread at a time), cost class C1 (no I/O). count is required; err is nullable.
+#[unsafe(no_mangle)]
+#[must_use]
+pub extern "C" fn klog_cursor_skipped(
+    cursor: klog_cursor,
+    count: *mut u64,
+    err: *mut klog_error,
+) -> klog_status {
+    guard("klog_cursor_skipped", err, |call| {
+        check_required(count, "count")?;
+        handles::with_cursor(call, cursor, |open, _| {
+            open.log.check_open()?;
+            // SAFETY: not null, and the header requires a uint64_t there.
+            unsafe { count.write_unaligned(open.cursor.skipped()) };
+            Ok(())
+        })
+    })
+}
+
 /// Returns the record at offset or, with KLOG_OFFSET_LAST, the last record, without waiting. It is valid until the next
 /// call on the cursor, which continues after it. Returns KLOG_ERR_END at the log end, and if the record was compacted
 /// away or is hidden by the cursor's options. Returns KLOG_ERR_OFFSET_OUT_OF_RANGE outside the log.

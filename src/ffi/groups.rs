@@ -128,7 +128,8 @@ pub extern "C" fn klog_group_list(
 }
 
 /// Like klog_cursor_open, but starts at a group's committed offset. reset is the KLOG_RESET_ constant that applies if
-/// the group has none, or retention has deleted it. Reading commits nothing: call klog_group_commit.
+/// the group has none, or retention has deleted it; klog_cursor_skipped then returns how many offsets it has lost.
+/// Reading commits nothing: call klog_group_commit.
 ///
 /// Thread class T2 (thread-safe, serialized), cost class C2 (page cache I/O); C3 (may block on disk I/O) for the first
 /// call, which replays __consumer_offsets. opts and err are nullable; group and out are required; out is null on

@@ -8,13 +8,13 @@ use parking_lot::Mutex;
 
 use super::args::{check_output, check_required, copy_growable, give_array, give_text, path};
 use super::constants::*;
-use super::guard::guard;
+use super::guard::{Call, guard};
 use super::handles::{self, Access};
 use super::manager::{absolute, lines};
 use super::types::{
     klog_error, klog_log, klog_manager, klog_metric, klog_open_progress, klog_status,
 };
-use crate::error::{Error, ErrorKind};
+use crate::error::{Error, ErrorKind, Result};
 use crate::io::fork::PerProcess;
 use crate::log::{Log, escape};
 use crate::manager::{DirOpening, LogOpening, OpenProgress};
@@ -57,11 +57,11 @@ pub extern "C" fn klog_metric_describe(
 
 /// Reads all metrics, in the order of klog_metric_describe, and writes their number to *count. With a log, each value
 /// has the narrowest available scope: log, topic, directory or manager. With a null log (id 0), values are summed over
-/// the manager, except that RetentionSizeInPercent is the maximum. Returns KLOG_ERR_UNKNOWN_TOPIC_OR_PARTITION for a
-/// deleted log or one of another manager.
+/// the manager, except that RetentionSizeInPercent is the maximum. Lag is that of the slowest group. Returns
+/// KLOG_ERR_UNKNOWN_TOPIC_OR_PARTITION for a deleted log or one of another manager.
 ///
-/// Thread class T0 (thread-safe), cost class C1 (no I/O) or, while a log is uncleanable, C2 (page cache I/O). values is
-/// required unless cap is 0; count and err are nullable.
+/// Thread class T0 (thread-safe), cost class C2 (page cache I/O); C3 (may block on disk I/O) for the first call, which
+/// replays __consumer_offsets. values is required unless cap is 0; count and err are nullable.
 #[unsafe(no_mangle)]
 #[must_use]
 pub extern "C" fn klog_metrics_read(
@@ -73,12 +73,7 @@ pub extern "C" fn klog_metrics_read(
     err: *mut klog_error,
 ) -> klog_status {
     guard("klog_metrics_read", err, |call| {
-        let named: Option<Arc<Log>> = match only.id {
-            0 => None,
-            _ => Some(handles::with_log(call, only, Access::Look, |open| {
-                Ok(Arc::clone(&open.log))
-            })?),
-        };
+        let named = named_log(call, only)?;
         let read = handles::with_manager(call, manager, Access::Look, |open| {
             metrics::read(&open.manager, named.as_ref())
         })?;
@@ -86,11 +81,43 @@ pub extern "C" fn klog_metrics_read(
     })
 }
 
+/// Lists every value with its labels, such as topic, partition and group: the index for klog_metric_describe TAB value,
+/// then TAB name TAB text for each label, then LF. Texts are escaped as in klog_manager_report. With a log, lists only
+/// the values of its topic and partition; a null log (id 0) lists all. The list can grow between calls.
+///
+/// Thread class T0 (thread-safe), cost class C2 (page cache I/O); C3 (may block on disk I/O) for the first call, which
+/// replays __consumer_offsets. buf may be null with cap 0; needed and err are nullable.
+#[unsafe(no_mangle)]
+#[must_use]
+pub extern "C" fn klog_metrics_list(
+    manager: klog_manager,
+    only: klog_log,
+    buf: *mut c_char,
+    cap: usize,
+    needed: *mut usize,
+    err: *mut klog_error,
+) -> klog_status {
+    guard("klog_metrics_list", err, |call| {
+        let named = named_log(call, only)?;
+        let samples = handles::with_manager(call, manager, Access::Look, |open| {
+            metrics::samples(&open.manager, named.as_ref())
+        })?;
+        let text = lines(samples.iter().map(|sample| {
+            let mut fields = vec![sample.metric.to_string(), sample.value.to_string()];
+            for (name, text) in &sample.labels {
+                fields.extend([(*name).to_owned(), escape(text)]);
+            }
+            fields.join("\t")
+        }));
+        give_text(&text, buf, cap, needed)
+    })
+}
+
 /// Returns all metrics as text; format must be KLOG_METRICS_OPENMETRICS. *needed is the size including the NUL. The
 /// text can grow between calls, so allocate some extra space.
 ///
-/// Thread class T0 (thread-safe), cost class C1 (no I/O) or, while a log is uncleanable, C2 (page cache I/O). buf may
-/// be null with cap 0; needed and err are nullable.
+/// Thread class T0 (thread-safe), cost class C2 (page cache I/O); C3 (may block on disk I/O) for the first call, which
+/// replays __consumer_offsets. buf may be null with cap 0; needed and err are nullable.
 #[unsafe(no_mangle)]
 #[must_use]
 pub extern "C" fn klog_metrics_text(
@@ -111,6 +138,16 @@ pub extern "C" fn klog_metrics_text(
             metrics::text(&open.manager)
         })?;
         give_text(&text, buf, cap, needed)
+    })
+}
+
+/// `None` for the null log.
+fn named_log(call: &Call, only: klog_log) -> Result<Option<Arc<Log>>> {
+    if only.id == 0 {
+        return Ok(None);
+    }
+    handles::with_log(call, only, Access::Look, |open| {
+        Ok(Some(Arc::clone(&open.log)))
     })
 }
 

@@ -108,7 +108,7 @@ impl Job {
     /// finding with the status CORRUPT_MESSAGE, and a harmless oddity is [`FindingKind::Ignored`].
     pub fn verify(fs: Arc<dyn FileSystem>, dir: &Path) -> Result<Self> {
         Self::start(fs, dir, |fs, dir| {
-            let verdict = verify(&**fs, dir, None)?;
+            let verdict = verify(&*super::pooled(fs), dir, None)?;
             let finding = |is_damage: bool, partition, text| Finding {
                 kind: if is_damage {
                     FindingKind::Failed

@@ -22,6 +22,7 @@ pub(crate) struct LogCounters {
     invalid_magic: AtomicU64,
     invalid_checksum: AtomicU64,
     invalid_offset_or_sequence: AtomicU64,
+    unread_deleted: AtomicU64,
     retention_percent: AtomicU64,
     read: ReadCounters,
 }
@@ -53,6 +54,8 @@ pub struct LogCounts {
     pub invalid_checksum_records: u64,
     /// Batches that claim impossible offsets or sequences.
     pub invalid_offset_or_sequence_records: u64,
+    /// Offsets that were deleted before a group in `klog.retention.groups` had committed past them.
+    pub unread_records_deleted: u64,
 }
 
 impl AddAssign for LogCounts {
@@ -65,6 +68,7 @@ impl AddAssign for LogCounts {
         self.invalid_magic_records += other.invalid_magic_records;
         self.invalid_checksum_records += other.invalid_checksum_records;
         self.invalid_offset_or_sequence_records += other.invalid_offset_or_sequence_records;
+        self.unread_records_deleted += other.unread_records_deleted;
     }
 }
 
@@ -93,6 +97,10 @@ impl LogCounters {
         ] {
             counter.fetch_add(count, Ordering::Relaxed);
         }
+    }
+
+    pub(super) fn deleted_unread(&self, offsets: u64) {
+        self.unread_deleted.fetch_add(offsets, Ordering::Relaxed);
     }
 
     /// A read gave bytes.
@@ -124,6 +132,7 @@ impl LogCounters {
             invalid_magic_records: of(&self.invalid_magic),
             invalid_checksum_records: of(&self.invalid_checksum),
             invalid_offset_or_sequence_records: of(&self.invalid_offset_or_sequence),
+            unread_records_deleted: of(&self.unread_deleted),
         }
     }
 }

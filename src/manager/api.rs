@@ -126,20 +126,20 @@ impl Manager {
     /// UNKNOWN_TOPIC_OR_PARTITION; running reads continue. Its files are removed after the default `file.delete.delay.ms`,
     /// by this manager or the one that opens the directory next; on a full disk, at once.
     pub fn delete_log(&self, partition: &TopicPartition) -> Result<()> {
-        self.sweep.after(self.lifecycle.delete_log(partition))
+        self.sweep().after(self.lifecycle.delete_log(partition))
     }
 
     /// As [`Self::delete_log`] for each of `partitions`, but writes each directory's checkpoints only once. If one of them has
     /// no log, none is deleted. Any other failure ends the call.
     pub fn delete_logs(&self, partitions: &[TopicPartition]) -> Result<()> {
-        self.sweep.after(self.lifecycle.delete_logs(partitions))
+        self.sweep().after(self.lifecycle.delete_logs(partitions))
     }
 
     /// Removes the directories of deleted logs whose delay has passed: the task `kafka-delete-logs`. Returns when the next one
     /// is due, or the first failure after trying all. The next call retries a failed removal.
     pub fn remove_deleted(&self) -> Result<Option<TimestampMs>> {
         self.context.check_writable()?;
-        let next = self.sweep.remove_logs(self.clock().monotonic())?;
+        let next = self.sweep().remove_logs(self.clock().monotonic())?;
         Ok(next.map(|due| wall_time(&**self.clock(), due)))
     }
 
@@ -153,7 +153,7 @@ impl Manager {
         to: &Path,
         go_on: impl FnMut() -> Result<()>,
     ) -> Result<()> {
-        self.sweep.after(self.lifecycle.move_log(log, to, go_on))
+        self.sweep().after(self.lifecycle.move_log(log, to, go_on))
     }
 
     /// Takes a partition over from another manager, for the broker that has its topic. The broker's empty log is replaced by
@@ -208,7 +208,7 @@ impl Manager {
     /// Writes the checkpoints of every directory now. Returns the first failure after trying all directories.
     pub fn checkpoint(&self) -> Result<()> {
         self.context.check_writable()?;
-        self.sweep.after(());
+        self.sweep().after(());
         self.dirs.checkpoint_all(Urgency::Now)
     }
 
@@ -223,7 +223,7 @@ impl Manager {
             self.context
                 .essential(|| self.compaction.compact_now(&offsets));
         }
-        self.sweep.after(());
+        self.sweep().after(());
         self.lifecycle.close()
     }
 
@@ -254,7 +254,7 @@ impl Manager {
     pub fn set_config(&self, changes: &ConfigSet) -> Result<()> {
         let changed = self.topics.set_config(changes);
         let _latest = self.topics.block_changes();
-        self.sweep.reconfigure(&self.config());
+        self.sweep().reconfigure(&self.config());
         changed
     }
 
@@ -291,7 +291,8 @@ impl Manager {
     /// One pass of retention: the task `kafka-log-retention`. Logs that are compacted are left to the cleaner, unmanaged ones
     /// left alone. Returns the first failure after trying all logs.
     pub fn retain_all(&self, pass: Pass) -> Result<Vec<Retained>> {
-        self.sweep.after_pass(pass, self.retention.retain_all(pass))
+        self.sweep()
+            .after_pass(pass, self.retention.retain_all(pass))
     }
 
     /// Retention of one log, whether managed or not. Its policy decides whether records are deleted by log start offset, size
@@ -307,14 +308,14 @@ impl Manager {
         for log in logs {
             self.topics.warn_about_built_in_age(log);
         }
-        self.sweep
+        self.sweep()
             .after_pass(pass, Ok(self.retention.retain_named(logs, pass)))
     }
 
     /// Durably truncates a log to `target`: see [`Log::truncate_to`]. Returns whether any record was removed.
     pub fn truncate_to(&self, log: &Arc<Log>, target: Offset) -> Result<bool> {
         let truncate = || self.retention.truncate_to(log, target);
-        self.sweep.after(self.context.essential(truncate))
+        self.sweep().after(self.context.essential(truncate))
     }
 
     /// Durably removes all records of a log, which continues at `target`: see [`Log::truncate_fully`].
@@ -325,7 +326,7 @@ impl Manager {
         start: Option<Offset>,
     ) -> Result<()> {
         let truncate = || self.retention.truncate_fully(log, target, start);
-        self.sweep.after(self.context.essential(truncate))
+        self.sweep().after(self.context.essential(truncate))
     }
 
     /// Durably deletes the records below `before`: see [`Log::delete_records`]. Returns the new log start offset.
@@ -361,7 +362,7 @@ impl Manager {
     /// to clean. INVALID_CONFIG if its `cleanup.policy` has no `compact`; BUSY if another pass runs on it, CLEAN_PAUSED if it is paused.
     pub fn clean(&self, log: &Arc<Log>, options: &CleanOptions<'_>) -> Result<Option<Cleaned>> {
         let cleaned = self.compaction.clean(log, options, Store::Now);
-        self.sweep
+        self.sweep()
             .after_pass(options.pass.unwrap_or(Pass::Apply), cleaned)
     }
 
@@ -382,7 +383,7 @@ impl Manager {
         options: &CleanOptions<'_>,
     ) -> Result<Vec<CleanedLog>> {
         let cleaned = self.compaction.clean_logs(logs, options);
-        self.sweep
+        self.sweep()
             .after_pass(options.pass.unwrap_or(Pass::Apply), cleaned)
     }
 
@@ -398,7 +399,7 @@ impl Manager {
         skipped: &BTreeSet<TopicPartition>,
     ) -> Result<Option<CleanedLog>> {
         let cleaned = self.compaction.clean_filthiest(options, skipped);
-        self.sweep
+        self.sweep()
             .after_pass(options.pass.unwrap_or(Pass::Apply), cleaned)
     }
 
@@ -502,7 +503,8 @@ impl Manager {
         self.groups.list(group)
     }
 
-    /// Opens a cursor at the position of `group`. Reading commits nothing.
+    /// Opens a cursor at the position of `group`. Reading commits nothing. If retention has deleted the position,
+    /// [`Cursor::skipped`] tells how many offsets the group has lost.
     pub fn resume(
         &self,
         log: &Arc<Log>,

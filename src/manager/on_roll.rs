@@ -75,6 +75,11 @@ impl OnRoll {
         }
     }
 
+    /// The part that removes deleted files, after rolls and other calls.
+    pub(super) fn sweep(&self) -> &Sweep {
+        &self.sweep
+    }
+
     /// Whether the program may still open the log with another configuration.
     pub(super) fn is_unopened(&self, log: &Log) -> bool {
         self.unopened.lock().contains_key(log.partition())

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use super::registry::for_each;
 use super::schedule::later;
+use super::sweep::Sweep;
 use super::{Access, Manager, Pass, Task};
 use crate::error::Result;
 use crate::io::{Bell, wall_time};
@@ -69,6 +70,10 @@ impl Manager {
         first.map(|()| done)
     }
 
+    pub(super) fn sweep(&self) -> &Sweep {
+        self.reclaim.on_roll().sweep()
+    }
+
     fn next_due(&self) -> Option<TimestampMs> {
         let flush = self.context.syncs().first_flush().map(|(due, _)| due);
         flush.into_iter().chain(self.schedule.next_due()).min()
@@ -117,7 +122,7 @@ impl Manager {
             }
             Task::DeleteLogs => {
                 self.context.check_open()?;
-                let removed = self.sweep.remove_logs(self.clock().monotonic());
+                let removed = self.sweep().remove_logs(self.clock().monotonic());
                 let idle_ms = self.config().default_log_config().file_delete_delay_ms;
                 let next = match removed {
                     Ok(Some(due)) => due,
@@ -132,7 +137,7 @@ impl Manager {
                     self.dirs.remove_waiting_files(dir);
                 }
                 let now = self.clock().monotonic();
-                let removed = self.sweep.remove_segments(now);
+                let removed = self.sweep().remove_segments(now);
                 let idle = later(now, DELETE_FILES_IDLE_MS);
                 let next = match removed {
                     Ok(Some(due)) if due > now => due.min(idle),

@@ -206,6 +206,7 @@ fn call_by_name(name: &str, owner: klog_manager, t: klog_log) -> (klog_status, S
         "klog_metrics_read" => {
             klog_metrics_read(owner, klog_log { id: 0 }, null_mut(), 0, null_mut(), e)
         }
+        "klog_metrics_list" => klog_metrics_list(owner, t, null_mut(), 0, null_mut(), e),
         "klog_metrics_text" => klog_metrics_text(owner, 0, null_mut(), 0, null_mut(), e),
         "klog_manager_open_progress" => {
             klog_manager_open_progress(null(), 0, &raw mut progress, null_mut(), 0, null_mut(), e)
@@ -229,6 +230,7 @@ fn call_by_name(name: &str, owner: klog_manager, t: klog_log) -> (klog_status, S
         "klog_appender_flush" => klog_appender_flush(appender, 0, e),
         "klog_appender_close" => klog_appender_close(appender, 0, e),
         "klog_cursor_position" => klog_cursor_position(cur, null_mut(), e),
+        "klog_cursor_skipped" => klog_cursor_skipped(cur, null_mut(), e),
         "klog_cursor_get" => klog_cursor_get(cur, 0, null_mut(), e),
         "klog_cursor_resume" => klog_cursor_resume(t, null(), 0, 0, null(), null_mut(), e),
         "klog_group_commit" => klog_group_commit(t, null(), 0, 0, 0, e),

@@ -62,6 +62,9 @@ void queue(const std::filesystem::path &dir) {
     CHECK(MUST(cursor.position()) == 1);
     CHECK(MUST(cursor.get(KLOG_OFFSET_LAST))->headers()[0].key() == "source");
     CHECK(MUST(cursor.get(0))->value_text() == "first" && !MUST(cursor.get(2)));
+    CHECK(MUST(manager.metrics_list(&log)).find("\t1\tgroup\tg\ttopic\tq\tpartition\t0\n") != std::string::npos);
+    MUST(log.delete_records(2));
+    CHECK(MUST(cursor.skipped()) == 0 && MUST(MUST(log.resume("g")).skipped()) == 1);
     MUST(log.delete_offset("g"));
     CHECK(MUST(MUST(log.resume("g", KLOG_RESET_LATEST)).position()) == 2);
     CHECK(log.resume("g", KLOG_RESET_ERROR).status() == KLOG_ERR_OFFSET_OUT_OF_RANGE);

@@ -18,6 +18,7 @@ thread_local! {
 }
 
 #[test]
+#[allow(clippy::large_stack_arrays, reason = "it tests the stack")]
 fn thread_local_variables_leave_a_thread_its_stack() {
     let work = || {
         SCRATCH.with(|scratch| black_box(scratch)[0].set(1));
@@ -53,10 +54,8 @@ fn managers_and_jobs_share_the_descriptors_of_the_process() {
         rlim_max: 160,
     };
     // SAFETY: the struct outlives the call.
-    assert_eq!(
-        unsafe { libc::setrlimit(libc::RLIMIT_NOFILE, &raw const limit) },
-        0
-    );
+    let status = unsafe { libc::setrlimit(libc::RLIMIT_NOFILE, &raw const limit) };
+    assert_eq!(status, 0);
     let root = tempfile::tempdir().unwrap();
     let mut managers = Vec::new();
     for name in ["a", "b", "c"] {
@@ -70,6 +69,11 @@ fn managers_and_jobs_share_the_descriptors_of_the_process() {
     let (from, to) = (root.path().join("a"), root.path().join("backup"));
     let job = Job::backup(Arc::new(RealFs), &from, &to).unwrap();
     job.wait(Deadline::NEVER).unwrap();
+    let jobs =
+        ["a", "b", "c"].map(|name| Job::verify(Arc::new(RealFs), &root.path().join(name)).unwrap());
+    for job in jobs {
+        job.wait(Deadline::NEVER).unwrap();
+    }
     for manager in managers {
         manager.close().unwrap();
     }

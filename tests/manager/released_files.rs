@@ -106,7 +106,7 @@ fn a_refresh_releases_what_the_owner_has_deleted() {
                     .clean(&t0(owner), &CleanOptions::default())
                     .unwrap()
                     .is_some()
-            )
+            );
         },
         |owner| assert!(owner.truncate_to(&t0(owner), Offset(5)).unwrap()),
         |owner| owner.delete_log(t0(owner).partition()).unwrap(),
@@ -141,7 +141,7 @@ fn a_reader_that_makes_no_call_releases_deleted_segments() {
     fill(&t0(&owner), 1);
     delete_below(&owner, 1800);
     // The bound only ends a test that would hang.
-    let deadline = Deadline::within(Duration::from_secs(60));
+    let deadline = Deadline::within(Duration::from_mins(1));
     while !held_removed(&home.dir).is_empty() {
         assert!(!deadline.has_passed(), "{:#?}", held_removed(&home.dir));
         std::thread::sleep(Duration::from_millis(50));

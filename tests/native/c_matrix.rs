@@ -211,7 +211,7 @@ fn argument(function: &Function, parameter: &Parameter) -> String {
         "verify_start.out" | "backup_start.out" | "backup_start_with.out" => "&started_job",
         "backup_start.target" | "backup_start_with.target" => "second_path",
         "metrics_read.cap" => "512",
-        "metrics_text.cap" => "65536",
+        "metrics_text.cap" | "metrics_list.cap" => "65536",
         _ => "",
     };
     if !by_place.is_empty() {

@@ -192,6 +192,22 @@ impl Log {
         ))
     }
 
+    /// Counts the offsets that were just deleted, and that a group in `klog.retention.groups` had not consumed. Must follow
+    /// each call that raises the log start offset, even a failed one. Passes on that call's `outcome`.
+    pub(super) fn count_unread<T>(&self, outcome: T) -> T {
+        if let (Some(deleted), Some(consumers)) =
+            (self.published.take_passed(), self.link.consumers.get())
+        {
+            let position = |group: &String| consumers.position(self, group).ok().flatten();
+            if let Some(slowest) = self.config().retention_groups.iter().map(position).min() {
+                let first = slowest.unwrap_or(Offset::ZERO).max(deleted.start);
+                self.counters
+                    .deleted_unread(u64::try_from(deleted.end - first).unwrap_or(0));
+            }
+        }
+        outcome
+    }
+
     /// Publishes [`Self::unconsumed_below`] as a warning.
     pub(crate) fn warn_of_unconsumed(&self, start: Offset, key: &str) {
         if let Some(text) = self.unconsumed_below(start, key) {

@@ -37,7 +37,7 @@ impl Log {
         let expired = self.expired_under(config)?;
         if expired.segments > 0 {
             self.warn_of_unconsumed(expired.log_start, "retention.bytes");
-            self.remover.begin_retention(&expired)?;
+            self.count_unread(self.remover.begin_retention(&expired))?;
         }
         Ok(expired.segments > 0)
     }
@@ -64,7 +64,7 @@ impl Log {
         } else {
             before
         };
-        self.remover.delete_records(before)?;
+        self.count_unread(self.remover.delete_records(before))?;
         Ok(self.start_offset())
     }
 
@@ -162,7 +162,7 @@ impl Log {
     }
 
     pub(crate) fn remove_oldest(&self, limit: Offset) -> Result<Option<Deleted>> {
-        self.remover.remove_oldest(limit)
+        self.count_unread(self.remover.remove_oldest(limit))
     }
 
     /// Drops the closed segments of a deleted log, whose mapped indexes would stay allocated while a handle is open.

@@ -85,6 +85,7 @@ pub struct Cursor {
     has_reported_end: bool,
     /// The truncation counter of the log for which the position and the read-ahead are valid.
     truncations: u64,
+    skipped: u64,
 }
 
 #[derive(Clone, Copy)]
@@ -226,6 +227,7 @@ impl Log {
             origin: (Offset::NONE, 0),
             has_reported_end: false,
             truncations: self.published.truncations(),
+            skipped: 0,
         }
     }
 }
@@ -239,6 +241,19 @@ impl Cursor {
         self.given
             .get(self.given_again)
             .map_or(next, |again| again.parts.offset)
+    }
+
+    /// How many offsets [`crate::Manager::resume`] skipped because retention had deleted the group's position. A group in
+    /// `klog.retention.groups` that has never committed counts from offset 0. For any other cursor, 0.
+    #[must_use]
+    pub fn skipped(&self) -> u64 {
+        self.skipped
+    }
+
+    /// Records that the cursor was meant to start at `position`.
+    pub(crate) fn resumed_from(mut self, position: Offset) -> Self {
+        self.skipped = u64::try_from(self.next - position).unwrap_or(0);
+        self
     }
 
     /// The log that it reads.

@@ -9,6 +9,7 @@ mod history;
 mod waits;
 mod watch;
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
 use std::sync::atomic::{AtomicI64, AtomicU64};
@@ -42,6 +43,8 @@ pub(crate) struct Published {
     /// Changes only while `truncations` is odd.
     history: Mutex<History>,
     start: AtomicI64,
+    /// The offsets that the log start offset has passed since they were last taken. Boxed, because it is rarely set.
+    passed: Mutex<Option<Box<Range<Offset>>>>,
     /// The log start offset in the checkpoint, and the local one, when the log was loaded.
     starts_at_load: (Offset, Offset),
     recovery_point: AtomicI64,
@@ -64,6 +67,7 @@ impl Published {
             truncations: AtomicU64::new(0),
             history: Mutex::default(),
             start: AtomicI64::new(loaded.log_start.0),
+            passed: Mutex::default(),
             starts_at_load: (options.log_start, loaded.log_start),
             recovery_point: AtomicI64::new(loaded.recovery_point.0),
             recovered_below: AtomicI64::new(loaded.recovered_below.0),
@@ -121,11 +125,18 @@ impl Published {
 
     /// Hides the records below `start`. Returns whether the log start offset rose; the caller then publishes the end.
     pub(super) fn raise_start(&self, start: Offset) -> bool {
-        let has_risen = self.start.fetch_max(start.0, SeqCst) < start.0;
-        if has_risen {
+        let before = Offset(self.start.fetch_max(start.0, SeqCst));
+        if before < start {
             self.recovery_point.fetch_max(start.0, SeqCst);
+            let mut passed = self.passed.lock();
+            passed.get_or_insert_with(|| Box::new(before..start)).end = start;
         }
-        has_risen
+        before < start
+    }
+
+    /// The offsets that [`Self::raise_start`] has hidden since the last call.
+    pub(super) fn take_passed(&self) -> Option<Range<Offset>> {
+        self.passed.lock().take().map(|range| *range)
     }
 
     /// Sets the log start offset of a read-only log that was just loaded.

@@ -129,7 +129,15 @@ impl Groups {
                 return Err(Error::new(ErrorKind::OffsetOutOfRange, text));
             }
         };
-        Ok(log.cursor(start, options))
+        let holds_records = log
+            .config()
+            .retention_groups
+            .iter()
+            .any(|held| held == group);
+        let expected = position.or(holds_records.then_some(Offset::ZERO));
+        Ok(log
+            .cursor(start, options)
+            .resumed_from(expected.unwrap_or(start)))
     }
 
     fn check_consumer(&self, log: &Log, group: &str) -> Result<()> {

@@ -4,16 +4,20 @@
 //! Kafka's meters are counters here: their rates are for who reads them twice to work out. Nothing here costs an append or a
 //! read more than an addition to a number of its own log.
 
+mod samples;
 mod table;
 mod text;
 
+use std::collections::BTreeMap;
 use std::ffi::CStr;
 use std::sync::Arc;
 
 use crate::error::Result;
 use crate::log::{FlushStats, Log, LogCounts};
 use crate::manager::{CleanerGauges, DirStats, Manager, Snapshot, Uncleanable};
+use crate::types::TopicPartition;
 
+pub use samples::Sample;
 pub use table::METRICS;
 
 /// What kind of value it is.
@@ -61,6 +65,8 @@ enum Source {
     Cleaner(fn(&CleanerGauges) -> u64),
     /// One of the cleaner for each directory: label `logDirectory`.
     DirtyDir(fn(&Uncleanable) -> u64),
+    /// One for each group and partition: labels `group`, `topic` and `partition`.
+    Lag,
 }
 
 /// What the values of all logs are together.
@@ -118,21 +124,49 @@ impl Metric {
 struct View {
     stats: Snapshot,
     cleaner: CleanerGauges,
+    lags: BTreeMap<(TopicPartition, String), u64>,
 }
 
 impl View {
     fn new(manager: &Manager) -> Result<Self> {
+        let stats = manager.stats()?;
         Ok(Self {
-            stats: manager.stats()?,
             cleaner: manager.cleaner_gauges(),
+            lags: lags(manager),
+            stats,
         })
     }
 }
 
-/// The values of all [`METRICS`], in their order. With a log those of this log, of its topic, of its directory, or of the
-/// manager, whichever is the narrowest that there is. Without one those of the whole manager: numbers of logs and directories
-/// are added up, of RetentionSizeInPercent it is the largest. CLOSED once the manager, or the log, was closed.
-pub fn read(manager: &Manager, only: Option<&Arc<Log>>) -> Result<Vec<u64>> {
+/// The lag of every group, or none if the committed offsets cannot be read.
+fn lags(manager: &Manager) -> BTreeMap<(TopicPartition, String), u64> {
+    let mut lags = BTreeMap::new();
+    let Ok(positions) = manager.group_offsets(None) else {
+        return lags;
+    };
+    let mut set = |partition, group, lag: i64| {
+        lags.insert((partition, group), u64::try_from(lag).unwrap_or(0));
+    };
+    // A group that holds records back has all of them to read until its first commit.
+    for log in manager.logs() {
+        for group in &log.config().retention_groups {
+            set(
+                log.partition().clone(),
+                group.clone(),
+                log.end_offset() - log.start_offset(),
+            );
+        }
+    }
+    for position in positions {
+        if let Some(lag) = position.lag() {
+            set(position.partition, position.group, lag);
+        }
+    }
+    lags
+}
+
+/// Fails unless `only` is an open log of the manager.
+fn check_served(manager: &Manager, only: Option<&Arc<Log>>) -> Result<()> {
     if let Some(log) = only {
         log.check_open()?;
         if !manager.serves(log) {
@@ -140,11 +174,28 @@ pub fn read(manager: &Manager, only: Option<&Arc<Log>>) -> Result<Vec<u64>> {
             return Err(manager.unknown(log.partition(), message));
         }
     }
+    Ok(())
+}
+
+/// The values of all [`METRICS`], in their order. With a log those of this log, of its topic, of its directory, or of the
+/// manager, whichever is the narrowest that there is. Without one those of the whole manager: numbers of logs and directories
+/// are added up, of RetentionSizeInPercent and Lag it is the largest. CLOSED once the manager, or the log, was closed.
+pub fn read(manager: &Manager, only: Option<&Arc<Log>>) -> Result<Vec<u64>> {
+    check_served(manager, only)?;
     let view = View::new(manager)?;
     Ok(METRICS
         .iter()
         .map(|metric| value(&metric.source, &view, only))
         .collect())
+}
+
+/// Every value with its labels, in the order of [`METRICS`]. With a log, only those of its topic and partition.
+pub fn samples(manager: &Manager, only: Option<&Arc<Log>>) -> Result<Vec<Sample>> {
+    check_served(manager, only)?;
+    Ok(samples::collect(
+        &View::new(manager)?,
+        only.map(|log| &**log),
+    ))
 }
 
 /// All of them as OpenMetrics text (version 1.0.0), `# EOF` included: what a scraper gets. CLOSED once the manager was closed.
@@ -186,6 +237,13 @@ fn value(source: &Source, view: &View, only: Option<&Arc<Log>>) -> u64 {
         Source::DirtyDir(of) => {
             let here = view.cleaner.dirs.iter().filter(|dir| is_here(&dir.path));
             here.map(of).sum()
+        }
+        Source::Lag => {
+            let here = view
+                .lags
+                .iter()
+                .filter(|((partition, _), _)| only.is_none_or(|log| log.partition() == partition));
+            here.map(|(_, lag)| *lag).max().unwrap_or(0)
         }
     }
 }

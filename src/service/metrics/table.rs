@@ -1,4 +1,4 @@
-//! Kafka's metrics of storage, in the order of manager.md 14.
+//! Kafka's metrics of storage, in the order of manager.md 14, and then klog's own.
 
 use std::ffi::CStr;
 
@@ -244,5 +244,19 @@ pub static METRICS: &[Metric] = &[
         NONE,
         Source::AllTopics(|counts| counts.invalid_offset_or_sequence_records),
         c"Batches that were refused for their offsets, their count of records or their sequence.",
+    ),
+    row(
+        c"klog:type=Group,name=Lag",
+        Gauge,
+        NONE,
+        Source::Lag,
+        c"The log end offset minus the committed offset of a consumer group.",
+    ),
+    row(
+        c"klog:type=Log,name=UnreadRecordsDeleted",
+        Counter,
+        NONE,
+        Source::Log(|log| log.counts().unread_records_deleted, Sum),
+        c"Offsets that were deleted before a group in klog.retention.groups had committed past them.",
     ),
 ];

@@ -5,9 +5,7 @@
 
 use std::fmt::Write;
 
-use super::{METRICS, Metric, MetricKind, Source, View};
-use crate::format::names::{DirKind, classify_dir};
-use crate::log::{FlushStats, Log};
+use super::{METRICS, Metric, MetricKind, Source, View, samples};
 
 pub(super) fn render(view: &View) -> String {
     let mut text = String::new();
@@ -20,7 +18,13 @@ pub(super) fn render(view: &View) -> String {
             text: &mut text,
             name: sample_name(metric),
         };
-        samples(&mut out, metric, view);
+        if let (Source::Flush(_), MetricKind::TimerSum) = (&metric.source, metric.kind) {
+            let total_ns = view.stats.flushes.total_ns;
+            let (ms, ns) = (total_ns / 1_000_000, total_ns % 1_000_000);
+            out.write(&[], format_args!("{ms}.{ns:06}"));
+        } else {
+            samples::visit(metric, view, |labels, value| out.add(labels, value));
+        }
     }
     text.push_str("# EOF\n");
     text
@@ -93,69 +97,6 @@ impl Samples<'_> {
         }
         let _ = writeln!(self.text, " {value}");
     }
-}
-
-fn samples(out: &mut Samples<'_>, metric: &Metric, view: &View) {
-    let stats = &view.stats;
-    match &metric.source {
-        Source::Manager(of) => out.add(&[], of(stats)),
-        Source::Dir(label, of) => {
-            for dir in &stats.dirs {
-                out.add(&[(label, &dir.path.to_string_lossy())], of(dir));
-            }
-        }
-        Source::Loading => {
-            for dir in &stats.dirs {
-                for log in &dir.opening.at_work {
-                    let thread = log.thread.to_string();
-                    let path = dir.path.to_string_lossy();
-                    out.add(&[("dir", &path), ("threadNum", &thread)], log.segments_left);
-                }
-            }
-        }
-        Source::Log(of, _) => {
-            for log in &stats.logs {
-                let partition = log.partition().partition.to_string();
-                let labels = [
-                    ("topic", &*log.partition().topic),
-                    ("partition", &*partition),
-                    ("is_future", "true"),
-                ];
-                let used = if is_future(log) { 3 } else { 2 };
-                out.add(labels.get(..used).unwrap_or_default(), of(log));
-            }
-        }
-        Source::Topic(of) => {
-            out.add(&[], of(&stats.all_topics));
-            for (topic, counts) in &stats.topics {
-                out.add(&[("topic", topic)], of(counts));
-            }
-        }
-        Source::AllTopics(of) => out.add(&[], of(&stats.all_topics)),
-        Source::Flush(of) if metric.kind != MetricKind::TimerSum => {
-            out.add(&[], of(&stats.flushes));
-        }
-        Source::Flush(_) => {
-            let FlushStats { total_ns, .. } = stats.flushes;
-            let (ms, ns) = (total_ns / 1_000_000, total_ns % 1_000_000);
-            out.write(&[], format_args!("{ms}.{ns:06}"));
-        }
-        Source::Cleaner(of) => out.add(&[], of(&view.cleaner)),
-        Source::DirtyDir(of) => {
-            for dir in &view.cleaner.dirs {
-                out.add(&[("logDirectory", &dir.path.to_string_lossy())], of(dir));
-            }
-        }
-    }
-}
-
-/// Whether a log is a copy that is being moved.
-fn is_future(log: &Log) -> bool {
-    let dir = log.dir();
-    matches!(
-        classify_dir(dir.file_name().unwrap_or_default()),
-        DirKind::Future(_)
-    )
 }
 
 /// Text between quotes, and in a HELP line.

@@ -10,6 +10,7 @@
 use crate::support;
 
 mod exposition;
+mod loss;
 mod progress;
 
 use std::collections::BTreeSet;
@@ -99,6 +100,12 @@ const ROWS: &[(&str, &[&str], MetricKind)] = &[
             "InvalidMessageCrcRecordsPerSec",
             "InvalidOffsetOrSequenceRecordsPerSec",
         ],
+        MetricKind::Counter,
+    ),
+    ("klog:type=Group", &["Lag"], MetricKind::Gauge),
+    (
+        "klog:type=Log",
+        &["UnreadRecordsDeleted"],
         MetricKind::Counter,
     ),
 ];

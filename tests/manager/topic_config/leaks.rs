@@ -37,7 +37,7 @@ fn deleted_files_are_removed_by_later_calls_on_any_log() {
         |m| assert_eq!(log(m, "u-0").roll().unwrap(), Offset(1)),
         |m| {
             m.move_log(&log(m, "u-0"), Path::new("/b"), || Ok(()))
-                .unwrap()
+                .unwrap();
         },
         |m| m.close().unwrap(),
     ];

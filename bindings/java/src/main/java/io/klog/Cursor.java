@@ -275,6 +275,20 @@ public final class Cursor implements Iterable<RecordView>, AutoCloseable {
     }
 
     /**
+     * Returns how many offsets {@link KlogGroup#resume} skipped because retention had deleted the group's position. A group in
+     * {@code klog.retention.groups} that has never committed counts from offset 0.
+     *
+     * @return the count; 0 for any other cursor
+     */
+    public long skipped() {
+        try {
+            return Call.number((calls, frame) -> calls.cursorSkipped(handle.id, frame.number(), frame.error()));
+        } finally {
+            Reachability.fence(this);
+        }
+    }
+
+    /**
      * Iterates up to the log end over copies, which the caller may keep.
      *
      * @return the records; iterating advances this cursor

@@ -708,7 +708,8 @@ public final class KlogLog implements AutoCloseable {
     }
 
     /**
-     * Returns each metric at its narrowest scope: this log, its topic, its directory or the manager.
+     * Returns each metric at its narrowest scope: this log, its topic, its directory or the manager. The first two
+     * have the {@linkplain Metric#labels() labels} {@code topic} and, for the log, {@code partition}.
      *
      * @return all of them
      */

@@ -3,8 +3,13 @@ package io.klog;
 import java.nio.file.Path;
 import java.time.Duration;
 import java.util.ArrayList;
+import java.util.Arrays;
+import java.util.Collections;
 import java.util.EnumSet;
+import java.util.HashMap;
+import java.util.LinkedHashMap;
 import java.util.List;
+import java.util.Map;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
@@ -386,7 +391,7 @@ public final class KlogManager implements AutoCloseable {
     }
 
     /**
-     * Metrics of the whole manager.
+     * Returns one total for each metric. {@link #metricSamples()} has the values of each partition and group.
      *
      * @return all of them
      */
@@ -394,10 +399,46 @@ public final class KlogManager implements AutoCloseable {
         return metrics(null);
     }
 
+    /**
+     * Returns every value with its {@linkplain Metric#labels() labels}: one for each directory, topic, partition or group.
+     *
+     * @return the values, of which several may have the same name
+     */
+    public List<Metric> metricSamples() {
+        List<Metric> totals = metrics();
+        List<Metric> samples = new ArrayList<>();
+        for (String[] fields : listMetrics(0)) {
+            Metric of = totals.get(Integer.parseInt(fields[0]));
+            samples.add(new Metric(of.name(), of.unit(), of.help(), of.type(), Long.parseUnsignedLong(fields[1]), labels(fields)));
+        }
+        return samples;
+    }
+
+    private List<String[]> listMetrics(long only) {
+        return Lines.of(text((b, cap, n, err) -> Library.calls().metricsList(id, only, b, cap, n, err)));
+    }
+
+    private static Map<String, String> labels(String[] fields) {
+        Map<String, String> labels = new LinkedHashMap<>();
+        for (int i = 2; i + 1 < fields.length; i += 2) {
+            // Here "-" is a name, not a missing field.
+            labels.put(fields[i], fields[i + 1].isEmpty() ? "-" : fields[i + 1]);
+        }
+        return labels;
+    }
+
     List<Metric> metrics(KlogLog only) {
         Backend calls = Library.calls();
         Frame frame = Frame.take();
         try {
+            Map<Integer, Map<String, String>> scopes = new HashMap<>();
+            if (only != null) {
+                for (String[] fields : listMetrics(only.id(frame))) {
+                    Map<String, String> labels = labels(fields);
+                    labels.keySet().retainAll(Arrays.asList("topic", "partition"));
+                    scopes.put(Integer.valueOf(fields[0]), labels);
+                }
+            }
             DirectBuffer values = frame.bulk(512 * 8);
             frame.check(calls.metricsRead(id, only == null ? 0 : only.id(frame), values.address, values.capacity() / 8,
                     frame.number(), frame.error()));
@@ -407,7 +448,8 @@ public final class KlogManager implements AutoCloseable {
                 frame.check(calls.metricDescribe(i, frame.out(Layout.METRIC_SIZE), frame.error()));
                 metrics.add(new Metric(calls.text(frame.outLong(Layout.METRIC_NAME)),
                         calls.text(frame.outLong(Layout.METRIC_UNIT)), calls.text(frame.outLong(Layout.METRIC_HELP)),
-                        MetricType.values()[frame.outInt(Layout.METRIC_TYPE)], values.bytes.getLong(i * 8)));
+                        MetricType.values()[frame.outInt(Layout.METRIC_TYPE)], values.bytes.getLong(i * 8),
+                        scopes.getOrDefault(i, Collections.emptyMap())));
             }
             return metrics;
         } finally {

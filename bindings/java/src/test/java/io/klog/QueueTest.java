@@ -12,6 +12,7 @@ import java.nio.file.Path;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
+import java.util.Map;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Test;
@@ -51,6 +52,26 @@ class QueueTest {
         assertTrue(group.committed().isEmpty());
         assertThrows(OffsetOutOfRangeException.class, () -> group.resume(OffsetReset.ERROR, null));
         assertEquals(107, Klog.partitionForKey("abc".getBytes(), 1000));
+    }
+
+    @Test
+    void lossAndLagAreNumbers() {
+        KlogGroup group = log.group("a\tb");
+        group.commit(1, Durability.FSYNC);
+        Metric lag = named(manager.metricSamples(), "Lag");
+        assertEquals(2, lag.value());
+        assertEquals(Map.of("group", "a\tb", "topic", "q", "partition", "0"), lag.labels());
+        assertEquals(new TopicPartition("q", 0), named(log.metrics(), "LogEndOffset").topicPartition().orElseThrow());
+        assertEquals(Map.of("topic", "q"), named(log.metrics(), "MessagesInPerSec").labels());
+        assertTrue(named(manager.metrics(), "LogEndOffset").topicPartition().isEmpty());
+        log.deleteRecords(3);
+        try (Cursor cursor = group.resume(OffsetReset.EARLIEST, null)) {
+            assertEquals(2, cursor.skipped());
+        }
+    }
+
+    private static Metric named(List<Metric> metrics, String name) {
+        return metrics.stream().filter(metric -> metric.name().endsWith("name=" + name)).findFirst().orElseThrow();
     }
 
     @Test
