@@ -123,9 +123,7 @@ class OperationsTest {
     @Test
     void aFullLogRefusesAppendsUntilItsRecordsAreDeleted() {
         KlogLog log = manager.logOrCreate("outbox", 0);
-        try (KlogConfig limit = KlogConfig.topic().set("retention.bytes", "5000").set("klog.on.full", "refuse")) {
-            log.alterConfig(limit);
-        }
+        log.alterConfig(KlogConfig.topic().set("retention.bytes", "5000").set("klog.on.full", "refuse"));
         byte[] value = new byte[3000];
         log.append(null, value);
         assertTrue(assertThrows(LogFullException.class, () -> log.append(null, value)).retriable());
