@@ -8,6 +8,7 @@ use std::io;
 use std::os::fd::{AsRawFd, FromRawFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use parking_lot::Mutex;
 
@@ -16,6 +17,30 @@ use super::platform::{O_LARGEFILE, O_PATH, is_standard_closed};
 
 /// Held while placeholders occupy the standard descriptors.
 static PLACEHOLDERS: PerProcess<Mutex<()>> = PerProcess::new();
+
+static OPEN_FILES: AtomicUsize = AtomicUsize::new(0);
+
+/// How many files klog has open in this process, apart from those of views and locks.
+pub(super) fn open_file_count() -> usize {
+    OPEN_FILES.load(Ordering::SeqCst)
+}
+
+/// Counts one file in [`open_file_count`] until it is dropped.
+#[derive(Debug)]
+pub(super) struct Counted(());
+
+impl Counted {
+    pub(super) fn new() -> Self {
+        OPEN_FILES.fetch_add(1, Ordering::SeqCst);
+        Self(())
+    }
+}
+
+impl Drop for Counted {
+    fn drop(&mut self) {
+        OPEN_FILES.fetch_sub(1, Ordering::SeqCst);
+    }
+}
 
 /// Opens `path` close-on-exec, relative to `dir` if one is given. Does not wait for the other end of a pipe.
 pub(super) fn open(dir: Option<&File>, path: &Path, flags: libc::c_int) -> io::Result<File> {

@@ -8,7 +8,6 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{FileExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, UNIX_EPOCH};
 
 use parking_lot::Mutex;
@@ -32,19 +31,7 @@ struct RealFile {
     file: fs::File,
     /// The name at opening, for messages.
     path: Box<Path>,
-}
-
-static OPEN_FILES: AtomicUsize = AtomicUsize::new(0);
-
-/// How many files klog has open in this process, apart from those of views and locks.
-pub(super) fn open_file_count() -> usize {
-    OPEN_FILES.load(Ordering::SeqCst)
-}
-
-impl Drop for RealFile {
-    fn drop(&mut self) {
-        OPEN_FILES.fetch_sub(1, Ordering::SeqCst);
-    }
+    _counted: descriptor::Counted,
 }
 
 fn kind_of(metadata: &fs::Metadata) -> EntryKind {
@@ -261,6 +248,7 @@ impl FileSystem for RealFs {
         let file = RealFile {
             file: owner::open_writable(path, libc::O_CREAT).map_err(fail)?,
             path: path.into(),
+            _counted: descriptor::Counted::new(),
         };
         let held = file.len()?;
         if len < held || len == 0 {
@@ -282,10 +270,10 @@ impl FileSystem for RealFs {
             OpenMode::Truncate => owner::open_writable(path, libc::O_CREAT | libc::O_TRUNC),
         }
         .map_err(|e| Error::from_io("open", path, &e))?;
-        OPEN_FILES.fetch_add(1, Ordering::SeqCst);
         Ok(Arc::new(RealFile {
             file,
             path: path.into(),
+            _counted: descriptor::Counted::new(),
         }))
     }
 

@@ -64,7 +64,10 @@ fn managers_and_jobs_share_the_descriptors_of_the_process() {
         #[allow(clippy::disallowed_methods, reason = "it counts what the system sees")]
         let open = std::fs::read_dir("/proc/self/fd").unwrap().count();
         #[cfg(target_os = "linux")]
-        assert!(open <= default_max_open() + 16, "{open} descriptors");
+        assert!(
+            (default_max_open() / 2..=default_max_open() + 16).contains(&open),
+            "{open} descriptors"
+        );
     }
     let (from, to) = (root.path().join("a"), root.path().join("backup"));
     let job = Job::backup(Arc::new(RealFs), &from, &to).unwrap();

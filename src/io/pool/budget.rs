@@ -8,8 +8,8 @@ use std::sync::{Arc, Weak};
 use parking_lot::Mutex;
 
 use super::{Pool, evict};
+use crate::io::descriptor::open_file_count;
 use crate::io::fork::PerProcess;
-use crate::io::real::open_file_count;
 
 /// The pools whose files are descriptors.
 static POOLS: PerProcess<Mutex<Vec<Weak<Pool>>>> = PerProcess::new();
