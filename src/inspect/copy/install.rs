@@ -19,7 +19,7 @@ use crate::format::{epoch_checkpoint, log_properties, partition_metadata, roll_m
 use crate::io::{
     EntryKind, FileSystem, OpenMode, append_range, read_parsed, remove_file_if_exists, replace_file,
 };
-use crate::log::{DirHealth, Log, PropertiesFile, Shutdown, settle_swaps};
+use crate::log::{DirHealth, Log, LogInfo, PropertiesFile, Shutdown, settle_swaps};
 use crate::segment::{path_of, remove_files};
 use crate::types::Offset;
 
@@ -53,7 +53,7 @@ impl Target {
         // Records that the source has deleted must not show, but the copy must not be empty until the new ones do.
         let is_start_early =
             staged.is_new || staged.overwrites || staged.copied.start < layout.shared_below;
-        let Copied { start, end, .. } = staged.copied;
+        let start = staged.copied.start;
         let store_start = |target: &mut Self| {
             let starts = &mut target.checkpoints.starts;
             starts.set(
@@ -78,11 +78,43 @@ impl Target {
         self.checkpoints
             .first_dirty
             .set(partition, first_dirty, first_dirty)?;
+        let info = self.recover(staged, recovery_point, was_clean)?;
+        if staged.is_new {
+            fs.rename(dir, &home)?;
+            fs.sync_dir(&self.path)?;
+        }
+        if staged.kraft.is_none() {
+            self.checkpoints.store_end(partition, info.log_end_offset)?;
+        }
+        self.end_change(&home);
+        if staged.corruption.is_none() {
+            self.mark_complete(&name);
+        }
+        if staged.overwrites {
+            self.store_incomplete()?;
+        }
+        Ok(Copied {
+            start: info.log_start_offset,
+            end: info.log_end_offset,
+            segments: info.segments,
+            ..staged.copied.clone()
+        })
+    }
+
+    /// Builds the indexes of the new segments, and adds the state that the records do not determine.
+    fn recover(&self, staged: &Staged, recovery_point: Offset, was_clean: bool) -> Result<LogInfo> {
+        let (fs, dir, layout) = (&*self.fs, &*staged.dir, &staged.layout);
+        let Copied {
+            ref partition,
+            start,
+            end,
+            ..
+        } = staged.copied;
         store(fs, &dir.join(epoch_checkpoint::FILE), &staged.epochs)?;
 
         let health = DirHealth::new(self.path.clone());
         let (place, mut options) =
-            loading(Arc::clone(&pooled), health, dir, partition, &staged.config);
+            loading(Arc::clone(&self.fs), health, dir, partition, &staged.config);
         (options.recovery_point, options.log_start) = (recovery_point, start);
         if was_clean && layout.is_unchanged() && staged.kraft.is_none() {
             options.shutdown = Shutdown::Clean;
@@ -115,26 +147,7 @@ impl Target {
             staged.audience.restrict(fs, &dir.join(&entry.name))?;
         }
         fs.sync_dir(dir)?;
-        if staged.is_new {
-            fs.rename(dir, &home)?;
-            fs.sync_dir(&self.path)?;
-        }
-        if staged.kraft.is_none() {
-            self.checkpoints.store_end(partition, info.log_end_offset)?;
-        }
-        self.end_change(&home);
-        if staged.corruption.is_none() {
-            self.mark_complete(&name);
-        }
-        if staged.overwrites {
-            self.store_incomplete()?;
-        }
-        Ok(Copied {
-            start: info.log_start_offset,
-            end: info.log_end_offset,
-            segments: info.segments,
-            ..staged.copied.clone()
-        })
+        Ok(info)
     }
 }
 

@@ -9,6 +9,7 @@ use super::target::{STAGED, TAIL, Target};
 use super::{Copied, OVERWRITE, Run, kraft};
 use crate::config::{LogConfig, OnCorruption, Resolved};
 use crate::error::{Error, Result};
+use crate::format::epoch_checkpoint::EpochEntry;
 use crate::format::names::{CLUSTER_METADATA_TOPIC, SegmentFileKind};
 use crate::format::uuid::Uuid;
 use crate::format::writer_history::WriterHistory;
@@ -23,7 +24,8 @@ use crate::log::{
     PropertiesFile, Shared, Shutdown, check_link, open_all, read_writer_history, settle_swaps,
 };
 use crate::manager::{StoredTopics, check_topic_case, stored_log_id};
-use crate::segment::{Segment, path_of};
+use crate::segment::{Consumer, Scanned, Segment, path_of};
+use crate::state::epochs::EpochCache;
 use crate::types::{Offset, TimestampMs, TopicPartition};
 
 /// An update that is ready to be installed. It no longer depends on the source.
@@ -276,7 +278,7 @@ impl<'a> Stager<'a> {
             topic_id: log.topic_id(),
             properties: PropertiesFile::read(source, &view.dir)?,
             writers: read_writer_history(source, &view.dir)?,
-            epochs: epoch_checkpoint::write(&log.epochs()),
+            epochs: epoch_checkpoint::write(&epochs(view, log, &prefix)?),
             snapshots: match prefix.corruption {
                 None => snapshots(view, log)?,
                 Some(_) => BTreeMap::new(),
@@ -358,6 +360,34 @@ impl<'a> Stager<'a> {
                 .then(|| "it shares neither an id nor a batch with the source".to_owned()),
         })
     }
+}
+
+/// The leader epochs from the start of the copy on. An owner that deletes records may already have trimmed its own further.
+fn epochs(view: &View<'_>, log: &Log, prefix: &Prefix) -> Result<Vec<EpochEntry>> {
+    let own = log.epochs();
+    let known_from = own.first().map(|first| first.start_offset);
+    let Some(known_from) = known_from.filter(|from| *from > prefix.start && !view.facts.is_clean)
+    else {
+        return Ok(own);
+    };
+    let mut earlier = EpochCache::default();
+    for segment in log.segments().range(prefix.start, known_from) {
+        let mut reader = segment.reader(Offset::MAX, Consumer::Lookup);
+        while let Some(Scanned { header, .. }) = reader.next_intact()?
+            && header.base_offset < known_from
+        {
+            if !header.is_v2() {
+                earlier = EpochCache::default();
+            } else if header.last_offset >= prefix.start {
+                let _ = earlier
+                    .assign_recovered(header.leader_epoch, header.base_offset.max(prefix.start));
+            }
+        }
+    }
+    let later = own
+        .into_iter()
+        .filter(|entry| Some(entry.epoch) > earlier.latest());
+    Ok(earlier.entries().iter().copied().chain(later).collect())
 }
 
 /// The source's own snapshots where it has intact ones, and otherwise the producers at its end.

@@ -102,7 +102,7 @@ impl<'a> Files<'a> {
             None => (1, None),
             Some(file) => (2, Some(file)),
         });
-        let (mut entries, mut open_left) = (BTreeMap::new(), base.open_max());
+        let (mut entries, mut open_left) = (BTreeMap::<_, Entry>::new(), base.open_max());
         for entry in listed {
             let origin = dir.join(&entry.name);
             let (mut stat, mut file) = (None, None);
@@ -115,7 +115,9 @@ impl<'a> Files<'a> {
                         Err(e) if e.is_changed_meanwhile() => return Err(e),
                         Err(e) if e.kind() == ErrorKind::NoFiles => {
                             open_left = 0;
-                            entries.values_mut().for_each(|e: &mut Entry| e.file = None);
+                            for entry in entries.values_mut() {
+                                entry.file = None;
+                            }
                         }
                         // A reader that needs the file gets the error.
                         Err(_) => {}

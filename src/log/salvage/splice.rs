@@ -44,12 +44,11 @@ impl Rewrite {
         let path = segment.path(SegmentFileKind::Log);
         // Loading removes a leftover of this name.
         let staged = path.with_extension("log.cleaned");
-        match overlay {
-            Some(overlay) => overlay.substitute(&staged, Arc::new(self))?,
-            None => {
-                let audience = Audience::of(fs, [&path])?;
-                copy_to_file(fs, &self, 0..self.len()?, &staged, audience)?;
-            }
+        if let Some(overlay) = overlay {
+            overlay.substitute(&staged, Arc::new(self))?;
+        } else {
+            let audience = Audience::of(fs, [&path])?;
+            copy_to_file(fs, &self, 0..self.len()?, &staged, audience)?;
         }
         fs.set_modified(&staged, segment.modified()?)?;
         // Without its offset index a segment is recovered, even below the recovery point.

@@ -83,7 +83,7 @@ fn check_restore(backup: &Home, least: i64) {
                 .iter()
                 .map(|(offset, key, _)| (key, *offset))
                 .collect();
-            assert_eq!(latest.len() as i64, end.min(KEYS));
+            assert_eq!(i64::try_from(latest.len()).unwrap(), end.min(KEYS));
             assert!(
                 latest.values().all(|offset| *offset >= end - KEYS),
                 "{latest:?} {end}"

@@ -16,7 +16,7 @@ use klog::{
 };
 use parking_lot::Mutex;
 
-use crate::support::engine::{NOW, append, fill, log, rec, scan, t0, v2};
+use crate::support::engine::{NOW, append, append_in_epoch, fill, log, rec, scan, t0, v2};
 
 fn open(disk: &SimFs, dirs: &[&str]) -> Manager {
     let mut config = ConfigSet::broker();
@@ -74,7 +74,7 @@ fn commit(manager: &Manager, log: &Arc<Log>) {
 }
 
 /// Runs a function before each file system call.
-struct Between(Mutex<Box<dyn FnMut(FileOperation, &Path) + Send>>);
+struct Between(Mutex<Box<dyn FnMut(FileOperation) + Send>>);
 
 impl std::fmt::Debug for Between {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -83,13 +83,13 @@ impl std::fmt::Debug for Between {
 }
 
 impl FileWatch for Between {
-    fn before(&self, operation: FileOperation, path: &Path) -> klog::Result<()> {
-        self.0.lock()(operation, path);
+    fn before(&self, operation: FileOperation, _: &Path) -> klog::Result<()> {
+        self.0.lock()(operation);
         Ok(())
     }
 }
 
-fn watched(disk: &SimFs, work: impl FnMut(FileOperation, &Path) + Send + 'static) -> WatchedFs {
+fn watched(disk: &SimFs, work: impl FnMut(FileOperation) + Send + 'static) -> WatchedFs {
     WatchedFs::new(
         Arc::new(disk.clone()),
         Arc::new(Between(Mutex::new(Box::new(work)))),
@@ -127,7 +127,7 @@ fn no_position_is_ahead_of_the_records_in_another_log() {
             Arc::clone(&manager),
             log(&manager, "orders-0").end_offset().0,
         );
-        let fs = watched(&disk, move |operation, _| {
+        let fs = watched(&disk, move |operation| {
             if operation == FileOperation::Sync {
                 pay(&owner);
             }
@@ -165,15 +165,17 @@ fn a_log_that_moves_during_a_backup_or_a_verification_is_included() {
     for calls in (0..90).step_by(3) {
         let disk = SimFs::new();
         let manager = Arc::new(open(&disk, &["/a", "/b"]));
-        let mut options = CreateOptions::default();
-        options.dir = Some("/b".into());
+        let options = CreateOptions {
+            dir: Some("/b".into()),
+            ..CreateOptions::default()
+        };
         let moving = manager
             .get_or_create_log(&TopicPartition::new("t", 0), &options)
             .unwrap();
         fill(&moving, 9);
         let moves_to = |dir: &'static str| {
             let (owner, mut left) = (Arc::clone(&manager), calls + 1);
-            watched(&disk, move |_, _| {
+            watched(&disk, move |_| {
                 left -= 1;
                 if left == 0 {
                     // In another thread, because the reader may hold locks.
@@ -198,6 +200,29 @@ fn a_log_that_moves_during_a_backup_or_a_verification_is_included() {
         };
         back_up(moves_to(other), &["/b", "/a"]);
         assert_eq!(t0(&open(&disk, &["/backup"])).end_offset(), Offset(9));
+    }
+}
+
+#[test]
+fn a_backup_has_the_epochs_of_records_that_are_deleted_while_it_starts() {
+    for calls in 0..40 {
+        let disk = SimFs::new();
+        let manager = Arc::new(open(&disk, &["/a"]));
+        for epoch in [1, 1, 2, 2] {
+            append_in_epoch(&t0(&manager), &[rec(NOW, "k", "v")], epoch);
+        }
+        let (owner, mut left) = (Arc::clone(&manager), calls + 1);
+        let fs = watched(&disk, move |_| {
+            left -= 1;
+            if left == 0 {
+                let run = || owner.delete_records(&t0(&owner), Offset(3));
+                std::thread::scope(|scope| scope.spawn(run).join())
+                    .unwrap()
+                    .unwrap();
+            }
+        });
+        back_up(fs, &["/a"]);
+        assert_eq!(damage(&disk, "/backup"), [""; 0], "{calls}");
     }
 }
 
@@ -349,8 +374,10 @@ fn an_unfinished_first_backup_says_so_until_it_is_repeated() {
 
 #[test]
 fn gaps_from_follower_appends_and_truncations_are_not_damage() {
-    let mut options = AppendOptions::default();
-    options.origin = Origin::Replication;
+    let options = AppendOptions {
+        origin: Origin::Replication,
+        ..AppendOptions::default()
+    };
     for target in [None, Some(1), Some(15), Some(35)] {
         for rolls in [false, true] {
             let disk = SimFs::new();
