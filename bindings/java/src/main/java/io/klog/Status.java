@@ -118,8 +118,6 @@ public enum Status {
     CORRUPT_INDEX(66),
     /** A checkpoint, snapshot or metadata file is malformed. */
     CORRUPT_STATE(67),
-    /** The append would exceed klog.dir.max.bytes, or retention.bytes with klog.on.full=refuse. */
-    LOG_FULL(68),
     /** A cleaning pass was aborted. */
     CLEAN_ABORTED(70),
     /** Cleaning of the log is paused. */
@@ -135,7 +133,9 @@ public enum Status {
     /** A bug in klog: an internal invariant was violated. */
     BUG(92),
     /** A status that a later version of the library has. */
-    UNKNOWN(-1);
+    UNKNOWN(-1),
+    /** The append would exceed klog.dir.max.bytes, or retention.bytes with klog.on.full=refuse. */
+    LOG_FULL(68);
 
     private static final Status[] BY_CODE = new Status[100];
 
