@@ -17,12 +17,20 @@ pub struct CompletedTxn {
     pub is_aborted: bool,
 }
 
+/// A transaction that is open, or whose marker is not below the high watermark yet.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct UnstableTxn {
+    pub(crate) producer_id: ProducerId,
+    pub(crate) first_offset: Offset,
+    pub(crate) marker: Option<Offset>,
+}
+
 /// The transactions that make offsets unstable, by their first offsets.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Transactions {
     ongoing: BTreeMap<Offset, ProducerId>,
-    /// Marker offsets of transactions that ended at or above the high watermark.
-    unreplicated: BTreeMap<Offset, Offset>,
+    /// Producers and marker offsets of transactions that ended at or above the high watermark.
+    unreplicated: BTreeMap<Offset, (ProducerId, Offset)>,
 }
 
 impl Transactions {
@@ -45,21 +53,24 @@ impl Transactions {
     /// A transaction ended: it stays unstable until the high watermark passes its marker.
     pub fn complete(&mut self, completed: &CompletedTxn) {
         self.ongoing.remove(&completed.first_offset);
-        self.unreplicated
-            .insert(completed.first_offset, completed.last_offset);
+        self.unreplicated.insert(
+            completed.first_offset,
+            (completed.producer_id, completed.last_offset),
+        );
     }
 
     /// The high watermark moved: transactions whose markers lie below it are settled (state.md 5.1).
     pub fn on_high_watermark(&mut self, high_watermark: Offset) {
         if !self.unreplicated.is_empty() {
             self.unreplicated
-                .retain(|_, marker| *marker >= high_watermark);
+                .retain(|_, (_, marker)| *marker >= high_watermark);
         }
     }
 
     /// The log starts later: transactions whose markers lie below it are gone.
     pub fn on_log_start(&mut self, log_start: Offset) {
-        self.unreplicated.retain(|_, marker| *marker >= log_start);
+        self.unreplicated
+            .retain(|_, (_, marker)| *marker >= log_start);
     }
 
     /// The start of the oldest transaction that is not settled (state.md 5.2).
@@ -68,6 +79,28 @@ impl Transactions {
         let ongoing = self.ongoing.keys().next();
         let unreplicated = self.unreplicated.keys().next();
         [ongoing, unreplicated].into_iter().flatten().min().copied()
+    }
+
+    /// As [`Self::first_unstable_offset`], of the transactions that begin at `start` or later.
+    pub(crate) fn first_unstable_from(&self, start: Offset) -> Option<Offset> {
+        let ongoing = self.ongoing.range(start..).map(|(first, _)| *first);
+        let unreplicated = self.unreplicated.range(start..).map(|(first, _)| *first);
+        ongoing.take(1).chain(unreplicated.take(1)).min()
+    }
+
+    /// The transactions that begin below `start`.
+    pub(crate) fn unstable_below(&self, start: Offset) -> impl Iterator<Item = UnstableTxn> {
+        let ongoing = self.ongoing.range(..start);
+        let ongoing = ongoing.map(|(&first, &id)| (first, id, None));
+        let ended = self.unreplicated.range(..start);
+        let ended = ended.map(|(&first, &(id, marker))| (first, id, Some(marker)));
+        ongoing
+            .chain(ended)
+            .map(|(first_offset, producer_id, marker)| UnstableTxn {
+                producer_id,
+                first_offset,
+                marker,
+            })
     }
 
     /// Whether no transaction is known.

@@ -20,7 +20,8 @@ pub(crate) fn referee() -> MappedMutexGuard<'static, Referee> {
 }
 
 /// Where klog's text of a log is not Kafka's. A last stable offset that no batch begins with moves, in Kafka, to the base of
-/// the batch that holds it, or of the first one behind it (D23); klog keeps it.
+/// the batch that holds it, or of the first one behind it (D23); klog keeps it. A partly deleted transaction counts from its first
+/// remaining record (D100).
 pub(crate) fn unlike(kafka: &LogLines, klog: &LogLines) -> Option<String> {
     let mut expected = kafka.clone();
     let stable = |lines: &LogLines| {
@@ -36,14 +37,35 @@ pub(crate) fn unlike(kafka: &LogLines, klog: &LogLines) -> Option<String> {
             .flat_map(SegmentLines::batches)
             .collect();
         let holds = batches.iter().find(|batch| batch.number("last") >= by_klog);
-        if by_klog >= klog.number("start")
-            && holds.is_some_and(|batch| batch.text("base") == by_kafka.to_string())
-        {
+        let is_moved = by_klog >= klog.number("start")
+            && holds.is_some_and(|batch| batch.text("base") == by_kafka.to_string());
+        if is_moved || stable_after_deletion(kafka, &batches) == Some(by_klog) {
             let lso = expected.0.iter_mut().find(|line| line.starts_with("lso "));
             *lso.unwrap() = format!("lso {by_klog}");
         }
     }
     difference(&expected, klog)
+}
+
+/// The first remaining record of an open transaction, or the log end offset. `None` if none begins below the log start offset.
+fn stable_after_deletion(log: &LogLines, batches: &[BatchLine]) -> Option<i64> {
+    let open = |line: &str| {
+        let first: i64 = field(line, "txn_first").parse().ok()?;
+        Some((line.split(' ').nth(1)?.parse::<i64>().ok()?, first))
+    };
+    let producers = log.0.iter().filter(|line| line.starts_with("producer "));
+    let open: Vec<_> = producers.filter_map(|line| open(line)).collect();
+    let start = log.number("start");
+    let is_open = |batch: &&BatchLine| {
+        let (producer, last) = (batch.text("producer").parse(), batch.number("last"));
+        let mut open = open.iter();
+        open.any(|&(id, first)| producer == Ok(id) && last >= first.max(start))
+    };
+    let first = batches.iter().find(is_open);
+    let stable = first.map_or(log.number("end"), |batch| batch.number("base").max(start));
+    open.iter()
+        .any(|(_, first)| *first < start)
+        .then_some(stable)
 }
 
 /// Kafka's text of a directory must be klog's. The text.

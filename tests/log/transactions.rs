@@ -211,10 +211,10 @@ fn e13_a_log_that_starts_inside_a_transaction() {
     step("P 3").at_offsets(&log, 3, 5);
     hw(&log, 6);
     assert_eq!(log.delete_records(Offset(4)).unwrap().0, 4);
-    // Kafka moves both to the base of the batch, 3 (D23).
-    assert_eq!((unstable(&log), lso(&log)), (Some(4), 4));
-    assert_eq!(committed(&log, 4).0, -1);
+    // Kafka stops at the base of the batch that holds the log start offset, 3 (D100).
+    assert_eq!((lso(&log), given(&log)), (6, vec![4, 5]));
     step("A 1/0 0").at_offsets(&log, 6, 6);
+    assert_eq!((unstable(&log), lso(&log)), (Some(6), 6));
     hw(&log, 7);
     assert_eq!(unstable(&log), None);
     let (result, list) = read(&log, 4, 1 << 16, Isolation::TxnCommitted);
@@ -237,6 +237,40 @@ fn e13_a_log_that_starts_inside_a_transaction() {
         "it never moves back"
     );
     assert_eq!(log.delete_records(Offset(-1)).unwrap().0, 7);
+}
+
+#[test]
+fn d100_a_transaction_holds_readers_back_from_its_first_remaining_record() {
+    // With a snapshot above the log start offset a load knows the transaction's first offset, and otherwise it does not.
+    for has_snapshot in [false, true] {
+        let home = Home::new();
+        let manager = home.open();
+        let log = t0(&manager);
+        step("T 1/0 0+2").at_offsets(&log, 0, 1);
+        step("P 2").at_offsets(&log, 2, 3);
+        step("T 1/0 2+2").at_offsets(&log, 4, 5);
+        step("P 1").at_offsets(&log, 6, 6);
+        step("T 1/0 4+1").at_offsets(&log, 7, 7);
+        step("P 2").at_offsets(&log, 8, 9);
+        if has_snapshot {
+            log.roll().unwrap();
+        }
+        for (start, stable) in [(1, 1), (2, 4), (3, 4), (5, 5), (6, 7), (8, 10)] {
+            manager.delete_records(&log, Offset(start)).unwrap();
+            let expected = (stable, Vec::from_iter(start..stable));
+            assert_eq!((lso(&log), given(&log)), expected);
+            let copy = home.copied();
+            let loaded = copy.open();
+            assert_eq!((lso(&t0(&loaded)), given(&t0(&loaded))), expected);
+        }
+        assert_eq!(log.producers()[0].1.txn_first_offset, Some(Offset(0)));
+        step("P 1").at_offsets(&log, 10, 10);
+        step("T 1/0 5+1").at_offsets(&log, 11, 11);
+        step("P 1").at_offsets(&log, 12, 12);
+        assert_eq!((lso(&log), given(&log)), (11, vec![8, 9, 10]));
+        step("A 1/0 0").at_offsets(&log, 13, 13);
+        assert_eq!((lso(&log), given(&log)), (14, vec![8, 9, 10, 12]));
+    }
 }
 
 /// Kafka moves it to the base of the batch at the first read (D23).

@@ -252,6 +252,7 @@ impl Remover {
                 .at_offset(start));
         }
         if start > self.published.start_offset() {
+            writer.prepare_start(start)?;
             prepare(&mut writer)?;
             writer.raise_start(start);
         }

@@ -12,6 +12,7 @@ mod producer_changes;
 mod roll;
 mod sync_state;
 mod truncate;
+mod unstable;
 
 use std::sync::Arc;
 
@@ -35,6 +36,7 @@ pub(super) use roll::RollStep;
 pub use roll::{RollInput, RollReason, should_roll};
 use sync_state::{EntrySync, Snapshot};
 pub(super) use sync_state::{RolledSegment, SyncState};
+use unstable::PartlyDeleted;
 
 /// The append lock of a log.
 #[derive(Debug)]
@@ -53,6 +55,7 @@ struct State {
     /// Whether the program moves the high watermark. Otherwise it follows the end, because klog is the only replica.
     is_watermark_manual: bool,
     producers: ProducerLog,
+    partly_deleted: PartlyDeleted,
     epochs: EpochFile,
     /// The active segment's share of `segment.jitter.ms` (log.md 2.3).
     roll_jitter_ms: i64,
@@ -87,6 +90,7 @@ impl State {
             high_watermark,
             is_watermark_manual: options.high_watermark != HighWatermark::FollowsEnd,
             producers: loaded.producers,
+            partly_deleted: PartlyDeleted::new(end),
             epochs: loaded.epochs,
             roll_jitter_ms: roll::draw_jitter_ms(&options.config),
             sync: SyncState::new(options.new_name),
@@ -233,14 +237,29 @@ impl WriterGuard<'_> {
     }
 
     /// Shows the end and the watermarks to readers (log.md 1.7).
-    pub(super) fn publish(&self) {
+    pub(super) fn publish(&mut self) {
         let start = self.published.start_offset();
-        let first_unstable = self.producers().transactions.first_unstable_offset();
+        let mut first_unstable = self.producers().transactions.first_unstable_offset();
+        if first_unstable.is_some_and(|first| first < self.state.partly_deleted.limit(start)) {
+            // After a failure committed reads stop early, until the next call.
+            let _ = self.prepare_start(start);
+            let partly_deleted = &self.state.partly_deleted;
+            first_unstable = partly_deleted.first_unstable(self.producers());
+        }
         let watermarks = Watermarks {
             high_watermark: self.state.high_watermark,
-            first_unstable: first_unstable.map(|first| first.max(start)),
+            first_unstable,
         };
         self.published.publish_end(self.state.log_end(), watermarks);
+    }
+
+    /// Reads what the last stable offset depends on once the log starts at `start`.
+    pub(super) fn prepare_start(&mut self, start: Offset) -> Result<()> {
+        let state = &mut *self.state;
+        let (producers, offsets) = (state.producers.producers(), start..state.end);
+        state
+            .partly_deleted
+            .search(producers, self.published, offsets)
     }
 
     /// Publishes a new log end offset. The high watermark follows it, or is capped by it (log.md 1.2, 3.4 (13)).
@@ -363,6 +382,7 @@ impl WriterGuard<'_> {
         next.is_watermark_manual = state.is_watermark_manual;
         next.is_recorded = state.is_recorded;
         next.is_frozen = state.is_frozen;
+        std::mem::swap(&mut state.partly_deleted, &mut next.partly_deleted);
         std::mem::swap(state, next);
         self.publish();
         drop(truncation);

@@ -3,6 +3,7 @@
 
 use super::WriterGuard;
 use super::roll::draw_jitter_ms;
+use super::unstable::PartlyDeleted;
 use crate::error::{ErrorKind, Result};
 use crate::format::names::SegmentFileKind;
 use crate::io::remove_file_if_exists;
@@ -35,6 +36,7 @@ impl WriterGuard<'_> {
                 segment.map_or((offset, 0), |s| (s.base_offset(), s.size_bytes()));
             self.state.sync.cancel_roll();
             self.state.end = offset;
+            self.state.partly_deleted = PartlyDeleted::new(offset);
             self.state.is_recorded = false;
             self.state.set_high_watermark(high_watermark);
             truncation.record(first_removed.max(self.published.start_offset()), offset);

@@ -11,7 +11,7 @@ use klog::{
 
 use super::appends::resend;
 use super::machine::{BACKUP, Process, VOLUMES, clear};
-use super::model::{LogModel, Seen, State};
+use super::model::{LogModel, Seen};
 use super::reads::{check_position, scan};
 use super::rules::{Checked, Rule};
 use super::script::{GROUPS, LOGS, Op};
@@ -440,18 +440,10 @@ fn compare_logs(own: &Arc<Log>, other: Option<&Arc<Log>>, model: &LogModel) -> C
         if found == expected {
             continue;
         }
-        let is_prefix = found.starts_with(&expected) || expected.starts_with(&found);
-        let mut deleted = model.entries.range(..start.max(model.start));
-        let is_forgotten = deleted.any(|(_, entry)| entry.state == State::Open);
-        let why = if is_forgotten && is_prefix && isolation == Isolation::TxnCommitted {
-            ", after a partly deleted open transaction"
-        } else {
-            ""
-        };
         let offsets = |records: &[Seen]| records.iter().map(|seen| seen.offset).collect::<Vec<_>>();
         let (expected, found) = (offsets(&expected), offsets(&found));
         return Rule::Agreement.broken(format!(
-            "with {isolation:?} it has {found:?}, the owner {expected:?}{why}"
+            "with {isolation:?} it has {found:?}, the owner {expected:?}"
         ));
     }
     Ok(())

@@ -248,9 +248,9 @@ impl LogModel {
 
     /// The offset that a reader must reach.
     pub(super) fn readable_end(&self, isolation: Isolation) -> i64 {
-        let mut open = self.entries.iter().filter(|(_, e)| e.state == State::Open);
-        match open.next() {
-            Some((&first, _)) if isolation == Isolation::TxnCommitted => first.max(self.start),
+        let mut remaining = self.entries.range(self.start..);
+        match remaining.find(|(_, e)| e.state == State::Open) {
+            Some((&first, _)) if isolation == Isolation::TxnCommitted => first,
             _ => self.end,
         }
     }

@@ -1,8 +1,8 @@
 //! Shrunk scripts of faults that the simulation has found.
 
 use super::script::Op::{
-    Append, Compare, Configure, Consume, Delete, DeleteRecords, Descriptors, EndTransaction,
-    Follow, IoError, Kill, Move, PowerCut, Read, Retain, Truncate, Wait,
+    Append, Compact, Compare, Configure, Consume, Delete, DeleteRecords, Descriptors,
+    EndTransaction, Follow, IoError, Kill, Move, PowerCut, Read, Retain, Truncate, Wait,
 };
 use super::script::Step::{At, Run};
 use super::script::Via::{Builder, Transaction};
@@ -168,4 +168,44 @@ fn retention_spares_the_records_that_replace_expired_ones() {
             &[&expire[..], &[truncate, At(0, APPEND), At(0, APPEND)]].concat(),
         );
     }
+}
+
+#[test]
+fn all_managers_stop_at_the_first_remaining_record_of_an_open_transaction() {
+    let open = Run(Append(0, RECORDS, Transaction(1), false));
+    let begin = [open, Run(Compare), Run(APPEND)];
+    for rest in [&[][..], &[open], &[open, Run(APPEND), open]] {
+        let delete = [Run(DeleteRecords(0, 34)), Run(Compare)];
+        for then in [APPEND, Kill, Move(0, None), Truncate(0, 90), open.op()] {
+            check(&[], &[&begin[..], rest, &delete, &[Run(then)]].concat());
+        }
+    }
+}
+
+#[test]
+fn all_managers_pass_the_compacted_records_of_a_transaction_that_has_lost_its_marker() {
+    let append = |count, key, size, via| {
+        let records = Records {
+            count,
+            key,
+            size,
+            age_ms: 0,
+        };
+        Run(Append(0, records, via, false))
+    };
+    check(
+        &[],
+        &[
+            Run(Configure(0, "cleanup.policy", "compact")),
+            Run(Configure(0, "internal.segment.bytes", "500")),
+            append(5, 0, 10, Builder),
+            append(5, 3, 40, Transaction(2)),
+            append(1, 5, 40, Builder),
+            append(1, 0, 40, Transaction(2)),
+            Run(EndTransaction(0, 2, false)),
+            append(3, 1, 10, Builder),
+            Run(Compact(0, true)),
+            Run(Truncate(0, 80)),
+        ],
+    );
 }

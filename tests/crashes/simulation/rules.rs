@@ -80,13 +80,11 @@ struct Known {
     words: &'static [&'static str],
 }
 
+#[allow(dead_code, reason = "the list may be empty")]
 const fn known(name: &'static str, rule: Rule, words: &'static [&'static str]) -> Known {
     Known { name, rule, words }
 }
 
 #[rustfmt::skip]
 const KNOWN: &[Known] = &[
-    // As in Kafka, a load drops the snapshots at or below the log start offset, while a running log keeps its producers. So two
-    // managers can stop a committed read at different offsets.
-    known("a load forgets an open transaction whose records were deleted", Rule::Agreement, &["partly deleted open transaction"]),
 ];

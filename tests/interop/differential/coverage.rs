@@ -109,6 +109,7 @@ const REQUIRED: &[&str] = &[
     "tolerated D17",
     "tolerated D22",
     "tolerated D23",
+    "tolerated D100",
 ];
 
 impl Coverage {

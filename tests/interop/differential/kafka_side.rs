@@ -3,7 +3,9 @@
 use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use super::op::{Append, Op, Origin, Read};
+use klog::format::batch::BatchHeader;
+
+use super::op::{Append, Isolation, Op, Origin, Read};
 use super::side::{
     Answer, Appended, Opening, Producer, ProducerBatch, Refusal, Side, Slice, State,
 };
@@ -35,6 +37,29 @@ impl KafkaSide {
     /// Kafka's numbers of the last roll for an append.
     pub(crate) fn take_roll(&mut self) -> Option<String> {
         self.rolled.take()
+    }
+
+    /// The headers of the batches that reach the log start offset.
+    pub(crate) fn headers(&self, state: &State) -> Vec<BatchHeader> {
+        let mut headers: Vec<BatchHeader> = Vec::new();
+        loop {
+            let read = Read {
+                from: headers.last().map_or(state.start, |h| h.last_offset.0 + 1),
+                max: 1 << 24,
+                isolation: Isolation::LogEnd,
+                min_one: true,
+            };
+            let bytes = match self.read(&read) {
+                Answer::Slice(slice) if !slice.bytes.is_empty() => slice.bytes,
+                _ => return headers,
+            };
+            let mut rest = &bytes[..whole_batches(&bytes)];
+            while !rest.is_empty() {
+                let header = BatchHeader::parse(rest).unwrap();
+                rest = &rest[header.size_bytes as usize..];
+                headers.push(header);
+            }
+        }
     }
 
     fn ask(&self, command: &str, more: &[String]) -> Result<String, Refusal> {

@@ -3,14 +3,14 @@
 use std::fs;
 use std::path::PathBuf;
 
-use klog::format::batch::Batch;
+use klog::format::batch::{Batch, BatchHeader};
 use klog::format::decoder::RecordDecoder;
 use tempfile::TempDir;
 
 use super::coverage::Coverage;
 use super::files;
 use super::kafka_side::KafkaSide;
-use super::op::{Ending, Op, Reopen, What};
+use super::op::{Ending, Isolation, Op, Read, Reopen, What};
 use super::settings::Settings;
 use super::side::{Answer, Opening, Refusal, Side, Slice, State};
 use crate::support::engine::NOW;
@@ -272,6 +272,10 @@ impl<'a> Pair<'a> {
             self.coverage.add("tolerated D23");
             kafka.stable = other.stable;
         }
+        if self.is_held_by_deleted_records(&kafka, other.stable) {
+            self.coverage.add("tolerated D100");
+            kafka.stable = other.stable;
+        }
         same("start", &kafka.start, &other.start)?;
         same("end", &kafka.end, &other.end)?;
         same(
@@ -296,6 +300,63 @@ impl<'a> Pair<'a> {
         same("aborted transactions", &kafka.aborted, &other.aborted)?;
         same("snapshots", &kafka.snapshots, &other.snapshots)?;
         Ok(kafka)
+    }
+
+    /// D100: Kafka's last stable offset is at the log start, and `stable` is the first remaining record of a transaction.
+    fn is_held_by_deleted_records(&mut self, kafka: &State, stable: i64) -> bool {
+        if stable <= kafka.stable
+            || self.kafka.batch_base(kafka.start).max(Some(kafka.start)) < Some(kafka.stable)
+        {
+            return false;
+        }
+        let mut batches = self.kafka.headers(kafka);
+        batches.retain(|batch| batch.attributes.is_transactional());
+        let from = |batch: &BatchHeader| batch.base_offset.0.max(kafka.start);
+        let is_open = |batch: &&BatchHeader| {
+            let producer = kafka.producers.get(&batch.producer_id.0);
+            let first = producer.and_then(|producer| producer.txn_first);
+            first.is_some_and(|first| first <= batch.last_offset.0)
+        };
+        let limit = batches
+            .iter()
+            .find(is_open)
+            .map_or(i64::MAX, from)
+            .min(kafka.high_watermark);
+        // Or of one whose marker the high watermark has not passed.
+        let is_unreplicated = |batch: &BatchHeader| {
+            let mut later = batches
+                .iter()
+                .filter(|later| later.base_offset >= batch.base_offset);
+            later.any(|later| {
+                later.producer_id == batch.producer_id && later.attributes.is_control()
+            })
+        };
+        stable == limit
+            || stable < limit
+                && batches
+                    .iter()
+                    .any(|batch| from(batch) == stable && is_unreplicated(batch))
+    }
+
+    /// D100: a committed read returns what Kafka has below klog's last stable offset.
+    fn is_below_own_stable_offset(&mut self, read: &Read, by_other: &Slice) -> bool {
+        let (kafka, stable) = (self.kafka.state(), self.state.stable);
+        if read.isolation != Isolation::TxnCommitted
+            || !self.is_held_by_deleted_records(&kafka, stable)
+        {
+            return false;
+        }
+        let all = Read {
+            isolation: Isolation::LogEnd,
+            max: 1 << 24,
+            ..*read
+        };
+        let Answer::Slice(all) = self.kafka.apply(&Op::Read(all)) else {
+            return false;
+        };
+        let found = records(by_other);
+        let offset_of = |record: &String| record.split(' ').next().unwrap().parse::<i64>().unwrap();
+        records(&all).starts_with(&found) && found.iter().all(|record| offset_of(record) < stable)
     }
 
     fn compare_answers(
@@ -323,6 +384,11 @@ impl<'a> Pair<'a> {
             (kafka, other) => kafka == other,
         };
         if same {
+            return Ok(());
+        }
+        if let (Op::Read(read), Answer::Slice(_), Answer::Slice(slice)) = (op, kafka, other)
+            && self.is_below_own_stable_offset(read, slice)
+        {
             return Ok(());
         }
         Err(difference(

@@ -242,7 +242,8 @@ fn check_state(log: &Log, expected: &Expected, start: i64, model: &[Stored]) -> 
         .collect();
     let mut problem = Ok(());
     for state in &states {
-        let checked = check_producers(log, state).and_then(|()| check_stable(log, state, start));
+        let checked =
+            check_producers(log, state).and_then(|()| check_stable(log, state, start, model));
         if checked.is_ok() {
             problem = Ok(());
             break;
@@ -298,9 +299,9 @@ fn check_producers(log: &Log, state: &State) -> Result<(), String> {
     Ok(())
 }
 
-fn check_stable(log: &Log, state: &State, start: i64) -> Result<(), String> {
+fn check_stable(log: &Log, state: &State, start: i64, model: &[Stored]) -> Result<(), String> {
     let (found, high_watermark) = (log.last_stable_offset().0, log.high_watermark().0);
-    let (low, high) = state.stable(high_watermark, start);
+    let (low, high) = state.stable(high_watermark, start, model);
     if (low..=high).contains(&found) {
         Ok(())
     } else {

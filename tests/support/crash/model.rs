@@ -170,20 +170,20 @@ impl State {
         });
     }
 
-    /// Where the oldest open transaction begins.
-    pub(crate) fn first_open(&self) -> Option<i64> {
-        self.producers.values().filter_map(|p| p.open_from).min()
-    }
-
     /// Between these the last stable offset lies: transactions that ended at or above the high watermark count unless it was
     /// above them once.
-    pub(crate) fn stable(&self, high_watermark: i64, start: i64) -> (i64, i64) {
-        let bound = |first: Option<i64>| {
-            first.map_or(high_watermark, |first| first.max(start).min(high_watermark))
+    pub(crate) fn stable(&self, high_watermark: i64, start: i64, log: &[Stored]) -> (i64, i64) {
+        let remaining = |id: i64, first: i64| {
+            let mut later = log.iter().filter(|batch| batch.last >= first.max(start));
+            let batch = later.find(|batch| batch.stamp.is_some_and(|stamp| stamp.id == id))?;
+            Some(batch.base.max(start))
         };
+        let open = self.producers.iter();
+        let open = open.filter_map(|(id, known)| remaining(*id, known.open_from?));
+        let high = open.fold(high_watermark, i64::min);
         let unsettled = self.ended.iter().filter(|e| e.last >= high_watermark);
-        let low = unsettled.map(|e| e.first).chain(self.first_open()).min();
-        (bound(low), bound(self.first_open()))
+        let unsettled = unsettled.filter_map(|e| remaining(e.id, e.first));
+        (unsettled.fold(high, i64::min), high)
     }
 }
 

@@ -1,0 +1,141 @@
+//! The first unstable offset of a log that has lost the first records of a transaction: the log start offset has passed them,
+//! or they were aborted and compacted before a truncation removed the marker.
+//!
+//! Such a transaction holds readers back from its first remaining batch. A load without a producer snapshot knows no more
+//! than that, so every manager of the log, and every copy, arrives at the same offset.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
+
+use crate::error::Result;
+use crate::log::published::Published;
+use crate::log::segments::SegmentList;
+use crate::segment::{BatchScan, Consumer, Step};
+use crate::state::producers::Producers;
+use crate::state::transactions::UnstableTxn;
+use crate::types::{Offset, ProducerId};
+
+/// The progress of the search for a transaction's first remaining batch.
+#[derive(Clone, Copy, Debug)]
+struct Search {
+    /// The transaction has no record between the log start offset and this one.
+    offset: Offset,
+    is_found: bool,
+}
+
+/// The searches of the transactions whose first batch may be missing. Each reads a batch header at most once.
+#[derive(Debug)]
+pub(super) struct PartlyDeleted {
+    /// The log end offset when the producers were rebuilt. A snapshot may name missing batches below it.
+    rebuilt_at: Offset,
+    /// The log start offset of the last search.
+    start: Offset,
+    /// By the first offset of the transaction.
+    searches: BTreeMap<Offset, Search>,
+}
+
+impl PartlyDeleted {
+    pub(super) fn new(rebuilt_at: Offset) -> Self {
+        Self {
+            rebuilt_at,
+            start: Offset::ZERO,
+            searches: BTreeMap::new(),
+        }
+    }
+
+    /// Transactions that begin below this offset need a search.
+    pub(super) fn limit(&self, start: Offset) -> Offset {
+        self.rebuilt_at.max(start)
+    }
+
+    /// Searches for the first remaining batches in a log with these `offsets`.
+    #[cold]
+    pub(super) fn search(
+        &mut self,
+        producers: &Producers,
+        published: &Published,
+        offsets: Range<Offset>,
+    ) -> Result<()> {
+        let start = offsets.start;
+        let mut earlier = std::mem::take(&mut self.searches);
+        if std::mem::replace(&mut self.start, start) > start {
+            earlier.clear();
+        }
+        let mut result = Ok(());
+        for txn in producers.transactions.unstable_below(self.limit(start)) {
+            let known = earlier.remove(&txn.first_offset);
+            let mut search = known.filter(|s| s.offset >= start).unwrap_or(Search {
+                offset: start.max(txn.first_offset),
+                is_found: false,
+            });
+            if !search.is_found {
+                let segments = published.segments();
+                result = result.and(search.advance(&txn, producers, &segments, offsets.end));
+            }
+            self.searches.insert(txn.first_offset, search);
+        }
+        result
+    }
+
+    /// The first unstable offset at the last search. If that failed, the offset is too low, which is safe.
+    pub(super) fn first_unstable(&self, producers: &Producers) -> Option<Offset> {
+        let remaining = self.searches.values().map(|search| search.offset);
+        let whole = producers
+            .transactions
+            .first_unstable_from(self.limit(self.start));
+        remaining.chain(whole).min()
+    }
+}
+
+impl Search {
+    fn advance(
+        &mut self,
+        txn: &UnstableTxn,
+        producers: &Producers,
+        segments: &SegmentList,
+        end: Offset,
+    ) -> Result<()> {
+        let producer = producers.get(txn.producer_id);
+        let last_batch = producer.and_then(|producer| producer.batches.back().copied());
+        let found = if last_batch.is_some_and(|last| last.last_offset < self.offset) {
+            txn.marker
+        } else {
+            let offsets = self.offset..txn.marker.unwrap_or(end);
+            first_batch_of(txn.producer_id, segments, offsets)?.or(txn.marker)
+        };
+        self.offset = self.offset.max(found.unwrap_or(end));
+        self.is_found = found.is_some();
+        Ok(())
+    }
+}
+
+/// The base offset of the producer's first transactional batch in `offsets`, or of a corrupt range that may hide it.
+fn first_batch_of(
+    producer_id: ProducerId,
+    segments: &SegmentList,
+    offsets: Range<Offset>,
+) -> Result<Option<Offset>> {
+    if offsets.is_empty() {
+        return Ok(None);
+    }
+    for segment in segments.range(offsets.start, offsets.end) {
+        let from = offsets.start.max(segment.base_offset());
+        let scan = BatchScan::headers(Arc::clone(segment.file()), 0..segment.size_bytes());
+        let mut reader = segment.reader_near(scan, from, Offset::MAX, Consumer::Lookup)?;
+        loop {
+            let header = match reader.step_to(from)? {
+                Step::Batch(scanned) => scanned.header,
+                Step::Corrupt(lost) => return Ok(Some(lost.offsets.start.min(offsets.end))),
+                Step::End => break,
+            };
+            if header.base_offset >= offsets.end {
+                return Ok(None);
+            }
+            if header.producer_id == producer_id && header.attributes.is_transactional() {
+                return Ok(Some(header.base_offset));
+            }
+        }
+    }
+    Ok(None)
+}
