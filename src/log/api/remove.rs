@@ -75,6 +75,11 @@ impl Log {
         self.remover.truncate_to(target)
     }
 
+    /// Removes the batches from `target` on, which is below the log start offset. The log is then empty, and keeps its start.
+    pub(crate) fn truncate_deleted(&self, target: Offset) -> Result<bool> {
+        self.remover.truncate_deleted(target)
+    }
+
     /// Deletes all records. The log continues at `target`, and starts at `start` (default: `target`).
     #[doc(hidden)]
     pub fn truncate_fully(&self, target: Offset, start: Option<Offset>) -> Result<()> {

@@ -15,6 +15,16 @@ use crate::types::Offset;
 impl Remover {
     /// Returns whether any record was deleted.
     pub(crate) fn truncate_to(&self, target: Offset) -> Result<bool> {
+        self.truncate(target, |_| target)
+    }
+
+    /// Removes the batches from `target` on, which is below the log start offset. The log is then empty, and keeps its start.
+    pub(crate) fn truncate_deleted(&self, target: Offset) -> Result<bool> {
+        self.truncate(target, |end| end.min(self.published.start_offset()))
+    }
+
+    /// Removes the batches from `target` on. `new_end` returns the new log end offset for the old one.
+    fn truncate(&self, target: Offset, new_end: impl FnOnce(Offset) -> Offset) -> Result<bool> {
         if target.0 < 0 {
             return Err(Error::invalid_argument(format!(
                 "a log cannot be truncated to the offset {target}"
@@ -24,9 +34,9 @@ impl Remover {
         if target >= writer.end() {
             return writer.truncate_epochs().map(|()| false);
         }
-        let segments = self.published.segments();
+        let (segments, end) = (self.published.segments(), new_end(writer.end()));
         let Some(kept) = segments.floor(target) else {
-            return self.restart(&mut writer, target, target).map(|()| true);
+            return self.restart(&mut writer, end, end).map(|()| true);
         };
         // Read first, so that an unreadable segment fails the call without a change.
         let plan = kept.plan_cut(target)?;
@@ -34,11 +44,11 @@ impl Remover {
         let list = segments.without_above(kept.base_offset());
         let above = &segments.as_slice()[list.len()..];
         let (start, high_watermark) = (
-            self.published.start_offset().min(target),
-            writer.high_watermark().min(target),
+            self.published.start_offset().min(end),
+            writer.high_watermark().min(end),
         );
         let truncated = writer
-            .begin_truncation(list, start, high_watermark, target, first_removed, || {
+            .begin_truncation(list, start, high_watermark, end, first_removed, || {
                 kept.take_cut(plan, self.local.clock().now()).map(Some)
             })
             .and_then(|()| self.retire_from_last(&mut writer, above))

@@ -25,6 +25,9 @@ impl Retention {
         self.lower_cleaner_offset(log, left)?;
         if segments.floor(target).is_none() {
             self.empty_above(log, target)?;
+        } else if target < log.start_offset() {
+            // Otherwise a crash after the stored start offset is lowered would bring the deleted records back.
+            self.truncate(log, log.start_offset(), || log.truncate_deleted(target))?;
         }
         self.truncate(log, target, || log.truncate_to(target))
     }

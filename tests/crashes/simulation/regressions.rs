@@ -209,3 +209,15 @@ fn all_managers_pass_the_compacted_records_of_a_transaction_that_has_lost_its_ma
         ],
     );
 }
+
+#[test]
+fn a_crash_during_a_truncation_below_the_start_brings_no_deleted_record_back() {
+    let delete = [Run(APPEND), Run(APPEND), Run(DeleteRecords(0, 90))];
+    for calls in (0..70).step_by(3) {
+        let (percent, fault) = [(0, Kill), (50, PowerCut(calls.into()))][calls as usize % 2];
+        check(
+            &[],
+            &[&delete[..], &[Run(Truncate(0, percent)), At(calls, fault)]].concat(),
+        );
+    }
+}
