@@ -162,13 +162,17 @@ impl Lifecycle {
             return Err(e);
         }
         self.registry.remove_future(partition);
+        // Before the next append, which a reader in another process would miss while the old directory has its name.
+        let removed = self.context.essential(|| intent.put_away(fs, partition));
         drop(frozen);
         to.emit(EventKind::Moved, partition);
-        self.context.essential(|| self.leave(from, log, &intent))
+        let removed = removed.map_err(failed)?;
+        self.context
+            .essential(|| self.leave(from, log, &intent, &removed))
     }
 
-    /// Removes a log from the directory that it has moved out of.
-    fn leave(&self, from: &LogDir, log: &Log, intent: &MoveIntent) -> Result<()> {
+    /// Removes a log from the directory that it has moved out of, where it was renamed to `removed`.
+    fn leave(&self, from: &LogDir, log: &Log, intent: &MoveIntent, removed: &Path) -> Result<()> {
         let (fs, partition) = (self.context.fs(), log.partition());
         let failed = |e| from.record_error(e);
         // A crash between these two steps loses the first dirty offset, and the log is cleaned from its start.
@@ -176,8 +180,9 @@ impl Lifecycle {
             self.dirs.store_cleaner_offset(log, offset)?;
         }
         // The log has moved even if the remaining steps fail. The next startup completes them.
-        let removed = intent.put_away(fs, partition).map_err(failed)?;
-        self.dirs.deletions().schedule(from, removed, Weak::new());
+        self.dirs
+            .deletions()
+            .schedule(from, removed.to_owned(), Weak::new());
         intent.clear(fs).map_err(failed)?;
         if from.health().is_full() {
             self.dirs.remove_waiting_files(from);

@@ -221,3 +221,12 @@ fn a_crash_during_a_truncation_below_the_start_brings_no_deleted_record_back() {
         );
     }
 }
+
+#[test]
+fn a_follower_sees_an_append_that_waited_for_a_move() {
+    let follow = Follow(0, 0, 1000, true);
+    for calls in (40..160).step_by(20) {
+        let moving = [Run(Move(0, None)), At(calls, APPEND), At(0, follow)];
+        check(&[], &[&[Run(APPEND), Run(follow)], &moving[..]].concat());
+    }
+}
