@@ -50,7 +50,7 @@ impl Loader<'_> {
                 return Err(lost.error(&path).context(advice));
             }
             (OnCorruption::Salvage, Custody::Quarantine | Custody::DryRun(_)) if is_corruption => {
-                *self.restart = Some(Restart::Salvage);
+                *self.restart = Some(Restart::Salvage { is_flushed });
                 return Err(lost.error(&path));
             }
             _ => {}
@@ -130,23 +130,25 @@ pub(super) fn salvage(
     custody: &Custody,
     notes: &mut LoadNotes,
 ) -> Result<()> {
-    let plan = Salvage::plan(fs, dir, options.recovery_point, options.shutdown)?;
+    let mut plan = Salvage::plan(fs, dir, options.recovery_point, options.shutdown)?;
     let quarantine = Quarantine::of(&**fs, dir);
-    for text in plan.notes {
-        notes.note(FindingKind::Recovered, text);
-    }
     let overlay = match custody {
         Custody::DryRun(overlay) => Some(&**overlay),
         _ => None,
     };
     for (base, rewrite) in plan.rewrites {
+        let mut dropped_bytes = 0;
         for range in rewrite.dropped() {
-            notes.bytes_truncated += range.end - range.start;
+            dropped_bytes += range.end - range.start;
             if overlay.is_none() {
                 quarantine.save(&rewrite.segment, range)?;
             }
         }
         rewrite.install(&**fs, overlay)?;
+        notes.bytes_truncated += dropped_bytes;
+        for text in plan.notes.drain(..) {
+            notes.note(FindingKind::Recovered, text);
+        }
         let place = quarantine.dir.display();
         notes.note(
             FindingKind::Recovered,

@@ -35,7 +35,7 @@ use super::marker_file;
 use super::producer_log::{ProducerLog, RebuildRange, Shutdown};
 use super::report::{FindingKind, LoadNotes};
 use super::segments::{SegmentList, create_segment, segment_options, with_limits};
-use crate::config::LogConfig;
+use crate::config::{LogConfig, OnCorruption};
 use crate::error::{ErrorKind, Result};
 use crate::format::names::{FileState, SegmentFile, SegmentFileKind};
 use crate::format::uuid::Uuid;
@@ -125,12 +125,19 @@ fn load_whole(source: Source<'_>) -> Result<Loaded> {
     let (fs, dir, options) = (source.fs, source.dir, source.options);
     let mut notes = LoadNotes::default();
     let mut last_restart = None;
+    let mut rules = source.rules.clone();
     loop {
         if let Some(progress) = &options.progress {
             progress.begins();
         }
         let mut restart = None;
-        match load_once(source, &mut restart) {
+        match load_once(
+            Source {
+                rules: &rules,
+                ..source
+            },
+            &mut restart,
+        ) {
             Ok(mut loaded) => {
                 notes.notes.append(&mut loaded.notes.notes);
                 loaded.notes.notes = notes.notes;
@@ -151,7 +158,20 @@ fn load_whole(source: Source<'_>) -> Result<Loaded> {
                 ),
             );
         } else {
-            corruption::salvage(fs, dir, options, &source.rules.custody, &mut notes)?;
+            match corruption::salvage(fs, dir, options, &rules.custody, &mut notes) {
+                // A power cut must not keep a log on a full disk closed, because only an open log can free space.
+                Err(e)
+                    if e.is_no_space()
+                        && restart == Some(Restart::Salvage { is_flushed: false }) =>
+                {
+                    let text = format!(
+                        "salvage needs space, so the unflushed end is truncated instead: {e}"
+                    );
+                    notes.note(FindingKind::Recovered, text);
+                    rules.policy = OnCorruption::Truncate;
+                }
+                salvaged => salvaged?,
+            }
         }
     }
 }
@@ -160,7 +180,7 @@ fn load_whole(source: Source<'_>) -> Result<Loaded> {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Restart {
     Split(Offset),
-    Salvage,
+    Salvage { is_flushed: bool },
 }
 
 fn load_once(source: Source<'_>, restart: &mut Option<Restart>) -> Result<Loaded> {

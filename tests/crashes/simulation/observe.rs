@@ -153,6 +153,26 @@ impl World {
             findings.any(|f| f.partition == Some(partition(log)) && f.text.contains(word))
         };
         let model = self.model(log);
+        // Salvage removes a transaction that may have lost its marker if no offset is free for a new one.
+        for finding in manager
+            .report()
+            .iter()
+            .filter(|f| f.partition == Some(partition(log)))
+        {
+            let text = finding.text.strip_suffix("so its records are quarantined");
+            let text = text.and_then(|text| text.strip_prefix("the transaction of producer "));
+            let words: Vec<_> = text.iter().flat_map(|text| text.split(' ')).collect();
+            let [producer, "from", "offset", first, ..] = words[..] else {
+                continue;
+            };
+            let later = model.entries.range_mut(first.parse::<i64>().unwrap()..);
+            let own = later
+                .map(|(_, e)| e)
+                .filter(|e| e.producer == producer.parse().ok());
+            for entry in own.take_while(|entry| entry.marker.is_none()) {
+                entry.removable_by = Some(-1);
+            }
+        }
         let corrupt = model.entries.iter().find(|(_, entry)| entry.is_corrupt);
         let gap = match corrupt {
             _ if loss == Loss::Unsynced && is_reported("salvaged") => {

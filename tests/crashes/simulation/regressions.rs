@@ -2,7 +2,7 @@
 
 use super::script::Op::{
     Append, Compact, Compare, Configure, Consume, Delete, DeleteRecords, Descriptors,
-    EndTransaction, Follow, IoError, Kill, Move, PowerCut, Read, Retain, Truncate, Wait,
+    EndTransaction, Fill, Follow, IoError, Kill, Move, PowerCut, Read, Retain, Truncate, Wait,
 };
 use super::script::Step::{At, Run};
 use super::script::Via::{Builder, Transaction};
@@ -228,5 +228,13 @@ fn a_follower_sees_an_append_that_waited_for_a_move() {
     for calls in (40..160).step_by(20) {
         let moving = [Run(Move(0, None)), At(calls, APPEND), At(0, follow)];
         check(&[], &[&[Run(APPEND), Run(follow)], &moving[..]].concat());
+    }
+}
+
+#[test]
+fn a_log_opens_after_a_power_cut_if_salvage_has_no_space() {
+    for seed in 0..16 {
+        let tear = [Run(Fill(0)), Run(PowerCut(seed))];
+        check(&[Mode::Salvage], &[&[Run(APPEND); 4][..], &tear].concat());
     }
 }
