@@ -9,6 +9,7 @@ use std::sync::Arc;
 use super::{StoredTopics, Topics};
 use crate::config::{ConfigSet, Provenance, Purpose, TopicOverrides, TopicSettings};
 use crate::error::{Error, ErrorKind, Result};
+use crate::format::log_properties::FILE;
 use crate::log::Log;
 use crate::manager::Access;
 use crate::manager::dirs::LogDir;
@@ -155,7 +156,7 @@ impl Topics {
         Ok(())
     }
 
-    /// Stores a topic's settings in all its partitions. After a failure the old settings are stored again.
+    /// Stores a topic's settings in all its partitions. After a failure the old settings are stored again, or the error says that they are not.
     fn restate(
         &self,
         topics: &mut StoredTopics,
@@ -175,17 +176,29 @@ impl Topics {
         let is_online = |log: &Log| self.dirs.of(log).is_some_and(LogDir::is_online);
         let any_online = partitions_of(logs, topic).any(|log| is_online(log));
         let reachable = || partitions_of(logs, topic).filter(|log| is_online(log) || !any_online);
-        let stored = reachable().try_for_each(|log| self.store_settings(topics, log));
-        if stored.is_err()
-            && let Some(known) = topics.get_mut(topic)
-        {
-            known.restate(before)?;
-            for log in reachable() {
-                // The log's next flush tries again.
-                let _ = self.store_settings(topics, log);
-            }
+        let file_of = |log: &Log| {
+            let stat = self.context.fs().stat(&log.dir().join(FILE));
+            stat.ok().map(|stat| stat.identity)
+        };
+        let mut is_replaced = false;
+        let stored = reachable().try_for_each(|log| {
+            let old = file_of(log);
+            let stored = self.store_settings(topics, log);
+            is_replaced |= stored.is_ok() || file_of(log) != old;
+            stored
+        });
+        let (Err(error), Some(known)) = (&stored, topics.get_mut(topic)) else {
+            return stored;
+        };
+        known.restate(before)?;
+        // After a failure the log's next flush tries again. One partition with the newest revision is enough.
+        let restored = reachable().filter(|log| self.store_settings(topics, log).is_ok());
+        if restored.count() > 0 || !is_replaced {
+            return stored;
         }
-        stored
+        Err(error.clone().context(format_args!(
+            "the change of topic {topic} could not be undone on disk and may apply after a restart; repeat or revert it"
+        )))
     }
 
     /// Gives logs and their future logs their effective configuration.

@@ -230,6 +230,10 @@ impl World {
         )?;
         match outcome {
             Outcome::Done(()) => self.check_config(topic),
+            Outcome::Refused(e) if e.message().contains("may apply after a restart") => {
+                self.owner.must_reopen = true;
+                Ok(())
+            }
             Outcome::Refused(_) => {
                 self.configs[topic].pop();
                 self.check_config(topic)

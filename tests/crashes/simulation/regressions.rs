@@ -238,3 +238,13 @@ fn a_log_opens_after_a_power_cut_if_salvage_has_no_space() {
         check(&[Mode::Salvage], &[&[Run(APPEND); 4][..], &tear].concat());
     }
 }
+
+#[test]
+fn a_configuration_change_that_cannot_be_undone_says_so() {
+    let logs = [0, 1].map(|log| Run(Append(log, RECORDS, Builder, true)));
+    for calls in 0..16 {
+        let change = Run(Configure(0, "retention.bytes", "3000"));
+        let fail = [change, At(calls, Descriptors(false)), Run(Kill)];
+        check(&[], &[&logs[..], &fail].concat());
+    }
+}
