@@ -1,7 +1,8 @@
 //! The metadata of an offset commit that klog writes: which log, and which of its records, the offset refers to.
 //!
 //! The writer of the offset before the committed one identifies all records up to it (see `writer_history`). The log's ids
-//! identify the writer that created the log, which has no entry in the history.
+//! identify the writer that created the log, which has no entry in the history. A log without ids goes by the id of its first
+//! entry. It cannot be given a `log.id`, which says that klog created it, and so subjects it to the default retention.
 
 use std::fmt;
 
@@ -50,8 +51,10 @@ impl CommitIdentity {
             later = writer_before(start);
             *slot = Some((start, later));
         }
+        let first_writer = log.history.first_id();
+        let first_writer = first_writer.filter(|id| log.topic_id.is_none() && *id != Uuid::ZERO);
         Self {
-            log_id: log.log_id,
+            log_id: log.log_id.or(first_writer),
             topic_id: log.topic_id,
             writer,
             earlier,
@@ -91,6 +94,8 @@ impl CommitIdentity {
             _ if same_topic == Some(false) => same_topic,
             (Some(Uuid::ZERO), _) | (_, Some(Uuid::ZERO)) | (None, None) => same_topic,
             (Some(then), Some(now)) => Some(then == now),
+            (Some(_), None) if log.history.first_id() == self.log_id => Some(true),
+            (Some(_), None) if log.history.first_id() == Some(Uuid::ZERO) => same_topic,
             // A broker that moves a log to another directory keeps only its topic id.
             (Some(_), None) | (None, Some(_)) => same_topic.or(Some(false)),
         }

@@ -52,6 +52,11 @@ impl WriterHistory {
         }
     }
 
+    /// The id of the first writer after the creator. It is the zero id if that entry was dropped or lost.
+    pub(crate) fn first_id(&self) -> Option<Uuid> {
+        self.0.first().map(|(_, id)| *id)
+    }
+
     /// The lowest offset at which a writer started after `writer`. Returns `None` if there is none, or if it is not known.
     #[must_use]
     pub fn first_offset_after(&self, writer: WrittenBy) -> Option<Offset> {

@@ -98,6 +98,26 @@ fn a_log_that_a_forced_copy_replaces_is_consumed_from_its_start() {
 }
 
 #[test]
+fn the_first_append_identifies_a_log_without_ids() {
+    for other_appends in [0, 1] {
+        let (home, other) = (Home::new(), Home::new());
+        for home in [&home, &other] {
+            run(home, 10, None);
+            home.remove("klog.properties");
+        }
+        run(&home, 0, Some(8));
+        run(&home, 1, None);
+        assert_eq!(checked(&home.follow()), (8, vec![]));
+        run(&home, 0, Some(9));
+        run(&home, 1, None);
+        assert_eq!(checked(&home.follow()), (9, vec![]));
+        run(&other, other_appends, None);
+        overwrite_log(&other, &home);
+        assert_lowered(&home, 9, 0, OTHER_LOG);
+    }
+}
+
+#[test]
 fn a_backup_that_refuses_a_re_created_log_does_not_use_its_position() {
     let (home, backup) = (Home::new(), Home::new());
     run(&home, 10, Some(1));
