@@ -95,6 +95,30 @@ fn offsets_are_exported_restored_and_deleted() {
 }
 
 #[test]
+fn a_lowered_offset_is_shown_with_its_report() {
+    let (home, other) = (Home::new(), Home::new());
+    for home in [&home, &other] {
+        let manager = home.open();
+        fill(&t0(&manager), 9);
+        manager
+            .commit_offset(&t0(&manager), "g", Offset(7), WriteDurability::PageCache)
+            .unwrap();
+        manager.close().unwrap();
+    }
+    let dir = home.dir.to_str().unwrap();
+    assert_eq!(klog(["groups", dir]).stderr, "");
+    home.write("klog.properties", other.read("klog.properties"));
+    let shown = klog(["groups", dir, "--json"]);
+    assert!(
+        shown.stdout.contains("\"current_offset\":0"),
+        "{}",
+        shown.stdout
+    );
+    let report = "klog: warning: t-0: the committed offset of group g is lowered from 7 to 0";
+    assert!(shown.stderr.starts_with(report), "{}", shown.stderr);
+}
+
+#[test]
 fn two_hundred_thousand_groups_fit_the_memory_limit() {
     let home = Home::new();
     let manager = home.open();

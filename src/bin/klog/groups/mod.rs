@@ -12,6 +12,7 @@ use klog::log::{FindingKind, escape};
 use serde_json::json;
 
 use super::args::DirArgs;
+use super::warnings::{Topics, Warnings};
 use super::{Failure, config_args, memory, output_error, progress, tell};
 
 #[derive(Debug, clap::Args)]
@@ -34,13 +35,12 @@ pub(crate) fn groups(args: &GroupsArgs) -> Result<ExitCode, Failure> {
         return change::change(args);
     }
     let config = config_args::resolve(&args.dir.config, None)?;
-    let (rows, mut findings) = progress::show("reading", || -> klog::Result<_> {
+    let (rows, mut findings, _warnings) = progress::show("reading", || -> klog::Result<_> {
         let manager =
             Selection::new(args.dir.dirs(), Vec::new()).open(&memory::files(), &config)?;
-        Ok((
-            manager.group_offsets(args.group.as_deref())?,
-            manager.report().to_vec(),
-        ))
+        let warnings = Warnings::of(&manager, Topics::None)?;
+        let rows = manager.group_offsets(args.group.as_deref())?;
+        Ok((rows, manager.report().to_vec(), warnings))
     })?;
     if let Some(group) = args.group.as_ref().filter(|_| rows.is_empty()) {
         let text = format!(
