@@ -226,6 +226,11 @@ impl SimFs {
         self.shared.lock().all_pinned = true;
     }
 
+    /// Ends [`Self::pin_everything`].
+    pub fn unpin_everything(&self) {
+        self.shared.lock().all_pinned = false;
+    }
+
     /// Adds a failure to come.
     pub fn inject(&self, fault: Fault) {
         self.shared.lock().faults.push(fault);

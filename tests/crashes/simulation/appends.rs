@@ -70,7 +70,11 @@ fn send(
             let ticket = appender.add(&Patience::ENDLESS, fill)?;
             return appender.wait(ticket, &Patience::ENDLESS);
         }
-        Via::Builder | Via::Idempotent | Via::Transaction(_) => {}
+        Via::Many if options.durability == WriteDurability::Synced => {
+            let done = log.append(&mut builder_of(entries)?, &AppendOptions::default())?;
+            return log.flush_appended(done.last_offset.next()).map(|()| done);
+        }
+        Via::Many | Via::Builder | Via::Idempotent | Via::Transaction(_) => {}
     }
     log.append(&mut builder_of(entries)?, &options)
 }

@@ -6,7 +6,7 @@ use klog::{CleanOptions, ConfigSet, Error, ErrorKind, Offset, Pass, Roll, TopicO
 
 use super::machine::VOLUMES;
 use super::rules::{Checked, Rule};
-use super::script::{LOGS, Op};
+use super::script::{LOGS, Mode, Op};
 use super::world::{Outcome, TOPICS, World, partition, topic_of};
 
 /// A move that takes more steps never ends.
@@ -133,7 +133,22 @@ impl World {
             return Ok(());
         }
         let from = model.entries.get(&target).map_or(target, |e| e.batch);
-        let call = |manager: &klog::Manager| manager.truncate_to(&handle, Offset(target));
+        // The disk can only pin all files, so no other writer may be running.
+        let is_backup = |op: &Op| matches!(op, Op::Backup(..));
+        let ops = &self.running.ops;
+        let is_alone = matches!(ops[0], Op::Truncate(..)) && !ops.iter().any(is_backup);
+        let (pins, disk) = (
+            self.has(Mode::Pinned) && is_alone,
+            self.machine.disk.clone(),
+        );
+        let call = |manager: &klog::Manager| {
+            if pins {
+                disk.pin_everything();
+            }
+            let truncated = manager.truncate_to(&handle, Offset(target));
+            disk.unpin_everything();
+            truncated
+        };
         if self.remove_tail(log, from, call)? {
             let model = self.model(log);
             model.truncate(from);

@@ -17,7 +17,7 @@ macro_rules! features {
 }
 
 features! {
-    Append, Idempotence, Transaction, Cursor, Follower, Group, Retention, OnRoll, Compaction, DeleteRecords, Configuration,
+    Append, Idempotence, Transaction, Cursor, Fetch, Follower, Group, Retention, OnRoll, Compaction, DeleteRecords, Configuration,
     Truncation, Move, Deletion, Backup, Restore, Verify, Restart, Kill, PowerCut, FullDisk, Descriptors, IoError, Corruption,
     Tick, Overlap, SizeLimit,
 }
@@ -34,6 +34,7 @@ impl Feature {
             | Op::Wait(_)
             | Op::Compare => Self::Append,
             Op::Read(..) => Self::Cursor,
+            Op::Fetch(..) => Self::Fetch,
             Op::Follow(..) => Self::Follower,
             Op::Consume(..) => Self::Group,
             Op::Tick => Self::Tick,

@@ -1,7 +1,7 @@
 //! Draws a script from a seed. Each seed enables a random subset of the features.
 
 use super::coverage::Feature;
-use super::script::{CURSORS, Class, GROUPS, LOGS, Mode, Op, Records, Script, Step, Via};
+use super::script::{CURSORS, Class, Fetch, GROUPS, LOGS, Mode, Op, Records, Script, Step, Via};
 use crate::crash::Random;
 
 const STEPS: usize = 70;
@@ -56,6 +56,7 @@ impl Generator {
             Mode::DeferRolls,
             Mode::RollByTime,
             Mode::NoDeleteDelay,
+            Mode::Pinned,
         ];
         modes.retain(|_| self.random.one_in(3));
         modes.extend(self.has(Feature::Tick).then_some(Mode::Ticks));
@@ -99,6 +100,7 @@ impl Generator {
             Op::Follow(..) | Op::Retain(_) | Op::Tick | Op::Truncate(..) => (40, 2),
             Op::TruncateFully(..) | Op::DeleteRecords(..) | Op::Delete(_) | Op::Roll(_) => (25, 3),
             _ if outer.class() == Class::Fault => return,
+            Op::Fetch(..) => (4, 3),
             _ => (10, 6),
         };
         if !self.random.one_in(odds) {
@@ -136,7 +138,7 @@ impl Generator {
             Feature::Append => 12 + self.features.len(),
             Feature::Transaction | Feature::Cursor | Feature::Follower | Feature::Group => 8,
             Feature::Retention | Feature::Compaction | Feature::Tick | Feature::Backup => 5,
-            Feature::Truncation | Feature::DeleteRecords | Feature::FullDisk => 4,
+            Feature::Truncation | Feature::DeleteRecords | Feature::FullDisk | Feature::Fetch => 4,
             Feature::Move | Feature::Idempotence | Feature::Descriptors => 3,
             Feature::Deletion | Feature::Restore | Feature::Corruption | Feature::SizeLimit => 1,
             Feature::OnRoll | Feature::Overlap | Feature::IoError => 0,
@@ -177,6 +179,7 @@ impl Generator {
                     Via::Encoded,
                     Via::Replica,
                     Via::Appender,
+                    Via::Many,
                     Via::Conditional,
                 ]);
                 self.append(via)
@@ -198,6 +201,15 @@ impl Generator {
             Feature::Transaction if self.flag() => Op::EndTransaction(log, producer, flag),
             Feature::Transaction => self.append(Via::Transaction(producer)),
             Feature::Cursor => Op::Read(log, cursor, most),
+            Feature::Fetch => {
+                let fetch = Fetch {
+                    percent: self.percent(),
+                    max_bytes: *self.random.pick(&[1, 300, usize::MAX]),
+                    is_committed: cursor == 1,
+                    is_view: flag,
+                };
+                Op::Fetch(log, fetch)
+            }
             Feature::Follower => Op::Follow(log, cursor, most, !rare),
             Feature::Group => Op::Consume(log, self.random.below(GROUPS.len()), most, flag),
             Feature::Retention => Op::Retain(log),

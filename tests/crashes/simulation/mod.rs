@@ -7,6 +7,7 @@ mod appends;
 mod backups;
 mod changes;
 mod coverage;
+mod fetches;
 mod gate;
 mod generate;
 mod interrupted;

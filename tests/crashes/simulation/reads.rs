@@ -26,12 +26,12 @@ pub(super) fn options_of(number: usize) -> CursorOptions {
 /// What a new cursor has returned.
 #[derive(Debug)]
 pub(super) struct Scan {
-    isolation: Isolation,
+    pub(super) isolation: Isolation,
     pub(super) records: Vec<Seen>,
     pub(super) from: i64,
-    position: i64,
-    is_at_end: bool,
-    has_met_corruption: bool,
+    pub(super) position: i64,
+    pub(super) is_at_end: bool,
+    pub(super) has_met_corruption: bool,
 }
 
 impl Scan {
@@ -346,7 +346,7 @@ impl World {
     }
 
     /// Checks that records were once sent to these offsets.
-    fn check_sent(&self, log: usize, records: &[Seen]) -> Checked {
+    pub(super) fn check_sent(&self, log: usize, records: &[Seen]) -> Checked {
         let was_sent = |seen: &&Seen| {
             let sent = self.sent.get(&seen.id);
             sent.is_some_and(|(to, at, entry)| (*to, *at) == (log, seen.offset) && entry.is(seen))

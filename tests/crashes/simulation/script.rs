@@ -30,6 +30,8 @@ pub(super) enum Mode {
     SmallDisks,
     /// `klog.dir.max.bytes`.
     DirLimit,
+    /// Views hold the bytes that a truncation removes, so it must replace its segment with a copy.
+    Pinned,
 }
 
 /// How records are appended.
@@ -41,6 +43,8 @@ pub(super) enum Via {
     /// As a follower replica appends: one batch for each record.
     Replica,
     Appender,
+    /// As `klog_append_many` does: the sync is a call of its own.
+    Many,
     /// With an expected log end offset.
     Conditional,
     Idempotent,
@@ -55,6 +59,15 @@ pub(super) struct Records {
     pub(super) key: usize,
     pub(super) size: usize,
     pub(super) age_ms: i64,
+}
+
+/// One read of stored batches, from this percentage of the offsets.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Fetch {
+    pub(super) percent: i64,
+    pub(super) max_bytes: usize,
+    pub(super) is_committed: bool,
+    pub(super) is_view: bool,
 }
 
 /// One operation. The first number names a log, unless stated otherwise. An operation that makes no sense is skipped.
@@ -75,6 +88,8 @@ pub(super) enum Op {
     Read(usize, usize, usize),
     /// The same in the read-only manager. The flag refreshes it first.
     Follow(usize, usize, usize, bool),
+    /// The owner reads stored batches.
+    Fetch(usize, Fetch),
     /// A group resumes, reads up to this many records and commits. The flag asks for a sync.
     Consume(usize, usize, usize, bool),
     /// Compares what the owner, the read-only manager and a new backup return.
@@ -172,6 +187,7 @@ impl Op {
             | Self::Flush(_)
             | Self::Checkpoint
             | Self::Read(..)
+            | Self::Fetch(..)
             | Self::Tick
             | Self::Retain(_)
             | Self::Compact(..)

@@ -394,6 +394,7 @@ impl World {
             | Op::Roll(log)
             | Op::Flush(log)
             | Op::Read(log, ..)
+            | Op::Fetch(log, _)
             | Op::Consume(log, ..)
             | Op::Retain(log)
             | Op::Compact(log, _)
@@ -441,6 +442,7 @@ impl World {
             }
             Op::Flood(log) => self.flood(log),
             Op::Read(log, cursor, most) => self.read(log, cursor, most),
+            Op::Fetch(log, fetch) => self.fetch(log, fetch),
             Op::Follow(log, cursor, most, refresh) => self.follow(log, cursor, most, refresh),
             Op::Consume(log, group, most, sync) => self.consume(log, group, most, sync),
             Op::Compare => self.compare(),
