@@ -147,6 +147,26 @@ fn a_position_is_lowered_to_where_an_older_backup_ends_or_differs() {
 }
 
 #[test]
+fn a_group_that_has_passed_the_gap_of_a_truncation_gets_the_restored_batch() {
+    for refill in [0, 2] {
+        let (home, backup) = (Home::new(), Home::new());
+        run(&home, 3, None);
+        let manager = home.open();
+        let log = t0(&manager);
+        append(&log, &vec![rec(NOW, "k", "v"); 5]);
+        overwrite_log(&home, &backup);
+        commit(&manager, &log, "g", 8).unwrap();
+        manager.truncate_to(&log, Offset(6)).unwrap();
+        fill(&log, refill);
+        assert_eq!(checked(&manager), (6, vec![]));
+        commit(&manager, &log, "g", 6 + refill).unwrap();
+        manager.close().unwrap();
+        overwrite_log(&backup, &home);
+        assert_lowered(&home, 6 + refill, 3, REPLACED);
+    }
+}
+
+#[test]
 fn a_position_beyond_a_lost_tail_is_reported() {
     let home = Home::new();
     run(&home, 10, Some(10));
