@@ -71,8 +71,8 @@ fn send(
             return appender.wait(ticket, &Patience::ENDLESS);
         }
         Via::Many if options.durability == WriteDurability::Synced => {
-            let done = log.append(&mut builder_of(entries)?, &AppendOptions::default())?;
-            return log.flush_appended(done.last_offset.next()).map(|()| done);
+            let done = log.append_before_sync(&mut builder_of(entries)?, &options)?;
+            return log.sync_appended(done.last_offset.next()).map(|()| done);
         }
         Via::Many | Via::Builder | Via::Idempotent | Via::Transaction(_) => {}
     }

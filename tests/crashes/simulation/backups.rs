@@ -11,7 +11,7 @@ use klog::{
 
 use super::appends::resend;
 use super::machine::{BACKUP, Process, VOLUMES, clear};
-use super::model::{LogModel, Seen};
+use super::model::{LogModel, Seen, State};
 use super::reads::{check_position, scan};
 use super::rules::{Checked, Rule};
 use super::script::{GROUPS, LOGS, Op};
@@ -430,7 +430,13 @@ fn compare_logs(own: &Arc<Log>, other: Option<&Arc<Log>>, model: &LogModel) -> C
             model.start
         ));
     }
-    for isolation in [Isolation::LogEnd, Isolation::TxnCommitted] {
+    // An open transaction between the two start offsets holds back only one of the logs.
+    let mut between = model
+        .entries
+        .range(start.min(model.start)..start.max(model.start));
+    let is_held = between.any(|(_, entry)| entry.state == State::Open);
+    let isolations = [Isolation::LogEnd, Isolation::TxnCommitted];
+    for isolation in isolations.into_iter().take(if is_held { 1 } else { 2 }) {
         let read = |log| {
             let mut records = scan(log, isolation)?.records;
             records.retain(|seen| seen.offset >= start.max(model.start));
