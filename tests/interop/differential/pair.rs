@@ -9,7 +9,7 @@ use tempfile::TempDir;
 
 use super::coverage::Coverage;
 use super::files;
-use super::kafka_side::KafkaSide;
+use super::kafka_side::{KafkaSide, whole_batches};
 use super::op::{Ending, Isolation, Op, Read, Reopen, What};
 use super::settings::Settings;
 use super::side::{Answer, Opening, Refusal, Side, Slice, State};
@@ -622,8 +622,9 @@ fn text_of(answer: &Answer) -> String {
 fn records(slice: &Slice) -> Vec<String> {
     let mut found = Vec::new();
     let mut decoder = RecordDecoder::new();
-    let mut rest = slice.bytes.as_slice();
-    while let Ok(batch) = Batch::new(rest) {
+    let mut rest = &slice.bytes[..whole_batches(&slice.bytes)];
+    while let Some(header) = BatchHeader::parse(rest) {
+        let batch = Batch::new(&rest[..header.size_bytes as usize]).unwrap();
         decoder.begin(&batch).unwrap();
         while let Some(record) = decoder.next(&batch).unwrap() {
             let (key, value) = (record.key, record.value);
