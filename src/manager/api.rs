@@ -217,7 +217,11 @@ impl Manager {
     pub fn close(&self) -> Result<()> {
         if self.context.check_open().is_ok() {
             self.reclaim.on_roll().retain_unopened(None);
-            self.unattended.check_at_close(&self.logs());
+            let logs = self.logs();
+            self.unattended.check_at_close(&logs);
+            if logs.iter().any(|log| log.counts().bytes_in > 0) {
+                self.dirs.deletions().remove_inherited(&self.context);
+            }
         }
         for offsets in self.groups.take_due_at_close() {
             self.context

@@ -334,6 +334,15 @@ fn a_log_is_deleted_at_once_and_made_again_without_what_it_was() {
     manager.run(Task::DeleteLogs).unwrap();
     assert_eq!(marked(&home), [""; 0]);
     assert_eq!(offsets(&t0(&manager), 0), [0, 1]);
+
+    // A program whose runs are all shorter than the delay keeps only what the last one deleted.
+    manager.delete_log(&partition).unwrap();
+    manager.close().unwrap();
+    let manager = home.open();
+    fill(&t0(&manager), 1);
+    assert_eq!(marked(&home).len(), 1);
+    manager.close().unwrap();
+    assert_eq!(marked(&home), [""; 0]);
 }
 
 /// Aborted records of a segment that retention takes are not given to who reads committed ones.

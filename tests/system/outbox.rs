@@ -58,14 +58,11 @@ fn log_time() -> i64 {
 fn consume(manager: &Manager, log: &Arc<Log>, drains: bool) {
     let mut random = Random::new(std::process::id().into());
     loop {
-        let committed = manager
-            .committed_offset(log, "g")
-            .unwrap()
-            .map_or(0, |at| at.0);
         let mut cursor = manager
             .resume(log, "g", OffsetReset::Earliest, CursorOptions::default())
             .unwrap();
         let start = cursor.position().0;
+        let committed = start - i64::try_from(cursor.skipped()).unwrap();
         say(&format!("skipped {committed} {start}"));
         let records = match cursor.next_records(40) {
             Err(e) if e.kind() == ErrorKind::OffsetOutOfRange => continue,

@@ -67,7 +67,7 @@ impl SpaceFs {
     fn renamed(&self, from: &Path, to: &Path, is_exchange: bool) {
         match (self.ledger(from), self.ledger(to)) {
             (Some(one), Some(other)) if Arc::ptr_eq(one, other) => {
-                one.rename(from, to, is_exchange)
+                one.rename(from, to, is_exchange);
             }
             (one, other) => {
                 for (ledger, path) in [(one, from), (other, to)] {

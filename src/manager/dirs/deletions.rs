@@ -29,6 +29,8 @@ struct Deletion {
     health: Arc<DirHealth>,
     /// The deleted log, to which the program may still hold a handle.
     log: Weak<Log>,
+    /// Whether an earlier owner deleted it.
+    is_inherited: bool,
 }
 
 impl Deletions {
@@ -38,7 +40,22 @@ impl Deletions {
             since: dir.context.clock().monotonic(),
             health: Arc::clone(&dir.health),
             log,
+            is_inherited: false,
         });
+    }
+
+    /// Marks all that are scheduled so far as found at startup.
+    pub(super) fn inherited(mut self) -> Self {
+        for deletion in self.0.get_mut() {
+            deletion.is_inherited = true;
+        }
+        self
+    }
+
+    /// Removes the directories that startup found. Their delay starts again at each open, so a program with short runs would
+    /// keep them for good. The next owner retries a failure.
+    pub(crate) fn remove_inherited(&self, context: &Context) {
+        let _ = self.remove_if(context, |deletion| deletion.is_inherited);
     }
 
     /// Removes the directories whose delay has passed at `now`. Returns when the next one is due, in monotonic time.

@@ -61,7 +61,7 @@ impl Dirs {
         Self {
             all,
             cleaner_offsets: Mutex::default(),
-            deletions,
+            deletions: deletions.inherited(),
             registry: Arc::clone(logs),
         }
     }
