@@ -14,7 +14,7 @@ use super::machine::{BACKUP, Process, VOLUMES, clear};
 use super::model::{LogModel, Seen, State};
 use super::reads::{check_position, scan};
 use super::rules::{Checked, Rule};
-use super::script::{GROUPS, LOGS, Op};
+use super::script::{GROUPS, LOGS, Mode, Op};
 use super::world::{Outcome, TOPICS, World, partition};
 
 const INCOMPLETE: &str = "klog.incomplete";
@@ -281,8 +281,9 @@ impl World {
             for volume in VOLUMES {
                 disk.set_capacity_below(Path::new(volume), u64::MAX);
             }
-            let crashed =
-                Manager::open(self.options(Arc::new(disk), &VOLUMES[..BACKUP], Access::Own));
+            let mut options = self.options(Arc::new(disk), &VOLUMES[..BACKUP], Access::Own);
+            options.config = self.broker_config_without(Some(Mode::DirLimit));
+            let crashed = Manager::open(options);
             let source = crashed
                 .as_ref()
                 .ok()

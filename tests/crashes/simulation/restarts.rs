@@ -27,9 +27,15 @@ const MODE_KEYS: [(Mode, &str, &str); 8] = [
 
 impl World {
     pub(super) fn broker_config(&self) -> Arc<Resolved> {
+        self.broker_config_without(None)
+    }
+
+    pub(super) fn broker_config_without(&self, omitted: Option<Mode>) -> Arc<Resolved> {
         let mut config = ConfigSet::broker();
         let tombstone_ms = TOMBSTONE_MS.to_string();
-        let modes = MODE_KEYS.iter().filter(|(mode, ..)| self.has(*mode));
+        let modes = MODE_KEYS
+            .iter()
+            .filter(|(mode, ..)| self.has(*mode) && Some(*mode) != omitted);
         for (key, value) in modes.map(|&(_, key, value)| (key, value)).chain([
             ("log.cleaner.dedupe.buffer.size", "1048577"),
             ("log.cleaner.io.buffer.size", "16384"),
