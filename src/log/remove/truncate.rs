@@ -79,7 +79,7 @@ impl Remover {
 
     /// Deletes all segments. Readers see none until the new one exists.
     fn restart(&self, writer: &mut WriterGuard<'_>, target: Offset, start: Offset) -> Result<()> {
-        let (all, end) = (self.published.segments(), writer.end());
+        let (all, first_removed) = (self.published.segments(), self.published.start_offset());
         let (none, high_watermark) = (SegmentList::new([]), target.max(start));
         let truncated = writer
             .begin_truncation(none, start, high_watermark, target, Offset::ZERO, || {
@@ -88,7 +88,7 @@ impl Remover {
             .and_then(|()| self.retire_from_last(writer, all.as_slice()))
             .and_then(|()| writer.restart());
         writer.end_truncation(truncated)?;
-        writer.record_gap(end)
+        writer.record_gap(first_removed)
     }
 
     fn retire_from_last(

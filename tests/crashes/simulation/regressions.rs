@@ -248,3 +248,17 @@ fn a_configuration_change_that_cannot_be_undone_says_so() {
         check(&[], &[&logs[..], &fail].concat());
     }
 }
+
+#[test]
+fn a_backup_is_not_skipped_after_a_full_truncation_of_its_source() {
+    let append = Append(2, RECORDS, Builder, false);
+    let (restart, consume) = (Op::TruncateFully(2, 80), Consume(2, 0, 3, false));
+    let ops = [
+        append,
+        Op::Backup(0, true),
+        restart,
+        consume,
+        Op::Backup(1, true),
+    ];
+    check(&[], &ops.map(Run));
+}

@@ -439,7 +439,7 @@ fn a_restored_log_is_not_skipped_where_its_successor_had_a_gap() {
         let manager = open(&disk, &["/a"]);
         assert_eq!(
             manager.committed_offset(&t0(&manager), "g").unwrap(),
-            Some(Offset(3))
+            Some(Offset(if is_full { 0 } else { 3 }))
         );
     }
 }

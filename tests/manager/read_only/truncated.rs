@@ -129,7 +129,7 @@ fn a_truncation_inside_a_batch_removes_all_of_it() {
 
 #[test]
 fn a_cursor_resumes_at_the_new_start_after_a_full_truncation() {
-    for (target, in_follower) in [(0, "[0>0]nn"), (4, "[4>4]nn")] {
+    for target in [0, 4] {
         let pair = Pair::new(Home::new());
         let (owned, seen) = pair.logs();
         put(&owned, 'o', 10);
@@ -140,14 +140,12 @@ fn a_cursor_resumes_at_the_new_start_after_a_full_truncation() {
         put(&owned, 'n', 2);
         pair.follower.refresh().unwrap();
         assert_eq!(drain(&mut own), format!("[0>{target}]nn"));
-        assert_eq!(drain(&mut other), in_follower);
+        assert_eq!(drain(&mut other), format!("[0>{target}]nn"));
         pair.owner.truncate_fully(&owned, Offset(50), None).unwrap();
         put(&owned, 'z', 1);
         pair.follower.refresh().unwrap();
         assert_eq!(drain(&mut own), format!("[{target}>50]z"));
-        // A read-only manager cannot tell this from retention.
-        let error = other.next_records(1).map(drop).unwrap_err();
-        assert_eq!(error.kind(), ErrorKind::OffsetOutOfRange);
+        assert_eq!(drain(&mut other), format!("[{target}>50]z"));
     }
 }
 
