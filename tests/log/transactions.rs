@@ -257,7 +257,7 @@ fn d100_a_transaction_holds_readers_back_from_its_first_remaining_record() {
         }
         for (start, stable) in [(1, 1), (2, 4), (3, 4), (5, 5), (6, 7), (8, 10)] {
             manager.delete_records(&log, Offset(start)).unwrap();
-            let expected = (stable, Vec::from_iter(start..stable));
+            let expected = (stable, (start..stable).collect::<Vec<_>>());
             assert_eq!((lso(&log), given(&log)), expected);
             let copy = home.copied();
             let loaded = copy.open();

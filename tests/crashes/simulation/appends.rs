@@ -121,9 +121,11 @@ impl World {
             },
             |world, e| world.explains_corruption(Some(log), e),
         )?;
-        if matches!(created, Outcome::Done(_)) {
-            self.logs[log] = Some(LogModel::default());
-        } else {
+        // A backup may have copied the empty log, even if its creation has failed since.
+        self.logs[log] = Some(LogModel::default());
+        self.backups.note_versions(&self.running.ops, &self.logs);
+        if !matches!(created, Outcome::Done(_)) {
+            self.logs[log] = None;
             // A follower may have seen the attempt.
             self.note_removal(log, -1);
         }

@@ -165,12 +165,18 @@ impl Machine {
         result
     }
 
-    fn apply_capacities(&self) {
+    /// The disk counts the holes of a preallocated segment as used, without checking for space. A volume therefore holds at
+    /// least what is in use, or such a segment would take the space of the reserve.
+    pub(super) fn apply_capacities(&self) {
         self.disk.set_volume(Volume {
             bytes: self.size,
             block_bytes: BLOCK_BYTES,
         });
-        for (volume, capacity) in VOLUMES.iter().zip(self.capacities) {
+        for (at, (volume, capacity)) in VOLUMES.iter().zip(self.capacities).enumerate() {
+            let capacity = match capacity {
+                u64::MAX => capacity,
+                _ => capacity.max(self.bytes_used(at)),
+            };
             self.disk.set_capacity_below(Path::new(volume), capacity);
         }
     }

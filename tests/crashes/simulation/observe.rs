@@ -152,6 +152,10 @@ impl World {
             let mut findings = manager.report().iter();
             findings.any(|f| f.partition == Some(partition(log)) && f.text.contains(word))
         };
+        // A start that a fault interrupts takes its report with it, but leaves the quarantine.
+        let quarantine =
+            klog::FileSystem::stat(&self.machine.disk, &found.dir().join("klog-quarantine"));
+        let may_be_unreported = salvages && self.running.inner_count > 0 && quarantine.is_ok();
         let model = self.model(log);
         // Salvage removes a transaction that may have lost its marker if no offset is free for a new one.
         for finding in manager
@@ -175,7 +179,7 @@ impl World {
         }
         let corrupt = model.entries.iter().find(|(_, entry)| entry.is_corrupt);
         let gap = match corrupt {
-            _ if loss == Loss::Unsynced && is_reported("salvaged") => {
+            _ if loss == Loss::Unsynced && (is_reported("salvaged") || may_be_unreported) => {
                 model.durable_below.or(Some(0))
             }
             Some((&offset, _)) if !salvages && is_reported("klog-quarantine") => Some(offset),

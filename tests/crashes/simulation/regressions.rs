@@ -262,3 +262,15 @@ fn a_backup_is_not_skipped_after_a_full_truncation_of_its_source() {
     ];
     check(&[], &ops.map(Run));
 }
+
+#[test]
+fn a_preallocated_segment_leaves_the_reserve_on_a_full_disk() {
+    check(
+        &[Mode::SmallDisks],
+        &[
+            Run(Configure(0, "internal.segment.bytes", "4000")),
+            Run(Configure(0, "preallocate", "true")),
+            Run(Op::Flood(1)),
+        ],
+    );
+}

@@ -222,6 +222,7 @@ impl World {
     }
 
     fn run_outer(&mut self, op: Op) -> Checked {
+        self.machine.apply_capacities();
         self.allow_deletions();
         self.run(op)?;
         self.check_online()?;
