@@ -139,7 +139,9 @@ impl Remover {
         let mut failed = Vec::new();
         let mut outcome = Ok(());
         while let Some((base, due)) = next_due() {
-            if let Err(error) = self.remove_files(base) {
+            if self.is_listed_as_deleted(base) {
+                failed.push((base, due));
+            } else if let Err(error) = self.remove_files(base) {
                 outcome = outcome.and(Err(error));
                 failed.push((base, due));
             }
@@ -150,6 +152,13 @@ impl Remover {
             self.schedule(due);
         }
         outcome.map(|()| retired.front().map(|(_, due)| *due))
+    }
+
+    /// Whether the deletion or replacement of a segment is unfinished, so that its files are still used by name.
+    fn is_listed_as_deleted(&self, base: Offset) -> bool {
+        let segments = self.published.segments();
+        let found = segments.floor(base).filter(|s| s.base_offset() == base);
+        found.is_some_and(|segment| segment.state() == FileState::Deleted)
     }
 
     fn remove_files(&self, base: Offset) -> Result<()> {

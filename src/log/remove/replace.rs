@@ -32,8 +32,8 @@ impl Remover {
     }
 
     pub(crate) fn create_cleaned(&self, base: Offset) -> Result<SegmentWriter> {
-        self.local.check_open()?;
-        self.local.health().check()?;
+        // After a swap has failed halfway, a `.cleaned` file would make a load discard the only copy of its records.
+        self.writer.lock().check_writable()?;
         let (local, config) = (&self.local, self.local.config());
         let (options, now) = (segment_options(&config), local.clock().now());
         Segment::create_cleaned(

@@ -274,3 +274,20 @@ fn a_preallocated_segment_leaves_the_reserve_on_a_full_disk() {
         ],
     );
 }
+
+#[test]
+fn the_files_of_an_unfinished_replacement_stay_until_the_log_is_reopened() {
+    for calls in 45..65 {
+        check(
+            &[Mode::NoDeleteDelay, Mode::Ticks],
+            &[
+                Run(Configure(0, "cleanup.policy", "compact,delete")),
+                Run(APPEND),
+                Run(Op::Compact(0, true)),
+                At(calls, Descriptors(false)),
+                Run(Descriptors(true)),
+                Run(Op::Tick),
+            ],
+        );
+    }
+}
