@@ -121,7 +121,11 @@ impl WriterGuard<'_> {
         match add_gap(self.local, first_removed.min(end)..end) {
             Ok(()) => self.state.is_recorded = true,
             Err(e) if e.is_no_space() || e.kind() == ErrorKind::NoFiles => {}
-            Err(e) => return Err(e),
+            Err(e) => {
+                // The caller sees a failed truncation, so it must not append after it.
+                self.mark_broken(e.clone());
+                return Err(e);
+            }
         }
         Ok(())
     }
