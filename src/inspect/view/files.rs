@@ -89,11 +89,36 @@ fn last_base<'n>(names: impl Iterator<Item = &'n OsString>) -> Option<Offset> {
         .max()
 }
 
+/// Lists a directory. Also returns the identity that each segment had before that listing.
+///
+/// A segment that is compacted later may lack records for the sake of newer ones, which are beyond the listing.
+fn list_with_identities(
+    fs: &dyn FileSystem,
+    dir: &Path,
+) -> Result<(Vec<DirEntry>, BTreeMap<OsString, FileIdentity>)> {
+    let mut identities = BTreeMap::new();
+    for _ in 0..4 {
+        let (listed, known) = (fs.list(dir)?, identities.len());
+        for entry in listed.iter().filter(|entry| is_state(entry)) {
+            if segment_file(&entry.name).is_some_and(|file| file.kind == SegmentFileKind::Log)
+                && !identities.contains_key(&entry.name)
+            {
+                let identity = fs.stat(&dir.join(&entry.name))?.identity;
+                identities.insert(entry.name.clone(), identity);
+            }
+        }
+        if identities.len() == known {
+            return Ok((listed, identities));
+        }
+    }
+    Err(changed(dir, "segments were added"))
+}
+
 impl<'a> Files<'a> {
     /// Lists a directory and opens its files. [`Self::confirm`] must follow.
     pub(super) fn open(base: Base<'a>, dir: &Path) -> Result<Self> {
         let fs = base.fs();
-        let mut listed = fs.list(dir)?;
+        let (mut listed, identities) = list_with_identities(fs, dir)?;
         let last = last_base(listed.iter().map(|entry| &entry.name));
         // Those that change most come first, and those that retention deletes next. The leader epochs must be at least as
         // new as the length of the last segment.
@@ -108,6 +133,12 @@ impl<'a> Files<'a> {
             let (mut stat, mut file) = (None, None);
             if is_state(&entry) {
                 let found = *stat.insert(fs.stat(&origin)?);
+                if identities
+                    .get(&entry.name)
+                    .is_some_and(|before| *before != found.identity)
+                {
+                    return Err(changed(&origin, "it was replaced"));
+                }
                 if let Some(left) = open_left.checked_sub(1) {
                     open_left = left;
                     match open_same(fs, &origin, &found) {
