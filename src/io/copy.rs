@@ -54,3 +54,17 @@ pub(crate) fn copy_to_file(
     drop(target);
     copied.inspect_err(|_| drop(fs.remove_file(path)))
 }
+
+/// Whether all of `saved` equals the bytes of `source` from `position` on.
+pub(crate) fn has_same_bytes(saved: &dyn File, source: &dyn File, position: u64) -> Result<bool> {
+    const PIECE_BYTES: usize = 1 << 16;
+    let (mut ours, mut theirs) = (vec![0; PIECE_BYTES], vec![0; PIECE_BYTES]);
+    for at in (0..saved.len()?).step_by(PIECE_BYTES) {
+        let len = saved.read_at(&mut ours, at)?;
+        if source.read_at(&mut theirs[..len], position + at)? < len || ours[..len] != theirs[..len]
+        {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}

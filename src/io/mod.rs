@@ -52,7 +52,7 @@ pub use bell::{Bell, Heard};
 pub use ceiling::{Ceiling, LastWords};
 pub use clock::{Clock, ManualClock, Stopwatch, SystemClock};
 pub(crate) use clock::{wall_offset_ms, wall_time};
-pub(crate) use copy::{append_range, copy_to_file};
+pub(crate) use copy::{append_range, copy_to_file, has_same_bytes};
 pub use deadline::Deadline;
 pub use eventfd::EventFd;
 pub use mapping::Mapping;

@@ -10,14 +10,15 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::Copied;
-use super::stage::{Staged, loading, staged_path};
+use super::stage::{Snapshot, Staged, loading, staged_path};
 use super::target::{STAGED, TAIL, Target};
 use crate::error::{Error, Result};
 use crate::format::names::{FileState, SegmentFile, SegmentFileKind};
 use crate::format::writer_history::{self, WriterHistory};
-use crate::format::{epoch_checkpoint, log_properties, partition_metadata, roll_marker, snapshot};
+use crate::format::{epoch_checkpoint, log_properties, partition_metadata, roll_marker};
 use crate::io::{
-    EntryKind, FileSystem, OpenMode, append_range, read_parsed, remove_file_if_exists, replace_file,
+    EntryKind, FileSystem, OpenMode, append_range, has_same_bytes, read_parsed,
+    remove_file_if_exists, replace_file,
 };
 use crate::log::{DirHealth, Log, LogInfo, PropertiesFile, Shutdown, settle_swaps};
 use crate::segment::{path_of, remove_files};
@@ -129,12 +130,12 @@ impl Target {
                 "the copy ends at offset {found}, not {end}; copy it again"
             )));
         }
-        for (offset, content) in &staged.snapshots {
-            store(
-                fs,
-                &path_of(dir, *offset, SegmentFileKind::Snapshot),
-                content,
-            )?;
+        for (offset, snapshot) in &staged.snapshots {
+            let path = path_of(dir, *offset, SegmentFileKind::Snapshot);
+            match snapshot {
+                Snapshot::Memory(content) => store(fs, &path, content)?,
+                Snapshot::File(staged) => replace_if_different(fs, staged, &path)?,
+            }
         }
         if let Some(extras) = &staged.kraft {
             extras.install(fs, dir)?;
@@ -151,9 +152,25 @@ impl Target {
     }
 }
 
+/// Renames a staged file to `path`, or removes it if that has the same content.
+fn replace_if_different(fs: &dyn FileSystem, staged: &Path, path: &Path) -> Result<()> {
+    let is_same = match fs.open(path, OpenMode::Read) {
+        Err(e) if e.is_not_found() => false,
+        held => {
+            let (held, new) = (held?, fs.open(staged, OpenMode::Read)?);
+            held.len()? == new.len()? && has_same_bytes(&*held, &*new, 0)?
+        }
+    };
+    if is_same {
+        fs.remove_file(staged)
+    } else {
+        fs.rename(staged, path)
+    }
+}
+
 /// Replaces a small file durably, unless it has this content.
 pub(super) fn store(fs: &dyn FileSystem, path: &Path, content: &[u8]) -> Result<()> {
-    match read_parsed(fs, path, snapshot::BYTES_MAX, |held| Ok(held == content))? {
+    match read_parsed(fs, path, content.len() as u64, |held| Ok(held == content))? {
         Some(Ok(true)) => Ok(()),
         _ => replace_file(fs, path, content),
     }

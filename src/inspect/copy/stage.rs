@@ -1,6 +1,6 @@
 //! Writes what the copy of a log lacks into files beside it. No load uses them, so the copy does not change.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ use crate::format::{epoch_checkpoint, partition_metadata, snapshot};
 use crate::inspect::view::View;
 use crate::io::{
     Audience, FileIdentity, FileSystem, ManualClock, OverlayFs, SMALL_FILE_BYTES_MAX, copy_to_file,
-    exists, read_parsed,
+    exists, open_bounded, read_parsed,
 };
 use crate::log::{
     Custody, DirHealth, Finding, HighWatermark, LoadNotes, LoadOptions, Log, LogPlace,
@@ -26,7 +26,7 @@ use crate::log::{
 use crate::manager::{StoredTopics, check_topic_case, stored_log_id};
 use crate::segment::{Consumer, Scanned, Segment, path_of};
 use crate::state::epochs::EpochCache;
-use crate::types::{Offset, TimestampMs, TopicPartition};
+use crate::types::{Offset, TimestampMs, TopicPartition, to_usize};
 
 /// An update that is ready to be installed. It no longer depends on the source.
 pub(super) struct Staged {
@@ -52,8 +52,17 @@ pub(super) struct Staged {
     pub(super) epochs: Vec<u8>,
     /// The producer snapshots for the last segment and the log end offset. Replaying the copy would forget the producers
     /// whose batches were deleted.
-    pub(super) snapshots: BTreeMap<Offset, Vec<u8>>,
+    pub(super) snapshots: Vec<(Offset, Snapshot)>,
     pub(super) kraft: Option<kraft::Extras>,
+}
+
+/// A larger snapshot is staged in a file. A smaller one costs no write if the copy has it already.
+const HELD_BYTES_MAX: u64 = 64 << 10;
+
+/// Where a staged producer snapshot is.
+pub(super) enum Snapshot {
+    Memory(Vec<u8>),
+    File(PathBuf),
 }
 
 pub(super) fn staged_path(dir: &Path, base: Offset, suffix: &str) -> PathBuf {
@@ -280,8 +289,8 @@ impl<'a> Stager<'a> {
             writers: read_writer_history(source, &view.dir)?,
             epochs: epoch_checkpoint::write(&epochs(view, log, &prefix)?),
             snapshots: match prefix.corruption {
-                None => snapshots(view, log)?,
-                Some(_) => BTreeMap::new(),
+                None => self.write_snapshots(view, log, audience)?,
+                Some(_) => Vec::new(),
             },
             kraft: is_kraft
                 .then(|| kraft::stage(view, fs, &self.dir, self.may_overwrite))
@@ -299,6 +308,38 @@ impl<'a> Stager<'a> {
         }
         self.written.insert(path, version);
         Ok(())
+    }
+
+    /// Stages the source's own snapshots where it has intact ones, and otherwise the producers at its end.
+    fn write_snapshots(
+        &self,
+        view: &View<'_>,
+        log: &Log,
+        audience: Audience,
+    ) -> Result<Vec<(Offset, Snapshot)>> {
+        let (fs, end, mut staged) = (&*self.target.fs, log.end_offset(), Vec::new());
+        for offset in BTreeSet::from([log.ends().0.segment_base, end]) {
+            let own = path_of(&view.dir, offset, SegmentFileKind::Snapshot);
+            let path = staged_path(&self.dir, offset, &format!("snapshot.{STAGED}"));
+            if let Some(Ok((file, len))) = open_bounded(&*view.files, &own, snapshot::BYTES_MAX)?
+                && snapshot::read_entries(len, &mut |to, at| file.read_at(to, at), &mut |_| {})?
+                    .is_ok()
+            {
+                if len <= HELD_BYTES_MAX {
+                    let mut content = vec![0; to_usize(len)];
+                    file.read_at(&mut content, 0)?;
+                    staged.push((offset, Snapshot::Memory(content)));
+                    continue;
+                }
+                copy_to_file(fs, &*file, 0..len, &path, audience)?;
+            } else if offset == end && end > log.start_offset() {
+                log.write_producer_snapshot(fs, &path)?;
+            } else {
+                continue;
+            }
+            staged.push((offset, Snapshot::File(path)));
+        }
+        Ok(staged)
     }
 
     /// Returns whether the update loses records of the copy, or fails if it may not.
@@ -388,19 +429,4 @@ fn epochs(view: &View<'_>, log: &Log, prefix: &Prefix) -> Result<Vec<EpochEntry>
         .into_iter()
         .filter(|entry| Some(entry.epoch) > earlier.latest());
     Ok(earlier.entries().iter().copied().chain(later).collect())
-}
-
-/// The source's own snapshots where it has intact ones, and otherwise the producers at its end.
-fn snapshots(view: &View<'_>, log: &Log) -> Result<BTreeMap<Offset, Vec<u8>>> {
-    let (end, mut found) = (log.end_offset(), BTreeMap::new());
-    for offset in [log.ends().0.segment_base, end] {
-        let path = path_of(&view.dir, offset, SegmentFileKind::Snapshot);
-        let parse = |content: &[u8]| snapshot::parse(content).map(|_| content.to_vec());
-        if let Some(Ok(content)) = read_parsed(&*view.files, &path, snapshot::BYTES_MAX, parse)? {
-            found.insert(offset, content);
-        } else if offset == end && end > log.start_offset() {
-            found.insert(offset, log.producer_snapshot()?);
-        }
-    }
-    Ok(found)
 }

@@ -12,6 +12,7 @@ use crate::format::names::{SegmentFile, SegmentFileKind};
 use crate::format::{epoch_checkpoint, snapshot};
 use crate::io::{File, FileSystem, OpenMode, exists, replace_file};
 use crate::log::Log;
+use crate::log::producer_log::write_snapshot;
 use crate::segment::path_of;
 use crate::types::{LeaderEpoch, Offset};
 
@@ -68,14 +69,9 @@ impl Log {
         replace_file(fs, &dir.join(epoch_checkpoint::FILE), &content)
     }
 
-    /// Encodes the producers as a snapshot for the log end offset.
-    pub(crate) fn producer_snapshot(&self) -> Result<Vec<u8>> {
-        let (writer, mut content) = (self.writer.lock(), Vec::new());
-        snapshot::write_pieces(|| writer.producers().stored(), &mut |piece, _| {
-            content.extend_from_slice(piece);
-            Ok(())
-        })?;
-        Ok(content)
+    /// Writes the producers as a synced snapshot for the log end offset.
+    pub(crate) fn write_producer_snapshot(&self, fs: &dyn FileSystem, path: &Path) -> Result<()> {
+        write_snapshot(fs, path, self.writer.lock().producers())?.sync()
     }
 
     fn open_transaction(&self) -> Option<(i64, Offset)> {

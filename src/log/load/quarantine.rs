@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use crate::error::{ErrorKind, Result};
 use crate::format::names::{QUARANTINE_DIR, SegmentFile, SegmentFileKind};
 use crate::io::{
-    Audience, EntryKind, File, FileSystem, OpenMode, append_range, copy_to_file, create_dir_all,
-    exists, sync_name,
+    Audience, EntryKind, FileSystem, OpenMode, append_range, copy_to_file, create_dir_all, exists,
+    has_same_bytes, sync_name,
 };
 use crate::segment::Segment;
 
@@ -89,20 +89,6 @@ impl<'a> Quarantine<'a> {
         }
         self.fs.sync_dir(&self.dir)
     }
-}
-
-/// Whether all of `saved` equals the bytes of `source` from `position` on.
-fn has_same_bytes(saved: &dyn File, source: &dyn File, position: u64) -> Result<bool> {
-    const PIECE_BYTES: usize = 1 << 16;
-    let (mut ours, mut theirs) = (vec![0; PIECE_BYTES], vec![0; PIECE_BYTES]);
-    for at in (0..saved.len()?).step_by(PIECE_BYTES) {
-        let len = saved.read_at(&mut ours, at)?;
-        if source.read_at(&mut theirs[..len], position + at)? < len || ours[..len] != theirs[..len]
-        {
-            return Ok(false);
-        }
-    }
-    Ok(true)
 }
 
 /// Copies the quarantine of a partition that is moving, if it has one. The old directory is deleted after the move.
