@@ -10,6 +10,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use klog::config::{ConfigSet, Resolved};
 use klog::format::builder::BatchBuilder;
@@ -18,7 +19,7 @@ use klog::io::{FileSystem, ManualClock, SimFs};
 use klog::log::{AppendOptions, CursorOptions, Log, WriteDurability};
 use klog::manager::{CreateOptions, Manager, ManagerOptions, Pass, Task};
 use klog::types::{Offset, TimestampMs, TopicPartition};
-use klog::{Error, ErrorKind};
+use klog::{Error, ErrorKind, EventKind, EventOptions, EventStream};
 
 const NOW: i64 = 1_767_000_000_000;
 const DIRS: [&str; 2] = ["/disk-a", "/disk-b"];
@@ -185,6 +186,8 @@ struct World {
     appended: u32,
     /// What openings told of directories and logs that failed.
     told: Vec<i32>,
+    /// The events of each manager. A call that removes due files on the side reports a failure there.
+    events: Vec<EventStream>,
 }
 
 fn partition(n: i32) -> TopicPartition {
@@ -227,6 +230,7 @@ impl World {
             models: (0..3).map(|n| (n, Model::default())).collect(),
             appended: 0,
             told: Vec::new(),
+            events: Vec::new(),
         }
     }
 
@@ -257,6 +261,8 @@ impl World {
                 self.told.extend(failed.error.os_errno());
                 manager.retry_log(&failed.partition)?;
             }
+            self.events
+                .push(EventStream::open(&manager, EventOptions::default())?);
             self.manager = Some(manager);
             return Ok(());
         }
@@ -545,7 +551,13 @@ fn every_operation_of_the_script_fails_once() {
                         .unwrap_or_else(|e| panic!("{at}: again: {e:?}"));
                 }
             }
-            has_surfaced |= world.told.contains(&errno);
+            let streams = world.events.iter();
+            let mut events = streams
+                .flat_map(|events| events.poll(1000, Some(Duration::ZERO)).unwrap_or_default());
+            let cause = format!("os error {errno})");
+            has_surfaced |= world.told.contains(&errno)
+                || op.kind == OpKind::Remove
+                    && events.any(|e| e.kind == EventKind::TaskFailed && e.text.contains(&cause));
             surfaced += usize::from(has_surfaced);
             if let Some(manager) = &world.manager {
                 offline += usize::from(manager.dirs().iter().any(|dir| dir.failure.is_some()));
