@@ -104,7 +104,12 @@ fn model_of_copy(copy: &Arc<Log>, source: &LogModel) -> Checked<LogModel> {
     if end > model.end {
         return Rule::Backup.broken(format!("it ends at {end}, beyond {}", model.end));
     }
-    model.lose_tail(end);
+    if source.has_corruption() {
+        // The copy stops at the corruption and says so. It lacks what compaction removed for later records.
+        model.truncate(end);
+    } else {
+        model.lose_tail(end);
+    }
     (model.start, model.lowest_start) = (start, start);
     for isolation in [Isolation::LogEnd, Isolation::TxnCommitted] {
         let checked = scan(copy, isolation).and_then(|read| read.check(&model));
@@ -344,6 +349,13 @@ impl World {
             disk.sync_dir(volume).unwrap();
         }
         for log in (0..LOGS).filter(|&log| only.is_none_or(|only| only == log)) {
+            // The backup may bring back records that were compacted away when a cursor passed them.
+            let entries = self.logs[log]
+                .iter()
+                .flat_map(|model| model.entries.values());
+            let compacted = entries.filter(|entry| entry.removable_by.is_some());
+            self.readers
+                .excuse(&compacted.map(|entry| entry.id).collect());
             self.forget(log);
             self.logs[log] = self.backups.logs[log].clone().map(|model| LogModel {
                 durable_below: Some(model.end),

@@ -84,6 +84,9 @@ impl World {
 
     pub(super) fn move_log(&mut self, log: usize, cancel_after: Option<u32>) -> Checked {
         let (handle, to) = (self.log(log)?, 1 - self.model(log).dir);
+        // The appends inside the move may already find that its failure has stopped the log.
+        let is_fault = |op: &Op| matches!(op, Op::Descriptors(false));
+        self.owner.may_be_halfway |= self.running.ops.iter().any(is_fault);
         let mut steps = 0;
         let count_step = || {
             steps += 1;
@@ -164,6 +167,12 @@ impl World {
 
     pub(super) fn truncate_fully(&mut self, log: usize, percent: i64) -> Checked {
         let (handle, target) = (self.log(log)?, self.model(log).end * percent / 100);
+        // A group passes deleted records, which the model is about to forget but an older backup may hold.
+        let start = self.model(log).start;
+        let deleted: Vec<_> = self.model(log).ids_below(start).collect();
+        self.consumed
+            .iter_mut()
+            .for_each(|ids| ids.extend(&deleted));
         let call = |manager: &klog::Manager| manager.truncate_fully(&handle, Offset(target), None);
         if self.remove_tail(log, 0, call)? {
             self.model(log).restart_at(target);

@@ -8,8 +8,8 @@ use super::rules::{Checked, Rule};
 use super::script::{Mode, Op};
 use super::world::{World, topic_of};
 
-/// Below this size, not even the headroom and the empty files bring a directory to its limit.
-const NEAR_LIMIT_BYTES: u64 = DIR_LIMIT_BYTES / 2;
+/// Appends may use three quarters of this limit. Below this size, no append with its roll reaches that.
+const NEAR_LIMIT_BYTES: u64 = DIR_LIMIT_BYTES * 3 / 4 - 4000;
 
 impl World {
     /// The most bytes that each directory may have from now on. A restore or a power cut may have left more than the limit.
@@ -49,7 +49,7 @@ impl World {
     pub(super) fn limits(&self) -> [Limit; 2] {
         [0, 1].map(|dir| match self.may_free_space() {
             false => Limit::None,
-            true if self.machine.du(dir) < NEAR_LIMIT_BYTES => Limit::Far,
+            true if self.machine.counted(dir) < NEAR_LIMIT_BYTES => Limit::Far,
             true => Limit::Near,
         })
     }
@@ -60,7 +60,8 @@ impl World {
             let mut configs = self.configs[topic_of(log)].iter();
             configs.any(super::model::Config::refuses)
         };
-        let is_near = |dir| self.has(Mode::DirLimit) && self.machine.du(dir) >= NEAR_LIMIT_BYTES;
+        let is_near =
+            |dir| self.has(Mode::DirLimit) && self.machine.counted(dir) >= NEAR_LIMIT_BYTES;
         match error.kind() {
             ErrorKind::LogFull if log.is_some_and(refuses) => true,
             // A failed move or compaction has removed its files again.

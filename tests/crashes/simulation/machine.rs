@@ -1,5 +1,6 @@
 //! The simulated disk with its volumes, and the processes that use it.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
@@ -81,6 +82,8 @@ pub(super) struct Machine {
     pub(super) disk: SimFs,
     size: u64,
     capacities: [u64; 3],
+    /// What each volume had in use at the last power cut, with the part of its reserve that was lost and is therefore free.
+    floors: [u64; 3],
     failed_syncs: usize,
 }
 
@@ -96,6 +99,7 @@ impl Machine {
             disk,
             size,
             capacities: [size; 3],
+            floors: [0; 3],
             failed_syncs: 0,
         };
         machine.apply_capacities();
@@ -111,6 +115,14 @@ impl Machine {
 
     /// Continues on what a power cut has left.
     pub(super) fn boot(&mut self, disk: SimFs) {
+        let reserve = |disk: &SimFs, volume: &str| {
+            let found = disk.files_below(&Path::new(volume).join("klog.reserve"));
+            found.first().map_or(0, |(_, bytes)| bytes.len() as u64)
+        };
+        for (floor, volume) in self.floors.iter_mut().zip(VOLUMES) {
+            let lost = reserve(&self.disk, volume).saturating_sub(reserve(&disk, volume));
+            *floor = disk.bytes_used_below(Path::new(volume)) + lost;
+        }
         self.disk = disk;
         self.failed_syncs = 0;
         self.apply_capacities();
@@ -131,6 +143,20 @@ impl Machine {
         let files = self.disk.files_below(Path::new(VOLUMES[volume]));
         let blocks = |bytes: &[u8]| (bytes.len() as u64).next_multiple_of(BLOCK_BYTES);
         files.iter().map(|(_, bytes)| blocks(bytes)).sum()
+    }
+
+    /// As [`Self::du`], as the limit counts: an empty file takes a block, a directory three, and the reserve is always there.
+    pub(super) fn counted(&self, volume: usize) -> u64 {
+        let dir = Path::new(VOLUMES[volume]);
+        let files = self.disk.files_below(dir);
+        let own = files
+            .iter()
+            .filter(|(path, _)| !path.ends_with("klog.reserve"));
+        let blocks = own.map(|(_, bytes)| (bytes.len() as u64).max(1).div_ceil(BLOCK_BYTES));
+        let parents = files.iter().filter_map(|(path, _)| path.parent());
+        let dirs: BTreeSet<_> = parents.filter(|parent| *parent != dir).collect();
+        let reserve = (32 * BLOCK_BYTES).min(self.size / 8);
+        (blocks.sum::<u64>() + 3 * dirs.len() as u64) * BLOCK_BYTES + reserve
     }
 
     /// Lets another program take the free space of a volume.
@@ -175,7 +201,8 @@ impl Machine {
         for (at, (volume, capacity)) in VOLUMES.iter().zip(self.capacities).enumerate() {
             let capacity = match capacity {
                 u64::MAX => capacity,
-                _ => capacity.max(self.bytes_used(at)),
+                _ if capacity < self.size => capacity.max(self.bytes_used(at)),
+                _ => capacity.max(self.bytes_used(at)).max(self.floors[at]),
             };
             self.disk.set_capacity_below(Path::new(volume), capacity);
         }

@@ -190,8 +190,16 @@ impl LogModel {
 
     /// Removes the offsets from `end` on. Records that compaction may have removed for them stay removable.
     pub(super) fn truncate(&mut self, end: i64) {
-        for entry in self.entries.values_mut() {
-            entry.removable_by = entry.removable_by.map(|by| if by < end { by } else { -1 });
+        // A record that may be gone for good cannot stand in for an earlier one either.
+        let mut gone = std::collections::BTreeSet::new();
+        for (&offset, entry) in self.entries.iter_mut().rev() {
+            if entry
+                .removable_by
+                .is_some_and(|by| by < 0 || by >= end || gone.contains(&by))
+            {
+                entry.removable_by = Some(-1);
+                gone.insert(offset);
+            }
         }
         self.lose_tail(end);
     }

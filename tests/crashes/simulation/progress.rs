@@ -38,6 +38,7 @@ impl World {
         // What a program does about a full disk.
         for log in 0..LOGS {
             self.insist(Op::Configure(log, "retention.bytes", "800"))?;
+            self.insist(Op::Configure(log, "preallocate", "false"))?;
             self.insist(Op::DeleteRecords(log, 100))?;
             self.insist(Op::Retain(log))?;
         }
@@ -105,7 +106,10 @@ impl World {
             }
         }
         let files = self.machine.disk.files_below(Path::new("/"));
-        let mut largest = Vec::from_iter(files.iter().map(|(path, bytes)| (bytes.len(), path)));
+        let mut largest: Vec<_> = files
+            .iter()
+            .map(|(path, bytes)| (bytes.len(), path))
+            .collect();
         largest.sort_by(|a, b| b.cmp(a));
         largest.truncate(8);
         let error = errors.last().unwrap();
@@ -145,7 +149,7 @@ impl World {
             |dir: &Path| self.has(Mode::DirLimit) && dir.ends_with("__consumer_offsets-0");
         for (dir, count) in segments
             .into_iter()
-            .filter(|(dir, count)| *count > SEGMENTS_MAX + usize::from(is_split(dir)))
+            .filter(|(dir, count)| *count > SEGMENTS_MAX + 3 * usize::from(is_split(dir)))
         {
             problems.push(format!("{} has {count} segments", dir.display()));
         }

@@ -163,6 +163,13 @@ impl Readers {
         self.cursors.retain(|(side, ..), _| *side != Side::Owner);
     }
 
+    /// Counts records as passed by all open cursors.
+    pub(super) fn excuse(&mut self, ids: &Ids) {
+        for reader in self.cursors.values_mut() {
+            reader.passed.extend(ids);
+        }
+    }
+
     pub(super) fn stop_follower(&mut self) {
         self.cursors.retain(|(side, ..), _| *side != Side::Follower);
         self.follower = None;
