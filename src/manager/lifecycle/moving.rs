@@ -223,6 +223,8 @@ impl Lifecycle {
             Ok(frozen) => Some(frozen),
             // A failed swap may have closed it.
             Err(e) if e.kind() == ErrorKind::Closed => None,
+            // A failed move and the deletion of its log may both get here.
+            Err(_) if future.is_deleted() => return Ok(()),
             Err(e) => return Err(e),
         };
         self.remove_copy(dir, partition, &future.dir())?;

@@ -291,3 +291,19 @@ fn the_files_of_an_unfinished_replacement_stay_until_the_log_is_reopened() {
         );
     }
 }
+
+#[test]
+fn a_log_is_deleted_while_its_failed_move_removes_the_copy() {
+    for calls in 8..16 {
+        check(
+            &[Mode::SmallDisks],
+            &[
+                Run(APPEND),
+                Run(Move(0, Some(1))),
+                Run(Op::Fill(1)),
+                Run(Move(0, None)),
+                At(calls, Delete(0)),
+            ],
+        );
+    }
+}
