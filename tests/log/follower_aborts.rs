@@ -38,8 +38,10 @@ fn committed(log: &Arc<Log>) -> Vec<i64> {
     std::iter::from_fn(|| Some(cursor.next_records(1).unwrap().get(0)?.offset.0)).collect()
 }
 
+/// Verifies a copy, because a running owner may be changing the indexes of its active segment.
 fn is_damaged(home: &Home) -> bool {
-    verify(&RealFs, &home.dir, None).unwrap().is_damaged()
+    let copy = home.copied();
+    verify(&RealFs, &copy.dir, None).unwrap().is_damaged()
 }
 
 #[test]

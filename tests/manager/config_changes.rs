@@ -304,6 +304,20 @@ fn rows() -> BTreeMap<&'static str, Where> {
             }),
         ),
         (
+            "klog.on.full",
+            AtOnce(|o| {
+                o.fill(1);
+                let set = |choice| {
+                    o.try_set(&[("retention.bytes", "100"), ("klog.on.full", choice)])
+                        .unwrap()
+                };
+                set("refuse");
+                assert_eq!(o.append(1, NOW).unwrap_err().kind(), ErrorKind::LogFull);
+                set("delete");
+                o.fill(1);
+            }),
+        ),
+        (
             "klog.retention.groups",
             AtOnce(|o| {
                 o.fill(1);
