@@ -137,7 +137,12 @@ impl World {
             false => copy(&fs, (dir, BACKUP), &[], &config, OnConflict::Refuse),
         })?;
         let is_expected = |world: &Self, e: &Error| {
-            !overwrites && world.backups.may_conflict && e.message().contains("--force")
+            // The source may be torn or shorter than its backup, which the model learns only after the restart.
+            let is_recovering = matches!(world.running.ops[0], Op::PowerCut(_));
+            !overwrites
+                && (world.backups.may_conflict || is_recovering)
+                && e.message().contains("--force")
+                || is_recovering && e.kind() == ErrorKind::CorruptMessage
                 || world.has_corruption(None)
         };
         let result = result.map_err(|e| {

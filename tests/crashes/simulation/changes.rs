@@ -34,6 +34,9 @@ impl World {
     }
 
     pub(super) fn maintain_all(&mut self, op: Op) -> Checked {
+        // One task of a tick may find that an earlier one has stopped the log.
+        self.owner.may_be_halfway |=
+            op == Op::Tick && self.running.ops.contains(&Op::Descriptors(false));
         self.owner_call(
             |manager| match op {
                 Op::Tick => manager.tick().map(drop),
@@ -85,8 +88,7 @@ impl World {
     pub(super) fn move_log(&mut self, log: usize, cancel_after: Option<u32>) -> Checked {
         let (handle, to) = (self.log(log)?, 1 - self.model(log).dir);
         // The appends inside the move may already find that its failure has stopped the log.
-        let is_fault = |op: &Op| matches!(op, Op::Descriptors(false));
-        self.owner.may_be_halfway |= self.running.ops.iter().any(is_fault);
+        self.owner.may_be_halfway |= self.running.ops.contains(&Op::Descriptors(false));
         let mut steps = 0;
         let count_step = || {
             steps += 1;
