@@ -48,6 +48,8 @@ impl Lifecycle {
             self.swap(&mut moving, to)
         });
         if moved.is_err() && !was_interrupted {
+            // A change of the configuration writes to the future log too.
+            let _no_change = self.topics.block_changes();
             let _no_swap = self.registry.block_swaps();
             if self.registry.future(partition).is_some() {
                 // The future log may be what fills the disk. If this fails, the next startup finds it.
@@ -63,6 +65,7 @@ impl Lifecycle {
     /// Returns the future log in `to`, creating it if necessary, or `None` if the log is already there. Deletes a future
     /// log in any other directory.
     fn future_in(&self, log: &Log, to: &LogDir) -> Result<Option<Arc<Log>>> {
+        let _no_change = self.topics.block_changes();
         let _no_swap = self.registry.block_swaps();
         self.context.check_open()?;
         let partition = log.partition();

@@ -307,3 +307,19 @@ fn a_log_is_deleted_while_its_failed_move_removes_the_copy() {
         );
     }
 }
+
+#[test]
+fn the_configuration_changes_while_a_failed_move_removes_the_copy() {
+    for calls in 8..20 {
+        check(
+            &[Mode::SmallDisks],
+            &[
+                Run(APPEND),
+                Run(Move(0, Some(1))),
+                Run(Op::Fill(1)),
+                Run(Move(0, None)),
+                At(calls, Configure(0, "retention.ms", "1000")),
+            ],
+        );
+    }
+}
