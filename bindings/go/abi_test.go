@@ -13,6 +13,7 @@ var notCalled = map[string]string{
 	"klog_append":       "records cross packed: klog_append_packed",
 	"klog_append_many":  "records cross packed: klog_append_many_packed",
 	"klog_appender_add": "records cross packed: klog_appender_add_packed",
+	"klog_backup_start": "klog_backup_start_with does the same without flags",
 	"klog_cursor_get":   "records cross packed: klog_cursor_next_packed",
 	"klog_decode":       "records cross packed: klog_decode_packed",
 	"klog_encode":       "records cross packed: klog_encode_packed",

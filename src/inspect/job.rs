@@ -77,8 +77,10 @@ impl FileWatch for Shared {
 }
 
 fn is_segment(path: &Path) -> bool {
+    // A staged snapshot has two suffixes.
+    let has_one_suffix = || path.with_extension("").extension().is_none();
     path.extension()
-        .is_some_and(|suffix| suffix == "log" || suffix == "staged")
+        .is_some_and(|suffix| suffix == "log" || suffix == "staged" && has_one_suffix())
 }
 
 /// Sums the segments that can be listed. The work itself reports the others.

@@ -25,7 +25,8 @@ class CoverageTest {
 
     private static final Map<String, String> NOT_OFFERED = Map.of(
             "append", STRUCTS, "appendMany", STRUCTS, "appenderAdd", STRUCTS, "cursorGet", STRUCTS,
-            "decode", BATCHES, "decodePacked", BATCHES, "encode", BATCHES, "encodePacked", BATCHES);
+            "decode", BATCHES, "decodePacked", BATCHES, "encode", BATCHES, "encodePacked", BATCHES,
+            "backupStart", "backupStartWith does the same without flags");
 
     private static List<String> found(String text, String pattern) {
         List<String> all = new ArrayList<>();
