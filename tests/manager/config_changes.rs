@@ -309,7 +309,7 @@ fn rows() -> BTreeMap<&'static str, Where> {
                 o.fill(1);
                 let set = |choice| {
                     o.try_set(&[("retention.bytes", "100"), ("klog.on.full", choice)])
-                        .unwrap()
+                        .unwrap();
                 };
                 set("refuse");
                 assert_eq!(o.append(1, NOW).unwrap_err().kind(), ErrorKind::LogFull);
