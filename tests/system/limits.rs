@@ -235,7 +235,7 @@ fn a_compacted_topic_is_compacted_at_the_limit() {
     for n in 0..600 {
         put_as(&t, &format!("k{}", n % 40), 4000, &AppendOptions::default()).unwrap();
     }
-    assert!(offsets(&t, 0).ends_with(&Vec::from_iter(560..600)) && du(&disk) <= LIMIT);
+    assert!(offsets(&t, 0).ends_with(&(560..600).collect::<Vec<_>>()) && du(&disk) <= LIMIT);
     let unique =
         (0..600).find_map(|n| put_as(&t, &format!("u{n}"), 4000, &AppendOptions::default()).err());
     assert_eq!(unique, Some(ErrorKind::LogFull));
@@ -464,8 +464,9 @@ fn concurrent_writers_leave_the_headroom() {
         }
     });
     assert!(du(&disk) <= LIMIT * 13 / 16);
-    logs.iter()
-        .for_each(|log| commit(&manager, log, "g", Offset(0)));
+    for log in &logs {
+        commit(&manager, log, "g", Offset(0));
+    }
     manager.close().unwrap();
 }
 

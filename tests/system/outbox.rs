@@ -34,7 +34,8 @@ fn value_at(offset: i64) -> String {
 fn write(log: &Log) {
     loop {
         let end = log.end_offset().0;
-        let records = Vec::from_iter((end..end + 5).map(|n| rec(log_time(), "k", &value_at(n))));
+        let record = |n| rec(log_time(), "k", &value_at(n));
+        let records: Vec<_> = (end..end + 5).map(record).collect();
         match log.append(&mut builder(&records), &AppendOptions::default()) {
             Ok(done) => say(&format!("acknowledged {} 0", done.last_offset.0 + 1)),
             Err(e) => {
