@@ -71,7 +71,8 @@ impl Log {
 
     /// Writes the producers as a synced snapshot for the log end offset.
     pub(crate) fn write_producer_snapshot(&self, fs: &dyn FileSystem, path: &Path) -> Result<()> {
-        write_snapshot(fs, path, self.writer.lock().producers())?.sync()
+        let file = write_snapshot(fs, path, self.writer.lock().producers())?;
+        file.sync()
     }
 
     fn open_transaction(&self) -> Option<(i64, Offset)> {
