@@ -67,7 +67,7 @@ fn run_with(
     let (mut surfaced, mut absorbed) = (false, false);
     let mut world = World::new(config);
     world.disk.inject(fault);
-    if errno == libc::ENOSPC {
+    if errno != libc::EIO {
         world.disk.start_trace();
     }
     count(&counts.runs);
@@ -80,6 +80,12 @@ fn run_with(
             absorbed |= errno == libc::ENOSPC
                 && !matches!(op.kind, OpKind::Sync | OpKind::SyncDir)
                 && matches!(step, Step::Open | Step::Change(_, Change::DeleteRecords(_)))
+                && (ops_before..world.disk.trace().len()).contains(&failing);
+            // So does a truncation, also without descriptors. The next append then records its writer.
+            absorbed |= errno != libc::EIO
+                && matches!(step, Step::Change(_, change) if change.is_cut())
+                && (op.path.to_string_lossy().contains("klog.writers")
+                    || op.kind == OpKind::SyncDir)
                 && (ops_before..world.disk.trace().len()).contains(&failing);
             continue;
         };
