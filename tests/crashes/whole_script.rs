@@ -576,8 +576,12 @@ fn every_operation_of_the_script_fails_once() {
                         | Move(..)
                         | Run(Task::Retention)
                 );
+            // Without space for the writer history, a truncation leaves its entry to the next append.
+            let is_postponed = errno == libc::ENOSPC
+                && name.starts_with("klog.writers")
+                && matches!(calls[n], Truncate(..) | TruncateFully(_));
             assert!(
-                has_surfaced || works_when_full || is_minor || !op.kind.is_change(),
+                has_surfaced || works_when_full || is_postponed || is_minor || !op.kind.is_change(),
                 "{at}: it did not surface"
             );
             world.manager = None;
