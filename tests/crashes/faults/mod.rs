@@ -81,12 +81,23 @@ fn run_with(
                 && !matches!(op.kind, OpKind::Sync | OpKind::SyncDir)
                 && matches!(step, Step::Open | Step::Change(_, Change::DeleteRecords(_)))
                 && (ops_before..world.disk.trace().len()).contains(&failing);
-            // So does a truncation, also without descriptors. The next append then records its writer.
+            // A write on a full disk removes the files that await their removal, and tries again.
+            let trace = world.disk.trace();
+            let frees_space = |later: &Op| {
+                let path = later.path.to_string_lossy();
+                later.kind == OpKind::Remove
+                    && (path.ends_with(".deleted") || path.contains("-delete"))
+            };
+            absorbed |= errno == libc::ENOSPC
+                && op.kind != OpKind::Sync
+                && (ops_before..trace.len()).contains(&failing)
+                && trace[failing..].iter().any(frees_space);
+            // A truncation works without space or descriptors. The next append then records its writer.
             absorbed |= errno != libc::EIO
                 && matches!(step, Step::Change(_, change) if change.is_cut())
                 && (op.path.to_string_lossy().contains("klog.writers")
                     || op.kind == OpKind::SyncDir)
-                && (ops_before..world.disk.trace().len()).contains(&failing);
+                && (ops_before..trace.len()).contains(&failing);
             continue;
         };
         let at = |problem: String| format!("step {i} {step:?} failed ({error:?}), then: {problem}");
