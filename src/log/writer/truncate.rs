@@ -110,21 +110,18 @@ impl WriterGuard<'_> {
     /// records. A truncation must work on a full disk, where this is skipped.
     pub(crate) fn record_gap(&mut self, first_removed: Offset) -> Result<()> {
         let end = self.state.end;
-        if first_removed >= end
-            && self
-                .active()
-                .read_next_offset()
-                .is_ok_and(|next| next >= end)
-        {
-            return Ok(());
-        }
-        match add_gap(self.local, first_removed.min(end)..end) {
+        let recorded = match (first_removed >= end).then(|| self.active().read_next_offset()) {
+            Some(Ok(next)) if next >= end => return Ok(()),
+            Some(Err(e)) if !e.is_corrupt_data() && !e.kind().is_retriable() => Err(e),
+            _ => add_gap(self.local, first_removed.min(end)..end),
+        };
+        match recorded {
             Ok(()) => self.state.is_recorded = true,
             Err(e) if e.is_no_space() || e.kind() == ErrorKind::NoFiles => {}
             Err(e) => {
                 // The caller sees a failed truncation, so it must not append after it.
                 self.mark_broken(e.clone());
-                return Err(e);
+                return Err(self.local.record_error(e));
             }
         }
         Ok(())

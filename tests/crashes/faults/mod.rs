@@ -96,7 +96,7 @@ fn run_with(
             absorbed |= errno != libc::EIO
                 && matches!(step, Step::Change(_, change) if change.is_cut())
                 && (op.path.to_string_lossy().contains("klog.writers")
-                    || op.kind == OpKind::SyncDir)
+                    || matches!(op.kind, OpKind::SyncDir | OpKind::Open | OpKind::Read))
                 && (ops_before..trace.len()).contains(&failing);
             continue;
         };
