@@ -18,6 +18,7 @@ use std::sync::Arc;
 
 use parking_lot::{Condvar, Mutex, MutexGuard};
 
+use super::dir::{Event, EventKind};
 use super::epoch_file::EpochFile;
 use super::load::{HighWatermark, LoadOptions, Loaded};
 use super::local::LocalLog;
@@ -241,8 +242,14 @@ impl WriterGuard<'_> {
         let start = self.published.start_offset();
         let mut first_unstable = self.producers().transactions.first_unstable_offset();
         if first_unstable.is_some_and(|first| first < self.state.partly_deleted.limit(start)) {
-            // After a failure committed reads stop early, until the next call.
-            let _ = self.prepare_start(start);
+            if let Err(error) = self.prepare_start(start) {
+                self.local.emit(EventKind::TaskFailed, |event| Event {
+                    text: format!(
+                        "committed reads stop early until the log changes again: {error}"
+                    ),
+                    ..event.with_error(&error)
+                });
+            }
             let partly_deleted = &self.state.partly_deleted;
             first_unstable = partly_deleted.first_unstable(self.producers());
         }

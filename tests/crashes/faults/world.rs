@@ -42,6 +42,8 @@ pub(crate) struct World {
     pub(crate) random: Random,
     /// The configuration warnings of all opens.
     pub(crate) warnings: Vec<String>,
+    /// The failures that no call returns.
+    pub(crate) failed_tasks: Vec<klog::EventStream>,
 }
 
 pub(crate) fn script(random: &mut Random) -> Vec<Step> {
@@ -135,6 +137,7 @@ impl World {
             config: Arc::clone(config),
             manager: None,
             warnings: Vec::new(),
+            failed_tasks: Vec::new(),
             models: Vec::new(),
             random: Random::new(7),
         }
@@ -168,6 +171,10 @@ impl World {
                         .iter()
                         .filter(|f| f.kind == klog::log::FindingKind::Config);
                     self.warnings.extend(warnings.map(|f| f.text.clone()));
+                    self.failed_tasks.push(klog::EventStream::open(
+                        &manager,
+                        klog::EventOptions::default(),
+                    )?);
                     self.manager = Some(manager);
                     self.take_ends();
                 }
