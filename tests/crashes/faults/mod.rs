@@ -151,17 +151,7 @@ fn run_with(
     // A configuration that cannot be read or stored is a warning: the log is served.
     let cause = std::io::Error::from_raw_os_error(errno).to_string();
     let cause = cause.split(" (").next().unwrap();
-    for stream in std::mem::take(&mut world.failed_tasks) {
-        let events = stream
-            .poll(1000, Some(std::time::Duration::ZERO))
-            .unwrap_or_default();
-        let failed = events
-            .iter()
-            .filter(|e| e.kind == klog::EventKind::TaskFailed);
-        world
-            .warnings
-            .extend(failed.map(|event| event.text.clone()));
-    }
+    world.note_failed_tasks();
     surfaced |= world
         .warnings
         .iter()

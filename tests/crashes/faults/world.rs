@@ -143,6 +143,19 @@ impl World {
         }
     }
 
+    /// Adds the failures that only events have reported to the warnings.
+    pub(crate) fn note_failed_tasks(&mut self) {
+        for stream in std::mem::take(&mut self.failed_tasks) {
+            let events = stream
+                .poll(1000, Some(std::time::Duration::ZERO))
+                .unwrap_or_default();
+            let failed = events
+                .iter()
+                .filter(|e| e.kind == klog::EventKind::TaskFailed);
+            self.warnings.extend(failed.map(|event| event.text.clone()));
+        }
+    }
+
     pub(crate) fn manager(&self) -> &Manager {
         self.manager.as_ref().unwrap()
     }
