@@ -443,6 +443,12 @@ pub fn set_max_timestamp(batch: &mut [u8], append_time: bool, max_timestamp: Tim
     seal(batch);
 }
 
+/// Sets the base timestamp of a batch of magic 2, which shifts the timestamps of all its records, and renews the checksum.
+pub fn set_base_timestamp(batch: &mut [u8], base_timestamp: TimestampMs) {
+    put(batch, BASE_TIMESTAMP_AT, base_timestamp.0.to_be_bytes());
+    seal(batch);
+}
+
 /// Writes the checksum of a batch of magic 2.
 pub fn seal(batch: &mut [u8]) {
     let crc = crc32c(batch.get(CRC_COVERS_FROM..).unwrap_or_default());

@@ -154,7 +154,7 @@ fn imports_point_downwards_only() {
 #[test]
 fn unsafe_is_only_where_the_system_and_c_begin() {
     for source in sources() {
-        let calls_librdkafka = source.path.ends_with("bin/klog/cluster/topic_ids.rs");
+        let calls_librdkafka = source.path.parent().unwrap().ends_with("cluster/native");
         if ["io", "ffi"].contains(&source.layer.as_str()) || calls_librdkafka {
             continue;
         }

@@ -15,17 +15,21 @@ Output:
   status TOPIC-PARTITION next=OFFSET end=OFFSET unsent=OFFSETS
   group GROUP TOPIC-PARTITION offset=OFFSET
 
+With --json, a status has the keys topic, partition, target, next, end, unsent, held_from and error.
+
 Examples:
   klog push data --bootstrap-server broker:9092 --create --follow
   klog push data orders --bootstrap-server broker:9092 --rename orders=all-orders --groups
-  klog push data --bootstrap-server broker:9092 --status";
+  klog push data --bootstrap-server broker:9092 --follow --continue-after lost-tail,deleted
+  klog push data --bootstrap-server broker:9092 --status --json";
 
 pub(crate) const PULL: &str = "\
 Output:
   pulled TOPIC-PARTITION records=N start=OFFSET end=OFFSET
 
 Examples:
-  klog pull backup orders users --bootstrap-server broker:9092";
+  klog pull backup orders users --bootstrap-server broker:9092
+  klog pull backup orders --bootstrap-server broker:9092 --follow --groups --retention-time 30d";
 
 /// How to reach the cluster.
 #[derive(Debug, clap::Args)]
@@ -33,7 +37,7 @@ pub(crate) struct ConnectArgs {
     /// Connect to these brokers, separated by commas. Required unless -F or -X sets bootstrap.servers.
     #[arg(long, short = 'b', value_name = "HOST:PORT")]
     pub(super) bootstrap_server: Option<String>,
-    /// Read librdkafka properties from this file, one KEY=VALUE per line.
+    /// Read librdkafka properties from this file, one KEY=VALUE per line, or a Java client's properties.
     #[arg(long, short = 'F', value_name = "FILE")]
     pub(super) client_config: Vec<PathBuf>,
     /// Set a librdkafka property. Other users can see command lines, so keep passwords in a file.
@@ -45,6 +49,22 @@ pub(crate) struct ConnectArgs {
     /// Keep copying new records and partitions, and wait out outages, until interrupted.
     #[arg(long, short = 'f')]
     pub(super) follow: bool,
+    /// Exit with this status if the cluster was unavailable, so that running the command again may succeed.
+    #[arg(long, value_name = "N", default_value = "1", conflicts_with = "follow", value_parser = clap::value_parser!(u8).range(1..=125))]
+    pub(super) retry_exit_code: u8,
+}
+
+/// A loss that `klog push` can accept without an operator.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub(super) enum Loss {
+    /// The log lost pushed records and reuses their offsets: send the new records.
+    LostTail,
+    /// Records were deleted locally before they were pushed: continue at the log start offset.
+    Deleted,
+    /// The log or the target topic was re-created: send all that the log holds.
+    Recreated,
+    /// The cluster refuses a record: skip it.
+    Refused,
 }
 
 #[derive(Debug, clap::Args)]
@@ -58,8 +78,8 @@ pub(crate) struct PushArgs {
     pub(super) topics: Vec<String>,
     #[command(flatten)]
     pub(super) connect: ConnectArgs,
-    /// Create missing topics with the source's partition count and stored configuration, and add the
-    /// partitions that appear after the first push.
+    /// Create missing topics with the source's partition count and stored configuration, except for local
+    /// size limits, and add the partitions that appear after the first push.
     #[arg(long)]
     pub(super) create: bool,
     /// Create topics with this many replicas [default: the cluster's default; up to 3 for the progress topic].
@@ -77,6 +97,17 @@ pub(crate) struct PushArgs {
     /// Only print what is still unsent.
     #[arg(long, conflicts_with_all = ["follow", "create", "groups", "resume_at"])]
     pub(super) status: bool,
+    /// Print the status as one JSON object per log, including the logs that cannot be pushed.
+    #[arg(long, requires = "status")]
+    pub(super) json: bool,
+    /// Continue after these losses, separated by commas, and report the offsets [default: stop that log].
+    #[arg(
+        long,
+        value_name = "LOSS",
+        value_delimiter = ',',
+        conflicts_with = "status"
+    )]
+    pub(super) continue_after: Vec<Loss>,
     /// Where a log does not match the recorded progress, continue at this offset or at `start`. With a log's name,
     /// it also applies if there is no progress. Among several logs, an offset needs that name. May be repeated.
     #[arg(long, value_name = "[TOPIC-PARTITION=]OFFSET", value_parser = resume_at)]
@@ -102,9 +133,19 @@ pub(crate) struct PullArgs {
     /// Compress the local batches with this codec.
     #[arg(long, value_name = "CODEC", default_value = "lz4")]
     pub(super) codec: CodecName,
-    /// Continue with a warning if the cluster deleted records before they were pulled.
+    /// Continue with a warning if the cluster deleted records before they were pulled, or if a record's headers are
+    /// unreadable.
     #[arg(long)]
     pub(super) skip_gaps: bool,
+    /// Also copy the committed offsets that consumer groups have in these topics.
+    #[arg(long)]
+    pub(super) groups: bool,
+    /// Delete local segments whose records are older than this, e.g. 30d [default: no limit].
+    #[arg(long, value_name = "DURATION", value_parser = retention_time)]
+    pub(super) retention_time: Option<Duration>,
+    /// Delete the oldest local segments of a partition beyond this size, e.g. 10G [default: no limit].
+    #[arg(long, value_name = "SIZE", value_parser = retention_size)]
+    pub(super) retention_size: Option<u64>,
 }
 
 fn name(text: &str) -> Result<String, String> {
@@ -117,6 +158,16 @@ fn timeout(text: &str) -> Result<Duration, String> {
     let timeout =
         Some(values::duration(text)?).filter(|timeout| (1..=3600).contains(&timeout.as_secs()));
     timeout.ok_or_else(|| "expected between 1s and 1h".to_owned())
+}
+
+fn retention_time(text: &str) -> Result<Duration, String> {
+    let time = Some(values::duration(text)?).filter(|time| time.as_secs() >= 1);
+    time.ok_or_else(|| "expected at least 1s; omit the option to keep all records".to_owned())
+}
+
+fn retention_size(text: &str) -> Result<u64, String> {
+    let size = Some(values::size(text)?).filter(|size| *size >= 1 << 20);
+    size.ok_or_else(|| "expected at least 1M; omit the option to keep all records".to_owned())
 }
 
 fn rename(text: &str) -> Result<(String, String), String> {

@@ -9,9 +9,10 @@ use rdkafka::error::{KafkaError, RDKafkaErrorCode as Code};
 use rdkafka::message::BorrowedMessage;
 use rdkafka::{Offset, TopicPartitionList};
 
-use super::fault::{Fault, Outcome, Stopwatch, fatal};
+use super::fault::{Fault, Outcome, SLOW_LINK, Stopwatch, fatal};
+use super::native::{Operation, TopicIds, check_allowed, topic_ids};
+use super::reach::bootstrap_remedy;
 use super::settings::{Observer, Settings};
-use super::topic_ids::{TopicIds, topic_ids};
 
 pub(super) const POLL: Duration = Duration::from_millis(100);
 
@@ -64,11 +65,14 @@ impl Client {
                 .min(client.timeout.saturating_sub(waiting.elapsed()))
                 .max(5 * POLL)
         };
-        while client
-            .consumer
-            .fetch_metadata(Some(topic), attempt())
-            .is_err()
-        {
+        loop {
+            if let Ok(metadata) = client.consumer.fetch_metadata(Some(topic), attempt()) {
+                let brokers = metadata.brokers().iter();
+                let addresses =
+                    brokers.map(|broker| format!("{}:{}", broker.host(), broker.port()));
+                settings.advertised.replace(addresses.collect());
+                return Ok(client);
+            }
             let draining = Stopwatch::start();
             while draining.elapsed() < POLL {
                 client.consumer.poll(POLL);
@@ -85,17 +89,18 @@ impl Client {
             }
             if waiting.elapsed() >= client.timeout {
                 return Err(Fault::Transient(format!(
-                    "cannot reach {}: {why}; check that a broker listens there",
-                    settings.servers()
+                    "cannot reach {}: {why}; {}",
+                    settings.servers(),
+                    bootstrap_remedy(settings)
                 )));
             }
         }
-        Ok(client)
     }
 
     /// The partition count of a topic, or `None` if it does not exist.
     pub(super) fn partitions(&self, topic: &str) -> Outcome<Option<i32>> {
-        let fault = |e| Fault::of(format_args!("describe topic {topic}"), &e);
+        let acl = format!("Describe on topic {topic}");
+        let fault = |e| Fault::needing(format_args!("describe topic {topic}"), &e, &acl);
         let metadata = self
             .consumer
             .fetch_metadata(Some(topic), self.timeout)
@@ -115,6 +120,11 @@ impl Client {
         names: impl IntoIterator<Item = &'a str>,
     ) -> Outcome<TopicIds> {
         topic_ids(self.consumer.client(), names, self.timeout)
+    }
+
+    /// Fails if the user lacks an ACL for `operations` on the topic.
+    pub(super) fn check_allowed(&self, topic: &str, operations: &[Operation]) -> Outcome<()> {
+        check_allowed(self.consumer.client(), topic, operations, self.timeout)
     }
 
     /// The log start offset, and the end that this client's isolation level allows.
@@ -188,7 +198,9 @@ impl Client {
                 Event::Nothing => {}
             }
         }
-        Err(Fault::Transient(format!("timed out reading {partition}")))
+        Err(Fault::Transient(format!(
+            "timed out reading {partition}. {SLOW_LINK}"
+        )))
     }
 }
 

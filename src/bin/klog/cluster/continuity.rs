@@ -16,6 +16,7 @@ pub(super) enum Continuity {
     Broken(Option<Offset>),
 }
 
+#[derive(Clone)]
 pub(super) struct Writers {
     /// The log id, which also names the writer that created the log.
     creator: Option<Uuid>,

@@ -2,6 +2,7 @@
 
 use std::cell::Cell;
 use std::fmt::Display;
+use std::process::ExitCode;
 use std::time::Duration;
 
 use indicatif::ProgressBar;
@@ -10,10 +11,14 @@ use klog::io::{Clock, SystemClock};
 use rdkafka::error::{KafkaError, RDKafkaErrorCode as Code};
 
 use super::args::ConnectArgs;
+use super::reach::unreachable_broker;
+use super::settings::Settings;
 use crate::units;
 
 const BACKOFF_MIN: Duration = Duration::from_millis(250);
 const BACKOFF_MAX: Duration = Duration::from_secs(15);
+/// The remedy for records that take too long.
+pub(super) const SLOW_LINK: &str = "If the link is slow, raise --timeout";
 
 pub(super) enum Fault {
     /// A new session may succeed.
@@ -22,6 +27,15 @@ pub(super) enum Fault {
 }
 
 pub(super) type Outcome<T> = Result<T, Fault>;
+
+impl Display for Fault {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Transient(text) => text.fmt(f),
+            Self::Fatal(error) => error.fmt(f),
+        }
+    }
+}
 
 impl From<Error> for Fault {
     fn from(error: Error) -> Self {
@@ -33,7 +47,31 @@ pub(super) fn fatal<T>(kind: ErrorKind, text: String) -> Outcome<T> {
     Err(Error::new(kind, text).into())
 }
 
+/// The error for a missing ACL, such as "Write on topic orders".
+pub(super) fn denied(what: impl Display, acl: impl Display) -> Fault {
+    Fault::Fatal(Error::new(
+        ErrorKind::InvalidConfig,
+        format!("{what}; the user needs the ACL {acl}"),
+    ))
+}
+
 impl Fault {
+    /// As [`Self::of`], for an action that needs `acl`.
+    pub(super) fn needing(action: impl Display, error: &KafkaError, acl: impl Display) -> Self {
+        match code_of(error) {
+            Code::TopicAuthorizationFailed
+            | Code::GroupAuthorizationFailed
+            | Code::ClusterAuthorizationFailed => {
+                denied(format_args!("cannot {action}: {error}"), acl)
+            }
+            Code::TransactionalIdAuthorizationFailed => Self::Fatal(Error::new(
+                ErrorKind::Unsupported,
+                format!("cannot {action}: {error}; the user needs the ACL {acl}"),
+            )),
+            _ => Self::of(action, error),
+        }
+    }
+
     /// Classifies the error of a refresh. The owner may be creating, deleting or truncating a log just now.
     pub(super) fn of_refresh(error: Error) -> Self {
         if error.is_changed_meanwhile() {
@@ -45,12 +83,8 @@ impl Fault {
 
     /// Classifies the error of an `action` such as "create topic orders".
     pub(super) fn of(action: impl Display, error: &KafkaError) -> Self {
-        let code = match error {
-            KafkaError::AdminOp(code) => Some(*code),
-            other => other.rdkafka_error_code(),
-        };
         let text = format!("cannot {action}: {error}");
-        let (kind, remedy) = match code.unwrap_or(Code::Unknown) {
+        let (kind, remedy) = match code_of(error) {
             Code::MessageSizeTooLarge | Code::MessageBatchTooLarge => (
                 ErrorKind::MessageTooLarge,
                 "raise max.message.bytes of the target topic",
@@ -61,7 +95,7 @@ impl Fault {
             ),
             Code::InvalidRecord => (
                 ErrorKind::InvalidRecord,
-                "a compacted topic needs a key in every record of the batch",
+                "if the topic is compacted, each record needs a key",
             ),
             Code::BadMessage | Code::BadCompression | Code::NotImplemented => (
                 ErrorKind::CorruptMessage,
@@ -92,10 +126,22 @@ impl Fault {
                 ErrorKind::InvalidConfig,
                 "check --replication-factor, or create the topic with kafka-topics.sh",
             ),
+            Code::MessageTimedOut => {
+                return Self::Transient(format!(
+                    "{text}. {SLOW_LINK} and -X transaction.timeout.ms"
+                ));
+            }
             // Including fencing, which a timed-out transaction causes too. The next session finds out which it was.
             _ => return Self::Transient(text),
         };
         Self::Fatal(Error::new(kind, format!("{text}; {remedy}")))
+    }
+}
+
+pub(super) fn code_of(error: &KafkaError) -> Code {
+    match error {
+        KafkaError::AdminOp(code) => *code,
+        other => other.rdkafka_error_code().unwrap_or(Code::Unknown),
     }
 }
 
@@ -139,6 +185,7 @@ impl Activity {
 /// Runs sessions until one succeeds or fails for good.
 pub(super) fn with_retries<T>(
     args: &ConnectArgs,
+    settings: &Settings,
     mut session: impl FnMut(&Activity) -> Outcome<T>,
 ) -> Result<T, Error> {
     let activity = Activity {
@@ -152,6 +199,10 @@ pub(super) fn with_retries<T>(
             Err(Fault::Fatal(error)) => return Err(error),
             Err(Fault::Transient(text)) => text,
         };
+        let text = match unreachable_broker(settings) {
+            Some(cause) => format!("{text}; {cause}"),
+            None => text,
+        };
         if !args.follow && activity.since_progress.get().elapsed() >= args.timeout {
             return Err(Error::new(
                 ErrorKind::TimedOut,
@@ -164,5 +215,19 @@ pub(super) fn with_retries<T>(
             .spinner
             .suspend(|| eprintln!("klog: {text}; retrying in {pause:?}"));
         std::thread::park_timeout(pause);
+    }
+}
+
+/// Prints the error of a command that may succeed later, and returns `--retry-exit-code` for it.
+pub(super) fn exit_code(
+    args: &ConnectArgs,
+    outcome: Result<ExitCode, Error>,
+) -> Result<ExitCode, Error> {
+    match outcome {
+        Err(e) if e.kind() == ErrorKind::TimedOut => {
+            eprintln!("klog: {}: {e}", e.kind());
+            Ok(args.retry_exit_code.into())
+        }
+        outcome => outcome,
     }
 }

@@ -2,15 +2,16 @@
 
 use std::hash::Hasher;
 use std::ops::Range;
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
-use klog::error::{Error, ErrorKind, Result};
+use klog::error::Result;
 use klog::format::record::{Header, Record};
 use klog::log::{Cursor, CursorOptions, Isolation, Log};
 use klog::types::Offset;
-use rdkafka::message::{BorrowedMessage, Headers, Message};
+use rdkafka::message::{BorrowedMessage, Message};
 use siphasher::sip::SipHasher13;
+
+use super::native::headers_of;
 
 /// A record's offset, timestamp and content hash. The progress topic stores it, so the hash must not change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,12 +30,14 @@ impl Fingerprint {
         }
     }
 
-    pub(super) fn remote(record: &BorrowedMessage<'_>) -> Result<Self> {
-        Ok(Self {
+    /// Unreadable headers count as none, which is how `klog pull` stores them.
+    pub(super) fn remote(record: &BorrowedMessage<'_>) -> Self {
+        let headers = headers_of(record).unwrap_or_default();
+        Self {
             offset: Offset(record.offset()),
             timestamp: record.timestamp().to_millis().unwrap_or(-1),
-            hash: hash(record.key(), record.payload(), headers_of(record)?),
-        })
+            hash: hash(record.key(), record.payload(), headers),
+        }
     }
 }
 
@@ -57,24 +60,6 @@ fn hash<'a>(
         hasher.write(part.unwrap_or_default());
     }
     hasher.finish()
-}
-
-pub(super) fn headers_of<'a>(record: &'a BorrowedMessage<'_>) -> Result<Vec<Header<'a>>> {
-    let headers = record.headers().into_iter().flat_map(Headers::iter);
-    let headers = headers.map(|header| Header {
-        key: header.key.as_bytes(),
-        value: header.value,
-    });
-    // rdkafka panics on such a name.
-    catch_unwind(AssertUnwindSafe(|| headers.collect())).map_err(|_| {
-        let text = format!(
-            "{}-{} offset {}: a header name is not UTF-8",
-            record.topic(),
-            record.partition(),
-            record.offset()
-        );
-        Error::new(ErrorKind::InvalidRecord, text)
-    })
 }
 
 pub(super) fn committed_cursor(log: &Arc<Log>, from: Offset) -> Cursor {

@@ -16,6 +16,7 @@ use rdkafka::consumer::{CommitMode, Consumer};
 use super::client::{Client, POLL, offset_list};
 use super::fault::{Fault, Outcome, Stopwatch, fatal};
 use super::fingerprint::{Fingerprint, in_range};
+use super::native::Operation;
 use super::settings::Settings;
 use super::stream::Stream;
 use super::topics::TopicConfig;
@@ -37,7 +38,7 @@ impl Groups {
         &mut self,
         settings: &Settings,
         manager: &Manager,
-        streams: &[Stream],
+        streams: &[&Stream],
         configs: &BTreeMap<String, TopicConfig>,
         shared: &BTreeSet<&str>,
         follows: bool,
@@ -50,7 +51,7 @@ impl Groups {
             let mut by_target = BTreeMap::<_, Vec<Feed<'_>>>::new();
             for position in positions {
                 let is_read = |stream: &&Stream| *stream.log.partition() == position.partition;
-                if let Some(stream) = streams.iter().find(is_read) {
+                if let Some(stream) = streams.iter().copied().find(is_read) {
                     let local = position.offset.min(stream.progress.next);
                     by_target
                         .entry(&stream.target)
@@ -97,6 +98,7 @@ fn first_unread(
     config: &TopicConfig,
     feeds: &[Feed<'_>],
 ) -> Outcome<i64> {
+    client.check_allowed(&target.topic, &[Operation::Read])?;
     let (mut unread, mut end) = (Vec::new(), client.range(target)?.0);
     for &(stream, position) in feeds {
         unread.extend(translate(client, stream, config, position)?);
@@ -198,7 +200,7 @@ fn find(
     }
     let (mut seen, mut found) = (0, None);
     client.scan(target, from, |record| {
-        let record = Fingerprint::remote(record)?;
+        let record = Fingerprint::remote(record);
         if is_alike(record) {
             if seen == 0 || seen == earlier {
                 found = Some(record.offset.0);
@@ -230,9 +232,10 @@ fn commit(
         );
     };
     let fault = |e| {
-        Fault::of(
+        Fault::needing(
             format_args!("set the position of group {group} in {target}"),
             &e,
+            format_args!("Read on group {group}"),
         )
     };
     let list = offset_list(&[(target, Remote::Offset(offset))])?;

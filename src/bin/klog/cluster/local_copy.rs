@@ -7,15 +7,29 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use klog::error::{Error, ErrorKind, Result};
+use klog::format::batch::set_base_timestamp;
 use klog::format::builder::{BatchBuilder, BatchOptions};
 use klog::format::codec::Codec;
 use klog::log::{AppendOptions, Log, Origin};
 use klog::types::{LeaderEpoch, Offset, TimestampMs};
 use rdkafka::message::{BorrowedMessage, Message, Timestamp};
 
-use super::fingerprint::{Fingerprint, headers_of, in_range};
+use super::args::PullArgs;
+use super::fingerprint::{Fingerprint, in_range};
+use super::native::headers_of;
 
 const BATCH_BYTES: u32 = 64 << 10;
+const UNREADABLE: &str =
+    "librdkafka cannot read the headers of a record that has more than 100,000";
+
+/// The timestamps of one batch.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Times {
+    Create,
+    /// Create times before 1970, which a broker stores but the builder refuses. It gets them shifted by `i64::MIN`.
+    Negative,
+    Append(TimestampMs),
+}
 
 pub(super) struct LocalCopy {
     pub(super) log: Arc<Log>,
@@ -27,13 +41,14 @@ pub(super) struct LocalCopy {
     pub(super) records: u64,
     /// Whether the cluster reported that it has no more records.
     pub(super) is_at_end: bool,
-    may_compact: bool,
+    pub(super) may_compact: bool,
     /// The last local record, until the cluster has shown the same one.
     expected: Option<Fingerprint>,
     builder: BatchBuilder,
-    append_time: Option<TimestampMs>,
+    times: Times,
     batch_bytes: usize,
     codec: Codec,
+    skips_gaps: bool,
 }
 
 impl LocalCopy {
@@ -42,7 +57,7 @@ impl LocalCopy {
         log: Arc<Log>,
         range: Range<Offset>,
         may_compact: bool,
-        codec: Codec,
+        args: &PullArgs,
     ) -> Result<(Self, Offset)> {
         let Range { start, end: goal } = range;
         let (next, config) = (log.end_offset(), log.config());
@@ -59,9 +74,10 @@ impl LocalCopy {
             may_compact,
             expected,
             builder: BatchBuilder::new(),
-            append_time: None,
+            times: Times::Create,
             batch_bytes,
-            codec,
+            codec: args.codec.into(),
+            skips_gaps: args.skip_gaps,
         };
         Ok((copy, expected.map_or(next.max(start), |last| last.offset)))
     }
@@ -89,7 +105,7 @@ impl LocalCopy {
     pub(super) fn add(&mut self, record: &BorrowedMessage<'_>) -> Result<()> {
         let offset = Offset(record.offset());
         if !self.is_verified() {
-            self.verify(Some(Fingerprint::remote(record)?))?;
+            self.verify(Some(Fingerprint::remote(record)))?;
             if offset < self.next {
                 return Ok(());
             }
@@ -100,29 +116,45 @@ impl LocalCopy {
                 &format!("offset {offset} holds another record"),
             ));
         }
-        let timestamp = TimestampMs(record.timestamp().to_millis().unwrap_or(-1));
-        let append_time =
-            matches!(record.timestamp(), Timestamp::LogAppendTime(_)).then_some(timestamp);
+        let (times, timestamp) = match record.timestamp() {
+            Timestamp::LogAppendTime(time) => (Times::Append(TimestampMs(time)), time.max(-1)),
+            Timestamp::CreateTime(time @ ..-1) => (Times::Negative, time.wrapping_sub(i64::MIN)),
+            other => (Times::Create, other.to_millis().unwrap_or(-1)),
+        };
         let bytes = self.builder.uncompressed_bytes() + record.key_len() + record.payload_len();
-        if append_time != self.append_time
-            || bytes > self.batch_bytes
-            || self.delta(offset).is_none()
-        {
+        if times != self.times || bytes > self.batch_bytes || self.delta(offset).is_none() {
             self.write_to(offset)?;
-            self.append_time = append_time;
+            self.times = times;
         }
+        let Some(headers) = headers_of(record).or_else(|| self.accept_lost_headers(offset)) else {
+            self.write_to(offset)?;
+            return Err(Error::invalid_record(format!(
+                "{} offset {offset}: {UNREADABLE}; --skip-gaps copies the record without them",
+                self.log.partition()
+            )));
+        };
         let delta = self.delta(offset).unwrap_or_default();
         self.builder
             .push_at(
                 delta,
-                timestamp,
+                TimestampMs(timestamp),
                 record.key(),
                 record.payload(),
-                headers_of(record)?.into_iter(),
+                headers.into_iter(),
             )
             .map_err(|e| e.context(format_args!("{} offset {offset}", self.log.partition())))?;
         self.next = offset.next();
         Ok(())
+    }
+
+    fn accept_lost_headers<T>(&self, offset: Offset) -> Option<Vec<T>> {
+        self.skips_gaps.then(|| {
+            eprintln!(
+                "klog: warning: {} offset {offset} is copied without headers: {UNREADABLE}",
+                self.log.partition()
+            );
+            Vec::new()
+        })
     }
 
     fn delta(&self, offset: Offset) -> Option<i32> {
@@ -135,22 +167,32 @@ impl LocalCopy {
     pub(super) fn write_to(&mut self, end: Offset) -> Result<()> {
         self.next = self.next.max(end);
         while self.log.end_offset() < self.next {
-            let has_records = self.builder.record_count() > 0;
+            let times = match self.builder.record_count() {
+                0 => Times::Create,
+                _ => self.times,
+            };
             let options = BatchOptions {
                 base_offset: self.log.end_offset(),
                 last_offset_delta: self.delta(self.next + -1).or(Some(i32::MAX - 1)),
                 leader_epoch: LeaderEpoch(0),
                 codec: self.codec,
-                log_append_time: self.append_time.filter(|_| has_records),
+                log_append_time: match times {
+                    Times::Append(time) => Some(time),
+                    _ => None,
+                },
+                max_timestamp: (times == Times::Negative).then_some(TimestampMs::NONE),
                 ..BatchOptions::default()
             };
             let as_follower = AppendOptions {
                 origin: Origin::Replication,
                 ..AppendOptions::default()
             };
-            let appended = self
-                .log
-                .append_batches(self.builder.finish(&options)?, &as_follower);
+            let base = self.builder.base_timestamp();
+            let batch = self.builder.finish(&options)?;
+            if times == Times::Negative {
+                set_base_timestamp(batch, TimestampMs(base.0.wrapping_add(i64::MIN)));
+            }
+            let appended = self.log.append_batches(batch, &as_follower);
             let appended = appended.map_err(|e| {
                 e.context(format_args!(
                     "{} offset {}",
@@ -173,7 +215,7 @@ pub(super) fn diverged(log: &Log, why: &str) -> Error {
     Error::new(ErrorKind::LogEndMismatch, text)
 }
 
-fn last_record(log: &Arc<Log>) -> Result<Option<Fingerprint>> {
+pub(super) fn last_record(log: &Arc<Log>) -> Result<Option<Fingerprint>> {
     let (mut end, mut step) = (log.end_offset(), 16_i64);
     while end > log.start_offset() {
         let from = Offset(end.0.saturating_sub(step));

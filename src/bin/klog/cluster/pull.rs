@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
+use std::ops::Range;
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,18 +20,24 @@ use rdkafka::message::Message;
 
 use super::args::PullArgs;
 use super::client::{Client, Event, POLL};
-use super::fault::{Activity, Fault, Outcome, Stopwatch, fatal, with_retries};
+use super::fault::{
+    Activity, Fault, Outcome, SLOW_LINK, Stopwatch, exit_code, fatal, with_retries,
+};
 use super::local_copy::{LocalCopy, diverged};
+use super::native::Operation;
 use super::settings::Settings;
+use super::tombstones::Audits;
 use super::topics::{TopicConfig, Topics, is_portable};
+use super::{local_retention, pulled_groups};
 use crate::warnings::{self, Warnings};
 use crate::{Failure, memory, output_error, select, tell_done};
 
 /// How often `--follow` syncs, and looks for new partitions, changed configurations and re-created topics.
 const PASS: Duration = Duration::from_secs(15);
 /// These keys decide which records a topic keeps, so they are copied even where a broker key sets them.
-const INHERITED: [&str; 4] = [
+const INHERITED: [&str; 5] = [
     "cleanup.policy",
+    "delete.retention.ms",
     "retention.ms",
     "retention.bytes",
     "max.message.bytes",
@@ -62,15 +69,18 @@ pub(crate) fn pull(args: &PullArgs) -> std::result::Result<ExitCode, Failure> {
     let manager = Manager::open(options)?;
     let mut puller = Puller {
         args,
-        settings,
+        settings: &settings,
         warnings: Warnings::of(&manager, warnings::Topics::None)?,
         manager,
         pulled: BTreeMap::new(),
+        audits: Audits::default(),
     };
     tell_done(puller.manager.report());
     // From here on, librdkafka's queue bounds the memory.
     memory::lift();
-    let outcome = with_retries(&args.connect, |activity| puller.session(activity));
+    let outcome = with_retries(&args.connect, &settings, |activity| {
+        puller.session(activity)
+    });
     let line = |(partition, records)| {
         let log = puller.manager.log(partition).ok()?;
         Some(format!(
@@ -84,16 +94,19 @@ pub(crate) fn pull(args: &PullArgs) -> std::result::Result<ExitCode, Failure> {
         .manager
         .close()
         .and_then(|()| write!(crate::terminal::stdout(), "{lines}").map_err(|e| output_error(&e)));
-    outcome.and(closed)?;
-    Ok(ExitCode::SUCCESS)
+    Ok(exit_code(
+        &args.connect,
+        outcome.and(closed).map(|()| ExitCode::SUCCESS),
+    )?)
 }
 
 struct Puller<'a> {
     args: &'a PullArgs,
-    settings: Settings,
+    settings: &'a Settings,
     manager: Manager,
     warnings: Warnings,
     pulled: BTreeMap<TopicPartition, u64>,
+    audits: Audits,
 }
 
 impl Puller<'_> {
@@ -105,16 +118,27 @@ impl Puller<'_> {
                 .map(String::as_str)
                 .collect::<BTreeSet<_>>(),
         );
-        let client = Client::connect(&self.settings, names[0], &[])?;
-        let topics = Topics::new(&self.settings)?;
-        if !self.args.connect.follow {
-            // One topic at a time, because rdkafka reports the end of a partition without its topic.
-            return names
-                .chunks(1)
-                .try_for_each(|name| self.pass(&client, &topics, name, activity));
+        let client = Client::connect(self.settings, names[0], &[])?;
+        let topics = Topics::new(self.settings)?;
+        for name in &names {
+            client.check_allowed(name, &[Operation::Read])?;
         }
+        // One topic at a time, because rdkafka reports the end of a partition without its topic.
+        let at_once = if self.args.connect.follow {
+            names.len()
+        } else {
+            1
+        };
         loop {
-            self.pass(&client, &topics, &names, activity)?;
+            for names in names.chunks(at_once) {
+                self.pass(&client, &topics, names, activity)?;
+            }
+            if self.args.groups {
+                pulled_groups::copy(&client, &self.manager, &names)?;
+            }
+            if !self.args.connect.follow {
+                return Ok(());
+            }
         }
     }
 
@@ -126,19 +150,18 @@ impl Puller<'_> {
         activity: &Activity,
     ) -> Outcome<()> {
         let (mut copies, mut starts, mut configs) = (Copies::new(), Vec::new(), Vec::new());
+        let began = self.manager.clock().now();
         let ids = client.topic_ids(names.iter().copied())?;
         for &name in names {
-            let logs = self.logs_of(client, name)?;
+            let ranges = self.ranges_of(client, name)?;
             let Some(&id) = ids.get(name) else {
                 return Err(Fault::Transient(format!("topic {name} is not available")));
             };
-            logs.iter().try_for_each(|log| check_topic_id(log, id))?;
             let config = topics.config(name)?;
-            if logs.iter().all(|log| log.end_offset() == Offset::ZERO) {
-                self.configure(&logs[0], &config)?;
-            }
-            for log in logs {
-                let (copy, from) = self.open(client, log, &config, id)?;
+            let logs = self.logs_of(name, id, &ranges, &config)?;
+            for (log, range) in logs.into_iter().zip(ranges) {
+                self.audits.add(&log)?;
+                let (copy, from) = self.open(log, range, &config, id)?;
                 starts.push((
                     copy.log.partition().clone(),
                     rdkafka::Offset::Offset(from.0),
@@ -156,6 +179,9 @@ impl Puller<'_> {
         let outcome = self.fetch(client, &mut copies, activity);
         for copy in copies.values().flatten() {
             *self.pulled.entry(copy.log.partition().clone()).or_default() += copy.records;
+            if copy.log.end_offset() >= copy.goal {
+                self.audits.set_complete(&copy.log, began);
+            }
         }
         let flushed = self
             .manager
@@ -188,7 +214,7 @@ impl Puller<'_> {
     }
 
     fn warn_of_open_transactions(&self, client: &Client, copies: &Copies<'_>) -> Outcome<()> {
-        let uncommitted = Client::new(&self.settings, &[("isolation.level", "read_uncommitted")])?;
+        let uncommitted = Client::new(self.settings, &[("isolation.level", "read_uncommitted")])?;
         for copy in copies.values().flatten() {
             let (name, next) = (copy.log.partition(), copy.next);
             if uncommitted.range(name)?.1 > next.0 && client.range(name)?.1 <= next.0 {
@@ -200,7 +226,8 @@ impl Puller<'_> {
         Ok(())
     }
 
-    fn logs_of(&self, client: &Client, name: &str) -> Outcome<Vec<Arc<Log>>> {
+    /// The offsets that each partition of a topic holds in the cluster.
+    fn ranges_of(&self, client: &Client, name: &str) -> Outcome<Vec<Range<Offset>>> {
         let Some(count) = client.partitions(name)?.filter(|count| *count > 0) else {
             return fatal(
                 ErrorKind::UnknownTopicOrPartition,
@@ -210,27 +237,62 @@ impl Puller<'_> {
         if let Ok(extra) = self.manager.log(&TopicPartition::new(name, count)) {
             return Err(diverged(&extra, "the partition does not exist").into());
         }
-        (0..count)
-            .map(|index| {
-                Ok(self.manager.get_or_create_log(
-                    &TopicPartition::new(name, index),
-                    &CreateOptions::default(),
-                )?)
-            })
-            .collect()
+        let range = |index| {
+            let (start, end) = client.range(&TopicPartition::new(name, index))?;
+            Ok(Offset(start)..Offset(end))
+        };
+        (0..count).map(range).collect()
+    }
+
+    /// Opens or creates the logs of a topic. In its first pull they start where the cluster's do; later that is a gap.
+    fn logs_of(
+        &self,
+        name: &str,
+        id: Option<Uuid>,
+        ranges: &[Range<Offset>],
+        config: &TopicConfig,
+    ) -> Result<Vec<Arc<Log>>> {
+        let partitions = (0..)
+            .zip(ranges)
+            .map(|(index, _)| TopicPartition::new(name, index));
+        let is_unused = |log: &Log| {
+            id.is_some() && log.topic_id().is_none() && log.end_offset() == Offset::ZERO
+        };
+        let mut existing = partitions.clone().flat_map(|name| self.manager.log(&name));
+        let is_first_pull = existing.all(|log| is_unused(&log));
+        let create = |name| {
+            self.manager
+                .get_or_create_log(&name, &CreateOptions::default())
+        };
+        let logs: Vec<_> = partitions.map(create).collect::<Result<_>>()?;
+        logs.iter().try_for_each(|log| check_topic_id(log, id))?;
+        // With the same id, the configuration is that of the copied topic.
+        if logs
+            .iter()
+            .all(|log| log.end_offset() == Offset::ZERO || (id.is_some() && log.topic_id() == id))
+        {
+            self.configure(&logs[0], config)?;
+        }
+        for (log, Range { start, .. }) in logs.iter().zip(ranges) {
+            if is_first_pull && *start > Offset::ZERO {
+                eprintln!(
+                    "klog: warning: {}: the cluster has already deleted the offsets before {start}",
+                    log.partition()
+                );
+                self.manager.truncate_fully(log, *start, None)?;
+            }
+        }
+        Ok(logs)
     }
 
     fn open(
         &self,
-        client: &Client,
         log: Arc<Log>,
+        Range { start, end }: Range<Offset>,
         config: &TopicConfig,
         id: Option<Uuid>,
     ) -> Outcome<(LocalCopy, Offset)> {
         let (name, local_end) = (log.partition(), log.end_offset());
-        let (start, end) = client
-            .range(name)
-            .map(|(start, end)| (Offset(start), Offset(end)))?;
         if end < local_end {
             return Err(diverged(
                 &log,
@@ -238,12 +300,7 @@ impl Puller<'_> {
             )
             .into());
         }
-        if start > local_end && local_end == Offset::ZERO {
-            eprintln!(
-                "klog: warning: {name}: the cluster has already deleted the offsets before {start}"
-            );
-            self.manager.truncate_fully(&log, start, None)?;
-        } else if start > local_end {
+        if start > local_end {
             let gap = format!(
                 "{name} has a gap: the cluster deleted offsets {local_end}..{} before they were pulled",
                 start.0 - 1
@@ -259,8 +316,7 @@ impl Puller<'_> {
         let may_compact = config
             .get("cleanup.policy")
             .is_none_or(|policy| policy.contains("compact"));
-        let (mut copy, from) =
-            LocalCopy::new(log, start..end, may_compact, self.args.codec.into())?;
+        let (mut copy, from) = LocalCopy::new(log, start..end, may_compact, self.args)?;
         if id.is_some() && copy.log.topic_id().is_none() && copy.is_verified() {
             let why = "the local log has no topic id, and no record in common with it";
             return Err(diverged(&copy.log, why).into());
@@ -298,9 +354,14 @@ impl Puller<'_> {
     }
 
     /// Copies until each partition has reached its goal or, with `--follow`, for one [`PASS`].
-    fn fetch(&self, client: &Client, copies: &mut Copies<'_>, activity: &Activity) -> Outcome<()> {
+    fn fetch(
+        &mut self,
+        client: &Client,
+        copies: &mut Copies<'_>,
+        activity: &Activity,
+    ) -> Outcome<()> {
         let (follows, began) = (self.args.connect.follow, Stopwatch::start());
-        let mut idle = began;
+        let (mut idle, mut ends) = (began, 0);
         loop {
             let (tick, mut records) = (Stopwatch::start(), 0);
             while tick.elapsed() < POLL {
@@ -311,6 +372,8 @@ impl Puller<'_> {
                             .get_mut(record.topic())
                             .and_then(|all| all.get_mut(index(record.partition())))
                         {
+                            self.audits
+                                .before(self.settings, copy, Offset(record.offset()))?;
                             copy.add(&record)?;
                             records += 1;
                         }
@@ -321,7 +384,8 @@ impl Puller<'_> {
                             copy.is_at_end = true;
                         }
                     }
-                    Event::End(_) | Event::Nothing => {}
+                    Event::End(_) => ends += 1,
+                    Event::Nothing => {}
                 }
             }
             // A position also passes markers and aborted records.
@@ -335,9 +399,13 @@ impl Puller<'_> {
                 let (before, name) = (copy.log.end_offset(), copy.log.partition());
                 match positions.get(&(name.topic.to_string(), name.partition)) {
                     Some(rdkafka::Offset::Offset(position)) if copy.is_verified() => {
+                        self.audits.before(self.settings, copy, Offset(*position))?;
                         copy.write_to(Offset(*position))?;
                     }
                     _ => copy.write_to(before)?,
+                }
+                if copy.is_verified() {
+                    local_retention::apply(self.args, &self.manager, &copy.log)?;
                 }
                 if records > 0 || copy.next > before {
                     idle = Stopwatch::start();
@@ -349,23 +417,19 @@ impl Puller<'_> {
                 activity.advance(records, left);
             }
             // On a slow link, a pass lasts until it has fetched something new.
-            let has_copied = || {
-                is_done
-                    || idle.elapsed() >= client.timeout
-                    || copies.values().flatten().any(|copy| copy.records > 0)
-            };
-            let is_over = if follows {
-                began.elapsed() >= PASS && has_copied()
-            } else {
-                is_done
-            };
-            if is_over {
+            let has_copied = || copies.values().flatten().any(|copy| copy.records > 0);
+            let has_ended = || ends >= copies.values().flatten().count();
+            let is_due = began.elapsed() >= PASS;
+            if (is_done && !follows)
+                || (follows && is_due && (is_done || has_copied() || has_ended()))
+            {
                 return Ok(());
             }
-            if !follows && idle.elapsed() >= client.timeout {
-                return Err(Fault::Transient(
-                    "the cluster does not deliver records".to_owned(),
-                ));
+            if !is_done && idle.elapsed() >= client.timeout && (is_due || !follows) {
+                return Err(Fault::Transient(format!(
+                    "the cluster has delivered no record for {:?}. {SLOW_LINK}",
+                    client.timeout
+                )));
             }
         }
     }

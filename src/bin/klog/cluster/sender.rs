@@ -4,9 +4,9 @@ use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use klog::error::ErrorKind;
+use klog::error::{Error, ErrorKind};
 use klog::format::record::Record;
-use klog::types::TopicPartition;
+use klog::types::{Offset, TopicPartition};
 use parking_lot::Mutex;
 use rdkafka::ClientContext;
 use rdkafka::config::RDKafkaLogLevel;
@@ -16,12 +16,16 @@ use rdkafka::producer::{
     BaseProducer, BaseRecord, DeliveryResult, Producer, ProducerContext, PurgeConfig,
 };
 
-use super::fault::{Fault, Outcome, Stopwatch, fatal};
+use super::fault::{Fault, Outcome, SLOW_LINK, Stopwatch, code_of, fatal};
+use super::native::{TopicIds, topic_ids};
+use super::refusal::Refusal;
 use super::settings::{Observer, Settings};
-use super::topic_ids::{TopicIds, topic_ids};
+use super::signals;
 
 /// rdkafka's own `flush` waits in steps of 100 ms, which would dominate a small transaction.
 const STEP: Duration = Duration::from_millis(2);
+/// How long an abort may take while the cluster is failing.
+const BRIEF: Duration = Duration::from_secs(2);
 const UNCOUNTED_MAX: usize = 32 << 20;
 
 struct Reports {
@@ -29,6 +33,59 @@ struct Reports {
     /// By topic and partition, the offset after the last acknowledged record.
     ends: Mutex<BTreeMap<String, BTreeMap<i32, i64>>>,
     fault: Mutex<Option<Fault>>,
+    refusal: Mutex<Option<Refusal>>,
+}
+
+impl Reports {
+    fn note_failure(&self, target: TopicPartition, offset: Offset, error: &KafkaError) {
+        let action = format!("send offset {offset} to {target}");
+        let fault = Fault::needing(
+            action,
+            error,
+            format_args!("Write on topic {}", target.topic),
+        );
+        let cause = match (code_of(error), &fault) {
+            (Code::InvalidDifferentRecord, _) => Some(Error::invalid_record(fault.to_string())),
+            (
+                Code::MessageSizeTooLarge
+                | Code::MessageBatchTooLarge
+                | Code::InvalidTimestamp
+                | Code::InvalidRecord,
+                Fault::Fatal(cause),
+            ) => Some(cause.clone()),
+            _ => None,
+        };
+        if let Some(error) = cause {
+            self.note_refusal(target, offset, error);
+        }
+        // One rejected record fails the others of its transaction, and their reports may come first.
+        let mut known = self.fault.lock();
+        if matches!(
+            (&*known, &fault),
+            (None, _) | (Some(Fault::Transient(_)), Fault::Fatal(_))
+        ) {
+            *known = Some(fault);
+        }
+    }
+
+    /// Collects the refused offsets of the first partition that refuses any.
+    fn note_refusal(&self, target: TopicPartition, offset: Offset, error: Error) {
+        match &mut *self.refusal.lock() {
+            Some(known) if known.target == target => {
+                let offsets = &mut known.offsets;
+                *offsets = offsets.start.min(offset)..offsets.end.max(offset.next());
+            }
+            Some(_) => {}
+            none => {
+                let offsets = offset..offset.next();
+                *none = Some(Refusal {
+                    target,
+                    offsets,
+                    error,
+                });
+            }
+        }
+    }
 }
 
 impl ClientContext for Reports {
@@ -55,24 +112,11 @@ impl ProducerContext for Reports {
                     );
                 }
             }
-            Err((error, record)) => {
-                // One rejected record fails the others of its transaction, and their reports may come first.
-                let mut known = self.fault.lock();
-                let fault = Fault::of(
-                    format_args!(
-                        "send offset {offset} to {}-{}",
-                        record.topic(),
-                        record.partition()
-                    ),
-                    error,
-                );
-                if matches!(
-                    (&*known, &fault),
-                    (None, _) | (Some(Fault::Transient(_)), Fault::Fatal(_))
-                ) {
-                    *known = Some(fault);
-                }
-            }
+            Err((error, record)) => self.note_failure(
+                TopicPartition::new(record.topic(), record.partition()),
+                Offset(offset.try_into().unwrap_or_default()),
+                error,
+            ),
         }
     }
 }
@@ -81,6 +125,8 @@ pub(super) struct Sender {
     producer: BaseProducer<Reports>,
     /// The topics that it writes to, as they were at the start.
     pub(super) ids: TopicIds,
+    /// The name of the codec that it compresses with.
+    pub(super) codec: String,
     is_transactional: bool,
     /// Bytes of keys and headers since the last flush.
     uncounted: Cell<usize>,
@@ -92,13 +138,14 @@ impl Sender {
     pub(super) fn new(
         settings: &Settings,
         transactional_id: Option<&str>,
-        batch_bytes: u32,
+        batch_bytes: i64,
         ids: TopicIds,
     ) -> Outcome<Self> {
         let batch_bytes = batch_bytes.to_string();
+        let codec = settings.get("compression.type").unwrap_or("lz4");
         let defaults = [
             ("enable.idempotence", "true"),
-            ("compression.type", "lz4"),
+            ("compression.type", codec),
             ("batch.size", &batch_bytes),
             ("linger.ms", "10"),
             // The broker decides whether a record is too large.
@@ -118,16 +165,22 @@ impl Sender {
             observer: settings.observer(),
             ends: Mutex::default(),
             fault: Mutex::default(),
+            refusal: Mutex::default(),
         };
         let producer: BaseProducer<_> = settings.client(reports, &defaults, &fixed)?;
-        if transactional_id.is_some() {
-            producer
-                .init_transactions(settings.timeout)
-                .map_err(|e| Fault::of("start transactions (--at-least-once needs none)", &e))?;
+        if let Some(id) = transactional_id {
+            producer.init_transactions(settings.timeout).map_err(|e| {
+                Fault::needing(
+                    "start transactions (--at-least-once needs none)",
+                    &e,
+                    format_args!("Write on the transactional id {id}"),
+                )
+            })?;
         }
         Ok(Self {
             producer,
             ids,
+            codec: codec.to_owned(),
             uncounted: Cell::new(0),
             is_transactional: transactional_id.is_some(),
             timeout: settings.timeout,
@@ -135,29 +188,45 @@ impl Sender {
     }
 
     /// Commits what `work` sends. After a fault, the sender must not be used again.
-    pub(super) fn transaction<T>(&self, work: impl FnOnce() -> Outcome<T>) -> Outcome<T> {
-        if self.is_transactional {
-            self.producer
-                .begin_transaction()
-                .map_err(|e| Fault::of("begin a transaction", &e))?;
-        }
-        match work().and_then(|done| self.flush().map(|()| done)) {
-            Ok(done) if self.is_transactional => self
-                .producer
-                .commit_transaction(self.timeout)
-                .map(|()| done)
-                .map_err(|e| Fault::of("commit a transaction", &e)),
-            Err(fault @ Fault::Fatal(_)) if self.is_transactional => {
-                // Only to unblock consumers early: the broker aborts it after its timeout in any case.
-                self.producer.purge(PurgeConfig::default().queue());
-                let _ = self.flush();
-                let _ = self.producer.abort_transaction(self.timeout);
-                Err(fault)
+    ///
+    /// A signal aborts the transaction, and then ends the process. Without a transaction it waits until `work` is done, so
+    /// that no record is repeated.
+    pub(super) fn transaction(&self, work: impl FnOnce() -> Outcome<()>) -> Outcome<()> {
+        signals::deferred(|| {
+            if self.is_transactional {
+                self.producer
+                    .begin_transaction()
+                    .map_err(|e| Fault::of("begin a transaction", &e))?;
             }
-            outcome => outcome,
+            match work().and_then(|()| self.flush()) {
+                Ok(()) if self.is_transactional => self
+                    .producer
+                    .commit_transaction(self.timeout)
+                    .map_err(|e| Fault::of("commit a transaction", &e)),
+                Ok(()) => Ok(()),
+                Err(fault) => {
+                    let is_failing = matches!(fault, Fault::Transient(_));
+                    self.abort(if is_failing { BRIEF } else { self.timeout });
+                    Err(fault)
+                }
+            }
+        })
+    }
+
+    /// Only unblocks consumers early: the broker aborts a transaction after its timeout in any case.
+    fn abort(&self, timeout: Duration) {
+        self.producer.purge(PurgeConfig::default().queue());
+        if self.wait_for_queue(0, timeout, || false).is_ok() && self.is_transactional {
+            let _ = self.producer.abort_transaction(timeout);
         }
     }
 
+    /// The records that made the last transaction fail, if any did.
+    pub(super) fn take_refusal(&self) -> Option<Refusal> {
+        self.producer.context().refusal.lock().take()
+    }
+
+    /// Header names must be UTF-8.
     pub(super) fn send(&self, target: &TopicPartition, record: &Record<'_>) -> Outcome<()> {
         let offset = record.offset;
         let mut message =
@@ -165,12 +234,7 @@ impl Sender {
                 .timestamp(record.timestamp.0);
         (message.key, message.payload) = (record.key, record.value);
         for header in record.headers {
-            let Ok(key) = std::str::from_utf8(header.key) else {
-                return fatal(
-                    ErrorKind::InvalidRecord,
-                    format!("cannot send offset {offset} to {target}: a header name is not UTF-8"),
-                );
-            };
+            let key = &String::from_utf8_lossy(header.key);
             message.headers = Some(message.headers.unwrap_or_else(OwnedHeaders::new).insert(
                 Header {
                     key,
@@ -221,7 +285,9 @@ impl Sender {
                         ),
                     );
                 }
-                queued => self.wait_for_queue(queued - 1)?,
+                queued => {
+                    self.wait_for_queue(queued - 1, self.timeout, || self.is_interrupted())?;
+                }
             }
         }
         Ok(())
@@ -240,7 +306,7 @@ impl Sender {
     /// Waits until every record is acknowledged.
     pub(super) fn flush(&self) -> Outcome<()> {
         self.uncounted.set(0);
-        let waited = self.wait_for_queue(0);
+        let waited = self.wait_for_queue(0, self.timeout, || self.is_interrupted());
         self.producer
             .context()
             .fault
@@ -249,16 +315,26 @@ impl Sender {
             .map_or(waited, Err)
     }
 
-    fn wait_for_queue(&self, at_most: i32) -> Outcome<()> {
+    fn is_interrupted(&self) -> bool {
+        self.is_transactional && signals::is_pending()
+    }
+
+    fn wait_for_queue(
+        &self,
+        at_most: i32,
+        timeout: Duration,
+        gives_up: impl Fn() -> bool,
+    ) -> Outcome<()> {
         let (mut fewest, mut idle) = (i32::MAX, Stopwatch::start());
         loop {
             match self.producer.in_flight_count() {
                 queued if queued <= at_most => return Ok(()),
                 queued if queued < fewest => (fewest, idle) = (queued, Stopwatch::start()),
-                _ if idle.elapsed() >= self.timeout => {
-                    return Err(Fault::Transient(
-                        "the cluster does not acknowledge records".to_owned(),
-                    ));
+                _ if gives_up() => return fatal(ErrorKind::Cancelled, "interrupted".to_owned()),
+                _ if idle.elapsed() >= timeout => {
+                    return Err(Fault::Transient(format!(
+                        "the cluster has acknowledged no record for {timeout:?}. {SLOW_LINK}"
+                    )));
                 }
                 // Polling with a timeout would spin during its last millisecond.
                 _ => std::thread::park_timeout(STEP),

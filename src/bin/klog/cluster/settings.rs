@@ -1,8 +1,11 @@
 //! librdkafka properties from the command line, and clients that never print their secrets.
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::time::Duration;
 
+use klog::config::parse_properties;
 use klog::error::{Error, ErrorKind, Result};
 use parking_lot::Mutex;
 use rdkafka::config::{FromClientConfigAndContext, RDKafkaLogLevel};
@@ -11,6 +14,7 @@ use rdkafka::error::{KafkaError, RDKafkaErrorCode as Code};
 use rdkafka::{ClientConfig, ClientContext};
 
 use super::args::ConnectArgs;
+use super::java::{self, Translation};
 
 /// Properties that the guarantees depend on.
 const RESERVED: [&str; 10] = [
@@ -25,8 +29,9 @@ const RESERVED: [&str; 10] = [
     "delivery.report.only.error",
     "queuing.strategy",
 ];
-/// Alternative names of the properties for which klog has a value.
-const ALIASES: [(&str, &str); 4] = [
+/// Alternative names of the properties that klog reads or sets.
+const ALIASES: [(&str, &str); 5] = [
+    ("sasl.mechanisms", "sasl.mechanism"),
     ("metadata.broker.list", "bootstrap.servers"),
     ("compression.codec", "compression.type"),
     ("queue.buffering.max.ms", "linger.ms"),
@@ -35,10 +40,64 @@ const ALIASES: [(&str, &str); 4] = [
 
 type Pairs<'a> = &'a [(&'a str, &'a str)];
 
+const EXPECTED: &str = "expected KEY=VALUE, with a librdkafka property as KEY";
+
+/// One property as the user wrote it.
+struct Entry {
+    /// The option, or the file and line.
+    place: String,
+    /// `None` if the text is not a property.
+    pair: Option<(String, String)>,
+    is_in_java_file: bool,
+}
+
+impl Entry {
+    fn new(place: String, text: &str) -> Self {
+        let pair = text.split_once('=');
+        Self {
+            place,
+            pair: pair.map(|(key, value)| (key.trim().to_owned(), value.trim().to_owned())),
+            is_in_java_file: false,
+        }
+    }
+
+    fn of_file(path: &Path) -> Result<Vec<Self>> {
+        let place = |line: usize| format!("{}, line {line}", path.display());
+        let content = crate::select::read_properties(path)?;
+        let content = content.strip_prefix(b"\xef\xbb\xbf").unwrap_or(&content);
+        if !content.contains(&0) && java::is_java_file(content) {
+            let found = parse_properties(content).map_err(|e| e.context(path.display()))?;
+            let entries = found.into_iter().map(|found| Self {
+                place: place(found.line),
+                // Any text is a key in Java, also a password on a line of its own.
+                pair: (found.key.contains('.') || !found.value.is_empty())
+                    .then(|| (found.key, found.value.trim().to_owned())),
+                is_in_java_file: true,
+            });
+            return Ok(entries.collect());
+        }
+        let text = str::from_utf8(content).ok();
+        let text = text.filter(|text| !text.contains('\0')).ok_or_else(|| {
+            Error::invalid_argument(format!(
+                "{} is not UTF-8; convert it with iconv",
+                path.display()
+            ))
+        })?;
+        let text = text.replace("\r\n", "\n");
+        let lines = text.split(['\n', '\r']).map(str::trim).enumerate();
+        Ok(lines
+            .filter(|(_, line)| !(line.is_empty() || line.starts_with('#')))
+            .map(|(index, line)| Self::new(place(index + 1), line))
+            .collect())
+    }
+}
+
 /// The user's properties. It has no `Debug`, because they include passwords.
 pub(super) struct Settings {
     properties: BTreeMap<String, String>,
     pub(super) timeout: Duration,
+    /// The brokers' addresses, as the cluster reported them to the current session.
+    pub(super) advertised: RefCell<Vec<String>>,
 }
 
 impl Settings {
@@ -46,32 +105,20 @@ impl Settings {
         let mut settings = Self {
             properties: BTreeMap::new(),
             timeout: args.timeout,
+            advertised: RefCell::default(),
         };
+        let mut entries = Vec::new();
         for path in &args.client_config {
-            let text = String::from_utf8(crate::select::read_properties(path)?)
-                .ok()
-                .filter(|text| !text.contains('\0'));
-            let text = text.ok_or_else(|| {
-                Error::invalid_argument(format!(
-                    "{} is not UTF-8; convert it with iconv",
-                    path.display()
-                ))
-            })?;
-            let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n");
-            for (index, line) in text.split(['\n', '\r']).map(str::trim).enumerate() {
-                if !(line.is_empty() || line.starts_with('#')) {
-                    settings.set(line).map_err(|e| {
-                        e.context(format_args!("{}, line {}", path.display(), index + 1))
-                    })?;
-                }
-            }
+            entries.extend(Entry::of_file(path)?);
         }
-        for pair in &args.client_property {
-            settings.set(pair).map_err(|e| e.context("-X"))?;
-        }
-        if let Some(servers) = &args.bootstrap_server {
-            settings.set(&format!("bootstrap.servers={servers}"))?;
-        }
+        let pairs = args.client_property.iter();
+        entries.extend(pairs.map(|pair| Entry::new("-X".to_owned(), pair)));
+        entries.extend(
+            args.bootstrap_server.iter().map(|servers| {
+                Entry::new("-b".to_owned(), &format!("bootstrap.servers={servers}"))
+            }),
+        );
+        settings.set_all(&entries)?;
         // librdkafka would read an empty host as localhost.
         if settings
             .servers()
@@ -86,31 +133,74 @@ impl Settings {
         Ok(settings)
     }
 
-    /// Errors quote no value, and no text that could be part of one.
-    fn set(&mut self, pair: &str) -> Result<()> {
+    /// Lists all invalid entries in one error. It quotes no value, and no text that could be part of one.
+    fn set_all(&mut self, entries: &[Entry]) -> Result<()> {
         let is_key = |key: &str| {
             key.bytes()
                 .all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'.' | b'_'))
         };
-        let pair = pair
-            .split_once('=')
-            .map(|(key, value)| (key.trim(), value.trim()));
-        let (key, value) = pair.filter(|(key, _)| is_key(key)).ok_or_else(|| {
-            Error::invalid_argument("expected KEY=VALUE, with a librdkafka property as KEY")
-        })?;
+        // Each problem has the property that resolves it if it is set later.
+        let (mut problems, mut unused) = (Vec::new(), Vec::new());
+        for Entry {
+            place,
+            pair,
+            is_in_java_file,
+        } in entries
+        {
+            let Some((key, value)) = pair.as_ref().filter(|(key, _)| is_key(key)) else {
+                problems.push((None, format!("{place}: {EXPECTED}")));
+                continue;
+            };
+            let pairs = match java::translate(key, value, *is_in_java_file) {
+                Translation::Into(pairs) => pairs,
+                Translation::Unchanged => vec![(key.as_str(), value.clone())],
+                Translation::Unused => {
+                    unused.push(key.as_str());
+                    continue;
+                }
+                Translation::Impossible { why, replacement } => {
+                    problems.push((replacement, format!("{place}: {key}: {why}")));
+                    continue;
+                }
+            };
+            for (key, value) in pairs {
+                problems.retain(|(replacement, _)| *replacement != Some(key));
+                if let Err(why) = self.set(key, &value) {
+                    problems.push((None, format!("{place}: {key}: {why}")));
+                }
+            }
+        }
+        let problems: Vec<_> = problems.into_iter().map(|(_, text)| text).collect();
+        let text = match &problems[..] {
+            [] if unused.is_empty() => return Ok(()),
+            [] => {
+                eprintln!(
+                    "klog: warning: these properties of Java clients are ignored: {}",
+                    unused.join(", ")
+                );
+                return Ok(());
+            }
+            [only] => only.clone(),
+            all => format!(
+                "{} properties cannot be used:\n  {}",
+                all.len(),
+                all.join("\n  ")
+            ),
+        };
+        Err(Error::new(ErrorKind::InvalidConfig, text))
+    }
+
+    fn set(&mut self, key: &str, value: &str) -> std::result::Result<(), String> {
         if RESERVED.contains(&key.trim_start_matches("topic.")) {
             eprintln!("klog: warning: {key} is ignored, because klog sets it");
             return Ok(());
         }
         if let Err(error) = ClientConfig::new().set(key, value).create_native_config() {
-            let why = match error {
+            let why = match &error {
                 KafkaError::ClientConfig(_, why, ..) if !why.contains(value) => why,
-                _ => "unknown property or invalid value".to_owned(),
+                _ => "unknown property or invalid value",
             };
-            return Err(Error::new(
-                ErrorKind::InvalidConfig,
-                format!("{key}: {why}"),
-            ));
+            return Err(format!("{why}; correct or remove it"));
         }
         let key = ALIASES
             .iter()

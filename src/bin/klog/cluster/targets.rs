@@ -2,82 +2,129 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use klog::config::ConfigSource;
-use klog::error::ErrorKind;
+use klog::error::{Error, ErrorKind};
 use klog::types::{Offset, TimestampMs};
 use rdkafka::consumer::Consumer;
 
 use super::args::PushArgs;
 use super::client::Client;
 use super::fault::{Fault, Outcome, fatal};
+use super::native::{Operation, TopicIds};
+use super::new_topic;
 use super::stream::Stream;
-use super::topic_ids::TopicIds;
-use super::topics::{TopicConfig, Topics, is_portable};
+use super::topics::{TopicConfig, Topics};
 use crate::expiry;
 use crate::terminal::warn_once;
 
-/// Checks or creates the target topics, and creates the progress topic. `fed` has the topics that this source pushed to
-/// before. Returns the configurations of the targets.
+/// Checks or creates the target topics, and marks the streams that have no usable target as stuck. `fed` has the topics that
+/// this source pushed to before. Returns the configurations of the targets.
 pub(super) fn prepare(
     args: &PushArgs,
     topics: &Topics,
     client: &Client,
-    streams: &[Stream],
+    streams: &mut [Stream],
     fed: &BTreeSet<&str>,
 ) -> Outcome<BTreeMap<String, TopicConfig>> {
-    let mut configs = BTreeMap::new();
-    let mut highest_first: Vec<_> = streams.iter().collect();
-    highest_first.sort_by_key(|stream| std::cmp::Reverse(stream.target.partition));
-    for Stream { log, target, .. } in highest_first {
-        let (name, needed) = (&*target.topic, target.partition.saturating_add(1));
-        if configs.contains_key(name) {
-            continue;
-        }
-        let count = match client.partitions(name)? {
-            Some(count) => count,
-            None if args.create => {
-                let stored =
-                    log.config().entries().into_iter().filter(|entry| {
-                        entry.source == ConfigSource::Topic && is_portable(entry.key)
-                    });
-                let stored: Vec<_> = stored.map(|entry| (entry.key, entry.value)).collect();
-                topics.create(client, name, needed, args.replication_factor, &stored)?
+    let (mut configs, mut by_topic) = (BTreeMap::new(), BTreeMap::<_, Vec<_>>::new());
+    for stream in streams {
+        by_topic
+            .entry(stream.target.topic.to_string())
+            .or_default()
+            .push(stream);
+    }
+    for (name, mut streams) in by_topic {
+        streams.sort_by_key(|stream| std::cmp::Reverse(stream.target.partition));
+        let needed = streams[0].target.partition.saturating_add(1);
+        let count = match provide(args, topics, client, streams[0], fed.contains(&*name)) {
+            Ok(count) => count,
+            Err(Fault::Fatal(error)) => {
+                for stream in streams {
+                    stream.stuck = Some(error.clone());
+                }
+                continue;
             }
-            None => {
-                return fatal(
-                    ErrorKind::UnknownTopicOrPartition,
-                    format!("the cluster has no topic {name}; --create creates it"),
-                );
-            }
+            Err(fault) => return Err(fault),
         };
-        // More partitions move keys, so a topic grows only for a partition that appeared after the first push.
-        if count < needed && args.create && fed.contains(name) {
-            topics.grow(client, name, needed)?;
-        } else if count < needed {
+        for stream in streams
+            .into_iter()
+            .filter(|stream| stream.target.partition >= count)
+        {
             let text = format!(
                 "cannot push {}: topic {name} has too few partitions ({count}); run `kafka-topics.sh --alter --topic {name} --partitions {needed}`",
-                log.partition()
+                stream.log.partition()
             );
-            return fatal(ErrorKind::InvalidPartitions, text);
+            stream.stuck = Some(Error::new(ErrorKind::InvalidPartitions, text));
         }
-        configs.insert(name.to_owned(), topics.config(name)?);
-    }
-    let name = &*args.progress_topic;
-    if client.partitions(name)?.is_none() {
-        let metadata = client
-            .consumer
-            .fetch_metadata(Some(name), client.timeout)
-            .map_err(|e| Fault::of("list the brokers", &e))?;
-        let replicas = args
-            .replication_factor
-            .or(metadata.brokers().len().min(3).try_into().ok());
-        let config = [
-            ("cleanup.policy", "compact".to_owned()),
-            ("segment.bytes", (50 << 20).to_string()),
-        ];
-        topics.create(client, name, 1, replicas, &config)?;
+        let config = topics.config(&name)?;
+        configs.insert(name, config);
     }
     Ok(configs)
+}
+
+/// Checks, creates or extends the topic whose highest partition `stream` feeds. Returns its partition count.
+fn provide(
+    args: &PushArgs,
+    topics: &Topics,
+    client: &Client,
+    stream: &Stream,
+    was_fed: bool,
+) -> Outcome<i32> {
+    let (name, needed) = (
+        &*stream.target.topic,
+        stream.target.partition.saturating_add(1),
+    );
+    client.check_allowed(name, &[Operation::Write])?;
+    match client.partitions(name)? {
+        // More partitions move keys, so a topic grows only for a partition that appeared after the first push.
+        Some(count) if count < needed && args.create && was_fed => {
+            topics.grow(client, name, needed)
+        }
+        Some(count) => Ok(count),
+        None if args.create => {
+            create_progress_topic(args, topics, client)?;
+            // The progress topic inherits the cluster's limits.
+            let defaults = topics.config(&args.progress_topic)?;
+            let (copied, omitted) = new_topic::of_log(&stream.log, &defaults, args.connect.follow);
+            let count = topics.create(client, name, needed, args.replication_factor, &copied)?;
+            if !omitted.is_empty() {
+                eprintln!(
+                    "klog: warning: topic {name} does not get the settings that size the local log, or that could refuse or restamp its records. If it should, run after the push: kafka-configs.sh --bootstrap-server HOST:PORT --alter --topic {name} --add-config {}",
+                    new_topic::joined(&omitted)
+                );
+            }
+            client.check_allowed(name, &[Operation::Write])?;
+            Ok(count)
+        }
+        None => fatal(
+            ErrorKind::UnknownTopicOrPartition,
+            format!("the cluster has no topic {name}; --create creates it"),
+        ),
+    }
+}
+
+/// Creates the progress topic unless it exists.
+pub(super) fn create_progress_topic(
+    args: &PushArgs,
+    topics: &Topics,
+    client: &Client,
+) -> Outcome<()> {
+    let name = &*args.progress_topic;
+    if client.partitions(name)?.is_some() {
+        return Ok(());
+    }
+    let metadata = client
+        .consumer
+        .fetch_metadata(Some(name), client.timeout)
+        .map_err(|e| Fault::of("list the brokers", &e))?;
+    let replicas = args
+        .replication_factor
+        .or(metadata.brokers().len().min(3).try_into().ok());
+    let [small, large] = new_topic::of_progress();
+    match topics.create(client, name, 1, replicas, &small) {
+        Err(Fault::Fatal(_)) => topics.create(client, name, 1, replicas, &large),
+        created => created,
+    }?;
+    client.check_allowed(name, &[Operation::Read, Operation::Write])
 }
 
 /// Fails if the progress topic exists and would delete its records.

@@ -11,6 +11,7 @@ use rdkafka::error::{KafkaError, RDKafkaErrorCode as Code};
 
 use super::client::{Client, POLL};
 use super::fault::{Fault, Outcome, Stopwatch};
+use super::new_topic::joined;
 use super::settings::{Observer, Settings};
 
 /// Whether a topic key means the same on another cluster or in a local directory.
@@ -27,6 +28,10 @@ pub(super) struct TopicConfig(pub(super) Vec<ConfigEntry>);
 impl TopicConfig {
     pub(super) fn get(&self, key: &str) -> Option<String> {
         self.0.iter().find(|entry| entry.name == key)?.value.clone()
+    }
+
+    pub(super) fn number(&self, key: &str) -> Option<i64> {
+        self.get(key)?.parse().ok()
     }
 }
 
@@ -55,7 +60,8 @@ impl Topics {
         replicas: Option<i32>,
         config: &[(&str, String)],
     ) -> Outcome<i32> {
-        let fault = |e| Fault::of(format_args!("create topic {name}"), &e);
+        let acl = format!("Create on topic {name}");
+        let fault = |e| Fault::needing(format_args!("create topic {name}"), &e, &acl);
         let topic = NewTopic::new(
             name,
             partitions,
@@ -70,13 +76,15 @@ impl Topics {
         {
             Some(Err((_, Code::TopicAlreadyExists))) => {}
             Some(Err((_, code))) => return Err(fault(KafkaError::AdminOp(code))),
-            _ => eprintln!("klog: created topic {name}"),
+            _ if config.is_empty() => eprintln!("klog: created topic {name}"),
+            _ => eprintln!("klog: created topic {name} with {}", joined(config)),
         }
         wait_for(client, name, 1)
     }
 
     pub(super) fn grow(&self, client: &Client, name: &str, partitions: i32) -> Outcome<i32> {
-        let fault = |e| Fault::of(format_args!("add partitions to topic {name}"), &e);
+        let acl = format!("Alter on topic {name}");
+        let fault = |e| Fault::needing(format_args!("add partitions to topic {name}"), &e, &acl);
         let request = NewPartitions::new(name, partitions.unsigned_abs() as usize);
         match block_on(self.admin.create_partitions([&request], &self.options))
             .map_err(fault)?
@@ -110,7 +118,7 @@ impl Topics {
         crate::terminal::warn_once(
             name,
             format_args!(
-                "the configuration of topic {name} is neither checked nor copied: it needs the DescribeConfigs permission"
+                "the configuration of topic {name} is neither checked nor copied: the user needs the ACL DescribeConfigs on it"
             ),
         );
         Ok(TopicConfig(Vec::new()))

@@ -1,0 +1,72 @@
+//! The configuration of the topics that `klog push` creates.
+
+use klog::config::{ConfigSource, LogConfig};
+use klog::log::Log;
+
+use super::topics::{TopicConfig, is_portable};
+
+pub(super) type Pairs = Vec<(&'static str, String)>;
+
+/// Limits under which a broker may refuse records that the log holds.
+const REFUSING: [&str; 4] = [
+    "max.message.bytes",
+    "max.decompressed.message.bytes",
+    "message.timestamp.before.max.ms",
+    "message.timestamp.after.max.ms",
+];
+/// Prefixes of the keys that fit an application's log to its disk.
+const LOCAL: [&str; 5] = ["segment.", "index.", "flush.", "file.", "preallocate"];
+
+/// Splits a log's stored overrides into those for its new topic and those to omit. `defaults` is the configuration of a
+/// topic that has none of these overrides.
+pub(super) fn of_log(log: &Log, defaults: &TopicConfig, follows: bool) -> (Pairs, Pairs) {
+    // The log is a broker's, or was pulled from one. Otherwise its limits size a buffer.
+    let is_from_cluster = log.topic_id().is_some();
+    let limit = |value: &str| value.parse::<u64>().unwrap_or(u64::MAX);
+    let is_copied = |(key, value): &(&str, String)| {
+        let default = defaults
+            .get(key)
+            .or_else(|| Some(LogConfig::default().entry(key)?.value));
+        let is_lenient = default.is_none_or(|default| limit(value) >= limit(&default));
+        match *key {
+            "message.timestamp.type" => value == "CreateTime",
+            "retention.bytes" => is_from_cluster || is_lenient,
+            // A single push is a migration.
+            "retention.ms" => is_from_cluster || is_lenient || !follows,
+            _ if REFUSING.contains(key) => is_lenient,
+            _ => is_from_cluster || !LOCAL.iter().any(|prefix| key.starts_with(prefix)),
+        }
+    };
+    let entries = log.config().entries().into_iter();
+    entries
+        .filter(|entry| entry.source == ConfigSource::Topic && is_portable(entry.key))
+        .map(|entry| (entry.key, entry.value))
+        .partition(is_copied)
+}
+
+/// The configuration of the progress topic, and one for services that forbid it.
+///
+/// Each start of a pusher reads the topic whole. Only closed segments are compacted, and `delete.retention.ms` also keeps
+/// the marker of each transaction.
+pub(super) fn of_progress() -> [Pairs; 2] {
+    let compacted = |segment_bytes: u32| {
+        vec![
+            ("cleanup.policy", "compact".to_owned()),
+            ("segment.bytes", segment_bytes.to_string()),
+            ("delete.retention.ms", "600000".to_owned()),
+        ]
+    };
+    [compacted(1 << 20), compacted(50 << 20)]
+}
+
+/// As `kafka-configs.sh --add-config` takes them.
+pub(super) fn joined(pairs: &[(&str, String)]) -> String {
+    let pair = |(key, value): &(&str, String)| {
+        if value.contains(',') {
+            format!("{key}=[{value}]")
+        } else {
+            format!("{key}={value}")
+        }
+    };
+    pairs.iter().map(pair).collect::<Vec<_>>().join(",")
+}
