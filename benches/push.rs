@@ -107,7 +107,7 @@ fn main() {
     }
     manager.close().unwrap();
 
-    let mut cluster = Cluster::start(1, "", &[]);
+    let mut cluster = Cluster::start(1, &[]);
     let small_peak = watch(
         push(&home, &cluster, "tenth --rename tenth=t --create"),
         Duration::MAX,

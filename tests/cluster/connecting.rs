@@ -11,6 +11,17 @@ fn an_unreachable_broker_and_invalid_properties_are_named() {
     site.append("d", "t-0", "a");
     site.expect("push d", 2, "--bootstrap-server HOST:PORT");
     site.expect("push d -b --timeout 1s", 1, "cannot reach 127.0.0.1:");
+    site.expect(
+        "pull e t -b --timeout 1s --retry-exit-code 75",
+        75,
+        "TIMED_OUT: cannot reach",
+    );
+    site.expect(
+        "push d -b --timeout 1s --retry-exit-code 75",
+        75,
+        "TIMED_OUT: cannot reach",
+    );
+    site.expect("push d typo -b --retry-exit-code 75", 1, "no topic typo");
     site.expect("push d typo -b", 1, "no topic typo");
     site.expect("push d -b --rename t=x --rename t=y", 1, "names t twice");
     site.expect(

@@ -37,8 +37,18 @@ pub(crate) struct Cluster {
 }
 
 impl Cluster {
-    /// Starts nodes that each replicate everything. `listeners` is appended to their own, and `more` to their properties.
-    pub(crate) fn start(nodes: usize, listeners: &str, more: &[String]) -> Self {
+    /// Starts nodes that each replicate everything. `more` is appended to their properties.
+    pub(crate) fn start(nodes: usize, more: &[String]) -> Self {
+        Self::with_listeners(nodes, "", "", more)
+    }
+
+    /// `listeners` and `advertised` are appended to the nodes' own.
+    pub(crate) fn with_listeners(
+        nodes: usize,
+        listeners: &str,
+        advertised: &str,
+        more: &[String],
+    ) -> Self {
         let addresses = || (0..nodes).map(|_| free_address()).collect::<Vec<_>>();
         let (servers, controllers) = (addresses(), addresses());
         let voters: Vec<_> = controllers
@@ -55,7 +65,7 @@ impl Cluster {
                     servers[id], controllers[id]
                 ),
                 format!(
-                    "advertised.listeners=PLAINTEXT://{}{listeners}",
+                    "advertised.listeners=PLAINTEXT://{}{advertised}",
                     servers[id]
                 ),
                 format!("default.replication.factor={nodes}"),
@@ -117,6 +127,12 @@ impl Cluster {
 pub(crate) struct Background(pub(crate) Child);
 
 impl Background {
+    #[track_caller]
+    pub(crate) fn wait(&mut self) -> std::process::ExitStatus {
+        wait_until(|| self.0.try_wait().unwrap().is_some());
+        self.0.wait().unwrap()
+    }
+
     pub(crate) fn signal(&self, name: &str) {
         let kill = format!("kill -{name} {}", self.0.id());
         assert!(

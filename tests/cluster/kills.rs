@@ -19,7 +19,7 @@ fn the_java_consumer_sees_each_record_once_and_in_order() {
     } else {
         (1, 6, 8, 6)
     };
-    let mut cluster = Cluster::start(nodes, "", &[]);
+    let mut cluster = Cluster::start(nodes, &[]);
     let site = Site::of(&cluster.servers);
     let manager = site.home("d").open();
     let logs = PARTITIONS.map(|name| log(&manager, name));

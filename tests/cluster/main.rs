@@ -9,11 +9,18 @@
 #[path = "../support/mod.rs"]
 mod support;
 
+mod access;
+mod backup;
 mod connecting;
+mod creating;
 mod groups;
 mod harness;
 mod kills;
+mod link;
 mod pull;
 mod push;
+mod recovery;
 mod replaced;
 mod site;
+mod sources;
+mod tombstones;

@@ -8,15 +8,17 @@ use parking_lot::Mutex;
 use tempfile::TempDir;
 
 use crate::harness::{Background, Cluster, free_address, klog, wait_until};
-use crate::support::engine::{Home, NOW, append, log, rec};
+use crate::support::engine::{Home, NOW, Rec, append, log, rec};
 use crate::support::{jvm, tree};
 
 pub(crate) const PASSWORD: &str = "correct-horse";
 
-/// A broker with a PLAINTEXT and a SASL_SSL listener. It runs while a test uses it.
+/// A broker with a PLAINTEXT and a SASL_SSL listener, and one that advertises another address than its own. It runs while a
+/// test uses it. Of its users, only `limited` needs ACLs.
 struct Shared {
     cluster: Mutex<Cluster>,
     secure_address: String,
+    far_addresses: [String; 2],
     keys: TempDir,
 }
 
@@ -45,18 +47,25 @@ impl Shared {
         }
         let module = "sasl.jaas.config=org.apache.kafka.common.security";
         let properties = [
-            "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,SASL_SSL:SASL_SSL".to_owned(),
+            "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,SASL_SSL:SASL_SSL,FAR:PLAINTEXT".to_owned(),
+            "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer".to_owned(),
+            "super.users=User:ANONYMOUS;User:app".to_owned(),
             "sasl.enabled.mechanisms=SCRAM-SHA-512,PLAIN".to_owned(),
             format!("listener.name.sasl_ssl.scram-sha-512.{module}.scram.ScramLoginModule required;"),
-            format!("listener.name.sasl_ssl.plain.{module}.plain.PlainLoginModule required user_app=\"{PASSWORD}\";"),
+            format!("listener.name.sasl_ssl.plain.{module}.plain.PlainLoginModule required user_app=\"{PASSWORD}\" user_limited=\"{PASSWORD}\";"),
             format!("ssl.keystore.location={}/keys.p12", keys.path().display()),
             format!("ssl.keystore.password={PASSWORD}"),
         ];
-        let mut cluster = Cluster::start(1, &format!(",SASL_SSL://{secure_address}"), &properties);
+        let far_addresses = [free_address(), free_address()];
+        let [listeners, advertised] = far_addresses
+            .each_ref()
+            .map(|far| format!(",SASL_SSL://{secure_address},FAR://{far}"));
+        let mut cluster = Cluster::with_listeners(1, &listeners, &advertised, &properties);
         cluster.broker().lines(&["scram", "app", PASSWORD]);
         Self {
             cluster: Mutex::new(cluster),
             secure_address,
+            far_addresses,
             keys,
         }
     }
@@ -94,6 +103,17 @@ impl Site {
         }
     }
 
+    /// The address of the SASL_SSL listener, and the directory with its `ca.pem` and `keys.p12`.
+    pub(crate) fn secure(&self) -> (&str, std::path::Display<'_>) {
+        let shared = self.shared.as_ref().unwrap();
+        (&shared.secure_address, shared.keys.path().display())
+    }
+
+    /// The address of a listener, and the unused one that it advertises.
+    pub(crate) fn far_addresses(&self) -> [String; 2] {
+        self.shared.as_ref().unwrap().far_addresses.clone()
+    }
+
     pub(crate) fn path(&self, name: &str) -> PathBuf {
         self.root.path().join(name)
     }
@@ -105,9 +125,18 @@ impl Site {
 
     /// Appends a batch for each word of `values`.
     pub(crate) fn append(&self, dir: &str, partition: &str, values: &str) {
+        let records: Vec<_> = values
+            .split(' ')
+            .map(|value| rec(NOW, "k", value))
+            .collect();
+        self.append_records(dir, partition, &records);
+    }
+
+    /// Appends a batch for each record.
+    pub(crate) fn append_records(&self, dir: &str, partition: &str, records: &[Rec]) {
         let manager = self.home(dir).open();
-        for value in values.split(' ') {
-            append(&log(&manager, partition), &[rec(NOW, "k", value)]);
+        for record in records.chunks(1) {
+            append(&log(&manager, partition), record);
         }
         manager.close().unwrap();
     }
@@ -126,12 +155,17 @@ impl Site {
     /// Checks the exit status, and that standard output or error contains `part`. Returns standard output.
     #[track_caller]
     pub(crate) fn expect(&self, line: &str, code: i32, part: &str) -> String {
+        self.expect_all(line, code, &[part])
+    }
+
+    #[track_caller]
+    pub(crate) fn expect_all(&self, line: &str, code: i32, parts: &[&str]) -> String {
         let output = self.command(line).output().unwrap();
         let stdout = String::from_utf8(output.stdout).unwrap();
         let all = format!("{stdout}{}", String::from_utf8_lossy(&output.stderr));
         assert!(
-            output.status.code() == Some(code) && all.contains(part),
-            "{line}: {}, expected {part:?}:\n{all}",
+            output.status.code() == Some(code) && parts.iter().all(|part| all.contains(part)),
+            "{line}: {}, expected {parts:?}:\n{all}",
             output.status
         );
         assert!(!all.contains(PASSWORD), "{all}");
@@ -172,6 +206,15 @@ impl Site {
         std::fs::read_to_string(self.path("errors")).unwrap()
     }
 
+    /// Waits until `process`, which keeps running, has printed `part` to standard error.
+    #[track_caller]
+    pub(crate) fn wait_for_error(&self, process: &mut Background, part: &str) {
+        wait_until(|| {
+            assert!(process.0.try_wait().unwrap().is_none(), "{}", self.errors());
+            self.errors().contains(part)
+        });
+    }
+
     /// Repeats a command until it prints `part`, while `other` keeps running.
     #[track_caller]
     pub(crate) fn wait_for(&self, other: &mut Background, line: &str, part: &str) {
@@ -183,13 +226,27 @@ impl Site {
 
     /// Sends a request to the shared broker's Java clients.
     pub(crate) fn kafka(&self, request: &str) -> Vec<String> {
+        self.kafka_fields(&request.split(' ').collect::<Vec<_>>())
+    }
+
+    pub(crate) fn kafka_fields(&self, fields: &[&str]) -> Vec<String> {
         self.shared
             .as_ref()
             .unwrap()
             .cluster
             .lock()
             .broker()
-            .lines(&request.split(' ').collect::<Vec<_>>())
+            .lines(fields)
+    }
+
+    /// The overrides of a topic in the cluster, separated by spaces.
+    pub(crate) fn overrides(&self, topic: &str) -> String {
+        let (lines, prefix) = (self.kafka(&format!("configs {topic}")), format!("{topic} "));
+        let pairs = lines.iter().filter_map(|line| {
+            line.strip_prefix(&prefix)?
+                .strip_suffix(" DYNAMIC_TOPIC_CONFIG")
+        });
+        pairs.collect::<Vec<_>>().join(" ")
     }
 
     /// The values that a request of the Java consumer returns.
@@ -214,4 +271,13 @@ impl Site {
             found == values
         });
     }
+}
+
+/// Text of `len` bytes that does not compress.
+pub(crate) fn noise(seed: u64, len: usize) -> String {
+    let bytes = crate::support::random::Random::new(seed).bytes(len);
+    bytes
+        .iter()
+        .map(|byte| char::from(b'0' + byte % 64))
+        .collect()
 }

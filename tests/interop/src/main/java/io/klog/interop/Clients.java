@@ -45,6 +45,8 @@ final class Clients {
         return List.of(
             new Command("produce", "TOPIC-PARTITION CODEC plain|idempotent FIRST COUNT", this::produce),
             new Command("transact", "TOPIC-PARTITION TRANSACTIONAL_ID commit|abort FIRST COUNT", this::transact),
+            new Command("put", "TOPIC-PARTITION KEY [VALUE]", this::put),
+            new Command("abandon", "TOPIC-PARTITION TRANSACTIONAL_ID", this::abandon),
             new Command("flood", "TOPIC-PARTITION [TRANSACTIONAL_ID]", this::flood),
             new Command("calm", "", this::calm),
             new Command("acknowledged", "TOPIC-PARTITION COUNT", this::awaitAcknowledged),
@@ -86,6 +88,33 @@ final class Clients {
         try (KafkaProducer<String, String> producer = producer(Map.of("transactional.id", id))) {
             producer.initTransactions();
             return String.join("", transact(producer, partition, commits, first, count));
+        }
+    }
+
+    /** Produces one record; a tombstone if no value is given. */
+    private String put(Arguments arguments) throws Exception {
+        TopicPartition partition = partition(arguments);
+        var record = new ProducerRecord<>(partition.topic(), partition.partition(), arguments.text("KEY"),
+            arguments.more() ? arguments.text("VALUE") : null);
+        arguments.end();
+        try (KafkaProducer<String, String> producer = producer(Map.of())) {
+            return producer.send(record).get().offset() + "\n";
+        }
+    }
+
+    /** Produces one record in a transaction that stays open for ten minutes. */
+    private String abandon(Arguments arguments) throws Exception {
+        TopicPartition partition = partition(arguments);
+        String id = arguments.text("TRANSACTIONAL_ID");
+        arguments.end();
+        KafkaProducer<String, String> producer = producer(Map.of("transactional.id", id, "transaction.timeout.ms", "600000"));
+        try {
+            producer.initTransactions();
+            producer.beginTransaction();
+            return String.join("", send(producer, partition, 0, 1));
+        } finally {
+            // An orderly close would abort it.
+            producer.close(Duration.ZERO);
         }
     }
 

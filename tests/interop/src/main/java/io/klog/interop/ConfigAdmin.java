@@ -12,7 +12,14 @@ import org.apache.kafka.clients.admin.ScramCredentialInfo;
 import org.apache.kafka.clients.admin.ScramMechanism;
 import org.apache.kafka.clients.admin.UserScramCredentialUpsertion;
 import org.apache.kafka.common.TopicPartition;
+import org.apache.kafka.common.acl.AccessControlEntry;
+import org.apache.kafka.common.acl.AclBinding;
+import org.apache.kafka.common.acl.AclOperation;
+import org.apache.kafka.common.acl.AclPermissionType;
 import org.apache.kafka.common.config.ConfigResource;
+import org.apache.kafka.common.resource.PatternType;
+import org.apache.kafka.common.resource.ResourcePattern;
+import org.apache.kafka.common.resource.ResourceType;
 
 /** Changes and describes configurations with the requests that kafka-configs sends. */
 final class ConfigAdmin {
@@ -30,7 +37,8 @@ final class ConfigAdmin {
             new Command("delete", "TOPIC", this::delete),
             new Command("trim", "TOPIC PARTITION OFFSET", this::trim),
             new Command("scram", "USER PASSWORD", this::scram),
-            new Command("configs", "", this::describe));
+            new Command("allow", "USER TYPE NAME|PREFIX* OPERATION...", this::allow),
+            new Command("configs", "[TOPIC]", this::describe));
     }
 
     /** Sets a key, or deletes it if no value is given. */
@@ -79,12 +87,31 @@ final class ConfigAdmin {
         return "";
     }
 
-    /** A sorted line {@code TOPIC KEY=VALUE SOURCE} for each key of each topic. */
+    /** Adds ACLs, and waits until the broker has them. */
+    private String allow(Arguments arguments) throws Exception {
+        String user = "User:" + arguments.text("USER");
+        ResourceType type = ResourceType.fromString(arguments.text("TYPE"));
+        String name = arguments.text("NAME|PREFIX*");
+        var pattern = new ResourcePattern(type, name.replace("*", ""), name.endsWith("*") ? PatternType.PREFIXED : PatternType.LITERAL);
+        try (Admin admin = clients.admin()) {
+            while (arguments.more()) {
+                AclOperation operation = AclOperation.fromString(arguments.text("OPERATION"));
+                var acl = new AclBinding(pattern, new AccessControlEntry(user, "*", operation, AclPermissionType.ALLOW));
+                admin.createAcls(List.of(acl)).all().get();
+                while (admin.describeAcls(acl.toFilter()).values().get().isEmpty()) Thread.onSpinWait();
+            }
+        }
+        return "";
+    }
+
+    /** A sorted line {@code TOPIC KEY=VALUE SOURCE} for each key of one topic or of all. */
     private String describe(Arguments arguments) throws Exception {
+        String only = arguments.more() ? arguments.text("TOPIC") : null;
         arguments.end();
         try (Admin admin = clients.admin()) {
             List<ConfigResource> topics = new ArrayList<>();
-            admin.listTopics().names().get().forEach(name -> topics.add(new ConfigResource(ConfigResource.Type.TOPIC, name)));
+            (only == null ? admin.listTopics().names().get() : List.of(only))
+                .forEach(name -> topics.add(new ConfigResource(ConfigResource.Type.TOPIC, name)));
             TreeSet<String> lines = new TreeSet<>();
             admin.describeConfigs(topics).all().get().forEach((topic, config) -> config.entries().forEach(entry ->
                 lines.add(topic.name() + " " + entry.name() + "=" + entry.value() + " " + entry.source() + "\n")));
