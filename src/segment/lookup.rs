@@ -143,21 +143,36 @@ impl Segment {
     /// offset, which nobody asks for here, would cost reading all of it.
     /// For an offset in a corrupt range, the start of that range.
     pub fn position_of(self: &Arc<Self>, target: Offset, end: u64) -> Result<Option<u64>> {
-        let extent = Extent::unlimited(end);
+        self.search(target, Extent::unlimited(end), |lost| lost.bytes.start)
+    }
+
+    /// How many bytes a reader that stops at the offset `bound` may look at. They include a corrupt range that starts below
+    /// the bound, so that the reader reports it.
+    pub(crate) fn bytes_below(&self, bound: Offset, extent: Extent) -> Result<u64> {
+        let edge = |lost: &Corruption| match lost.offsets.start < bound {
+            true => lost.bytes.end,
+            false => lost.bytes.start,
+        };
+        Ok(self.search(bound, extent, edge)?.unwrap_or(extent.bytes))
+    }
+
+    /// The position of the first batch that ends at or after `target`, or the chosen `edge` of a corrupt range.
+    fn search(
+        &self,
+        target: Offset,
+        extent: Extent,
+        edge: impl Fn(&Corruption) -> u64,
+    ) -> Result<Option<u64>> {
         let around = self.with_indexes(|indexes| indexes.around_offset(target))?;
         if let Some((batch, _)) = self.read_holding(&around, target, extent, &mut [])? {
             return Ok(Some(batch.position));
         }
-        Ok(
-            match self
-                .find_below(&around, target, extent, Consumer::Lookup)?
-                .1
-            {
-                Step::Batch(scanned) => Some(scanned.position),
-                Step::Corrupt(lost) => Some(lost.bytes.start),
-                Step::End => None,
-            },
-        )
+        let (_, step) = self.find_below(&around, target, extent, Consumer::Lookup)?;
+        Ok(match step {
+            Step::Batch(scanned) => Some(scanned.position),
+            Step::Corrupt(lost) => Some(edge(&lost)),
+            Step::End => None,
+        })
     }
 
     /// Returns the error that reports a corrupt range of this segment.

@@ -181,15 +181,17 @@ impl Published {
     /// Counts the bytes from `from` to the batch that holds `upto`, stopping at `enough`.
     fn bytes_between(&self, from: Place, end: LogEnd, upto: Offset, enough: u64) -> Result<u64> {
         let mut bytes = 0u64;
-        for segment in self.segments().from_floor(from.segment_base) {
+        let segments = self.segments();
+        let from_floor = segments.from_floor(from.segment_base);
+        for (i, segment) in from_floor.iter().enumerate() {
             if segment.base_offset() >= upto || bytes >= enough {
                 break;
             }
-            let complete = end.bytes_of(segment);
+            let extent = end.extent_of(segment, from_floor.get(i + 1));
             let below = if upto >= end.offset {
-                complete
+                extent.bytes
             } else {
-                segment.position_of(upto, complete)?.unwrap_or(complete)
+                segment.bytes_below(upto, extent)?
             };
             let before = if segment.base_offset() == from.segment_base {
                 from.position

@@ -155,7 +155,7 @@ impl Reader {
             } else if upper == end.offset {
                 complete
             } else {
-                segment.position_of(upper, complete)?.unwrap_or(complete)
+                segment.bytes_below(upper, extent)?
             };
             // Kafka finds the batch first, and then checks whether it may be read.
             let searched = match options.cut {
