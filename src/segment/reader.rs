@@ -176,7 +176,9 @@ impl<'s> BatchReader<'s> {
             return Ok(Err(crc));
         }
         let has_gap = header.base_offset > self.room.start;
-        if self.disputed == Some(position) || (has_gap && self.is_displaced(&scanned)?) {
+        if self.disputed == Some(position)
+            || (has_gap && self.is_displaced(&scanned, is_in_doubt)?)
+        {
             return Ok(Err(Defect::Displaced(header.base_offset)));
         }
         Ok(match misplaced {
@@ -199,7 +201,7 @@ impl<'s> BatchReader<'s> {
     }
 
     /// Decides whether a gap before a batch comes from a corrupt base offset. Compaction and replication leave legal gaps.
-    fn is_displaced(&mut self, scanned: &Scanned) -> Result<bool> {
+    fn is_displaced(&mut self, scanned: &Scanned, follows_corruption: bool) -> Result<bool> {
         let header = &scanned.header;
         let from = self.room.start;
         if self.indexed_offset(scanned.position)?.is_some_and(|last| {
@@ -216,7 +218,7 @@ impl<'s> BatchReader<'s> {
         }
         let mut probe = self.scan.probe();
         let Some(next) = probe.intact_at(scanned.end())? else {
-            return Ok(self.is_last_displaced(header));
+            return Ok(self.is_last_displaced(header, follows_corruption));
         };
         let slack = check::slack(header, &(from..next.header.base_offset));
         if next.header.base_offset > header.last_offset || next.header == *header || slack < 0 {
@@ -234,12 +236,14 @@ impl<'s> BatchReader<'s> {
         Ok(true)
     }
 
-    fn is_last_displaced(&self, header: &BatchHeader) -> bool {
+    fn is_last_displaced(&self, header: &BatchHeader, follows_corruption: bool) -> bool {
         if self.room.end < Offset::MAX {
             return header.last_offset >= self.room.end && check::slack(header, &self.room) >= 0;
         }
-        // Without the gap the batch would end at the recovery point, and one flipped bit explains the gap.
-        header.is_v2()
+        // Without the gap the batch would end at the recovery point, and one flipped bit explains the gap. A corrupt
+        // batch before it is the better explanation.
+        !follows_corruption
+            && header.is_v2()
             && check::slack(header, &(self.room.start..self.recovery_point)) == 0
             && (header.base_offset.0 ^ self.room.start.0).count_ones() == 1
     }
@@ -298,11 +302,10 @@ impl<'s> BatchReader<'s> {
                 break Some(self.room.start);
             }
             if let Ok(next) = self.examine(at, true)? {
-                break Some(
-                    self.scan
-                        .base_offset_of(&next)
-                        .unwrap_or(next.header.base_offset),
-                );
+                let base = self.scan.base_offset_of(&next);
+                // The corrupt range explains the gap, so the next step must not judge it again.
+                self.room.start = from.max(base.unwrap_or(next.header.base_offset));
+                break Some(self.room.start);
             }
         };
         let has_intact_bytes = resync.take_passed_intact();
