@@ -256,7 +256,9 @@ impl WriterGuard<'_> {
             })
             .and_then(|()| state.store_epochs_of(stamped.headers));
         if let Err(error) = stored {
-            let rolled_back = state.active.cut_back().and_then(|()| {
+            let truncated = state.active.cut_back();
+            let may_be_stored = truncated.is_err();
+            let rolled_back = truncated.and_then(|()| {
                 // Even if the index fails next: without a sync, power loss could restore the batches.
                 state.sync.append_rolled_back();
                 if aborted.is_empty() {
@@ -265,10 +267,19 @@ impl WriterGuard<'_> {
                     state.active.segment().keep_aborted(had_aborted)
                 }
             });
-            if let Err(cause) = rolled_back {
-                self.mark_broken(cause);
-            }
-            return Err(self.local.record_failure("append to", error));
+            let error = self.local.record_failure("append to", error);
+            let Err(cause) = rolled_back else {
+                return Err(error);
+            };
+            let text = format!("{error}; the records may be stored, because {cause}");
+            self.mark_broken(cause);
+            // Only this kind tells the caller that the outcome is unknown.
+            return Err(
+                match may_be_stored && error.kind() != ErrorKind::KafkaStorage {
+                    true => self.local.error(ErrorKind::KafkaStorage, text),
+                    false => error,
+                },
+            );
         }
         let end = stamped.last_offset().next();
         state.active.commit(stamped.headers);
