@@ -103,6 +103,17 @@ impl WriterHistory {
         ends.any(|known| known == end || is_forgotten)
     }
 
+    /// The first offset from `offset` on that is not known to be in a gap.
+    pub(crate) fn skip_gap(&self, offset: Offset) -> Offset {
+        let at = self.0.iter().rposition(|(start, _)| *start <= offset);
+        match at.and_then(|at| self.0.get(at..)) {
+            Some([(_, id), (end, same), later @ ..]) if id == same => {
+                later.iter().fold(*end, |end, (start, _)| end.min(*start))
+            }
+            _ => offset,
+        }
+    }
+
     /// The offset at which the writer of `offset` started.
     pub(crate) fn start_of_writer(&self, offset: Offset) -> Offset {
         let entry = self.0.iter().rfind(|(start, _)| *start <= offset);

@@ -11,7 +11,7 @@ use crate::format::names::SegmentFileKind;
 use crate::io::FileSystem;
 use crate::log::salvage::Salvage;
 use crate::log::segments::with_limits;
-use crate::log::{Custody, FindingKind, LoadNotes, Shutdown};
+use crate::log::{Custody, FindingKind, LoadNotes, Shutdown, read_writer_history};
 use crate::segment::{Consumer, Corruption, Segment};
 use crate::types::Offset;
 
@@ -39,7 +39,9 @@ impl Loader<'_> {
         // After a deferred roll, later segments do not prove that this tail ever reached the disk.
         let was_synced = segment.base_offset() < self.unsynced_from;
         let has_intact = !lost.is_tail || was_synced && later.any(|s| s.size_bytes() > 0);
-        let is_flushed = lost.offsets.start < self.options.recovery_point
+        // After a truncation inside a batch, the offsets below the recovery point may have no bytes.
+        let first_lost = read_writer_history(&**self.fs, self.dir)?.skip_gap(lost.offsets.start);
+        let is_flushed = first_lost < self.options.recovery_point
             || (has_intact && self.options.shutdown == Shutdown::Clean);
         // Anything else is the torn write of a crash.
         let is_corruption = is_flushed || has_intact;

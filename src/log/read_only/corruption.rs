@@ -22,6 +22,8 @@ impl Refresher {
         written: Offset,
     ) -> Result<bool> {
         if lost.is_tail && lost.offsets.start >= written {
+            // An earlier refresh may have used a recovery point from before a truncation.
+            self.published.set_blocked(None);
             return Ok(false);
         }
         // The owner may have been writing the batch. It has written later ones, so a second read is final.

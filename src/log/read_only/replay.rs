@@ -100,7 +100,8 @@ impl Refresher {
         let written = next_base.unwrap_or(seen.stored.recovery_point);
         let expected = self.published.end_offset();
         // A preallocated file is not searched to its end at every refresh.
-        if !seen.is_new && written <= expected && is_unwritten(segment, position)? {
+        let is_settled = !seen.is_new && self.published.check_not_blocked().is_ok();
+        if is_settled && written <= expected && is_unwritten(segment, position)? {
             return Ok(Tail::Unfinished);
         }
         let scan = BatchScan::new(Arc::clone(segment.file()), position..len);
