@@ -126,7 +126,7 @@ impl Lifecycle {
         let mut last = Error::new(ErrorKind::KafkaStorage, "no log directory is left");
         for dir in order.into_iter().filter_map(|at| dirs.get(at)) {
             let has_remains =
-                || exists(self.context.fs(), &dir.partition_path(partition)).unwrap_or(false);
+                || exists(self.context.fs(), &dir.partition_path(partition)).unwrap_or(true);
             match create(dir) {
                 // The directory failed, not the log. What remains there would be a second copy at the next startup.
                 Err(e) if !dir.is_online() && !has_remains() => last = e,

@@ -103,15 +103,18 @@ impl Lifecycle {
         let open = |place: LogPlace, mut load: LoadOptions| {
             load.config = log.config();
             PropertiesFile::copy(self.context.fs(), &log.dir(), &place.dir)?;
-            Ok(self.context.open_log(place, &load)?.0)
+            let (future, _) = self.context.open_log(place, &load)?;
+            // The checkpoints name the copy before it is complete, so its directory entries must be durable.
+            future.flush().map(|()| future)
         };
         let path = to.path().join(name);
         let future = Arc::new(self.create_at(to, &path, partition, log.topic_id(), open)?);
-        // The checkpoints name the copy before it is complete, so its directory entries must be durable.
-        future.flush()?;
         self.registry.add_future(&future);
         // The entries of an older log of this name must not apply to the copy.
-        self.dirs.checkpoint(to, Urgency::Now)?;
+        if let Err(e) = self.dirs.checkpoint(to, Urgency::Now) {
+            let _ = self.delete_future(&future);
+            return Err(e);
+        }
         Ok(future)
     }
 
