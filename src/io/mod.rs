@@ -192,6 +192,10 @@ pub trait File: Send + Sync + Debug {
     }
     /// Gives back what can be taken again by the next use: nobody is known to want the file soon.
     fn rest(&self) {}
+    /// Whether the file has lost its last name. False if that is unknown.
+    fn is_unlinked(&self) -> bool {
+        false
+    }
     /// The descriptor, where there is one.
     fn raw_fd(&self) -> Option<std::os::fd::RawFd>;
 }

@@ -204,6 +204,10 @@ impl File for RealFile {
         Ok(pin::is_pinned_behind(self.identity()?, len))
     }
 
+    fn is_unlinked(&self) -> bool {
+        self.file.metadata().is_ok_and(|found| found.nlink() == 0)
+    }
+
     fn raw_fd(&self) -> Option<RawFd> {
         Some(self.file.as_raw_fd())
     }

@@ -80,6 +80,10 @@ impl File for UnmappedFile {
         self.0.rest();
     }
 
+    fn is_unlinked(&self) -> bool {
+        self.0.is_unlinked()
+    }
+
     fn raw_fd(&self) -> Option<RawFd> {
         self.0.raw_fd()
     }

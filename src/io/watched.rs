@@ -195,6 +195,10 @@ impl File for WatchedFile {
         self.base.rest();
     }
 
+    fn is_unlinked(&self) -> bool {
+        self.base.is_unlinked()
+    }
+
     fn raw_fd(&self) -> Option<RawFd> {
         self.base.raw_fd()
     }

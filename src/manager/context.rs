@@ -52,7 +52,7 @@ impl Context {
             },
             unlink_watch: Mutex::new(match options.access {
                 Access::Own => None,
-                Access::ReadOnly => pool.watch_unlinks(),
+                Access::ReadOnly => Some(pool.watch_unlinks()),
             }),
             disk: Arc::clone(&options.fs),
             pool,
@@ -93,6 +93,13 @@ impl Context {
     /// Closes the descriptors of all files below `dir`, even if the program still holds a handle.
     pub(super) fn revoke_files_below(&self, dir: &Path) {
         self.pool.revoke_below(dir);
+    }
+
+    /// Closes the files that their owner has removed, unless a thread does that.
+    pub(super) fn close_unlinked_files(&self) {
+        if let Some(watch) = &mut *self.unlink_watch.lock() {
+            watch.poll(self.clock.monotonic());
+        }
     }
 
     /// Closes all descriptors and mappings, even if the program still holds handles to these `logs`. Views have their own.

@@ -1,6 +1,5 @@
 //! Closes the files that another process has removed, so that an idle reader does not hold on to their space.
 
-use std::os::fd::RawFd;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::thread::JoinHandle;
@@ -8,30 +7,49 @@ use std::time::Duration;
 
 use super::{Pool, PooledFs, evict};
 use crate::io::{Bell, Deadline, Stopwatch, fork, thread};
+use crate::types::TimestampMs;
 
 /// A removed file is closed once it has not been used for this long.
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// A thread that watches one pool, until this is dropped.
+/// Watches one pool, until this is dropped.
 #[derive(Debug)]
 pub(crate) struct UnlinkWatch {
+    pool: Weak<Pool>,
     stop: Arc<(AtomicBool, Bell)>,
+    /// `None` if the files are not descriptors, or no thread could be started.
     thread: Option<JoinHandle<()>>,
+    /// When [`Self::poll`] last looked, in monotonic time.
+    polled_at: TimestampMs,
     forks: u64,
 }
 
 impl PooledFs {
-    /// Returns `None` if the files are not descriptors, or no thread can be started.
-    pub(crate) fn watch_unlinks(&self) -> Option<UnlinkWatch> {
-        self.pool.budget?;
+    pub(crate) fn watch_unlinks(&self) -> UnlinkWatch {
         let stop = Arc::<(AtomicBool, Bell)>::default();
         let (pool, own) = (Arc::downgrade(&self.pool), Arc::clone(&stop));
-        let thread = thread::spawn("klog-release", move || watch(&pool, &own.0, &own.1));
-        Some(UnlinkWatch {
+        let spawn = |_| thread::spawn("klog-release", move || watch(&pool, &own.0, &own.1)).ok();
+        UnlinkWatch {
+            pool: Arc::downgrade(&self.pool),
             stop,
-            thread: Some(thread.ok()?),
+            thread: self.pool.budget.and_then(spawn),
+            polled_at: TimestampMs(0),
             forks: fork::forks(),
-        })
+        }
+    }
+}
+
+impl UnlinkWatch {
+    /// Does the work of the thread, if there is none and it is due at the monotonic time `now`.
+    pub(crate) fn poll(&mut self, now: TimestampMs) {
+        let waited = Duration::from_millis(now.0.abs_diff(self.polled_at.0));
+        if self.thread.is_none()
+            && waited >= INTERVAL
+            && let Some(pool) = self.pool.upgrade()
+        {
+            self.polled_at = now;
+            pool.close_unlinked();
+        }
     }
 }
 
@@ -77,7 +95,7 @@ impl Pool {
         };
         for slot in slots {
             let handle = slot.handle.load_full();
-            let is_removed = handle.is_some_and(|open| open.file.raw_fd().is_some_and(is_unlinked));
+            let is_removed = handle.is_some_and(|open| open.file.is_unlinked());
             // Relaxed, pairs with nothing: the flag is only a hint.
             if is_removed && !slot.is_touched.swap(false, Ordering::Relaxed) {
                 // Without the descriptor, a new file may get both its name and its inode number.
@@ -86,13 +104,4 @@ impl Pool {
             }
         }
     }
-}
-
-fn is_unlinked(fd: RawFd) -> bool {
-    // SAFETY: the caller keeps the descriptor open, and it is not closed here.
-    let file = std::mem::ManuallyDrop::new(unsafe {
-        <std::fs::File as std::os::fd::FromRawFd>::from_raw_fd(fd)
-    });
-    file.metadata()
-        .is_ok_and(|metadata| std::os::unix::fs::MetadataExt::nlink(&metadata) == 0)
 }

@@ -675,6 +675,10 @@ impl File for SimFile {
         Ok(shared.all_pinned && shared.disk.content(self.ino).len() as u64 > len)
     }
 
+    fn is_unlinked(&self) -> bool {
+        !self.fs.shared.lock().disk.named().contains(&self.ino)
+    }
+
     fn raw_fd(&self) -> Option<RawFd> {
         None
     }

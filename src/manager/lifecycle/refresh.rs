@@ -140,6 +140,7 @@ impl Lifecycle {
             });
             first = first.and(refreshed);
         }
+        self.context.close_unlinked_files();
         first = first.and(self.topics.reread_changed(&logs));
         // After all logs, because a deleted one may have been created again in any directory.
         for dir in self.dirs.online() {
