@@ -72,7 +72,7 @@ impl<'a> Walk<'a> {
             known,
             writers,
             recovery_point: known.facts.recovery_point.unwrap_or_default(),
-            txns: Transactions::new(first),
+            txns: Transactions::new(first.max(known.facts.log_start.unwrap_or_default())),
             epochs,
             cleaned_upto: known.facts.first_dirty.unwrap_or(Offset::NONE),
             log_start: known
@@ -136,7 +136,7 @@ pub(super) fn check(
                 || (walk.known.is_compact)();
             report.damage_unless(is_legal, &path, what, if is_legal { GAP } else { MISSING });
         }
-        walk.txns.known_from = base;
+        walk.txns.known_from = walk.txns.known_from.max(base);
     } else if base < walk.expected {
         let what = format!(
             "the segment begins at {base}, the one before ends at {}",
@@ -283,7 +283,7 @@ impl Checks {
             Offset::MAX => walk.expected.max(walk.recovery_point),
             end => end,
         };
-        walk.txns = Transactions::new(walk.expected);
+        walk.txns = Transactions::new(walk.expected.max(walk.txns.known_from));
         self.offsets.skip_to(lost.bytes.end, report)?;
         self.times.skip_to(walk.expected, report)?;
         self.txns.skip_to(walk.expected, report)

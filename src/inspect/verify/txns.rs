@@ -34,7 +34,11 @@ impl Transactions {
         self.replay.batch(batch.header(), Some(batch));
     }
 
+    /// Skips a batch below the log start offset, because a load may have forgotten its transaction.
     pub(super) fn data(&mut self, header: &BatchHeader) {
+        if header.last_offset < self.known_from {
+            return;
+        }
         if self.replay.producers() >= OPEN_MAX {
             *self = Self::new(header.base_offset);
         }
