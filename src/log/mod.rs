@@ -54,7 +54,7 @@ pub(crate) use dir::spill::has_spilled;
 pub use dir::{DirHealth, Event, EventKind, FlushStats, NewName};
 pub(crate) use dir::{EventListener, Monitor, Shared, SyncRequests, Urgency, Wake};
 pub use load::{HighWatermark, LoadOptions, RecoveryProgress, SpareThreads};
-pub(crate) use load::{check_link, copy_quarantine, open_all, settle_swaps};
+pub(crate) use load::{check_link, copy_quarantine, open_all, settle_swaps, start_marker};
 pub use local::LogPlace;
 pub use producer_log::Shutdown;
 pub(crate) use properties::PropertiesFile;

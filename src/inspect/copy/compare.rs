@@ -46,6 +46,8 @@ pub(super) struct Layout {
     pub(super) swapped: Vec<Offset>,
     /// Obsolete segments at the ends of the swap, which empty ones replace so that the swap covers them.
     pub(super) bounds: Vec<Offset>,
+    /// Whether the lowest of them precedes the source's first segment, so that it would hide the deletion behind a gap.
+    pub(super) drops_lowest: bool,
     /// The other segments that the source no longer has.
     pub(super) obsolete: Vec<Offset>,
     /// The offset after the last batch that both sides have in the same place.
@@ -217,6 +219,7 @@ impl Prefix {
             layout
                 .bounds
                 .retain(|at| self.part(*at).is_none() && (*at == low || Some(*at) >= reach));
+            layout.drops_lowest = Some(low) < first;
             layout.intact_below = layout.intact_below.min(low);
         }
         layout

@@ -20,7 +20,7 @@ use crate::io::{
     EntryKind, FileSystem, OpenMode, append_range, has_same_bytes, read_parsed,
     remove_file_if_exists, replace_file,
 };
-use crate::log::{DirHealth, Log, LogInfo, PropertiesFile, Shutdown, settle_swaps};
+use crate::log::{DirHealth, Log, LogInfo, PropertiesFile, Shutdown, settle_swaps, start_marker};
 use crate::segment::{path_of, remove_files};
 use crate::types::Offset;
 
@@ -266,6 +266,10 @@ fn change_segments(fs: &dyn FileSystem, staged: &Staged) -> Result<()> {
         others
             .iter()
             .try_for_each(|base| rename(*base, FileState::Swap))?;
+        if layout.drops_lowest {
+            fs.open(&dir.join(start_marker(*lowest).name()), OpenMode::Truncate)?
+                .sync()?;
+        }
         fs.sync_dir(dir)?;
         let path = |state| {
             dir.join(

@@ -295,14 +295,12 @@ impl<'a> Run<'a> {
         let mut missing = vec![Vec::new(); self.targets.len()];
         let mut is_update = vec![false; self.targets.len()];
         for partition in &self.planned {
-            let Some(&from) = holders(&*fs, dirs, partition)?.first() else {
-                continue;
-            };
-            let to = self.target_for(from, partition);
+            let from = holders(&*fs, dirs, partition)?.first().copied();
+            let to = self.target_for(from.unwrap_or(0), partition);
+            is_update[to] |= self.targets[to].holds(partition);
+            let Some(from) = from else { continue };
             self.sources[from].is_mirrored &= to == from;
-            if self.targets[to].holds(partition) {
-                is_update[to] = true;
-            } else {
+            if !self.targets[to].holds(partition) {
                 missing[to].push((partition.to_string(), self.sources[from].hash));
             }
             self.targets[to].checkpoints.expect(partition);

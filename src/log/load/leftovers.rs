@@ -27,6 +27,11 @@ pub(crate) fn settle_swaps(fs: &dyn FileSystem, dir: &Path) -> Result<()> {
     settle(fs, dir, files, &mut LoadNotes::default()).map(drop)
 }
 
+/// The empty file that makes a swap drop its lowest segment, at `base`, when it completes. Kafka never swaps a snapshot.
+pub(crate) fn start_marker(base: Offset) -> SegmentFile {
+    SegmentFile::live(base, SegmentFileKind::Snapshot).in_state(FileState::Swap)
+}
+
 /// Puts the directory in order, which has these files. Whether it changed.
 pub(super) fn settle(
     fs: &dyn FileSystem,
@@ -111,6 +116,18 @@ pub(super) fn settle(
         dir,
         files.iter().filter(|f| f.state == FileState::Deleted),
     )?;
+    // The empty segment has only made the swap cover deleted segments. Without it, the log starts after them.
+    if let Some(&marker) = files.iter().find(|f| **f == start_marker(f.offset)) {
+        let empty = SegmentFile {
+            kind: SegmentFileKind::Log,
+            ..marker
+        };
+        let is_empty = files.contains(&empty) && fs.stat(&dir.join(empty.name()))?.len == 0;
+        for file in is_empty.then_some(empty).into_iter().chain([marker]) {
+            changed |= remove_all(fs, dir, [&file])?;
+            files.retain(|f| *f != file);
+        }
+    }
     let mut previous = None;
     for swap in files.iter().filter(|f| f.state == FileState::Swap) {
         changed = true;

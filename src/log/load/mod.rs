@@ -24,7 +24,7 @@ use std::sync::Arc;
 pub(crate) use entries::check_link;
 pub(super) use layout::check_layout;
 pub(crate) use layout::open_all;
-pub(crate) use leftovers::settle_swaps;
+pub(crate) use leftovers::{settle_swaps, start_marker};
 pub(crate) use quarantine::copy_quarantine;
 pub use threads::SpareThreads;
 
