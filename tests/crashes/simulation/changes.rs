@@ -169,12 +169,6 @@ impl World {
 
     pub(super) fn truncate_fully(&mut self, log: usize, percent: i64) -> Checked {
         let (handle, target) = (self.log(log)?, self.model(log).end * percent / 100);
-        // A group passes deleted records, which the model is about to forget but an older backup may hold.
-        let start = self.model(log).start;
-        let deleted: Vec<_> = self.model(log).ids_below(start).collect();
-        self.consumed
-            .iter_mut()
-            .for_each(|ids| ids.extend(&deleted));
         let call = |manager: &klog::Manager| manager.truncate_fully(&handle, Offset(target), None);
         if self.remove_tail(log, 0, call)? {
             self.model(log).restart_at(target);
@@ -193,6 +187,13 @@ impl World {
         call: impl FnOnce(&klog::Manager) -> klog::Result<T> + Send,
     ) -> Checked<bool> {
         self.note_removal(log, from);
+        // A group passes deleted records, which the model is about to forget but an older backup may hold.
+        let start = self.model(log).start;
+        let removed = self.model(log).entries.range(from.min(start)..start);
+        let deleted: Vec<_> = removed.map(|(_, entry)| entry.id).collect();
+        self.consumed
+            .iter_mut()
+            .for_each(|ids| ids.extend(&deleted));
         let model = self.model(log);
         model.lower_commits(from);
         model.producers.clear();

@@ -10,6 +10,7 @@ use klog::{Error, FileSystem, SimFs};
 use parking_lot::Mutex;
 
 use super::gate::Gate;
+use super::trace;
 
 /// The two log directories and the backup.
 pub(super) const VOLUMES: [&str; 3] = ["/a", "/b", "/backup"];
@@ -25,6 +26,8 @@ const CALLS_MAX: u64 = 100_000;
 /// A process, as the file system sees it.
 #[derive(Debug, Default)]
 pub(super) struct Process {
+    /// Names it in the trace.
+    id: u64,
     is_dead: AtomicBool,
     lacks_descriptors: AtomicBool,
     calls: AtomicU64,
@@ -71,8 +74,13 @@ impl FileWatch for Process {
         } else if self.lacks_descriptors() && matches!(operation, Open | List | Lock | SyncDir) {
             libc::EMFILE
         } else {
-            return Ok(());
+            0
         };
+        let (id, name) = (self.id, path.display());
+        trace::line(format_args!("    {id}: {operation:?} {name} {errno}"));
+        if errno == 0 {
+            return Ok(());
+        }
         let error = std::io::Error::from_raw_os_error(errno);
         Err(Error::from_io(operation.name(), path, &error))
     }
@@ -85,6 +93,7 @@ pub(super) struct Machine {
     /// What each volume had in use at the last power cut, with the part of its reserve that was lost and is therefore free.
     floors: [u64; 3],
     failed_syncs: usize,
+    spawned: AtomicU64,
 }
 
 impl Machine {
@@ -101,6 +110,7 @@ impl Machine {
             capacities: [size; 3],
             floors: [0; 3],
             failed_syncs: 0,
+            spawned: AtomicU64::new(0),
         };
         machine.apply_capacities();
         machine
@@ -108,7 +118,10 @@ impl Machine {
 
     /// Starts a process, and returns the file system that it uses.
     pub(super) fn spawn(&self) -> (Arc<Process>, Arc<dyn FileSystem>) {
-        let process = Arc::new(Process::default());
+        let process = Arc::new(Process {
+            id: self.spawned.fetch_add(1, SeqCst),
+            ..Process::default()
+        });
         let fs = WatchedFs::new(Arc::new(self.disk.clone()), process.clone());
         (process, Arc::new(fs))
     }
@@ -157,6 +170,14 @@ impl Machine {
         let dirs: BTreeSet<_> = parents.filter(|parent| *parent != dir).collect();
         let reserve = (32 * BLOCK_BYTES).min(self.size / 8);
         (blocks.sum::<u64>() + 3 * dirs.len() as u64) * BLOCK_BYTES + reserve
+    }
+
+    pub(super) fn trace_files(&self) {
+        if trace::is_on() {
+            for (path, bytes) in self.disk.files_below(Path::new("/")) {
+                trace::line(format_args!("  {} {}", path.display(), bytes.len()));
+            }
+        }
     }
 
     /// Lets another program take the free space of a volume.

@@ -22,6 +22,7 @@ mod restarts;
 mod rules;
 mod script;
 mod shrink;
+mod trace;
 mod world;
 
 use std::collections::BTreeMap;
@@ -45,6 +46,7 @@ fn every_rule_holds_with_all_features_mixed() {
                 return violation.to_string();
             }
             let (script, violation) = shrink::shrink(script, violation);
+            trace::replay(&script);
             format!("{violation}\n{}", shrink::print(&script))
         })?;
         let (coverage, known) = &mut *totals.lock();

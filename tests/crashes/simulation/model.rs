@@ -204,6 +204,15 @@ impl LogModel {
         self.lose_tail(end);
     }
 
+    /// Notes that compaction has emptied the offsets of `gap`, so that what they replaced stays removable without them.
+    pub(super) fn drop_gap(&mut self, gap: Range<i64>) {
+        for entry in self.entries.values_mut() {
+            if entry.removable_by.is_some_and(|by| gap.contains(&by)) {
+                entry.removable_by = Some(-1);
+            }
+        }
+    }
+
     /// Removes the offsets from `end` on. Compaction must not have relied on them.
     pub(super) fn lose_tail(&mut self, end: i64) {
         if !self.entries.split_off(&end).is_empty() {
@@ -256,8 +265,11 @@ impl LogModel {
 
     /// The offset that a reader must reach.
     pub(super) fn readable_end(&self, isolation: Isolation) -> i64 {
+        // A corrupt batch may belong to an open transaction whose first records were deleted.
+        let mut deleted = self.entries.range(..self.start);
+        let may_hide = deleted.any(|(_, e)| e.state == State::Open);
         let mut remaining = self.entries.range(self.start..);
-        match remaining.find(|(_, e)| e.state == State::Open) {
+        match remaining.find(|(_, e)| e.state == State::Open || may_hide && e.is_corrupt) {
             Some((&first, _)) if isolation == Isolation::TxnCommitted => first,
             _ => self.end,
         }

@@ -9,6 +9,7 @@ use super::model::{Config, Entry, Limit, LogModel};
 use super::reads::scan;
 use super::rules::{Checked, Rule};
 use super::script::{Class, LOGS, Mode, Op};
+use super::trace;
 use super::world::{World, partition, topic_of};
 
 /// What may have been lost since the last observation.
@@ -121,6 +122,7 @@ impl World {
             self.truncate_at_gap(log, &found, loss)?;
         }
         let (start, end) = (found.start_offset().0, found.end_offset().0);
+        trace::line(format_args!("  {} is {start}..{end}", partition(log)));
         self.observe_end(log, start..end, acknowledged, loss)?;
         self.observe_start(log, start)?;
         let model = self.model(log);
@@ -148,8 +150,9 @@ impl World {
     /// are reported, and may drop markers. The program needs a prefix, so it truncates the log there.
     fn truncate_at_gap(&mut self, log: usize, found: &Arc<Log>, loss: Loss) -> Checked {
         let (manager, salvages) = (self.manager(), self.has(Mode::Salvage));
+        let report = self.owner.report.clone();
         let is_reported = |word| {
-            let mut findings = manager.report().iter();
+            let mut findings = report.iter();
             findings.any(|f| f.partition == Some(partition(log)) && f.text.contains(word))
         };
         // A start that a fault interrupts takes its report with it, but leaves the quarantine.
@@ -158,8 +161,7 @@ impl World {
         let may_be_unreported = salvages && self.running.inner_count > 0 && quarantine.is_ok();
         let model = self.model(log);
         // Salvage removes a transaction that may have lost its marker if no offset is free for a new one.
-        for finding in manager
-            .report()
+        for finding in report
             .iter()
             .filter(|f| f.partition == Some(partition(log)))
         {
@@ -200,8 +202,7 @@ impl World {
         acknowledged: i64,
         loss: Loss,
     ) -> Checked {
-        let report = self.manager();
-        let mut findings = report.report().iter();
+        let mut findings = self.owner.report.iter();
         let was_reported = findings.any(|finding| finding.partition == Some(partition(log)));
         let doubt = &mut self.doubts[log];
         let (mut truncated, restarted) = (doubt.truncated_from.take(), doubt.restarted_at.take());
@@ -244,6 +245,7 @@ impl World {
         if truncated.is_some() {
             model.truncate(end);
         } else if end < expected {
+            model.drop_gap(end..kept_below);
             model.lose_tail(end);
         }
         if end < expected || kept_below < found.start && loss > Loss::Nothing {

@@ -2,7 +2,9 @@
 
 use std::path::Path;
 
-use super::machine::VOLUMES;
+use klog::{FileSystem, TopicPartition};
+
+use super::machine::{VOLUMES, clear};
 use super::rules::{Checked, Rule};
 use super::script::{CURSORS, GROUPS, LOGS, Mode, Op, Records, Via};
 use super::world::World;
@@ -11,6 +13,8 @@ use super::world::World;
 const ATTEMPTS: usize = 3;
 /// An emptied log keeps its active segment, and the offsets log a compacted one beside it.
 const SEGMENTS_MAX: usize = 2;
+/// This many commits make a close compact the offsets log.
+const COMMITS_MAX: usize = 2000;
 /// A segment has up to four files.
 const OPEN_FILES_MAX: usize = (LOGS + 1) * SEGMENTS_MAX * 4;
 
@@ -59,6 +63,7 @@ impl World {
             self.catch_up(log)?;
             self.insist(Op::DeleteRecords(log, 100))?;
         }
+        self.commit_until_compacted()?;
         self.run_upkeep()?;
         self.run_upkeep()?;
         for op in [
@@ -84,6 +89,34 @@ impl World {
         Ok(())
     }
 
+    /// A compaction of the offsets log that has failed leaves a segment, until more commits make the next one due.
+    fn commit_until_compacted(&mut self) -> Checked {
+        let manager = self.manager();
+        let Ok(offsets) = manager.log(&TopicPartition::new("__consumer_offsets", 0)) else {
+            return Ok(());
+        };
+        for _ in 0..COMMITS_MAX {
+            if offsets.segments().len() <= SEGMENTS_MAX || self.has_corrupt_offsets {
+                return Ok(());
+            }
+            self.insist(Op::Consume(0, 0, usize::MAX, false))?;
+        }
+        self.step(Op::Restart)
+    }
+
+    /// What an operator does after looking at the bytes.
+    fn remove_quarantines(&self) {
+        let disk = &self.machine.disk;
+        for volume in &VOLUMES[..2] {
+            for log in disk.list(Path::new(volume)).unwrap() {
+                let dir = Path::new(volume).join(log.name).join("klog-quarantine");
+                if disk.stat(&dir).is_ok() {
+                    clear(disk, &dir);
+                }
+            }
+        }
+    }
+
     fn run_upkeep(&mut self) -> Checked {
         (0..LOGS).try_for_each(|log| self.step(Op::Retain(log)))?;
         self.step(Op::Wait(700_000))?;
@@ -101,6 +134,7 @@ impl World {
                 Some(e) if !self.explains_corruption(None, &e) => errors.push(e),
                 _ => return Ok(()),
             }
+            self.remove_quarantines();
             if !matches!(op, Op::Read(..) | Op::Follow(..)) {
                 self.run_upkeep()?;
             }
@@ -144,13 +178,10 @@ impl World {
                 *segments.entry(path.parent().unwrap()).or_default() += 1;
             }
         }
-        // Under the limit, a segment is too small for all committed offsets.
-        let is_split =
-            |dir: &Path| self.has(Mode::DirLimit) && dir.ends_with("__consumer_offsets-0");
-        for (dir, count) in segments
-            .into_iter()
-            .filter(|(dir, count)| *count > SEGMENTS_MAX + 3 * usize::from(is_split(dir)))
-        {
+        // A corrupt offsets log is not compacted until it has been repaired.
+        segments
+            .retain(|dir, _| !(self.has_corrupt_offsets && dir.ends_with("__consumer_offsets-0")));
+        for (dir, count) in segments.into_iter().filter(|(_, n)| *n > SEGMENTS_MAX) {
             problems.push(format!("{} has {count} segments", dir.display()));
         }
         let named: usize = files.iter().map(|(_, bytes)| bytes.len()).sum();

@@ -1,11 +1,12 @@
 //! Shrunk scripts of faults that the simulation has found.
 
 use super::script::Op::{
-    Append, Compact, Compare, Configure, Consume, Delete, DeleteRecords, Descriptors,
-    EndTransaction, Fill, Follow, IoError, Kill, Move, PowerCut, Read, Retain, Truncate, Wait,
+    Append, Backup, Compact, Compare, Configure, Consume, Corrupt, Delete, DeleteRecords,
+    Descriptors, EndTransaction, Fill, Follow, IoError, Kill, Move, PowerCut, Read, Restart,
+    Retain, Roll, Truncate, TruncateFully, Verify, Wait,
 };
 use super::script::Step::{At, Run};
-use super::script::Via::{Builder, Transaction};
+use super::script::Via::{Builder, Replica, Transaction};
 use super::script::{Mode, Op, Records, Script, Step};
 use super::shrink::{print, run};
 
@@ -23,6 +24,7 @@ fn check(modes: &[Mode], steps: &[Step]) {
         steps: steps.to_vec(),
     };
     if let Err(violation) = run(&script) {
+        super::trace::replay(&script);
         panic!("{violation}\n{}", print(&script));
     }
 }
@@ -321,5 +323,147 @@ fn the_configuration_changes_while_a_failed_move_removes_the_copy() {
                 At(calls, Configure(0, "retention.ms", "1000")),
             ],
         );
+    }
+}
+
+const fn records(count: usize, size: usize) -> Records {
+    Records {
+        count,
+        size,
+        ..RECORDS
+    }
+}
+
+#[test]
+fn a_committed_read_reports_a_corrupt_batch_after_a_gap() {
+    let open = Append(0, RECORDS, Transaction(1), false);
+    check(
+        &[],
+        &[
+            Run(APPEND),
+            Run(Truncate(0, 50)),
+            Run(APPEND),
+            Run(Roll(0)),
+            Run(Corrupt(0, 0, false)),
+            Run(open),
+        ],
+    );
+}
+
+#[test]
+fn salvage_keeps_the_last_batch_after_a_corrupt_one_that_ends_at_the_recovery_point() {
+    let one = Append(0, records(1, 10), Builder, false);
+    check(
+        &[Mode::Salvage],
+        &[Run(one), Run(Restart), Run(one), Run(Corrupt(0, 0, true))],
+    );
+}
+
+#[test]
+fn a_failed_creation_of_the_offsets_log_leaves_no_second_copy() {
+    for calls in 0..10 {
+        check(
+            &[],
+            &[
+                Run(Append(0, RECORDS, Builder, true)),
+                Run(Consume(0, 0, 8, true)),
+                At(calls, IoError),
+                At(0, IoError),
+            ],
+        );
+    }
+}
+
+#[test]
+fn a_move_that_fails_early_leaves_no_future_log() {
+    for calls in 15..40 {
+        check(
+            &[],
+            &[
+                Run(Append(2, RECORDS, Builder, true)),
+                Run(Move(2, None)),
+                At(calls, Descriptors(false)),
+            ],
+        );
+    }
+}
+
+#[test]
+fn an_append_whose_rollback_fails_says_that_it_may_be_stored() {
+    for calls in 0..4 {
+        check(
+            &[],
+            &[
+                Run(APPEND),
+                Run(TruncateFully(0, 80)),
+                Run(Descriptors(false)),
+                Run(APPEND),
+                At(calls, IoError),
+                Run(APPEND),
+            ],
+        );
+    }
+}
+
+#[test]
+fn verify_needs_no_index_entry_for_a_transaction_below_the_log_start_offset() {
+    check(
+        &[],
+        &[
+            Run(Append(0, records(5, 40), Transaction(1), false)),
+            Run(Move(0, None)),
+            Run(Append(0, records(2, 40), Builder, true)),
+            Run(DeleteRecords(0, 100)),
+            Run(PowerCut(111)),
+            Run(EndTransaction(0, 1, false)),
+            Run(APPEND),
+            Run(Verify(1)),
+        ],
+    );
+}
+
+#[test]
+fn a_follower_takes_back_corruption_that_a_truncation_explains() {
+    for calls in 5..15 {
+        check(
+            &[],
+            &[
+                Run(Configure(0, "preallocate", "true")),
+                Run(Append(0, records(5, 120), Replica, false)),
+                Run(TruncateFully(0, 40)),
+                Run(Restart),
+                Run(Follow(0, 0, 1000, false)),
+                At(calls, Truncate(0, 20)),
+            ],
+        );
+    }
+}
+
+#[test]
+fn an_interrupted_update_does_not_hide_deleted_records_behind_a_gap() {
+    let deletes = [
+        Configure(0, "retention.ms", "600000"),
+        APPEND,
+        Backup(0, false),
+        Wait(700_000),
+        APPEND,
+        Roll(0),
+        Wait(700_000),
+        Retain(0),
+        APPEND,
+        Backup(0, false),
+    ];
+    for calls in (90..160).step_by(3) {
+        check(&[], &[&deletes.map(Run)[..], &[At(calls, Kill)]].concat());
+    }
+}
+
+/// Their scripts depend on what the power cut keeps, or on many steps.
+#[test]
+fn seeds_that_have_failed() {
+    // A torn write after a truncation gap; a follower whose index the owner replaces; a log deleted during a backup.
+    for seed in [400_248, 500_254, 503_824] {
+        let script = super::generate::generate(seed);
+        check(&script.modes, &script.steps);
     }
 }

@@ -12,6 +12,7 @@ use super::model::TOMBSTONE_MS;
 use super::observe::Loss;
 use super::rules::{Checked, Rule};
 use super::script::{LOGS, Mode};
+use super::trace;
 use super::world::{Outcome, Program, World, partition};
 
 const MODE_KEYS: [(Mode, &str, &str); 8] = [
@@ -98,7 +99,7 @@ impl World {
     }
 
     pub(super) fn start(&mut self) -> Checked<Loss> {
-        let mut loss = Loss::Memory;
+        let (mut loss, mut report) = (Loss::Memory, Vec::new());
         loop {
             self.stop();
             if self.machine.take_has_failed_sync() {
@@ -120,6 +121,11 @@ impl World {
             let was_disturbed = self.running.inner_count > inner_count;
             let failure = match opened {
                 Ok(manager) => {
+                    for finding in manager.report() {
+                        trace::line(format_args!("  reported: {}", finding.text));
+                    }
+                    report.extend_from_slice(manager.report());
+                    self.owner.report.clone_from(&report);
                     let logs = manager.failed_logs().into_iter().map(|log| log.error);
                     let dirs = manager.dirs().into_iter().filter_map(|dir| dir.failure);
                     // A topic whose configuration could not be read is frozen until the next open.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use klog::io::sim::Fault;
 use klog::{
-    Clock, Error, ErrorKind, Log, Manager, ManualClock, SimFs, TimestampMs, TopicPartition,
+    Clock, Error, ErrorKind, Finding, Log, Manager, ManualClock, SimFs, TimestampMs, TopicPartition,
 };
 
 use super::backups::Backups;
@@ -18,6 +18,7 @@ use super::observe::{Doubt, Loss};
 use super::reads::Readers;
 use super::rules::{Checked, Rule};
 use super::script::{Class, GROUPS, LOGS, Mode, Op, Script, Step};
+use super::trace;
 use crate::crash::T;
 
 pub(super) const TOPICS: [&str; 2] = ["t", "u"];
@@ -50,6 +51,8 @@ pub(super) struct Program {
     pub(super) may_be_halfway: bool,
     /// The most bytes that it may store in each log directory.
     pub(super) bytes_max: [u64; 2],
+    /// The load reports of all attempts to start it.
+    pub(super) report: Vec<Finding>,
 }
 
 /// The faults that have occurred during a step.
@@ -116,6 +119,7 @@ pub(super) fn simulate(script: &Script) -> Checked<Summary> {
     if checked.is_ok() {
         checked = world.check_progress().map_err(|v| v.context("at the end"));
     }
+    world.machine.trace_files();
     world.tolerate(checked)?;
     Ok(Summary {
         used,
@@ -352,6 +356,7 @@ impl World {
             Ok(value) => return Ok(Outcome::Done(value)),
             Err(error) => error,
         };
+        trace::line(format_args!("  failed: {error}"));
         self.running.refusal = Some(error.clone());
         let faults = &self.running.faults;
         let is_owner = std::ptr::eq(process, &raw const *self.owner.process);
@@ -415,6 +420,7 @@ impl World {
         {
             return Ok(());
         }
+        trace::line(format_args!("{op:?}"));
         let used = &mut self.summary.used;
         used.features.insert(Feature::of(op));
         if self.running.paused.is_some() {
@@ -508,7 +514,7 @@ impl World {
                     stored_bytes: 30,
                 });
                 self.running.faults.io_error = true;
-                // It may hit the rollback of an append that reports another error.
+                // It may hit the rollback of a change that reports another error.
                 self.owner.may_be_halfway |= self.running.faults.no_space;
             }
             _ => unreachable!("{fault:?} is not a fault"),
