@@ -242,11 +242,10 @@ impl Checks {
                 report.damage(&entries.path, None, what, REBUILT);
             }
         }
-        let is_compacted = base < walk.cleaned_upto;
         let mut checks = Self {
             offsets: OffsetCheck::new(offsets, base, zeros),
             times: TimeCheck::new(times, base, zeros),
-            txns: TxnCheck::new(txns, txns_path, base, is_compacted),
+            txns: TxnCheck::new(txns, txns_path, base, walk.cleaned_upto),
             skips_indexes: is_skipped,
             gaps: 0,
             first_gap: None,

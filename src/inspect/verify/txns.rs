@@ -56,6 +56,8 @@ pub(super) struct TxnCheck {
     last: Option<Offset>,
     /// Whether compaction may have taken markers.
     is_compacted: bool,
+    /// Compaction may have removed a transaction's first batches below this offset, also in an earlier segment.
+    cleaned_upto: Offset,
     /// Entries whose last stable offset is beyond their marker. A follower writes one if another producer starts a
     /// transaction at that offset in the same append.
     ahead: Vec<(u64, AbortedTxn)>,
@@ -66,7 +68,7 @@ impl TxnCheck {
         entries: Option<Entries>,
         path: std::path::PathBuf,
         base: Offset,
-        is_compacted: bool,
+        cleaned_upto: Offset,
     ) -> Self {
         Self {
             entries,
@@ -74,7 +76,8 @@ impl TxnCheck {
             base,
             next: None,
             last: None,
-            is_compacted,
+            is_compacted: base < cleaned_upto,
+            cleaned_upto,
             ahead: Vec::new(),
         }
     }
@@ -166,12 +169,13 @@ impl TxnCheck {
             }
             (Some((position, txn)), true) => {
                 let stable = txns.replay.first_open().unwrap_or(at.saturating_next());
+                let known_from = txns.known_from.max(self.cleaned_upto);
                 let is_first_wrong = first.is_some_and(|first| {
-                    let may_be_unseen = self.is_compacted
-                        || (Offset::ZERO..txns.known_from).contains(&txn.first_offset);
+                    let may_be_unseen =
+                        self.is_compacted || (Offset::ZERO..known_from).contains(&txn.first_offset);
                     first != txn.first_offset && !(may_be_unseen && txn.first_offset < first)
                 });
-                let is_stable_known = txns.known_from == Offset::ZERO && !self.is_compacted;
+                let is_stable_known = known_from == Offset::ZERO;
                 let is_ahead = is_stable_known && stable > at && txn.last_stable_offset > stable;
                 if is_ahead && self.ahead.len() < AHEAD_MAX {
                     self.ahead.push((position, txn));

@@ -461,8 +461,9 @@ fn an_interrupted_update_does_not_hide_deleted_records_behind_a_gap() {
 /// Their scripts depend on what the power cut keeps, or on many steps.
 #[test]
 fn seeds_that_have_failed() {
-    // A torn write after a truncation gap; a follower whose index the owner replaces; a log deleted during a backup.
-    for seed in [400_248, 500_254, 503_824] {
+    // A torn write after a truncation gap; a follower whose index the owner replaces; a log deleted during a backup;
+    // `verify` after the compaction of a transaction whose marker is in a later segment.
+    for seed in [400_248, 500_254, 503_824, 523_434] {
         let script = super::generate::generate(seed);
         check(&script.modes, &script.steps);
     }
