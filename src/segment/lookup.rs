@@ -149,9 +149,12 @@ impl Segment {
     /// How many bytes a reader that stops at the offset `bound` may look at. They include a corrupt range that starts below
     /// the bound, so that the reader reports it.
     pub(crate) fn bytes_below(&self, bound: Offset, extent: Extent) -> Result<u64> {
-        let edge = |lost: &Corruption| match lost.offsets.start < bound {
-            true => lost.bytes.end,
-            false => lost.bytes.start,
+        let edge = |lost: &Corruption| {
+            if lost.offsets.start < bound {
+                lost.bytes.end
+            } else {
+                lost.bytes.start
+            }
         };
         Ok(self.search(bound, extent, edge)?.unwrap_or(extent.bytes))
     }

@@ -116,18 +116,7 @@ pub(super) fn settle(
         dir,
         files.iter().filter(|f| f.state == FileState::Deleted),
     )?;
-    // The empty segment has only made the swap cover deleted segments. Without it, the log starts after them.
-    if let Some(&marker) = files.iter().find(|f| **f == start_marker(f.offset)) {
-        let empty = SegmentFile {
-            kind: SegmentFileKind::Log,
-            ..marker
-        };
-        let is_empty = files.contains(&empty) && fs.stat(&dir.join(empty.name()))?.len == 0;
-        for file in is_empty.then_some(empty).into_iter().chain([marker]) {
-            changed |= remove_all(fs, dir, [&file])?;
-            files.retain(|f| *f != file);
-        }
-    }
+    changed |= apply_start_marker(fs, dir, &mut files)?;
     let mut previous = None;
     for swap in files.iter().filter(|f| f.state == FileState::Swap) {
         changed = true;
@@ -147,6 +136,28 @@ pub(super) fn settle(
         fs.sync_dir(dir)?;
     }
     Ok(changed)
+}
+
+/// Removes a [`start_marker`] and its empty segment, which has only made the swap cover deleted segments. The log then
+/// starts after them. Returns whether there was one.
+fn apply_start_marker(
+    fs: &dyn FileSystem,
+    dir: &Path,
+    files: &mut Vec<SegmentFile>,
+) -> Result<bool> {
+    let Some(&marker) = files.iter().find(|f| **f == start_marker(f.offset)) else {
+        return Ok(false);
+    };
+    let empty = SegmentFile {
+        kind: SegmentFileKind::Log,
+        ..marker
+    };
+    let is_empty = files.contains(&empty) && fs.stat(&dir.join(empty.name()))?.len == 0;
+    for file in is_empty.then_some(empty).into_iter().chain([marker]) {
+        remove_all(fs, dir, [&file])?;
+        files.retain(|f| *f != file);
+    }
+    Ok(true)
 }
 
 /// The files that a replacement had already put out of use, if its new segments turn out to be no good: those from the first

@@ -274,12 +274,10 @@ impl WriterGuard<'_> {
             let text = format!("{error}; the records may be stored, because {cause}");
             self.mark_broken(cause);
             // Only this kind tells the caller that the outcome is unknown.
-            return Err(
-                match may_be_stored && error.kind() != ErrorKind::KafkaStorage {
-                    true => self.local.error(ErrorKind::KafkaStorage, text),
-                    false => error,
-                },
-            );
+            if may_be_stored && error.kind() != ErrorKind::KafkaStorage {
+                return Err(self.local.error(ErrorKind::KafkaStorage, text));
+            }
+            return Err(error);
         }
         let end = stamped.last_offset().next();
         state.active.commit(stamped.headers);
