@@ -246,9 +246,9 @@ impl WriterGuard<'_> {
             .file()
             .ready()
             .map_err(|e| self.local.record_error(e))?;
-        let stored = state
-            .active
-            .store(stamped.bytes)
+        let written = state.active.store(stamped.bytes);
+        let may_have_whole_batch = written.is_ok() || stamped.headers.len() > 1;
+        let stored = written
             .and_then(|()| {
                 aborted
                     .iter()
@@ -257,7 +257,7 @@ impl WriterGuard<'_> {
             .and_then(|()| state.store_epochs_of(stamped.headers));
         if let Err(error) = stored {
             let truncated = state.active.cut_back();
-            let may_be_stored = truncated.is_err();
+            let may_be_stored = truncated.is_err() && may_have_whole_batch;
             let rolled_back = truncated.and_then(|()| {
                 // Even if the index fails next: without a sync, power loss could restore the batches.
                 state.sync.append_rolled_back();
