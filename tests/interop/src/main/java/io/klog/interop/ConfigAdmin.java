@@ -98,7 +98,9 @@ final class ConfigAdmin {
                 AclOperation operation = AclOperation.fromString(arguments.text("OPERATION"));
                 var acl = new AclBinding(pattern, new AccessControlEntry(user, "*", operation, AclPermissionType.ALLOW));
                 admin.createAcls(List.of(acl)).all().get();
-                while (admin.describeAcls(acl.toFilter()).values().get().isEmpty()) Thread.onSpinWait();
+                while (admin.describeAcls(acl.toFilter()).values().get().isEmpty()) {
+                    Thread.onSpinWait();
+                }
             }
         }
         return "";
