@@ -40,6 +40,8 @@ pub(crate) struct BatchReader<'s> {
     next_entry: Option<OffsetEntry>,
     /// The position of a batch that overlaps its predecessor, if either of them could be the wrong one.
     disputed: Option<u64>,
+    /// The position of the batch after the last corrupt range, which explains the offset gap before it.
+    resumed: Option<u64>,
     resync: Option<Box<Resync>>,
 }
 
@@ -55,6 +57,7 @@ impl<'s> BatchReader<'s> {
             indexed: None,
             next_entry: None,
             disputed: None,
+            resumed: None,
             resync: None,
         }
     }
@@ -113,7 +116,8 @@ impl<'s> BatchReader<'s> {
             return Ok(Step::End);
         }
         let position = self.scan.position();
-        Ok(match self.examine(position, false)? {
+        let is_in_doubt = self.resumed == Some(position);
+        Ok(match self.examine(position, is_in_doubt)? {
             Ok(scanned) => {
                 self.scan.move_to(scanned.end());
                 self.room.start = scanned.header.last_offset.next();
@@ -303,9 +307,8 @@ impl<'s> BatchReader<'s> {
             }
             if let Ok(next) = self.examine(at, true)? {
                 let base = self.scan.base_offset_of(&next);
-                // The corrupt range explains the gap, so the next step must not judge it again.
-                self.room.start = from.max(base.unwrap_or(next.header.base_offset));
-                break Some(self.room.start);
+                self.resumed = Some(at);
+                break Some(base.unwrap_or(next.header.base_offset));
             }
         };
         let has_intact_bytes = resync.take_passed_intact();
