@@ -8,7 +8,8 @@ use crate::error::Result;
 use crate::format::marker;
 use crate::format::names::SegmentFileKind;
 use crate::format::time_index::{ENTRY_BYTES, TimeEntry};
-use crate::io::{FileSystem, OpenMode, exists};
+use crate::format::writer_history::{self, WriterHistory};
+use crate::io::{FileSystem, OpenMode, SMALL_FILE_BYTES_MAX, exists, read_parsed};
 use crate::types::Offset;
 
 /// Returns the recovery point if a batch of the last segment provably ended there, otherwise [`Offset::NONE`].
@@ -33,7 +34,10 @@ pub(crate) fn proven_end(
         OpenMode::Read,
     ) {
         Ok(index) => {
-            index.read_at(&mut stored, index.len()?.saturating_sub(ENTRY_BYTES as u64))?;
+            // A full disk or a crash may have left part of an entry.
+            if let Some(last) = (index.len()? / ENTRY_BYTES as u64).checked_sub(1) {
+                index.read_at(&mut stored, last * ENTRY_BYTES as u64)?;
+            }
         }
         Err(e) if e.is_not_found() => {}
         Err(e) => return Err(e),
@@ -41,11 +45,18 @@ pub(crate) fn proven_end(
     let entry = TimeEntry::decode(&stored, 0, offsets.start);
     let is_proven =
         entry.is_some_and(|entry| entry.timestamp.0 > 0 && entry.offset.next() == recovery_point);
-    Ok(if is_proven {
+    Ok(if is_proven && !ends_gap(fs, dir, recovery_point)? {
         recovery_point
     } else {
         Offset::NONE
     })
+}
+
+/// Whether the writer history has a gap up to `offset`. It outweighs the time index, which has no checksum.
+fn ends_gap(fs: &dyn FileSystem, dir: &Path, offset: Offset) -> Result<bool> {
+    let path = dir.join(writer_history::FILE);
+    let found = read_parsed(fs, &path, SMALL_FILE_BYTES_MAX, WriterHistory::parse)?;
+    Ok(matches!(found, Some(Ok(history)) if history.may_have_gap_until(offset)))
 }
 
 impl Segment {

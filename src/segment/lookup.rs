@@ -143,7 +143,14 @@ impl Segment {
     /// offset, which nobody asks for here, would cost reading all of it.
     /// For an offset in a corrupt range, the start of that range.
     pub fn position_of(self: &Arc<Self>, target: Offset, end: u64) -> Result<Option<u64>> {
-        self.search(target, Extent::unlimited(end), |lost| lost.bytes.start)
+        // The range of a corrupt batch includes an offset gap after it.
+        let edge = |lost: &Corruption| match lost.header {
+            Some(header) if check::is_dense(&header, &(lost.offsets.start..target)) => {
+                lost.bytes.end
+            }
+            _ => lost.bytes.start,
+        };
+        self.search(target, Extent::unlimited(end), edge)
     }
 
     /// How many bytes a reader that stops at the offset `bound` may look at. They include a corrupt range that starts below
