@@ -10,6 +10,14 @@ fn corruption_fails_the_copy_and_the_other_logs_are_copied() {
 }
 
 #[test]
+fn corruption_below_the_log_start_offset_does_not_empty_a_crashed_log() {
+    run("fill s 1 100; klog delete-records s t-0 --before 50 --apply
+        rm s/.kafka_cleanshutdown; spoil s/t-0/$first.log 100
+        fails klog copy s b; said incomplete
+        [ $(records s t-0 --skip-corrupt) = 50 ]");
+}
+
+#[test]
 fn a_corrupt_or_repaired_source_leaves_the_backup_whole() {
     for flag in ["", "--salvage"] {
         run(&format!(

@@ -41,7 +41,8 @@ impl Loader<'_> {
         let has_intact = !lost.is_tail || was_synced && later.any(|s| s.size_bytes() > 0);
         // After a truncation inside a batch, the offsets below the recovery point may have no bytes.
         let first_lost = read_writer_history(&**self.fs, self.dir)?.skip_gap(lost.offsets.start);
-        let is_flushed = first_lost < self.options.recovery_point
+        // Deleting records raises the recovery point to the log start offset without a flush.
+        let is_flushed = first_lost.max(self.options.log_start) < self.options.recovery_point
             || (has_intact && self.options.shutdown == Shutdown::Clean);
         // Anything else is the torn write of a crash.
         let is_corruption = is_flushed || has_intact;
@@ -57,6 +58,7 @@ impl Loader<'_> {
             }
             _ => {}
         }
+        self.is_blocked |= is_flushed && matches!(self.rules.custody, Custody::ReadOnly);
         let removed = lost.bytes.start..segment.size_bytes();
         let mut text = format!("truncated {} bytes: {lost}", removed.end - removed.start);
         if matches!(self.rules.custody, Custody::Quarantine)

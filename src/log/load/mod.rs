@@ -34,7 +34,7 @@ use super::epoch_file::{EpochFile, EpochFileState};
 use super::marker_file;
 use super::producer_log::{ProducerLog, RebuildRange, Shutdown};
 use super::report::{FindingKind, LoadNotes};
-use super::segments::{SegmentList, create_segment, segment_options, with_limits};
+use super::segments::{SegmentList, preallocation, segment_options, with_limits};
 use crate::config::{LogConfig, OnCorruption};
 use crate::error::{ErrorKind, Result};
 use crate::format::names::{FileState, SegmentFile, SegmentFileKind};
@@ -214,6 +214,7 @@ fn load_once(source: Source<'_>, restart: &mut Option<Restart>) -> Result<Loaded
         outdated: BTreeSet::new(),
         retired: Vec::new(),
         had_segments: false,
+        is_blocked: false,
         recovered_below: Offset::ZERO,
         unsynced_from: Offset::MAX,
         rules: source.rules,
@@ -255,6 +256,8 @@ struct Loader<'a> {
     retired: Vec<Offset>,
     /// Whether any segment was found that holds what the checkpointed log start leaves.
     had_segments: bool,
+    /// Whether a read-only log ends at corrupt flushed data. Its refresh reports or passes that, also below the log start offset.
+    is_blocked: bool,
     /// See [`Loaded::recovered_below`].
     recovered_below: Offset,
     /// From this segment on, a gap before the next segment is a lost tail.
@@ -396,6 +399,7 @@ impl Loader<'_> {
             Shutdown::Clean => self.recover_bad_tail()?,
         };
         if let Some(last) = self.segments.last()
+            && !self.is_blocked
             && last.read_next_offset()? < self.options.log_start
         {
             self.notes.note(
@@ -431,7 +435,11 @@ impl Loader<'_> {
     }
 
     fn create_segment(&self, base: Offset) -> Result<SegmentWriter> {
-        let mut writer = create_segment(self.fs, self.dir, base, &self.options.config, self.now)?;
+        // Zeros below the stored recovery point would look like corrupt flushed data.
+        let bytes =
+            preallocation(&self.options.config).filter(|_| base >= self.options.recovery_point);
+        let options = self.segment_options();
+        let mut writer = Segment::create(self.fs, self.dir, base, options, bytes, self.now)?;
         // With its index files, as Kafka's first reader makes them.
         writer.finish_indexes()?;
         Ok(writer)
@@ -474,7 +482,7 @@ impl Loader<'_> {
             self.verify_all(end)?;
         }
         let first_base = segments.first().map_or(end, |s| s.base_offset());
-        let log_start = self.options.log_start.max(first_base);
+        let log_start = self.options.log_start.min(end).max(first_base);
         let recovery_point = match self.options.shutdown {
             Shutdown::Clean if self.had_segments => end,
             _ => self.options.recovery_point.min(end),

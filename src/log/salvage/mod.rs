@@ -66,12 +66,16 @@ impl Salvage {
         let mut segments = open_all(fs, &dir)?;
         let shadowed = check_layout(&segments)?;
         segments.retain(|segment| !shadowed.contains(&segment.base_offset()));
+        let epochs = EpochFile::open(fs, &dir)?.0.cache().clone();
         let mut walk = Walk {
             fs: &**fs,
             dir: &dir,
             segments: &segments,
-            epochs: EpochFile::open(fs, &dir)?.0.cache().clone(),
-            last_epoch: LeaderEpoch::NONE,
+            // The epochs of deleted records are forgotten, and a follower rejects a batch without one.
+            last_epoch: epochs
+                .earliest()
+                .map_or(LeaderEpoch(0), |first| first.epoch),
+            epochs,
             txns: TxnReplay::default(),
             txn_batches: HashMap::new(),
             plan: Self::default(),
