@@ -3,6 +3,9 @@
 use super::Cursor;
 use crate::error::{ErrorKind, Result};
 
+/// How often one call reads a read-only log that is loaded again during each failed read.
+const FAILED_READS_MAX: usize = 3;
+
 impl Cursor {
     /// Drops the read-ahead after the truncation counter has changed. If the cursor had passed removed records, moves it to
     /// the offset to resume at, and fails. The read-ahead of a deleted log is never returned.
@@ -42,6 +45,7 @@ impl Cursor {
     /// Fills the empty buffer with batches that continue the records returned so far. Returns whether there were any.
     #[inline]
     pub(super) fn fill(&mut self, max_records: usize) -> Result<bool> {
+        let mut failures = 0;
         loop {
             let from = self.next;
             let mut filled = match self.read_one_batch(max_records) {
@@ -60,6 +64,11 @@ impl Cursor {
             }
             self.next = from;
             self.handle_truncation()?;
+            // A failed read refreshes a read-only log, which may load it again every time.
+            failures += usize::from(filled.is_err() && self.log.refresher.is_some());
+            if failures == FAILED_READS_MAX {
+                return filled;
+            }
         }
     }
 

@@ -273,6 +273,7 @@ impl Truncation<'_> {
 
     /// Switches to a new load of a read-only log.
     pub(super) fn reload(&self, loaded: &Loaded) {
+        self.0.set_blocked(None);
         self.0.mirror_start(loaded.log_start);
         self.0.mirror_recovery_point(loaded.recovery_point);
         self.0.segments.store(Arc::new(loaded.segments.clone()));

@@ -2,17 +2,40 @@
 
 use std::sync::Arc;
 
-use super::Refresher;
+use super::{Refresher, Seen};
 use crate::config::OnCorruption;
 use crate::error::Result;
 use crate::format::batch::Batch;
+use crate::format::checkpoint;
 use crate::format::names::SegmentFileKind;
+use crate::io::{SMALL_FILE_BYTES_MAX, read_parsed};
+use crate::log::read_writer_history;
 use crate::log::replay::open_txns;
 use crate::log::salvage::{LostMarkers, end_marker, known_end};
 use crate::segment::{BatchReader, BatchScan, Consumer, Corruption, Segment, Step};
 use crate::types::Offset;
 
 impl Refresher {
+    /// The offset below which the owner has flushed records, for a tail that is invalid from the offset `from` on.
+    pub(super) fn flushed_below(&self, seen: &Seen, from: Offset) -> Result<Offset> {
+        let mut point = seen.stored.recovery_point;
+        if point <= from {
+            return Ok(point);
+        }
+        // A truncation may have lowered the recovery point since it was read, or left it after a gap.
+        let (fs, dir) = (self.local.fs(), self.local.dir());
+        let path = dir.with_file_name(checkpoint::RECOVERY_POINT_FILE);
+        if let Some(Ok(now)) = read_parsed(fs, &path, SMALL_FILE_BYTES_MAX, checkpoint::parse)? {
+            point = point.min(now.get(self.local.partition()).copied().unwrap_or(from));
+        }
+        let first_lost = read_writer_history(fs, &dir)?.skip_gap(from);
+        Ok(if first_lost.max(seen.stored.log_start) < point {
+            point
+        } else {
+            from
+        })
+    }
+
     /// Handles invalid bytes at the known end of the active segment. The owner has written the offsets below `written`.
     /// Returns whether the log continues after the bytes.
     pub(super) fn pass_corruption(

@@ -141,8 +141,8 @@ impl Refresher {
                 Step::Corrupt(lost) => {
                     let is_unsynced =
                         lost.is_tail && next_base.is_some() && self.may_lack_tail(base)?;
-                    let written = if is_unsynced {
-                        seen.stored.recovery_point
+                    let written = if is_unsynced || lost.is_tail && next_base.is_none() {
+                        self.flushed_below(seen, lost.offsets.start)?
                     } else {
                         written
                     };

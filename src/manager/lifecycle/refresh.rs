@@ -3,6 +3,7 @@
 //! No lock is taken and nothing is written: the file system of a read-only manager rejects every change. The repairs that
 //! loading a log would make are held in memory ([`Log::follow`]).
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -162,7 +163,17 @@ impl Lifecycle {
                 self.add_failed(log, Error::new(ErrorKind::DuplicateLog, what));
             }
         }
-        first
+        if found.is_empty() {
+            return first;
+        }
+        // A new partition may have newer settings than the known ones, which may even be those of a deleted topic.
+        let topics: BTreeSet<_> = found.iter().map(|log| &log.partition.topic).collect();
+        let mut logs = self.registry.logs();
+        logs.retain(|log| topics.contains(&log.partition().topic));
+        for log in &logs {
+            log.mark_properties_changed();
+        }
+        first.and(self.topics.reread_changed(&logs))
     }
 
     /// Expires the producers of a read-only manager, which has no background thread. Expiry depends on the wall clock, so it
