@@ -190,6 +190,10 @@ pub trait File: Send + Sync + Debug {
     fn ready(&self) -> Result<()> {
         Ok(())
     }
+    /// As [`Self::ready`], and keeps the file open until the result is dropped.
+    fn keep_open(&self) -> Result<KeptOpen> {
+        self.ready().map(|()| None)
+    }
     /// Gives back what can be taken again by the next use: nobody is known to want the file soon.
     fn rest(&self) {}
     /// Whether the file has lost its last name. False if that is unknown.
@@ -403,6 +407,9 @@ pub fn replace_file(fs: &dyn FileSystem, path: &Path, content: &[u8]) -> Result<
         None => Ok(()),
     }
 }
+
+/// Keeps the descriptor of a file from being closed; see [`File::keep_open`].
+pub type KeptOpen = Option<Arc<dyn Send + Sync>>;
 
 /// As [`replace_file`] without the sync of its directory: after a power cut the file is the old or the new one, and whole.
 pub fn replace_file_unnamed(fs: &dyn FileSystem, path: &Path, content: &[u8]) -> Result<()> {

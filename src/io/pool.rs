@@ -158,8 +158,12 @@ impl PooledFs {
             return Ok(());
         };
         let mut slots = found.iter().filter_map(Weak::upgrade);
-        let pinned = slots.try_for_each(|slot| self.pool.pin(&slot, &*self.inner));
-        if pinned.as_ref().is_err_and(|e| !e.is_not_found()) {
+        let pinned = slots.try_for_each(|slot| match self.pool.pin(&slot, &*self.inner) {
+            // Another thread may be trying to open a file that does not exist.
+            Err(e) if e.is_not_found() => Ok(()),
+            pinned => pinned,
+        });
+        if pinned.is_err() {
             // The name stays, and who tries again has to find them.
             self.pool.state.lock().put(path.to_path_buf(), found);
         }
@@ -446,6 +450,10 @@ impl Drop for PooledFile {
 }
 
 impl File for PooledFile {
+    fn keep_open(&self) -> Result<crate::io::KeptOpen> {
+        Ok(Some(self.handle()?))
+    }
+
     fn ready(&self) -> Result<()> {
         self.with_handle(|_| Ok(()))
     }

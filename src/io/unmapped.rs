@@ -72,6 +72,10 @@ impl File for UnmappedFile {
         self.0.is_pinned_behind(len)
     }
 
+    fn keep_open(&self) -> Result<crate::io::KeptOpen> {
+        self.0.keep_open()
+    }
+
     fn ready(&self) -> Result<()> {
         self.0.ready()
     }

@@ -187,6 +187,10 @@ impl File for WatchedFile {
         self.base.is_pinned_behind(len)
     }
 
+    fn keep_open(&self) -> Result<crate::io::KeptOpen> {
+        self.base.keep_open()
+    }
+
     fn ready(&self) -> Result<()> {
         self.base.ready()
     }

@@ -242,10 +242,14 @@ impl WriterGuard<'_> {
         } else {
             segment.aborted_txns()?.len()
         };
-        segment
-            .file()
-            .ready()
-            .map_err(|e| self.local.record_error(e))?;
+        let has_epochs = state.has_epochs_of(stamped.headers);
+        // Opening another file must not take the descriptor that a rollback needs.
+        let opened = if has_epochs && aborted.is_empty() {
+            segment.file().ready().map(|()| None)
+        } else {
+            segment.file().keep_open()
+        };
+        let _open = opened.map_err(|e| self.local.record_error(e))?;
         let written = state.active.store(stamped.bytes);
         let may_have_whole_batch = written.is_ok() || stamped.headers.len() > 1;
         let stored = written
@@ -254,7 +258,13 @@ impl WriterGuard<'_> {
                     .iter()
                     .try_for_each(|txn| state.active.segment().append_aborted(txn))
             })
-            .and_then(|()| state.store_epochs_of(stamped.headers));
+            .and_then(|()| {
+                if has_epochs {
+                    Ok(())
+                } else {
+                    state.store_epochs_of(stamped.headers)
+                }
+            });
         if let Err(error) = stored {
             let truncated = state.active.cut_back();
             let may_be_stored = truncated.is_err() && may_have_whole_batch;

@@ -7,15 +7,18 @@ use crate::state::epochs::EpochCache;
 use crate::types::Offset;
 
 impl State {
-    /// Stores the new leader epochs of an append (log.md 3.4 (7)). A batch of an old format clears the epochs. The file is also
-    /// rewritten if a failed append may have changed it.
-    pub(super) fn store_epochs_of(&mut self, headers: &[BatchHeader]) -> Result<()> {
+    /// Whether the stored leader epochs already cover an append.
+    #[inline]
+    pub(super) fn has_epochs_of(&self, headers: &[BatchHeader]) -> bool {
         let is_known = |header: &BatchHeader| {
             header.is_v2() && self.epochs.cache().latest() == Some(header.leader_epoch)
         };
-        if self.epochs.is_stored() && headers.iter().all(is_known) {
-            return Ok(());
-        }
+        self.epochs.is_stored() && headers.iter().all(is_known)
+    }
+
+    /// Stores the new leader epochs of an append (log.md 3.4 (7)). A batch of an old format clears the epochs. The file is also
+    /// rewritten if a failed append may have changed it.
+    pub(super) fn store_epochs_of(&mut self, headers: &[BatchHeader]) -> Result<()> {
         let mut next = self.epochs.cache().clone();
         let mut is_changed = !self.epochs.is_stored();
         for header in headers {
