@@ -188,6 +188,10 @@ impl Prefix {
             _ => head = &self.parts,
         }
         let (first, last) = (self.parts.first().map(base), self.parts.last().map(base));
+        let is_same = |part: &Part| {
+            has_twin_of(part, part.read.valid_bytes)
+                && part.read.same_bytes == part.read.valid_bytes
+        };
         let mut changed = Vec::new();
         for gone in held.iter().map(|segment| segment.base_offset()) {
             if self.part(gone).is_some() {
@@ -198,15 +202,11 @@ impl Prefix {
             } else {
                 layout.obsolete.push(gone);
                 // Retention can be followed segment by segment.
-                if Some(gone) > first || first.is_some_and(|first| twin(held, first).is_none()) {
+                if Some(gone) > first || head.first().is_some_and(|part| !is_same(part)) {
                     changed.push(gone);
                 }
             }
         }
-        let is_same = |part: &Part| {
-            has_twin_of(part, part.read.valid_bytes)
-                && part.read.same_bytes == part.read.valid_bytes
-        };
         changed.extend(head.iter().filter(|part| !is_same(part)).map(base));
         if let (Some(&low), Some(&high)) = (changed.iter().min(), changed.iter().max()) {
             let swapped = head

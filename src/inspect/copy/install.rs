@@ -43,18 +43,20 @@ impl Target {
         let recovery_point = self
             .checkpoints
             .recover_from(partition, layout.intact_below)?;
+        if !staged.is_new {
+            settle_swaps(fs, dir)?;
+        }
         if staged.overwrites {
             self.mark_incomplete([(name.clone(), staged.source)])?;
             remove_foreign(fs, staged)?;
         }
-        if !staged.is_new {
-            settle_swaps(fs, dir)?;
-        }
         store_identity(fs, staged)?;
         // Records that the source has deleted must not show, but the copy must not be empty until the new ones do.
-        let is_start_early =
-            staged.is_new || staged.overwrites || staged.copied.start < layout.shared_below;
+        // An entry is removed only after the segments whose records it hides.
         let start = staged.copied.start;
+        let is_start_early = staged.is_new
+            || staged.overwrites
+            || staged.log_start.is_some() && start < layout.shared_below;
         let store_start = |target: &mut Self| {
             let starts = &mut target.checkpoints.starts;
             starts.set(
@@ -260,6 +262,9 @@ fn change_segments(fs: &dyn FileSystem, staged: &Staged) -> Result<()> {
     let mut swapped = [&layout.swapped[..], &layout.bounds].concat();
     swapped.sort();
     if let Some((lowest, others)) = swapped.split_first() {
+        // The new segments may lack the tombstones of these deleted records.
+        let mut deleted = layout.obsolete.iter().take_while(|base| *base < lowest);
+        deleted.try_for_each(remove)?;
         // A load drops the set while its lowest file is `.cleaned`.
         rename(*lowest, FileState::Cleaned)?;
         fs.sync_dir(dir)?;
@@ -298,7 +303,8 @@ fn extend(fs: &dyn FileSystem, dir: &Path, base: Offset) -> Result<()> {
         fs.open(&log, OpenMode::ReadWrite)?,
     );
     let len = segment.len()?;
-    append_range(&*tail, 0..tail.len()?, &*segment).inspect_err(|_| drop(segment.set_len(len)))?;
+    let undo = || segment.set_len(len).and_then(|()| segment.sync());
+    append_range(&*tail, 0..tail.len()?, &*segment).inspect_err(|_| drop(undo()))?;
     drop(tail);
     // The indexes may need its space.
     fs.remove_file(&path)
