@@ -324,6 +324,8 @@ impl Checks {
             } else if first > walk.expected && first > walk.cleaned_upto {
                 self.gaps += 1;
                 self.first_gap.get_or_insert((at, walk.expected, first));
+                // A compaction may have stopped before it wrote its checkpoint.
+                walk.txns.known_from = walk.txns.known_from.max(first);
             }
         }
         let is_far = header.last_offset.relative_to(base).is_none();
