@@ -131,7 +131,11 @@ impl Compaction {
             self.repair_checkpoint(log, &examined, options, Store::Buffered)?;
             Ok((work, examined))
         };
-        let examined = self.cleaning.begin(partition)?.map(examine).transpose();
+        let work = self
+            .cleaning
+            .begin(partition)?
+            .filter(|_| !log.is_deleted());
+        let examined = work.map(examine).transpose();
         examined.inspect_err(|e| self.cleaning.record_failure(partition, e))
     }
 }

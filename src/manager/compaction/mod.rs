@@ -217,6 +217,7 @@ impl Compaction {
         let Some(_work) = self.cleaning.begin(partition)? else {
             return Err(self.cleaning.not_free(partition));
         };
+        log.check_open()?;
         eraser.erase().map_err(|e| dir.record_error(e))
     }
 
@@ -249,6 +250,8 @@ impl Compaction {
     }
 
     fn examine(&self, log: &Log, checkpoint: Option<Offset>, active: Active) -> Result<Examined> {
+        // It may have been deleted before the cleaner took it, and another log may have its directory by now.
+        log.check_open()?;
         examine(log, checkpoint, active, self.context.clock().now())
     }
 
