@@ -4,13 +4,13 @@
 //!
 //! 1. Remove the files that only wait for `file.delete.delay.ms`.
 //! 2. Delete the expired segments. On a full disk this needs `klog.retention.on.roll` or a size limit.
-//! 3. Delete the oldest segment that all groups in `klog.retention.groups` have consumed.
+//! 3. Delete the oldest segment that all groups in `klog.retention.groups` have consumed, or else the copy of an interrupted move.
 //! 4. Compact a log that has doubled since its last turn.
 //! 5. Delete the oldest segment of a topic with `klog.on.full=delete`.
 //! 6. Compact any log that has changed since its last turn.
 //!
-//! Steps 3 to 6 need a limit. Steps 4 to 6 run only at `klog.dir.max.bytes`: on a full disk compaction has no space, and
-//! another process may take whatever is freed.
+//! Consumed segments are deleted only under a limit. Steps 4 to 6 run only at `klog.dir.max.bytes`: on a full disk compaction
+//! has no space, and another process may take whatever is freed.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -107,6 +107,7 @@ impl Reclaim {
         self.dirs.online().any(|dir| self.remove_waiting(dir))
             || self.remove_expired(&self.logs(spared, |dir| retains || has_limit(dir)))
             || self.remove_consumed(&self.logs(spared, has_limit))
+            || self.dirs.online().any(|dir| self.remove_future(dir))
     }
 
     fn at_dir_limit(
@@ -128,6 +129,7 @@ impl Reclaim {
         };
         self.remove_expired(&logs)
             || self.remove_consumed(&logs)
+            || self.remove_future(dir)
             || self.compact(&logs, turns, has_doubled)
             || self.remove_unconsumed(dir, &logs, bytes)
             || self.compact(&logs, turns, |_, _| true)
@@ -147,6 +149,26 @@ impl Reclaim {
 
     fn remove_consumed(&self, logs: &[Arc<Log>]) -> bool {
         by_age(logs.iter()).any(|log| self.deleting(log, || remove_consumed(log)))
+    }
+
+    /// Deletes a future log whose move is not running, and whose original is healthy. Another move starts from the beginning.
+    fn remove_future(&self, dir: &LogDir) -> bool {
+        let futures = self.registry.futures();
+        futures
+            .iter()
+            .filter(|future| dir.holds(future))
+            .any(|future| {
+                let partition = future.partition();
+                let Ok(_no_move) = self.registry.begin_move(partition) else {
+                    return false;
+                };
+                let _no_change = self.topics.block_changes();
+                let _no_swap = self.registry.block_swaps();
+                let is_online = |log: Arc<Log>| self.dirs.of(&log).is_some_and(LogDir::is_online);
+                self.registry.log(partition).is_ok_and(is_online)
+                    && (self.registry.future(partition))
+                        .is_some_and(|now| self.dirs.delete_future(&now).is_ok())
+            })
     }
 
     /// Deletes nothing if the append would not fit even without all records of these topics.

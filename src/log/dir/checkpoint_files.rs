@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use parking_lot::Mutex;
 
 use super::DirHealth;
-use crate::error::Result;
+use crate::error::{ErrorKind, Result};
 use crate::io::{FileSystem, read_file, replace_file};
 
 /// When a checkpoint file is written.
@@ -19,7 +19,8 @@ pub(crate) enum Urgency {
     Now,
     /// Now, unless the file already has this content.
     IfChanged,
-    /// Now or, on a full disk, before the next change of a log in the directory.
+    /// Now or, without space or descriptors, before the next change of a log in the directory. A lack of descriptors is also
+    /// an error.
     BeforeAppend,
 }
 
@@ -54,10 +55,13 @@ impl DirHealth {
             }
         }
         match self.replace(fs, &mut state, name, &content) {
-            Err(e) if e.is_no_space() && urgency == Urgency::BeforeAppend => {
+            Err(e)
+                if (e.is_no_space() || e.kind() == ErrorKind::NoFiles)
+                    && urgency == Urgency::BeforeAppend =>
+            {
                 state.postponed.insert(name, content);
                 self.checkpoints.has_postponed.store(true, Ordering::SeqCst);
-                Ok(())
+                if e.is_no_space() { Ok(()) } else { Err(e) }
             }
             outcome => outcome,
         }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use super::{Dirs, LogDir};
 use crate::config::Resolved;
-use crate::error::Result;
+use crate::error::{ErrorKind, Result};
 use crate::format::checkpoint::{
     self, HIGH_WATERMARK_FILE, LOG_START_FILE, Offsets, RECOVERY_POINT_FILE,
 };
@@ -201,7 +201,10 @@ impl Dirs {
         let write = |limits: &[(&Arc<Log>, Limit)]| {
             let mut offsets = Checkpoints::default();
             self.add_futures(dir, &mut offsets);
-            for other in logs.iter().filter(|other| dir.holds(other)) {
+            for other in logs
+                .iter()
+                .filter(|other| dir.holds(other) && !other.is_deleted())
+            {
                 offsets.add(other, Limit::None);
             }
             for (log, limit) in limits {
@@ -249,14 +252,21 @@ impl Dirs {
         let mut files: Vec<_> = kept.zip(offsets.0).collect();
         // A file that can wait must not take the last free block.
         files.sort_by_key(|((name, _), _)| urgency(name) == Urgency::BeforeAppend);
+        let mut outcome = Ok(());
         for ((name, kept), offsets) in files {
             let mut all = kept.clone();
             all.retain(|partition, _| failed.contains(partition));
             all.extend(offsets);
             let (content, urgency) = (checkpoint::write(&all), urgency(name));
-            dir.health.write_checkpoint(fs, name, content, urgency)?;
+            match dir.health.write_checkpoint(fs, name, content, urgency) {
+                // The other files must be postponed too.
+                Err(e) if e.kind() == ErrorKind::NoFiles && urgency == Urgency::BeforeAppend => {
+                    outcome = outcome.and(Err(e));
+                }
+                written => written?,
+            }
         }
-        Ok(())
+        outcome
     }
 }
 

@@ -44,6 +44,10 @@ impl Deletions {
         });
     }
 
+    pub(super) fn cancel(&self, path: &Path) {
+        self.0.lock().retain(|deletion| deletion.path != path);
+    }
+
     /// Marks all that are scheduled so far as found at startup.
     pub(super) fn inherited(mut self) -> Self {
         for deletion in self.0.get_mut() {

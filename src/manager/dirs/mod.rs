@@ -5,6 +5,7 @@ mod checkpoints;
 mod cleaner_offsets;
 mod deletions;
 mod foreign_checkpoint;
+mod futures;
 mod meta;
 mod move_intent;
 mod open;

@@ -2,13 +2,15 @@
 //!
 //! For a moment both log directories have the partition. Before that, while the copy is complete and appends wait, the old one
 //! gets a `-delete` directory, which Kafka removes too, with the new path in it. A startup that finds the note and both copies
-//! keeps the new one. Otherwise it removes the note before any append can make it wrong.
+//! keeps the new one. Otherwise it removes the note before any append can make it wrong. While the new directory is
+//! offline, the note stays and the log is not served.
 
 use std::ffi::OsStr;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::path::{Path, PathBuf};
+use std::sync::Weak;
 
-use super::{delete_path, remove_tree};
+use super::{Deletions, LogDir, delete_path, remove_tree};
 use crate::error::Result;
 use crate::format::names::{DirKind, classify_dir};
 use crate::io::{EntryKind, FileSystem, OpenMode, SMALL_FILE_BYTES_MAX, read_parsed};
@@ -94,7 +96,7 @@ impl MoveIntent {
         })
     }
 
-    /// Marks the old directory to be deleted, durably. Its new name.
+    /// Marks the old directory for deletion, and returns its new name. The caller syncs that before it clears the note.
     pub(crate) fn put_away(
         &self,
         fs: &dyn FileSystem,
@@ -103,8 +105,17 @@ impl MoveIntent {
         let dir = self.from.parent().unwrap_or(&self.from);
         let removed = delete_path(dir, partition)?;
         fs.rename(&self.from, &removed)?;
-        fs.sync_dir(dir)?;
         Ok(removed)
+    }
+
+    /// Leaves the note for the next startup, although its directory is marked for deletion.
+    pub(crate) fn keep(&self, deletions: &Deletions) {
+        deletions.cancel(&self.note);
+    }
+
+    /// Leaves the note to the removal of deleted directories.
+    pub(crate) fn clear_later(&self, dir: &LogDir, deletions: &Deletions) {
+        deletions.schedule(dir, self.note.clone(), Weak::new());
     }
 
     /// Takes the note away, durably.

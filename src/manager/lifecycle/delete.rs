@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::Lifecycle;
-use crate::error::Result;
+use crate::error::{ErrorKind, Result};
 use crate::format::names::SegmentFileKind;
 use crate::io::remove_file_if_exists;
 use crate::log::{EventKind, Log, Urgency};
@@ -43,7 +43,7 @@ impl Lifecycle {
             self.cleaning.clear_uncleanable(partition);
             dir.emit(EventKind::LogDeleted, partition);
             let future = self.registry.future(partition);
-            future.map_or(Ok(()), |future| self.delete_future(&future))
+            future.map_or(Ok(()), |future| self.dirs.delete_future(&future))
         });
         if !dir.is_online() || !logs.iter().any(|log| log.is_deleted()) {
             return deleted;
@@ -52,6 +52,10 @@ impl Lifecycle {
             Err(e) if e.is_no_space() => {
                 self.dirs.remove_waiting_files(dir);
                 self.dirs.checkpoint(dir, Urgency::BeforeAppend)
+            }
+            // A new log of this name must not inherit the entries.
+            Err(e) if e.kind() == ErrorKind::NoFiles => {
+                self.dirs.checkpoint(dir, Urgency::BeforeAppend).and(Err(e))
             }
             outcome => outcome,
         });

@@ -17,9 +17,8 @@ use crate::log::{
     EventKind, LoadOptions, Log, LogPlace, PropertiesFile, Shutdown, Stored, Urgency,
     copy_quarantine, copy_writer_history,
 };
-use crate::manager::dirs::{LogDir, MoveIntent, delete_path, load_options, remove_tree};
+use crate::manager::dirs::{LogDir, MoveIntent, load_options};
 use crate::manager::{HighWatermarks, Role};
-use crate::types::TopicPartition;
 
 impl Lifecycle {
     pub(crate) fn move_log(
@@ -53,7 +52,7 @@ impl Lifecycle {
             let _no_swap = self.registry.block_swaps();
             if self.registry.future(partition).is_some() {
                 // The future log may be what fills the disk. If this fails, the next startup finds it.
-                let _ = self.delete_future(&future);
+                let _ = self.dirs.delete_future(&future);
             }
         }
         moved.map_err(|e| {
@@ -72,13 +71,13 @@ impl Lifecycle {
         for failed in self.registry.failed(partition, Role::Future) {
             if let Some(dir) = self.dirs.parent_of(&failed.dir) {
                 dir.health().check()?;
-                self.remove_copy(dir, partition, &failed.dir)?;
+                self.dirs.remove_copy(dir, partition, &failed.dir)?;
             }
             self.registry.remove_failed_if(|log| log.dir == failed.dir);
         }
         match self.registry.future(partition) {
             Some(future) if to.holds(&future) && !to.holds(log) => return Ok(Some(future)),
-            Some(future) => self.delete_future(&future)?,
+            Some(future) => self.dirs.delete_future(&future)?,
             None => {}
         }
         if to.holds(log) {
@@ -112,7 +111,7 @@ impl Lifecycle {
         self.registry.add_future(&future);
         // The entries of an older log of this name must not apply to the copy.
         if let Err(e) = self.dirs.checkpoint(to, Urgency::Now) {
-            let _ = self.delete_future(&future);
+            let _ = self.dirs.delete_future(&future);
             return Err(e);
         }
         Ok(future)
@@ -147,6 +146,7 @@ impl Lifecycle {
         let intent = MoveIntent::new(partition, &log.dir(), &to.partition_path(partition))?;
         let failed = |e| from.record_error(e);
         let noted = self.context.essential(|| intent.write(fs));
+        let mut undone = Ok(());
         let moved = noted.map_err(failed).and_then(|()| {
             let before = future.dir();
             to.rename(&before, &intent.to)
@@ -155,15 +155,18 @@ impl Lifecycle {
                 .map(|copy| frozen.go_on_from(copy))
                 .map_err(|e| {
                     // The copy becomes a future log again, if possible.
-                    let _ = to.rename(&intent.to, &before);
+                    undone = match to.rename(&intent.to, &before) {
+                        Err(e) if !e.is_not_found() => Err(to.record_error(e)),
+                        _ => Ok(()),
+                    };
                     to.record_error(e)
                 })
         });
         if let Err(e) = moved {
-            if let Err(uncleared) = intent.clear(fs) {
+            // While both directories may have the partition, the next startup needs the intent.
+            if let Err(uncleared) = undone.and_then(|()| intent.clear(fs).map_err(failed)) {
                 // The intent is true only while nothing is appended to the old directory.
-                frozen.refuse_appends(uncleared.clone());
-                let _ = failed(uncleared);
+                frozen.refuse_appends(uncleared);
             }
             return Err(e);
         }
@@ -181,19 +184,29 @@ impl Lifecycle {
     fn leave(&self, from: &LogDir, log: &Log, intent: &MoveIntent, removed: &Path) -> Result<()> {
         let (fs, partition) = (self.context.fs(), log.partition());
         let failed = |e| from.record_error(e);
-        // A crash between these two steps loses the first dirty offset, and the log is cleaned from its start.
-        if let Some(offset) = self.dirs.take_cleaner_offset(from, partition)? {
-            self.dirs.store_cleaner_offset(log, offset)?;
+        // The log has moved, so each step runs even if an earlier one fails.
+        let deletions = self.dirs.deletions();
+        from.health().name_removed();
+        deletions.schedule(from, removed.to_owned(), Weak::new());
+        let cleared = (from.health().sync_removed_names(fs))
+            .and_then(|()| intent.clear(fs))
+            .map_err(failed)
+            .inspect_err(|_| intent.clear_later(from, deletions));
+        if !from.is_online() {
+            return cleared;
         }
-        // The log has moved even if the remaining steps fail. The next startup completes them.
-        self.dirs
-            .deletions()
-            .schedule(from, removed.to_owned(), Weak::new());
-        intent.clear(fs).map_err(failed)?;
         if from.health().is_full() {
             self.dirs.remove_waiting_files(from);
         }
-        self.dirs.checkpoint(from, Urgency::Now)
+        let stored = self.dirs.checkpoint(from, Urgency::BeforeAppend);
+        // A crash between these two steps loses the first dirty offset, and the log is cleaned from its start.
+        let moved = self
+            .dirs
+            .take_cleaner_offset(from, partition)
+            .and_then(|offset| {
+                offset.map_or(Ok(()), |offset| self.dirs.store_cleaner_offset(log, offset))
+            });
+        cleared.and(stored).and(moved)
     }
 
     /// Loads a closed future log that was renamed to `path`.
@@ -216,45 +229,5 @@ impl Lifecycle {
         }
         let text = format!("the copy ends at {found} once it is loaded, and ended at {end} before");
         Err(Error::new(ErrorKind::CorruptState, text).in_file(&copy.dir()))
-    }
-
-    /// Deletes a future log. The caller blocks swaps.
-    pub(super) fn delete_future(&self, future: &Log) -> Result<()> {
-        let Some(dir) = self.dirs.of(future) else {
-            return Ok(());
-        };
-        let partition = future.partition();
-        dir.health().check()?;
-        let frozen = match future.freeze() {
-            Ok(frozen) => Some(frozen),
-            // A failed swap may have closed it.
-            Err(e) if e.kind() == ErrorKind::Closed => None,
-            // A failed move and the deletion of its log may both get here.
-            Err(_) if future.is_deleted() => return Ok(()),
-            Err(e) => return Err(e),
-        };
-        self.remove_copy(dir, partition, &future.dir())?;
-        if let Some(frozen) = frozen {
-            frozen.mark_deleted();
-        }
-        self.registry.remove_future(partition);
-        self.dirs.checkpoint(dir, Urgency::Now)
-    }
-
-    fn remove_copy(&self, dir: &LogDir, partition: &TopicPartition, path: &Path) -> Result<()> {
-        let removed = delete_path(dir.path(), partition)?;
-        let fs = self.context.fs();
-        fs.rename(path, &removed).map_err(|e| dir.record_error(e))?;
-        dir.health().name_removed();
-        let synced = match dir.health().sync_removed_names(fs) {
-            // The copy has lost its name, so the caller must forget it even if the sync has to wait.
-            Err(e) if e.kind() != ErrorKind::NoFiles => return Err(dir.record_error(e)),
-            synced => synced,
-        };
-        // It has no readers and may be what fills the disk, so it is removed at once.
-        if synced.and_then(|()| remove_tree(fs, &removed)).is_err() {
-            self.dirs.deletions().schedule(dir, removed, Weak::new());
-        }
-        Ok(())
     }
 }

@@ -60,6 +60,10 @@ impl Lifecycle {
             Error::new(ErrorKind::LogDirNotFound, text)
         })?;
         dir.health().check()?;
+        if failed.error.kind() == ErrorKind::DirOffline {
+            // It was moving to a directory that stays offline until the next startup.
+            return Err(failed.error.clone());
+        }
         let stored = dir.checkpoints().stored(partition);
         self.load(dir.place(partition, path), stored)
     }

@@ -64,7 +64,7 @@ pub(super) fn load(
     }
     ensure_any_online(&dirs)?;
     for (index, dir) in dirs.iter().enumerate().filter(|(_, dir)| dir.is_online()) {
-        if let Err(e) = plan.complete_moves(dir, &mut jobs, report) {
+        if let Err(e) = plan.complete_moves(dir, &dirs, &mut jobs, &registry, report) {
             jobs.retain(|job| job.dir != index);
             dir.fail(e, report);
         }

@@ -88,6 +88,42 @@ fn a_crash_at_any_moment_of_a_move_leaves_exactly_one_log() {
     assert!(moments_checked >= 500 && finished >= 60 && stayed >= 300);
 }
 
+/// A disk on which both directories hold the log, because the move failed at its last rename. Also returns the log's content.
+fn interrupted_between_the_renames() -> (Two, Content) {
+    let two = Two::new();
+    let manager = two.open();
+    let log = log_in(&manager, A);
+    fill(&log, 3);
+    log.flush().unwrap();
+    two.disk
+        .inject(Fault::once(OpKind::Rename, "/disk-a/t-0", libc::EIO));
+    move_to(&manager, &log, B).unwrap_err();
+    fill(&log, 2);
+    let killed = Two::on(two.disk.after_kill());
+    assert_eq!(killed.served().len(), 2);
+    (killed, content(&log))
+}
+
+#[test]
+fn a_move_to_an_offline_directory_stays_undecided() {
+    let (two, expected) = interrupted_between_the_renames();
+    two.disk.inject(Fault::once(OpKind::SyncDir, B, libc::EIO));
+    let manager = two.open();
+    for refused in [manager.log(&t0()), manager.retry_log(&t0())] {
+        assert_eq!(refused.unwrap_err().kind(), ErrorKind::DirOffline);
+    }
+    manager.close().unwrap_err();
+    assert_eq!(content(&two.open().log(&t0()).unwrap()), expected);
+    assert_eq!(two.served(), [Path::new(B).join("t-0")]);
+}
+
+#[test]
+fn the_original_is_served_without_the_lost_directory() {
+    let (two, _) = interrupted_between_the_renames();
+    let manager = two.try_open_in(&[A]).unwrap();
+    assert_eq!(manager.log(&t0()).unwrap().end_offset().0, 3);
+}
+
 fn trace_of_a_move() -> Vec<Op> {
     let two = Two::new();
     let manager = two.open();
