@@ -13,7 +13,7 @@ use super::machine::VOLUMES;
 use super::model::{Entry, IDEMPOTENT_PRODUCER, LogModel, Producer};
 use super::observe::Loss;
 use super::rules::{Checked, Rule};
-use super::script::{LOGS, Mode, Records, Via};
+use super::script::{Class, LOGS, Mode, Records, Via};
 use super::world::{Outcome, TOPICS, World, partition, topic_of};
 
 /// More than a record's share of a batch header and of a codec's frame.
@@ -235,6 +235,7 @@ impl World {
         let is_expected = |world: &Self, e: &klog::Error| {
             e.kind() == ErrorKind::RecordListTooLarge || world.explains_corruption(Some(log), e)
         };
+        let inner_count = self.running.inner_count;
         match self.owner_call(|_| append(&handle), is_expected)? {
             Outcome::Done(done) => {
                 let model = self.model(log);
@@ -256,11 +257,30 @@ impl World {
                 self.model(log).append(entries);
                 Ok(true)
             }
-            Outcome::Refused(_) => Ok(false),
+            Outcome::Refused(_) => {
+                if self.running.inner_count > inner_count {
+                    self.note_rollback(log, entries);
+                }
+                Ok(false)
+            }
             Outcome::Unknown => {
                 self.doubts[log].appended = entries.to_vec();
                 Ok(false)
             }
+        }
+    }
+
+    /// Another process may have read the batches of an append before its rollback, as a crash would have left them.
+    fn note_rollback(&mut self, log: usize, entries: &[Entry]) {
+        if self
+            .running
+            .ops
+            .iter()
+            .any(|op| op.class() == Class::Outside)
+        {
+            self.note_passing_state(log, |model| model.as_mut().unwrap().append(entries));
+            let end = self.model(log).stored_end();
+            self.note_removal(log, end);
         }
     }
 

@@ -11,7 +11,7 @@ use klog::{
 
 use super::appends::resend;
 use super::machine::{BACKUP, Process, VOLUMES, clear};
-use super::model::{LogModel, Seen, State};
+use super::model::{Ids, LogModel, Seen};
 use super::reads::{check_position, scan};
 use super::rules::{Checked, Rule};
 use super::script::{GROUPS, LOGS, Mode, Op};
@@ -33,6 +33,8 @@ pub(super) struct Backups {
     logs: [Option<LogModel>; LOGS],
     /// The states that each log has had during this step, if the step has a backup.
     versions: [Vec<Option<LogModel>>; LOGS],
+    /// The other states that a power cut may leave, because an update has failed before it synced its changes.
+    unsynced: [Vec<Option<LogModel>>; LOGS],
     runs: Vec<Run>,
     /// Whether the backup may hold records that the source has lost.
     may_conflict: bool,
@@ -190,16 +192,16 @@ impl World {
         Manager::open(options).or_else(|e| Rule::Backup.broken(format!("it does not open: {e:?}")))
     }
 
+    fn cuts_power(&self) -> bool {
+        let mut ops = self.running.ops.iter();
+        ops.any(|op| matches!(op, Op::PowerCut(_)))
+    }
+
     /// Checks the backup after a step that has updated it or cut the power.
     pub(super) fn check_backup(&mut self) -> Checked {
         let runs = std::mem::take(&mut self.backups.runs);
         let versions = std::mem::take(&mut self.backups.versions);
-        let cuts_power = self
-            .running
-            .ops
-            .iter()
-            .any(|op| matches!(op, Op::PowerCut(_)));
-        if runs.is_empty() && !(cuts_power && self.backups.has(None)) {
+        if runs.is_empty() && !(self.cuts_power() && self.backups.has(None)) {
             return Ok(());
         }
         let manager = self.open_backup(self.machine.disk.after_kill())?;
@@ -237,7 +239,10 @@ impl World {
         versions: &[Option<LogModel>],
         runs: &[Run],
     ) -> Checked {
-        let old = self.backups.logs[log].take();
+        let mut old = vec![self.backups.logs[log].take()];
+        if self.cuts_power() {
+            old.extend_from_slice(&self.backups.unsynced[log]);
+        }
         let is_in = |dir| {
             versions
                 .iter()
@@ -245,14 +250,26 @@ impl World {
         };
         let succeeded = runs.iter().filter(|run| run.findings.is_some());
         let is_updated = succeeded.clone().any(|run| is_in(run.dir));
+        let unsynced = &mut self.backups.unsynced[log];
+        if runs.iter().any(|run| run.findings.is_none()) {
+            unsynced.extend(
+                versions
+                    .iter()
+                    .filter(|v| v.is_some())
+                    .chain(&old[..1])
+                    .cloned(),
+            );
+        } else if is_updated {
+            unsynced.clear();
+        }
         let copy = match manager.log(&partition(log)) {
             Ok(copy) => copy,
-            Err(_) if old.is_none() && !is_updated => return Ok(()),
+            Err(_) if old.iter().any(Option::is_none) && !is_updated => return Ok(()),
             Err(e) => return Rule::Backup.broken(format!("it is missing: {e:?}")),
         };
         let newest_first = versions.iter().rev().flatten();
         let sources: Vec<_> = newest_first
-            .chain(old.iter().filter(|_| !is_updated))
+            .chain(old.iter().flatten().filter(|_| !is_updated))
             .collect();
         let (start, end) = (copy.start_offset().0, copy.end_offset().0);
         if sources
@@ -336,6 +353,9 @@ impl World {
                 OnConflict::Overwrite,
             )
         });
+        if only.is_none() {
+            self.machine.fit_reserve(dir);
+        }
         let is_incomplete = self.exists(dir, INCOMPLETE);
         let says_so = |e: &Error| is_incomplete && e.message().contains("incomplete copy");
         match restored {
@@ -361,6 +381,17 @@ impl World {
             let compacted = entries.filter(|entry| entry.removable_by.is_some());
             self.readers
                 .excuse(&compacted.map(|entry| entry.id).collect());
+            // It may also lack the marker for which a cursor has skipped them.
+            let entries = self.logs[log]
+                .iter()
+                .flat_map(|model| model.entries.values());
+            let aborted: Ids = entries.filter(|e| e.was_aborted).map(|e| e.id).collect();
+            for entry in self.backups.logs[log]
+                .iter_mut()
+                .flat_map(|model| model.entries.values_mut())
+            {
+                entry.was_aborted |= aborted.contains(&entry.id);
+            }
             self.forget(log);
             self.logs[log] = self.backups.logs[log].clone().map(|model| LogModel {
                 durable_below: Some(model.end),
@@ -425,7 +456,12 @@ impl World {
             ];
             for (name, other) in others {
                 let model = self.model(log).clone();
-                let checked = self.with_descriptors(|_| compare_logs(&own, other.as_ref(), &model));
+                let files = self.machine.disk.files_below(&own.dir());
+                let has_swap = files
+                    .iter()
+                    .any(|(path, _)| path.extension().is_some_and(|suffix| suffix == "swap"));
+                let checked =
+                    self.with_descriptors(|_| compare_logs(&own, other.as_ref(), &model, has_swap));
                 let what = format!("{name} of {}", partition(log));
                 self.tolerate(checked.map_err(|v| v.context(what)))?;
             }
@@ -434,7 +470,13 @@ impl World {
     }
 }
 
-fn compare_logs(own: &Arc<Log>, other: Option<&Arc<Log>>, model: &LogModel) -> Checked {
+/// After a compaction has failed halfway (`has_swap`), the owner reads the old segments and a load the new ones.
+fn compare_logs(
+    own: &Arc<Log>,
+    other: Option<&Arc<Log>>,
+    model: &LogModel,
+    has_swap: bool,
+) -> Checked {
     let Some(other) = other else {
         return Rule::Agreement.broken("it lacks the log");
     };
@@ -449,15 +491,19 @@ fn compare_logs(own: &Arc<Log>, other: Option<&Arc<Log>>, model: &LogModel) -> C
         ));
     }
     // An open transaction between the two start offsets holds back only one of the logs.
-    let mut between = model
-        .entries
-        .range(start.min(model.start)..start.max(model.start));
-    let is_held = between.any(|(_, entry)| entry.state == State::Open);
+    let is_held = model.has_open_between_starts(start);
     let isolations = [Isolation::LogEnd, Isolation::TxnCommitted];
     for isolation in isolations.into_iter().take(if is_held { 1 } else { 2 }) {
         let read = |log| {
             let mut records = scan(log, isolation)?.records;
             records.retain(|seen| seen.offset >= start.max(model.start));
+            let is_removable = |at| {
+                model
+                    .entries
+                    .get(&at)
+                    .is_some_and(|e| e.removable_by.is_some())
+            };
+            records.retain(|seen| !(has_swap && is_removable(seen.offset)));
             Ok(records)
         };
         let (expected, found) = (read(own)?, read(other)?);

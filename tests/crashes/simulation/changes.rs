@@ -187,6 +187,8 @@ impl World {
         call: impl FnOnce(&klog::Manager) -> klog::Result<T> + Send,
     ) -> Checked<bool> {
         self.note_removal(log, from);
+        // The segments are removed one by one.
+        self.note_passing_state(log, |model| model.as_mut().unwrap().allow_loss_from(from));
         // A group passes deleted records, which the model is about to forget but an older backup may hold.
         let start = self.model(log).start;
         let removed = self.model(log).entries.range(from.min(start)..start);
@@ -219,6 +221,7 @@ impl World {
             Outcome::Refused(_) | Outcome::Unknown => {
                 self.owner.must_reopen = true;
                 self.doubts[log].is_deleted = true;
+                self.note_passing_state(log, |model| *model = None);
                 self.note_removal(log, -1);
             }
         }

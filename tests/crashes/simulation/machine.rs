@@ -1,7 +1,7 @@
 //! The simulated disk with its volumes, and the processes that use it.
 
 use std::collections::BTreeSet;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 
@@ -18,6 +18,8 @@ pub(super) const BACKUP: usize = 2;
 pub(super) const SMALL_DISK_BYTES: u64 = 24_000;
 /// Small blocks scale the reserve and the headroom down to these disks.
 const BLOCK_BYTES: u64 = 128;
+/// The reserve under a limit and on a small disk. It holds the offsets log twice, as its compaction needs.
+const RESERVE_BYTES: u64 = 32 * BLOCK_BYTES;
 /// The lowest limit that such blocks allow.
 pub(super) const DIR_LIMIT_BYTES: u64 = 256 * BLOCK_BYTES;
 /// A process that makes more file system calls in one operation is stuck.
@@ -90,7 +92,7 @@ pub(super) struct Machine {
     pub(super) disk: SimFs,
     size: u64,
     capacities: [u64; 3],
-    /// What each volume had in use at the last power cut, with the part of its reserve that was lost and is therefore free.
+    /// The size that each volume must have, given what it has held. A missing part of its reserve counts as free.
     floors: [u64; 3],
     failed_syncs: usize,
     spawned: AtomicU64,
@@ -104,7 +106,7 @@ impl Machine {
             disk.create_dir(Path::new(volume)).unwrap();
         }
         disk.sync_all();
-        let machine = Self {
+        let mut machine = Self {
             disk,
             size,
             capacities: [size; 3],
@@ -134,7 +136,7 @@ impl Machine {
         };
         for (floor, volume) in self.floors.iter_mut().zip(VOLUMES) {
             let lost = reserve(&self.disk, volume).saturating_sub(reserve(&disk, volume));
-            *floor = disk.bytes_used_below(Path::new(volume)) + lost;
+            *floor = (disk.bytes_used_below(Path::new(volume)) + lost).max(*floor);
         }
         self.disk = disk;
         self.failed_syncs = 0;
@@ -145,6 +147,17 @@ impl Machine {
     pub(super) fn take_has_failed_sync(&mut self) -> bool {
         let count = self.disk.failed_syncs().len();
         std::mem::replace(&mut self.failed_syncs, count) < count
+    }
+
+    /// Whether `error` reports a sync that has failed in an earlier step, when a file was closed to free its descriptor.
+    pub(super) fn is_earlier_sync(&self, error: &Error) -> bool {
+        let failed = self.disk.failed_syncs().split_off(self.failed_syncs);
+        let is_named = |path: &PathBuf| {
+            error
+                .message()
+                .contains(&format!("cannot sync {}", path.display()))
+        };
+        failed.iter().any(is_named)
     }
 
     pub(super) fn bytes_used(&self, volume: usize) -> u64 {
@@ -168,8 +181,14 @@ impl Machine {
         let blocks = own.map(|(_, bytes)| (bytes.len() as u64).max(1).div_ceil(BLOCK_BYTES));
         let parents = files.iter().filter_map(|(path, _)| path.parent());
         let dirs: BTreeSet<_> = parents.filter(|parent| *parent != dir).collect();
-        let reserve = (32 * BLOCK_BYTES).min(self.size / 8);
-        (blocks.sum::<u64>() + 3 * dirs.len() as u64) * BLOCK_BYTES + reserve
+        (blocks.sum::<u64>() + 3 * dirs.len() as u64) * BLOCK_BYTES + RESERVE_BYTES
+    }
+
+    /// An operator restores to a volume that also has space for the reserve.
+    pub(super) fn fit_reserve(&mut self, volume: usize) {
+        let needed = self.bytes_used(volume) + RESERVE_BYTES;
+        self.floors[volume] = self.floors[volume].max(needed);
+        self.apply_capacities();
     }
 
     pub(super) fn trace_files(&self) {
@@ -203,7 +222,7 @@ impl Machine {
     }
 
     /// Runs an operator's work on volumes without a limit.
-    pub(super) fn with_space<T>(&self, work: impl FnOnce() -> T) -> T {
+    pub(super) fn with_space<T>(&mut self, work: impl FnOnce() -> T) -> T {
         for volume in VOLUMES {
             self.disk.set_capacity_below(Path::new(volume), u64::MAX);
         }
@@ -214,16 +233,20 @@ impl Machine {
 
     /// The disk counts the holes of a preallocated segment as used, without checking for space. A volume therefore holds at
     /// least what is in use, or such a segment would take the space of the reserve.
-    pub(super) fn apply_capacities(&self) {
+    pub(super) fn apply_capacities(&mut self) {
         self.disk.set_volume(Volume {
-            bytes: self.size,
+            // klog reserves at most an eighth of a volume, and commits do not shrink with the blocks.
+            bytes: self.size.max(8 * RESERVE_BYTES),
             block_bytes: BLOCK_BYTES,
         });
         for (at, (volume, capacity)) in VOLUMES.iter().zip(self.capacities).enumerate() {
             let capacity = match capacity {
                 u64::MAX => capacity,
                 _ if capacity < self.size => capacity.max(self.bytes_used(at)),
-                _ => capacity.max(self.bytes_used(at)).max(self.floors[at]),
+                _ => {
+                    self.floors[at] = self.floors[at].max(self.bytes_used(at));
+                    capacity.max(self.floors[at])
+                }
             };
             self.disk.set_capacity_below(Path::new(volume), capacity);
         }

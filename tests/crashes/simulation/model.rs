@@ -190,18 +190,21 @@ impl LogModel {
 
     /// Removes the offsets from `end` on. Records that compaction may have removed for them stay removable.
     pub(super) fn truncate(&mut self, end: i64) {
+        self.allow_loss_from(end);
+        self.lose_tail(end);
+    }
+
+    /// Lets the records from `end` on be missing, and those that compaction may have removed for them.
+    pub(super) fn allow_loss_from(&mut self, end: i64) {
         // A record that may be gone for good cannot stand in for an earlier one either.
         let mut gone = std::collections::BTreeSet::new();
         for (&offset, entry) in self.entries.iter_mut().rev() {
-            if entry
-                .removable_by
-                .is_some_and(|by| by < 0 || by >= end || gone.contains(&by))
-            {
+            let is_gone = |by| by < 0 || by >= end || by == offset || gone.contains(&by);
+            if offset >= end || entry.removable_by.is_some_and(is_gone) {
                 entry.removable_by = Some(-1);
                 gone.insert(offset);
             }
         }
-        self.lose_tail(end);
     }
 
     /// Notes that compaction has emptied the offsets of `gap`, so that what they replaced stays removable without them.
@@ -273,6 +276,14 @@ impl LogModel {
             Some((&first, _)) if isolation == Isolation::TxnCommitted => first,
             _ => self.end,
         }
+    }
+
+    /// Whether an open transaction has a record between the log start offset and that of another manager.
+    pub(super) fn has_open_between_starts(&self, start: i64) -> bool {
+        let mut between = self
+            .entries
+            .range(start.min(self.start)..start.max(self.start));
+        between.any(|(_, entry)| entry.state == State::Open)
     }
 
     /// The offset after the last batch that must be stored. No file records a gap between it and the end.

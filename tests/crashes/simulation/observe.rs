@@ -83,6 +83,26 @@ impl World {
         Ok(())
     }
 
+    /// Notes a state that a log has only during this step, and that a backup may therefore hold.
+    pub(super) fn note_passing_state(
+        &mut self,
+        log: usize,
+        change: impl FnOnce(&mut Option<LogModel>),
+    ) {
+        let mut logs = self.logs.clone();
+        change(&mut logs[log]);
+        self.backups.note_versions(&self.running.ops, &logs);
+    }
+
+    /// Whether the owner has reported that it could not store the configuration of a new log, and still has not.
+    pub(super) fn awaits_config(&self, log: &Log) -> bool {
+        let mut report = self.owner.report.iter();
+        report.any(|f| {
+            f.partition.as_ref() == Some(log.partition()) && f.text.contains("not stored yet")
+        }) && klog::FileSystem::stat(&self.machine.disk, &log.dir().join("klog.properties"))
+            .is_err()
+    }
+
     /// Forgets a log that no longer exists.
     pub(super) fn forget(&mut self, log: usize) {
         self.logs[log] = None;
@@ -188,6 +208,13 @@ impl World {
             _ => None,
         };
         if let Some(gap) = gap {
+            // A backup may have copied the log with its gaps.
+            self.note_passing_state(log, |model| {
+                model.as_mut().unwrap().allow_loss_from(gap);
+            });
+            // Compaction may have relied on what this truncation removes. It excuses the loss of no further offset.
+            let truncated = &mut self.doubts[log].truncated_from;
+            *truncated = truncated.or(Some(i64::MAX));
             let truncate = || manager.truncate_to(found, found.start_offset().max(Offset(gap)));
             let truncated = self.machine.with_space(truncate);
             truncated.or_else(|e| Rule::Progress.broken(format!("{e:?}")))?;

@@ -117,6 +117,15 @@ impl World {
         }
     }
 
+    /// What an operator does if the copy of an interrupted move leaves no space for another move.
+    fn give_up_moves(&self) {
+        let manager = self.manager();
+        for log in manager.logs() {
+            // After a failure the next attempt fails too.
+            let _ = manager.move_log(&log, log.dir().parent().unwrap(), || Ok(()));
+        }
+    }
+
     fn run_upkeep(&mut self) -> Checked {
         (0..LOGS).try_for_each(|log| self.step(Op::Retain(log)))?;
         self.step(Op::Wait(700_000))?;
@@ -135,6 +144,9 @@ impl World {
                 _ => return Ok(()),
             }
             self.remove_quarantines();
+            if matches!(op, Op::Move(..)) {
+                self.give_up_moves();
+            }
             if !matches!(op, Op::Read(..) | Op::Follow(..)) {
                 self.run_upkeep()?;
             }

@@ -246,6 +246,7 @@ impl World {
             let text = match (manager.log(&partition(log)), &self.logs[log]) {
                 _ if self.has_corruption(Some(log)) => continue,
                 (Ok(found), Some(_)) if has_config(&found, config) => continue,
+                (Ok(found), Some(_)) if self.awaits_config(&found) => continue,
                 (Ok(_), Some(_)) => "has another configuration".to_owned(),
                 (Ok(_), None) if self.doubts[log].is_created => continue,
                 (Ok(_), None) => "has the deleted log".to_owned(),
@@ -347,9 +348,13 @@ impl World {
         Ok(())
     }
 
+    /// The records that were sent to offsets below `offset`. A restore may bring back those that the model has dropped.
     fn ids_below(&self, log: usize, offset: Offset) -> Ids {
-        let model = self.logs[log].iter();
-        model.flat_map(|model| model.ids_below(offset.0)).collect()
+        let below = self
+            .sent
+            .values()
+            .filter(|(to, at, _)| *to == log && *at < offset.0);
+        below.map(|(.., entry)| entry.id).collect()
     }
 
     /// Checks that records were once sent to these offsets.
@@ -380,6 +385,10 @@ impl World {
         let (isolation, position) = (reader.cursor.isolation(), reader.cursor.position().0);
         // A read-only manager may end a log at its corruption.
         let may_stop = side == Side::Follower && model.has_corruption();
+        // It also stops at an open transaction that a failed deletion has hidden only in the owner's memory.
+        let start = reader.cursor.log().start_offset().0;
+        let may_stop = may_stop
+            || isolation == Isolation::TxnCommitted && model.has_open_between_starts(start);
         for seen in records {
             model.check_record(seen, isolation)?;
         }

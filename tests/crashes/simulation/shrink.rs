@@ -76,7 +76,7 @@ pub(super) fn shrink(mut script: Script, mut violation: Violation) -> (Script, V
     (script, violation)
 }
 
-/// The script as the body of a test in regressions.rs.
+/// The script as the body of a test in `regressions`.
 pub(super) fn print(script: &Script) -> String {
     let mut text = format!("check(&{:?}, &[\n", script.modes);
     for step in &script.steps {

@@ -255,7 +255,9 @@ impl World {
         let mut dirs = self.owner.manager.iter().flat_map(|manager| manager.dirs());
         let is_excused = self.running.faults.io_error || self.owner.process.is_dead();
         match dirs.find_map(|dir| dir.failure) {
-            Some(e) if !is_excused => Rule::NoFalseAlarm.broken(format!("went offline: {e:?}")),
+            Some(e) if !is_excused && !self.machine.is_earlier_sync(&e) => {
+                Rule::NoFalseAlarm.broken(format!("went offline: {e:?}"))
+            }
             _ => Ok(()),
         }
     }
@@ -364,7 +366,9 @@ impl World {
             ErrorKind::NoSpace if faults.no_space => Ok(Outcome::Refused(error)),
             ErrorKind::NoFiles if faults.no_descriptors => Ok(Outcome::Refused(error)),
             ErrorKind::KafkaStorage | ErrorKind::DirOffline
-                if faults.io_error || is_owner && self.owner.may_be_halfway =>
+                if faults.io_error
+                    || is_owner
+                        && (self.owner.may_be_halfway || self.machine.is_earlier_sync(&error)) =>
             {
                 Ok(Outcome::Unknown)
             }

@@ -1,12 +1,21 @@
 //! Shrunk scripts of faults that the simulation has found.
 
+mod backups;
+mod followers;
+mod loads;
+mod moves;
+
+use super::script::Mode::{DirLimit, OnRoll, RollByTime, Salvage, Ticks};
 use super::script::Op::{
-    Append, Backup, Compact, Compare, Configure, Consume, Corrupt, Delete, DeleteRecords,
-    Descriptors, EndTransaction, Fill, Follow, IoError, Kill, Move, PowerCut, Read, Restart,
-    Retain, Roll, Truncate, TruncateFully, Verify, Wait,
+    Append, Backup, Checkpoint, Compact, Compare, Configure, Consume, Corrupt, Delete,
+    DeleteRecords, Descriptors, EndTransaction, Fill, Flood, Flush, Follow, Free, IoError, Kill,
+    Move, PowerCut, Read, Restart, Restore, Retain, Roll, Tick, Truncate, TruncateFully, Verify,
+    Wait,
 };
 use super::script::Step::{At, Run};
-use super::script::Via::{Builder, Replica, Transaction};
+use super::script::Via::{
+    Appender, Builder, Compressed, Conditional, Encoded, Idempotent, Many, Replica, Transaction,
+};
 use super::script::{Mode, Op, Records, Script, Step};
 use super::shrink::{print, run};
 
@@ -26,6 +35,33 @@ fn check(modes: &[Mode], steps: &[Step]) {
     if let Err(violation) = run(&script) {
         super::trace::replay(&script);
         panic!("{violation}\n{}", print(&script));
+    }
+}
+
+/// Also moves the first inner operation by a few calls, so that a small change of the engine does not hide the fault.
+fn check_around(modes: &[Mode], steps: &[Step]) {
+    for shift in -3..=3 {
+        let mut steps = steps.to_vec();
+        if let Some(At(calls, _)) = steps.iter_mut().find(|step| matches!(step, At(..))) {
+            *calls = calls.saturating_add_signed(shift);
+        }
+        check(modes, &steps);
+    }
+}
+
+const fn keyed(count: usize, key: usize, size: usize) -> Records {
+    Records {
+        count,
+        key,
+        size,
+        age_ms: 0,
+    }
+}
+
+const fn old(count: usize, key: usize, size: usize) -> Records {
+    Records {
+        age_ms: 5000,
+        ..keyed(count, key, size)
     }
 }
 

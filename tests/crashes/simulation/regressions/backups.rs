@@ -1,0 +1,96 @@
+//! Faults of backups and `verify`.
+
+use super::*;
+
+#[test]
+fn a_failed_update_shows_no_deleted_records() {
+    check_around(
+        &[OnRoll],
+        &[
+            Run(Configure(0, "internal.segment.bytes", "500")),
+            Run(Append(0, keyed(5, 2, 40), Conditional, false)),
+            Run(Append(0, keyed(1, 4, 40), Transaction(1), false)),
+            Run(DeleteRecords(0, 50)),
+            Run(Append(0, keyed(2, 1, 40), Builder, false)),
+            Run(Backup(0, false)),
+            Run(Append(0, old(1, 3, 200), Many, false)),
+            Run(DeleteRecords(0, 60)),
+            Run(Append(0, keyed(3, 0, 40), Replica, false)),
+            Run(Backup(0, true)),
+            At(113, Descriptors(false)),
+        ],
+    );
+}
+
+#[test]
+fn a_failed_update_keeps_no_value_without_its_tombstone() {
+    check_around(
+        &[OnRoll],
+        &[
+            Run(Configure(2, "cleanup.policy", "compact")),
+            Run(Append(1, old(5, 0, 0), Conditional, false)),
+            Run(Append(2, keyed(3, 3, 120), Many, true)),
+            Run(Move(2, None)),
+            Run(Compact(2, true)),
+            Run(Backup(1, false)),
+            Run(Append(2, keyed(2, 2, 0), Encoded, true)),
+            Run(DeleteRecords(2, 100)),
+            Run(Append(2, keyed(5, 0, 40), Encoded, false)),
+            Run(Compact(2, true)),
+            Run(Truncate(2, 90)),
+            Run(EndTransaction(2, 1, true)),
+            Run(Backup(1, false)),
+            At(22, IoError),
+            At(89, Append(0, keyed(3, 3, 0), Encoded, false)),
+            At(3, IoError),
+            Run(PowerCut(583)),
+        ],
+    );
+}
+
+#[test]
+fn an_overwrite_first_completes_an_interrupted_swap() {
+    check_around(
+        &[RollByTime, OnRoll],
+        &[
+            Run(Append(1, keyed(5, 0, 10), Appender, false)),
+            Run(Append(1, old(1, 2, 40), Idempotent, false)),
+            Run(Backup(1, false)),
+            Run(Roll(1)),
+            Run(Append(1, old(3, 0, 10), Conditional, false)),
+            Run(Append(1, keyed(3, 3, 40), Builder, false)),
+            Run(Wait(61000)),
+            Run(DeleteRecords(1, 60)),
+            Run(Kill),
+            Run(Append(1, keyed(5, 4, 10), Many, false)),
+            Run(Backup(1, true)),
+            At(129, IoError),
+            Run(Truncate(1, 50)),
+            Run(Backup(1, true)),
+        ],
+    );
+}
+
+#[test]
+fn verify_accepts_a_compaction_that_has_not_written_its_checkpoint() {
+    check_around(
+        &[Ticks],
+        &[
+            Run(Configure(2, "cleanup.policy", "compact")),
+            Run(Append(2, keyed(1, 5, 40), Transaction(2), false)),
+            Run(Append(2, old(1, 1, 40), Compressed, false)),
+            Run(Append(2, keyed(3, 1, 10), Many, false)),
+            Run(Append(2, keyed(5, 5, 40), Builder, false)),
+            Run(Append(2, keyed(3, 0, 10), Transaction(2), false)),
+            Run(Append(2, keyed(1, 3, 0), Appender, false)),
+            Run(EndTransaction(2, 2, false)),
+            Run(Append(2, keyed(1, 5, 0), Appender, true)),
+            Run(Append(2, old(1, 3, 40), Many, true)),
+            Run(Roll(2)),
+            Run(IoError),
+            Run(Tick),
+            At(34, IoError),
+            Run(Verify(0)),
+        ],
+    );
+}

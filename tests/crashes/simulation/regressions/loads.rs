@@ -1,0 +1,122 @@
+//! Faults of recovery, truncation and appends.
+
+use super::*;
+
+#[test]
+fn a_torn_time_index_entry_is_no_evidence_against_a_synced_batch() {
+    check(
+        &[],
+        &[
+            Run(Configure(2, "compression.type", "lz4")),
+            Run(Append(2, keyed(3, 3, 200), Encoded, false)),
+            Run(Truncate(2, 90)),
+            Run(Append(2, keyed(3, 1, 200), Conditional, true)),
+            Run(Checkpoint),
+            Run(Append(2, old(1, 5, 40), Conditional, false)),
+            Run(Fill(0)),
+            Run(Move(2, Some(1))),
+            Run(Truncate(2, 20)),
+            Run(Append(2, keyed(1, 5, 10), Encoded, false)),
+            Run(Consume(2, 0, 8, true)),
+            Run(Restart),
+        ],
+    );
+}
+
+#[test]
+fn a_segment_that_a_load_creates_is_not_taken_for_corrupt() {
+    check_around(
+        &[Salvage],
+        &[
+            Run(Configure(0, "preallocate", "true")),
+            Run(Append(0, keyed(1, 2, 120), Encoded, false)),
+            Run(Kill),
+            Run(Fill(0)),
+            Run(Flush(0)),
+            Run(TruncateFully(0, 180)),
+            At(24, IoError),
+            Run(Kill),
+        ],
+    );
+    check_around(
+        &[],
+        &[
+            Run(Configure(2, "flush.messages", "4")),
+            Run(Configure(2, "preallocate", "true")),
+            Run(Append(2, keyed(5, 3, 10), Appender, false)),
+            Run(DeleteRecords(2, 20)),
+            Run(Fill(0)),
+            Run(TruncateFully(2, 40)),
+            At(24, IoError),
+            Run(Verify(0)),
+        ],
+    );
+}
+
+#[test]
+fn torn_deleted_records_do_not_keep_a_log_on_a_full_disk_closed() {
+    check(
+        &[Salvage],
+        &[
+            Run(Append(1, keyed(2, 2, 10), Builder, false)),
+            Run(DeleteRecords(1, 80)),
+            Run(Append(0, old(1, 4, 10), Replica, false)),
+            Run(Move(0, None)),
+            Run(Fill(1)),
+            Run(PowerCut(863)),
+        ],
+    );
+}
+
+#[test]
+fn a_truncation_in_the_gap_after_a_corrupt_batch_keeps_that_batch() {
+    check(
+        &[],
+        &[
+            Run(Append(2, keyed(2, 4, 120), Builder, true)),
+            Run(Append(2, keyed(3, 4, 10), Compressed, false)),
+            Run(Append(2, old(1, 1, 40), Encoded, false)),
+            Run(Append(2, keyed(1, 4, 40), Encoded, false)),
+            Run(Append(2, keyed(3, 0, 10), Many, false)),
+            Run(Corrupt(2, 6, false)),
+            Run(Truncate(2, 40)),
+            Run(EndTransaction(2, 2, true)),
+            Run(Append(2, keyed(2, 2, 200), Many, false)),
+            Run(Append(2, keyed(3, 3, 40), Many, true)),
+            Run(Truncate(2, 20)),
+        ],
+    );
+}
+
+#[test]
+fn an_append_keeps_the_descriptor_for_its_rollback() {
+    check(
+        &[DirLimit],
+        &[
+            Run(Configure(0, "klog.on.full", "refuse")),
+            Run(Append(0, keyed(5, 0, 0), Builder, true)),
+            Run(Flood(1)),
+            Run(Kill),
+            Run(DeleteRecords(0, 60)),
+            Run(Truncate(0, 40)),
+            Run(Descriptors(false)),
+            Run(EndTransaction(0, 2, false)),
+        ],
+    );
+}
+
+#[test]
+fn compaction_leaves_a_log_alone_that_was_deleted_after_its_roll() {
+    check_around(
+        &[OnRoll],
+        &[
+            Run(Configure(1, "cleanup.policy", "compact,delete")),
+            Run(Append(0, old(5, 3, 0), Replica, false)),
+            Run(Roll(0)),
+            Run(Append(0, keyed(2, 1, 200), Many, false)),
+            Run(Compact(0, true)),
+            Run(Compact(0, true)),
+            At(7, Delete(0)),
+        ],
+    );
+}

@@ -1,0 +1,108 @@
+//! Faults of moves.
+
+use super::*;
+
+#[test]
+fn a_new_log_inherits_no_checkpoint_of_one_that_moved_away_without_descriptors() {
+    for calls in 110..170 {
+        check(
+            &[],
+            &[
+                Run(APPEND),
+                Run(DeleteRecords(0, 80)),
+                Run(Move(0, None)),
+                At(calls, Descriptors(false)),
+                Run(Descriptors(true)),
+                Run(Delete(0)),
+                Run(APPEND),
+                Run(Kill),
+            ],
+        );
+    }
+}
+
+#[test]
+fn two_failures_do_not_leave_the_log_in_both_directories() {
+    check_around(
+        &[],
+        &[
+            Run(Append(0, keyed(3, 0, 0), Appender, false)),
+            Run(Truncate(0, 60)),
+            Run(Append(0, keyed(2, 5, 200), Compressed, true)),
+            Run(Move(0, None)),
+            At(129, IoError),
+            At(0, IoError),
+        ],
+    );
+    check_around(
+        &[],
+        &[
+            Run(Append(0, keyed(1, 3, 10), Idempotent, false)),
+            Run(Move(0, None)),
+            At(115, PowerCut(959)),
+            At(5, IoError),
+        ],
+    );
+}
+
+#[test]
+fn a_log_moves_after_the_salvage_of_deleted_records() {
+    check(
+        &[Salvage],
+        &[
+            Run(Append(1, keyed(3, 4, 10), Builder, false)),
+            Run(Append(1, old(2, 2, 10), Encoded, false)),
+            Run(Corrupt(1, 15, false)),
+            Run(DeleteRecords(1, 40)),
+            Run(PowerCut(106)),
+            Run(Move(1, Some(6))),
+        ],
+    );
+}
+
+#[test]
+fn the_copy_of_an_interrupted_move_gives_way_to_appends() {
+    check_around(
+        &[DirLimit],
+        &[
+            Run(Configure(0, "compression.type", "lz4")),
+            Run(Flood(1)),
+            Run(Consume(1, 1, 8, false)),
+            Run(Move(1, None)),
+            At(150, Append(1, keyed(1, 1, 10), Builder, false)),
+            At(89, Append(2, keyed(1, 3, 10), Builder, false)),
+            At(4, IoError),
+        ],
+    );
+}
+
+#[test]
+fn a_first_flush_succeeds_while_a_move_looks_for_its_properties() {
+    check_around(
+        &[],
+        &[
+            Run(Fill(1)),
+            Run(Append(0, keyed(1, 1, 200), Appender, false)),
+            Run(Append(1, keyed(3, 5, 0), Many, false)),
+            At(1, PowerCut(836)),
+            Run(Free),
+            Run(Move(1, None)),
+            At(2, Append(1, keyed(1, 5, 40), Conditional, true)),
+        ],
+    );
+}
+
+#[test]
+fn a_move_that_ends_without_descriptors_leaves_nothing() {
+    check_around(
+        &[],
+        &[
+            Run(Configure(2, "cleanup.policy", "compact")),
+            Run(Append(2, keyed(5, 1, 200), Appender, false)),
+            Run(Compact(2, true)),
+            Run(Move(2, None)),
+            At(92, Compact(2, true)),
+            At(6, Descriptors(false)),
+        ],
+    );
+}
