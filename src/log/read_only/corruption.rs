@@ -8,7 +8,6 @@ use crate::error::Result;
 use crate::format::batch::Batch;
 use crate::format::checkpoint;
 use crate::format::names::SegmentFileKind;
-use crate::io::{SMALL_FILE_BYTES_MAX, read_parsed};
 use crate::log::read_writer_history;
 use crate::log::replay::open_txns;
 use crate::log::salvage::{LostMarkers, end_marker, known_end};
@@ -18,16 +17,13 @@ use crate::types::Offset;
 impl Refresher {
     /// The offset below which the owner has flushed records, for a tail that is invalid from the offset `from` on.
     pub(super) fn flushed_below(&self, seen: &Seen, from: Offset) -> Result<Offset> {
-        let mut point = seen.stored.recovery_point;
+        let point = seen.stored.recovery_point;
         if point <= from {
             return Ok(point);
         }
         // A truncation may have lowered the recovery point since it was read, or left it after a gap.
         let (fs, dir) = (self.local.fs(), self.local.dir());
-        let path = dir.with_file_name(checkpoint::RECOVERY_POINT_FILE);
-        if let Some(Ok(now)) = read_parsed(fs, &path, SMALL_FILE_BYTES_MAX, checkpoint::parse)? {
-            point = point.min(now.get(self.local.partition()).copied().unwrap_or(from));
-        }
+        let point = self.confirmed(&dir, checkpoint::RECOVERY_POINT_FILE, point)?;
         let first_lost = read_writer_history(fs, &dir)?.skip_gap(from);
         Ok(if first_lost.max(seen.stored.log_start) < point {
             point

@@ -183,10 +183,23 @@ impl Refresher {
         Ok(Some(first.min(loaded.end)).filter(|first| *first < end))
     }
 
+    /// Whether the stored cleanup policy includes compaction.
+    fn stores_compaction(&self) -> Result<bool> {
+        let stored = self.read_file(log_properties::FILE, log_properties::parse)?;
+        let topic = stored.and_then(|properties| properties.topic);
+        Ok(topic.is_some_and(|topic| {
+            let policy = topic.settings.overrides.get("cleanup.policy");
+            policy.is_some_and(|policy| policy.contains("compact"))
+        }))
+    }
+
     /// A truncation to an offset inside a batch removes the whole batch, and leaves a gap before the offset `reused`. Returns
     /// where that gap starts. The gaps of compaction and of earlier truncations do not count.
     fn start_of_gap(&self, seen: &Seen, loaded: &Loaded, reused: Offset) -> Result<Offset> {
-        if self.local.config().cleanup_policy.compact || reused <= loaded.log_start {
+        // The manager applies a new cleanup policy only after this refresh.
+        let may_be_compacted =
+            self.local.config().cleanup_policy.compact || self.stores_compaction()?;
+        if may_be_compacted || reused <= loaded.log_start {
             return Ok(reused);
         }
         let before = last_batch_below(&loaded.segments, reused)?;

@@ -29,7 +29,7 @@ use super::segments::segment_options;
 use super::writer::Writer;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::uuid::Uuid;
-use crate::format::{epoch_checkpoint, log_properties};
+use crate::format::{checkpoint, epoch_checkpoint, log_properties};
 use crate::io::{
     Clock, FileIdentity, FileSystem, OverlayFs, SMALL_FILE_BYTES_MAX, Stat, SystemClock,
     read_parsed,
@@ -279,7 +279,10 @@ impl Refresher {
             seen.listing = listing;
             is_relisted = true;
         }
-        if !self.refresh_writers(seen)? || self.was_truncated(seen.last.as_ref())? {
+        if self.starts_earlier(seen)
+            || !self.refresh_writers(seen)?
+            || self.was_truncated(seen.last.as_ref())?
+        {
             return Ok(Attempt::Reload(Offset::ZERO));
         }
         let end = self.published.end_offset();
@@ -368,6 +371,28 @@ impl Refresher {
         Ok(read_parsed(self.local.fs(), &path, SMALL_FILE_BYTES_MAX, parse)?.and_then(Result::ok))
     }
 
+    /// Lowers an `offset` that was read from the checkpoint file `name` to the present entry of the log in `dir`.
+    fn confirmed(&self, dir: &Path, name: &str, offset: Offset) -> Result<Offset> {
+        if offset <= Offset::ZERO {
+            return Ok(offset);
+        }
+        let (fs, path) = (self.local.fs(), dir.with_file_name(name));
+        let Some(Ok(entries)) = read_parsed(fs, &path, SMALL_FILE_BYTES_MAX, checkpoint::parse)?
+        else {
+            return Ok(offset);
+        };
+        let now = entries.get(self.local.partition()).copied();
+        Ok(now.unwrap_or_default().clamp(Offset::ZERO, offset))
+    }
+
+    /// Whether records have come back below the log start offset. Their transactions are known only after a load.
+    fn starts_earlier(&self, seen: &Seen) -> bool {
+        let start = self.published.start_offset();
+        seen.has_start_fallen
+            && seen.stored.log_start < start
+            && (self.published.segments().first()).is_some_and(|first| first.base_offset() < start)
+    }
+
     /// Opens and removes closed segments to match the listing. Returns false if the files of one are incomplete.
     fn refresh_closed(&self, seen: &Seen, listing: &Listing, active: Offset) -> Result<bool> {
         let list = self.published.segments();
@@ -437,7 +462,7 @@ impl Refresher {
             .first()
             .map_or(end, |s| s.base_offset());
         let start = stored.log_start.min(end).max(first);
-        if seen.is_new || seen.has_start_fallen {
+        if seen.is_new {
             self.published.mirror_start(start);
         }
         writer.raise_start(start);

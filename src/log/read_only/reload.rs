@@ -6,6 +6,7 @@ use super::lineage::{Ids, Writers};
 use super::listing::Listing;
 use super::{ATTEMPTS_MAX, Attempt, Listed, Refresher, Seen, Stored, gone};
 use crate::error::Result;
+use crate::format::checkpoint::LOG_START_FILE;
 use crate::io::{FileSystem, OverlayFs, exists};
 use crate::log::corruption_rules::{CorruptionRules, Custody};
 use crate::log::load::{self, HighWatermark, LoadOptions, Loaded, Source};
@@ -116,7 +117,14 @@ impl Refresher {
             options: &options,
             rules: &CorruptionRules::default(),
         })?;
-        if self.ids(seen).matches(&Ids::read(self.local.fs(), &dir)?) == Some(false) {
+        // A truncation may have lowered the log start offset since it was read. Cursors must not resume at the old one.
+        seen.stored.log_start = self.confirmed(&dir, LOG_START_FILE, options.log_start)?;
+        if seen.stored.log_start < options.log_start {
+            seen.has_start_fallen = true;
+            return self.reload(seen, Offset::ZERO, place);
+        }
+        let ids = Ids::read(self.local.fs(), &dir)?;
+        if self.ids(seen).matches(&ids) == Some(false) {
             // The next attempt finds the other log.
             return Err(gone(&dir));
         }
@@ -125,7 +133,11 @@ impl Refresher {
         seen.listing = listing;
         seen.overlay = overlay;
         seen.writers = writers;
-        seen.is_new = true;
+        (seen.is_new, seen.has_start_fallen) = (true, false);
+        if loaded.end == Offset::ZERO {
+            // A restored log may be a copy from before it had an id.
+            seen.log_id = ids.log;
+        }
         let topic_id = loaded.topic_id;
         self.writer
             .lock()
