@@ -53,9 +53,11 @@ impl Remover {
             // The next segment may be new, and its name will be the only record of the log end offset.
             self.local.sync_dir()?;
             remove_file_if_exists(self.local.fs(), &oldest.path(SegmentFileKind::Log))?;
-            self.local.sync_dir()?;
+            // Other processes no longer find the segment, even if the sync fails.
+            let synced = self.local.sync_dir();
             writer.raise_start(next.base_offset());
             self.published.remove_segments_below(next.base_offset());
+            synced?;
             for state in [FileState::Live, FileState::Deleted] {
                 remove_files(self.local.fs(), &dir, oldest.base_offset(), state)?;
             }
