@@ -18,8 +18,11 @@ impl Dirs {
         dir.health().check()?;
         let frozen = match future.freeze() {
             Ok(frozen) => Some(frozen),
-            // A failed swap may have closed it.
-            Err(e) if e.kind() == ErrorKind::Closed => None,
+            // A failed swap may have closed it. A power cut must not give it the partition's name again.
+            Err(e) if e.kind() == ErrorKind::Closed => {
+                let synced = dir.health().sync_removed_names(dir.context.fs());
+                synced.map(|()| None).map_err(|e| dir.record_error(e))?
+            }
             // A failed move and the deletion of its log may both get here.
             Err(_) if future.is_deleted() => return Ok(()),
             Err(e) => return Err(e),

@@ -11,7 +11,7 @@ use std::sync::{Arc, Weak};
 use super::Lifecycle;
 use super::catch_up::Move;
 use crate::error::{Error, ErrorKind, Result};
-use crate::format::names::{MAX_NAME_BYTES, marked_dir_name};
+use crate::format::names::{MAX_NAME_BYTES, QUARANTINE_DIR, marked_dir_name};
 use crate::format::uuid::Uuid;
 use crate::log::{
     EventKind, LoadOptions, Log, LogPlace, PropertiesFile, Shutdown, Stored, Urgency,
@@ -34,6 +34,10 @@ impl Lifecycle {
         to.health().check()?;
         let partition = log.partition();
         let _moving = self.registry.begin_move(partition)?;
+        // Quarantined files that an operator has removed no longer count against the limit.
+        to.health()
+            .space()
+            .forget_missing(self.context.fs(), QUARANTINE_DIR);
         let Some(future) = self.future_in(log, to)? else {
             return Ok(());
         };
@@ -76,7 +80,9 @@ impl Lifecycle {
             self.registry.remove_failed_if(|log| log.dir == failed.dir);
         }
         match self.registry.future(partition) {
-            Some(future) if to.holds(&future) && !to.holds(log) => return Ok(Some(future)),
+            Some(future) if to.holds(&future) && !to.holds(log) && future.check_open().is_ok() => {
+                return Ok(Some(future));
+            }
             Some(future) => self.dirs.delete_future(&future)?,
             None => {}
         }
@@ -156,7 +162,10 @@ impl Lifecycle {
                 .map_err(|e| {
                     // The copy becomes a future log again, if possible.
                     undone = match to.rename(&intent.to, &before) {
-                        Err(e) if !e.is_not_found() => Err(to.record_error(e)),
+                        Err(e) if !e.is_not_found() => {
+                            to.health().name_removed();
+                            Err(to.record_error(e))
+                        }
                         _ => Ok(()),
                     };
                     to.record_error(e)
