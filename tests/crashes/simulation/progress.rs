@@ -4,7 +4,7 @@ use std::path::Path;
 
 use klog::{FileSystem, TopicPartition};
 
-use super::machine::{VOLUMES, clear};
+use super::machine::{DIR_LIMIT_BYTES, VOLUMES, clear};
 use super::rules::{Checked, Rule};
 use super::script::{CURSORS, GROUPS, LOGS, Mode, Op, Records, Via};
 use super::world::World;
@@ -96,12 +96,25 @@ impl World {
             return Ok(());
         };
         for _ in 0..COMMITS_MAX {
-            if offsets.segments().len() <= SEGMENTS_MAX || self.has_corrupt_offsets {
+            if offsets.segments().len() <= self.offsets_segments_max() || self.has_corrupt_offsets {
                 return Ok(());
             }
             self.insist(Op::Consume(0, 0, usize::MAX, false))?;
         }
         self.step(Op::Restart)
+    }
+
+    /// Compaction merges segments only if they fit in one beforehand. Under the limit a segment has 2,048 bytes, which current
+    /// commits of more than half that can exceed together with the obsolete ones.
+    fn offsets_segments_max(&self) -> usize {
+        let offsets = self
+            .manager()
+            .log(&TopicPartition::new("__consumer_offsets", 0));
+        let compacted = offsets
+            .ok()
+            .and_then(|log| log.segments().first().map(|s| s.size_bytes()));
+        SEGMENTS_MAX
+            + usize::from(self.has(Mode::DirLimit) && compacted > Some(DIR_LIMIT_BYTES / 32))
     }
 
     /// What an operator does after looking at the bytes.
@@ -193,7 +206,14 @@ impl World {
         // A corrupt offsets log is not compacted until it has been repaired.
         segments
             .retain(|dir, _| !(self.has_corrupt_offsets && dir.ends_with("__consumer_offsets-0")));
-        for (dir, count) in segments.into_iter().filter(|(_, n)| *n > SEGMENTS_MAX) {
+        let most = |dir: &Path| {
+            if dir.ends_with("__consumer_offsets-0") {
+                self.offsets_segments_max()
+            } else {
+                SEGMENTS_MAX
+            }
+        };
+        for (dir, count) in segments.into_iter().filter(|(dir, n)| *n > most(dir)) {
             problems.push(format!("{} has {count} segments", dir.display()));
         }
         let named: usize = files.iter().map(|(_, bytes)| bytes.len()).sum();

@@ -309,6 +309,13 @@ impl World {
             // Files may change or vanish under a follower that has not been refreshed.
             _ if side == Side::Follower && !is_current => true,
             _ if removed_from.is_some_and(|from| from < before) => true,
+            // Before a truncation inside this call, the cursor may have passed markers and aborted records.
+            _ if e.is_log_truncation()
+                && removed_from.is_some()
+                && world.running.inner_count > inner_count =>
+            {
+                true
+            }
             ErrorKind::OffsetOutOfRange => before < start.0 || world.has_corruption(Some(log)),
             _ => world.explains_corruption(Some(log), e),
         };

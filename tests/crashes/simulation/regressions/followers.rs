@@ -79,3 +79,107 @@ fn a_read_ends_although_each_refresh_loads_the_log_again() {
         ],
     );
 }
+
+#[test]
+fn a_cursor_does_not_resume_at_an_outdated_log_start_offset() {
+    check_around(
+        &[],
+        &[
+            Run(Append(0, keyed(3, 4, 40), Conditional, true)),
+            Run(Follow(0, 0, 8, true)),
+            Run(Append(0, keyed(5, 4, 120), Builder, false)),
+            Run(DeleteRecords(0, 40)),
+            Run(Follow(0, 0, 8, true)),
+            At(6, Truncate(0, 0)),
+            At(7, Append(0, old(2, 2, 200), Replica, false)),
+            Run(Append(0, keyed(1, 5, 200), Builder, false)),
+        ],
+    );
+    check_around(
+        &[],
+        &[
+            Run(Append(1, keyed(1, 3, 10), Idempotent, true)),
+            Run(Append(1, keyed(1, 3, 10), Many, false)),
+            Run(Move(1, None)),
+            Run(Append(1, keyed(1, 2, 40), Builder, false)),
+            Run(Append(0, old(1, 3, 0), Encoded, true)),
+            Run(Append(1, keyed(3, 1, 10), Idempotent, false)),
+            Run(Follow(1, 1, 3, true)),
+            Run(DeleteRecords(1, 100)),
+            Run(Truncate(0, 80)),
+            Run(Follow(1, 1, 3, true)),
+            At(24, Truncate(1, 60)),
+            At(0, Append(1, keyed(2, 1, 200), Conditional, false)),
+            Run(Append(1, old(3, 2, 200), Many, false)),
+        ],
+    );
+}
+
+#[test]
+fn an_open_transaction_returns_with_the_records_of_a_failed_deletion() {
+    check_around(
+        &[],
+        &[
+            Run(Append(0, keyed(2, 4, 120), Builder, false)),
+            Run(Append(1, keyed(5, 2, 10), Encoded, false)),
+            Run(Append(2, keyed(1, 4, 10), Conditional, false)),
+            Run(Append(1, keyed(5, 1, 120), Transaction(2), true)),
+            Run(Append(1, keyed(1, 4, 0), Builder, false)),
+            Run(Append(1, keyed(5, 3, 10), Compressed, false)),
+            Run(DeleteRecords(1, 80)),
+            At(6, Descriptors(false)),
+        ],
+    );
+}
+
+#[test]
+fn a_log_that_was_restored_without_its_id_is_followed_through_a_move() {
+    check_around(
+        &[],
+        &[
+            Run(Append(0, keyed(1, 5, 120), Compressed, true)),
+            At(1, Backup(0, true)),
+            Run(Follow(0, 0, 8, true)),
+            Run(Restore(Some(0))),
+        ],
+    );
+}
+
+#[test]
+fn the_owner_drops_a_removed_segment_even_if_the_sync_fails() {
+    check_around(
+        &[],
+        &[
+            Run(Configure(2, "retention.bytes", "800")),
+            Run(Configure(2, "klog.on.full", "refuse")),
+            Run(Append(2, keyed(2, 5, 200), Transaction(2), true)),
+            Run(Append(2, keyed(2, 0, 40), Appender, true)),
+            Run(Configure(2, "retention.ms", "1000")),
+            Run(Wait(1500)),
+            Run(Truncate(0, 40)),
+            Run(Append(2, keyed(2, 2, 10), Compressed, false)),
+            At(2, Descriptors(false)),
+        ],
+    );
+}
+
+#[test]
+fn compaction_under_a_new_policy_is_not_taken_for_a_truncation() {
+    check(
+        &[Ticks],
+        &[
+            Run(Append(0, keyed(1, 3, 40), Builder, false)),
+            Run(Append(0, keyed(2, 5, 40), Conditional, false)),
+            Run(Follow(0, 0, 8, true)),
+            Run(Append(0, keyed(3, 5, 40), Transaction(2), false)),
+            Run(Follow(2, 1, 1, true)),
+            Run(Truncate(0, 50)),
+            Run(Append(0, keyed(3, 2, 120), Builder, false)),
+            Run(Append(0, keyed(5, 5, 0), Many, false)),
+            Run(Append(0, keyed(5, 0, 0), Idempotent, true)),
+            Run(Append(0, keyed(1, 1, 40), Replica, true)),
+            Run(Configure(0, "cleanup.policy", "compact")),
+            Run(Tick),
+        ],
+    );
+}

@@ -106,3 +106,39 @@ fn a_move_that_ends_without_descriptors_leaves_nothing() {
         ],
     );
 }
+
+#[test]
+fn a_removed_quarantine_makes_room_for_a_move() {
+    check_around(
+        &[DirLimit],
+        &[
+            Run(Configure(2, "cleanup.policy", "compact")),
+            Run(Configure(2, "internal.segment.bytes", "4000")),
+            Run(Append(0, keyed(1, 2, 0), Appender, false)),
+            Run(Append(1, keyed(1, 5, 40), Encoded, false)),
+            Run(Consume(0, 0, 1000, true)),
+            Run(Append(2, keyed(1, 0, 10), Replica, false)),
+            Run(Flood(2)),
+            At(22, IoError),
+            Run(Descriptors(false)),
+            Run(Corrupt(2, 8, false)),
+        ],
+    );
+}
+
+#[test]
+fn a_power_cut_after_an_undone_move_leaves_one_whole_log() {
+    check_around(
+        &[Ticks],
+        &[
+            Run(Configure(0, "retention.ms", "1000")),
+            Run(Append(0, keyed(2, 5, 120), Builder, true)),
+            Run(Wait(61000)),
+            Run(Tick),
+            Run(Move(0, None)),
+            At(139, Descriptors(false)),
+            Run(PowerCut(293)),
+            Run(Wait(700_000)),
+        ],
+    );
+}
