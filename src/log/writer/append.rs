@@ -251,7 +251,7 @@ impl WriterGuard<'_> {
         };
         let _open = opened.map_err(|e| self.local.record_error(e))?;
         let written = state.active.store(stamped.bytes);
-        let may_have_whole_batch = written.is_ok() || stamped.headers.len() > 1;
+        let was_written = written.is_ok();
         let stored = written
             .and_then(|()| {
                 aborted
@@ -267,7 +267,9 @@ impl WriterGuard<'_> {
             });
         if let Err(error) = stored {
             let truncated = state.active.cut_back();
-            let may_be_stored = truncated.is_err() && may_have_whole_batch;
+            let may_be_stored = truncated.is_err() && (was_written || stamped.headers.len() > 1);
+            // Another process may have read the batches, so their offsets need a new writer.
+            state.is_recorded &= !was_written;
             let rolled_back = truncated.and_then(|()| {
                 // Even if the index fails next: without a sync, power loss could restore the batches.
                 state.sync.append_rolled_back();
