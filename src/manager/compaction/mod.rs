@@ -231,14 +231,16 @@ impl Compaction {
             .dirs
             .online()
             .filter(|_| self.context.check_open().is_ok());
-        dirs.try_for_each(|dir| self.dirs.flush_cleaner_offsets(dir))
+        self.context
+            .essential(|| dirs.try_for_each(|dir| self.dirs.flush_cleaner_offsets(dir)))
     }
 
     fn store_checkpoint(&self, log: &Log, offset: Offset, store: Store) -> Result<()> {
-        match store {
+        // Once the policy has changed, only this entry tells `verify` and a backup that the gaps come from compaction.
+        self.context.essential(|| match store {
             Store::Now => self.dirs.store_cleaner_offset(log, offset),
             Store::Buffered => self.dirs.buffer_cleaner_offset(log, offset),
-        }
+        })
     }
 
     fn check_allowed(&self, options: &CleanOptions<'_>) -> Result<()> {
