@@ -299,7 +299,14 @@ impl World {
             .unwrap()?;
         for (group, name) in GROUPS.iter().enumerate() {
             if let Ok(Some(position)) = manager.committed_offset(&copy, name) {
-                check_position(&model, group, position.0, &self.consumed[group])?;
+                // A corrected position starts after the records that the source has deleted since this copy.
+                let mut passed = self.consumed[group].clone();
+                passed.extend(
+                    self.logs[log]
+                        .iter()
+                        .flat_map(|source| source.ids_below(source.start)),
+                );
+                check_position(&model, group, position.0, &passed)?;
             }
         }
         if is_updated && self.running.inner_count == 0 && stores_a_retry(&copy, &model) {

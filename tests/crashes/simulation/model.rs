@@ -175,6 +175,8 @@ pub(super) struct LogModel {
     pub(super) commits: [Commit; GROUPS.len()],
     /// The producers whose state the log must have. Any other starts a new epoch.
     pub(super) producers: BTreeMap<i64, Producer>,
+    /// Whether the owner has reported that its configuration is not stored.
+    pub(super) awaits_config: bool,
     /// The index of its log directory.
     pub(super) dir: usize,
 }

@@ -120,7 +120,9 @@ impl World {
     fn observe_log(&mut self, log: usize, acknowledged: i64, loss: Loss) -> Checked {
         let may_be_deleted = std::mem::take(&mut self.doubts[log].is_deleted);
         let is_new = |model: &LogModel| loss == Loss::Unsynced && model.durable_below.is_none();
-        let may_lack_config = self.logs[log].as_ref().is_none_or(is_new);
+        let may_lack_config = self.logs[log]
+            .as_ref()
+            .is_none_or(|model| is_new(model) || model.awaits_config && loss > Loss::Nothing);
         let found = match (self.manager().log(&partition(log)), &self.logs[log]) {
             (Ok(found), Some(_)) => found,
             (Ok(found), None) if self.doubts[log].is_created => {
@@ -145,7 +147,9 @@ impl World {
         trace::line(format_args!("  {} is {start}..{end}", partition(log)));
         self.observe_end(log, start..end, acknowledged, loss)?;
         self.observe_start(log, start)?;
+        let awaits_config = self.awaits_config(&found);
         let model = self.model(log);
+        model.awaits_config = awaits_config;
         model.dir = usize::from(found.dir().starts_with(VOLUMES[1]));
         if found.recovery_point().0 > 0 {
             model.set_durable_below(found.recovery_point().0);

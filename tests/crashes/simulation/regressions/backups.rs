@@ -94,3 +94,35 @@ fn verify_accepts_a_compaction_that_has_not_written_its_checkpoint() {
         ],
     );
 }
+
+#[test]
+fn a_group_skips_nothing_in_a_copy_of_an_append_that_was_rolled_back() {
+    check_around(
+        &[],
+        &[
+            Run(Append(2, keyed(1, 4, 40), Builder, false)),
+            Run(TruncateFully(2, 160)),
+            Run(Descriptors(false)),
+            Run(Append(2, keyed(2, 1, 10), Builder, false)),
+            At(1, Backup(0, true)),
+            Run(Descriptors(true)),
+            Run(Append(2, keyed(1, 2, 0), Encoded, false)),
+            Run(Consume(2, 1, 8, false)),
+            Run(Backup(1, true)),
+        ],
+    );
+}
+
+#[test]
+fn a_compaction_on_a_full_disk_stores_its_checkpoint() {
+    check(
+        &[SmallDisks],
+        &[
+            Run(Configure(0, "cleanup.policy", "compact,delete")),
+            Run(Flood(0)),
+            Run(Compact(0, false)),
+            Run(Configure(0, "cleanup.policy", "delete")),
+            Run(Verify(0)),
+        ],
+    );
+}

@@ -5,7 +5,7 @@ mod followers;
 mod loads;
 mod moves;
 
-use super::script::Mode::{DirLimit, OnRoll, RollByTime, Salvage, Ticks};
+use super::script::Mode::{DirLimit, OnRoll, RollByTime, Salvage, SmallDisks, Ticks};
 use super::script::Op::{
     Append, Backup, Checkpoint, Compact, Compare, Configure, Consume, Corrupt, Delete,
     DeleteRecords, Descriptors, EndTransaction, Fill, Flood, Flush, Follow, Free, IoError, Kill,
