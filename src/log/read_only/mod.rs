@@ -317,6 +317,12 @@ impl Refresher {
     /// Updates the closed segments from a new listing. Returns the next step if that is not possible.
     fn compare(&self, seen: &Seen, now: &Listing) -> Result<Option<Attempt>> {
         let active = self.published.ends().0.segment_base;
+        let first = |listing: &Listing| listing.bases_below(Offset::MAX).next();
+        if first(now).is_some() && first(now) < first(&seen.listing) && !seen.listing.is_replacing()
+        {
+            // A restore has brought deleted segments back.
+            return Ok(Some(Attempt::Reload(Offset::ZERO)));
+        }
         let below = seen.listing.below(now, active);
         let is_unknown = below == Below::Unknown;
         if is_unknown && seen.listing.log(active) != now.log(active) {
