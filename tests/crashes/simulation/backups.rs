@@ -268,7 +268,11 @@ impl World {
             Err(e) => return Rule::Backup.broken(format!("it is missing: {e:?}")),
         };
         let newest_first = versions.iter().rev().flatten();
-        let sources: Vec<_> = newest_first
+        let is_copied = |version: &LogModel| runs.iter().any(|run| run.dir == version.dir);
+        let is_untouched = !newest_first.clone().any(is_copied);
+        // Several states may fit the copy, and the first one becomes its model.
+        let sources: Vec<_> = (old.iter().flatten().filter(|_| is_untouched))
+            .chain(newest_first)
             .chain(old.iter().flatten().filter(|_| !is_updated))
             .collect();
         let (start, end) = (copy.start_offset().0, copy.end_offset().0);
@@ -381,14 +385,7 @@ impl World {
             disk.sync_dir(volume).unwrap();
         }
         for log in (0..LOGS).filter(|&log| only.is_none_or(|only| only == log)) {
-            // The backup may bring back records that were compacted away when a cursor passed them.
-            let entries = self.logs[log]
-                .iter()
-                .flat_map(|model| model.entries.values());
-            let compacted = entries.filter(|entry| entry.removable_by.is_some());
-            self.readers
-                .excuse(&compacted.map(|entry| entry.id).collect());
-            // It may also lack the marker for which a cursor has skipped them.
+            // The backup may lack the marker for which a cursor has skipped records.
             let entries = self.logs[log]
                 .iter()
                 .flat_map(|model| model.entries.values());

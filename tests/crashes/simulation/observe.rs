@@ -105,13 +105,20 @@ impl World {
 
     /// Forgets a log that no longer exists.
     pub(super) fn forget(&mut self, log: usize) {
+        self.note_removal(log, -1);
         self.logs[log] = None;
         self.doubts[log].is_created = false;
-        self.note_removal(log, -1);
     }
 
     /// Records that the offsets from `offset` on may be reused.
     pub(super) fn note_removal(&mut self, log: usize, offset: i64) {
+        // A restore may bring back records that were compacted away when a cursor passed them.
+        let entries = self.logs[log]
+            .iter()
+            .flat_map(|model| model.entries.range(offset..));
+        let compacted = entries.filter(|(_, entry)| entry.removable_by.is_some());
+        self.readers
+            .excuse(&compacted.map(|(_, entry)| entry.id).collect());
         self.readers.note_removal(log, offset);
         self.backups.note_removal();
     }
@@ -206,7 +213,9 @@ impl World {
         let corrupt = model.entries.iter().find(|(_, entry)| entry.is_corrupt);
         let gap = match corrupt {
             _ if loss == Loss::Unsynced && (is_reported("salvaged") || may_be_unreported) => {
-                model.durable_below.or(Some(0))
+                // Salvage may put a marker into a gap that a truncation has left below the durable offset.
+                let mut durable = model.entries.range(..model.durable_below.unwrap_or(0));
+                Some(durable.next_back().map_or(0, |(offset, _)| offset + 1))
             }
             Some((&offset, _)) if !salvages && is_reported("klog-quarantine") => Some(offset),
             _ => None,

@@ -9,10 +9,10 @@ use klog::{
 
 use super::appends::durability;
 use super::machine::{Process, VOLUMES};
-use super::model::{Entry, Ids, LogModel, Seen};
+use super::model::{Entry, Ids, LogModel, Seen, State};
 use super::observe::has_config;
 use super::rules::{Checked, Rule};
-use super::script::{GROUPS, LOGS};
+use super::script::{GROUPS, LOGS, Mode, Op};
 use super::world::{Outcome, World, partition, topic_of};
 
 /// The options of the cursor or group with this number.
@@ -148,6 +148,7 @@ pub(super) struct Readers {
     removals: [Vec<i64>; LOGS],
     /// How many of them the follower had to notice so far.
     refreshed: [usize; LOGS],
+    excused: Ids,
 }
 
 impl Readers {
@@ -163,8 +164,9 @@ impl Readers {
         self.cursors.retain(|(side, ..), _| *side != Side::Owner);
     }
 
-    /// Counts records as passed by all open cursors.
+    /// Counts records as passed by all open cursors, and by those that the follower opens before its next refresh.
     pub(super) fn excuse(&mut self, ids: &Ids) {
+        self.excused.extend(ids);
         for reader in self.cursors.values_mut() {
             reader.passed.extend(ids);
         }
@@ -240,6 +242,7 @@ impl World {
             self.readers.stop_follower();
             return Ok(false);
         }
+        self.readers.excused.clear();
         for log in 0..LOGS {
             self.readers.refreshed[log] = self.readers.removal_count(log);
             let config = self.configs[topic_of(log)].last().unwrap();
@@ -269,7 +272,10 @@ impl World {
         Reader {
             cursor: handle.cursor(handle.start_offset(), options_of(number)),
             from: handle.start_offset().0,
-            passed: Ids::new(),
+            passed: match side {
+                Side::Owner => Ids::new(),
+                Side::Follower => self.readers.excused.clone(),
+            },
             removals_seen: match side {
                 Side::Owner => self.readers.removal_count(log),
                 Side::Follower => self.readers.refreshed[log],
@@ -335,9 +341,13 @@ impl World {
                 let entries = self.logs[log]
                     .iter()
                     .flat_map(|model| model.entries.values());
+                // A salvaging follower aborts the transactions whose marker the power cut may have torn.
+                let aborts =
+                    self.has(Mode::Salvage) && matches!(self.running.ops[0], Op::PowerCut(_));
+                let is_reported = |e: &&Entry| e.is_corrupt || aborts && e.state == State::Open;
                 reader
                     .passed
-                    .extend(entries.filter(|e| e.is_corrupt).map(|e| e.id));
+                    .extend(entries.filter(is_reported).map(|e| e.id));
             }
             Outcome::Refused(e) if e.kind() == ErrorKind::OffsetOutOfRange => {
                 let position = reader.cursor.position();

@@ -183,3 +183,23 @@ fn compaction_under_a_new_policy_is_not_taken_for_a_truncation() {
         ],
     );
 }
+
+#[test]
+fn a_restore_of_deleted_segments_lowers_the_log_start_offset() {
+    check(
+        &[OnRoll],
+        &[
+            Run(Configure(0, "retention.bytes", "3000")),
+            Run(Configure(0, "klog.on.full", "refuse")),
+            Run(Append(1, keyed(3, 2, 10), Replica, false)),
+            Run(Append(1, keyed(3, 4, 40), Replica, false)),
+            Run(Append(1, keyed(3, 4, 10), Conditional, false)),
+            Run(Backup(1, false)),
+            Run(DeleteRecords(1, 40)),
+            Run(Kill),
+            Run(Restart),
+            Run(Follow(2, 0, 8, false)),
+            Run(Restore(Some(1))),
+        ],
+    );
+}
