@@ -60,6 +60,12 @@ impl Lifecycle {
             }
         }
         moved.map_err(|e| {
+            // Files are missing because the log was deleted meanwhile.
+            let e = log
+                .check_open()
+                .err()
+                .filter(|_| e.is_not_found())
+                .unwrap_or(e);
             e.context(format_args!("move {partition} to {}", to.path().display()))
                 .in_partition(partition.partition)
         })

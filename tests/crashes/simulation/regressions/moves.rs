@@ -142,3 +142,16 @@ fn a_power_cut_after_an_undone_move_leaves_one_whole_log() {
         ],
     );
 }
+
+#[test]
+fn a_move_reports_the_deletion_of_its_log_and_not_a_missing_file() {
+    check_around(
+        &[],
+        &[
+            Run(Append(1, keyed(1, 0, 40), Encoded, false)),
+            Run(Corrupt(1, 43, false)),
+            Run(Move(1, None)),
+            At(38, Delete(1)),
+        ],
+    );
+}
