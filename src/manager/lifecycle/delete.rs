@@ -39,6 +39,10 @@ impl Lifecycle {
         }
         let deleted = logs.iter().try_for_each(|log| {
             let partition = log.partition();
+            // First, so that a crash leaves no copy whose checkpoints a new log would inherit. A failure is retried below.
+            if let Some(future) = self.registry.future(partition) {
+                let _ = self.dirs.delete_future(&future);
+            }
             self.unregister_and_rename(log, dir)?;
             self.cleaning.clear_uncleanable(partition);
             dir.emit(EventKind::LogDeleted, partition);

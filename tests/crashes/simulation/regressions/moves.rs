@@ -155,3 +155,25 @@ fn a_move_reports_the_deletion_of_its_log_and_not_a_missing_file() {
         ],
     );
 }
+
+#[test]
+fn a_new_log_inherits_nothing_from_the_copy_of_a_deleted_one() {
+    for calls in 0..45 {
+        check(
+            &[],
+            &[
+                Run(APPEND),
+                Run(DeleteRecords(0, 50)),
+                Run(Move(0, None)),
+                Run(Move(0, None)),
+                At(95, Kill),
+                Run(Delete(0)),
+                At(calls, Kill),
+                Run(APPEND),
+                Run(Kill),
+            ],
+        );
+    }
+    let script = crate::simulation::generate::generate(1_736_089);
+    check(&script.modes, &script.steps);
+}
