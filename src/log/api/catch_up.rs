@@ -78,6 +78,16 @@ impl Log {
         Ok(CopyStep::Appended(appended.bytes_appended))
     }
 
+    /// Gives this copy the empty segment that ends `source` after a gap, so that both load with the same log end offset.
+    pub(crate) fn copy_last_gap(&self, source: &Log) -> Result<()> {
+        let base = source.ends().0.segment_base;
+        if base <= self.end_offset() {
+            return Ok(());
+        }
+        self.writer.lock().publish_end(base);
+        self.roll_for_upkeep().map(drop)
+    }
+
     /// The log start offset, or the base offset of the first segment if a full truncation has left that higher.
     fn first_readable(&self) -> Offset {
         // In this order, because retention raises the log start offset before it deletes a segment.

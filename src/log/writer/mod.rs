@@ -270,7 +270,7 @@ impl WriterGuard<'_> {
     }
 
     /// Publishes a new log end offset. The high watermark follows it, or is capped by it (log.md 1.2, 3.4 (13)).
-    fn publish_end(&mut self, end: Offset) {
+    pub(super) fn publish_end(&mut self, end: Offset) {
         self.state.end = end;
         if !self.state.is_watermark_manual || self.state.high_watermark > end {
             self.state.set_high_watermark(end);

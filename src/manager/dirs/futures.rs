@@ -1,11 +1,14 @@
-//! Deletes the copy that a move has left unfinished.
+//! Deletes the copy that a move has left unfinished, or sets it aside.
 
 use std::path::Path;
 use std::sync::Weak;
 
 use super::{Dirs, LogDir, delete_path, remove_tree};
 use crate::error::{ErrorKind, Result};
-use crate::log::{Log, Urgency};
+use crate::format::names::marked_dir_name;
+use crate::format::uuid::Uuid;
+use crate::log::{Event, EventKind, Log, Urgency};
+use crate::manager::Role;
 use crate::types::TopicPartition;
 
 impl Dirs {
@@ -33,6 +36,57 @@ impl Dirs {
         }
         self.registry.remove_future(partition);
         self.checkpoint(dir, Urgency::BeforeAppend)
+    }
+
+    /// Marks the future logs of a partition without a log as `-stray`, in the log directory `only` or in all. A new log beside
+    /// one would share its checkpoint entries, and it may be the last copy of the records.
+    pub(crate) fn set_orphans_aside(
+        &self,
+        partition: &TopicPartition,
+        only: Option<&Path>,
+    ) -> Result<()> {
+        let orphans = || {
+            let failed = self.registry.failed(partition, Role::Future).into_iter();
+            let loaded = self
+                .registry
+                .future(partition)
+                .map(|log| (log.dir().to_path_buf(), Some(log)));
+            let all = failed.map(|log| (log.dir, None)).chain(loaded);
+            all.filter(|(path, _)| only.is_none() || path.parent() == only)
+        };
+        if orphans().next().is_none() || !self.all().iter().all(LogDir::is_online) {
+            return Ok(());
+        }
+        let _swapping = self.registry.begin_swap();
+        for (path, future) in orphans().filter(|_| self.registry.log(partition).is_err()) {
+            let Some(dir) = self.parent_of(&path) else {
+                continue;
+            };
+            let stray = dir
+                .path()
+                .join(marked_dir_name(partition, Uuid::random()?, "stray"));
+            dir.context
+                .fs()
+                .rename(&path, &stray)
+                .map_err(|e| dir.record_error(e))?;
+            dir.health().name_removed();
+            if let Some(future) = future {
+                future.mark_deleted();
+                self.registry.remove_future(partition);
+            }
+            self.registry.remove_failed_if(|log| log.dir == path);
+            dir.context.emit(EventKind::Repaired, |event| Event {
+                dir: Some(dir.path().to_owned()),
+                partition: Some(partition.clone()),
+                text: format!(
+                    "an unfinished copy of an earlier log of this name is kept in {}; remove it if its records are not needed",
+                    stray.display()
+                ),
+                ..event
+            });
+            self.checkpoint(dir, Urgency::BeforeAppend)?;
+        }
+        Ok(())
     }
 
     pub(crate) fn remove_copy(

@@ -141,7 +141,7 @@ impl Lifecycle {
         loop {
             match moving.step()? {
                 Step::Advanced => {}
-                Step::CaughtUp => return Ok(()),
+                Step::CaughtUp => return moving.future.copy_last_gap(moving.log),
                 Step::Truncate(truncation) => self.truncate_future(moving.future, truncation)?,
             }
         }

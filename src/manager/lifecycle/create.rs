@@ -68,6 +68,8 @@ impl Lifecycle {
         options: &CreateOptions,
         overrides: Option<&TopicOverrides>,
     ) -> Result<Arc<Log>> {
+        self.dirs
+            .set_orphans_aside(partition, options.dir.as_deref())?;
         let _no_swap = self.registry.block_swaps();
         // Held while the log is created, so that it is created neither twice nor after a close.
         let mut update = self.registry.update();

@@ -304,7 +304,7 @@ impl World {
         Ok(())
     }
 
-    fn observe_start(&mut self, log: usize, start: i64) -> Checked {
+    pub(super) fn observe_start(&mut self, log: usize, start: i64) -> Checked {
         let model = self.model(log);
         let allowed = model
             .start

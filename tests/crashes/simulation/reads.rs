@@ -437,6 +437,8 @@ impl World {
         let Outcome::Done(scan) = self.owner_call(resume, is_expected)? else {
             return Ok(());
         };
+        // Retention may have continued while the call waited for it.
+        self.observe_start(log, handle.start_offset().0)?;
         let model = self.logs[log].as_ref().unwrap();
         check_position(model, group, scan.from, &self.consumed[group])?;
         scan.check(model)?;

@@ -182,6 +182,32 @@ fn a_high_watermark_that_the_caller_moves_stays_where_it_is() {
 }
 
 #[test]
+fn a_new_log_inherits_nothing_from_a_copy_without_its_log() {
+    let two = Two::new();
+    let manager = two.open();
+    let log = log_in(&manager, A);
+    fill(&log, 9);
+    manager.delete_records(&log, Offset(5)).unwrap();
+    let mut steps = 0..4;
+    let stop = || Error::new(ErrorKind::Cancelled, "no");
+    let moved = manager.move_log(&log, Path::new(B), || {
+        steps.next().map(drop).ok_or_else(stop)
+    });
+    moved.unwrap_err();
+    manager.close().unwrap();
+    let alone = two.try_open_in(&[B]).unwrap();
+    fill(&log_in(&alone, B), 2);
+    alone.close().unwrap();
+    let files = two.disk.files_below(Path::new(B));
+    let kept = files
+        .iter()
+        .filter(|(path, _)| path.to_string_lossy().contains("-stray/0"));
+    assert!(kept.map(|(_, bytes)| bytes.len()).sum::<usize>() > 0);
+    let points = &files[Path::new("/disk-b/recovery-point-offset-checkpoint")];
+    assert_eq!(points, b"0\n1\nt 0 2\n");
+}
+
+#[test]
 fn manager_md_9_6_a_copy_without_its_log_is_kept_and_can_be_promoted() {
     let two = Two::new();
     let manager = two.open();

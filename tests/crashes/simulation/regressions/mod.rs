@@ -496,11 +496,10 @@ fn an_interrupted_update_does_not_hide_deleted_records_behind_a_gap() {
 
 /// Their scripts depend on what the power cut keeps, or on many steps.
 #[test]
-fn seeds_that_have_failed() {
-    // A torn write after a truncation gap; a follower whose index the owner replaces; a log deleted during a backup;
-    // `verify` after the compaction of a transaction whose marker is in a later segment.
-    for seed in [400_248, 500_254, 503_824, 523_434] {
-        let script = super::generate::generate(seed);
-        check(&script.modes, &script.steps);
-    }
+fn long_scripts_that_have_failed() {
+    include!("long/torn_write_after_gap.in");
+    include!("long/replaced_index.in");
+    include!("long/deleted_during_backup.in");
+    include!("long/marker_in_later_segment.in");
+    include!("long/future_of_deleted_log.in");
 }

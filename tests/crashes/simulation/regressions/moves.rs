@@ -174,6 +174,18 @@ fn a_new_log_inherits_nothing_from_the_copy_of_a_deleted_one() {
             ],
         );
     }
-    let script = crate::simulation::generate::generate(1_736_089);
-    check(&script.modes, &script.steps);
+}
+
+#[test]
+fn a_move_keeps_the_empty_segment_after_a_gap() {
+    check(
+        &[],
+        &[
+            Run(Append(0, old(5, 5, 10), Compressed, false)),
+            Run(Truncate(0, 40)),
+            Run(Roll(0)),
+            Run(Follow(0, 1, 1, true)),
+            Run(Move(0, None)),
+        ],
+    );
 }
