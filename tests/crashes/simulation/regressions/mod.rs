@@ -9,8 +9,8 @@ use super::script::Mode::{DirLimit, OnRoll, RollByTime, Salvage, SmallDisks, Tic
 use super::script::Op::{
     Append, Backup, Checkpoint, Compact, Compare, Configure, Consume, Corrupt, Delete,
     DeleteRecords, Descriptors, EndTransaction, Fill, Flood, Flush, Follow, Free, IoError, Kill,
-    Move, PowerCut, Read, Restart, Restore, Retain, Roll, Tick, Truncate, TruncateFully, Verify,
-    Wait,
+    Move, PowerCut, Read, Restart, Restore, Retain, Retry, Roll, Tick, Truncate, TruncateFully,
+    Verify, Wait,
 };
 use super::script::Step::{At, Run};
 use super::script::Via::{
