@@ -203,8 +203,8 @@ fn a_new_log_inherits_nothing_from_a_copy_without_its_log() {
         .iter()
         .filter(|(path, _)| path.to_string_lossy().contains("-stray/0"));
     assert!(kept.map(|(_, bytes)| bytes.len()).sum::<usize>() > 0);
-    let points = &files[Path::new("/disk-b/recovery-point-offset-checkpoint")];
-    assert_eq!(points, b"0\n1\nt 0 2\n");
+    let points = Path::new("/disk-b/recovery-point-offset-checkpoint");
+    assert_eq!(two.disk.files_below(points)[0].1, b"0\n1\nt 0 2\n");
 }
 
 #[test]
