@@ -28,13 +28,14 @@ mod header {
     use std::path::PathBuf;
 
     /// The files of the header, in the order of reading.
-    const SOURCES: [&str; 29] = [
+    const SOURCES: &[&str] = &[
         "constants.rs",
         "types/basics.rs",
         "types/manager.rs",
         "types/append.rs",
         "types/read.rs",
         "types/upkeep.rs",
+        "types/table.rs",
         "version.rs",
         "config.rs",
         "manager.rs",
@@ -46,6 +47,7 @@ mod header {
         "cursor.rs",
         "groups.rs",
         "view.rs",
+        "table.rs",
         "codec.rs",
         "offsets.rs",
         "topic_config.rs",

@@ -11,9 +11,9 @@
  * Errors. A function that can fail returns a klog_status: KLOG_OK (0) or a positive KLOG_ERR_ constant. Details are written
  * to the caller's klog_error, which may be null and is untouched on success. errno is unspecified after a call.
  *
- * Handles. klog_config, klog_manager, klog_log, klog_cursor, klog_view, klog_appender, klog_waiter, klog_cancel, klog_job and
- * klog_events are opaque values that can be copied; id 0 is null. Close every handle that you open. Using or closing a
- * closed handle returns KLOG_ERR_STALE_HANDLE. Handles of a closed manager return KLOG_ERR_CLOSED.
+ * Handles. klog_config, klog_manager, klog_log, klog_cursor, klog_view, klog_appender, klog_waiter, klog_cancel, klog_job,
+ * klog_events, klog_table and klog_table_cursor are opaque values that can be copied; id 0 is null. Close every handle that you
+ * open. Using or closing a closed handle returns KLOG_ERR_STALE_HANDLE. Handles of a closed manager return KLOG_ERR_CLOSED.
  *
  * Ownership. The library keeps no pointer to the caller's memory after a call, and returns nothing that the caller must
  * free. A cursor's records are valid until the next call on that cursor. A view's bytes are valid until the view is closed,
@@ -403,6 +403,16 @@ inline Struct klog_init() {
  * As a cursor's offset: the last record that it can return, or else KLOG_OFFSET_LATEST. Finding it reads the log.
  */
 #define KLOG_OFFSET_LAST -103
+
+/**
+ * klog_table_open: all partitions of the topic, including those that are created later.
+ */
+#define KLOG_ALL_PARTITIONS -1
+
+/**
+ * As the expected offset of a key: the key has no record, or its latest one is a tombstone.
+ */
+#define KLOG_KEY_ABSENT -1
 
 /**
  * klog_cursor_resume without a valid position: start at KLOG_OFFSET_EARLIEST.
@@ -912,6 +922,11 @@ inline Struct klog_init() {
 #define KLOG_ERR_LOG_FULL 68
 
 /**
+ * The latest offset of a key is not the one that the caller expected.
+ */
+#define KLOG_ERR_KEY_MISMATCH 69
+
+/**
  * A cleaning pass was aborted.
  */
 #define KLOG_ERR_CLEAN_ABORTED 70
@@ -949,7 +964,7 @@ inline Struct klog_init() {
 /**
  * Identifies the struct layouts and constants of this header, for klog_abi_check.
  */
-#define KLOG_LAYOUT_HASH 6834528850058539822
+#define KLOG_LAYOUT_HASH 8758219071615171207
 
 /**
  * The result of a call: KLOG_OK or a KLOG_ERR_ constant.
@@ -1832,6 +1847,74 @@ typedef struct {
      */
     uint64_t reserved[3];
 } klog_view_info;
+
+/**
+ * Table options. Every field except struct_size defaults to zero.
+ */
+typedef struct {
+    /**
+     * sizeof(klog_table_options).
+     */
+    uint32_t struct_size;
+    /**
+     * Reserved; must be 0.
+     */
+    uint32_t flags;
+    /**
+     * The memory limit of the index, which takes at most 40 bytes per key. Default: none.
+     */
+    uint64_t max_bytes;
+    /**
+     * Cancels klog_table_open.
+     */
+    klog_cancel cancel;
+    /**
+     * Reserved; must be 0.
+     */
+    uint64_t reserved[5];
+} klog_table_options;
+
+/**
+ * Handle of a table: the latest record of each key in a log or a topic.
+ */
+typedef struct {
+    /**
+     * Opaque.
+     */
+    uint64_t id;
+} klog_table;
+
+/**
+ * The partition and the size of a table's record.
+ */
+typedef struct {
+    /**
+     * In: sizeof(klog_table_result).
+     */
+    uint32_t struct_size;
+    /**
+     * The partition that holds the record.
+     */
+    int32_t partition;
+    /**
+     * The buffer size that the record needs.
+     */
+    uint64_t bytes_needed;
+    /**
+     * Reserved; must be 0.
+     */
+    uint64_t reserved[4];
+} klog_table_result;
+
+/**
+ * Handle of an iteration over a table.
+ */
+typedef struct {
+    /**
+     * Opaque.
+     */
+    uint64_t id;
+} klog_table_cursor;
 
 /**
  * Where a leader epoch ends.
@@ -3197,6 +3280,142 @@ klog_status klog_view_open(klog_log log,
  * (may block on disk I/O).
  */
 klog_status klog_view_close(klog_view view);
+
+/**
+ * Reads a partition, or a whole topic for KLOG_ALL_PARTITIONS, and indexes its keys in memory. Nothing is written.
+ * Every later call on the table sees all appends that the manager has acknowledged or, if it is read-only, refreshed.
+ * A key whose latest record is a tombstone is absent. Records without a key, and those of open and aborted
+ * transactions, are ignored. See docs/tables.md.
+ *
+ * Returns KLOG_ERR_UNKNOWN_TOPIC_OR_PARTITION if there is no such log, and KLOG_ERR_CANCELLED if opts->cancel fires.
+ * This and every later call return KLOG_ERR_LIMIT if the keys exceed opts->max_bytes, and KLOG_ERR_CORRUPT_MESSAGE if a
+ * corrupt batch may hold the result.
+ *
+ * Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). opts and err are nullable; topic and out are
+ * required; out is null on failure.
+ */
+KLOG_NODISCARD
+klog_status klog_table_open(klog_manager manager,
+                            const char *topic_name,
+                            size_t topic_len,
+                            int32_t partition,
+                            const klog_table_options *opts,
+                            klog_table *out,
+                            klog_error *err);
+
+/**
+ * Copies the latest record of a key into buf. The key, value and headers of *record point into buf. If record is null,
+ * buf receives a packed buffer (docs/format.md) instead.
+ *
+ * Returns KLOG_ERR_END if the key is absent. Returns KLOG_ERR_BUFFER_TOO_SMALL, and writes out, if cap is less than
+ * out->bytes_needed.
+ *
+ * Thread class T0 (thread-safe), cost class C2 (page cache I/O); C3 (may block on disk I/O) after a truncation or a
+ * move, when it reads the log again. key is required unless key_len is 0; buf may be null with cap 0; record, out and
+ * err are nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_table_get(klog_table table,
+                           const void *key,
+                           size_t key_len,
+                           void *buf,
+                           size_t cap,
+                           klog_record *record,
+                           klog_table_result *out,
+                           klog_error *err);
+
+/**
+ * Returns the number of keys.
+ *
+ * Thread class T0 (thread-safe), cost class C2 (page cache I/O); C3 (may block on disk I/O) after a truncation, a move
+ * or compaction, when it may read the log again. count is required; err is nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_table_count(klog_table table,
+                             uint64_t *count,
+                             klog_error *err);
+
+/**
+ * Like klog_append, but only if the latest record of key is at expected_offset, or the key is absent for
+ * KLOG_KEY_ABSENT. log is one of the table's logs, and all writers of the key must use the same one. The records may
+ * have any keys. Appends of other keys never make it fail.
+ *
+ * Returns KLOG_ERR_KEY_MISMATCH otherwise, with the key's offset or -1 in err->offset. Returns
+ * KLOG_ERR_INVALID_TXN_STATE while an open transaction has a later record of the key.
+ *
+ * Thread class T0 (thread-safe), cost class C2 (page cache I/O) or, as klog_table_get and klog_append, C3 (may block on
+ * disk I/O). key is required unless key_len is 0; records is required unless count is 0; opts, out and err are nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_table_append_if(klog_table table,
+                                 klog_log log,
+                                 const void *key,
+                                 size_t key_len,
+                                 int64_t expected_offset,
+                                 const klog_record *records,
+                                 size_t count,
+                                 const klog_append_options *opts,
+                                 klog_append_result *out,
+                                 klog_error *err);
+
+/**
+ * Like klog_table_append_if, but takes a packed buffer of len bytes, as klog_append_packed does.
+ *
+ * Thread class T0 (thread-safe), cost class C2 (page cache I/O) or, as klog_table_get and klog_append, C3 (may block on
+ * disk I/O). key is required unless key_len is 0; packed is required; opts, out and err are nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_table_append_if_packed(klog_table table,
+                                        klog_log log,
+                                        const void *key,
+                                        size_t key_len,
+                                        int64_t expected_offset,
+                                        const void *packed,
+                                        size_t len,
+                                        const klog_append_options *opts,
+                                        klog_append_result *out,
+                                        klog_error *err);
+
+/**
+ * Closes a table. Its memory is freed once its cursors are closed too.
+ *
+ * Thread class T0 (thread-safe), cost class C1 (no I/O).
+ */
+klog_status klog_table_close(klog_table table);
+
+/**
+ * Starts an iteration that returns one record for each key that the table has now. For a key that changes meanwhile it
+ * returns the old record or a newer one, or none if the key was deleted. It takes 24 bytes per key.
+ *
+ * Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). err is nullable; out is required, null on
+ * failure.
+ */
+KLOG_NODISCARD
+klog_status klog_table_cursor_open(klog_table table,
+                                   klog_table_cursor *out,
+                                   klog_error *err);
+
+/**
+ * Returns the next record as klog_table_get does, or KLOG_ERR_END after the last one. After any error except
+ * corruption, the next call returns the same key.
+ *
+ * Thread class T1 (one thread at a time), cost class C2 (page cache I/O) or, as klog_table_get, C3 (may block on disk
+ * I/O). buf may be null with cap 0; record, out and err are nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_table_cursor_next(klog_table_cursor cursor,
+                                   void *buf,
+                                   size_t cap,
+                                   klog_record *record,
+                                   klog_table_result *out,
+                                   klog_error *err);
+
+/**
+ * Ends an iteration.
+ *
+ * Thread class T0 (thread-safe), cost class C1 (no I/O).
+ */
+klog_status klog_table_cursor_close(klog_table_cursor cursor);
 
 /**
  * Decodes as many complete batches, of any magic, as fit in cap records and buf_cap bytes. Records point into batches,

@@ -180,6 +180,8 @@ error_kinds! {
     CorruptState = 67, "CORRUPT_STATE", kafka -1;
     /// The append would exceed `klog.dir.max.bytes`, or `retention.bytes` with `klog.on.full=refuse`.
     LogFull = 68, "LOG_FULL", kafka 56;
+    /// The latest offset of a key is not the one that the caller expected.
+    KeyMismatch = 69, "KEY_MISMATCH", kafka 0;
     /// A cleaning pass was aborted.
     CleanAborted = 70, "CLEAN_ABORTED", kafka -1;
     /// Cleaning of the log is paused.

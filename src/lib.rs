@@ -25,6 +25,7 @@
 //! | Configure | [`ConfigSet`], [`ManagerOptions`], [`Manager::open`] |
 //! | Append with high throughput | [`BatchBuilder`] and [`Log::append`]; [`Appender`] for many threads |
 //! | Read | [`Cursor`] for records, [`Log::read`] for batches, [`Log::view`] for zero-copy access |
+//! | Look up a key | [`Log::table`], [`Manager::table`], [`Table::append_if`] |
 //! | Resume a consumer | [`Manager::resume`], [`Manager::commit_offset`] |
 //! | Verify and back up | [`Job`] |
 //! | Survive power loss | [`Log::flush`], [`WriteDurability`] |
@@ -93,6 +94,7 @@ pub mod segment;
 pub mod service;
 #[doc(hidden)]
 pub mod state;
+mod table;
 #[doc(hidden)]
 pub mod types;
 
@@ -125,9 +127,10 @@ pub use {
     },
     service::{
         Appender, AppenderOptions, AppenderThread, Background, CancelToken, Descriptor,
-        EventOptions, EventStream, Leftover, Patience, Ready, Tag, Take, Ticket, Waiter, metrics,
-        next_records_waiting, read_waiting, view_waiting, wait,
+        EventOptions, EventStream, Leftover, Patience, Ready, TableOptions, Tag, Take, Ticket,
+        Waiter, metrics, next_records_waiting, read_waiting, view_waiting, wait,
     },
+    table::{Table, TableCursor, TableRecord},
     types::{LeaderEpoch, Offset, ProducerId, TimestampMs, TopicPartition},
 };
 

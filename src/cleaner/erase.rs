@@ -65,7 +65,9 @@ impl<'a> Eraser<'a> {
             self.log.flush()?;
         }
         for segment in holders {
-            self.rewrite(&segment, shape)?;
+            let rewritten = self.rewrite(&segment, shape);
+            self.log.published().note_erasure();
+            rewritten?;
             // One segment at a time needs the least free space.
             drop(segment);
             self.log.remove_due(TimestampMs(i64::MAX))?;

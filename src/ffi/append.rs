@@ -246,14 +246,14 @@ pub(super) fn producer_epoch_of(epoch: i32, name: &str) -> Result<i16> {
 }
 
 /// What a caller wants of an append.
-struct Prepared<'c> {
-    options: AppendOptions,
+pub(super) struct Prepared<'c> {
+    pub(super) options: AppendOptions,
     /// Its room for what is wrong with single records.
     record_errors: &'c mut [klog_record_error],
 }
 
 /// Checks options and the place of the result, before the handle is looked at.
-fn prepare<'c>(
+pub(super) fn prepare<'c>(
     opts: *const klog_append_options,
     out: *mut klog_append_result,
 ) -> Result<Prepared<'c>> {
@@ -283,7 +283,11 @@ fn prepare<'c>(
 
 impl Prepared<'_> {
     /// Gives the answer to the caller; of an append that was refused for its records, what is wrong with each.
-    fn give(self, out: *mut klog_append_result, appended: Result<AppendResult>) -> Result<()> {
+    pub(super) fn give(
+        self,
+        out: *mut klog_append_result,
+        appended: Result<AppendResult>,
+    ) -> Result<()> {
         let error = match appended {
             Ok(result) => {
                 give_result(out, &result, 0);

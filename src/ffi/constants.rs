@@ -143,6 +143,11 @@ pub const KLOG_OFFSET_LATEST: i64 = -102;
 /// As a cursor's offset: the last record that it can return, or else KLOG_OFFSET_LATEST. Finding it reads the log.
 pub const KLOG_OFFSET_LAST: i64 = -103;
 
+/// klog_table_open: all partitions of the topic, including those that are created later.
+pub const KLOG_ALL_PARTITIONS: i32 = -1;
+/// As the expected offset of a key: the key has no record, or its latest one is a tombstone.
+pub const KLOG_KEY_ABSENT: i64 = -1;
+
 /// klog_cursor_resume without a valid position: start at KLOG_OFFSET_EARLIEST.
 pub const KLOG_RESET_EARLIEST: u32 = 0;
 /// klog_cursor_resume without a valid position: start at KLOG_OFFSET_LATEST.
@@ -357,6 +362,8 @@ pub const KLOG_ERR_CORRUPT_INDEX: i32 = 66;
 pub const KLOG_ERR_CORRUPT_STATE: i32 = 67;
 /// The append would exceed klog.dir.max.bytes, or retention.bytes with klog.on.full=refuse. See klog_wait_for_space.
 pub const KLOG_ERR_LOG_FULL: i32 = 68;
+/// The latest offset of a key is not the one that the caller expected.
+pub const KLOG_ERR_KEY_MISMATCH: i32 = 69;
 /// A cleaning pass was aborted.
 pub const KLOG_ERR_CLEAN_ABORTED: i32 = 70;
 /// Cleaning of the log is paused.

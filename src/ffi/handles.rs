@@ -14,9 +14,10 @@ use parking_lot::Mutex;
 
 use super::appender::Appending;
 use super::guard::Call;
+use super::table::OpenTableCursor;
 use super::types::{
     klog_appender, klog_config, klog_cursor, klog_events, klog_job, klog_log, klog_manager,
-    klog_view, klog_waiter,
+    klog_table, klog_table_cursor, klog_view, klog_waiter,
 };
 use crate::config::ConfigSet;
 use crate::error::{Error, ErrorKind, Result};
@@ -25,6 +26,7 @@ use crate::io::fork::{PerProcess, forks};
 use crate::log::{Cursor, Log, View};
 use crate::manager::Manager;
 use crate::service::{Appender, Ending, EventStream, Waiter};
+use crate::table::Table;
 
 /// Slots of one block; blocks are made as they are needed and stay.
 const BLOCK_SLOTS: usize = 1024;
@@ -46,6 +48,8 @@ pub(crate) enum Kind {
     Waiter = 7,
     Events = 9,
     Job = 10,
+    Table = 12,
+    TableCursor = 13,
 }
 
 /// An object behind a handle.
@@ -58,6 +62,8 @@ pub(crate) enum Object {
     /// Held until it is taken out: nothing else is done with one.
     View(#[allow(dead_code)] View),
     Job(Job),
+    Table(Table, Arc<AtomicBool>),
+    TableCursor(Box<Mutex<OpenTableCursor>>, Arc<AtomicBool>),
     Waiter(OpenWaiter, Arc<AtomicBool>),
     Appender(Appender, Arc<AtomicBool>),
 }
@@ -405,6 +411,44 @@ pub(crate) fn add_job(job: Job) -> Result<klog_job> {
     Ok(klog_job {
         id: add(Kind::Job, Object::Job(job))?,
     })
+}
+
+pub(crate) fn add_table(table: Table, poison: Arc<AtomicBool>) -> Result<klog_table> {
+    add(Kind::Table, Object::Table(table, poison)).map(|id| klog_table { id })
+}
+
+pub(crate) fn with_table<T>(
+    call: &Call,
+    table: klog_table,
+    work: impl FnOnce(&Table, &Arc<AtomicBool>) -> Result<T>,
+) -> Result<T> {
+    let entry = find(Kind::Table, table.id)?;
+    let Object::Table(open, poison) = &entry.object else {
+        return Err(wrong_object());
+    };
+    let _poison = check_poison(call, poison, Access::Look)?;
+    work(open, poison)
+}
+
+pub(crate) fn add_table_cursor(
+    cursor: OpenTableCursor,
+    poison: Arc<AtomicBool>,
+) -> Result<klog_table_cursor> {
+    let object = Object::TableCursor(Box::new(Mutex::new(cursor)), poison);
+    add(Kind::TableCursor, object).map(|id| klog_table_cursor { id })
+}
+
+pub(crate) fn with_table_cursor<T>(
+    call: &Call,
+    cursor: klog_table_cursor,
+    work: impl FnOnce(&mut OpenTableCursor) -> Result<T>,
+) -> Result<T> {
+    let entry = find(Kind::TableCursor, cursor.id)?;
+    let Object::TableCursor(open, poison) = &entry.object else {
+        return Err(wrong_object());
+    };
+    let _poison = check_poison(call, poison, Access::Look)?;
+    work(&mut *open.try_lock().ok_or_else(|| busy(Kind::TableCursor))?)
 }
 
 pub(crate) fn add_view(view: View) -> Result<klog_view> {

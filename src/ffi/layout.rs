@@ -119,6 +119,10 @@ layout! {
         struct_size, flags, logs_total, logs_left, segments_left, bytes_total, bytes_done, reserved,
     }
     klog_job_progress { struct_size, flags, bytes_total, bytes_read, bytes_written, reserved }
+    klog_table { id }
+    klog_table_cursor { id }
+    klog_table_options { struct_size, flags, max_bytes, cancel, reserved }
+    klog_table_result { struct_size, partition, bytes_needed, reserved }
 }
 
 /// FNV-1a over all names and numbers, cut to 63 bits so that it is a plain constant in C.

@@ -32,6 +32,71 @@ pub struct Record<'a> {
     pub is_transactional: bool,
 }
 
+impl Record<'_> {
+    /// The size of the key, the value and the encoded headers.
+    pub(crate) fn payload_bytes(&self) -> usize {
+        self.payload().iter().map(|part| part.len()).sum()
+    }
+
+    fn payload(&self) -> [&[u8]; 3] {
+        [
+            self.key.unwrap_or_default(),
+            self.value.unwrap_or_default(),
+            self.headers.bytes,
+        ]
+    }
+
+    /// Returns a copy whose bytes are stored in `buffer`, which has [`Self::payload_bytes`].
+    pub(crate) fn copy_into<'b>(&self, mut buffer: &'b mut [u8]) -> Record<'b> {
+        self.with_payload(self.payload().map(|part| {
+            let copy = buffer.split_off_mut(..part.len()).unwrap_or_default();
+            copy.copy_from_slice(part);
+            &*copy
+        }))
+    }
+
+    fn with_payload<'b>(&self, [key, value, bytes]: [&'b [u8]; 3]) -> Record<'b> {
+        Record {
+            key: self.key.and(Some(key)),
+            value: self.value.and(Some(value)),
+            headers: Headers {
+                bytes,
+                count: self.headers.count,
+            },
+            ..*self
+        }
+    }
+}
+
+/// A record that owns its bytes.
+#[derive(Clone, Debug)]
+pub(crate) struct OwnedRecord {
+    /// The record with an empty payload.
+    fields: Record<'static>,
+    payload: Vec<u8>,
+    key_bytes: usize,
+    value_bytes: usize,
+}
+
+impl OwnedRecord {
+    pub(crate) fn new(record: &Record<'_>) -> Self {
+        let parts @ [key, value, _] = record.payload();
+        Self {
+            fields: record.with_payload([&[]; 3]),
+            payload: parts.concat(),
+            key_bytes: key.len(),
+            value_bytes: value.len(),
+        }
+    }
+
+    #[inline]
+    pub(crate) fn get(&self) -> Record<'_> {
+        let (key, rest) = self.payload.split_at(self.key_bytes);
+        let (value, headers) = rest.split_at(self.value_bytes);
+        self.fields.with_payload([key, value, headers])
+    }
+}
+
 /// One header of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Header<'a> {

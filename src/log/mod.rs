@@ -59,7 +59,7 @@ pub use local::LogPlace;
 pub use producer_log::Shutdown;
 pub(crate) use properties::PropertiesFile;
 pub use published::{Condition, LogEnd, WaitKind, Watermarks};
-pub(crate) use published::{Enlisted, Watch};
+pub(crate) use published::{Enlisted, Version, Watch};
 pub use read::{FirstBatch, Isolation, ReadCut, ReadOptions, ReadResult, TimeTarget, View};
 pub(crate) use read_only::FileVersion;
 pub use read_only::{Refreshed, Stored};
@@ -183,6 +183,10 @@ impl Log {
     /// The part that waiters enlist with. Only the log can change it.
     pub(crate) fn published(&self) -> &Published {
         &self.published
+    }
+
+    pub(crate) fn version(&self) -> Version {
+        self.published.version()
     }
 
     /// Its topic and partition.

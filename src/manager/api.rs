@@ -20,6 +20,7 @@ use crate::io::{Clock, wall_time};
 use crate::log::{
     Cursor, CursorOptions, EventListener, Finding, Log, Monitor, Urgency, WriteDurability,
 };
+use crate::table::Catalog;
 use crate::types::{Offset, TimestampMs, TopicPartition};
 
 impl Manager {
@@ -43,6 +44,10 @@ impl Manager {
     /// The error for a log that is not served: `message`, or CLOSED after a close.
     pub(crate) fn unknown(&self, partition: &TopicPartition, message: String) -> Error {
         self.registry.unknown(partition, message)
+    }
+
+    pub(crate) fn catalog(&self) -> Arc<dyn Catalog> {
+        self.registry.clone()
     }
 
     /// Whether a log is one of this manager's.

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Deref;
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::{Mutex, RwLock, RwLockWriteGuard};
 
@@ -13,6 +14,7 @@ use super::context::Context;
 use super::{FailedLog, Role};
 use crate::error::{Error, ErrorKind, Result};
 use crate::log::{Log, LogCounts};
+use crate::table::Catalog;
 use crate::types::TopicPartition;
 
 pub(super) type Logs = BTreeMap<TopicPartition, Arc<Log>>;
@@ -25,6 +27,8 @@ pub(super) struct Registry {
     failed: RwLock<Vec<FailedLog>>,
     /// The counters of deleted logs, so that no total decreases. Like Kafka, it forgets a topic with its last log.
     deleted: Mutex<Totals>,
+    /// Rises when the current logs are locked for a change, and when a log has failed.
+    changes: AtomicU64,
     loading: Mutex<()>,
     swapping: RwLock<()>,
     /// The partitions that are being moved.
@@ -42,6 +46,7 @@ impl Registry {
             futures: RwLock::default(),
             failed: RwLock::default(),
             deleted: Mutex::default(),
+            changes: AtomicU64::new(0),
             loading: Mutex::default(),
             swapping: RwLock::default(),
             moving: Mutex::default(),
@@ -119,7 +124,9 @@ impl Registry {
 
     /// Locks the current logs for a change. Callers hold it while they create or rename the log's directory.
     pub(super) fn update(&self) -> Update<'_> {
-        Update(self.current.write(), self)
+        let current = self.current.write();
+        self.changes.fetch_add(1, Ordering::SeqCst);
+        Update(current, self)
     }
 
     pub(super) fn add_future(&self, future: &Arc<Log>) {
@@ -139,6 +146,7 @@ impl Registry {
             dir: dir.to_path_buf(),
             error: e,
         });
+        self.changes.fetch_add(1, Ordering::SeqCst);
     }
 
     /// Replaces the error of a log that has failed to load again.
@@ -189,6 +197,35 @@ impl Registry {
         }
         let text = format!("{partition} is being moved already");
         Err(Error::new(ErrorKind::Busy, text).in_partition(partition.partition))
+    }
+}
+
+impl Catalog for Registry {
+    fn changes(&self) -> u64 {
+        self.changes.load(Ordering::SeqCst)
+    }
+
+    fn partitions(&self, topic: &str) -> Result<Vec<Arc<Log>>> {
+        let current = self.current.read();
+        self.context.check_open()?;
+        let is_missing = |log: &&FailedLog| {
+            *log.partition.topic == *topic
+                && log.role == Role::Current
+                && !current.contains_key(&log.partition)
+        };
+        if let Some(failed) = self.failed.read().iter().find(is_missing) {
+            return Err(failed.error.clone());
+        }
+        let of_topic =
+            current.range(TopicPartition::new(topic, 0)..=TopicPartition::new(topic, i32::MAX));
+        let logs: Vec<_> = of_topic.map(|(_, log)| Arc::clone(log)).collect();
+        if logs.is_empty() {
+            return Err(Error::new(
+                ErrorKind::UnknownTopicOrPartition,
+                format!("there is no topic {topic}"),
+            ));
+        }
+        Ok(logs)
     }
 }
 

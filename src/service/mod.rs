@@ -12,6 +12,7 @@ mod patience;
 mod seek;
 mod shortcuts;
 mod sleepers;
+mod tables;
 mod wait;
 mod waiter;
 
@@ -21,5 +22,6 @@ pub use background::Background;
 pub use cancel::CancelToken;
 pub use events::{Descriptor, EventOptions, EventStream, Take};
 pub use patience::{Ending, Patience};
+pub use tables::TableOptions;
 pub use wait::{kind_of, next_records_waiting, read_waiting, view_waiting, wait, wait_for_space};
 pub use waiter::{Ready, Tag, Waiter};

@@ -21,6 +21,7 @@ use klog::ffi::metrics::*;
 use klog::ffi::moving::*;
 use klog::ffi::offsets::*;
 use klog::ffi::read::*;
+use klog::ffi::table::*;
 use klog::ffi::topic_config::*;
 use klog::ffi::truncate::*;
 use klog::ffi::types::*;
@@ -30,6 +31,9 @@ use klog::ffi::wait::*;
 use crate::calls::*;
 
 use klog::ffi::testing::panic_in;
+
+const TABLE: klog_table = klog_table { id: 0 };
+const TABLE_CURSOR: klog_table_cursor = klog_table_cursor { id: 0 };
 
 // The hook is one for the process: these run one after the other.
 static ONE_AT_A_TIME: std::sync::Mutex<()> = std::sync::Mutex::new(());
@@ -238,6 +242,23 @@ fn call_by_name(name: &str, owner: klog_manager, t: klog_log) -> (klog_status, S
         "klog_group_delete" => klog_group_delete(t, null(), 0, e),
         "klog_group_list" => klog_group_list(owner, null_mut(), 0, null_mut(), e),
         "klog_partition_for_key" => klog_partition_for_key(null(), 0, 1, null_mut(), e),
+        "klog_table_open" => klog_table_open(owner, null(), 0, 0, null(), null_mut(), e),
+        "klog_table_get" => {
+            klog_table_get(TABLE, null(), 0, null_mut(), 0, null_mut(), null_mut(), e)
+        }
+        "klog_table_count" => klog_table_count(TABLE, null_mut(), e),
+        "klog_table_append_if" => {
+            klog_table_append_if(TABLE, t, null(), 0, 0, null(), 0, null(), null_mut(), e)
+        }
+        "klog_table_append_if_packed" => {
+            klog_table_append_if_packed(TABLE, t, null(), 0, 0, null(), 0, null(), null_mut(), e)
+        }
+        "klog_table_close" => klog_table_close(TABLE),
+        "klog_table_cursor_open" => klog_table_cursor_open(TABLE, null_mut(), e),
+        "klog_table_cursor_next" => {
+            klog_table_cursor_next(TABLE_CURSOR, null_mut(), 0, null_mut(), null_mut(), e)
+        }
+        "klog_table_cursor_close" => klog_table_cursor_close(TABLE_CURSOR),
         "klog_verify_start" => klog_verify_start(null(), 0, null_mut(), e),
         "klog_backup_start_with" => klog_backup_start_with(null(), 0, null(), 0, 0, null_mut(), e),
         "klog_backup_start" => klog_backup_start(null(), 0, null(), 0, null_mut(), e),

@@ -27,6 +27,8 @@ static klog_log opened_log;
 static klog_appender appender;
 static klog_cursor cursor;
 static klog_view view;
+static klog_table table;
+static klog_table_cursor table_cursor;
 static klog_cancel cancel;
 static klog_waiter waiter;
 static klog_events events;
@@ -112,6 +114,8 @@ static void begin(void) {
     MUST(klog_waiter_open(manager, &waiter, NULL, &err));
     MUST(klog_cursor_open(opened_log, 0, NULL, &cursor, &err));
     MUST(klog_view_open(opened_log, 0, NULL, &view, &info, &err));
+    MUST(klog_table_open(manager, "t", 1, 0, NULL, &table, &err));
+    MUST(klog_table_cursor_open(table, &table_cursor, &err));
     MUST(klog_cancel_create(&cancel, &err));
     MUST(klog_events_open(manager, 0, 0, &events, NULL, &err));
     MUST(klog_encode(records, 2, NULL, 0, batches, sizeof batches, &batches_len, &err));
@@ -143,6 +147,8 @@ static void end(void) {
     klog_waiter_close(waiter);
     klog_cursor_close(cursor);
     klog_view_close(view);
+    klog_table_cursor_close(table_cursor);
+    klog_table_close(table);
     klog_cancel_close(cancel);
     klog_job_close(job);
     klog_job_close(started_job);

@@ -27,5 +27,6 @@ mod read_only;
 mod released_files;
 mod resting_files;
 mod retention;
+mod tables;
 mod topic_config;
 mod writer_history;

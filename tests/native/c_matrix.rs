@@ -27,13 +27,15 @@ struct Parameter {
     name: String,
 }
 
-const HANDLES: [&str; 10] = [
+const HANDLES: &[&str] = &[
     "klog_config",
     "klog_manager",
     "klog_log",
     "klog_appender",
     "klog_cursor",
     "klog_view",
+    "klog_table",
+    "klog_table_cursor",
     "klog_cancel",
     "klog_waiter",
     "klog_events",
@@ -210,6 +212,10 @@ fn argument(function: &Function, parameter: &Parameter) -> String {
         "verify_start.dir" | "backup_start.dir" | "backup_start_with.dir" => "path",
         "verify_start.out" | "backup_start.out" | "backup_start_with.out" => "&started_job",
         "backup_start.target" | "backup_start_with.target" => "second_path",
+        "table_get.key" | "table_append_if.key" | "table_append_if_packed.key" => "\"key\"",
+        "table_get.key_len" | "table_append_if.key_len" | "table_append_if_packed.key_len" => "3",
+        "table_append_if.count" => "2",
+        "table_append_if_packed.len" => "packed_len",
         "metrics_read.cap" => "512",
         "metrics_text.cap" | "metrics_list.cap" => "65536",
         _ => "",
@@ -224,6 +230,7 @@ fn argument(function: &Function, parameter: &Parameter) -> String {
         ("topic_name" | "group", _) => "\"t\"".to_owned(),
         ("key", _) => "\"log.retention.ms\"".to_owned(),
         ("value", _) => "\"5\"".to_owned(),
+        ("expected_offset", _) => "2".to_owned(),
         ("cluster_id", _) => "\"cluster\"".to_owned(),
         (
             "topic_len" | "key_len" | "value_len" | "cluster_id_len" | "dir_len" | "group_len"

@@ -10,7 +10,7 @@ const LAYERS: [&[&str]; 11] = [
     &["ffi", "bin"],
     &["inspect", "service"],
     &["manager"],
-    &["cleaner"],
+    &["cleaner", "table"],
     &["log"],
     &["segment"],
     &["state"],

@@ -5,10 +5,12 @@ mod append;
 mod basics;
 mod manager;
 mod read;
+mod table;
 mod upkeep;
 
 pub use append::*;
 pub use basics::*;
 pub use manager::*;
 pub use read::*;
+pub use table::*;
 pub use upkeep::*;

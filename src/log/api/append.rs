@@ -19,6 +19,9 @@ enum Syncer {
     Caller,
 }
 
+/// Runs under the append lock with the log end offset, before each attempt. An error ends the append.
+type Precondition<'a> = Option<&'a mut dyn FnMut(Offset) -> Result<()>>;
+
 impl Log {
     /// Appends the records of `builder` as one batch, all or nothing. Without records the result has the offsets -1.
     pub fn append(
@@ -37,7 +40,32 @@ impl Log {
         options: &AppendOptions,
         now: TimestampMs,
     ) -> Result<AppendResult> {
-        self.append_built(builder, options, now, Syncer::Append)
+        self.append_built(builder, options, now, Syncer::Append, None)
+    }
+
+    /// As [`Self::append`], but appends nothing and returns `None` unless `holds_at` accepts the log end offset under the append
+    /// lock.
+    pub(crate) fn append_if(
+        &self,
+        builder: &mut BatchBuilder,
+        options: &AppendOptions,
+        holds_at: &mut dyn FnMut(Offset) -> Result<bool>,
+    ) -> Result<Option<AppendResult>> {
+        let mut holds = true;
+        let mut check = |end| {
+            holds = holds_at(end)?;
+            holds
+                .then_some(())
+                .ok_or_else(|| Error::new(ErrorKind::Cancelled, String::new()))
+        };
+        let appended = self.append_built(
+            builder,
+            options,
+            self.now(),
+            Syncer::Append,
+            Some(&mut check),
+        );
+        holds.then_some(appended).transpose()
     }
 
     /// As [`Self::append`], but leaves the sync of a synced append to [`Self::sync_appended`], so that several can share it.
@@ -47,7 +75,7 @@ impl Log {
         builder: &mut BatchBuilder,
         options: &AppendOptions,
     ) -> Result<AppendResult> {
-        self.append_built(builder, options, self.now(), Syncer::Caller)
+        self.append_built(builder, options, self.now(), Syncer::Caller, None)
     }
 
     /// Makes appended records durable below `upto`. They are in the log already, so no failure is retriable.
@@ -71,6 +99,7 @@ impl Log {
         options: &AppendOptions,
         now: TimestampMs,
         syncer: Syncer,
+        precondition: Precondition<'_>,
     ) -> Result<AppendResult> {
         self.local.check_changeable()?;
         if options.origin != Origin::Client {
@@ -117,6 +146,7 @@ impl Log {
             &config,
             options,
             syncer,
+            precondition,
         )?;
         self.counters.appended(&done, size_bytes);
         Ok(done)
@@ -160,8 +190,14 @@ impl Log {
                 header: validated.header,
             };
             let log_append_time = validated.log_append_time;
-            let done =
-                self.append_incoming(incoming, log_append_time, config, options, Syncer::Append)?;
+            let done = self.append_incoming(
+                incoming,
+                log_append_time,
+                config,
+                options,
+                Syncer::Append,
+                None,
+            )?;
             self.counters.appended(&done, size_bytes);
             return Ok(done);
         }
@@ -169,7 +205,14 @@ impl Log {
             bytes: bytes.get(..analysis.valid_bytes).unwrap_or_default(),
             batches: &analysis.batches,
         };
-        self.append_incoming(incoming, TimestampMs::NONE, config, options, Syncer::Append)
+        self.append_incoming(
+            incoming,
+            TimestampMs::NONE,
+            config,
+            options,
+            Syncer::Append,
+            None,
+        )
     }
 
     /// Appends the marker that ends a transaction. `options` may set the leader epoch, the durability, the transaction version
@@ -235,6 +278,7 @@ impl Log {
         config: &LogConfig,
         options: &AppendOptions,
         syncer: Syncer,
+        mut precondition: Precondition<'_>,
     ) -> Result<AppendResult> {
         self.prepare_first_append()?;
         let is_synced = options.durability == WriteDurability::Synced;
@@ -251,6 +295,9 @@ impl Log {
         let mut joined_roll = false;
         let (result, unflushed) = loop {
             let mut writer = self.writer.lock();
+            if let Some(check) = &mut precondition {
+                check(writer.end())?;
+            }
             let attempt = writer.append(&mut incoming, version, config, options);
             let unflushed = writer.end() - self.recovery_point();
             drop(writer);

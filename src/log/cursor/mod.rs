@@ -201,12 +201,7 @@ impl Log {
     #[must_use]
     pub fn cursor(self: &Arc<Self>, start: Offset, options: CursorOptions) -> Cursor {
         let mut decoder = RecordDecoder::new();
-        decoder.set_max_body_bytes(to_usize(u64::from(
-            self.config().max_decompressed_message_bytes,
-        )));
-        if options.batch_bytes_max > 0 {
-            decoder.bound_memory(options.batch_bytes_max);
-        }
+        set_limits(&mut decoder, self, options);
         Cursor {
             log: Arc::clone(self),
             options,
@@ -229,6 +224,15 @@ impl Log {
             truncations: self.published.truncations(),
             skipped: 0,
         }
+    }
+}
+
+fn set_limits(decoder: &mut RecordDecoder, log: &Log, options: CursorOptions) {
+    decoder.set_max_body_bytes(to_usize(u64::from(
+        log.local.config().max_decompressed_message_bytes,
+    )));
+    if options.batch_bytes_max > 0 {
+        decoder.bound_memory(options.batch_bytes_max);
     }
 }
 
@@ -292,6 +296,15 @@ impl Cursor {
         self.has_reported_end = false;
         self.given.clear();
         self.given_again = 0;
+    }
+
+    /// Moves to `offset` in another log, and keeps the buffers.
+    pub(crate) fn seek_in(&mut self, log: &Arc<Log>, offset: Offset) {
+        if !Arc::ptr_eq(&self.log, log) {
+            self.log = Arc::clone(log);
+        }
+        set_limits(&mut self.decoder, log, self.options);
+        self.seek(offset);
     }
 
     /// Takes back all but the first `used` records that the last call gave: the next call gives the others again.

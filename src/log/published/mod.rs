@@ -6,6 +6,7 @@
 
 mod end;
 mod history;
+mod version;
 mod waits;
 mod watch;
 
@@ -27,6 +28,8 @@ use crate::types::Offset;
 use end::PublishedEnd;
 pub use end::{LogEnd, Watermarks};
 use history::{History, Removed};
+use version::Rewrites;
+pub(crate) use version::Version;
 pub(crate) use waits::Enlisted;
 use waits::WaitList;
 pub(crate) use watch::Watch;
@@ -42,6 +45,9 @@ pub(crate) struct Published {
     truncations: AtomicU64,
     /// Changes only while `truncations` is odd.
     history: Mutex<History>,
+    /// Odd during a rewrite of segments. Changes only while `rewrites` is locked.
+    rewrite_count: AtomicU64,
+    rewrites: Mutex<Rewrites>,
     start: AtomicI64,
     /// The offsets that the log start offset has passed since they were last taken. Boxed, because it is rarely set.
     passed: Mutex<Option<Box<Range<Offset>>>>,
@@ -66,6 +72,8 @@ impl Published {
             end: PublishedEnd::default(),
             truncations: AtomicU64::new(0),
             history: Mutex::default(),
+            rewrite_count: AtomicU64::new(0),
+            rewrites: Mutex::default(),
             start: AtomicI64::new(loaded.log_start.0),
             passed: Mutex::default(),
             starts_at_load: (options.log_start, loaded.log_start),

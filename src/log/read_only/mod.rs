@@ -423,7 +423,9 @@ impl Refresher {
             self.writer.lock().raise_start(first.base_offset());
         }
         self.published
-            .replace_segments(|s| s.base_offset() < active, &closed);
+            .rewrite_segments(|s| s.base_offset() < active, &closed);
+        // The files do not say why the owner replaced them.
+        self.published.note_erasure();
         Ok(true)
     }
 

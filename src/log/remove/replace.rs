@@ -168,7 +168,7 @@ impl Remover {
             self.local.sync_dir()?;
         }
         let mut writer = self.writer.lock();
-        self.published.replace_segments(is_old, new);
+        self.published.rewrite_segments(is_old, new);
         for segment in old {
             let base = segment.base_offset();
             if new.iter().all(|segment| segment.base_offset() != base) {
