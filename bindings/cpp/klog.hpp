@@ -12,7 +12,7 @@
  * then use `*result`, `result->` or `result.error()`. `result.value()` throws the Error. With -fno-exceptions
  * -fno-rtti, value() is unavailable and an allocation failure terminates the program.
  *
- * Handles. Manager, Log, Cursor, View, Appender, Waiter, Config, Cancel, Job and Events are move-only and close their
+ * Handles. Manager, Log, Cursor, Table, View, Appender, Waiter, Config, Cancel, Job and Events are move-only and close their
  * handle when destroyed. Call close() on a Manager or Appender, because closing flushes and a destructor cannot report
  * errors. Objects may be destroyed in any order; those of a closed manager return KLOG_ERR_CLOSED.
  *
@@ -32,6 +32,7 @@
 #define KLOG_HPP
 
 #include "klog_log.hpp"
+#include "klog_table.hpp"
 
 namespace klog {
 inline namespace v0 {
@@ -193,6 +194,17 @@ public:
         });
         if (!made) return made.error();
         return Log(log);
+    }
+    /** Reads a partition or a whole topic, and indexes its keys in memory. */
+    Result<Table> table(std::string_view topic, std::int32_t partition = KLOG_ALL_PARTITIONS, const TableOptions &options = {}) {
+        auto opts = klog_init<klog_table_options>();
+        opts.max_bytes = options.max_bytes;
+        opts.cancel = detail::cancel_of(options.cancel);
+        auto opened = detail::call_for(klog_table{}, [&](klog_table *out, klog_error *err) {
+            return klog_table_open(raw(), topic.data(), topic.size(), partition, &opts, out, err);
+        });
+        if (!opened) return opened.error();
+        return Table(*opened);
     }
     /** Appends one batch per item (see klog::append_item) and stores each result in its item. Returns the first error. */
     Result<void> append_many(span<klog_packed_item> items, const AppendOptions &options = {}) {

@@ -17,6 +17,8 @@ var notCalled = map[string]string{
 	"klog_cursor_get":   "records cross packed: klog_cursor_next_packed",
 	"klog_decode":       "records cross packed: klog_decode_packed",
 	"klog_encode":       "records cross packed: klog_encode_packed",
+
+	"klog_table_append_if": "records cross packed: klog_table_append_if_packed",
 }
 
 // Constants of the header that this package does not use, each with the reason.

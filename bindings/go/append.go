@@ -149,16 +149,25 @@ const batchKept = 1 << 20
 // Append appends records atomically as one batch; a failed call changes nothing. Error.Refused lists invalid records.
 // Appending no records succeeds with offsets of -1.
 func (l *Log) Append(records []Record, opts *AppendOptions) (AppendResult, error) {
+	b := pooledBatch(records)
+	defer releaseBatch(b)
+	return l.AppendBatch(b, opts)
+}
+
+// pooledBatch packs records into a batch, which the caller passes to releaseBatch.
+func pooledBatch(records []Record) *Batch {
 	b := batches.Get().(*Batch)
 	b.Reset()
 	for i := range records {
 		b.Add(&records[i])
 	}
-	result, err := l.AppendBatch(b, opts)
+	return b
+}
+
+func releaseBatch(b *Batch) {
 	if cap(b.buf) <= batchKept {
 		batches.Put(b)
 	}
-	return result, err
 }
 
 // refusedKept is of how many records an error tells.

@@ -66,8 +66,8 @@ func (h *handles) removeAll() {
 
 var leaked atomic.Uint64
 
-// Leaked returns the number of logs, cursors, appenders, fetches and event streams that were garbage collected without
-// Close. Do not rely on the collector to release their resources in time.
+// Leaked returns the number of logs, cursors, tables, appenders, fetches and event streams that were garbage collected
+// without Close. Do not rely on the collector to release their resources in time.
 func Leaked() uint64 { return leaked.Load() }
 
 // guard sees to a handle whose object is forgotten. The object must not be reachable from what is given here.

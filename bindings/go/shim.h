@@ -36,6 +36,21 @@ static inline klog_status klog_go_append_batches(klog_log log, const char *batch
     return klog_append_batches(log, batches, len, &with, out, err);
 }
 
+static inline klog_status klog_go_table_get(klog_table table, const char *key, size_t key_len, char *buf, size_t cap,
+                                            klog_table_result *out, klog_error *err) {
+    return klog_table_get(table, key, key_len, buf, cap, NULL, out, err);
+}
+
+static inline klog_status klog_go_table_append_if(klog_table table, klog_log log, const char *key, size_t key_len,
+                                                  int64_t expected, const char *packed, size_t len,
+                                                  const klog_append_options *opts, klog_record_error *refused,
+                                                  uint64_t refused_cap, klog_append_result *out, klog_error *err) {
+    klog_append_options with = *opts;
+    with.record_errors = refused;
+    with.record_errors_cap = refused_cap;
+    return klog_table_append_if_packed(table, log, key, key_len, expected, packed, len, &with, out, err);
+}
+
 static inline klog_status klog_go_appender_open(klog_log log, const klog_appender_options *opts,
                                                 const klog_append_options *append, klog_appender *out, klog_error *err) {
     klog_appender_options with = *opts;

@@ -60,7 +60,8 @@ const (
 	ErrNoFiles                      Status = C.KLOG_ERR_NO_FILES
 	ErrCorruptIndex                 Status = C.KLOG_ERR_CORRUPT_INDEX
 	ErrCorruptState                 Status = C.KLOG_ERR_CORRUPT_STATE
-	ErrLogFull                      Status = C.KLOG_ERR_LOG_FULL // see Log.WaitForSpace
+	ErrLogFull                      Status = C.KLOG_ERR_LOG_FULL     // see Log.WaitForSpace
+	ErrKeyMismatch                  Status = C.KLOG_ERR_KEY_MISMATCH // see Table.AppendIf
 	ErrCleanAborted                 Status = C.KLOG_ERR_CLEAN_ABORTED
 	ErrCleanPaused                  Status = C.KLOG_ERR_CLEAN_PAUSED
 	ErrNoMemory                     Status = C.KLOG_ERR_NO_MEMORY

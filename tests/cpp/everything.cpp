@@ -45,6 +45,24 @@ static_assert(std::is_same_v<klog::result<int>, klog::Result<int>>);
 
 constexpr std::int64_t base_time = 1700000000000;
 
+void tables(const std::filesystem::path &dir) {
+    klog::Manager manager = MUST(klog::Manager::open(dir / "tables", {KLOG_OPEN_CREATE_DIRS}));
+    klog::Log log = MUST(manager.log("t", 3, {KLOG_LOG_CREATE}));
+    klog::Table table = MUST(manager.table("t"));
+    const std::string large(5000, 'x');
+    klog::Batch batch;
+    batch.add("a", large, base_time, {{"h", "v"}});
+    MUST(table.append_if(log, "a", KLOG_KEY_ABSENT, batch));
+    CHECK(table.append_if(log, "a", KLOG_KEY_ABSENT, batch).status() == KLOG_ERR_KEY_MISMATCH);
+    const klog::TableRecord found = *MUST(table.get("a"));
+    CHECK(found.partition() == 3 && found.value_text() == large && found.headers()[0].key() == "h");
+    MUST(table.append_if(log, "a", found.offset(), {&found.raw(), 1}));
+    CHECK(!MUST(table.get("b")) && MUST(table.count()) == 1);
+    klog::TableCursor cursor = MUST(table.cursor());
+    CHECK(MUST(cursor.next())->offset() == 1 && !MUST(cursor.next()));
+    CHECK(manager.table("t", 3, {10}).status() == KLOG_ERR_LIMIT);
+}
+
 void queue(const std::filesystem::path &dir) {
     klog::Manager manager = MUST(klog::Manager::open(dir / "queue", {KLOG_OPEN_CREATE_DIRS}));
     klog::Log log = MUST(manager.log("q", 0, {KLOG_LOG_CREATE}));
@@ -506,6 +524,7 @@ int main(int argc, char **argv) {
     klog::Log found = MUST(again.log("orders", 0));
     CHECK(MUST(found.end_offset()) == 102);
     MUST(found.delete_log());
+    tables(dir);
     queue(dir);
     jobs(dir);
     std::printf("%d checks\n", checks);

@@ -46,6 +46,7 @@ fn every_sample_is_short_and_tested_here() {
         "poll",
         "retention",
         "sendfile",
+        "stock",
     ];
     assert_eq!(names, all);
     for name in &names {
@@ -160,6 +161,11 @@ fn an_appender_is_followed_by_a_cursor_that_waits() {
 #[test]
 fn sendfile_sends_what_lies_in_the_file() {
     assert_eq!(said("sendfile"), "2 two\n3 three\n4 four\n");
+}
+
+#[test]
+fn stock_prints_the_latest_values() {
+    assert_eq!(said("stock"), "2 articles\nrice 4\ntea 7\n");
 }
 
 #[test]

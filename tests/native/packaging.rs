@@ -141,6 +141,7 @@ fn the_libraries_have_their_names_their_symbols_and_nothing_else() {
         "klog_base.hpp",
         "klog_data.hpp",
         "klog_log.hpp",
+        "klog_table.hpp",
     ] {
         assert!(installed.path("include").join(name).exists(), "{name}");
     }

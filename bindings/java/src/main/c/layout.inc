@@ -252,6 +252,14 @@
     CONSTANT(KLOG_RESET_EARLIEST);
     CONSTANT(KLOG_RESET_LATEST);
     CONSTANT(KLOG_RESET_ERROR);
+    CONSTANT(KLOG_ALL_PARTITIONS);
+    CONSTANT(KLOG_KEY_ABSENT);
+    SIZE(klog_table_options);
+    FIELD(klog_table_options, max_bytes);
+    FIELD(klog_table_options, cancel);
+    SIZE(klog_table_result);
+    FIELD(klog_table_result, partition);
+    FIELD(klog_table_result, bytes_needed);
     SIZE(klog_job_progress);
     FIELD(klog_job_progress, bytes_total);
     FIELD(klog_job_progress, bytes_read);

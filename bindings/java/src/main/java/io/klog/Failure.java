@@ -12,6 +12,7 @@ import io.klog.errors.InvalidTimestampException;
 import io.klog.errors.InvalidTopicException;
 import io.klog.errors.InvalidTxnStateException;
 import io.klog.errors.KafkaStorageException;
+import io.klog.errors.KeyMismatchException;
 import io.klog.errors.KlogBusyException;
 import io.klog.errors.KlogCancelledException;
 import io.klog.errors.KlogClosedException;
@@ -143,6 +144,8 @@ final class Failure {
             case DIR_OFFLINE:
             case NO_FILES:
                 return new KafkaStorageException(details);
+            case KEY_MISMATCH:
+                return new KeyMismatchException(details);
             case LOG_FULL:
                 return new LogFullException(details);
             case DIR_LOCKED:

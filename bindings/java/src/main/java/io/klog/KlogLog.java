@@ -104,7 +104,7 @@ public final class KlogLog implements AutoCloseable {
         }
     }
 
-    private static AppendResult appended(int status, Frame frame) {
+    static AppendResult appended(int status, Frame frame) {
         if (status != 0) {
             throw Failure.of(status, frame, frame.takeRecordErrors());
         }

@@ -347,6 +347,19 @@ public final class KlogManager implements AutoCloseable {
         }
     }
 
+    /**
+     * Reads a partition or a whole topic, and indexes its keys in memory.
+     *
+     * @param topic the topic
+     * @param partition the partition, or {@link KlogTable#ALL_PARTITIONS}
+     * @param options the options; null for the defaults
+     * @return the new object, which the caller must close
+     */
+    public KlogTable table(String topic, int partition, TableOptions options) {
+        return new KlogTable(children, Call.number((calls, frame) -> calls.tableOpen(
+                id, frame.put(topic), frame.length(), partition, TableOptions.in(frame, options), frame.number(), frame.error())));
+    }
+
     /** Syncs every log to disk. */
     public void flushAll() {
         Call.run((calls, frame) -> calls.flushAll(id, 0, frame.error()));

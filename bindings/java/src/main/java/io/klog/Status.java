@@ -135,7 +135,9 @@ public enum Status {
     /** A status that a later version of the library has. */
     UNKNOWN(-1),
     /** The append would exceed klog.dir.max.bytes, or retention.bytes with klog.on.full=refuse. */
-    LOG_FULL(68);
+    LOG_FULL(68),
+    /** The latest offset of a key is not the one that the caller expected. */
+    KEY_MISMATCH(69);
 
     private static final Status[] BY_CODE = new Status[100];
 

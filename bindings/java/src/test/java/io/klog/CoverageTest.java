@@ -25,6 +25,7 @@ class CoverageTest {
 
     private static final Map<String, String> NOT_OFFERED = Map.of(
             "append", STRUCTS, "appendMany", STRUCTS, "appenderAdd", STRUCTS, "cursorGet", STRUCTS,
+            "tableAppendIf", STRUCTS,
             "decode", BATCHES, "decodePacked", BATCHES, "encode", BATCHES, "encodePacked", BATCHES,
             "backupStart", "backupStartWith does the same without flags");
 
