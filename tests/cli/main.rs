@@ -21,6 +21,7 @@ mod copy;
 mod dump_log;
 mod erase;
 mod examples;
+mod get;
 mod group_offsets;
 mod groups;
 mod hostile;

@@ -187,6 +187,9 @@ pub(crate) enum Command {
     /// raw batches are also available.
     #[command(after_long_help = manual::CAT)]
     Cat(CatArgs),
+    /// Print the latest record of a key in a partition or topic (read-only).
+    #[command(after_long_help = crate::get::MANUAL)]
+    Get(crate::get::GetArgs),
     /// Append records from standard input, in any format that `cat` prints or as `kcat -J` prints them.
     ///
     /// With a topic, each record goes to the partition that Kafka's Java producer chooses for its key.
@@ -291,6 +294,7 @@ impl Command {
             Self::Offsets { log, .. } | Self::Cat(CatArgs { log, .. }) => {
                 (vec![&log.dir.dir], log.name.as_partition())
             }
+            Self::Get(args) => (vec![&args.log.dir.dir], args.log.name.as_partition()),
             Self::Producers(log) => (vec![&log.dir.dir], std::slice::from_ref(&log.partition)),
             Self::Adopt { source, broker, .. } => (vec![source, &broker.dir], &[]),
             Self::Copy(args) => (vec![&args.source, &args.target], &[]),

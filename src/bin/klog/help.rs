@@ -11,7 +11,10 @@ const COLUMNS: usize = 100;
 
 /// A command that is not named here is listed in the last group.
 const TASKS: [(&str, &[&str]); 8] = [
-    ("Read and write records", &["cat", "append", "offsets"]),
+    (
+        "Read and write records",
+        &["cat", "get", "append", "offsets"],
+    ),
     (
         "Inspect logs",
         &[

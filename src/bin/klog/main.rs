@@ -23,6 +23,7 @@ mod dump_log;
 mod expiry;
 mod findings;
 mod follow;
+mod get;
 mod groups;
 mod help;
 mod input;
@@ -171,6 +172,7 @@ fn run(command: &Command) -> std::result::Result<ExitCode, Failure> {
         Command::Completions { shell } => completions(*shell),
         Command::Man { command, out } => manual::man(command.as_deref(), out.as_deref()),
         Command::Cat(args) => until_pipe_closes(cat::cat(args)),
+        Command::Get(args) => get::get(args),
         Command::Append(args) => append::append(args),
         Command::Verify(args) => verify::verify(args),
         Command::Repair(args) => verify::repair(args),

@@ -1,0 +1,111 @@
+//! `klog get`.
+
+use std::collections::BTreeMap;
+
+use crate::brokers::assert_prints;
+use crate::examples::Shell;
+
+#[test]
+fn it_finds_a_key_in_whichever_partition_holds_it() {
+    let shell = Shell::on("klog-0.1.0");
+    for partition in 0..3 {
+        let line = format!(
+            "echo 100{partition} k v{partition} | klog append app t-{partition} --create --template '%T %k %v'"
+        );
+        let found = shell.run(&format!("{line} >&2; klog get app t k --print-partition"));
+        assert_eq!(
+            found,
+            format!("t-{partition}\t0\t100{partition}\tk\tv{partition}\n")
+        );
+    }
+    assert_prints(
+        &shell,
+        "klog get app t aw== --base64 --format json",
+        r#"{"topic":"t","partition":2,"#,
+    );
+    shell.run(
+        r"echo '2000 k \N' | klog append app t-0 --template '%T %k %v'; echo log.dirs=$PWD/app > p",
+    );
+    assert_prints(
+        &shell,
+        "klog get app t k # exits with 3",
+        "absent from the 3 local partitions of t",
+    );
+    assert_eq!(
+        shell.run("klog get t-1 k --properties p --template %V"),
+        "v1\n"
+    );
+    assert_prints(
+        &shell,
+        "klog get app u k # exits with 1",
+        "there is no topic",
+    );
+    assert_prints(
+        &shell,
+        "klog get app t k --base64 # exits with 2",
+        "not valid base64",
+    );
+    assert_prints(
+        &shell,
+        "klog get app t k --format raw # exits with 2",
+        "--template %V",
+    );
+}
+
+#[test]
+fn it_prints_the_last_committed_record_in_a_brokers_directory() {
+    let shell = Shell::on("kafka-4.4.0-broker");
+    // Offsets 332 to 341 are in no transaction, and follow one that is open.
+    let committed = shell.run(
+        "klog cat data payments-0 --committed; klog cat data payments-0 --from 332 --count 10",
+    );
+    let field = |line: &str, n| line.split('\t').nth(n).unwrap().to_owned();
+    let mut latest: BTreeMap<_, _> = committed
+        .lines()
+        .map(|line| (field(line, 2), line))
+        .collect();
+    latest.remove(r"\N");
+    assert!(latest.len() > 10);
+    for (key, line) in latest {
+        let (status, expected) = if field(line, 3) == r"\N" {
+            (3, String::new())
+        } else {
+            (0, format!("{line}\n"))
+        };
+        assert_eq!(
+            shell.run(&format!(
+                "klog get data payments '{key}' # exits with {status}"
+            )),
+            expected
+        );
+    }
+    shell.run("klog get data payments acct-open-2 # exits with 3");
+    assert_prints(
+        &shell,
+        "klog get data edge k --max-batch-bytes 20000 # exits with 1",
+        "raise --max-batch-bytes",
+    );
+}
+
+#[test]
+fn corruption_is_an_error_and_not_an_absent_key() {
+    for segment in [
+        "data/orders-0/00000000000000000012.log",
+        "$(find data/orders-0 -name '*.log' -size +0 | sort | tail -1)",
+    ] {
+        for marker in [
+            "",
+            "rm data/.kafka_cleanshutdown data/recovery-point-offset-checkpoint",
+        ] {
+            let shell = Shell::on("klog-0.1.0");
+            shell.run(&format!(
+                "printf X | dd of={segment} bs=1 seek=70 conv=notrunc; {marker}"
+            ));
+            assert_prints(
+                &shell,
+                "klog get data orders nobody # exits with 1",
+                "CORRUPT_MESSAGE",
+            );
+        }
+    }
+}
