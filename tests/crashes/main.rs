@@ -12,6 +12,7 @@ mod crash;
 mod support;
 
 mod cleaner_cuts;
+mod counters;
 mod crashed_cuts;
 mod crashed_loads;
 mod deferred_rolls;

@@ -10,10 +10,11 @@ use klog::{
 };
 
 use super::machine::VOLUMES;
-use super::model::{Entry, IDEMPOTENT_PRODUCER, LogModel, Producer};
+use super::model::{Entry, IDEMPOTENT_PRODUCER, KEYS, LogModel, Producer, key_name};
 use super::observe::Loss;
 use super::rules::{Checked, Rule};
 use super::script::{Class, LOGS, Mode, Records, Via};
+use super::tables::unless_deleted;
 use super::world::{Outcome, TOPICS, World, partition, topic_of};
 
 /// More than a record's share of a batch header and of a codec's frame.
@@ -27,7 +28,7 @@ pub(super) fn durability(sync: bool) -> WriteDurability {
     }
 }
 
-fn builder_of(entries: &[Entry]) -> klog::Result<BatchBuilder> {
+pub(super) fn builder_of(entries: &[Entry]) -> klog::Result<BatchBuilder> {
     let mut builder = BatchBuilder::new();
     for entry in entries {
         entry.push_into(&mut builder)?;
@@ -74,7 +75,7 @@ fn send(
             let done = log.append_before_sync(&mut builder_of(entries)?, &options)?;
             return log.sync_appended(done.last_offset.next()).map(|()| done);
         }
-        Via::Many | Via::Builder | Via::Idempotent | Via::Transaction(_) => {}
+        Via::Many | Via::Builder | Via::IfKey | Via::Idempotent | Via::Transaction(_) => {}
     }
     log.append(&mut builder_of(entries)?, &options)
 }
@@ -164,7 +165,7 @@ impl World {
         let producer = producer_id.map(|id| (id, self.producer(log, id)));
         let entry = |(offset, key)| {
             let entry = Entry {
-                key: key % 6,
+                key: key % KEYS,
                 size: records.size,
                 timestamp: now - records.age_ms,
                 batch: if via == Via::Replica { offset } else { base },
@@ -189,7 +190,22 @@ impl World {
             }),
             ..AppendOptions::default()
         };
-        let is_stored = self.store(log, &entries, sync, |log| send(log, &entries, via, options))?;
+        let condition = match via {
+            Via::IfKey => self.key_condition(log, &entries[0])?,
+            _ => None,
+        };
+        let is_stored = self.store(log, &entries, sync, |log| match condition {
+            Some((table, expected)) => unless_deleted(log, expected, |expected| {
+                table.append_if(
+                    log,
+                    &key_name(entries[0].key),
+                    expected,
+                    &mut builder_of(&entries)?,
+                    &options,
+                )
+            }),
+            None => send(log, &entries, via, options),
+        })?;
         let model = self.model(log);
         match producer {
             Some((id, mut producer)) if is_stored => {

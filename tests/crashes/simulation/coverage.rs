@@ -19,7 +19,7 @@ macro_rules! features {
 features! {
     Append, Idempotence, Transaction, Cursor, Fetch, Follower, Group, Retention, OnRoll, Compaction, DeleteRecords, Configuration,
     Truncation, Move, Deletion, Backup, Restore, Verify, Restart, Kill, PowerCut, FullDisk, Descriptors, IoError, Corruption,
-    Tick, Overlap, SizeLimit,
+    Tick, Overlap, SizeLimit, Table,
 }
 
 impl Feature {
@@ -27,6 +27,7 @@ impl Feature {
         match op {
             Op::Append(_, _, Via::Idempotent, _) | Op::Retry(_) => Self::Idempotence,
             Op::Append(_, _, Via::Transaction(_), _) | Op::EndTransaction(..) => Self::Transaction,
+            Op::Append(_, _, Via::IfKey, _) | Op::LookUp(..) | Op::FollowTable(..) => Self::Table,
             Op::Append(..)
             | Op::Roll(_)
             | Op::Flush(_)

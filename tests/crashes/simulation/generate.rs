@@ -1,7 +1,9 @@
 //! Draws a script from a seed. Each seed enables a random subset of the features.
 
 use super::coverage::Feature;
-use super::script::{CURSORS, Class, Fetch, GROUPS, LOGS, Mode, Op, Records, Script, Step, Via};
+use super::script::{
+    CURSORS, Class, Fetch, GROUPS, LOGS, Lookup, Mode, Op, Query, Records, Script, Step, Via,
+};
 use crate::crash::Random;
 
 const STEPS: usize = 70;
@@ -97,9 +99,12 @@ impl Generator {
         let (calls, odds) = match outer {
             Op::Move(..) | Op::Backup(..) => (160, 1),
             Op::Compact(..) | Op::Verify(_) | Op::Restart | Op::Kill | Op::PowerCut(_) => (90, 2),
-            Op::Follow(..) | Op::Retain(_) | Op::Tick | Op::Truncate(..) => (40, 2),
+            Op::Follow(..) | Op::FollowTable(..) | Op::Retain(_) | Op::Tick | Op::Truncate(..) => {
+                (40, 2)
+            }
             Op::TruncateFully(..) | Op::DeleteRecords(..) | Op::Delete(_) | Op::Roll(_) => (25, 3),
             _ if outer.class() == Class::Fault => return,
+            Op::LookUp(..) => (6, 2),
             Op::Fetch(..) => (4, 3),
             _ => (10, 6),
         };
@@ -137,6 +142,7 @@ impl Generator {
         let weight = |feature: &Feature| match feature {
             Feature::Append => 12 + self.features.len(),
             Feature::Transaction | Feature::Cursor | Feature::Follower | Feature::Group => 8,
+            Feature::Table => 12,
             Feature::Retention | Feature::Compaction | Feature::Tick | Feature::Backup => 5,
             Feature::Truncation | Feature::DeleteRecords | Feature::FullDisk | Feature::Fetch => 4,
             Feature::Move | Feature::Idempotence | Feature::Descriptors => 3,
@@ -187,6 +193,22 @@ impl Generator {
         }
     }
 
+    fn table_op(&mut self) -> Op {
+        let lookup = Lookup {
+            is_topic: self.random.one_in(3),
+            query: *self
+                .random
+                .pick(&[Query::Get, Query::Count, Query::Iterate]),
+        };
+        match self.random.below(5) {
+            0 => self.append(Via::IfKey),
+            1 | 2 if self.has(Feature::Follower) => {
+                Op::FollowTable(self.log, lookup, !self.random.one_in(5))
+            }
+            _ => Op::LookUp(self.log, lookup),
+        }
+    }
+
     fn op(&mut self) -> Op {
         if self.random.one_in(5) {
             self.log = self.random.below(LOGS);
@@ -210,6 +232,7 @@ impl Generator {
                 };
                 Op::Fetch(log, fetch)
             }
+            Feature::Table => self.table_op(),
             Feature::Follower => Op::Follow(log, cursor, most, !rare),
             Feature::Group => Op::Consume(log, self.random.below(GROUPS.len()), most, flag),
             Feature::Retention => Op::Retain(log),

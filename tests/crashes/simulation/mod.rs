@@ -22,6 +22,7 @@ mod restarts;
 mod rules;
 mod script;
 mod shrink;
+mod tables;
 mod trace;
 mod world;
 

@@ -12,6 +12,13 @@ use super::script::GROUPS;
 pub(super) const TOMBSTONE_MS: i64 = 1000;
 pub(super) const IDEMPOTENT_PRODUCER: i64 = 7;
 
+/// The number of different keys.
+pub(super) const KEYS: usize = 6;
+
+pub(super) fn key_name(key: usize) -> Vec<u8> {
+    format!("k{key}").into_bytes()
+}
+
 /// The ids of records.
 pub(super) type Ids = BTreeSet<u64>;
 
@@ -73,7 +80,7 @@ impl Seen {
 
 impl Entry {
     fn key(&self) -> Vec<u8> {
-        format!("k{}", self.key).into_bytes()
+        key_name(self.key)
     }
 
     fn value(&self) -> Option<Vec<u8>> {

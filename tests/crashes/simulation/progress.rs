@@ -82,6 +82,9 @@ impl World {
         for group in 0..GROUPS.len() {
             self.insist(Op::Consume(log, group, usize::MAX, false))?;
         }
+        for op in self.table_queries(log) {
+            self.insist(op)?;
+        }
         for cursor in 0..CURSORS {
             self.insist(Op::Read(log, cursor, 1000))?;
             self.insist(Op::Follow(log, cursor, 1000, true))?;

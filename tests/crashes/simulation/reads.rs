@@ -13,6 +13,7 @@ use super::model::{Entry, Ids, LogModel, Seen, State};
 use super::observe::has_config;
 use super::rules::{Checked, Rule};
 use super::script::{GROUPS, LOGS, Mode, Op};
+use super::tables::OpenTable;
 use super::world::{Outcome, World, partition, topic_of};
 
 /// The options of the cursor or group with this number.
@@ -134,16 +135,18 @@ struct Reader {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Side {
+pub(super) enum Side {
     Owner,
     Follower,
 }
 
 #[derive(Default)]
 pub(super) struct Readers {
-    follower: Option<(Arc<Process>, Arc<Manager>)>,
+    pub(super) follower: Option<(Arc<Process>, Arc<Manager>)>,
     /// By side, log and number.
     cursors: BTreeMap<(Side, usize, usize), Reader>,
+    /// By side, first log, and whether it covers the topic.
+    pub(super) tables: BTreeMap<(Side, usize, bool), OpenTable>,
     /// For each log, the first offset of each truncation, or -1 where the whole log was replaced.
     removals: [Vec<i64>; LOGS],
     /// How many of them the follower had to notice so far.
@@ -162,6 +165,7 @@ impl Readers {
 
     pub(super) fn drop_owner_cursors(&mut self) {
         self.cursors.retain(|(side, ..), _| *side != Side::Owner);
+        self.tables.retain(|(side, ..), _| *side != Side::Owner);
     }
 
     /// Counts records as passed by all open cursors, and by those that the follower opens before its next refresh.
@@ -174,6 +178,7 @@ impl Readers {
 
     pub(super) fn stop_follower(&mut self) {
         self.cursors.retain(|(side, ..), _| *side != Side::Follower);
+        self.tables.retain(|(side, ..), _| *side != Side::Follower);
         self.follower = None;
     }
 }
@@ -214,7 +219,7 @@ impl World {
     }
 
     /// Opens or refreshes the read-only manager. Returns whether it must now agree with the models.
-    fn refresh_follower(&mut self) -> Checked<bool> {
+    pub(super) fn refresh_follower(&mut self) -> Checked<bool> {
         let inner_count = self.running.inner_count;
         let (process, result) = if let Some((process, manager)) = self.readers.follower.clone() {
             let refreshed = self.call(&process, || manager.refresh())?;

@@ -20,6 +20,8 @@ pub(super) enum Rule {
     StateIsKept,
     /// The owner, a refreshed reader and a new backup agree.
     Agreement,
+    /// A table has the latest committed record of each key, and a false condition on a key fails.
+    LatestRecord,
     /// Every error has a cause.
     NoFalseAlarm,
     /// `verify` passes a healthy directory and fails a corrupt one.

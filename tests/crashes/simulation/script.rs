@@ -47,6 +47,8 @@ pub(super) enum Via {
     Many,
     /// With an expected log end offset.
     Conditional,
+    /// On the condition that the key of the first record is unchanged.
+    IfKey,
     Idempotent,
     /// In the transaction of the producer with this id.
     Transaction(i64),
@@ -70,6 +72,22 @@ pub(super) struct Fetch {
     pub(super) is_view: bool,
 }
 
+/// What a table is asked.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Query {
+    /// Gets each key.
+    Get,
+    Count,
+    Iterate,
+}
+
+/// A query of the table of a log, or of its topic.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Lookup {
+    pub(super) is_topic: bool,
+    pub(super) query: Query,
+}
+
 /// One operation. The first number names a log, unless stated otherwise. An operation that makes no sense is skipped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Op {
@@ -88,6 +106,10 @@ pub(super) enum Op {
     Read(usize, usize, usize),
     /// The same in the read-only manager. The flag refreshes it first.
     Follow(usize, usize, usize, bool),
+    /// The owner queries a table.
+    LookUp(usize, Lookup),
+    /// The same in the read-only manager. The flag refreshes it first.
+    FollowTable(usize, Lookup, bool),
     /// The owner reads stored batches.
     Fetch(usize, Fetch),
     /// A group resumes, reads up to this many records and commits. The flag asks for a sync.
@@ -188,11 +210,14 @@ impl Op {
             | Self::Checkpoint
             | Self::Read(..)
             | Self::Fetch(..)
+            | Self::LookUp(..)
             | Self::Tick
             | Self::Retain(_)
             | Self::Compact(..)
             | Self::Move(..) => Class::Upkeep,
-            Self::Follow(..) | Self::Backup(..) | Self::Verify(_) => Class::Outside,
+            Self::Follow(..) | Self::FollowTable(..) | Self::Backup(..) | Self::Verify(_) => {
+                Class::Outside
+            }
             Self::Kill
             | Self::PowerCut(_)
             | Self::Fill(_)
@@ -204,9 +229,14 @@ impl Op {
         }
     }
 
+    pub(super) fn is_in_follower(self) -> bool {
+        matches!(self, Self::Follow(..) | Self::FollowTable(..))
+    }
+
     /// Whether `inner` can run inside this operation. Two changes do not overlap, so that the model knows their order.
     pub(super) fn admits(self, inner: Self) -> bool {
-        let is_same = std::mem::discriminant(&self) == std::mem::discriminant(&inner);
+        let is_same = std::mem::discriminant(&self) == std::mem::discriminant(&inner)
+            || self.is_in_follower() && inner.is_in_follower();
         match (self.class(), inner.class()) {
             _ if matches!(self, Self::Compare | Self::Restore(_) | Self::Corrupt(..)) => false,
             (_, Class::Fault) => true,

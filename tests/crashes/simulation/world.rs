@@ -405,6 +405,7 @@ impl World {
             | Op::Flush(log)
             | Op::Read(log, ..)
             | Op::Fetch(log, _)
+            | Op::LookUp(log, _)
             | Op::Consume(log, ..)
             | Op::Retain(log)
             | Op::Compact(log, _)
@@ -453,6 +454,8 @@ impl World {
             }
             Op::Flood(log) => self.flood(log),
             Op::Read(log, cursor, most) => self.read(log, cursor, most),
+            Op::LookUp(log, lookup) => self.look_up(log, lookup),
+            Op::FollowTable(log, lookup, refresh) => self.look_up_in_follower(log, lookup, refresh),
             Op::Fetch(log, fetch) => self.fetch(log, fetch),
             Op::Follow(log, cursor, most, refresh) => self.follow(log, cursor, most, refresh),
             Op::Consume(log, group, most, sync) => self.consume(log, group, most, sync),
@@ -485,7 +488,7 @@ impl World {
         match fault {
             Op::Wait(ms) => self.clock.advance(ms),
             // A follower is another program, but a job dies with the owner.
-            Op::Kill if matches!(self.running.ops[0], Op::Follow(..)) => self.owner.process.kill(),
+            Op::Kill if self.running.ops[0].is_in_follower() => self.owner.process.kill(),
             Op::Kill => processes().for_each(|process| process.kill()),
             Op::PowerCut(seed) => {
                 processes().for_each(|process| process.kill());
