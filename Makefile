@@ -86,6 +86,7 @@ bench-long: interop ## The same with more rounds and larger logs; then other que
 	$(BENCH) --bench beside -- --long
 	$(BENCH) --bench growth -- --long
 	benches/peers/run --long
+	benches/application/run table
 	$(BENCH) --bench groups
 	$(BENCH) --bench calls --features sim,test-hooks
 	$(CARGO) bench --bench dump_log
