@@ -48,6 +48,7 @@ fn the_guide_builds_a_bounded_buffer_that_survives_restarts() {
             "the retry returned the same offset",
             "2 of 4 records are committed",
             "kept 1",
+            "tea no longer costs 2.80",
         ] {
             assert!(output.lines().any(|found| found == line), "{output}");
         }
