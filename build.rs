@@ -42,6 +42,7 @@ mod header {
         "log.rs",
         "append.rs",
         "many.rs",
+        "write.rs",
         "appender.rs",
         "read.rs",
         "cursor.rs",

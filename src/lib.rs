@@ -123,7 +123,7 @@ pub use {
     manager::{
         Access, CleanOptions, CleanedLog, CreateOptions, Erased, GroupOffset, HighWatermarks,
         Manager, ManagerOptions, MissingDir, OffsetReset, OpenProgress, Pass, Retained, Roll, Task,
-        TickResult,
+        TickResult, WriteBatch,
     },
     service::{
         Appender, AppenderOptions, AppenderThread, Background, CancelToken, Descriptor,

@@ -12,8 +12,8 @@
  * then use `*result`, `result->` or `result.error()`. `result.value()` throws the Error. With -fno-exceptions
  * -fno-rtti, value() is unavailable and an allocation failure terminates the program.
  *
- * Handles. Manager, Log, Cursor, Table, View, Appender, Waiter, Config, Cancel, Job and Events are move-only and close their
- * handle when destroyed. Call close() on a Manager or Appender, because closing flushes and a destructor cannot report
+ * Handles. Manager, Log, Cursor, Table, View, Appender, WriteBatch, Waiter, Config, Cancel, Job and Events are move-only and
+ * close their handle when destroyed. Call close() on a Manager or Appender, because closing flushes and a destructor cannot report
  * errors. Objects may be destroyed in any order; those of a closed manager return KLOG_ERR_CLOSED.
  *
  * Thread safety. Manager, Log, Appender, Waiter, Cancel, Job and Events are thread-safe. Cursor, Batch and Decoder are not.
@@ -33,6 +33,7 @@
 
 #include "klog_log.hpp"
 #include "klog_table.hpp"
+#include "klog_write.hpp"
 
 namespace klog {
 inline namespace v0 {
@@ -205,6 +206,13 @@ public:
         });
         if (!opened) return opened.error();
         return Table(*opened);
+    }
+    /** Returns an empty batch for atomic writes. */
+    Result<WriteBatch> write_batch() {
+        klog_write_batch batch{};
+        auto opened = detail::call([&](klog_error *err) { return klog_write_batch_open(raw(), &batch, err); });
+        if (!opened) return opened.error();
+        return WriteBatch(batch);
     }
     /** Appends one batch per item (see klog::append_item) and stores each result in its item. Returns the first error. */
     Result<void> append_many(span<klog_packed_item> items, const AppendOptions &options = {}) {

@@ -18,7 +18,8 @@ var notCalled = map[string]string{
 	"klog_decode":       "records cross packed: klog_decode_packed",
 	"klog_encode":       "records cross packed: klog_encode_packed",
 
-	"klog_table_append_if": "records cross packed: klog_table_append_if_packed",
+	"klog_table_append_if":    "records cross packed: klog_table_append_if_packed",
+	"klog_write_batch_append": "records cross packed: klog_write_batch_append_packed",
 }
 
 // Constants of the header that this package does not use, each with the reason.

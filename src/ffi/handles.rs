@@ -17,14 +17,15 @@ use super::guard::Call;
 use super::table::OpenTableCursor;
 use super::types::{
     klog_appender, klog_config, klog_cursor, klog_events, klog_job, klog_log, klog_manager,
-    klog_table, klog_table_cursor, klog_view, klog_waiter,
+    klog_table, klog_table_cursor, klog_view, klog_waiter, klog_write_batch,
 };
+use super::write::OpenWriteBatch;
 use crate::config::ConfigSet;
 use crate::error::{Error, ErrorKind, Result};
 use crate::inspect::Job;
 use crate::io::fork::{PerProcess, forks};
 use crate::log::{Cursor, Log, View};
-use crate::manager::Manager;
+use crate::manager::{Manager, WriteBatch};
 use crate::service::{Appender, Ending, EventStream, Waiter};
 use crate::table::Table;
 
@@ -43,6 +44,7 @@ pub(crate) enum Kind {
     Cursor = 4,
     /// In [`super::tokens`].
     Cancel = 5,
+    WriteBatch = 11,
     View = 8,
     Appender = 6,
     Waiter = 7,
@@ -57,6 +59,7 @@ pub(crate) enum Object {
     Config(Mutex<ConfigSet>),
     Manager(OpenManager),
     Log(OpenLog),
+    WriteBatch(Box<OpenWriteBatch>),
     Cursor(Box<CursorSlot>),
     Events(EventStream, Arc<AtomicBool>),
     /// Held until it is taken out: nothing else is done with one.
@@ -497,6 +500,28 @@ pub(crate) fn with_appender<T>(
         }
         _ => Err(wrong_object()),
     }
+}
+
+pub(crate) fn add_write_batch(open: OpenWriteBatch) -> Result<klog_write_batch> {
+    add(Kind::WriteBatch, Object::WriteBatch(Box::new(open))).map(|id| klog_write_batch { id })
+}
+
+pub(crate) fn with_write_batch<T>(
+    call: &Call,
+    batch: klog_write_batch,
+    access: Access,
+    work: impl FnOnce(&mut WriteBatch, &std::sync::Weak<Manager>) -> Result<T>,
+) -> Result<T> {
+    let entry = find(Kind::WriteBatch, batch.id)?;
+    let Object::WriteBatch(open) = &entry.object else {
+        return Err(wrong_object());
+    };
+    let _poison = check_poison(call, &open.poison, access)?;
+    let mut batch = open
+        .batch
+        .try_lock()
+        .ok_or_else(|| busy(Kind::WriteBatch))?;
+    work(&mut batch, &open.manager)
 }
 
 /// BUSY for a second call at the same time on a handle that takes one.

@@ -41,6 +41,7 @@ layout! {
     klog_cancel { id }
     klog_events { id }
     klog_view { id }
+    klog_write_batch { id }
     klog_waiter { id }
     klog_appender { id }
     klog_job { id }

@@ -48,3 +48,4 @@ pub mod types;
 pub mod version;
 pub mod view;
 pub mod wait;
+pub mod write;

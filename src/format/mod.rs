@@ -20,6 +20,7 @@ pub mod crc;
 pub mod decoder;
 pub mod epoch_checkpoint;
 pub(crate) mod incomplete;
+pub(crate) mod journal;
 pub mod legacy;
 pub(crate) mod log_properties;
 pub mod marker;

@@ -116,6 +116,13 @@ impl Look {
     ) -> Result<Self> {
         // What a load makes is as old as the clock says: at a stated time, a look at one directory always gives the same.
         let fs = Arc::new(OverlayFs::with_clock(pooled(base), Arc::clone(clock)));
+        for dir in dirs {
+            // A running owner completes its own writes, and may still fail the last one.
+            let journal = crate::io::absolute(dir)?.join(crate::format::journal::FILE);
+            if base.stat(&journal).is_err() || base.is_locked(&dir.join(".lock"))? {
+                fs.hide(&journal);
+            }
+        }
         let options = ManagerOptions {
             fs: Arc::clone(&fs) as Arc<dyn FileSystem>,
             clock: Arc::clone(clock),

@@ -23,6 +23,7 @@ pub(crate) mod fork;
 mod mapping;
 mod overlay;
 mod owner;
+mod patched;
 mod pin;
 mod platform;
 mod pool;
@@ -57,6 +58,7 @@ pub use deadline::Deadline;
 pub use eventfd::EventFd;
 pub use mapping::Mapping;
 pub use overlay::OverlayFs;
+pub(crate) use patched::{Patch, Patches};
 pub use pin::{PinMemory, PinnedBytes};
 pub(crate) use pool::UnlinkWatch;
 pub use pool::{PooledFs, default_max_open};
@@ -272,6 +274,22 @@ fn allocate_by_writing(file: &dyn File, len: u64) -> Result<()> {
     let zeros = vec![0; crate::types::to_usize(len - held)];
     file.write_at(&zeros, held)
         .inspect_err(|_| drop(file.set_len(held)))
+}
+
+/// Fills a range with zeros. Large writes would get large pages in the cache, which make each later sync of a few bytes slower.
+pub(crate) fn write_zeros(file: &dyn File, mut range: Range<u64>) -> Result<()> {
+    static ZEROS: [u8; 16 << 10] = [0; _];
+    while !range.is_empty() {
+        let end = (range.start + 1)
+            .next_multiple_of(ZEROS.len() as u64)
+            .min(range.end);
+        file.write_at(
+            &ZEROS[..crate::types::to_usize(end - range.start)],
+            range.start,
+        )?;
+        range.start = end;
+    }
+    Ok(())
 }
 
 /// Resolves `path` against the working directory. Symbolic links are not followed.

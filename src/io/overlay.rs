@@ -78,6 +78,11 @@ impl OverlayFs {
         });
     }
 
+    /// Hides a file that the base has or may get.
+    pub(crate) fn hide(&self, path: &Path) {
+        self.names.lock().insert(path.to_path_buf(), Node::Gone);
+    }
+
     fn not_found(action: &str, path: &Path) -> Error {
         Error::from_io(
             action,

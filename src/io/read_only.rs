@@ -5,6 +5,7 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use super::patched::{Patches, patched};
 use super::{DirEntry, File, FileLock, FileSystem, OpenMode, Stat};
 use crate::error::{Error, ErrorKind, Result};
 use crate::types::TimestampMs;
@@ -14,6 +15,7 @@ use crate::types::TimestampMs;
 pub struct ReadOnlyFs {
     base: Arc<dyn FileSystem>,
     hidden: HashSet<OsString>,
+    patches: Vec<Arc<Patches>>,
 }
 
 impl ReadOnlyFs {
@@ -26,7 +28,19 @@ impl ReadOnlyFs {
     /// The same, whose listings leave these names out.
     #[must_use]
     pub fn hiding(base: Arc<dyn FileSystem>, hidden: HashSet<OsString>) -> Self {
-        Self { base, hidden }
+        Self {
+            base,
+            hidden,
+            patches: Vec::new(),
+        }
+    }
+
+    /// The same, in which some files have bytes from memory.
+    pub(crate) fn patching(base: Arc<dyn FileSystem>, patches: Vec<Arc<Patches>>) -> Self {
+        Self {
+            patches,
+            ..Self::new(base)
+        }
     }
 }
 
@@ -53,7 +67,7 @@ impl FileSystem for ReadOnlyFs {
     fn open(&self, path: &Path, mode: OpenMode) -> Result<Arc<dyn File>> {
         match mode {
             // Who writes into a file that was opened so is refused by the system.
-            OpenMode::Read => self.base.open(path, mode),
+            OpenMode::Read => patched(self.base.open(path, mode)?, &self.base, &self.patches),
             OpenMode::ReadWrite | OpenMode::Create | OpenMode::Truncate => {
                 refused("open for writing", path)
             }
@@ -71,7 +85,15 @@ impl FileSystem for ReadOnlyFs {
     }
 
     fn stat(&self, path: &Path) -> Result<Stat> {
-        self.base.stat(path)
+        let mut stat = self.base.stat(path)?;
+        if self
+            .patches
+            .iter()
+            .any(|patches| patches.file == stat.identity)
+        {
+            stat.len = self.open(path, OpenMode::Read)?.len()?;
+        }
+        Ok(stat)
     }
 
     fn canonicalize(&self, path: &Path) -> Result<PathBuf> {

@@ -15,7 +15,7 @@ use crate::format::commit_identity::LogIdentity;
 use crate::format::partition_metadata;
 use crate::format::uuid::Uuid;
 use crate::io::{Clock, FileSystem, replace_file};
-use crate::types::TopicPartition;
+use crate::types::{Offset, TopicPartition};
 
 const OPEN: u8 = 0;
 const CLOSED: u8 = 1;
@@ -143,6 +143,11 @@ impl LocalLog {
             dir: place.dir.as_path().into(),
             health: Arc::clone(&place.health),
         }));
+    }
+
+    /// Ensures that no replay of the journal writes to its segments below `base`.
+    pub(super) fn leave_journal(&self, base: Offset) -> Result<()> {
+        self.health().journal().release(&self.partition, base)
     }
 
     pub(super) fn sync_dir(&self) -> Result<()> {

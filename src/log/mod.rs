@@ -25,6 +25,7 @@ mod properties;
 mod published;
 mod read;
 mod read_only;
+mod redo;
 mod remove;
 mod replay;
 mod report;
@@ -42,7 +43,9 @@ use crate::error::Result;
 use crate::format::uuid::Uuid;
 use crate::types::{TimestampMs, TopicPartition};
 
-pub(crate) use api::{Consumers, LogListener, OwnerDirs};
+pub(crate) use api::{
+    AtomicItem, Consumers, LogListener, Outcome, OwnerDirs, Refusal, write_atomically,
+};
 pub use api::{CopyStep, Frozen, LastOfProducer, LastOfProducers, LogInfo};
 pub use append_options::{
     AppendOptions, AppendResult, LeaderEpochRule, ProducerStamp, TxnMarker, WriteDurability,
@@ -53,6 +56,7 @@ pub use cursor::{ControlRecords, Cursor, CursorOptions, RecordSlice};
 pub(crate) use dir::spill::has_spilled;
 pub use dir::{DirHealth, Event, EventKind, FlushStats, NewName};
 pub(crate) use dir::{EventListener, Monitor, Shared, SyncRequests, Urgency, Wake};
+pub(crate) use flush::FlushGroup;
 pub use load::{HighWatermark, LoadOptions, RecoveryProgress, SpareThreads};
 pub(crate) use load::{check_link, copy_quarantine, open_all, settle_swaps, start_marker};
 pub use local::LogPlace;
@@ -63,6 +67,7 @@ pub(crate) use published::{Enlisted, Version, Watch};
 pub use read::{FirstBatch, Isolation, ReadCut, ReadOptions, ReadResult, TimeTarget, View};
 pub(crate) use read_only::FileVersion;
 pub use read_only::{Refreshed, Stored};
+pub(crate) use redo::{complete_writes, read_if_idle, with_writes_completed};
 pub use remove::{Deleted, Expired, RetentionInput, SegmentAge, Shape, expired_segments};
 pub(crate) use replay::TxnReplay;
 pub use report::{Finding, FindingKind, LoadNotes, escape};

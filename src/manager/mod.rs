@@ -17,6 +17,7 @@
 //! the swap lock exclusively, takes the manager's inner locks while its log is frozen.
 
 mod api;
+mod atomic;
 mod cleaning;
 mod compaction;
 mod context;
@@ -36,6 +37,8 @@ mod sweep;
 mod tasks;
 mod topics;
 mod unattended;
+mod write_batch;
+mod write_queue;
 
 use std::fmt;
 use std::path::PathBuf;
@@ -79,6 +82,7 @@ use topics::Topics;
 pub use topics::{BrokerTopic, stored_log_id};
 pub(crate) use topics::{BrokerView, StoredTopics};
 use unattended::Unattended;
+pub use write_batch::WriteBatch;
 
 /// How a manager is opened.
 #[derive(Clone, Debug)]
@@ -218,8 +222,13 @@ impl Manager {
 
     /// As [`Self::open`], with another destination for the bytes that recovery removes.
     pub(crate) fn open_with(mut options: ManagerOptions, custody: Custody) -> Result<Self> {
-        let context = Arc::new(Context::new(&options, custody));
         let mut report = Report::default();
+        if options.access == Access::ReadOnly {
+            let (fs, findings) = crate::log::with_writes_completed(&options.fs, &options.dirs)?;
+            options.fs = fs;
+            report.extend(findings);
+        }
+        let context = Arc::new(Context::new(&options, custody));
         let (registry, dirs, stored) = startup::load(&mut options, &context, &mut report)?;
         let broker = &options.config.broker;
         let schedule = Schedule::new(broker, context.clock().monotonic());

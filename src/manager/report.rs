@@ -27,6 +27,10 @@ impl Report {
         self.add_with_status(kind, subject, None, text);
     }
 
+    pub(super) fn extend(&mut self, findings: Vec<Finding>) {
+        self.findings.extend(findings);
+    }
+
     pub(super) fn add_failure(&mut self, subject: Subject<'_>, error: &Error) {
         let text = error.message().to_owned();
         self.add_with_status(FindingKind::Failed, subject, Some(error.kind()), text);

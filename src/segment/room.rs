@@ -6,6 +6,7 @@
 
 use std::ops::Range;
 
+use crate::error::Result;
 use crate::io::File;
 use crate::types::to_usize;
 
@@ -18,11 +19,41 @@ const BUSY_BYTES: u64 = 16 * 1024;
 #[derive(Debug, Default)]
 pub(super) struct Room {
     hole: Range<u64>,
+    /// The file has its blocks up to this position, even if it is not preallocated.
+    reserved: u64,
 }
 
 impl Room {
     pub(super) fn of_bytes(bytes: u64) -> Self {
-        Self { hole: 0..bytes }
+        Self {
+            hole: 0..bytes,
+            reserved: 0,
+        }
+    }
+
+    /// Takes the space for a write. If `may_exceed`, a busy segment takes more, for the writes that follow.
+    pub(super) fn reserve(
+        &mut self,
+        file: &dyn File,
+        write: &Range<u64>,
+        may_exceed: bool,
+    ) -> Result<()> {
+        let from = self.reserved.max(self.hole.start).max(write.start);
+        if from >= write.end {
+            return Ok(());
+        }
+        let mut fill = |end: u64| {
+            file.write_at(&vec![0; to_usize(end - from)], from)
+                .map(|()| self.reserved = end)
+        };
+        let step = (write.start / 4).next_power_of_two().min(STEP_BYTES);
+        if may_exceed && write.start >= BUSY_BYTES {
+            match fill(write.end.next_multiple_of(step)) {
+                Err(e) if e.is_no_space() => file.set_len(from)?,
+                filled => return filled,
+            }
+        }
+        fill(write.end)
     }
 
     /// Before these bytes are written, which lie behind all that count.

@@ -98,6 +98,13 @@ impl SegmentWriter {
         file.write_at(bytes, end)
     }
 
+    /// Writes zeros after the end, so that storing `bytes` cannot find the disk full.
+    pub(crate) fn reserve(&mut self, bytes: u64, may_exceed: bool) -> Result<()> {
+        let end = self.segment.size_bytes();
+        self.room
+            .reserve(&*self.segment.file, &(end..end + bytes), may_exceed)
+    }
+
     /// Lets the batches count that were stored last, of which `headers` are the fixed parts in order.
     pub fn commit(&mut self, headers: &[BatchHeader]) {
         let mut position = self.segment.size_bytes();

@@ -27,6 +27,7 @@ use klog::ffi::truncate::*;
 use klog::ffi::types::*;
 use klog::ffi::view::*;
 use klog::ffi::wait::*;
+use klog::ffi::write::*;
 
 use crate::calls::*;
 
@@ -37,6 +38,8 @@ const TABLE_CURSOR: klog_table_cursor = klog_table_cursor { id: 0 };
 
 // The hook is one for the process: these run one after the other.
 static ONE_AT_A_TIME: std::sync::Mutex<()> = std::sync::Mutex::new(());
+
+const BATCH: klog_write_batch = klog_write_batch { id: 0 };
 
 #[test]
 fn hc44_a_a_panic_in_every_function_is_a_status_and_poisons_what_it_worked_on() {
@@ -240,6 +243,17 @@ fn call_by_name(name: &str, owner: klog_manager, t: klog_log) -> (klog_status, S
         "klog_group_commit" => klog_group_commit(t, null(), 0, 0, 0, e),
         "klog_group_fetch" => klog_group_fetch(t, null(), 0, null_mut(), e),
         "klog_group_delete" => klog_group_delete(t, null(), 0, e),
+        "klog_write_batch_open" => klog_write_batch_open(owner, null_mut(), e),
+        "klog_write_batch_append" => klog_write_batch_append(BATCH, t, null(), 0, e),
+        "klog_write_batch_append_packed" => klog_write_batch_append_packed(BATCH, t, null(), 0, e),
+        "klog_write_batch_commit_offset" => {
+            klog_write_batch_commit_offset(BATCH, t, null(), 0, 0, e)
+        }
+        "klog_write_batch_expect_end" => klog_write_batch_expect_end(BATCH, t, 0, e),
+        "klog_write" => klog_write(BATCH, null_mut(), e),
+        "klog_write_batch_result" => klog_write_batch_result(BATCH, 0, null_mut(), e),
+        "klog_write_batch_clear" => klog_write_batch_clear(BATCH, e),
+        "klog_write_batch_close" => klog_write_batch_close(BATCH),
         "klog_group_list" => klog_group_list(owner, null_mut(), 0, null_mut(), e),
         "klog_partition_for_key" => klog_partition_for_key(null(), 0, 1, null_mut(), e),
         "klog_table_open" => klog_table_open(owner, null(), 0, 0, null(), null_mut(), e),

@@ -24,6 +24,7 @@ static klog_config broker_changes;
 static klog_config topic_overrides;
 static klog_manager manager;
 static klog_log opened_log;
+static klog_write_batch write_batch;
 static klog_appender appender;
 static klog_cursor cursor;
 static klog_view view;
@@ -107,7 +108,10 @@ static void begin(void) {
     MUST(klog_verify_start(path, KLOG_NTS, &job, &err));
     MUST(klog_job_wait(job, -1, NULL, &err));
     MUST(klog_log_open(manager, "t", 1, 0, &create, &opened_log, &err));
-    MUST(klog_append(opened_log, records, 2, NULL, NULL, &err));
+    MUST(klog_append(opened_log, records, 1, NULL, NULL, &err));
+    MUST(klog_write_batch_open(manager, &write_batch, &err));
+    MUST(klog_write_batch_append(write_batch, opened_log, records, 1, &err));
+    MUST(klog_write(write_batch, NULL, &err));
     MUST(klog_appender_open(opened_log, NULL, &appender, &err));
     MUST(klog_appender_add(appender, records, 1, 0, &ticket, &err));
     MUST(klog_appender_flush(appender, -1, &err));
@@ -151,6 +155,7 @@ static void end(void) {
     klog_table_close(table);
     klog_cancel_close(cancel);
     klog_job_close(job);
+    klog_write_batch_close(write_batch);
     klog_job_close(started_job);
     klog_events_close(events);
     klog_log_close(opened_log);

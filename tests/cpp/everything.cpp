@@ -91,6 +91,28 @@ void queue(const std::filesystem::path &dir) {
     CHECK(klog::partition_for_key({}, 0).status() == KLOG_ERR_INVALID_PARTITIONS);
 }
 
+void writes(const std::filesystem::path &dir) {
+    klog::Manager manager = MUST(klog::Manager::open(dir / "writes", {KLOG_OPEN_CREATE_DIRS}));
+    klog::Log one = MUST(manager.log("t", 0, {KLOG_LOG_CREATE})), other = MUST(manager.log("t", 1, {KLOG_LOG_CREATE}));
+    klog::WriteBatch batch = MUST(manager.write_batch());
+    klog::Batch records;
+    records.add("k", "v");
+    klog_record raw{};
+    raw.timestamp_ms = -7;
+    CHECK(!batch.append(other, {&raw, 1}));
+    raw.timestamp_ms = base_time;
+    MUST(batch.append(one, records));
+    MUST(batch.append(other, {&raw, 1}));
+    MUST(batch.expect_end(other, 0));
+    MUST(batch.commit_offset(one, "g", 0));
+    MUST(batch.write());
+    CHECK(MUST(batch.result(1)).max_timestamp == base_time);
+    CHECK(batch.write().status() == KLOG_ERR_LOG_END_MISMATCH && batch.failed_item() == 2);
+    MUST(batch.clear());
+    MUST(batch.write());
+    CHECK(MUST(one.end_offset()) == 1);
+}
+
 void jobs(const std::filesystem::path &dir) {
     klog::Job job = MUST(klog::Job::backup(dir / "queue", dir / "backup"));
     MUST(job.wait());
@@ -527,6 +549,7 @@ int main(int argc, char **argv) {
     tables(dir);
     queue(dir);
     jobs(dir);
+    writes(dir);
     std::printf("%d checks\n", checks);
     return 0;
 }

@@ -22,6 +22,7 @@ mod disk;
 mod foreign;
 mod indexes;
 mod internal_topics;
+mod journal;
 mod legacy;
 mod names;
 mod own_files;
@@ -191,6 +192,12 @@ pub(crate) const TARGETS: &[Target] = &[
         body: own_files::incomplete_copy,
         seeds: own_files::incomplete_seeds,
         mutations: 200,
+    },
+    Target {
+        name: "journal",
+        body: journal::body,
+        seeds: journal::seeds,
+        mutations: 300,
     },
     Target {
         name: "roll_marker",

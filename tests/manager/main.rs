@@ -9,6 +9,7 @@
 #[path = "../support/mod.rs"]
 mod support;
 
+mod atomic;
 mod backups;
 mod case_folding;
 mod config_changes;

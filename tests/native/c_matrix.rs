@@ -38,6 +38,7 @@ const HANDLES: &[&str] = &[
     "klog_table_cursor",
     "klog_cancel",
     "klog_waiter",
+    "klog_write_batch",
     "klog_events",
     "klog_job",
 ];
@@ -196,6 +197,8 @@ fn argument(function: &Function, parameter: &Parameter) -> String {
         "append_one.timestamp_ms" => "KLOG_TIMESTAMP_NOW",
         "append.count" | "encode.count" | "appender_add.count" => "2",
         "append_many.count" | "append_many_packed.count" => "1",
+        "write_batch_append.count" => "2",
+        "write_batch_append_packed.len" => "packed_len",
         "append_many.items" => "&item",
         "append_many_packed.items" => "&packed_item",
         "appender_wait.ticket" => "ticket",

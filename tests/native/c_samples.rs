@@ -44,6 +44,7 @@ fn every_sample_is_short_and_tested_here() {
         "fetch",
         "outbox",
         "poll",
+        "processor",
         "retention",
         "sendfile",
         "stock",

@@ -18,3 +18,4 @@ mod cpp_programs;
 mod guide;
 mod outbox;
 mod packaging;
+mod processor;

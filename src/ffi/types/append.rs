@@ -150,3 +150,11 @@ pub struct klog_appender_options {
     /// Reserved; must be 0.
     pub reserved: [u64; 6],
 }
+
+/// Handle of a write batch: the items of an atomic write.
+#[repr(C)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct klog_write_batch {
+    /// Opaque.
+    pub id: u64,
+}

@@ -2,11 +2,12 @@
 //!
 //! A log is read through a stable view and compared with its copy (`compare`). What is new is written beside the copy
 //! (`stage`), and only then becomes part of it (`install`). The committed offsets are staged before all other logs and
-//! installed after them, so they are never ahead of a record.
+//! installed after them, so they are never ahead of a record. Beside atomic writes, all logs end at one `instant`.
 
 mod checkpoints;
 mod compare;
 mod install;
+mod instant;
 mod kraft;
 mod stage;
 mod target;
@@ -31,11 +32,14 @@ use crate::log::{Finding, FindingKind, check_link};
 use crate::manager::{BrokerView, StoredTopics, read_incomplete};
 use crate::types::{Offset, TopicPartition};
 
+use instant::{Bounds, Owner};
 use stage::Staged;
 use target::Target;
 
 /// How each error names the choice to overwrite.
 const OVERWRITE: &str = "--force, or the library's overwrite option";
+/// How often the logs are copied until they end at one instant.
+const ROUNDS_MAX: usize = 5;
 
 /// What became of a log's copy.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -84,6 +88,23 @@ pub struct Backup {
     pub removed: Vec<TopicPartition>,
     /// Failures, warnings, and what recovery would do to the source.
     pub findings: Vec<Finding>,
+}
+
+impl Backup {
+    /// Adds the work of an earlier round.
+    fn after(mut self, earlier: Self) -> Self {
+        self.removed.extend(earlier.removed);
+        for before in earlier.copied {
+            if let Ok(at) = self
+                .copied
+                .binary_search_by(|log| log.partition.cmp(&before.partition))
+            {
+                self.copied[at].bytes_copied += before.bytes_copied;
+                self.copied[at].segments_copied += before.segments_copied;
+            }
+        }
+        self
+    }
 }
 
 /// Copies the logs of `source`, or those named, into `target`, which is created if necessary. Logs that `target` holds are
@@ -136,7 +157,24 @@ impl Selection {
             .iter()
             .try_for_each(|dir| ensure_is_dir(&**fs, dir))?;
         let selection = Self::new(resolve(&self.dirs)?, self.only.clone());
-        Run::start(fs, &selection, &resolve(targets)?, config, options)?.finish()
+        let (targets, mut done, mut round) = (resolve(targets)?, Backup::default(), 0);
+        loop {
+            round += 1;
+            let mut run = Run::start(fs, &selection, &targets, config, options)?;
+            let is_atomic = run.finish(round > 1)?;
+            if !is_atomic
+                && round == ROUNDS_MAX
+                && run.owners.iter().any(|owner| owner.writes_atomically)
+            {
+                let text = "the copy may hold part of an atomic write, because logs were moved, truncated or compacted during \
+                            each attempt; copy again";
+                run.fail(0, None, &Error::new(ErrorKind::Busy, text));
+            }
+            done = run.done.after(done);
+            if is_atomic || run.has_failed || round == ROUNDS_MAX {
+                return Ok(done);
+            }
+        }
     }
 
     /// Returns the logs to copy, or the mistake that the arguments show.
@@ -237,6 +275,9 @@ struct Run<'a> {
     targets: Vec<Target>,
     topics: StoredTopics,
     planned: BTreeSet<TopicPartition>,
+    owners: Vec<Owner>,
+    /// Where the copies end, for as long as all of them can.
+    bounds: Option<Bounds>,
     has_failed: bool,
     done: Backup,
 }
@@ -250,7 +291,13 @@ impl<'a> Run<'a> {
         config: &'a Resolved,
         options: BackupOptions,
     ) -> Result<Self> {
-        let (fs, Selection { dirs, only }) = (super::pooled(base), selection);
+        let Selection { dirs, only } = selection;
+        let owners = dirs
+            .iter()
+            .map(|dir| Owner::of(&**base, dir))
+            .collect::<Result<_>>()?;
+        let (completed, findings) = crate::log::with_writes_completed(base, dirs)?;
+        let fs = super::pooled(&completed);
         let planned = selection.check_copy(&*fs, paths, options)?;
         let topics: BTreeSet<_> = only.iter().map(|partition| &partition.topic).collect();
         let mut sources = Vec::new();
@@ -283,7 +330,12 @@ impl<'a> Run<'a> {
             targets,
             planned,
             has_failed: false,
-            done: Backup::default(),
+            owners,
+            bounds: None,
+            done: Backup {
+                findings,
+                ..Backup::default()
+            },
         };
         run.announce()?;
         Ok(run)
@@ -334,9 +386,25 @@ impl<'a> Run<'a> {
         holder.unwrap_or(source % self.targets.len())
     }
 
-    fn finish(mut self) -> Result<Backup> {
+    /// Copies the logs. Returns false if the copy may hold part of an atomic write.
+    fn finish(&mut self, has_owner_changed: bool) -> Result<bool> {
         self.report_sources()?;
+        let (fs, Selection { dirs, only }) = (Arc::clone(&self.fs), self.selection);
+        let may_split = self.owners.iter().any(|owner| owner.writes_atomically);
+        if only.len() != 1 && (may_split || has_owner_changed) {
+            let list = || {
+                if only.is_empty() {
+                    partitions(&*fs, dirs)
+                } else {
+                    Ok(self.planned.clone())
+                }
+            };
+            self.bounds = instant::read(&*fs, &self.owners, list)?;
+        }
         self.copy_logs()?;
+        let is_atomic = only.len() == 1
+            || self.bounds.is_some()
+            || !may_split && self.owners.iter().all(|owner| owner.is_unchanged(&*fs));
         if self.selection.only.is_empty() {
             for from in 0..self.sources.len() {
                 if let Err(e) = self.copy_metadata(from) {
@@ -352,13 +420,18 @@ impl<'a> Run<'a> {
         self.done
             .copied
             .sort_by(|a, b| a.partition.cmp(&b.partition));
-        Ok(self.done)
+        Ok(is_atomic)
     }
 
     fn copy_logs(&mut self) -> Result<()> {
         let mut waiting = Vec::new();
-        let (offsets, mut others): (BTreeSet<_>, BTreeSet<_>) =
-            self.planned.iter().cloned().partition(is_offsets);
+        let bounded = self.bounds.iter().flat_map(Bounds::keys);
+        let (offsets, mut others): (BTreeSet<_>, BTreeSet<_>) = self
+            .planned
+            .iter()
+            .chain(bounded)
+            .cloned()
+            .partition(is_offsets);
         for partition in &offsets {
             match self.stage_log(partition) {
                 // In a restore the positions move back, which must precede the records.
@@ -366,7 +439,7 @@ impl<'a> Run<'a> {
                 staged => waiting.extend(staged),
             }
         }
-        if self.selection.only.is_empty() {
+        if self.selection.only.is_empty() && self.bounds.is_none() {
             // The staged positions may rely on records in a log that was created since the start.
             let now = partitions(&*self.fs, &self.selection.dirs)?;
             others.extend(now.into_iter().filter(|partition| !is_offsets(partition)));

@@ -129,6 +129,13 @@ impl Run<'_> {
                 source
                     .live
                     .read(&root.join(partition.to_string()), partition, |view| {
+                        if let Some(bounds) = &self.bounds
+                            && !bounds
+                                .get(partition)
+                                .map_or(Ok(false), |bound| view.end_at(bound))?
+                        {
+                            self.bounds = None;
+                        }
                         let staged = load(view, partition, &mut self.topics, self.config)
                             .and_then(|(log, notes)| Ok((stager.attempt(view, &log)?, notes)));
                         view.check().inspect_err(|_| stager.forget()).and(staged)

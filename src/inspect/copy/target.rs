@@ -45,6 +45,8 @@ impl Target {
         let lock = crate::inspect::lock(&**base, path)?;
         // The source has a pool of its own.
         let fs: Arc<dyn FileSystem> = Arc::new(PooledFs::new(Arc::clone(base), 8));
+        // A later replay would write to the logs that this copy replaces.
+        crate::log::complete_writes(&*fs, path, false)?;
         let has_marker = exists(&*fs, &path.join(marker::FILE))?;
         let (mut logs, mut unclean) = (BTreeSet::new(), BTreeSet::new());
         let scratch = format!(".{:032}-delete", 0);

@@ -175,8 +175,10 @@ fn dry_run(
     let overlay = Arc::new(OverlayFs::new(super::pooled(base)));
     let fs: Arc<dyn FileSystem> = Arc::clone(&overlay) as Arc<dyn FileSystem>;
     let was_clean = exists(&*fs, &dir.join(marker::FILE))?;
+    let completed = crate::log::complete_writes(&*fs, dir, false)?;
     let costs = prepare(&fs, dir, only, &plan.verdict, method, Some(&overlay))?;
     plan.findings = recover(&fs, dir, only, config, was_clean)?;
+    plan.findings.extend(completed);
     for path in overlay.changed_paths() {
         let Ok(inside) = path.strip_prefix(dir) else {
             continue;
@@ -238,6 +240,7 @@ pub fn apply_logs(
     let root = &absolute(dir)?;
     let guarded = guard::guarded(fs, root, &plan.changes, scratch);
     let was_clean = exists(&**fs, &root.join(marker::FILE))?;
+    crate::log::complete_writes(&**fs, root, false)?;
     prepare(
         &super::pooled(&guarded),
         root,

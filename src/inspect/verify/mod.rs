@@ -336,6 +336,9 @@ impl<'a> Run<'a> {
         report.is_brokers = has_metadata || exists(fs, &dir.join(meta_properties::FILE))?;
         let listed = small_files::checkpoints(fs, dir, report)?;
         small_files::meta(fs, dir, has_metadata, report)?;
+        if !self.dirs[index].is_live()? {
+            small_files::journal(fs, dir, report);
+        }
         let includes = selection.filter();
         let is_wanted = |name: &str| {
             selection.only.is_empty() || parse_topic_partition(name).is_some_and(|of| includes(&of))

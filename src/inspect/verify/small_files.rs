@@ -10,6 +10,7 @@ use crate::format::checkpoint::{
     self, CLEANER_FILE, HIGH_WATERMARK_FILE, LOG_START_FILE, Offsets, RECOVERY_POINT_FILE,
 };
 use crate::format::epoch_checkpoint::{self, EpochEntry};
+use crate::format::journal;
 use crate::format::writer_history::{self, WriterHistory};
 use crate::format::{log_properties, marker, meta_properties, partition_metadata, snapshot};
 use crate::io::{DirEntry, File, FileSystem, OpenMode, SMALL_FILE_BYTES_MAX};
@@ -168,14 +169,37 @@ pub(super) fn is_dangling(
     is_dangling
 }
 
+/// Reports the journal of an owner that has crashed.
+pub(super) fn journal(fs: &dyn FileSystem, dir: &Path, report: &mut Report) {
+    let path = dir.join(journal::FILE);
+    match crate::log::read_if_idle(fs, dir) {
+        Ok(None) => {}
+        Ok(Some((redo, _))) => {
+            let what = "recovery is pending: the owner has crashed after atomic writes";
+            report.damage_unless(!redo.adds_records(), &path, what, super::words::PENDING);
+            for rejection in redo.rejections() {
+                report.damage(&path, None, &rejection.text, super::words::REJECTED);
+            }
+        }
+        Err(e) => report.damage(&path, None, e.to_string(), UNREADABLE),
+    }
+}
+
 /// Tells of a name in a log directory that is nobody's.
 pub(super) fn name_in_dir(path: &Path, entry: &DirEntry, report: &mut Report) {
     let is_known = entry.name.to_str().is_some_and(|name| {
         NAMES.contains(&name)
-            || name == crate::io::RESERVE_FILE
+            || [crate::io::RESERVE_FILE, journal::FILE, journal::LOCK_FILE].contains(&name)
             || Path::new(name).extension().is_some_and(|e| e == "tmp")
     });
-    if !is_known && report.verdict.flaws.len() < super::FLAWS_MAX {
+    if entry.name == journal::REJECTED_FILE {
+        report.note(
+            path,
+            None,
+            "a journal that could not be replayed in full",
+            super::words::REJECTED,
+        );
+    } else if !is_known && report.verdict.flaws.len() < super::FLAWS_MAX {
         report.note(path, None, "not a Kafka file", IGNORED);
     }
 }

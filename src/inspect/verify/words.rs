@@ -10,6 +10,14 @@ pub(super) const LOST_TAIL: Words = Words {
     cost: "reads fail here; recovery truncates the log at this batch, including later segments",
     mend: "`klog repair` on a replica, which then fetches the rest from its leader; otherwise `klog repair --salvage`",
 };
+pub(super) const PENDING: Words = Words {
+    cost: "a broker or klog 0.2.0 would ignore the journal, and may lose these writes or parts of them",
+    mend: "`klog recover`, or opening the directory with klog",
+};
+pub(super) const REJECTED: Words = Words {
+    cost: "the last atomic writes before a crash may be lost or incomplete",
+    mend: "`klog recover`; then check the ends of the logs, and remove klog.journal.rejected",
+};
 pub(super) const UNDECODABLE: Words = Words {
     cost: "reads of this batch fail; its checksum matches, so it was written this way",
     mend: "a replica's copy of the log; `klog cat --skip-corrupt` reads the other records",

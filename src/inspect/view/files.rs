@@ -254,6 +254,21 @@ impl<'a> Files<'a> {
         Ok(())
     }
 
+    /// Ends the log at the offset `end`, after `len` bytes of the segment at `base`, which a load must index again.
+    pub(super) fn end_at(&self, base: Offset, len: u64, end: Offset) {
+        self.entries
+            .lock()
+            .retain(|name, entry| match segment_file(name) {
+                Some(file) if file == SegmentFile::live(base, SegmentFileKind::Log) => {
+                    entry.stat = entry.stat.map(|stat| Stat { len, ..stat });
+                    true
+                }
+                Some(file) if file.kind == SegmentFileKind::Snapshot => file.offset <= end,
+                Some(file) => file.offset < base,
+                None => true,
+            });
+    }
+
     /// Whether the last segment is intact and has no record at or after `offset`.
     pub(super) fn ends_by(&self, offset: Offset) -> Result<bool> {
         let Some((name, file)) = self.last_segment()? else {

@@ -4,6 +4,7 @@
 //! fixed lengths, and checkpoint entries that fit them. Appends, rolls, retention and compaction do not change it.
 //! [`LiveDir::read`] runs a reader on a view, and again on a new one if the log was truncated or moved meanwhile.
 
+mod bound;
 mod files;
 mod lineage;
 
@@ -20,6 +21,7 @@ use crate::log::settle_swaps;
 use crate::manager::{ForeignCheckpoint, has_moved};
 use crate::types::{Offset, TopicPartition};
 
+pub(super) use bound::Bound;
 pub(super) use files::{Base, Files};
 use lineage::Lineage;
 
@@ -84,14 +86,14 @@ impl<'a> LiveDir<'a> {
         &mut self,
         dir: &Path,
         partition: &TopicPartition,
-        mut reader: impl FnMut(&View<'a>) -> Result<T>,
+        mut reader: impl FnMut(&mut View<'a>) -> Result<T>,
     ) -> Result<Option<T>> {
         let mut last: Option<Error> = None;
         for _ in 0..READS_MAX {
-            let Some(view) = self.view(dir, partition)? else {
+            let Some(mut view) = self.view(dir, partition)? else {
                 return Ok(None);
             };
-            let outcome = reader(&view);
+            let outcome = reader(&mut view);
             let error = match view.check().and(outcome) {
                 Err(e) if e.is_changed_meanwhile() => e,
                 outcome => return outcome.map(Some),

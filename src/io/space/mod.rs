@@ -31,6 +31,8 @@ const BLOCK_BYTES: u64 = 4096;
 const LIMIT_BLOCKS_MIN: u64 = 256;
 /// What the files of a new log take.
 const NEW_LOG_BLOCKS: u64 = 10;
+/// The size of the journal, unless that is more than a sixteenth of the volume or the limit.
+const JOURNAL_BYTES: u64 = 8 << 20;
 
 thread_local! {
     static IS_ESSENTIAL: Cell<bool> = const { Cell::new(false) };
@@ -102,6 +104,7 @@ pub(crate) struct Space {
     ledger: OnceLock<Arc<Ledger>>,
     reserve: OnceLock<Reserve>,
     removals: AtomicU64,
+    journal_bytes: AtomicU64,
 }
 
 impl Space {
@@ -111,6 +114,7 @@ impl Space {
             ledger: OnceLock::new(),
             reserve: OnceLock::new(),
             removals: AtomicU64::new(0),
+            journal_bytes: AtomicU64::new(JOURNAL_BYTES),
         }
     }
 
@@ -122,6 +126,9 @@ impl Space {
         is_own: impl Fn(&DirEntry) -> bool,
     ) -> Result<()> {
         let volume = fs.volume(&self.dir);
+        for bytes in volume.map(|volume| volume.bytes).into_iter().chain(limit) {
+            self.journal_bytes.fetch_min(bytes / 16, SeqCst);
+        }
         let reserve = volume.map(|volume| Reserve::new(fs, &self.dir, volume, limit));
         if let Some(limit) = limit {
             let block = volume.map_or(BLOCK_BYTES, |volume| volume.block_bytes);
@@ -146,6 +153,11 @@ impl Space {
             let _ = self.reserve.set(reserve);
         }
         Ok(())
+    }
+
+    /// How much the journal of atomic writes may take.
+    pub(crate) fn journal_bytes(&self) -> u64 {
+        self.journal_bytes.load(SeqCst)
     }
 
     /// `klog.dir.max.bytes`.

@@ -2,7 +2,7 @@
 
 use crate::config::{LogConfig, TimestampType};
 use crate::error::{Error, ErrorKind, Result};
-use crate::format::batch::Batch;
+use crate::format::batch::{Batch, BatchHeader};
 use crate::format::builder::{BatchBuilder, BatchOptions};
 use crate::format::codec::Codec;
 use crate::format::control;
@@ -112,7 +112,31 @@ impl Log {
         if builder.record_count() == 0 {
             return Ok(self.nothing_appended());
         }
-        validation::check_built(builder, &config, now)
+        let (bytes, header, append_time) = self.encode(builder, options, &config, now)?;
+        let size_bytes = u64::from(header.size_bytes);
+        let done = self.append_incoming(
+            Incoming::Assigned { bytes, header },
+            append_time,
+            &config,
+            options,
+            syncer,
+            precondition,
+        )?;
+        self.counters.appended(&done, size_bytes);
+        Ok(done)
+    }
+
+    /// Validates and encodes records. Returns their batch, its header and its log append time.
+    #[inline(always)]
+    #[expect(clippy::inline_always, reason = "it is on the path of every append")]
+    pub(super) fn encode<'b>(
+        &self,
+        builder: &'b mut BatchBuilder,
+        options: &AppendOptions,
+        config: &LogConfig,
+        now: TimestampMs,
+    ) -> Result<(&'b mut [u8], BatchHeader, TimestampMs)> {
+        validation::check_built(builder, config, now)
             .inspect_err(|e| self.counters.refused(e, 0))?;
         let log_append_time =
             (config.timestamp_type == TimestampType::LogAppendTime).then_some(now);
@@ -139,17 +163,7 @@ impl Log {
         let size_bytes = u64::from(header.size_bytes);
         validation::ensure_batch_size(header.size_bytes, config.max_message_bytes)
             .inspect_err(|e| self.counters.refused(e, size_bytes))?;
-        let append_time = log_append_time.unwrap_or(TimestampMs::NONE);
-        let done = self.append_incoming(
-            Incoming::Assigned { bytes, header },
-            append_time,
-            &config,
-            options,
-            syncer,
-            precondition,
-        )?;
-        self.counters.appended(&done, size_bytes);
-        Ok(done)
+        Ok((bytes, header, log_append_time.unwrap_or(TimestampMs::NONE)))
     }
 
     /// Appends encoded batches, all or nothing. A client appends one batch, or messages of magic 0 and 1, which are converted
@@ -259,6 +273,15 @@ impl Log {
         self.essential(append)
     }
 
+    /// Runs the sync that an attempt has asked for.
+    pub(super) fn take_step(&self, step: RollStep) -> Result<()> {
+        match step {
+            RollStep::FlushFirst => self.flusher.flush_before_append(),
+            RollStep::PrepareFirst => self.flusher.prepare_deferred_roll(),
+            RollStep::Done | RollStep::Deferred => Ok(()),
+        }
+    }
+
     fn nothing_appended(&self) -> AppendResult {
         AppendResult {
             first_offset: Offset::NONE,
@@ -305,11 +328,7 @@ impl Log {
                 Ok(Attempt::Appended(result)) => break (result, unflushed),
                 Ok(Attempt::Again { step, is_roll }) => {
                     joined_roll |= is_roll;
-                    match step {
-                        RollStep::FlushFirst => self.flusher.flush_before_append(),
-                        RollStep::PrepareFirst => self.flusher.prepare_deferred_roll(),
-                        RollStep::Done | RollStep::Deferred => Ok(()),
-                    }
+                    self.take_step(step)
                 }
                 // A failed write was truncated away, which must be durable before the caller sees the error.
                 Err(error) => Err(self.flusher.sync_rollback(error)),

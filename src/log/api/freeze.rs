@@ -27,10 +27,11 @@ impl Log {
     pub fn freeze(&self) -> Result<Frozen<'_>> {
         let flush = self.flusher.lock_to_freeze();
         self.writer.freeze()?;
-        Ok(Frozen {
+        let frozen = Frozen {
             log: self,
             _flush: flush,
-        })
+        };
+        self.local.leave_journal(Offset::MAX).map(|()| frozen)
     }
 
     /// Waits for running changes, and makes every later call report that the log was deleted.

@@ -1,6 +1,7 @@
 //! The methods of [`super::Log`]. They delegate to its parts, repeat attempts, and call the manager with no lock held.
 
 mod append;
+mod atomic;
 mod catch_up;
 mod copy;
 mod flush;
@@ -12,6 +13,7 @@ mod refresh;
 mod remove;
 mod space;
 
+pub(crate) use atomic::{AtomicItem, Outcome, Refusal, write_atomically};
 pub use catch_up::CopyStep;
 pub use freeze::Frozen;
 pub use info::{LastOfProducer, LastOfProducers, LogInfo};

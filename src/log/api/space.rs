@@ -6,7 +6,7 @@ use crate::log::Log;
 impl Log {
     /// Returns `error`, unless it is a lack of space for an append of `bytes` and the manager has now freed some.
     #[cold]
-    pub(super) fn retry_if_space_is_freed(&self, error: Error, bytes: u64) -> Result<()> {
+    pub(crate) fn retry_if_space_is_freed(&self, error: Error, bytes: u64) -> Result<()> {
         if error.kind() != ErrorKind::LogFull && !error.is_no_space() {
             return Err(error);
         }

@@ -4,6 +4,7 @@
 
 mod checkpoint_files;
 mod events;
+mod journal;
 mod monitor;
 mod removals;
 pub(super) mod spill;
@@ -104,6 +105,8 @@ pub struct DirHealth {
     full_at: Mutex<Option<TimestampMs>>,
     checkpoints: CheckpointFiles,
     space: Arc<Space>,
+    /// `None` until the first atomic write.
+    journal: Mutex<Option<journal::JournalFile>>,
 }
 
 /// The sequence number of a new partition directory whose entry in the log directory is not synced yet.
@@ -145,6 +148,7 @@ impl DirHealth {
             names: NewNames::default(),
             full_at: Mutex::default(),
             checkpoints: CheckpointFiles::default(),
+            journal: Mutex::default(),
         }
     }
 

@@ -17,7 +17,7 @@ const GATHERED_MAX: usize = 16;
 
 /// The threads that wait for a flush of a log.
 #[derive(Debug, Default)]
-pub(super) struct FlushGroup {
+pub(crate) struct FlushGroup {
     state: Mutex<State>,
     /// Signals the end of a flush. One call wakes all threads, whereas a condition variable wakes them in a chain.
     ended: Bell,
@@ -37,14 +37,14 @@ struct State {
 
 /// The right to flush for the group. Dropping it wakes the others.
 #[derive(Debug)]
-pub(super) struct Leader<'a> {
+pub(crate) struct Leader<'a> {
     group: &'a FlushGroup,
     began: Stopwatch,
 }
 
 impl FlushGroup {
     /// Waits until `is_done`, or until the caller becomes the leader.
-    pub(super) fn join(&self, is_done: impl Fn() -> bool) -> Option<Leader<'_>> {
+    pub(crate) fn join(&self, is_done: impl Fn() -> bool) -> Option<Leader<'_>> {
         loop {
             let leader = self.lead_or_wait();
             if leader.is_some() || is_done() {

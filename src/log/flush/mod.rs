@@ -24,7 +24,7 @@ use crate::error::{Error, Result};
 use crate::segment::Segment;
 use crate::types::{Offset, TimestampMs};
 
-use group::FlushGroup;
+pub(crate) use group::FlushGroup;
 
 /// The least time after which a scheduled flush that failed is tried again.
 const RETRY_MS_MIN: i64 = 100;

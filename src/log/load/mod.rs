@@ -520,6 +520,18 @@ impl Loader<'_> {
             self.options.shutdown,
             &mut self.notes,
         )?;
+        if self.options.shutdown == Shutdown::Unclean
+            && matches!(self.rules.custody, Custody::Quarantine)
+        {
+            for txn in super::replay::open_txns(producers.producers()) {
+                let text = format!(
+                    "producer {} (epoch {}) has an open transaction from offset {}; it blocks committed reads, and the producer's \
+                     next commit would include it; abort it unless its coordinator will end it",
+                    txn.producer_id, txn.epoch, txn.first_offset
+                );
+                self.notes.note(FindingKind::Ignored, text);
+            }
+        }
         if self.options.new_name.is_none() {
             // Of thousands of logs few are used soon. The last first: the pool looks for a file from its newest on.
             segments

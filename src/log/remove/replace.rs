@@ -56,7 +56,9 @@ impl Remover {
         // The flush lock excludes truncation, retention and moves. Appends only touch later segments, so they continue.
         let (_flush, writer) = self.lock_for_deletion(Offset::ZERO)?;
         self.check_replaceable(&writer, old, shape)?;
+        let active = writer.active().base_offset();
         drop(writer);
+        self.local.leave_journal(active)?;
         // Opens the files for their readers first, so that a failure to do so changes nothing.
         old.iter()
             .try_for_each(|segment| segment.detach())

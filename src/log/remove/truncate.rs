@@ -74,6 +74,7 @@ impl Remover {
         flush.stop_deferring()?;
         let writer = self.writer.lock();
         writer.check_writable()?;
+        self.local.leave_journal(Offset::MAX)?;
         Ok((flush, writer))
     }
 

@@ -52,8 +52,8 @@ pub(crate) enum Attempt {
 
 /// Batches with their final offsets.
 pub(super) struct Stamped<'b> {
-    bytes: &'b [u8],
-    headers: &'b [BatchHeader],
+    pub(super) bytes: &'b [u8],
+    pub(super) headers: &'b [BatchHeader],
 }
 
 impl Stamped<'_> {
@@ -157,16 +157,32 @@ impl WriterGuard<'_> {
     ) -> Result<Attempt> {
         let may_flush =
             options.durability == WriteDurability::Synced || config.flush_messages < i64::MAX;
+        if let Some(again) = self.prepare_write(stamped, config, may_flush)? {
+            return Ok(again);
+        }
+        self.write(stamped, changes)?;
+        Ok(Attempt::Appended(self.result_of(stamped)))
+    }
+
+    /// Rolls and records the writer if necessary. Returns the step that the caller must take first, if there is one.
+    #[inline(always)]
+    #[expect(clippy::inline_always, reason = "it is on the path of every append")]
+    pub(super) fn prepare_write(
+        &mut self,
+        stamped: &Stamped<'_>,
+        config: &LogConfig,
+        may_flush: bool,
+    ) -> Result<Option<Attempt>> {
         let step = self.maybe_roll(stamped, config, may_flush)?;
         if step != RollStep::Done {
             let is_roll = step != RollStep::PrepareFirst;
-            return Ok(Attempt::Again { step, is_roll });
+            return Ok(Some(Attempt::Again { step, is_roll }));
         }
         if self.state.sync.needs_flush_before_append(may_flush) {
-            return Ok(Attempt::Again {
+            return Ok(Some(Attempt::Again {
                 step: RollStep::FlushFirst,
                 is_roll: false,
-            });
+            }));
         }
         if !self.state.is_recorded {
             add_writer(self.local, self.state.end)?;
@@ -175,8 +191,7 @@ impl WriterGuard<'_> {
         if !may_flush {
             self.request_marker(config);
         }
-        self.write(stamped, changes)?;
-        Ok(Attempt::Appended(self.result_of(stamped)))
+        Ok(None)
     }
 
     #[inline]
@@ -193,6 +208,8 @@ impl WriterGuard<'_> {
     }
 
     /// Returns [`RollStep::Done`] also if no roll is due.
+    #[inline(always)]
+    #[expect(clippy::inline_always, reason = "it is on the path of every append")]
     fn maybe_roll(
         &mut self,
         stamped: &Stamped<'_>,
@@ -360,7 +377,7 @@ fn check_kept(headers: &[BatchHeader], end: Offset) -> Result<()> {
     }
 }
 
-fn check_append_size(stamped: &Stamped<'_>, config: &LogConfig) -> Result<()> {
+pub(super) fn check_append_size(stamped: &Stamped<'_>, config: &LogConfig) -> Result<()> {
     let size_bytes = stamped.bytes.len();
     if size_bytes as u64 <= u64::from(config.segment_bytes) {
         return Ok(());
@@ -375,7 +392,7 @@ fn check_append_size(stamped: &Stamped<'_>, config: &LogConfig) -> Result<()> {
 }
 
 /// Checks that the offsets fit in one segment (log.md 3.9).
-fn check_range(stamped: &Stamped<'_>, end: Offset) -> Result<()> {
+pub(super) fn check_range(stamped: &Stamped<'_>, end: Offset) -> Result<()> {
     let first = stamped.first().map_or(end, |h| h.base_offset);
     let last = stamped.last_offset();
     // The largest offset would leave no log end offset.

@@ -5,6 +5,7 @@
 //! Implements log.md 1.5-1.7, state.md 5.1-5.3, 8.
 
 mod append;
+mod atomic;
 mod epochs;
 mod limits;
 mod mirror;
@@ -152,7 +153,12 @@ impl Writer {
     /// Takes the append lock, once the log is not frozen.
     #[inline]
     pub(super) fn lock(&self) -> WriterGuard<'_> {
-        let mut guard = self.guard(Some(Held::enter(Level::Append)));
+        self.lock_as(Some(Held::enter(Level::Append)))
+    }
+
+    #[inline]
+    fn lock_as(&self, order: Option<Held>) -> WriterGuard<'_> {
+        let mut guard = self.guard(order);
         while guard.state.is_frozen {
             self.thawed.wait(&mut guard.state);
         }

@@ -205,6 +205,7 @@ impl WriterGuard<'_> {
             }
         }
         self.state.producers.set_map_end(base);
+        self.state.sync.set_stray_snapshot(true);
         self.state.producers.take_snapshot(Durability::Later)?;
         if is_new {
             self.state.sync.segment_created();
@@ -221,6 +222,7 @@ impl WriterGuard<'_> {
         if is_new {
             old.close();
         }
+        self.state.sync.set_stray_snapshot(false);
         self.state.limits.segment_closed();
         self.state.roll_jitter_ms = draw_jitter_ms(&config);
         self.published.add_segment(self.active());

@@ -30,6 +30,10 @@ pub(crate) struct SyncState {
     unsynced: VecDeque<RolledSegment>,
     /// Whether a failed append was truncated away and that is not durable yet.
     has_unsynced_rollback: bool,
+    /// The records below this offset are synced or in the journal. `None` from a rollback until an atomic write has synced it.
+    journaled: Option<Offset>,
+    /// Whether a failed roll may have left a producer snapshot inside the active segment.
+    has_stray_snapshot: bool,
 }
 
 /// Which directory entries of the log need a sync.
@@ -98,6 +102,8 @@ impl SyncState {
             marker: Marker::Absent,
             unsynced: VecDeque::new(),
             has_unsynced_rollback: false,
+            journaled: Some(Offset::NONE),
+            has_stray_snapshot: false,
         }
     }
 
@@ -110,6 +116,29 @@ impl SyncState {
 
     pub(super) fn append_rolled_back(&mut self) {
         self.has_unsynced_rollback = true;
+        self.journaled = None;
+    }
+
+    /// Whether a replay at the log end offset `end` could find a gap, or the batch of a failed append.
+    pub(super) fn needs_sync_before_journal(&self, end: Offset, is_flushed: bool) -> bool {
+        self.journaled
+            .is_none_or(|journaled| journaled != end && !is_flushed)
+    }
+
+    pub(super) fn has_stray_snapshot(&self) -> bool {
+        self.has_stray_snapshot
+    }
+
+    pub(super) fn set_stray_snapshot(&mut self, may_exist: bool) {
+        self.has_stray_snapshot = may_exist;
+    }
+
+    pub(super) fn journaled(&mut self, end: Offset) {
+        self.journaled = Some(end);
+    }
+
+    pub(crate) fn is_journaled_below(&self, offset: Offset) -> bool {
+        self.journaled >= Some(offset)
     }
 
     /// Returns whether the caller must sync the rollback of a failed append.
@@ -170,8 +199,9 @@ impl SyncState {
         self.roll = end.map_or(PendingRoll::None, PendingRoll::Ready);
     }
 
-    /// A truncation has made the flush of a pending roll obsolete.
-    pub(super) fn cancel_roll(&mut self) {
+    /// A truncation has made the flush of a pending roll obsolete, and what the journal has covered.
+    pub(super) fn truncated(&mut self) {
+        self.journaled = Some(Offset::NONE);
         self.roll = PendingRoll::None;
     }
 

@@ -34,7 +34,7 @@ impl WriterGuard<'_> {
             let segment = active.as_ref().map(SegmentWriter::segment);
             let (segment_base, position) =
                 segment.map_or((offset, 0), |s| (s.base_offset(), s.size_bytes()));
-            self.state.sync.cancel_roll();
+            self.state.sync.truncated();
             self.state.end = offset;
             self.state.partly_deleted = PartlyDeleted::new(offset);
             self.state.is_recorded = false;

@@ -218,6 +218,7 @@ impl Compaction {
             return Err(self.cleaning.not_free(partition));
         };
         log.check_open()?;
+        dir.health().journal().erase(self.context.fs())?;
         eraser.erase().map_err(|e| dir.record_error(e))
     }
 

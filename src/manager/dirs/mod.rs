@@ -20,6 +20,7 @@ use super::DirInfo;
 use super::context::Context;
 use super::registry::Registry;
 use super::report::Report;
+use super::write_queue::WriteQueue;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::checkpoint::{Buffered, CLEANER_FILE};
 use crate::format::marker;
@@ -106,6 +107,7 @@ impl Dirs {
             return Err(failure);
         }
         let fs = dir.context.fs();
+        dir.health.journal().remove(fs)?;
         self.flush_cleaner_offsets(dir)?;
         self.checkpoint_logs(dir, logs, Urgency::Now)?;
         dir.health.write_postponed(fs)?;
@@ -142,6 +144,7 @@ pub(super) struct LogDir {
     checkpointing: Mutex<()>,
     /// The cleaner checkpoint, for a read-only manager.
     owners_cleaner_offsets: Mutex<ForeignCheckpoint>,
+    writes: WriteQueue,
 }
 
 impl LogDir {
@@ -158,6 +161,7 @@ impl LogDir {
             checkpoints: Checkpoints::default(),
             had_stale_checkpoints: false,
             checkpointing: Mutex::new(()),
+            writes: WriteQueue::default(),
         }
     }
 
@@ -171,6 +175,18 @@ impl LogDir {
 
     pub(super) fn health(&self) -> &Arc<DirHealth> {
         &self.health
+    }
+
+    pub(super) fn writes(&self) -> &WriteQueue {
+        &self.writes
+    }
+
+    /// Replays the journal of a crashed owner. Must precede [`Self::take_marker`], because a marker shows another owner since.
+    pub(super) fn complete_writes(&self, is_strict: bool, report: &mut Report) -> Result<()> {
+        let complete = || crate::log::complete_writes(self.context.fs(), &self.path, is_strict);
+        self.context
+            .essential(complete)
+            .map(|findings| report.extend(findings))
     }
 
     pub(super) fn id(&self) -> Option<Uuid> {
@@ -266,6 +282,7 @@ impl LogDir {
 
     /// Releases the directory to other managers and processes.
     pub(super) fn unlock(&self) {
+        self.health.journal().abandon();
         *self.lock.lock() = None;
     }
 }

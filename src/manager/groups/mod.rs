@@ -7,6 +7,7 @@
 //! A restore, a forced copy or a lost commit bypasses that order. So each commit also names its records, and every use of
 //! a position checks them against the log (`position`).
 
+mod atomic;
 mod position;
 mod shard;
 mod store;

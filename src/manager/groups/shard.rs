@@ -16,7 +16,7 @@ use crate::manager::topics::BrokerOffsets;
 use crate::types::{Offset, ProducerId, TopicPartition};
 
 /// Marks the records that klog wrote. Brokers ignore headers in this topic.
-const LOCAL: Header<'static> = Header {
+pub(super) const LOCAL: Header<'static> = Header {
     key: b"klog",
     value: None,
 };
@@ -339,13 +339,18 @@ impl Shard {
         let at = log
             .append(&mut self.builder, &AppendOptions::default())?
             .last_offset;
-        self.is_written = true;
         // Otherwise the program has appended to the log itself, and the next replay finds both.
         if at.0 == self.next {
             self.next += 1;
             let has_replaced = self.set(partition, group, commit, at);
             self.count_local(self.scratch.len(), has_replaced);
         }
+        self.note_written(log, at)
+    }
+
+    /// Must follow the append of a commit at the offset `at`.
+    pub(super) fn note_written(&mut self, log: &Log, at: Offset) -> Result<()> {
+        self.is_written = true;
         if log.high_watermark() <= at {
             log.raise_high_watermark(at.next())?;
         }

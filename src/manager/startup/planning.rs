@@ -6,11 +6,11 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 
 use super::progress::{DirProgress, LogProgress};
-use crate::config::Purpose;
+use crate::config::{OnCorruption, Purpose};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::checkpoint::can_name;
-use crate::format::incomplete;
 use crate::format::names::{DirKind, classify_dir};
+use crate::format::{incomplete, journal};
 use crate::io::{DirEntry, EntryKind, FileSystem};
 use crate::log::{FindingKind, LoadOptions, SpareThreads, check_link};
 use crate::manager::dirs::{Deletions, LogDir, MoveIntent, load_options, read_incomplete};
@@ -86,6 +86,13 @@ impl Plan<'_> {
                 (dir.path(), Some(partition)),
                 text.to_owned(),
             );
+        }
+        if options.access == Access::Own && entries.iter().any(|entry| entry.name == journal::FILE)
+        {
+            dir.complete_writes(
+                options.config.broker.on_corruption == OnCorruption::Fail,
+                report,
+            )?;
         }
         let shutdown = dir.take_marker(fs)?;
         let progress = Arc::new(DirProgress::new(&options.fs, dir.path(), dir.checkpoints()));

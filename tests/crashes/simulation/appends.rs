@@ -18,7 +18,7 @@ use super::tables::unless_deleted;
 use super::world::{Outcome, TOPICS, World, partition, topic_of};
 
 /// More than a record's share of a batch header and of a codec's frame.
-const OVERHEAD_BYTES: u64 = 150;
+pub(super) const OVERHEAD_BYTES: u64 = 150;
 
 pub(super) fn durability(sync: bool) -> WriteDurability {
     if sync {
@@ -101,7 +101,7 @@ pub(super) fn resend(
 
 impl World {
     /// Creates a log if it does not exist. Returns whether it does now.
-    fn create(&mut self, log: usize) -> Checked<bool> {
+    pub(super) fn create(&mut self, log: usize) -> Checked<bool> {
         if self.logs[log].is_some() {
             return Ok(true);
         }
@@ -143,7 +143,7 @@ impl World {
         })
     }
 
-    fn register(&mut self, log: usize, offset: i64, mut entry: Entry) -> Entry {
+    pub(super) fn register(&mut self, log: usize, offset: i64, mut entry: Entry) -> Entry {
         let id = self.sent.len() as u64 + 1;
         entry.id = id;
         self.sent.insert(id, (log, offset, entry.clone()));

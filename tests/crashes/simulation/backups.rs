@@ -50,6 +50,19 @@ impl Backups {
         })
     }
 
+    pub(super) fn logs(&self) -> &[Option<LogModel>] {
+        &self.logs
+    }
+
+    /// The directories that this step has backed up, unless a run has failed.
+    pub(super) fn copied_dirs(&self) -> Vec<usize> {
+        let dirs = self
+            .runs
+            .iter()
+            .map(|run| run.findings.as_ref().map(|_| run.dir));
+        dirs.collect::<Option<_>>().unwrap_or_default()
+    }
+
     pub(super) fn note_removal(&mut self) {
         self.may_conflict = true;
     }

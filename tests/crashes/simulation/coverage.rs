@@ -17,7 +17,7 @@ macro_rules! features {
 }
 
 features! {
-    Append, Idempotence, Transaction, Cursor, Fetch, Follower, Group, Retention, OnRoll, Compaction, DeleteRecords, Configuration,
+    Append, Atomic, Idempotence, Transaction, Cursor, Fetch, Follower, Group, Retention, OnRoll, Compaction, DeleteRecords, Configuration,
     Truncation, Move, Deletion, Backup, Restore, Verify, Restart, Kill, PowerCut, FullDisk, Descriptors, IoError, Corruption,
     Tick, Overlap, SizeLimit, Table,
 }
@@ -38,6 +38,7 @@ impl Feature {
             Op::Fetch(..) => Self::Fetch,
             Op::Follow(..) => Self::Follower,
             Op::Consume(..) => Self::Group,
+            Op::Write(..) => Self::Atomic,
             Op::Tick => Self::Tick,
             Op::Retain(_) => Self::Retention,
             Op::Compact(..) => Self::Compaction,

@@ -105,6 +105,7 @@ impl Generator {
             Op::TruncateFully(..) | Op::DeleteRecords(..) | Op::Delete(_) | Op::Roll(_) => (25, 3),
             _ if outer.class() == Class::Fault => return,
             Op::LookUp(..) => (6, 2),
+            Op::Write(..) => (30, 2),
             Op::Fetch(..) => (4, 3),
             _ => (10, 6),
         };
@@ -140,6 +141,7 @@ impl Generator {
 
     fn feature(&mut self) -> Feature {
         let weight = |feature: &Feature| match feature {
+            Feature::Atomic => 12,
             Feature::Append => 12 + self.features.len(),
             Feature::Transaction | Feature::Cursor | Feature::Follower | Feature::Group => 8,
             Feature::Table => 12,
@@ -259,6 +261,17 @@ impl Generator {
             Feature::Descriptors => Op::Descriptors(!self.random.one_in(3)),
             Feature::Corruption => {
                 Op::Corrupt(if rare { LOGS } else { log }, self.random.below(101), flag)
+            }
+            Feature::Atomic => {
+                let Op::Append(_, records, ..) = self.append(Via::Builder) else {
+                    unreachable!("it is an append")
+                };
+                Op::Write(
+                    log,
+                    records,
+                    flag.then_some(self.random.below(LOGS)),
+                    rare && dir == 0,
+                )
             }
             Feature::Tick => Op::Tick,
             Feature::Append | Feature::OnRoll | Feature::Overlap | Feature::IoError => {

@@ -37,10 +37,16 @@ impl World {
     pub(super) fn may_free_space(&self) -> bool {
         let writes = |op: &Op| {
             use Op::{Append, Configure, Consume, EndTransaction, Flood, Retry};
-            matches!(
-                op,
-                Append(..) | Retry(_) | EndTransaction(..) | Flood(_) | Consume(..) | Configure(..)
-            )
+            matches!(op, Op::Write(..))
+                || matches!(
+                    op,
+                    Append(..)
+                        | Retry(_)
+                        | EndTransaction(..)
+                        | Flood(_)
+                        | Consume(..)
+                        | Configure(..)
+                )
         };
         self.has(Mode::DirLimit) && self.running.ops.iter().any(writes)
     }

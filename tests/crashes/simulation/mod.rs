@@ -4,6 +4,7 @@
 //! lists what is checked. To add a feature, give it an `Op`, a `Feature`, and a method of `World`.
 
 mod appends;
+mod atomic;
 mod backups;
 mod changes;
 mod coverage;

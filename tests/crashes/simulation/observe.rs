@@ -338,7 +338,9 @@ impl World {
         if self.running.ops.iter().any(may_rewrite) || self.limits().contains(&Limit::Near) {
             self.with_descriptors(Self::check_contents)?;
         }
+        let copied = self.backups.copied_dirs();
         self.check_backup()?;
+        self.check_writes(&copied)?;
         for configs in &mut self.configs {
             configs.drain(..configs.len() - 1);
         }

@@ -47,6 +47,12 @@ impl World {
             self.insist(Op::Retain(log))?;
         }
         self.clear_backup();
+        // The other runs end without a journal.
+        if self.has_written_atomically {
+            self.insist(Op::Write(0, ONE_RECORD, Some(0), false))?;
+            self.insist(Op::Write(1, ONE_RECORD, Some(1), false))?;
+            (0..LOGS).try_for_each(|log| self.insist(Op::DeleteRecords(log, 100)))?;
+        }
         for log in 0..LOGS {
             for op in [
                 Op::Append(log, ONE_RECORD, Via::Builder, true),

@@ -8,6 +8,8 @@ pub(super) enum Rule {
     StoredOnce,
     /// A failed append or change is absent, unless its error says that the outcome is unknown.
     FailedIsAbsent,
+    /// The owner and a finished backup have all items of an atomic write, or none.
+    Atomicity,
     /// No reader or group passes a record without an error or a report.
     NoSkippedRecord,
     /// No reader gets a removed record.

@@ -93,6 +93,8 @@ pub(super) struct Lookup {
 pub(super) enum Op {
     /// Appends, and creates the log if necessary. The flag asks for a sync.
     Append(usize, Records, Via, bool),
+    /// Appends atomically to all logs of its directory, and commits the end of the second log. The flag adds a false condition.
+    Write(usize, Records, Option<usize>, bool),
     /// Sends the idempotent producer's last batch again.
     Retry(usize),
     /// Commits or aborts the transaction of a producer.
@@ -199,6 +201,7 @@ impl Op {
             | Self::Retry(_)
             | Self::EndTransaction(..)
             | Self::Flood(_)
+            | Self::Write(..)
             | Self::Consume(..)
             | Self::DeleteRecords(..)
             | Self::Configure(..)

@@ -76,6 +76,7 @@ pub(super) struct Running {
     pub(super) faults: Faults,
     /// The log that the running call appends to.
     pub(super) appends_to: Option<usize>,
+    pub(super) writes: Vec<super::atomic::Written>,
     /// The last error that was excused.
     pub(super) refusal: Option<Error>,
 }
@@ -105,6 +106,7 @@ pub(super) struct World {
     pub(super) has_corrupt_offsets: bool,
     pub(super) readers: Readers,
     pub(super) backups: Backups,
+    pub(super) has_written_atomically: bool,
     pub(super) running: Running,
     pub(super) summary: Summary,
 }
@@ -153,6 +155,7 @@ impl World {
             has_corrupt_offsets: false,
             readers: Readers::default(),
             backups: Backups::default(),
+            has_written_atomically: false,
             running: Running::default(),
             summary,
         }
@@ -434,9 +437,11 @@ impl World {
             used.overlaps.insert((outer, Feature::of(op)));
         }
         let appends_to = match op {
-            Op::Append(log, ..) | Op::Retry(log) | Op::EndTransaction(log, ..) | Op::Flood(log) => {
-                Some(log)
-            }
+            Op::Write(log, ..)
+            | Op::Append(log, ..)
+            | Op::Retry(log)
+            | Op::EndTransaction(log, ..)
+            | Op::Flood(log) => Some(log),
             _ => None,
         };
         let outer = std::mem::replace(&mut self.running.appends_to, appends_to);
@@ -448,6 +453,9 @@ impl World {
     fn dispatch(&mut self, op: Op) -> Checked {
         match op {
             Op::Append(log, records, via, sync) => self.append(log, records, via, sync),
+            Op::Write(log, records, consumed, is_stale) => {
+                self.write(log, records, consumed, is_stale)
+            }
             Op::Retry(log) => self.retry(log),
             Op::EndTransaction(log, producer, commit) => {
                 self.end_transaction(log, producer, commit)

@@ -360,6 +360,15 @@ public final class KlogManager implements AutoCloseable {
                 id, frame.put(topic), frame.length(), partition, TableOptions.in(frame, options), frame.number(), frame.error())));
     }
 
+    /**
+     * Returns an empty batch for atomic writes.
+     *
+     * @return the new object, which the caller must close
+     */
+    public WriteBatch writeBatch() {
+        return new WriteBatch(children, Call.number((calls, frame) -> calls.writeBatchOpen(id, frame.number(), frame.error())));
+    }
+
     /** Syncs every log to disk. */
     public void flushAll() {
         Call.run((calls, frame) -> calls.flushAll(id, 0, frame.error()));

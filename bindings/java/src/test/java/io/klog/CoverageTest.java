@@ -1,5 +1,6 @@
 package io.klog;
 
+import static java.util.Map.entry;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
@@ -23,11 +24,12 @@ class CoverageTest {
     private static final String STRUCTS = "records as structs with pointers cost a write of memory each; packed ones do not";
     private static final String BATCHES = "for programs without Kafka's own MemoryRecords; a cursor and a builder do the rest";
 
-    private static final Map<String, String> NOT_OFFERED = Map.of(
-            "append", STRUCTS, "appendMany", STRUCTS, "appenderAdd", STRUCTS, "cursorGet", STRUCTS,
-            "tableAppendIf", STRUCTS,
-            "decode", BATCHES, "decodePacked", BATCHES, "encode", BATCHES, "encodePacked", BATCHES,
-            "backupStart", "backupStartWith does the same without flags");
+    private static final Map<String, String> NOT_OFFERED = Map.ofEntries(
+            entry("append", STRUCTS), entry("appendMany", STRUCTS), entry("appenderAdd", STRUCTS), entry("cursorGet", STRUCTS),
+            entry("tableAppendIf", STRUCTS),
+            entry("writeBatchAppend", STRUCTS),
+            entry("decode", BATCHES), entry("decodePacked", BATCHES), entry("encode", BATCHES), entry("encodePacked", BATCHES),
+            entry("backupStart", "backupStartWith does the same without flags"));
 
     private static List<String> found(String text, String pattern) {
         List<String> all = new ArrayList<>();

@@ -59,7 +59,7 @@ class ExamplesTest {
     }
 
     @ParameterizedTest
-    @ValueSource(strings = {"Append", "Retention", "Compaction", "Outbox", "Stock"})
+    @ValueSource(strings = {"Append", "Retention", "Compaction", "Outbox", "Stock", "Processor"})
     void aSamplePrintsWhatStandsBesideItAndWhatThatInCPrints(String name) throws IOException {
         String expected = Files.readString(examples().resolve(name + ".out"));
         assertEquals(expected, sample(name, dir.resolve("data")));

@@ -1,0 +1,213 @@
+//! Ends for all logs of a backup that split no atomic write, although the logs are copied one after the other.
+//!
+//! The ends are read first, and then moved by the journal entries that were written meanwhile: up to one entry all are included,
+//! and the later ones are excluded. The ends of the offsets logs are read before that entry is chosen, so that no plain commit
+//! is ahead of an excluded write.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+
+use super::is_offsets;
+use crate::error::{Error, ErrorKind, Result};
+use crate::format::journal::{self, Content, FILE_BYTES_MAX, Part};
+use crate::format::marker;
+use crate::format::names::SegmentFileKind;
+use crate::inspect::view::{Bound, holders};
+use crate::io::{FileIdentity, FileSystem, OpenMode, read_parsed};
+use crate::segment::path_of;
+use crate::types::{Offset, TopicPartition};
+
+/// The journals are read again after this many logs, before their entries are overwritten.
+const LOGS_PER_READ: usize = 64;
+const ATTEMPTS_MAX: usize = 20;
+
+pub(super) type Bounds = BTreeMap<TopicPartition, Bound>;
+
+/// Who has a log directory.
+pub(super) struct Owner {
+    dir: PathBuf,
+    /// Its journal, lock file and clean-shutdown marker. No journal can come or go without a change of one.
+    files: [Option<FileIdentity>; 3],
+    /// Whether it is running and has a journal.
+    pub(super) writes_atomically: bool,
+}
+
+impl Owner {
+    pub(super) fn of(fs: &dyn FileSystem, dir: &Path) -> Result<Self> {
+        let identity = |name| match fs.stat(&dir.join(name)) {
+            Err(e) if e.is_not_found() => Ok(None),
+            stat => stat.map(|stat| Some(stat.identity)),
+        };
+        let files = [
+            identity(journal::FILE)?,
+            identity(".lock")?,
+            identity(marker::FILE)?,
+        ];
+        Ok(Self {
+            dir: dir.to_path_buf(),
+            files,
+            writes_atomically: files[0].is_some() && fs.is_locked(&dir.join(journal::LOCK_FILE))?,
+        })
+    }
+
+    pub(super) fn is_unchanged(&self, fs: &dyn FileSystem) -> bool {
+        Self::of(fs, &self.dir).is_ok_and(|now| now.files == self.files)
+    }
+}
+
+/// The entries of a running owner's journal since the ends began to be read.
+struct Tail<'a> {
+    dir: &'a Path,
+    salt: Option<u64>,
+    /// The entries before this one were in the logs at the start, and those from `excluded` on are not copied.
+    from: u64,
+    excluded: u64,
+    /// The last sequence number that was seen, and the first that was not obsolete.
+    last: u64,
+    first: u64,
+    /// The log, the segment and the first and last position of each part.
+    entries: BTreeMap<u64, Vec<(TopicPartition, Offset, [u64; 2])>>,
+}
+
+fn overtaken() -> Error {
+    Error::new(ErrorKind::Busy, "the journal was recycled meanwhile").as_cut_meanwhile()
+}
+
+impl Tail<'_> {
+    /// Reads the new entries. If `chooses`, excludes those that are not yet in all their logs.
+    fn read(&mut self, fs: &dyn FileSystem, chooses: bool) -> Result<()> {
+        let path = self.dir.join(journal::FILE);
+        let read = |file: &[u8]| {
+            let content = Content::parse(file).map_err(|_| overtaken())?;
+            let last = content.entries.range(content.first..).next_back();
+            (self.first, self.last) = (
+                content.first,
+                last.map_or(content.first.saturating_sub(1), |(at, _)| *at),
+            );
+            match self.salt.replace(content.salt) {
+                None => self.from = self.last.max(content.first).max(1),
+                Some(salt) if salt != content.salt => return Err(overtaken()),
+                Some(_) => {}
+            }
+            for (at, parts) in content.entries.range(self.from..) {
+                let place = |part: &Part<'_>| {
+                    Some((part.partition()?, part.segment, [part.position, part.end()]))
+                };
+                self.entries
+                    .entry(*at)
+                    .or_insert_with(|| parts.iter().filter_map(place).collect());
+            }
+            if chooses {
+                let mut parts = last.iter().flat_map(|(_, parts)| *parts);
+                let is_stored = parts.try_fold(true, |all, part| {
+                    is_stored(fs, self.dir, part).map(|is| all && is)
+                })?;
+                self.excluded = self.last.saturating_add(is_stored.into());
+            }
+            Ok(())
+        };
+        read_parsed(fs, &path, FILE_BYTES_MAX, read)?.ok_or_else(overtaken)?
+    }
+
+    fn adjust(&self, bounds: &mut Bounds) -> Result<()> {
+        // Once an entry is obsolete, compaction may be why its bytes were not found.
+        if self.first > self.excluded {
+            return Err(overtaken());
+        }
+        for at in self.from..=self.last {
+            for (partition, segment, [start, end]) in self.entries.get(&at).ok_or_else(overtaken)? {
+                match bounds.get_mut(partition) {
+                    Some(bound) if !bound.is_in(self.dir) => return Err(overtaken()),
+                    Some(bound) if at < self.excluded => {
+                        bound.end = bound.end.max((*segment, *end));
+                    }
+                    Some(bound) => bound.end = bound.end.min((*segment, *start)),
+                    None => {}
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+fn is_stored(fs: &dyn FileSystem, dir: &Path, part: &Part<'_>) -> Result<bool> {
+    let mut held = vec![0; part.bytes.len()];
+    match fs.open(
+        &path_of(&dir.join(part.dir), part.segment, SegmentFileKind::Log),
+        OpenMode::Read,
+    ) {
+        // Retention has deleted it.
+        Err(e) if e.is_not_found() => Ok(true),
+        file => Ok(file?.read_at(&mut held, part.position)? == held.len() && held == part.bytes),
+    }
+}
+
+/// Returns the ends of the logs that `list` names, or `None` if an owner has changed or is too fast.
+pub(super) fn read(
+    fs: &dyn FileSystem,
+    owners: &[Owner],
+    list: impl Fn() -> Result<BTreeSet<TopicPartition>>,
+) -> Result<Option<Bounds>> {
+    for _ in 0..ATTEMPTS_MAX {
+        match attempt(fs, owners, &list) {
+            _ if !owners.iter().all(|owner| owner.is_unchanged(fs)) => break,
+            Err(e) if e.is_changed_meanwhile() => {}
+            outcome => return outcome.map(Some),
+        }
+    }
+    Ok(None)
+}
+
+fn attempt(
+    fs: &dyn FileSystem,
+    owners: &[Owner],
+    list: impl Fn() -> Result<BTreeSet<TopicPartition>>,
+) -> Result<Bounds> {
+    let dirs: Vec<_> = owners.iter().map(|owner| owner.dir.clone()).collect();
+    let writing = owners.iter().filter(|owner| owner.writes_atomically);
+    let mut tails: Vec<_> = writing
+        .map(|owner| Tail {
+            dir: &owner.dir,
+            salt: None,
+            from: 0,
+            excluded: 0,
+            last: 0,
+            first: 0,
+            entries: BTreeMap::new(),
+        })
+        .collect();
+    let mut bounds = Bounds::new();
+    for has_chosen in [false, true] {
+        tails
+            .iter_mut()
+            .try_for_each(|tail| tail.read(fs, has_chosen))?;
+        for partition in list()?
+            .into_iter()
+            .filter(|log| has_chosen || is_offsets(log))
+        {
+            let holder = holders(fs, &dirs, &partition)?.first().copied();
+            let Some(holder) = holder.filter(|_| !bounds.contains_key(&partition)) else {
+                continue;
+            };
+            if has_chosen && is_offsets(&partition) {
+                return Err(overtaken());
+            }
+            let bound = Bound::read(fs, &dirs[holder].join(partition.to_string()))?;
+            bounds.insert(partition, bound);
+            if bounds.len().is_multiple_of(LOGS_PER_READ) {
+                tails.iter_mut().try_for_each(|tail| tail.read(fs, false))?;
+            }
+        }
+        // An included commit may rely on writes in other directories, so theirs are chosen later.
+        tails.sort_by_key(|tail| {
+            !bounds
+                .iter()
+                .any(|(log, bound)| is_offsets(log) && bound.is_in(tail.dir))
+        });
+    }
+    for tail in &mut tails {
+        tail.read(fs, false)?;
+        tail.adjust(&mut bounds)?;
+    }
+    Ok(bounds)
+}

@@ -1,0 +1,133 @@
+//! Where a log ended at an earlier instant, so that a later view can end there too.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use super::View;
+use super::lineage::Lineage;
+use crate::error::Result;
+use crate::format::names::{SegmentFile, SegmentFileKind};
+use crate::io::{File, FileIdentity, FileSystem, OpenMode};
+use crate::segment::{BatchReader, Consumer, path_of};
+use crate::types::{Offset, to_usize};
+
+const CHUNK_BYTES: u64 = 64 << 10;
+
+pub(in crate::inspect) struct Bound {
+    dir: PathBuf,
+    lineage: Lineage,
+    segments: BTreeMap<Offset, FileIdentity>,
+    /// The log had the batches that start before this position in the segment with this base offset.
+    pub(in crate::inspect) end: (Offset, u64),
+}
+
+fn segments(fs: &dyn FileSystem, dir: &Path) -> Result<BTreeMap<Offset, FileIdentity>> {
+    let mut found = BTreeMap::new();
+    for entry in fs.list(dir)? {
+        let file = SegmentFile::parse(&entry.name);
+        if let Some(file) =
+            file.filter(|file| *file == SegmentFile::live(file.offset, SegmentFileKind::Log))
+        {
+            found.insert(file.offset, fs.stat(&dir.join(entry.name))?.identity);
+        }
+    }
+    Ok(found)
+}
+
+/// The position after the last byte that is not zero. A segment may end in preallocated space.
+fn written_end(file: &dyn File) -> Result<u64> {
+    let (mut low, mut end) = (0, file.len()?);
+    while end - low > CHUNK_BYTES {
+        let middle = low.midpoint(end);
+        match file.written_from(middle)? {
+            Some(_) => low = middle,
+            None => end = middle,
+        }
+    }
+    while end > 0 {
+        let start = end.saturating_sub(CHUNK_BYTES);
+        let mut chunk = vec![0; to_usize(end - start)];
+        file.read_at(&mut chunk, start)?;
+        if let Some(last) = chunk.iter().rposition(|byte| *byte != 0) {
+            return Ok(start + last as u64 + 1);
+        }
+        end = start;
+    }
+    Ok(0)
+}
+
+impl Bound {
+    pub(in crate::inspect) fn read(fs: &dyn FileSystem, dir: &Path) -> Result<Self> {
+        let (lineage, segments) = (Lineage::read(fs, dir)?, segments(fs, dir)?);
+        let end = match segments.keys().next_back() {
+            Some(base) => (
+                *base,
+                written_end(
+                    &*fs.open(&path_of(dir, *base, SegmentFileKind::Log), OpenMode::Read)?,
+                )?,
+            ),
+            None => (Offset::ZERO, 0),
+        };
+        Ok(Self {
+            dir: dir.to_path_buf(),
+            lineage,
+            segments,
+            end,
+        })
+    }
+
+    pub(in crate::inspect) fn is_in(&self, log_dir: &Path) -> bool {
+        self.dir.parent() == Some(log_dir)
+    }
+}
+
+impl View<'_> {
+    /// Hides what was appended after `bound`. Returns false, and hides nothing, if the rest would not be a state that the log has
+    /// had: it was moved or truncated, or retention or compaction have acted on later records.
+    pub(in crate::inspect) fn end_at(&mut self, bound: &Bound) -> Result<bool> {
+        let ((base, bytes), now) = (bound.end, segments(&*self.files, &self.dir)?);
+        if self.dir != bound.dir || now.get(&base) != bound.segments.get(&base) {
+            return Ok(false);
+        }
+        if !now.contains_key(&base) {
+            return Ok(now.is_empty());
+        }
+        let path = path_of(&self.dir, base, SegmentFileKind::Log);
+        let file = self.files.open(&path, OpenMode::Read)?;
+        let mut reader =
+            BatchReader::of_file(&file, file.len()?, base..Offset::MAX, Consumer::Lookup);
+        let has_rolled = now.keys().next_back() > Some(&base);
+        let (mut end, mut len, mut hides_marker) = (base, None, false);
+        while let Some(batch) = reader.next_intact()? {
+            if batch.position < bytes {
+                end = batch.header.last_offset.saturating_next();
+            } else {
+                len = len.or(Some(batch.position));
+                hides_marker |= batch.header.attributes.is_control();
+            }
+        }
+        if bound
+            .lineage
+            .first_change(&self.lineage)
+            .is_some_and(|offset| offset < end)
+        {
+            return Ok(false);
+        }
+        if len.is_none() && !has_rolled {
+            return Ok(true);
+        }
+        let is_compacted = now
+            .range(..base)
+            .any(|(base, file)| bound.segments.get(base) != Some(file));
+        if is_compacted && (has_rolled || hides_marker)
+            || self.facts.log_start > Some(end)
+            || self.files.has_swap()
+        {
+            return Ok(false);
+        }
+        self.files.end_at(base, len.unwrap_or(file.len()?), end);
+        self.facts.is_clean = false;
+        self.facts.recovery_point = self.facts.recovery_point.min(Some(end));
+        Ok(true)
+    }
+}

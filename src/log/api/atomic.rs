@@ -1,0 +1,350 @@
+//! Appends to several logs of one directory, all or nothing, with one sync of its journal.
+//!
+//! With all append locks held: check the conditions, assign offsets, roll, secure space and descriptors, sync the journal entry,
+//! write all segments, and only then publish any record.
+
+use std::fmt::Write;
+use std::sync::Arc;
+
+use crate::error::{Error, ErrorKind, Result};
+use crate::format::batch::{self, BatchHeader};
+use crate::format::builder::BatchBuilder;
+use crate::format::commit_identity::CommitIdentity;
+use crate::format::journal::{self, ENTRY_BYTES_MAX, Part};
+use crate::log::writer::{Attempt, Writer, WriterGuard, check_expected_end};
+use crate::log::{AppendOptions, AppendResult, DirHealth, Log};
+use crate::types::{LeaderEpoch, Offset, TimestampMs};
+
+/// A batch for a log, or a condition on it.
+#[derive(Debug)]
+pub(crate) struct AtomicItem {
+    pub(crate) log: Arc<Log>,
+    /// The log end offset that the log must have before the write.
+    pub(crate) expected_end: Option<Offset>,
+    /// Set once its batch is stored.
+    pub(crate) result: Option<AppendResult>,
+    bytes: Vec<u8>,
+    /// The header of the encoded batch, and its log append time.
+    batch: Option<(BatchHeader, TimestampMs)>,
+    has_rolled: bool,
+}
+
+/// Why nothing was written, unless the error has taken the directory offline.
+#[derive(Clone, Debug)]
+pub(crate) struct Refusal {
+    pub(crate) error: Error,
+    /// The indexes of the write and of its item.
+    pub(crate) at: Option<(usize, usize)>,
+    /// The space that was needed.
+    pub(crate) bytes: u64,
+}
+
+pub(crate) type Outcome<T> = std::result::Result<T, Refusal>;
+
+impl From<Error> for Refusal {
+    fn from(error: Error) -> Self {
+        Self {
+            error,
+            at: None,
+            bytes: 0,
+        }
+    }
+}
+
+impl Refusal {
+    pub(crate) fn of(at: (usize, usize), error: Error) -> Self {
+        Self {
+            at: Some(at),
+            ..error.into()
+        }
+    }
+}
+
+impl AtomicItem {
+    pub(crate) fn new(log: &Arc<Log>) -> Self {
+        Self {
+            log: Arc::clone(log),
+            expected_end: None,
+            result: None,
+            bytes: Vec::new(),
+            batch: None,
+            has_rolled: false,
+        }
+    }
+
+    /// Validates and encodes its records, which may be none.
+    pub(crate) fn encode(&mut self, builder: &mut BatchBuilder) -> Result<()> {
+        let log = &self.log;
+        (self.batch, self.result) = (None, None);
+        log.local.check_changeable()?;
+        if builder.record_count() > 0 {
+            let (bytes, header, time) = log.encode(
+                builder,
+                &AppendOptions::default(),
+                &log.local.config(),
+                log.now(),
+            )?;
+            self.bytes.clear();
+            self.bytes.extend_from_slice(bytes);
+            self.batch = Some((header, time));
+        }
+        Ok(())
+    }
+
+    /// Runs the manager's hook for a roll. The caller holds no lock.
+    pub(crate) fn finish(&mut self) {
+        if std::mem::take(&mut self.has_rolled) {
+            self.log
+                .notify_listener(|listener| listener.rolled(&self.log));
+        }
+    }
+}
+
+impl Log {
+    pub(crate) fn dir_health(&self) -> Arc<DirHealth> {
+        self.local.health()
+    }
+
+    /// Must precede an atomic write to this log. The caller holds no lock.
+    pub(crate) fn prepare_atomic(&self) -> Result<()> {
+        self.prepare_first_append()?;
+        self.flusher.sync_properties()
+    }
+
+    /// Whether the journal or a sync for it has made the records below `offset` durable.
+    pub(crate) fn is_journaled_below(&self, offset: Offset) -> bool {
+        self.writer.lock().sync_state().is_journaled_below(offset)
+    }
+}
+
+/// What a group of writes adds to one log.
+struct Share<'l> {
+    log: &'l Log,
+    writer: WriterGuard<'l>,
+    bytes: Vec<u8>,
+    headers: Vec<BatchHeader>,
+    /// Its last item, which takes the blame for a failure.
+    last: (usize, usize),
+}
+
+impl Share<'_> {
+    fn end(&self) -> Offset {
+        self.headers
+            .last()
+            .map_or(self.writer.end(), |last| last.last_offset.saturating_next())
+    }
+
+    fn refusal(&self, error: Error) -> Refusal {
+        Refusal {
+            bytes: self.bytes.len() as u64,
+            ..Refusal::of(self.last, error)
+        }
+    }
+
+    /// Adds its part to a journal entry.
+    fn describe(&self, entry: &mut Vec<u8>, identity: &mut String) -> Result<()> {
+        let (dir, segment) = (self.log.dir(), self.writer.active());
+        let Some(found) = self.log.identity()? else {
+            let text = format!("the directory {} is gone or offline", dir.display());
+            return Err(self.log.local.error(ErrorKind::KafkaStorage, text));
+        };
+        identity.clear();
+        let _ = write!(identity, "{}", CommitIdentity::new(&found, self.end()));
+        let part = Part {
+            dir: &dir.file_name().unwrap_or_default().to_string_lossy(),
+            identity,
+            segment: segment.base_offset(),
+            position: segment.size_bytes(),
+            offsets: self.writer.end()..self.end(),
+            bytes: &self.bytes,
+        };
+        part.write(entry);
+        Ok(())
+    }
+}
+
+/// Stores all `writes` in their order, or none. Their logs are in one directory and cannot move, and no other thread calls this
+/// for that directory.
+pub(crate) fn write_atomically(writes: &mut [Vec<&mut AtomicItem>]) -> Outcome<()> {
+    let mut logs: Vec<_> = writes
+        .iter()
+        .flatten()
+        .map(|item| Arc::clone(&item.log))
+        .collect();
+    logs.sort_by(|a, b| order(a).cmp(&order(b)));
+    logs.dedup_by_key(|log| Arc::as_ptr(log));
+    loop {
+        let mut shares = assign(&logs, writes)?;
+        // Logs with only a condition stay locked too.
+        let mut written: Vec<_> = shares
+            .iter_mut()
+            .filter(|share| !share.headers.is_empty())
+            .collect();
+        let mut steps = Vec::new();
+        for share in &mut written {
+            let step = share.writer.prepare_atomic(
+                &share.bytes,
+                &share.headers,
+                &share.log.local.config(),
+            );
+            if let Some(Attempt::Again { step, is_roll }) = step.map_err(|e| share.refusal(e))? {
+                writes[share.last.0][share.last.1].has_rolled |= is_roll;
+                steps.push((share.log, share.last, step));
+            }
+        }
+        if steps.is_empty() {
+            commit(&mut written)?;
+            break;
+        }
+        drop(shares);
+        for (log, at, step) in steps {
+            log.take_step(step).map_err(|e| Refusal::of(at, e))?;
+        }
+    }
+    for item in writes.iter_mut().flatten() {
+        let Some((header, log_append_time)) = item.batch else {
+            continue;
+        };
+        let done = item.result.insert(AppendResult {
+            first_offset: header.base_offset,
+            last_offset: header.last_offset,
+            log_start_offset: item.log.start_offset(),
+            log_append_time,
+            max_timestamp: header.max_timestamp,
+            bytes_appended: header.size_bytes.into(),
+            records: header.record_count.unsigned_abs(),
+        });
+        item.log.counters.appended(done, done.bytes_appended);
+    }
+    Ok(())
+}
+
+/// A deleted log may have the partition of its successor.
+fn order(log: &Log) -> impl Ord {
+    (log.partition(), std::ptr::from_ref(log))
+}
+
+/// Locks the logs, checks the conditions and gives each batch its offsets.
+fn assign<'l>(
+    logs: &'l [Arc<Log>],
+    writes: &mut [Vec<&mut AtomicItem>],
+) -> Outcome<Vec<Share<'l>>> {
+    let writers = Writer::lock_all(logs.iter().map(|log| &*log.writer));
+    let new = |(log, writer): (&'l Arc<Log>, _)| Share {
+        log,
+        writer,
+        bytes: Vec::new(),
+        headers: Vec::new(),
+        last: (0, 0),
+    };
+    let mut shares: Vec<_> = logs.iter().zip(writers).map(new).collect();
+    let index = |log: &Log| logs.partition_point(|other| order(other) < order(log));
+    for (write, items) in writes.iter_mut().enumerate() {
+        for (at, item) in items
+            .iter()
+            .enumerate()
+            .filter(|(_, item)| item.expected_end.is_some())
+        {
+            let options = AppendOptions {
+                expected_log_end: item.expected_end,
+                ..AppendOptions::default()
+            };
+            let check =
+                |()| check_expected_end(&item.log.local, shares[index(&item.log)].end(), &options);
+            item.log
+                .check_open()
+                .and_then(check)
+                .map_err(|e| Refusal::of((write, at), e))?;
+        }
+        for (at, item) in items.iter_mut().enumerate() {
+            let Some((header, _)) = &mut item.batch else {
+                continue;
+            };
+            let share = &mut shares[index(&item.log)];
+            let (base, epoch) = (
+                share.end(),
+                share.writer.epochs().latest().unwrap_or(LeaderEpoch(0)),
+            );
+            batch::stamp(&mut item.bytes, base, epoch);
+            *header = BatchHeader {
+                base_offset: base,
+                last_offset: base + i64::from(header.last_offset_delta()),
+                leader_epoch: epoch,
+                ..*header
+            };
+            share.bytes.extend_from_slice(&item.bytes);
+            share.headers.push(*header);
+            share.last = (write, at);
+        }
+    }
+    Ok(shares)
+}
+
+fn commit(shares: &mut [&mut Share<'_>]) -> Outcome<()> {
+    let Some(local) = shares.first().map(|share| &share.log.local) else {
+        return Ok(());
+    };
+    let batch_bytes: usize = shares.iter().map(|share| share.bytes.len()).sum();
+    let (mut entry, mut identity) = (
+        Vec::with_capacity(batch_bytes + 256 * shares.len()),
+        String::new(),
+    );
+    journal::begin_entry(&mut entry);
+    for share in &*shares {
+        share
+            .describe(&mut entry, &mut identity)
+            .map_err(|e| share.refusal(e))?;
+    }
+    if entry.len() as u64 > ENTRY_BYTES_MAX {
+        let text = format!(
+            "an atomic write has {} bytes, and at most {ENTRY_BYTES_MAX} are allowed; split it",
+            entry.len()
+        );
+        return Err(Error::new(ErrorKind::RecordListTooLarge, text).into());
+    }
+    let health = local.health();
+    let mut journal = health.journal();
+    let bytes = batch_bytes as u64 + journal.growth_for(entry.len() as u64);
+    let refusal = |error| Refusal {
+        error,
+        at: None,
+        bytes,
+    };
+    health.space().claim(bytes).map_err(refusal)?;
+    let secured: Outcome<Vec<_>> = (shares.iter_mut())
+        .map(|share| {
+            share
+                .writer
+                .secure(share.bytes.len() as u64, &share.headers)
+                .map_err(|e| share.refusal(e))
+        })
+        .collect();
+    health.space().release(bytes);
+    let committed = secured.and_then(|open| {
+        let targets = shares
+            .iter()
+            .map(|share| (share.log.partition(), share.writer.active()));
+        journal
+            .commit(local.fs(), &mut entry, targets)
+            .map(|()| open)
+            .map_err(refusal)
+    });
+    let _open = committed.inspect_err(|_| {
+        for share in shares.iter_mut().filter(|_| health.check().is_ok()) {
+            share.writer.unsecure();
+        }
+    })?;
+    for share in &mut *shares {
+        share.writer.store_journaled(&share.bytes).map_err(|e| {
+            let text =
+                format!("{e}; the write is in the journal, and reopening the manager completes it");
+            health.fail(Error::new(ErrorKind::KafkaStorage, text))
+        })?;
+    }
+    for share in shares {
+        let end = share.end();
+        share.writer.publish_journaled(&share.headers, end);
+    }
+    journal.trim();
+    Ok(())
+}

@@ -1,0 +1,331 @@
+//! Writes the redo journal of a log directory.
+//!
+//! The file has two halves. While one fills, the segments that the other refers to are synced a few at a time, and then the
+//! header declares its entries obsolete. A write therefore seldom waits for more than one other sync.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Weak};
+
+use parking_lot::MutexGuard;
+
+use super::DirHealth;
+use crate::error::{Error, ErrorKind, Result};
+use crate::format::journal::{self, ALIGNMENT, ENTRIES_AT, FILE};
+use crate::format::uuid::Uuid;
+use crate::io::{File, FileLock, FileSystem, OpenMode, remove_file_if_exists, write_zeros};
+use crate::segment::Segment;
+use crate::types::{Offset, TopicPartition, to_usize};
+
+/// The file doubles until it grows by this much at a time.
+const GROWTH_BYTES_MAX: u64 = 512 << 10;
+
+/// A segment that an entry refers to.
+#[derive(Debug)]
+struct Target {
+    partition: TopicPartition,
+    base: Offset,
+    /// A segment that was dropped needs no sync.
+    segment: Weak<Segment>,
+}
+
+/// An existing journal.
+#[derive(Debug)]
+pub(super) struct JournalFile {
+    file: Arc<dyn File>,
+    len: u64,
+    salt: u64,
+    half_bytes: u64,
+    /// The position and the sequence number of the next entry.
+    position: u64,
+    next: u64,
+    /// Where the current half starts, and its first sequence number.
+    half_at: u64,
+    half_first: u64,
+    /// The targets of the current half, by address.
+    current: BTreeMap<usize, Target>,
+    /// Those of the other half, until a durable header excludes it, and how many of them are synced.
+    older: Vec<Target>,
+    older_synced: usize,
+    _lock: Box<dyn FileLock>,
+}
+
+/// The journal of a directory, locked. The lock is taken after the append locks.
+pub(crate) struct Journal<'a> {
+    health: &'a DirHealth,
+    open: MutexGuard<'a, Option<JournalFile>>,
+}
+
+impl DirHealth {
+    pub(crate) fn journal(&self) -> Journal<'_> {
+        Journal {
+            health: self,
+            open: self.journal.lock(),
+        }
+    }
+}
+
+impl Journal<'_> {
+    /// By how much the file must grow at least, to take an entry of `bytes`.
+    pub(crate) fn growth_for(&self, bytes: u64) -> u64 {
+        (ENTRIES_AT + bytes).saturating_sub(self.open.as_ref().map_or(0, |open| open.len))
+    }
+
+    /// Makes an entry durable. The caller writes its parts to the `targets` before it releases the lock. After a failure the
+    /// entry is absent, unless the directory has gone offline.
+    pub(crate) fn commit<'t>(
+        &mut self,
+        fs: &dyn FileSystem,
+        entry: &mut [u8],
+        targets: impl Iterator<Item = (&'t TopicPartition, &'t Arc<Segment>)>,
+    ) -> Result<()> {
+        let (health, judge) = (self.health, |e| self.health.judge(e));
+        health.check()?;
+        let open = match &mut *self.open {
+            Some(open) => open,
+            none => none.insert(JournalFile::create(fs, health).map_err(judge)?),
+        };
+        let _kept = open.file.keep_open().map_err(judge)?;
+        let bytes = entry.len().next_multiple_of(ALIGNMENT) as u64;
+        open.make_room(bytes, health).map_err(judge)?;
+        let is_older_obsolete = open.recycle_step(bytes).map_err(judge)?;
+        journal::seal(entry, open.salt, open.next);
+        if let Err(error) = open
+            .file
+            .write_at(entry, open.position)
+            .and_then(|()| open.file.sync())
+        {
+            let erased = open.file.write_at(&[0; ALIGNMENT], open.position);
+            if !error.is_disk_failure() && erased.and_then(|()| open.file.sync()).is_ok() {
+                return Err(judge(error));
+            }
+            let text = format!(
+                "{error}; the write is either complete or absent once the manager is reopened"
+            );
+            return Err(health.fail(Error::new(ErrorKind::KafkaStorage, text)));
+        }
+        if is_older_obsolete {
+            open.forget_older();
+        }
+        open.position += bytes;
+        open.next += 1;
+        for (partition, segment) in targets {
+            open.current
+                .entry(Arc::as_ptr(segment).addr())
+                .or_insert_with(|| Target {
+                    partition: partition.clone(),
+                    base: segment.base_offset(),
+                    segment: Arc::downgrade(segment),
+                });
+        }
+        Ok(())
+    }
+
+    /// Returns the space that an entry larger than the journal has taken. After a failure the next call tries again.
+    pub(crate) fn trim(&mut self) {
+        if let Some(open) = self.open.as_mut().filter(|open| open.len > open.capacity()) {
+            let trimmed = open
+                .checkpoint()
+                .and_then(|()| open.file.set_len(open.capacity()));
+            if trimmed.map_err(|e| self.health.judge(e)).is_ok() {
+                open.len = open.capacity();
+            }
+        }
+    }
+
+    /// Ensures that no replay writes to the partition's segments below `base`. Must precede their truncation, replacement or move.
+    pub(crate) fn release(&mut self, partition: &TopicPartition, base: Offset) -> Result<()> {
+        self.checkpoint_if(|target| target.partition == *partition && target.base < base)
+    }
+
+    /// Removes the file with its copies of records. The next atomic write creates it again.
+    pub(crate) fn erase(&mut self, fs: &dyn FileSystem) -> Result<()> {
+        self.checkpoint_if(|_| true)?;
+        self.remove(fs)
+    }
+
+    /// Removes the file durably. All its entries must be durable in the logs.
+    pub(crate) fn remove(&mut self, fs: &dyn FileSystem) -> Result<()> {
+        if self.open.is_none() {
+            return Ok(());
+        }
+        let (dir, judge) = (self.health.path(), |e| self.health.judge(e));
+        remove_file_if_exists(fs, &dir.join(FILE)).map_err(judge)?;
+        *self.open = None;
+        fs.sync_dir(dir).map_err(judge)
+    }
+
+    /// Leaves the file, if it still exists, to the next owner.
+    pub(crate) fn abandon(&mut self) {
+        *self.open = None;
+    }
+
+    fn checkpoint_if(&mut self, is_affected: impl Fn(&Target) -> bool) -> Result<()> {
+        match &mut *self.open {
+            Some(open)
+                if open
+                    .older
+                    .iter()
+                    .chain(open.current.values())
+                    .any(is_affected) =>
+            {
+                // An offline directory may have an entry that is missing in its logs.
+                self.health.check()?;
+                open.checkpoint().map_err(|e| self.health.judge(e))
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+impl JournalFile {
+    fn create(fs: &dyn FileSystem, health: &DirHealth) -> Result<Self> {
+        let path = health.path().join(FILE);
+        let Some(lock) = fs.lock(&health.path().join(journal::LOCK_FILE))? else {
+            let text = format!("another process has locked {}", journal::LOCK_FILE);
+            return Err(Error::new(ErrorKind::Busy, text).in_file(&path));
+        };
+        let salt = Uuid::random()?
+            .0
+            .last_chunk()
+            .map_or(0, |bytes| u64::from_be_bytes(*bytes))
+            | 1;
+        let (file, header) = (
+            fs.open(&path, OpenMode::Truncate)?,
+            journal::write_header(salt, 1),
+        );
+        let stored = file.write_at(&header, 0).and_then(|()| file.sync());
+        if let Err(error) = stored.and_then(|()| fs.sync_dir(health.path())) {
+            drop(file);
+            let _ = fs.remove_file(&path);
+            return Err(error);
+        }
+        Ok(Self {
+            file,
+            len: header.len() as u64,
+            salt,
+            half_bytes: (health.space().journal_bytes() / 2).next_multiple_of(ALIGNMENT as u64),
+            position: ENTRIES_AT,
+            next: 1,
+            half_at: ENTRIES_AT,
+            half_first: 1,
+            current: BTreeMap::new(),
+            older: Vec::new(),
+            older_synced: 0,
+            _lock: lock,
+        })
+    }
+
+    fn capacity(&self) -> u64 {
+        ENTRIES_AT + 2 * self.half_bytes
+    }
+
+    /// Moves the position to `bytes` that exist and hold no entry that counts.
+    fn make_room(&mut self, bytes: u64, health: &DirHealth) -> Result<()> {
+        let half_end = self.half_at + self.half_bytes;
+        if bytes > self.half_bytes || self.position > half_end {
+            self.checkpoint()?;
+        } else if self.position + bytes > half_end {
+            self.retire_older(self.half_first)?;
+            self.older
+                .extend(std::mem::take(&mut self.current).into_values());
+            self.start_half(if self.half_at == ENTRIES_AT {
+                half_end
+            } else {
+                ENTRIES_AT
+            });
+        }
+        let needed = self.position + bytes;
+        if needed <= self.len {
+            return Ok(());
+        }
+        let wanted = (needed + needed.min(GROWTH_BYTES_MAX))
+            .min(self.capacity())
+            .max(needed);
+        match health
+            .space()
+            .check(wanted - self.len)
+            .and_then(|()| self.grow(wanted))
+        {
+            Err(e) if !e.is_disk_failure() => {
+                // Without more space, a shorter file is recycled more often.
+                self.checkpoint()?;
+                self.grow(ENTRIES_AT + bytes)
+            }
+            grown => grown,
+        }
+    }
+
+    /// Zeros make later syncs overwrites, which need no metadata.
+    fn grow(&mut self, len: u64) -> Result<()> {
+        write_zeros(&*self.file, self.len..len)
+            .inspect_err(|_| drop(self.file.set_len(self.len)))?;
+        self.len = self.len.max(len);
+        Ok(())
+    }
+
+    fn start_half(&mut self, at: u64) {
+        (self.half_at, self.position, self.half_first) = (at, at, self.next);
+    }
+
+    /// Syncs enough older targets to be done when this half is full. Returns whether the next sync makes the other half obsolete.
+    fn recycle_step(&mut self, bytes: u64) -> Result<bool> {
+        if self.older.is_empty() {
+            return Ok(false);
+        }
+        let entries_left = (self.half_at + self.half_bytes - self.position) / bytes;
+        let left = self.older.len() - self.older_synced;
+        self.sync_older(left.div_ceil(to_usize(entries_left.max(1))))?;
+        if self.older_synced < self.older.len() {
+            return Ok(false);
+        }
+        self.write_header(self.half_first).map(|()| true)
+    }
+
+    fn sync_older(&mut self, count: usize) -> Result<()> {
+        for target in self.older.iter().skip(self.older_synced).take(count) {
+            target.sync()?;
+            self.older_synced += 1;
+        }
+        Ok(())
+    }
+
+    /// Syncs the older targets, and makes the entries below `first` obsolete.
+    fn retire_older(&mut self, first: u64) -> Result<()> {
+        if self.older.is_empty() && first == self.half_first {
+            return Ok(());
+        }
+        self.sync_older(usize::MAX)?;
+        let _kept = self.file.keep_open()?;
+        self.write_header(first)?;
+        self.file.sync()?;
+        self.forget_older();
+        Ok(())
+    }
+
+    fn forget_older(&mut self) {
+        self.older.clear();
+        self.older_synced = 0;
+    }
+
+    fn write_header(&self, first: u64) -> Result<()> {
+        self.file
+            .write_at(&journal::write_header(self.salt, first), 0)
+    }
+
+    /// Makes all entries obsolete.
+    fn checkpoint(&mut self) -> Result<()> {
+        self.current.values().try_for_each(Target::sync)?;
+        self.retire_older(self.next)?;
+        self.current.clear();
+        self.start_half(ENTRIES_AT);
+        Ok(())
+    }
+}
+
+impl Target {
+    fn sync(&self) -> Result<()> {
+        self.segment
+            .upgrade()
+            .map_or(Ok(()), |segment| segment.file().sync())
+    }
+}

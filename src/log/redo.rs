@@ -1,0 +1,377 @@
+//! Replays the journal that a crashed owner has left, before its logs are loaded.
+//!
+//! Each part of an entry is written to its position in its segment, and the usual recovery does the rest. The owner has made
+//! entries obsolete before it truncated, compacted, moved or deleted a log. Other programs have not, so an entry is skipped
+//! as a whole if one of its logs lacks it and shows that another program has been there.
+
+use std::collections::BTreeSet;
+use std::collections::btree_map::{BTreeMap, Entry};
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use super::load::list_segment_files;
+use super::{Finding, FindingKind, identity};
+use crate::error::{Error, ErrorKind, Result};
+use crate::format::commit_identity::{CommitIdentity, LogIdentity};
+use crate::format::journal::{Content, FILE, FILE_BYTES_MAX, LOCK_FILE, Part, REJECTED_FILE};
+use crate::format::names::{FileState, SegmentFileKind};
+use crate::format::{marker, partition_metadata};
+use crate::io::{
+    File, FileSystem, OpenMode, Patch, Patches, ReadOnlyFs, SMALL_FILE_BYTES_MAX, exists,
+    read_parsed,
+};
+use crate::segment::{BatchReader, Consumer, path_of};
+use crate::types::Offset;
+
+/// What a journal says about its log directory.
+#[derive(Default)]
+pub(crate) struct Redo {
+    /// The bytes of the entries that count, by segment file, and whether the file lacks any of them.
+    files: BTreeMap<PathBuf, (Vec<Patch>, bool)>,
+    /// What is completed and what is ignored.
+    findings: Vec<Finding>,
+}
+
+/// Whether a log has a part.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Presence {
+    Present,
+    Missing,
+    /// The log or the segment was deleted since.
+    Deleted,
+    /// It is missing, and must not be added.
+    Conflict,
+}
+
+/// A partition directory as it was found.
+struct Found {
+    identity: LogIdentity,
+    segments: BTreeSet<Offset>,
+    snapshots: BTreeSet<Offset>,
+    /// The first offset that the journal has for it.
+    first: Offset,
+    /// The segment and the end position of its last accepted part.
+    accepted: (Offset, u64),
+    /// The ranges of intact batches in those segments that had to be scanned.
+    intact: BTreeMap<Offset, Vec<Range<u64>>>,
+    /// Whether it lacks an entry that was skipped.
+    is_blocked: bool,
+}
+
+impl Redo {
+    /// Reads the journal of a directory that has no running owner. Returns `None` if there is none.
+    pub(crate) fn read(fs: &dyn FileSystem, dir: &Path) -> Result<Option<Self>> {
+        let (path, mut redo) = (dir.join(FILE), Self::default());
+        let plan = |file: &[u8]| Content::parse(file).map(|content| redo.plan(fs, dir, &content));
+        match read_parsed(fs, &path, FILE_BYTES_MAX, plan)? {
+            None => return Ok(None),
+            Some(Ok(planned)) => planned?,
+            Some(Err(e)) if e.kind() == ErrorKind::CorruptState => {
+                redo.reject(dir, None, &format!("{FILE} is ignored: {e}"));
+            }
+            Some(Err(e)) => return Err(e.in_file(&path)),
+        }
+        Ok(Some(redo))
+    }
+
+    fn plan(&mut self, fs: &dyn FileSystem, dir: &Path, content: &Content<'_>) -> Result<()> {
+        // The journal is removed before the marker is written.
+        let mut had_other_owner = exists(fs, &dir.join(marker::FILE))?;
+        let mut logs = BTreeMap::<&str, Option<Found>>::new();
+        for part in content.run(content.first).flatten() {
+            let found = match logs.entry(part.dir) {
+                Entry::Occupied(known) => known.into_mut(),
+                Entry::Vacant(new) => {
+                    new.insert(Found::read(fs, &dir.join(part.dir), part.offsets.start)?)
+                }
+            };
+            had_other_owner |= found
+                .as_ref()
+                .is_some_and(|log| log.was_loaded_without(part));
+        }
+        let mut completed = BTreeMap::<&str, (&Part<'_>, i64)>::new();
+        for parts in content.run(content.first) {
+            let mut states = Vec::new();
+            for part in parts {
+                states.push(match logs.get_mut(part.dir) {
+                    Some(Some(log)) => log.presence(fs, &dir.join(part.dir), part)?,
+                    _ => Presence::Deleted,
+                });
+            }
+            let is_skipped = had_other_owner || states.contains(&Presence::Conflict);
+            for (part, state) in parts.iter().zip(states) {
+                let Some(Some(log)) = logs.get_mut(part.dir) else {
+                    continue;
+                };
+                match state {
+                    Presence::Deleted => {}
+                    Presence::Present if is_skipped => {}
+                    _ if !is_skipped => {
+                        log.accepted = (part.segment, part.end());
+                        self.accept(dir, part, state == Presence::Missing);
+                        if state == Presence::Missing {
+                            let records = &mut completed.entry(part.dir).or_insert((part, 0)).1;
+                            *records = records.saturating_add(part.offsets.end - part.offsets.start);
+                        }
+                    }
+                    _ if std::mem::replace(&mut log.is_blocked, true) => {}
+                    _ => self.reject(dir, Some(part), &format!(
+                        "the atomic writes from offset {} on are not completed, because another program has opened or changed their logs since the crash",
+                        part.offsets.start
+                    )),
+                }
+            }
+        }
+        for (part, records) in completed.into_values() {
+            let text = format!(
+                "{FILE} supplies {records} records of atomic writes, from offset {} on",
+                part.offsets.start
+            );
+            self.note(FindingKind::Recovered, dir, Some(part), text);
+        }
+        match content.after_gap(content.first) {
+            0 if content.has_invalid => {
+                let text = format!("the last entry of {FILE} is torn or corrupt, and is ignored");
+                self.note(FindingKind::Recovered, dir, None, text);
+            }
+            0 => {}
+            later => self.reject(
+                dir,
+                None,
+                &format!(
+                    "an entry of {FILE} is corrupt, so it and the {later} after it are ignored"
+                ),
+            ),
+        }
+        Ok(())
+    }
+
+    fn accept(&mut self, dir: &Path, part: &Part<'_>, is_missing: bool) {
+        let path = path_of(&dir.join(part.dir), part.segment, SegmentFileKind::Log);
+        let (patches, lacks_any) = self.files.entry(path).or_default();
+        *lacks_any |= is_missing;
+        match patches.last_mut() {
+            Some(last) if last.end() == part.position => last.bytes.extend_from_slice(part.bytes),
+            _ => patches.push(Patch {
+                position: part.position,
+                bytes: part.bytes.to_vec(),
+            }),
+        }
+    }
+
+    fn note(&mut self, kind: FindingKind, dir: &Path, part: Option<&Part<'_>>, text: String) {
+        self.findings.push(Finding {
+            kind,
+            dir: dir.to_path_buf(),
+            partition: part.and_then(Part::partition),
+            status: (kind == FindingKind::Ignored).then_some(ErrorKind::CorruptState),
+            text,
+        });
+    }
+
+    fn reject(&mut self, dir: &Path, part: Option<&Part<'_>>, what: &str) {
+        let text = format!(
+            "{what}; the logs may lack these writes or parts of them, and recovery keeps the journal as {REJECTED_FILE}"
+        );
+        self.note(FindingKind::Ignored, dir, part, text);
+    }
+
+    /// Whether a log lacks records that a replay adds.
+    pub(crate) fn adds_records(&self) -> bool {
+        self.files.values().any(|(_, lacks_any)| *lacks_any)
+    }
+
+    /// The reasons for which acknowledged writes may be lost.
+    pub(crate) fn rejections(&self) -> impl Iterator<Item = &Finding> {
+        self.findings.iter().filter(|found| found.status.is_some())
+    }
+}
+
+impl Found {
+    fn read(fs: &dyn FileSystem, dir: &Path, first: Offset) -> Result<Option<Self>> {
+        let files = match list_segment_files(fs, dir) {
+            Err(e) if e.is_not_found() => return check_not_dangling(fs, dir).map(|()| None),
+            files => files?,
+        };
+        let offsets = |kind| {
+            let live = files
+                .iter()
+                .filter(|f| f.state == FileState::Live && f.kind == kind);
+            live.map(|file| file.offset).collect()
+        };
+        let metadata = dir.join(partition_metadata::FILE);
+        let topic_id = read_parsed(
+            fs,
+            &metadata,
+            SMALL_FILE_BYTES_MAX,
+            partition_metadata::parse,
+        )?;
+        Ok(Some(Self {
+            identity: identity::read_in(fs, dir, topic_id.and_then(Result::ok))?,
+            segments: offsets(SegmentFileKind::Log),
+            snapshots: offsets(SegmentFileKind::Snapshot),
+            first,
+            accepted: (Offset::NONE, 0),
+            intact: BTreeMap::new(),
+            is_blocked: false,
+        }))
+    }
+
+    /// Every recovery and truncation, Kafka's too, leaves a snapshot at the log end offset. The owner leaves none between two
+    /// parts in one segment.
+    fn was_loaded_without(&self, part: &Part<'_>) -> bool {
+        let snapshot = self.snapshots.range(..part.offsets.end).next_back();
+        snapshot.is_some_and(|at| *at > self.first.max(part.segment))
+    }
+
+    fn presence(&mut self, fs: &dyn FileSystem, dir: &Path, part: &Part<'_>) -> Result<Presence> {
+        let end = part.offsets.end;
+        match self.segments.range(..end).next_back() {
+            None => return Ok(Presence::Deleted),
+            Some(base) if *base != part.segment => return Ok(Presence::Conflict),
+            Some(_) => {}
+        }
+        let file = fs.open(
+            &path_of(dir, part.segment, SegmentFileKind::Log),
+            OpenMode::Read,
+        )?;
+        let mut held = vec![0; part.bytes.len()];
+        if file.read_at(&mut held, part.position)? == held.len() && held == part.bytes {
+            return Ok(Presence::Present);
+        }
+        let is_same_log = CommitIdentity::parse(part.identity)
+            .is_some_and(|then| then.valid_below(&self.identity, end) == Some(end));
+        let follows =
+            self.accepted == (part.segment, part.position) || file.len()? >= part.position;
+        // A torn write leaves zeros, or on some file systems stale data, but never another intact batch.
+        let has_data = held.iter().any(|byte| *byte != 0);
+        let foreign = held.iter().zip(part.bytes).position(|(a, b)| a != b);
+        let is_overwritten = match foreign.filter(|_| has_data) {
+            Some(at) => self.is_intact_at(&file, part.segment, part.position + at as u64)?,
+            None => false,
+        };
+        Ok(
+            if is_same_log && follows && !(self.is_blocked || is_overwritten) {
+                Presence::Missing
+            } else {
+                Presence::Conflict
+            },
+        )
+    }
+
+    fn is_intact_at(&mut self, file: &Arc<dyn File>, base: Offset, position: u64) -> Result<bool> {
+        if let Entry::Vacant(new) = self.intact.entry(base) {
+            let ranges = new.insert(Vec::new());
+            let mut reader =
+                BatchReader::of_file(file, file.len()?, base..Offset::MAX, Consumer::Recovery);
+            while let Some(batch) = reader.next_intact()? {
+                match ranges.last_mut() {
+                    Some(last) if last.end == batch.position => last.end = batch.end(),
+                    _ => ranges.push(batch.position..batch.end()),
+                }
+            }
+        }
+        Ok(self.intact[&base]
+            .iter()
+            .any(|range| range.contains(&position)))
+    }
+}
+
+/// A link to a volume that is not mounted is not a deleted log.
+fn check_not_dangling(fs: &dyn FileSystem, path: &Path) -> Result<()> {
+    let dir = path.parent().unwrap_or(path);
+    let entries = fs.list(dir)?;
+    let mut named = entries.iter().filter(|entry| path.ends_with(&entry.name));
+    named.try_for_each(|entry| super::check_link(fs, dir, entry))
+}
+
+/// Completes the atomic writes in a directory that the caller has locked, and removes the journal. If `is_strict`, fails
+/// without a change where writes may be lost. An interrupted call can be repeated.
+pub(crate) fn complete_writes(
+    fs: &dyn FileSystem,
+    dir: &Path,
+    is_strict: bool,
+) -> Result<Vec<Finding>> {
+    let path = dir.join(FILE);
+    if !exists(fs, &path)? {
+        return Ok(Vec::new());
+    }
+    // An entry that a killed process has not synced must be durable before its first part is.
+    fs.open(&path, OpenMode::ReadWrite)?.drop_cache()?;
+    let redo = Redo::read(fs, dir)?.unwrap_or_default();
+    let rejection = redo.rejections().next();
+    if let Some(Finding { text, .. }) = rejection.filter(|_| is_strict) {
+        let text = format!(
+            "{text}; nothing is changed because klog.on.corruption=fail; run `klog recover` to accept this"
+        );
+        return Err(Error::new(ErrorKind::CorruptState, text).in_file(&path));
+    }
+    // Also the bytes that are present: after a failed sync only the page cache may have them.
+    for (segment, (patches, _)) in &redo.files {
+        let file = fs.open(segment, OpenMode::ReadWrite)?;
+        for patch in patches {
+            file.write_at(&patch.bytes, patch.position)?;
+        }
+        file.sync()?;
+    }
+    crate::io::remove_file_if_exists(fs, &dir.join(LOCK_FILE))?;
+    if rejection.is_some() {
+        fs.rename(&path, &dir.join(REJECTED_FILE))?;
+    } else {
+        fs.remove_file(&path)?;
+    }
+    fs.sync_dir(dir)?;
+    Ok(redo.findings)
+}
+
+/// Returns a file system for reading in which the atomic writes of crashed owners are complete, and what a replay would report.
+pub(crate) fn with_writes_completed(
+    fs: &Arc<dyn FileSystem>,
+    dirs: &[PathBuf],
+) -> Result<(Arc<dyn FileSystem>, Vec<Finding>)> {
+    let (mut all, mut findings) = (Vec::new(), Vec::new());
+    for dir in dirs {
+        // The caller reports an invalid path.
+        let Ok(dir) = &crate::io::absolute(dir) else {
+            continue;
+        };
+        let Some((redo, stat)) = read_if_idle(&**fs, dir)? else {
+            continue;
+        };
+        findings.extend(redo.findings);
+        for (path, (patches, _)) in redo.files.into_iter().filter(|(_, (_, lacks))| *lacks) {
+            all.push(Arc::new(Patches {
+                file: fs.stat(&path)?.identity,
+                list: patches,
+                source: (dir.join(FILE), stat),
+            }));
+        }
+    }
+    if all.is_empty() {
+        return Ok((Arc::clone(fs), findings));
+    }
+    Ok((
+        Arc::new(ReadOnlyFs::patching(Arc::clone(fs), all)),
+        findings,
+    ))
+}
+
+/// Reads a journal, unless its writer is running or it is replayed meanwhile.
+pub(crate) fn read_if_idle(
+    fs: &dyn FileSystem,
+    dir: &Path,
+) -> Result<Option<(Redo, crate::io::Stat)>> {
+    let idle = || match fs.stat(&dir.join(FILE)) {
+        Ok(stat) => Ok((!fs.is_locked(&dir.join(LOCK_FILE))?).then_some(stat)),
+        // The caller reports a directory that cannot be used.
+        Err(e) if e.is_not_found() || fs.list(dir).is_err() => Ok(None),
+        Err(e) => Err(e),
+    };
+    let Some(stat) = idle()? else { return Ok(None) };
+    let redo = Redo::read(fs, dir);
+    if idle()? != Some(stat) {
+        return Ok(None);
+    }
+    Ok(redo?.map(|redo| (redo, stat)))
+}

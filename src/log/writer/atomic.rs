@@ -1,0 +1,82 @@
+//! One log's steps in an atomic write, which `api::atomic` puts in order. After `secure`, only a disk failure can stop `store`.
+
+use super::append::{Stamped, check_append_size, check_range};
+use super::{Attempt, Writer, WriterGuard};
+use crate::config::LogConfig;
+use crate::error::Result;
+use crate::format::batch::BatchHeader;
+use crate::io::KeptOpen;
+use crate::log::lock_order::{Held, Level};
+use crate::types::Offset;
+
+impl Writer {
+    /// Takes the append locks of different logs. Only one thread at a time may do so for a log directory.
+    pub(crate) fn lock_all<'a>(writers: impl Iterator<Item = &'a Self>) -> Vec<WriterGuard<'a>> {
+        let mut order = Some(Held::enter(Level::Append));
+        writers.map(|writer| writer.lock_as(order.take())).collect()
+    }
+}
+
+impl WriterGuard<'_> {
+    /// Rolls for the batches if necessary. Returns the step that must come first, if there is one.
+    pub(crate) fn prepare_atomic(
+        &mut self,
+        bytes: &[u8],
+        headers: &[BatchHeader],
+        config: &LogConfig,
+    ) -> Result<Option<Attempt>> {
+        let stamped = Stamped { bytes, headers };
+        self.check_writable()?;
+        if self.state.sync.has_stray_snapshot() {
+            // A replay would take a snapshot between two entries for the trace of another program.
+            self.local.leave_journal(Offset::MAX)?;
+            self.state.sync.set_stray_snapshot(false);
+        }
+        check_append_size(&stamped, config)?;
+        check_range(&stamped, self.state.end)?;
+        self.claim_space(bytes.len() as u64, config)?;
+        let step = self.prepare_write(&stamped, config, true);
+        self.release_space(bytes.len() as u64);
+        step
+    }
+
+    /// Makes the earlier records and the leader epoch durable, and takes the descriptor and the space for the batches.
+    pub(crate) fn secure(&mut self, bytes: u64, headers: &[BatchHeader]) -> Result<KeptOpen> {
+        // Deleting records raises the recovery point to the log start offset without a sync.
+        let flushed = Some(self.published.recovery_point())
+            .filter(|point| *point > self.published.start_offset());
+        let has_limit = self.local.health().space().limit().is_some();
+        let state = &mut *self.state;
+        let mut secure = || {
+            if !state.has_epochs_of(headers) {
+                state.store_epochs_of(headers)?;
+            }
+            let segment = state.active.segment();
+            let open = segment.file().keep_open()?;
+            let is_flushed = flushed >= Some(state.end) || segment.size_bytes() == 0;
+            if state.sync.needs_sync_before_journal(state.end, is_flushed) {
+                segment.file().sync()?;
+                state.sync.journaled(state.end);
+            }
+            state.active.reserve(bytes, !has_limit).map(|()| open)
+        };
+        secure().map_err(|e| self.local.record_failure("append to", e))
+    }
+
+    /// Returns the space that [`Self::secure`] has taken. If that fails, zeros remain until the segment is closed.
+    pub(crate) fn unsecure(&mut self) {
+        let _ = self.state.active.cut_back();
+    }
+
+    /// Writes batches that the journal holds. Readers in this process do not see them yet.
+    pub(crate) fn store_journaled(&mut self, bytes: &[u8]) -> Result<()> {
+        self.state.active.store(bytes)
+    }
+
+    pub(crate) fn publish_journaled(&mut self, headers: &[BatchHeader], end: Offset) {
+        self.state.active.commit(headers);
+        self.state.producers.set_map_end(end);
+        self.state.sync.journaled(end);
+        self.publish_end(end);
+    }
+}

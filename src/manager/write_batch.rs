@@ -1,0 +1,145 @@
+//! The items of an atomic write.
+
+use std::fmt;
+use std::sync::Arc;
+
+use crate::format::builder::BatchBuilder;
+use crate::log::{AppendResult, AtomicItem, Log};
+use crate::types::Offset;
+
+/// Appends, commits and conditions that [`crate::Manager::write`] applies together. Each is an *item*, numbered from 0 in the
+/// order of the calls. Nothing is checked before the write. Reuse a batch after [`Self::clear`], which keeps its buffers.
+///
+/// ```
+/// use klog::{CreateOptions, Manager, Offset, TopicPartition, WriteBatch};
+/// # let dir = tempfile::tempdir().unwrap();
+/// let manager = Manager::open_dir(dir.path())?;
+/// let mut batch = WriteBatch::new();
+/// for topic in ["invoices", "shipments"] {
+///     let log = manager.get_or_create_log(&TopicPartition::new(topic, 0), &CreateOptions::default())?;
+///     batch.append(&log).push(log.now(), None, Some(b"order 1"), std::iter::empty())?;
+/// }
+/// manager.write(&mut batch)?;
+/// assert_eq!(batch.result(1).map(|done| done.first_offset), Some(Offset(0)));
+/// # Ok::<(), klog::Error>(())
+/// ```
+#[derive(Default)]
+pub struct WriteBatch {
+    pub(super) items: Vec<Item>,
+    pub(super) failed_item: Option<usize>,
+    spare: Vec<BatchBuilder>,
+}
+
+pub(super) struct Item {
+    /// For a commit, its log becomes the offsets log.
+    pub(super) part: AtomicItem,
+    pub(super) builder: BatchBuilder,
+    pub(super) commit: Option<Position>,
+}
+
+/// An offset to commit.
+pub(super) struct Position {
+    pub(super) log: Arc<Log>,
+    pub(super) group: String,
+    pub(super) offset: Offset,
+    /// The offsets log, if the writing thread should compact it.
+    pub(super) due: Option<Arc<Log>>,
+}
+
+impl WriteBatch {
+    /// An empty batch.
+    #[must_use]
+    pub fn new() -> Self {
+        Self::default()
+    }
+
+    /// Adds an append of one record batch, and returns the builder for its records. The topic's `compression.type` applies.
+    pub fn append(&mut self, log: &Arc<Log>) -> &mut BatchBuilder {
+        &mut self.push(log).builder
+    }
+
+    /// Adds a commit of the next offset that `group` will read from `log`, which may be in any directory of the manager.
+    pub fn commit_offset(&mut self, log: &Arc<Log>, group: &str, offset: Offset) {
+        self.push(log).commit = Some(Position {
+            log: Arc::clone(log),
+            group: group.to_owned(),
+            offset,
+            due: None,
+        });
+    }
+
+    /// Adds the condition that `log` ends at `offset` before the write. Otherwise the write fails with LOG_END_MISMATCH.
+    pub fn expect_end(&mut self, log: &Arc<Log>, offset: Offset) {
+        self.push(log).part.expected_end = Some(offset);
+    }
+
+    /// Removes all items.
+    pub fn clear(&mut self) {
+        self.truncate(0);
+    }
+
+    /// The number of items.
+    #[must_use]
+    pub fn len(&self) -> usize {
+        self.items.len()
+    }
+
+    /// Whether it has no item.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.items.is_empty()
+    }
+
+    /// What the last write has appended for an item. `None` if it failed, or if the item has no records.
+    #[must_use]
+    pub fn result(&self, item: usize) -> Option<AppendResult> {
+        self.items
+            .get(item)
+            .filter(|item| item.commit.is_none())?
+            .part
+            .result
+    }
+
+    /// The item that made the last write fail, if a single one did.
+    #[must_use]
+    pub fn failed_item(&self) -> Option<usize> {
+        self.failed_item
+    }
+
+    /// Keeps the first `len` items.
+    pub(crate) fn truncate(&mut self, len: usize) {
+        self.spare
+            .extend(self.items.drain(len..).rev().map(|item| item.builder));
+        self.failed_item = None;
+    }
+
+    fn push(&mut self, log: &Arc<Log>) -> &mut Item {
+        let (at, mut builder) = (self.len(), self.spare.pop().unwrap_or_default());
+        builder.clear();
+        self.items.push(Item {
+            part: AtomicItem::new(log),
+            builder,
+            commit: None,
+        });
+        &mut self.items[at]
+    }
+}
+
+impl fmt::Debug for Item {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let partition = self.part.log.partition();
+        match &self.commit {
+            Some(Position { log, group, .. }) => {
+                write!(f, "commit of group {group} in {}", log.partition())
+            }
+            None if self.part.expected_end.is_some() => write!(f, "condition on {partition}"),
+            None => write!(f, "append to {partition}"),
+        }
+    }
+}
+
+impl fmt::Debug for WriteBatch {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_list().entries(&self.items).finish()
+    }
+}
