@@ -290,12 +290,15 @@ impl ProducerLog {
         notes: &mut LoadNotes,
     ) -> Result<()> {
         while let Some(&newest) = self.snapshots.last() {
+            if shutdown == Shutdown::Unclean {
+                // A roll leaves its sync to the next flush, which may not have come or may have failed.
+                match self.fs.open(&self.path(newest), OpenMode::Read) {
+                    Err(e) if e.is_not_found() => {}
+                    file => file?.drop_cache()?,
+                }
+            }
             match self.load_snapshot(newest, range.now)? {
                 Ok(()) => {
-                    if shutdown == Shutdown::Unclean {
-                        // A roll leaves its sync to the next flush, which may not have come.
-                        self.fs.open(&self.path(newest), OpenMode::Read)?.sync()?;
-                    }
                     self.map_end = newest;
                     self.last_snapshot = newest;
                     return Ok(());

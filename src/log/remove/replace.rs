@@ -160,17 +160,19 @@ impl Remover {
                 self.local.sync_dir()?;
             }
         }
-        self.local.sync_dir()?;
         for segment in new {
+            // A load deletes every segment between the remaining `.swap` files, so these are renamed in order.
+            self.local.sync_dir()?;
             self.rename_log_first(segment, FileState::Live)?;
             segment.rename_to(FileState::Live)?;
             // Closes the file, because errors report the name under which it was opened.
             segment.file().rest();
-            // A load deletes every segment between the remaining `.swap` files, so these are renamed in order.
-            self.local.sync_dir()?;
         }
+        // Other processes read the new segments from now on, even if the sync fails.
+        let synced = self.local.sync_dir();
         let mut writer = self.writer.lock();
         self.published.rewrite_segments(is_old, new);
+        synced?;
         for segment in old {
             let base = segment.base_offset();
             if new.iter().all(|segment| segment.base_offset() != base) {

@@ -318,11 +318,11 @@ impl World {
             if let Ok(Some(position)) = manager.committed_offset(&copy, name) {
                 // A corrected position starts after the records that the source has deleted since this copy.
                 let mut passed = self.consumed[group].clone();
-                passed.extend(
-                    self.logs[log]
-                        .iter()
-                        .flat_map(|source| source.ids_below(source.start)),
-                );
+                passed.extend(self.logs[log].iter().flat_map(|source| {
+                    model
+                        .ids_below(source.start)
+                        .chain(source.ids_below(source.start))
+                }));
                 check_position(&model, group, position.0, &passed)?;
             }
         }

@@ -203,3 +203,18 @@ fn a_restore_of_deleted_segments_lowers_the_log_start_offset() {
         ],
     );
 }
+
+#[test]
+fn the_owner_reads_a_swap_whose_last_sync_has_failed() {
+    check_around(
+        &[],
+        &[
+            Run(Configure(2, "cleanup.policy", "compact,delete")),
+            Run(Configure(2, "internal.segment.bytes", "500")),
+            Run(Append(2, old(3, 4, 40), Replica, false)),
+            Run(Append(2, keyed(5, 4, 40), Builder, true)),
+            Run(Compact(2, true)),
+            At(71, Descriptors(false)),
+        ],
+    );
+}

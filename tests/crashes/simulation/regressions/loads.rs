@@ -120,3 +120,26 @@ fn compaction_leaves_a_log_alone_that_was_deleted_after_its_roll() {
         ],
     );
 }
+
+#[test]
+fn a_snapshot_whose_sync_has_failed_is_not_trusted() {
+    check_around(
+        &[Ticks],
+        &[
+            Run(Append(0, keyed(3, 4, 40), Transaction(1), true)),
+            Run(DeleteRecords(0, 40)),
+            Run(Roll(0)),
+            Run(EndTransaction(0, 1, true)),
+            At(0, IoError),
+            Run(Append(0, keyed(3, 4, 120), Replica, true)),
+            Run(Append(0, keyed(5, 2, 0), Builder, false)),
+            Run(Append(0, keyed(5, 3, 40), Builder, true)),
+            Run(Wait(61_000)),
+            Run(Append(0, keyed(1, 2, 40), Encoded, true)),
+            Run(Tick),
+            Run(Roll(0)),
+            Run(PowerCut(27)),
+            Run(Verify(0)),
+        ],
+    );
+}
