@@ -142,6 +142,7 @@ fn the_libraries_have_their_names_their_symbols_and_nothing_else() {
         "klog_data.hpp",
         "klog_log.hpp",
         "klog_table.hpp",
+        "klog_write.hpp",
     ] {
         assert!(installed.path("include").join(name).exists(), "{name}");
     }
