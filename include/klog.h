@@ -12,8 +12,9 @@
  * to the caller's klog_error, which may be null and is untouched on success. errno is unspecified after a call.
  *
  * Handles. klog_config, klog_manager, klog_log, klog_cursor, klog_view, klog_appender, klog_waiter, klog_cancel, klog_job,
- * klog_events, klog_table and klog_table_cursor are opaque values that can be copied; id 0 is null. Close every handle that you
- * open. Using or closing a closed handle returns KLOG_ERR_STALE_HANDLE. Handles of a closed manager return KLOG_ERR_CLOSED.
+ * klog_events, klog_table, klog_table_cursor and klog_write_batch are opaque values that can be copied; id 0 is null.
+ * Close every handle that you open. Using or closing a closed handle returns KLOG_ERR_STALE_HANDLE. Handles of a closed manager
+ * return KLOG_ERR_CLOSED.
  *
  * Ownership. The library keeps no pointer to the caller's memory after a call, and returns nothing that the caller must
  * free. A cursor's records are valid until the next call on that cursor. A view's bytes are valid until the view is closed,
@@ -964,7 +965,7 @@ inline Struct klog_init() {
 /**
  * Identifies the struct layouts and constants of this header, for klog_abi_check.
  */
-#define KLOG_LAYOUT_HASH 8758219071615171207
+#define KLOG_LAYOUT_HASH 8504262893952658072
 
 /**
  * The result of a call: KLOG_OK or a KLOG_ERR_ constant.
@@ -1593,6 +1594,16 @@ typedef struct {
      */
     uint64_t reserved;
 } klog_packed_item;
+
+/**
+ * Handle of a write batch: the items of an atomic write.
+ */
+typedef struct {
+    /**
+     * Opaque.
+     */
+    uint64_t id;
+} klog_write_batch;
 
 /**
  * Appender options. Every field except struct_size defaults to zero.
@@ -2918,6 +2929,112 @@ klog_status klog_append_many_packed(klog_manager manager,
                                     size_t count,
                                     const klog_append_options *opts,
                                     klog_error *err);
+
+/**
+ * Opens an empty write batch: appends, commits and conditions that klog_write applies together. Each is an item, numbered
+ * from 0 in the order of the calls. A call that fails adds no item.
+ *
+ * Thread class T0 (thread-safe), cost class C1 (no I/O). out is required; err is nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_write_batch_open(klog_manager manager,
+                                  klog_write_batch *out,
+                                  klog_error *err);
+
+/**
+ * Adds an append of records to a log, as one record batch with the topic's compression.type. The records are copied, and
+ * klog_write validates them.
+ *
+ * Thread class T1 (one thread at a time), cost class C1 (no I/O). records is required unless count is 0; err is nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_write_batch_append(klog_write_batch batch,
+                                    klog_log log,
+                                    const klog_record *records,
+                                    size_t count,
+                                    klog_error *err);
+
+/**
+ * Like klog_write_batch_append, but takes a packed buffer.
+ *
+ * Thread class T1 (one thread at a time), cost class C1 (no I/O). packed is required; err is nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_write_batch_append_packed(klog_write_batch batch,
+                                           klog_log log,
+                                           const void *packed,
+                                           size_t len,
+                                           klog_error *err);
+
+/**
+ * Adds a commit of the next offset that a group will read from a log, as klog_group_commit stores it. That log may be in any
+ * directory of the manager. group_len may be KLOG_NTS.
+ *
+ * Thread class T1 (one thread at a time), cost class C1 (no I/O). group is required; err is nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_write_batch_commit_offset(klog_write_batch batch,
+                                           klog_log log,
+                                           const char *group,
+                                           size_t group_len,
+                                           int64_t offset,
+                                           klog_error *err);
+
+/**
+ * Adds the condition that a log ends at offset before the write. Otherwise klog_write returns KLOG_ERR_LOG_END_MISMATCH, with
+ * the log end offset in err->offset.
+ *
+ * Thread class T1 (one thread at a time), cost class C1 (no I/O). err is nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_write_batch_expect_end(klog_write_batch batch,
+                                        klog_log log,
+                                        int64_t offset,
+                                        klog_error *err);
+
+/**
+ * Applies all items of a batch or none, across errors, kills and power loss. They are durable when the call returns, and
+ * concurrent writes share one sync. The batch keeps its items until klog_write_batch_clear.
+ *
+ * The logs of all appends and conditions must be in one log directory, and so must __consumer_offsets if there is a commit;
+ * otherwise the call returns KLOG_ERR_INVALID_ARGUMENT. A write holds at most 64 MiB. failed_item receives the item that
+ * caused a failure, or -1. A failed call stores nothing, except that after KLOG_ERR_KAFKA_STORAGE_ERROR reopening the manager
+ * may complete the whole write.
+ *
+ * Thread class T1 (one thread at a time), cost class C3 (may block on disk I/O). failed_item and err are nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_write(klog_write_batch batch,
+                       int64_t *failed_item,
+                       klog_error *err);
+
+/**
+ * Returns the offsets that the last klog_write has assigned to an item. Returns KLOG_ERR_INVALID_ARGUMENT if that write has
+ * appended nothing for it.
+ *
+ * Thread class T1 (one thread at a time), cost class C1 (no I/O). out is required; err is nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_write_batch_result(klog_write_batch batch,
+                                    size_t item,
+                                    klog_append_result *out,
+                                    klog_error *err);
+
+/**
+ * Removes all items, and keeps the memory for the next ones.
+ *
+ * Thread class T1 (one thread at a time), cost class C1 (no I/O). err is nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_write_batch_clear(klog_write_batch batch,
+                                   klog_error *err);
+
+/**
+ * Closes a write batch. It writes nothing.
+ *
+ * Thread class T0 (thread-safe), cost class C1 (no I/O).
+ */
+klog_status klog_write_batch_close(klog_write_batch batch);
 
 /**
  * Opens an appender, which combines small appends from many threads into larger batches for higher throughput. With

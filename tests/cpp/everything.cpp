@@ -98,6 +98,7 @@ void writes(const std::filesystem::path &dir) {
     klog::Batch records;
     records.add("k", "v");
     klog_record raw{};
+    raw.flags = KLOG_RECORD_HAS_TIMESTAMP;
     raw.timestamp_ms = -7;
     CHECK(!batch.append(other, {&raw, 1}));
     raw.timestamp_ms = base_time;

@@ -141,10 +141,9 @@ impl Generator {
 
     fn feature(&mut self) -> Feature {
         let weight = |feature: &Feature| match feature {
-            Feature::Atomic => 12,
             Feature::Append => 12 + self.features.len(),
             Feature::Transaction | Feature::Cursor | Feature::Follower | Feature::Group => 8,
-            Feature::Table => 12,
+            Feature::Atomic | Feature::Table => 12,
             Feature::Retention | Feature::Compaction | Feature::Tick | Feature::Backup => 5,
             Feature::Truncation | Feature::DeleteRecords | Feature::FullDisk | Feature::Fetch => 4,
             Feature::Move | Feature::Idempotence | Feature::Descriptors => 3,
