@@ -88,10 +88,7 @@ impl Partition {
         if new.truncations != old.truncations || new.start < old.start {
             self.drift = Drift::Replaced;
         } else if new.rewrites != old.rewrites {
-            if self.log.is_followed() {
-                // A refresh replaces segments before it reads the records that superseded theirs.
-                self.log.poll_owner()?;
-            }
+            self.log.complete_refresh()?;
             let rewrites = self.log.published().rewrites();
             let settled = self
                 .open
@@ -363,9 +360,13 @@ impl State {
         settings: &Settings,
         check_cancel: &dyn Fn() -> Result<()>,
     ) -> Result<()> {
-        let open = self.partitions.iter().flat_map(|p| p.open.values());
-        self.open_bytes = open.map(|txn| txn.entries.bytes()).sum();
+        if self.open_bytes > 0 {
+            // Partitions may have dropped their transactions.
+            let open = self.partitions.iter().flat_map(|p| p.open.values());
+            self.open_bytes = open.map(|txn| txn.entries.bytes()).sum();
+        }
         let partition = &self.partitions[at];
+        partition.log.complete_refresh()?;
         partition.check_readable()?;
         let (number, version, end) = (
             partition.number(),

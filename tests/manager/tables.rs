@@ -4,9 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use klog::io::sim::Fault;
 use klog::{
-    AppendOptions, CancelToken, CleanOptions, ErrorKind, Log, Manager, Offset, Pass, ProducerId,
-    ProducerStamp, Roll, Table, TableOptions, TableRecord, TxnMarker,
+    Access, AppendOptions, CancelToken, CleanOptions, ErrorKind, Log, Manager, ManagerOptions,
+    MissingDir, Offset, Pass, ProducerId, ProducerStamp, Roll, SimFs, Table, TableOptions,
+    TableRecord, TxnMarker,
 };
 
 use crate::support::engine::{Home, NOW, Rec, append, builder, fill, log, rec, t0};
@@ -152,6 +154,49 @@ fn an_idle_table_follows_every_removal_in_the_owner_and_in_a_reader() {
         both[0].0[0].get(b"z").unwrap_err().kind(),
         ErrorKind::UnknownTopicOrPartition
     );
+}
+
+#[test]
+fn a_refresh_that_stops_halfway_hides_no_key() {
+    let (home, mut halfway) = (compacted(), 0);
+    for skip in 0..60 {
+        let fs = SimFs::new();
+        let open = |access, missing_dir| {
+            Manager::open(ManagerOptions {
+                fs: Arc::new(fs.clone()),
+                dirs: vec!["/data".into()],
+                access,
+                missing_dir,
+                ..home.options()
+            })
+            .unwrap()
+        };
+        let manager = open(Access::Own, MissingDir::Create);
+        let log = t0(&manager);
+        put(&log, "a=1 b=1");
+        log.roll().unwrap();
+        let reader = open(Access::ReadOnly, MissingDir::Refuse);
+        let followed = reader.log(log.partition()).unwrap();
+        // As after a compaction that has replaced only its first segment so far.
+        manager.erase_key(&log, b"a", Pass::Apply, None).unwrap();
+        put(&log, "a=2");
+        let segments = followed.segments();
+        fs.inject(Fault {
+            kind: None,
+            path_part: "t-0".into(),
+            skip,
+            times: 1,
+            errno: libc::EMFILE,
+            stored_bytes: 0,
+        });
+        let refreshed = reader.refresh_log(&followed);
+        fs.clear_faults();
+        if !Arc::ptr_eq(&segments, &followed.segments()) {
+            halfway += usize::from(refreshed.is_err() && followed.end_offset() < log.end_offset());
+            Tables::of(&followed).hold("a=2 b=1");
+        }
+    }
+    assert!(halfway > 0);
 }
 
 #[test]

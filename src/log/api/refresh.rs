@@ -30,6 +30,15 @@ impl Log {
         Ok(())
     }
 
+    /// Waits for a running refresh, and repeats one that has failed. Halfway through a refresh, a log can have compacted segments
+    /// without the records that superseded theirs.
+    pub(crate) fn complete_refresh(&self) -> Result<()> {
+        match &self.refresher {
+            Some(refresher) if refresher.has_failed() => self.catch_up_with_owner(),
+            _ => Ok(()),
+        }
+    }
+
     /// Whether a read-only manager serves this log.
     pub(crate) fn is_followed(&self) -> bool {
         self.owner_dirs().is_some()

@@ -96,6 +96,8 @@ pub(super) struct Seen {
     /// The file system of the last load.
     overlay: Arc<OverlayFs>,
     is_gone: bool,
+    /// Whether the last refresh has failed.
+    has_failed: bool,
     /// Whether the log was loaded and not refreshed since. It may lack changes made during the load.
     is_new: bool,
     /// Whether the checkpointed log start offset has fallen, which a truncation causes.
@@ -164,6 +166,7 @@ pub(super) fn load(source: Source<'_>) -> Result<(Loaded, Seen)> {
         listing,
         overlay,
         is_gone: false,
+        has_failed: false,
         is_new: true,
         has_start_fallen: false,
         last: loaded.writer.segment().last_batch()?,
@@ -212,6 +215,7 @@ impl Refresher {
         }
         seen.has_start_fallen |= stored.is_some_and(|now| now.log_start < seen.stored.log_start);
         seen.stored = stored.copied().unwrap_or(seen.stored);
+        seen.has_failed = true;
         for attempt in 1..=ATTEMPTS_MAX {
             let step = match self.stat_dir(seen)? {
                 Some(stat) => self.refresh_once(seen, &stat, attempt == 1),
@@ -234,8 +238,15 @@ impl Refresher {
                 Err(e) => return Err(e),
             }
         }
+        seen.has_failed = false;
         // Whatever is still changing is left to the next refresh.
         Ok(Refreshed::UpToDate)
+    }
+
+    /// Waits for a running refresh, and returns whether the last one has failed.
+    pub(super) fn has_failed(&self) -> bool {
+        let _order = Held::enter(Level::Flush);
+        self.seen.lock().has_failed
     }
 
     pub(super) fn mark_properties_changed(&self) {
