@@ -240,6 +240,10 @@ impl LogDir {
     }
 
     pub(super) fn sync(&self) -> Result<()> {
+        // A read-only manager completes an interrupted move only in memory.
+        if self.context.check_owned().is_err() {
+            return Ok(());
+        }
         self.context.fs().sync_dir(&self.path)
     }
 
