@@ -159,6 +159,13 @@ inline Struct klog_init() {
 #define KLOG_OPEN_NO_MMAP 32
 
 /**
+ * klog_manager_open: like KLOG_OPEN_READ_ONLY, but the manager can commit offsets, whether or not the owner is
+ * running. The first klog_cursor_resume or klog_group_commit for a group creates a small file in the partition
+ * directory, and locks it until the manager is closed. It cannot be combined with KLOG_OPEN_READ_ONLY.
+ */
+#define KLOG_OPEN_CONSUMER 64
+
+/**
  * klog_manager_close: write nothing and drop the records queued in appenders, as a crash would; the next open
  * recovers.
  */
@@ -965,7 +972,7 @@ inline Struct klog_init() {
 /**
  * Identifies the struct layouts and constants of this header, for klog_abi_check.
  */
-#define KLOG_LAYOUT_HASH 8504262893952658072
+#define KLOG_LAYOUT_HASH 3914627859466206559
 
 /**
  * The result of a call: KLOG_OK or a KLOG_ERR_ constant.
@@ -3279,7 +3286,8 @@ klog_status klog_cursor_close(klog_cursor cursor);
  * The first commit creates the topic __consumer_offsets, and an occasional one compacts it.
  *
  * Returns KLOG_ERR_OFFSET_OUT_OF_RANGE for an offset that is negative or beyond the log end, and KLOG_ERR_UNSUPPORTED
- * in a directory of a cluster with several brokers.
+ * in a directory of a cluster with several brokers. Returns KLOG_ERR_BUSY if another manager with KLOG_OPEN_CONSUMER
+ * has the group in this log. Such a manager syncs only its commit, not the records.
  *
  * Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). group is required; err is nullable.
  */
@@ -3335,7 +3343,8 @@ klog_status klog_group_list(klog_manager manager,
 /**
  * Like klog_cursor_open, but starts at a group's committed offset. reset is the KLOG_RESET_ constant that applies if
  * the group has none, or retention has deleted it; klog_cursor_skipped then returns how many offsets it has lost.
- * Reading commits nothing: call klog_group_commit.
+ * Reading commits nothing: call klog_group_commit. With KLOG_OPEN_CONSUMER the call refreshes the log and may
+ * block on disk I/O, and returns KLOG_ERR_BUSY if another consumer has the group in this log.
  *
  * Thread class T2 (thread-safe, serialized), cost class C2 (page cache I/O); C3 (may block on disk I/O) for the first
  * call, which replays __consumer_offsets. opts and err are nullable; group and out are required; out is null on

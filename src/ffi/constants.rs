@@ -26,6 +26,10 @@ pub const KLOG_OPEN_READ_ONLY: u32 = 16;
 /// klog_manager_open: never memory-map files; views become copies. Use it on network file systems, or if another
 /// process may truncate the files: accessing a mapping beyond the end of its file raises SIGBUS.
 pub const KLOG_OPEN_NO_MMAP: u32 = 32;
+/// klog_manager_open: like KLOG_OPEN_READ_ONLY, but the manager can commit offsets, whether or not the owner is
+/// running. The first klog_cursor_resume or klog_group_commit for a group creates a small file in the partition
+/// directory, and locks it until the manager is closed. It cannot be combined with KLOG_OPEN_READ_ONLY.
+pub const KLOG_OPEN_CONSUMER: u32 = 64;
 
 /// klog_manager_close: write nothing and drop the records queued in appenders, as a crash would; the next open
 /// recovers.

@@ -24,7 +24,8 @@ use crate::types::Offset;
 /// The first commit creates the topic __consumer_offsets, and an occasional one compacts it.
 ///
 /// Returns KLOG_ERR_OFFSET_OUT_OF_RANGE for an offset that is negative or beyond the log end, and KLOG_ERR_UNSUPPORTED
-/// in a directory of a cluster with several brokers.
+/// in a directory of a cluster with several brokers. Returns KLOG_ERR_BUSY if another manager with KLOG_OPEN_CONSUMER
+/// has the group in this log. Such a manager syncs only its commit, not the records.
 ///
 /// Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). group is required; err is nullable.
 #[unsafe(no_mangle)]
@@ -129,7 +130,8 @@ pub extern "C" fn klog_group_list(
 
 /// Like klog_cursor_open, but starts at a group's committed offset. reset is the KLOG_RESET_ constant that applies if
 /// the group has none, or retention has deleted it; klog_cursor_skipped then returns how many offsets it has lost.
-/// Reading commits nothing: call klog_group_commit.
+/// Reading commits nothing: call klog_group_commit. With KLOG_OPEN_CONSUMER the call refreshes the log and may
+/// block on disk I/O, and returns KLOG_ERR_BUSY if another consumer has the group in this log.
 ///
 /// Thread class T2 (thread-safe, serialized), cost class C2 (page cache I/O); C3 (may block on disk I/O) for the first
 /// call, which replays __consumer_offsets. opts and err are nullable; group and out are required; out is null on

@@ -64,7 +64,8 @@ fn open(options: &klog_manager_options) -> Result<OpenManager> {
         | KLOG_OPEN_CREATE_DIRS
         | KLOG_OPEN_HW_FROM_CHECKPOINT
         | KLOG_OPEN_READ_ONLY
-        | KLOG_OPEN_NO_MMAP;
+        | KLOG_OPEN_NO_MMAP
+        | KLOG_OPEN_CONSUMER;
     check_flags(options.flags, known, "opts.flags")?;
     check_reserved(&options.reserved, "opts")?;
     let mut dirs = Vec::new();
@@ -84,7 +85,17 @@ fn open(options: &klog_manager_options) -> Result<OpenManager> {
             "no log directory was given: neither opts.dirs nor log.dirs of the config",
         ));
     }
-    let is_read_only = options.flags & KLOG_OPEN_READ_ONLY != 0;
+    let access = options.flags & (KLOG_OPEN_READ_ONLY | KLOG_OPEN_CONSUMER);
+    let open = match access {
+        0 | KLOG_OPEN_READ_ONLY => Manager::open,
+        KLOG_OPEN_CONSUMER => Manager::open_consumer,
+        _ => {
+            return Err(Error::invalid_argument(
+                "a manager cannot be both read-only, which writes nothing, and a consumer, which commits; choose one",
+            ));
+        }
+    };
+    let is_read_only = access != 0;
     let manual = options.flags & KLOG_OPEN_MANUAL_CLOCK != 0;
     let clock = manual.then(|| Arc::new(ManualClock::new(TimestampMs(options.now_ms))));
     let opening = Opening::begin();
@@ -96,7 +107,7 @@ fn open(options: &klog_manager_options) -> Result<OpenManager> {
     if options.flags & KLOG_OPEN_NO_MMAP != 0 {
         defaults.fs = Arc::new(UnmappedFs::new(defaults.fs));
     }
-    let manager = Manager::open(ManagerOptions {
+    let manager = open(ManagerOptions {
         progress: Some(opening.progress()),
         missing_dir: if options.flags & KLOG_OPEN_CREATE_DIRS == 0 {
             MissingDir::Refuse

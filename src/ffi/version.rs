@@ -9,7 +9,7 @@ use super::types::{klog_error, klog_status};
 use crate::error::{Error, ErrorKind};
 
 /// Identifies the struct layouts and constants of this header, for klog_abi_check.
-pub const KLOG_LAYOUT_HASH: u64 = 8_504_262_893_952_658_072;
+pub const KLOG_LAYOUT_HASH: u64 = 3_914_627_859_466_206_559;
 
 /// The layout hash of every released header of this ABI. The C interface gate checks that the current header only adds to
 /// them.

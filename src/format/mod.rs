@@ -19,6 +19,7 @@ pub mod control;
 pub mod crc;
 pub mod decoder;
 pub mod epoch_checkpoint;
+pub(crate) mod group_file;
 pub(crate) mod incomplete;
 pub(crate) mod journal;
 pub mod legacy;

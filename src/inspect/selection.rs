@@ -95,6 +95,16 @@ impl Selection {
         })
     }
 
+    /// As [`Self::open`], for a manager that commits: see [`Manager::open_consumer`]. It also loads the offsets logs.
+    pub fn open_consumer(&self, base: &Arc<dyn FileSystem>, config: &Resolved) -> Result<Manager> {
+        let manager = if self.only.is_empty() {
+            self.open(base, config)?
+        } else {
+            self.with_offsets(&**base)?.open(base, config)?
+        };
+        Ok(manager.into_consumer(Arc::clone(base)))
+    }
+
     /// Runs `work` on a manager whose changes stay in memory, with the clock at `now`. Returns its result and the load
     /// report.
     pub fn preview<T>(

@@ -67,7 +67,7 @@ pub use real::RealFs;
 #[cfg(any(test, feature = "sim"))]
 pub use sim::SimFs;
 pub use space::Volume;
-pub(crate) use space::{RESERVE_FILE, Space, SpaceFs, Spaces, is_essential};
+pub(crate) use space::{RESERVE_FILE, Space, SpaceFs, Spaces, borrowing_reserve, is_essential};
 pub use stream::read_stream;
 pub use unmapped::UnmappedFs;
 pub use wait_fd::WaitFd;
@@ -206,7 +206,7 @@ pub trait File: Send + Sync + Debug {
     fn raw_fd(&self) -> Option<std::os::fd::RawFd>;
 }
 
-/// An exclusive lock on a file, held until this is dropped. Dropping removes the file, then unlocks.
+/// An exclusive lock on a file, held until this is dropped. That of [`FileSystem::lock`] removes the file first.
 pub trait FileLock: Send + Sync + Debug {}
 
 /// A file system. All calls may run at the same time from any thread.
@@ -238,6 +238,14 @@ pub trait FileSystem: Send + Sync + Debug {
     fn set_modified(&self, path: &Path, time: TimestampMs) -> Result<()>;
     /// Creates `path` if need be and takes an exclusive lock on it without waiting; `None` if another owner has it.
     fn lock(&self, path: &Path) -> Result<Option<Box<dyn FileLock>>>;
+    /// As [`Self::lock`], but the file must exist, and stays when the lock is dropped. A consumer's file system needs this.
+    fn lock_existing(&self, path: &Path) -> Result<Option<Box<dyn FileLock>>> {
+        let text = format!(
+            "cannot lock {}: the file system does not implement lock_existing",
+            path.display()
+        );
+        Err(Error::new(ErrorKind::Unsupported, text).in_file(path))
+    }
     /// Whether somebody holds the lock on `path`. Takes no lock and creates no file.
     fn is_locked(&self, _path: &Path) -> Result<bool> {
         Ok(false)

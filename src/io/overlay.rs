@@ -320,6 +320,10 @@ impl FileSystem for OverlayFs {
         Ok(())
     }
 
+    fn lock_existing(&self, path: &Path) -> Result<Option<Box<dyn FileLock>>> {
+        self.lock(path)
+    }
+
     fn lock(&self, _path: &Path) -> Result<Option<Box<dyn FileLock>>> {
         // Whoever only looks takes no lock.
         Ok(Some(Box::new(NoLock)))

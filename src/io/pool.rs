@@ -640,6 +640,10 @@ impl FileSystem for PooledFs {
         self.inner.lock(path)
     }
 
+    fn lock_existing(&self, path: &Path) -> Result<Option<Box<dyn FileLock>>> {
+        self.inner.lock_existing(path)
+    }
+
     fn is_locked(&self, path: &Path) -> Result<bool> {
         self.inner.is_locked(path)
     }

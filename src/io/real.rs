@@ -367,6 +367,13 @@ impl FileSystem for RealFs {
         file.set_modified(time).map_err(fail)
     }
 
+    fn lock_existing(&self, path: &Path) -> Result<Option<Box<dyn FileLock>>> {
+        let fail = |e| Error::from_io("lock", path, &e);
+        let file = ParentOnlyFile::open(|| owner::open_writable(path, 0)).map_err(fail)?;
+        let is_taken = try_lock_whole_file(&file).map_err(fail)?;
+        Ok(is_taken.then(|| Box::new(file) as _))
+    }
+
     fn is_locked(&self, path: &Path) -> Result<bool> {
         match test_lock(path) {
             Err(e) if e.kind() == std::io::ErrorKind::NotFound => Ok(false),
@@ -435,6 +442,8 @@ struct OfdLock {
 }
 
 impl FileLock for OfdLock {}
+
+impl FileLock for ParentOnlyFile {}
 
 impl Drop for OfdLock {
     fn drop(&mut self) {

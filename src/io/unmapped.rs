@@ -146,6 +146,10 @@ impl FileSystem for UnmappedFs {
         self.0.lock(path)
     }
 
+    fn lock_existing(&self, path: &Path) -> Result<Option<Box<dyn FileLock>>> {
+        self.0.lock_existing(path)
+    }
+
     fn is_locked(&self, path: &Path) -> Result<bool> {
         self.0.is_locked(path)
     }

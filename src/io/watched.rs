@@ -274,6 +274,11 @@ impl FileSystem for WatchedFs {
         self.base.lock(path)
     }
 
+    fn lock_existing(&self, path: &Path) -> Result<Option<Box<dyn FileLock>>> {
+        self.watch.before(FileOperation::Lock, path)?;
+        self.base.lock_existing(path)
+    }
+
     fn is_locked(&self, path: &Path) -> Result<bool> {
         self.base.is_locked(path)
     }

@@ -15,6 +15,7 @@ mod cursor;
 mod dir;
 mod epoch_file;
 mod flush;
+pub(crate) mod group_files;
 mod identity;
 mod load;
 mod local;
@@ -52,6 +53,7 @@ pub use append_options::{
 };
 pub(crate) use corruption_rules::Custody;
 pub use counters::LogCounts;
+pub(crate) use cursor::SharedTruncations;
 pub use cursor::{ControlRecords, Cursor, CursorOptions, RecordSlice};
 pub(crate) use dir::spill::has_spilled;
 pub use dir::{DirHealth, Event, EventKind, FlushStats, NewName};

@@ -210,11 +210,14 @@ impl Manager {
         outcomes.fold(Ok(()), Result::and)
     }
 
-    /// Writes the checkpoints of every directory now. Returns the first failure after trying all directories.
+    /// Writes the checkpoints of every directory now, and copies the offsets of consumers in other processes into
+    /// `__consumer_offsets`. Returns the first failure of a checkpoint after trying all directories.
     pub fn checkpoint(&self) -> Result<()> {
         self.context.check_writable()?;
         self.sweep().after(());
-        self.dirs.checkpoint_all(Urgency::Now)
+        let written = self.dirs.checkpoint_all(Urgency::Now);
+        self.fold_group_files();
+        written
     }
 
     /// Closes every log, writes checkpoints and markers, and unlocks the directories. Returns the first failure after closing
@@ -227,6 +230,10 @@ impl Manager {
             if logs.iter().any(|log| log.counts().bytes_in > 0) {
                 self.dirs.deletions().remove_inherited(&self.context);
             }
+        }
+        // A command may have opened only some of the log directories, and must not create a second offsets log.
+        if self.groups.has_offsets_log() {
+            self.fold_group_files();
         }
         for offsets in self.groups.take_due_at_close() {
             self.context
@@ -485,7 +492,8 @@ impl Manager {
     /// the offset and then the commit. An occasional commit also compacts the offsets log.
     ///
     /// Fails with OFFSET_OUT_OF_RANGE for an offset that is negative or beyond the log end, and with UNSUPPORTED in a
-    /// directory of a cluster with several brokers.
+    /// directory of a cluster with several brokers. Fails with BUSY if another [consumer](Self::open_consumer) has the group in
+    /// this log. Such a consumer syncs only its commit, not the records.
     pub fn commit_offset(
         &self,
         log: &Log,
@@ -521,6 +529,9 @@ impl Manager {
         reset: OffsetReset,
         options: CursorOptions,
     ) -> Result<Cursor> {
+        if self.groups.lacks_offsets_log() {
+            self.refresh()?;
+        }
         self.groups.resume(log, group, reset, options)
     }
 

@@ -220,6 +220,20 @@ impl Manager {
         Self::open_with(options, Custody::Quarantine)
     }
 
+    /// Opens directories that another process may own, as with [`Access::ReadOnly`] whatever `options.access` is, but can commit
+    /// offsets. It writes one small file in the partition directory for each group that it resumes or commits, and locks that
+    /// until the close. Any other consumer of that group and partition gets BUSY.
+    pub fn open_consumer(options: ManagerOptions) -> Result<Self> {
+        let (fs, access) = (Arc::clone(&options.fs), Access::ReadOnly);
+        Ok(Self::open(ManagerOptions { access, ..options })?.into_consumer(fs))
+    }
+
+    /// Lets a read-only manager commit, through `fs`.
+    pub(crate) fn into_consumer(self, fs: Arc<dyn FileSystem>) -> Self {
+        self.groups.enable_consumer(fs);
+        self
+    }
+
     /// As [`Self::open`], with another destination for the bytes that recovery removes.
     pub(crate) fn open_with(mut options: ManagerOptions, custody: Custody) -> Result<Self> {
         let mut report = Report::default();

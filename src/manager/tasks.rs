@@ -8,7 +8,7 @@ use std::sync::Arc;
 use super::registry::for_each;
 use super::schedule::later;
 use super::sweep::Sweep;
-use super::{Access, Manager, Pass, Task};
+use super::{Access, CreateOptions, Manager, Pass, Task};
 use crate::error::Result;
 use crate::io::{Bell, wall_time};
 use crate::log::Urgency;
@@ -92,6 +92,27 @@ impl Manager {
         })
     }
 
+    /// Copies the offsets of consumers in other processes into `__consumer_offsets`. They count without that, so a failure is only
+    /// an event.
+    pub(super) fn fold_group_files(&self) {
+        let create = |partition: &_, overrides: &_| {
+            self.get_or_create_with(partition, &CreateOptions::default(), Some(overrides))
+        };
+        let folded = self.context.check_writable().and_then(|()| {
+            for_each(self.logs(), |log| {
+                for offsets in self.groups.fold(log, &create)? {
+                    self.context
+                        .essential(|| self.compaction.compact_now(&offsets));
+                }
+                Ok(())
+            })
+        });
+        if let (Err(e), Ok(())) = (folded, self.context.check_writable()) {
+            let error = e.context("cannot copy the offsets of consumers in other processes");
+            self.context.emit_task_failed(Task::Checkpoint, &error);
+        }
+    }
+
     /// Milliseconds until the next task is due.
     pub(crate) fn next_task_in_ms(&self) -> Option<i64> {
         let due = self.next_due()?;
@@ -118,7 +139,11 @@ impl Manager {
             Task::Checkpoint | Task::HighWatermarks => {
                 let written = for_each(self.logs(), |log| log.try_write_spilled());
                 let open = self.context.check_open();
-                written.and(open.and_then(|()| self.dirs.checkpoint_all(Urgency::IfChanged)))
+                let stored = open.and_then(|()| self.dirs.checkpoint_all(Urgency::IfChanged));
+                if task == Task::Checkpoint {
+                    self.fold_group_files();
+                }
+                written.and(stored)
             }
             Task::DeleteLogs => {
                 self.context.check_open()?;

@@ -8,6 +8,7 @@ use std::time::SystemTime;
 use klog::ffi::append::*;
 use klog::ffi::constants::*;
 use klog::ffi::cursor::*;
+use klog::ffi::groups::*;
 use klog::ffi::log::*;
 use klog::ffi::maintain::*;
 use klog::ffi::manager::*;
@@ -325,4 +326,40 @@ fn nothing_is_made_for_who_only_reads() {
     std::fs::create_dir(&empty).unwrap();
     close(follow(&empty));
     assert_eq!(snapshot(root.path()), []);
+}
+
+#[test]
+fn only_a_consumer_commits_beside_the_owner() {
+    let root = tempfile::tempdir().unwrap();
+    let owner = manager(root.path());
+    append(log(owner, "t"), 3);
+    let [reader, first, second] = [
+        KLOG_OPEN_READ_ONLY,
+        KLOG_OPEN_CONSUMER,
+        KLOG_OPEN_CONSUMER | KLOG_OPEN_NO_MMAP,
+    ]
+    .map(|flags| open_with(root.path(), flags, 1));
+    let commit = |m, offset, e| {
+        klog_group_commit(
+            existing(m, "t"),
+            c"g".as_ptr(),
+            NTS,
+            offset,
+            KLOG_DURABILITY_FSYNC,
+            e,
+        )
+    };
+    refused(KLOG_ERR_READ_ONLY, "reading only", |e| commit(reader, 1, e));
+    ok(|e| commit(first, 1, e));
+    refused(KLOG_ERR_BUSY, "already has a consumer", |e| {
+        commit(owner, 2, e)
+    });
+    close(first);
+    ok(|e| commit(second, 2, e));
+    for m in [reader, second, owner] {
+        let mut offset = 0;
+        ok(|e| klog_group_fetch(existing(m, "t"), c"g".as_ptr(), NTS, &raw mut offset, e));
+        assert_eq!(offset, 2);
+        close(m);
+    }
 }

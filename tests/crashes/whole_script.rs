@@ -564,8 +564,8 @@ fn every_operation_of_the_script_fails_once() {
             }
             // The lock itself ends with its owner; the directory of a note goes with the next opening.
             let name = op.path.file_name().unwrap_or_default().to_string_lossy();
-            let is_minor =
-                op.kind == OpKind::Remove && (name == ".lock" || name.ends_with("-delete"));
+            let is_minor = op.kind == OpKind::Remove
+                && (name == ".lock" || name == "klog.moving" || name.ends_with("-delete"));
             let works_when_full = errno == libc::ENOSPC
                 && !matches!(op.kind, OpKind::Sync | OpKind::SyncDir)
                 && matches!(

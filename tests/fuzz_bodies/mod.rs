@@ -20,6 +20,7 @@ mod control;
 mod directory;
 mod disk;
 mod foreign;
+mod group_file;
 mod indexes;
 mod internal_topics;
 mod journal;
@@ -209,6 +210,12 @@ pub(crate) const TARGETS: &[Target] = &[
         name: "move_note",
         body: own_files::move_note,
         seeds: own_files::note_seeds,
+        mutations: 300,
+    },
+    Target {
+        name: "group_file",
+        body: group_file::body,
+        seeds: group_file::seeds,
         mutations: 300,
     },
     Target {

@@ -1,6 +1,6 @@
 //! Stock clients agree with klog on committed offsets and on the partition of a key.
 
-use klog::{Offset, WriteDurability, partition_for_key};
+use klog::{Manager, Offset, WriteDurability, partition_for_key};
 
 use crate::broker::{home_at, place};
 use crate::support::broker::Broker;
@@ -59,9 +59,17 @@ fn stock_clients_resume_at_klogs_commits_and_partition_keys_alike() {
         offsets.iter().map(|row| row.offset.0).collect::<Vec<_>>(),
         [1, 50, 1]
     );
-    for (offset, (group, _)) in (20..).zip(GROUPS) {
-        manager
-            .commit_offset(&orders, group, Offset(offset), WriteDurability::PageCache)
+    // Two groups commit to group files, which the broker's later commits must override.
+    let consumer = Manager::open_consumer(home.options()).unwrap();
+    let committers = [&manager, &consumer, &consumer, &manager];
+    for ((offset, (group, _)), committer) in (20..).zip(GROUPS).zip(committers) {
+        committer
+            .commit_offset(
+                &log(committer, "orders-0"),
+                group,
+                Offset(offset),
+                WriteDurability::PageCache,
+            )
             .unwrap();
     }
     manager.delete_offset(&orders, "deleted").unwrap();

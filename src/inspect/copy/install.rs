@@ -20,7 +20,9 @@ use crate::io::{
     EntryKind, FileSystem, OpenMode, append_range, has_same_bytes, read_parsed,
     remove_file_if_exists, replace_file,
 };
-use crate::log::{DirHealth, Log, LogInfo, PropertiesFile, Shutdown, settle_swaps, start_marker};
+use crate::log::{
+    DirHealth, Log, LogInfo, PropertiesFile, Shutdown, group_files, settle_swaps, start_marker,
+};
 use crate::segment::{path_of, remove_files};
 use crate::types::Offset;
 
@@ -142,12 +144,12 @@ impl Target {
         if let Some(extras) = &staged.kraft {
             extras.install(fs, dir)?;
         }
-        for entry in fs
-            .list(dir)?
-            .iter()
-            .filter(|entry| entry.kind == EntryKind::File)
-        {
+        let entries = fs.list(dir)?;
+        for entry in entries.iter().filter(|entry| entry.kind == EntryKind::File) {
             staged.audience.restrict(fs, &dir.join(&entry.name))?;
+        }
+        for path in group_files::store_all(fs, dir, &entries, &staged.commits)? {
+            staged.audience.restrict(fs, &path)?;
         }
         fs.sync_dir(dir)?;
         Ok(info)

@@ -9,6 +9,7 @@ use super::target::{STAGED, TAIL, Target};
 use super::{Copied, OVERWRITE, Run, kraft};
 use crate::config::{LogConfig, OnCorruption, Resolved};
 use crate::error::{Error, Result};
+use crate::format::commit_identity::CommitIdentity;
 use crate::format::epoch_checkpoint::EpochEntry;
 use crate::format::names::{CLUSTER_METADATA_TOPIC, SegmentFileKind};
 use crate::format::uuid::Uuid;
@@ -21,7 +22,8 @@ use crate::io::{
 };
 use crate::log::{
     Custody, DirHealth, Finding, HighWatermark, LoadNotes, LoadOptions, Log, LogPlace,
-    PropertiesFile, Shared, Shutdown, check_link, open_all, read_writer_history, settle_swaps,
+    PropertiesFile, Shared, Shutdown, check_link, group_files, open_all, read_writer_history,
+    settle_swaps,
 };
 use crate::manager::{StoredTopics, check_topic_case, stored_log_id};
 use crate::segment::{Consumer, Scanned, Segment, path_of};
@@ -49,6 +51,7 @@ pub(super) struct Staged {
     pub(super) topic_id: Option<Uuid>,
     pub(super) properties: Option<PropertiesFile>,
     pub(super) writers: WriterHistory,
+    pub(super) commits: group_files::Commits,
     pub(super) epochs: Vec<u8>,
     /// The producer snapshots for the last segment and the log end offset. Replaying the copy would forget the producers
     /// whose batches were deleted.
@@ -239,6 +242,7 @@ impl<'a> Stager<'a> {
 
     fn attempt(&mut self, view: &View<'_>, log: &Log) -> Result<Staged> {
         let (fs, source) = (&*self.target.fs, &*view.files);
+        let commits = commits(view, log)?;
         let prefix = Prefix::of(log, &self.held, &mut self.verified)?;
         let overwrites = self.approve(view, log, &prefix)?;
         let layout = prefix.layout(&self.held, overwrites);
@@ -294,6 +298,7 @@ impl<'a> Stager<'a> {
             topic_id: log.topic_id(),
             properties: PropertiesFile::read(source, &view.dir)?,
             writers: read_writer_history(source, &view.dir)?,
+            commits,
             epochs: epoch_checkpoint::write(&epochs(view, log, &prefix)?),
             snapshots: match prefix.corruption {
                 None => self.write_snapshots(view, log, audience)?,
@@ -408,6 +413,26 @@ impl<'a> Stager<'a> {
                 .then(|| "it shares neither an id nor a batch with the source".to_owned()),
         })
     }
+}
+
+/// The commits in the group files. A consumer may already have passed the end of the view.
+fn commits(view: &View<'_>, log: &Log) -> Result<group_files::Commits> {
+    let (mut commits, end) = (
+        group_files::read_all(&*view.files, &view.dir)?,
+        log.end_offset(),
+    );
+    for slot in commits
+        .values_mut()
+        .flatten()
+        .filter(|slot| slot.offset > end)
+    {
+        if let Some(now) = log.identity()?
+            && slot.identity.valid_below(&now, slot.offset) >= Some(end)
+        {
+            (slot.offset, slot.identity) = (end, CommitIdentity::new(&now, end));
+        }
+    }
+    Ok(commits)
 }
 
 /// The leader epochs from the start of the copy on. An owner that deletes records may already have trimmed its own further.

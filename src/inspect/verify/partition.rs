@@ -12,7 +12,7 @@ use super::{Known, Report, small_files};
 use crate::error::Result;
 use crate::format::epoch_checkpoint;
 use crate::format::names::{FileState, QUARANTINE_DIR, SegmentFile, SegmentFileKind};
-use crate::format::partition_metadata;
+use crate::format::{group_file, partition_metadata};
 use crate::inspect::view::Facts;
 use crate::io::{DirEntry, EntryKind, FileSystem};
 use crate::log::read_writer_history;
@@ -44,6 +44,7 @@ pub(super) fn check(
     entries.retain(|entry| !small_files::is_dangling(fs, dir, entry, report));
     small_files::properties(fs, dir, report)?;
     small_files::writers(fs, dir, report)?;
+    small_files::groups(fs, dir, &entries, report)?;
     let Facts {
         is_live, is_clean, ..
     } = known.facts;
@@ -276,7 +277,7 @@ fn sort(
                 let is_known = entry
                     .name
                     .to_str()
-                    .is_some_and(|name| NAMES.contains(&name));
+                    .is_some_and(|name| NAMES.contains(&name) || group_file::is_own(&entry.name));
                 if entry.name == QUARANTINE_DIR {
                     report.note(
                         &path,

@@ -4,7 +4,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::Report;
-use super::words::{EPOCHS, IGNORED, PROPERTIES, SMALL, STARTUP, STATE, UNREADABLE, WRITERS};
+use super::words::{
+    EPOCHS, GROUP, IGNORED, PROPERTIES, SMALL, STARTUP, STATE, UNREADABLE, WRITERS,
+};
 use crate::error::{ErrorKind, Result};
 use crate::format::checkpoint::{
     self, CLEANER_FILE, HIGH_WATERMARK_FILE, LOG_START_FILE, Offsets, RECOVERY_POINT_FILE,
@@ -14,7 +16,7 @@ use crate::format::journal;
 use crate::format::writer_history::{self, WriterHistory};
 use crate::format::{log_properties, marker, meta_properties, partition_metadata, snapshot};
 use crate::io::{DirEntry, File, FileSystem, OpenMode, SMALL_FILE_BYTES_MAX};
-use crate::log::check_link;
+use crate::log::{check_link, group_files};
 use crate::types::to_usize;
 
 /// Names of a log directory that are Kafka's, or any system's.
@@ -146,6 +148,36 @@ pub(super) fn writers(fs: &dyn FileSystem, dir: &Path, report: &mut Report) -> R
     let path = dir.join(writer_history::FILE);
     if let Some(Err(e)) = read_small(fs, &path, report)?.map(|bytes| WriterHistory::parse(&bytes)) {
         report.note(&path, None, e.to_string(), WRITERS);
+    }
+    Ok(())
+}
+
+/// Checks the group files of a partition.
+pub(super) fn groups(
+    fs: &dyn FileSystem,
+    dir: &Path,
+    entries: &[DirEntry],
+    report: &mut Report,
+) -> Result<()> {
+    let groups = group_files::groups(entries);
+    for path in groups
+        .iter()
+        .filter_map(|group| group_files::path(dir, group))
+    {
+        match group_files::read(fs, &path) {
+            Ok(Some(content)) if content.has_corruption => {
+                report.note(&path, None, "a commit is torn or corrupt", GROUP);
+            }
+            Err(e) if e.kind() == ErrorKind::Unsupported => {
+                report.note(
+                    &path,
+                    None,
+                    "a later release of klog wrote the file",
+                    IGNORED,
+                );
+            }
+            other => _ = other?,
+        }
     }
     Ok(())
 }

@@ -78,6 +78,10 @@ pub(super) const WRITERS: Words = Words {
     cost: "no record is lost, but `klog push` cannot prove that it pushed the same records before",
     mend: "nothing to do: the next writer replaces the file",
 };
+pub(super) const GROUP: Words = Words {
+    cost: "no record is lost, but the group may resume at an earlier commit",
+    mend: "nothing to do: the group's next commit repairs the file",
+};
 pub(super) const UNREADABLE: Words = Words {
     cost: "the data could not be checked, and the partition may not load",
     mend: "restoring the target of the link, the permissions or the disk",

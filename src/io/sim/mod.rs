@@ -12,6 +12,7 @@
 //! and a removed file occupies its space until it is closed.
 
 mod disk;
+mod lock;
 mod power;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -555,33 +556,15 @@ impl FileSystem for SimFs {
     }
 
     fn lock(&self, path: &Path) -> Result<Option<Box<dyn FileLock>>> {
-        drop(self.open(path, OpenMode::Create)?);
-        let taken = self.shared.lock().disk.take_lock(path);
-        Ok(taken.then(|| {
-            Box::new(SimLock {
-                fs: self.clone(),
-                path: path.to_path_buf(),
-            }) as Box<dyn FileLock>
-        }))
+        lock::by_name(self, path)
+    }
+
+    fn lock_existing(&self, path: &Path) -> Result<Option<Box<dyn FileLock>>> {
+        lock::by_inode(self, path)
     }
 
     fn is_locked(&self, path: &Path) -> Result<bool> {
         Ok(self.shared.lock().disk.is_locked(path))
-    }
-}
-
-#[derive(Debug)]
-struct SimLock {
-    fs: SimFs,
-    path: PathBuf,
-}
-
-impl FileLock for SimLock {}
-
-impl Drop for SimLock {
-    fn drop(&mut self) {
-        let _ = self.fs.remove_file(&self.path);
-        self.fs.shared.lock().disk.release_lock(&self.path);
     }
 }
 

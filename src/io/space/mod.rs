@@ -22,8 +22,8 @@ use crate::error::{Error, ErrorKind, Result};
 
 pub(crate) use fs::SpaceFs;
 use ledger::Ledger;
-pub(crate) use reserve::FILE as RESERVE_FILE;
 use reserve::Reserve;
+pub(crate) use reserve::{FILE as RESERVE_FILE, borrowing_reserve};
 
 /// The block size of a file system that does not report one.
 const BLOCK_BYTES: u64 = 4096;
@@ -247,6 +247,20 @@ impl Space {
         let short = self.reserve.get().filter(|reserve| reserve.is_short());
         let on_disk = short.map_or(u64::MAX, |reserve| reserve.bytes() / 8);
         on_disk.min(self.limit().map_or(u64::MAX, |limit| limit / 128))
+    }
+
+    /// Counts a file that another process has created, possibly with space from the reserve.
+    pub(crate) fn count_foreign(&self, path: &Path, len: u64) {
+        if let Some(ledger) = self
+            .ledger
+            .get()
+            .filter(|ledger| ledger.find(path).is_none())
+        {
+            ledger.add_found(path, len);
+        }
+        if let Some(reserve) = self.reserve.get() {
+            reserve.check_again();
+        }
     }
 
     /// How many files were removed so far.

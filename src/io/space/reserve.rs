@@ -39,6 +39,28 @@ pub(super) fn is_disk_full(error: &Error) -> bool {
     error.is_no_space() && matches!(error.os_errno(), Some(libc::ENOSPC | libc::EDQUOT))
 }
 
+/// Runs a write of `bytes` in a log directory that another process may own. On a full disk it shrinks the reserve until the write
+/// fits, but leaves the owner half of the smallest reserve.
+pub(crate) fn borrowing_reserve(
+    fs: &Arc<dyn FileSystem>,
+    dir: &Path,
+    bytes: u64,
+    write: impl Fn() -> Result<()>,
+) -> Result<()> {
+    let draw = |volume: Volume| {
+        let reserve = Reserve::new(fs, dir, volume, Some(0));
+        reserve.len() >= reserve.bytes / 2 + bytes && reserve.draw(bytes)
+    };
+    // The owner may take the freed space back first.
+    for _ in 0..BLOCKS_MIN {
+        match write() {
+            Err(e) if is_disk_full(&e) && fs.volume(dir).is_some_and(draw) => {}
+            outcome => return outcome,
+        }
+    }
+    write()
+}
+
 impl Reserve {
     pub(super) fn new(
         fs: &Arc<dyn FileSystem>,
@@ -71,6 +93,11 @@ impl Reserve {
 
     pub(super) fn is_short(&self) -> bool {
         self.state.load(SeqCst) == SHORT
+    }
+
+    /// Makes the next append check its length.
+    pub(super) fn check_again(&self) {
+        let _ = self.state.compare_exchange(WHOLE, UNKNOWN, SeqCst, SeqCst);
     }
 
     fn len(&self) -> u64 {

@@ -3,6 +3,7 @@
 mod append;
 mod atomic;
 mod catch_up;
+mod consumed;
 mod copy;
 mod flush;
 mod freeze;

@@ -6,6 +6,8 @@
 mod fast;
 mod truncation;
 
+pub(crate) use truncation::SharedTruncations;
+
 use std::sync::Arc;
 
 use super::Log;
@@ -85,6 +87,8 @@ pub struct Cursor {
     has_reported_end: bool,
     /// The truncation counter of the log for which the position and the read-ahead are valid.
     truncations: u64,
+    /// Its copy for the commits of a consumer that does not own the log.
+    shared_truncations: Option<SharedTruncations>,
     skipped: u64,
 }
 
@@ -222,6 +226,7 @@ impl Log {
             origin: (Offset::NONE, 0),
             has_reported_end: false,
             truncations: self.published.truncations(),
+            shared_truncations: None,
             skipped: 0,
         }
     }
@@ -285,7 +290,7 @@ impl Cursor {
 
     /// Moves to `offset`, which the next call checks. Earlier truncations are no longer reported.
     pub fn seek(&mut self, offset: Offset) {
-        self.truncations = self.log.published.truncations();
+        self.set_truncations(self.log.published.truncations());
         self.wanted_from = offset;
         self.next = offset;
         self.filled = 0;

@@ -1,10 +1,27 @@
 //! How a cursor reacts to a truncation of its log.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
 use super::Cursor;
 use crate::error::{ErrorKind, Result};
 
 /// How often one call reads a read-only log that is loaded again during each failed read.
 const FAILED_READS_MAX: usize = 3;
+
+/// The truncation counter of a cursor, for another thread.
+#[derive(Clone, Debug)]
+pub(crate) struct SharedTruncations(Arc<AtomicU64>);
+
+impl SharedTruncations {
+    pub(crate) fn get(&self) -> u64 {
+        self.0.load(Ordering::SeqCst)
+    }
+
+    pub(crate) fn is_cursor_closed(&self) -> bool {
+        Arc::strong_count(&self.0) == 1
+    }
+}
 
 impl Cursor {
     /// Drops the read-ahead after the truncation counter has changed. If the cursor had passed removed records, moves it to
@@ -28,11 +45,12 @@ impl Cursor {
         };
         let Some((removed, resume)) = removed.zip(resume) else {
             self.seek(position);
-            (self.truncations, self.has_reported_end) = (truncations, has_reported_end);
+            self.set_truncations(truncations);
+            self.has_reported_end = has_reported_end;
             return Ok(());
         };
         self.seek(resume);
-        self.truncations = truncations;
+        self.set_truncations(truncations);
         let text = format!(
             "the log {} was truncated: records from offset {removed} on were removed, and the cursor was at offset \
              {position}; the next read resumes at offset {resume}",
@@ -70,6 +88,20 @@ impl Cursor {
                 return filled;
             }
         }
+    }
+
+    #[inline]
+    pub(super) fn set_truncations(&mut self, truncations: u64) {
+        self.truncations = truncations;
+        if let Some(shared) = &self.shared_truncations {
+            shared.0.store(truncations, Ordering::SeqCst);
+        }
+    }
+
+    /// Returns a counter that follows [`Self::truncations`].
+    pub(crate) fn share_truncations(&mut self) -> SharedTruncations {
+        let shared = SharedTruncations(Arc::new(self.truncations.into()));
+        self.shared_truncations.insert(shared).clone()
     }
 
     /// The truncation counter for which the position is valid.

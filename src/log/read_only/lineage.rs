@@ -9,6 +9,7 @@ use std::sync::Arc;
 use super::{Refresher, Seen};
 use crate::error::Result;
 use crate::format::batch::BatchHeader;
+use crate::format::commit_identity::LogIdentity;
 use crate::format::uuid::Uuid;
 use crate::format::writer_history::{self, WriterHistory};
 use crate::format::{epoch_checkpoint, log_properties, partition_metadata};
@@ -106,6 +107,17 @@ impl Writers {
 }
 
 impl Refresher {
+    /// What identifies the records that the last refresh saw.
+    pub(crate) fn identity(&self) -> LogIdentity {
+        let _order = Held::enter(Level::Flush);
+        let seen = self.seen.lock();
+        LogIdentity {
+            log_id: seen.log_id,
+            topic_id: self.local.topic_id(),
+            history: seen.writers.history.clone(),
+        }
+    }
+
     /// Updates the writer history. Returns false, without a change, if known offsets were reused.
     pub(super) fn refresh_writers(&self, seen: &mut Seen) -> Result<bool> {
         let (fs, dir) = (self.local.fs(), self.local.dir());

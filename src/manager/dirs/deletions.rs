@@ -10,7 +10,7 @@ use crate::error::Result;
 use crate::format::names::marked_dir_name;
 use crate::format::uuid::Uuid;
 use crate::io::FileSystem;
-use crate::log::{Deleted, DirHealth, Log};
+use crate::log::{Deleted, DirHealth, Log, group_files};
 use crate::manager::context::Context;
 use crate::types::{Offset, TimestampMs, TopicPartition};
 
@@ -132,6 +132,13 @@ pub(crate) fn remove_tree(fs: &dyn FileSystem, path: &Path) -> Result<()> {
         remove_tree(fs, &path.join(&entry.name))?;
     }
     match fs.remove_dir(path) {
+        // A consumer in another process has created its file meanwhile.
+        Err(e)
+            if e.os_errno() == Some(libc::ENOTEMPTY)
+                && !group_files::groups(&fs.list(path)?).is_empty() =>
+        {
+            remove_tree(fs, path)
+        }
         Err(e) if e.is_not_found() => Ok(()),
         other => other,
     }

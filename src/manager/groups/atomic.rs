@@ -6,9 +6,9 @@ use super::position::Consumed;
 use super::shard::LOCAL;
 use super::{Groups, OBSOLETE_BYTES_MAX, out_of_range};
 use crate::config::TopicOverrides;
-use crate::error::{Error, ErrorKind, Result};
+use crate::error::Result;
 use crate::format::builder::BatchBuilder;
-use crate::format::offset_commit::{self, Commit, Metadata, OFFSETS_TOPIC};
+use crate::format::offset_commit::{self, Commit, Metadata};
 use crate::log::{Log, Outcome, Refusal};
 use crate::manager::write_batch::Position;
 use crate::manager::write_queue::Queued;
@@ -23,15 +23,11 @@ impl Groups {
     ) -> Result<Arc<Log>> {
         self.check_consumer(&commit.log, &commit.group)?;
         check_range(commit)?;
-        if self.store.lock().is_empty() {
-            let overrides = self.offsets_overrides(&commit.log)?;
-            create(&TopicPartition::new(OFFSETS_TOPIC, 0), &overrides)?.flush()?;
-        }
+        self.context
+            .essential(|| self.take_over(&commit.log, &commit.group, &create))?;
+        self.ensure_offsets_log(&commit.log, &create)?;
         let mut state = self.store.lock();
-        if state.is_shared() {
-            let text = format!("cannot change {OFFSETS_TOPIC} in one broker of several");
-            return Err(Error::new(ErrorKind::Unsupported, text));
-        }
+        state.check_not_shared()?;
         Ok(state.home(&commit.group)?.0)
     }
 

@@ -6,27 +6,35 @@
 //!
 //! A restore, a forced copy or a lost commit bypasses that order. So each commit also names its records, and every use of
 //! a position checks them against the log (`position`).
+//!
+//! A consumer in another process commits to a *group file* in the partition directory instead (`consumer`). Every manager reads
+//! these files (`files`), and the owner copies them into `__consumer_offsets` (`fold`).
 
 mod atomic;
+mod consumer;
+mod files;
+mod fold;
+mod locked;
 mod position;
 mod shard;
 mod store;
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use super::context::Context;
 use super::dirs::Dirs;
 use super::registry::Registry;
 use super::topics::{Topics, stored_log_id};
-use super::{LowerParts, Role};
+use super::{LowerParts, Role, Task};
 use crate::config::TopicOverrides;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::offset_commit::{OFFSETS_TOPIC, check_group};
 use crate::log::{Cursor, CursorOptions, Log, WriteDurability};
 use crate::types::{Offset, TimestampMs, TopicPartition};
 
+use consumer::Consumer;
 use position::Consumed;
-use store::Store;
+use store::{State, Store};
 
 /// A commit compacts its offsets log once this many bytes, and a third of the log, are obsolete.
 const OBSOLETE_BYTES_MAX: u64 = 8 << 20;
@@ -76,9 +84,19 @@ fn is_offsets(partition: &TopicPartition) -> bool {
     &*partition.topic == OFFSETS_TOPIC
 }
 
+/// Creates the offsets log.
+pub(super) trait CreateOffsets:
+    Fn(&TopicPartition, &TopicOverrides) -> Result<Arc<Log>>
+{
+}
+
+impl<F: Fn(&TopicPartition, &TopicOverrides) -> Result<Arc<Log>>> CreateOffsets for F {}
+
 pub(super) struct Groups {
     /// Shared with the logs, so it must not keep them alive.
     store: Arc<Store>,
+    /// Present if the manager is read-only but may commit.
+    consumer: OnceLock<Consumer>,
     context: Arc<Context>,
     registry: Arc<Registry>,
     dirs: Arc<Dirs>,
@@ -88,7 +106,8 @@ pub(super) struct Groups {
 impl Groups {
     pub(super) fn new(lower: &LowerParts, topics: &Arc<Topics>) -> Self {
         Self {
-            store: Arc::default(),
+            store: Arc::new(Store::new(lower.context.disk())),
+            consumer: OnceLock::new(),
             context: Arc::clone(&lower.context),
             registry: Arc::clone(&lower.registry),
             dirs: Arc::clone(&lower.dirs),
@@ -105,11 +124,33 @@ impl Groups {
     pub(super) fn list(&self, group: Option<&str>) -> Result<Vec<GroupOffset>> {
         self.check_offsets_online()?;
         let logs = self.registry.logs();
-        let found = self.store.lock().list(group, &logs);
+        let mut files = Vec::new();
+        for log in &logs {
+            let groups = match group {
+                Some(group) => vec![group.to_owned()],
+                None => files::groups_of(&**self.context.disk(), log)?,
+            };
+            files.extend(groups.into_iter().map(|group| (&**log, group)));
+        }
+        let found = self.store.lock().list(group, &logs, &files);
         self.context.check_open().and(found)
     }
 
     pub(super) fn resume(
+        &self,
+        log: &Arc<Log>,
+        group: &str,
+        reset: OffsetReset,
+        options: CursorOptions,
+    ) -> Result<Cursor> {
+        let open = || self.open_cursor(log, group, reset, options);
+        match self.consumer.get() {
+            Some(consumer) => self.resume_as_consumer(consumer, log, group, open),
+            None => open(),
+        }
+    }
+
+    fn open_cursor(
         &self,
         log: &Arc<Log>,
         group: &str,
@@ -178,9 +219,14 @@ impl Groups {
         group: &str,
         offset: Option<Offset>,
         durability: WriteDurability,
-        create: impl FnOnce(&TopicPartition, &TopicOverrides) -> Result<Arc<Log>>,
+        create: impl CreateOffsets,
     ) -> Result<Option<Arc<Log>>> {
         self.check_consumer(log, group)?;
+        if let Some(consumer) = self.consumer.get() {
+            return self
+                .commit_as_consumer(consumer, log, group, offset, durability)
+                .map(|()| None);
+        }
         self.context.check_owned()?;
         let check_range = || match offset {
             Some(offset) if offset < Offset::ZERO || offset > log.end_offset() => {
@@ -192,27 +238,40 @@ impl Groups {
         if let (Some(offset), WriteDurability::Synced) = (offset, durability) {
             log.flush_appended(offset)?;
         }
+        self.take_over(log, group, &create)?;
+        if offset.is_none() && !self.has_offsets_log() {
+            return self.check_offsets_online().map(|()| None);
+        }
+        self.ensure_offsets_log(log, &create)?;
         let mut state = self.store.lock();
-        if state.is_empty() {
-            drop(state);
-            if offset.is_none() {
-                return self.check_offsets_online().map(|()| None);
-            }
-            let overrides = self.offsets_overrides(log)?;
-            // The flush makes the overrides durable.
-            create(&TopicPartition::new(OFFSETS_TOPIC, 0), &overrides)?.flush()?;
-            state = self.store.lock();
-        }
-        if state.is_shared() {
-            return Err(Error::new(
-                ErrorKind::Unsupported,
-                format!(
-                    "cannot change {OFFSETS_TOPIC} in one broker of several; use kafka-consumer-groups"
-                ),
-            ));
-        }
+        state.check_not_shared()?;
         // Again, now that the lock excludes truncation.
         check_range()?;
+        let (offsets, due) = self.write(&mut state, log, group, offset)?;
+        drop(state);
+        if durability == WriteDurability::Synced {
+            offsets.flush_appended(offsets.end_offset())?;
+        }
+        Ok(due)
+    }
+
+    fn ensure_offsets_log(&self, consumed: &Log, create: &impl CreateOffsets) -> Result<()> {
+        if self.has_offsets_log() {
+            return Ok(());
+        }
+        let overrides = self.offsets_overrides(consumed)?;
+        // The flush makes the overrides durable.
+        create(&TopicPartition::new(OFFSETS_TOPIC, 0), &overrides)?.flush()
+    }
+
+    /// Appends a commit without syncing it. Returns its offsets log, and that again if the caller should compact it.
+    fn write(
+        &self,
+        state: &mut State,
+        log: &Log,
+        group: &str,
+        offset: Option<Offset>,
+    ) -> Result<(Arc<Log>, Option<Arc<Log>>)> {
         let (offsets, shard) = state.home(group)?;
         if let Some(offset) = offset
             && self.dirs.all().len() > 1
@@ -228,11 +287,7 @@ impl Groups {
             OBSOLETE_BYTES_MAX.min(offsets.obsolete_bytes_max()),
             &offsets,
         );
-        drop(state);
-        if durability == WriteDurability::Synced {
-            offsets.flush_appended(offsets.end_offset())?;
-        }
-        Ok(due)
+        Ok((offsets, due))
     }
 
     /// The overrides to create the offsets topic with. Fails if a broker owns the `consumed` log.
@@ -287,6 +342,7 @@ impl Groups {
             state.prune();
             return Ok(());
         }
+        state.files().forget(partition);
         state.rewind(partition, None)
     }
 
@@ -302,7 +358,16 @@ impl Groups {
         }
         let mut state = self.store.lock();
         state.rewind(log.partition(), Some((log, target.min(log.end_offset()))))?;
-        truncate()
+        let truncated = truncate()?;
+        // After a failure the writer history still lowers these positions, and the next checkpoint stores them.
+        if let Err(e) = self.rewind_files(&mut state, log, target) {
+            let error = e.context(format_args!(
+                "cannot store the truncation of {} in its group files yet",
+                log.partition()
+            ));
+            self.context.emit_task_failed(Task::Checkpoint, &error);
+        }
+        Ok(truncated)
     }
 }
 

@@ -38,7 +38,7 @@ pub(super) struct Entry {
 }
 
 impl Entry {
-    fn new(commit: Commit, at: Offset) -> Self {
+    pub(super) fn new(commit: Commit, at: Offset) -> Self {
         Self {
             commit,
             at,

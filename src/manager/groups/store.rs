@@ -2,7 +2,7 @@
 //!
 //! The store is locked after the manager's locks and before those of a log.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::ops::DerefMut;
 use std::sync::{Arc, Weak};
@@ -10,23 +10,24 @@ use std::sync::{Arc, Weak};
 use parking_lot::Mutex;
 
 use super::GroupOffset;
+use super::files::Files;
 use super::position::Consumed;
 use super::shard::Shard;
 use crate::error::{Error, ErrorKind, Result};
-use crate::format::offset_commit::OFFSETS_TOPIC;
+use crate::format::group_file::Slot;
+use crate::format::offset_commit::{Metadata, OFFSETS_TOPIC};
 use crate::format::partitioner::partition_for_group;
+use crate::io::FileSystem;
 use crate::log::{Consumers, Log};
 use crate::manager::topics::BrokerOffsets;
-use crate::types::{Offset, TopicPartition};
+use crate::types::{Offset, TimestampMs, TopicPartition};
 
-#[derive(Default)]
 pub(super) struct Store {
     state: Mutex<State>,
     /// Offsets logs that were loaded or created since the state was last locked.
     arrived: Mutex<BTreeMap<i32, Weak<Log>>>,
 }
 
-#[derive(Default)]
 pub(super) struct State {
     broker: Option<BrokerOffsets>,
     /// The offsets partitions that failed to load, and whether klog created them.
@@ -34,6 +35,7 @@ pub(super) struct State {
     shards: BTreeMap<i32, (Weak<Log>, Shard)>,
     /// The partition count that was inferred without metadata.
     inferred: Option<i32>,
+    files: Files,
 }
 
 impl fmt::Debug for Store {
@@ -43,6 +45,20 @@ impl fmt::Debug for Store {
 }
 
 impl Store {
+    pub(super) fn new(fs: &Arc<dyn FileSystem>) -> Self {
+        let state = State {
+            broker: None,
+            failed: BTreeMap::new(),
+            shards: BTreeMap::new(),
+            inferred: None,
+            files: Files::new(fs),
+        };
+        Self {
+            state: Mutex::new(state),
+            arrived: Mutex::default(),
+        }
+    }
+
     /// Adds a partition of the offsets topic. Never waits for a commit.
     pub(super) fn add(&self, log: &Arc<Log>) {
         self.arrived
@@ -73,7 +89,13 @@ impl Consumers for Store {
 
     fn durable_position(&self, log: &Log, group: &str) -> Result<Option<Offset>> {
         let mut state = self.lock();
-        let position = state.position(log, group)?;
+        if let Some((position, _)) = state.file_position(log, group)? {
+            if !log.is_followed() {
+                state.files.sync(log, group)?;
+            }
+            return Ok(position);
+        }
+        let position = state.logged_position(log, group)?;
         if position.is_some() && !log.is_followed() {
             let (offsets, _) = state.home(group)?;
             drop(state);
@@ -95,6 +117,20 @@ impl State {
     /// Whether other brokers may hold replicas of the offsets topic.
     pub(super) fn is_shared(&self) -> bool {
         self.broker.is_some_and(|broker| broker.is_shared)
+    }
+
+    pub(super) fn check_not_shared(&self) -> Result<()> {
+        if !self.is_shared() {
+            return Ok(());
+        }
+        let text = format!(
+            "cannot change {OFFSETS_TOPIC} in one broker of several; use kafka-consumer-groups"
+        );
+        Err(Error::new(ErrorKind::Unsupported, text))
+    }
+
+    pub(super) fn files(&mut self) -> &mut Files {
+        &mut self.files
     }
 
     /// Whether no partition of the offsets topic is known.
@@ -163,6 +199,55 @@ impl State {
     }
 
     pub(super) fn position(&mut self, log: &Log, group: &str) -> Result<Option<Offset>> {
+        match self.file_position(log, group)? {
+            Some((position, _)) => Ok(position),
+            None => self.logged_position(log, group),
+        }
+    }
+
+    /// The position in a group's file and its commit, or `None` if `__consumer_offsets` decides.
+    pub(super) fn file_position(
+        &mut self,
+        log: &Log,
+        group: &str,
+    ) -> Result<Option<(Option<Offset>, Slot)>> {
+        match self.files.read(log, group)? {
+            Some(slot) if self.foreign_commit_time(log, group) <= Some(slot.time) => {
+                Ok(Some((self.files.position(log, group, &slot)?, slot)))
+            }
+            _ => Ok(None),
+        }
+    }
+
+    /// The time of a group's entry, if its writer knows nothing of group files. An unreadable offsets log has no entry.
+    pub(super) fn foreign_commit_time(&mut self, log: &Log, group: &str) -> Option<TimestampMs> {
+        if self.is_empty() {
+            return None;
+        }
+        let commit = &self.home(group).ok()?.1.get(log.partition(), group)?.commit;
+        matches!(commit.metadata, Metadata::Text(_)).then_some(commit.time)
+    }
+
+    /// Whether `__consumer_offsets` has what a commit of `position` would write.
+    pub(super) fn has_logged(
+        &mut self,
+        log: &Log,
+        group: &str,
+        position: Option<Offset>,
+    ) -> Result<bool> {
+        let (_, shard) = self.home(group)?;
+        let entry = shard.get(log.partition(), group);
+        Ok(match (entry.map(|entry| &entry.commit), position) {
+            (Some(commit), Some(offset)) if commit.offset == offset => {
+                let now = Consumed::new(log).identify(offset)?;
+                shard.check_intact(entry).is_ok()
+                    && matches!(&commit.metadata, Metadata::Identity(then) if Some(&**then) == now.as_ref())
+            }
+            (commit, position) => commit.is_none() && position.is_none(),
+        })
+    }
+
+    fn logged_position(&mut self, log: &Log, group: &str) -> Result<Option<Offset>> {
         if self.is_empty() {
             return Ok(None);
         }
@@ -175,11 +260,12 @@ impl State {
         })
     }
 
-    /// All positions, or those of one group. `logs` is sorted by partition.
+    /// All positions, or those of one group. `logs` is sorted by partition, and `files` names their group files.
     pub(super) fn list(
         &mut self,
         only: Option<&str>,
         logs: &[Arc<Log>],
+        files: &[(&Log, String)],
     ) -> Result<Vec<GroupOffset>> {
         let broker = self.broker;
         // A broker ignores the records of a group in any other partition.
@@ -195,7 +281,20 @@ impl State {
         {
             return Err(error.clone());
         }
-        let mut found = Vec::new();
+        let (mut found, mut in_files) = (Vec::new(), BTreeSet::new());
+        for (log, group) in files {
+            if let Some((position, slot)) = self.file_position(log, group)? {
+                in_files.insert((log.partition(), group));
+                found.extend(position.map(|offset| GroupOffset {
+                    group: group.clone(),
+                    partition: log.partition().clone(),
+                    offset,
+                    log_end: Some(log.end_offset()),
+                    commit_time: slot.time,
+                    metadata: String::new(),
+                }));
+            }
+        }
         for (offsets, shard) in self.shards() {
             let number = offsets.partition().partition;
             if !may_store(number, only) {
@@ -208,7 +307,10 @@ impl State {
                 let log = index.ok().map(|index| &*logs[index]);
                 let mut consumed = log.map(Consumed::new);
                 for (group, entry) in groups {
-                    if only.is_some_and(|only| only != group) || !may_store(number, Some(group)) {
+                    if only.is_some_and(|only| only != group)
+                        || !may_store(number, Some(group))
+                        || in_files.contains(&(partition, group))
+                    {
                         continue;
                     }
                     let position = match &mut consumed {

@@ -7,6 +7,7 @@ use super::Lifecycle;
 use super::placement::{Candidate, by_preference};
 use crate::config::TopicOverrides;
 use crate::error::{Error, ErrorKind, Result};
+use crate::format::group_file;
 use crate::format::names::{CLUSTER_METADATA_TOPIC, check_partition, check_topic};
 use crate::format::partition_metadata;
 use crate::format::uuid::Uuid;
@@ -192,7 +193,11 @@ impl Lifecycle {
             dir.health().write_postponed(fs)?;
             fs.create_dir(path)?;
             // Nothing is known about the files in a directory that appeared after startup, so they are recovered (manager.md 3.4).
-            if fs.list(path)?.is_empty() {
+            if fs
+                .list(path)?
+                .iter()
+                .all(|entry| group_file::is_own(&entry.name))
+            {
                 load.new_name = Some(dir.health().name_made());
                 load.shutdown = Shutdown::Clean;
             } else {

@@ -154,6 +154,7 @@ impl Lifecycle {
         let deleted = self.dirs.deletions().held_logs();
         self.context.release_files(logs.iter().chain(&deleted));
         self.dirs.all().iter().for_each(LogDir::unlock);
+        self.groups.release_claims();
     }
 
     fn close_logs<'a>(&self, logs: &'a [Arc<Log>]) -> Vec<(&'a Arc<Log>, Result<()>)> {

@@ -11,11 +11,12 @@ use std::sync::{Arc, Weak};
 use super::Lifecycle;
 use super::catch_up::Move;
 use crate::error::{Error, ErrorKind, Result};
+use crate::format::group_file::MOVE_LOCK;
 use crate::format::names::{MAX_NAME_BYTES, QUARANTINE_DIR, marked_dir_name};
 use crate::format::uuid::Uuid;
 use crate::log::{
     EventKind, LoadOptions, Log, LogPlace, PropertiesFile, Shutdown, Stored, Urgency,
-    copy_quarantine, copy_writer_history,
+    copy_quarantine, copy_writer_history, group_files,
 };
 use crate::manager::dirs::{LogDir, MoveIntent, load_options};
 use crate::manager::{HighWatermarks, Role};
@@ -155,6 +156,7 @@ impl Lifecycle {
         self.dirs.checkpoint(to, Urgency::Now)?;
         // The first dirty offset of an older log of this name must not apply to the copy.
         self.dirs.take_cleaner_offset(to, partition)?;
+        let no_commits = self.copy_group_files(log, future, from, to)?;
         let intent = MoveIntent::new(partition, &log.dir(), &to.partition_path(partition))?;
         let failed = |e| from.record_error(e);
         let noted = self.context.essential(|| intent.write(fs));
@@ -188,11 +190,30 @@ impl Lifecycle {
         self.registry.remove_future(partition);
         // Before the next append, which a reader in another process would miss while the old directory has its name.
         let removed = self.context.essential(|| intent.put_away(fs, partition));
-        drop(frozen);
+        drop((no_commits, frozen));
         to.emit(EventKind::Moved, partition);
         let removed = removed.map_err(failed)?;
         self.context
             .essential(|| self.leave(from, log, &intent, &removed))
+    }
+
+    /// Copies the offsets of consumers in other processes. Until the result is dropped, their commits wait to see where the log is.
+    fn copy_group_files(
+        &self,
+        log: &Log,
+        future: &Log,
+        from: &LogDir,
+        to: &LogDir,
+    ) -> Result<impl Sized> {
+        let (fs, old, new) = (self.context.fs(), log.dir(), future.dir());
+        let lock = fs
+            .lock(&old.join(MOVE_LOCK))
+            .map_err(|e| from.record_error(e))?;
+        let commits = group_files::read_all(fs, &old)?;
+        fs.list(&new)
+            .and_then(|entries| group_files::store_all(fs, &new, &entries, &commits))
+            .map_err(|e| to.record_error(e))?;
+        Ok(lock)
     }
 
     /// Removes a log from the directory that it has moved out of, where it was renamed to `removed`.

@@ -233,6 +233,7 @@ impl Lifecycle {
             if contains(update.logs(), log) {
                 update.remove(log);
                 self.topics.forget_partition(log.partition());
+                self.groups.forget_followed(log.partition());
             }
         }
         Ok(())

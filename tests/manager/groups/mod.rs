@@ -1,5 +1,6 @@
 //! The committed offsets of consumer groups.
 
+mod consumers;
 mod model;
 mod replaced;
 mod retention;

@@ -1,0 +1,267 @@
+//! The commits of a manager that does not own its directories.
+//!
+//! Its first resume or commit *claims* a group in a partition: it locks the group's file until the manager closes. The owner may
+//! truncate, move or delete the log at any time. So a commit names the records that this process has seen, and is repeated in
+//! the new directory if a move may have missed it.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+
+use super::locked::{LockedFile, in_use};
+use super::{Groups, is_offsets, out_of_range};
+use crate::error::{Error, ErrorKind, Result};
+use crate::format::group_file::{FILE_BYTES, MOVE_LOCK, NAME_BYTES_MAX};
+use crate::format::offset_commit::OFFSETS_TOPIC;
+use crate::io::{FileSystem, OpenMode, borrowing_reserve, exists};
+use crate::log::{Cursor, Log, SharedTruncations, WriteDurability, group_files};
+use crate::manager::dirs::has_moved;
+use crate::types::{Offset, TopicPartition};
+
+/// How long a claim waits for the lock. The owner holds it while it corrects the offset, and a killed consumer until it has exited.
+const LOCK_WAIT_MS: i64 = 500;
+/// How long a commit waits for the last step of a move.
+const MOVE_WAIT_MS: i64 = 10_000;
+const POLL: Duration = Duration::from_millis(5);
+/// How often a call starts again because the owner has moved or truncated the log meanwhile.
+const ATTEMPTS_MAX: usize = 20;
+
+type Claims = BTreeMap<(TopicPartition, String), Arc<Mutex<Claim>>>;
+
+pub(super) struct Consumer {
+    /// Unlike the manager's file system, this one can write.
+    fs: Arc<dyn FileSystem>,
+    claims: Mutex<Claims>,
+}
+
+/// Locked before the store.
+#[derive(Default)]
+struct Claim {
+    file: Option<LockedFile>,
+    /// The truncation counter of the cursor that was resumed last. Its position does not reflect later truncations.
+    cursor: Option<SharedTruncations>,
+}
+
+impl Consumer {
+    fn claim(&self, log: &Log, group: &str) -> Arc<Mutex<Claim>> {
+        let key = (log.partition().clone(), group.to_owned());
+        Arc::clone(self.claims.lock().entry(key).or_default())
+    }
+}
+
+impl Groups {
+    /// Lets a read-only manager commit, through `fs`.
+    pub(crate) fn enable_consumer(&self, fs: Arc<dyn FileSystem>) {
+        self.consumer.get_or_init(|| Consumer {
+            fs,
+            claims: Mutex::default(),
+        });
+    }
+
+    pub(crate) fn release_claims(&self) {
+        if let Some(consumer) = self.consumer.get() {
+            consumer.claims.lock().clear();
+        }
+    }
+
+    /// Forgets a read-only log that its owner has deleted.
+    pub(crate) fn forget_followed(&self, deleted: &TopicPartition) {
+        if let Some(consumer) = self.consumer.get() {
+            consumer
+                .claims
+                .lock()
+                .retain(|(partition, _), _| partition != deleted);
+        }
+        let mut state = self.store.lock();
+        state.files().forget(deleted);
+        if is_offsets(deleted) {
+            state.prune();
+        }
+    }
+
+    /// Whether this is a consumer that must be refreshed to find the offsets log, which the owner has created meanwhile.
+    pub(crate) fn lacks_offsets_log(&self) -> bool {
+        let first = || TopicPartition::new(OFFSETS_TOPIC, 0);
+        self.consumer.get().is_some()
+            && !self
+                .registry
+                .log(&first())
+                .is_ok_and(|log| !log.is_deleted())
+            && (self.dirs.online())
+                .any(|dir| exists(self.context.fs(), &dir.partition_path(&first())).unwrap_or(true))
+    }
+
+    /// Claims the group, and calls `open` with the log and the committed offsets up to date.
+    pub(super) fn resume_as_consumer(
+        &self,
+        consumer: &Consumer,
+        log: &Log,
+        group: &str,
+        open: impl Fn() -> Result<Cursor>,
+    ) -> Result<Cursor> {
+        self.check_consumer(log, group)?;
+        let claim = consumer.claim(log, group);
+        let claim = &mut *claim.lock();
+        for _ in 0..ATTEMPTS_MAX {
+            log.catch_up_with_owner()?;
+            let opened = self.with_file(consumer, claim, log, group, |file| {
+                let (truncations, cursor) = (log.cut_count(), open());
+                // The position is valid only if its directory was there, and no other thread has refreshed a truncation since.
+                file.check_named()?;
+                Ok(Some(cursor?).filter(|cursor| cursor.truncations() == truncations))
+            })?;
+            if let Some(mut cursor) = opened {
+                claim.cursor = Some(cursor.share_truncations());
+                return Ok(cursor);
+            }
+        }
+        Err(keeps_changing(log))
+    }
+
+    /// Commits a position, or deletes it for `None`.
+    pub(super) fn commit_as_consumer(
+        &self,
+        consumer: &Consumer,
+        log: &Log,
+        group: &str,
+        offset: Option<Offset>,
+        durability: WriteDurability,
+    ) -> Result<()> {
+        let claim = consumer.claim(log, group);
+        let claim = &mut *claim.lock();
+        let (now, end) = (log.cut_count(), log.end_offset());
+        let truncations = claim.cursor.as_ref().map_or(now, SharedTruncations::get);
+        let Some((stored, identity)) =
+            log.identify_seen(offset.unwrap_or(Offset::NONE), truncations)
+        else {
+            return self.context.check_owned();
+        };
+        if let Some(offset) = offset.filter(|_| stored < Offset::ZERO || stored > end) {
+            return Err(out_of_range(log, group, offset));
+        }
+        self.with_file(consumer, claim, log, group, |file| {
+            // This commit must precede a Kafka client's, even if the broker's clock was ahead.
+            let earliest = self.store.lock().foreign_commit_time(log, group);
+            let time = earliest.map_or(log.now(), |earliest| earliest.max(log.now()));
+            file.commit(stored, identity.clone(), time, durability)?;
+            self.await_move(consumer, log, file)?;
+            file.check_named()
+        })?;
+        // Later offsets cannot come from a cursor that is closed.
+        claim.cursor.take_if(|cursor| cursor.is_cursor_closed());
+        Ok(())
+    }
+
+    /// Runs `work` on the group's locked file, and again wherever the log is if the file has lost its name.
+    fn with_file<T>(
+        &self,
+        consumer: &Consumer,
+        claim: &mut Claim,
+        log: &Log,
+        group: &str,
+        work: impl Fn(&LockedFile) -> Result<T>,
+    ) -> Result<T> {
+        for _ in 0..ATTEMPTS_MAX {
+            self.check_consumer(log, group)?;
+            let done = match &mut claim.file {
+                Some(file) => work(file),
+                none => self
+                    .lock_file(consumer, log, group)
+                    .and_then(|file| work(none.insert(file))),
+            };
+            match done {
+                Err(e) if e.is_not_found() => claim.file = None,
+                done => return done,
+            }
+            log.catch_up_with_owner()?;
+        }
+        Err(keeps_changing(log))
+    }
+
+    fn lock_file(&self, consumer: &Consumer, log: &Log, group: &str) -> Result<LockedFile> {
+        self.store.lock().check_not_shared()?;
+        let (fs, dir) = (&consumer.fs, log.dir());
+        let path = group_files::path(&dir, group).ok_or_else(|| {
+            Error::invalid_argument(format!(
+                "the group name of {} bytes is too long for a consumer that does not own the directory: use at most \
+                 {NAME_BYTES_MAX}, where each byte other than a-z, 0-9, '.', '_' and '-' counts as 3",
+                group.len()
+            ))
+        })?;
+        let with_space = |write: &dyn Fn() -> Result<()>| {
+            let root = dir.parent().unwrap_or(&dir);
+            borrowing_reserve(fs, root, FILE_BYTES as u64, write).map_err(|e| match e.os_errno() {
+                Some(libc::EACCES | libc::EPERM | libc::EROFS) => {
+                    e.context("a consumer needs write access to the partition directory and to its group file")
+                }
+                _ => e,
+            })
+        };
+        with_space(&|| fs.open(&path, OpenMode::Create).map(drop))?;
+        let file = self.poll(LOCK_WAIT_MS, || LockedFile::lock(fs, &path))?;
+        let file = file.ok_or_else(|| in_use(log, group, &path))?;
+        with_space(&|| file.allocate())?;
+        // Until now, others could commit for the group. The directory may also hold another log of this name by now.
+        let offsets: Vec<_> = self.store.lock().shards().map(|(log, _)| log).collect();
+        for offsets in offsets {
+            offsets.catch_up_with_owner()?;
+            if offsets.is_deleted() {
+                self.store.lock().prune();
+            }
+        }
+        log.catch_up_with_owner()?;
+        log.check_open().map(|()| file)
+    }
+
+    /// Waits while a move has copied the group files, but the old directory still has its name.
+    fn await_move(&self, consumer: &Consumer, log: &Log, file: &LockedFile) -> Result<()> {
+        let (fs, dir) = (&*consumer.fs, file.dir());
+        let is_moving = || {
+            if fs.is_locked(&dir.join(MOVE_LOCK))? {
+                return Ok(true);
+            }
+            // The owner may have stopped between its two renames.
+            for other in self.dirs.online().filter(|other| !other.is_parent_of(dir)) {
+                if exists(fs, &other.partition_path(log.partition()))? {
+                    return has_moved(fs, dir);
+                }
+            }
+            Ok(false)
+        };
+        let waited = self.poll(MOVE_WAIT_MS, || Ok((!is_moving()?).then_some(())))?;
+        waited.ok_or_else(|| {
+            let text = format!(
+                "{} is being moved to another log directory; commit again when its owner has finished or restarted",
+                log.partition()
+            );
+            Error::new(ErrorKind::Busy, text).in_file(dir)
+        })
+    }
+
+    /// Repeats `attempt` until it returns a value, for at most `wait_ms`. A manual clock does not wait.
+    fn poll<T>(&self, wait_ms: i64, attempt: impl Fn() -> Result<Option<T>>) -> Result<Option<T>> {
+        let now = || self.context.clock().monotonic().0;
+        let deadline = now().saturating_add(wait_ms);
+        loop {
+            let (found, before) = (attempt()?, now());
+            if found.is_some() || before >= deadline {
+                return Ok(found);
+            }
+            crate::io::thread::sleep(POLL);
+            if now() == before {
+                return Ok(None);
+            }
+            self.context.check_open()?;
+        }
+    }
+}
+
+fn keeps_changing(log: &Log) -> Error {
+    let text = format!(
+        "the owner keeps moving or truncating {}; try again",
+        log.partition()
+    );
+    Error::new(ErrorKind::Busy, text)
+}

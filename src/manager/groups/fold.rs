@@ -1,0 +1,113 @@
+//! What the owner does with group files: it copies their positions into `__consumer_offsets`, stores corrections in them, and
+//! removes a file before it commits for that group itself.
+//!
+//! No position depends on the first two, because every use reads the file and checks it against the log.
+
+use std::sync::Arc;
+
+use super::files::groups_of;
+use super::locked::{LockedFile, in_use};
+use super::position::Consumed;
+use super::store::State;
+use super::{CreateOffsets, Groups};
+use crate::error::Result;
+use crate::io::{exists, remove_file_if_exists};
+use crate::log::{Log, WriteDurability, group_files};
+use crate::types::Offset;
+
+impl Groups {
+    pub(crate) fn has_offsets_log(&self) -> bool {
+        !self.store.lock().is_empty()
+    }
+
+    /// Copies the positions in a log's group files. Returns the offsets logs that the caller should compact.
+    pub(crate) fn fold(&self, log: &Log, create: &impl CreateOffsets) -> Result<Vec<Arc<Log>>> {
+        let groups = groups_of(&**self.context.disk(), log)?;
+        // A broker would discard an offsets log that klog has created.
+        if groups.is_empty()
+            || self.store.lock().is_shared()
+            || !self.has_offsets_log() && self.topics.is_brokers(log.partition())
+        {
+            return Ok(Vec::new());
+        }
+        self.context.essential(|| {
+            self.ensure_offsets_log(log, create)?;
+            let _no_move = self.registry.block_swaps();
+            let (mut state, mut due) = (self.store.lock(), Vec::new());
+            for group in &groups {
+                self.check_consumer(log, group)?;
+                due.extend(self.copy_position(&mut state, log, group)?);
+                self.store_correction(&mut state, log, group)?;
+            }
+            Ok(due)
+        })
+    }
+
+    fn copy_position(&self, state: &mut State, log: &Log, group: &str) -> Result<Option<Arc<Log>>> {
+        match state.file_position(log, group)? {
+            Some((position, _)) if !state.has_logged(log, group, position)? => {
+                Ok(self.write(state, log, group, position)?.1)
+            }
+            _ => Ok(None),
+        }
+    }
+
+    /// Stores a lowered position in its file, unless the consumer is running. That stores it with its next commit.
+    fn store_correction(&self, state: &mut State, log: &Log, group: &str) -> Result<()> {
+        if let Some((Some(position), slot)) = state.file_position(log, group)?
+            && position < slot.offset
+            && let Some(path) = group_files::path(&log.dir(), group)
+            && let Some(file) = LockedFile::lock(self.context.disk(), &path)?
+            && state.files().read(log, group)?.as_ref() == Some(&slot)
+            && let Some(identity) = Consumed::new(log).identify(position)?
+        {
+            file.commit(position, identity, slot.time, WriteDurability::Synced)?;
+        }
+        Ok(())
+    }
+
+    /// Lowers the positions in the files of a log that was just truncated. The caller keeps the log from being moved.
+    pub(super) fn rewind_files(&self, state: &mut State, log: &Log, target: Offset) -> Result<()> {
+        for group in groups_of(&**self.context.disk(), log)? {
+            if (state.files().read(log, &group)?).is_some_and(|slot| slot.offset > target) {
+                state.files().expect_correction(log, &group);
+                self.store_correction(state, log, &group)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Moves a group's position from its file, if it has one, to `__consumer_offsets`. Must precede each commit of the owner,
+    /// which the file would hide. Fails with BUSY if the group has a consumer in another process. The caller holds no lock.
+    pub(super) fn take_over(
+        &self,
+        log: &Log,
+        group: &str,
+        create: &impl CreateOffsets,
+    ) -> Result<()> {
+        let fs = self.context.disk();
+        let find = || loop {
+            let dir = log.dir();
+            match group_files::path(&dir, group).filter(|_| log.is_online()) {
+                Some(path) if exists(&**fs, &path)? => return Result::Ok(Some(path)),
+                _ if log.dir() == dir => return Ok(None),
+                _ => {}
+            }
+        };
+        if find()?.is_none() {
+            return Ok(());
+        }
+        self.ensure_offsets_log(log, create)?;
+        let _no_move = self.registry.block_swaps();
+        let mut state = self.store.lock();
+        self.check_consumer(log, group)?;
+        state.check_not_shared()?;
+        let Some(path) = find()? else { return Ok(()) };
+        let file = LockedFile::lock(fs, &path)?.ok_or_else(|| in_use(log, group, &path))?;
+        self.copy_position(&mut state, log, group)?;
+        state.home(group)?.0.flush()?;
+        file.clear()?;
+        state.files().forget(log.partition());
+        remove_file_if_exists(self.context.fs(), &path).map(drop)
+    }
+}
