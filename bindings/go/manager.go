@@ -22,8 +22,11 @@ type Options struct {
 	// ReadOnly takes no lock and writes nothing, so a running broker may own the directories. Waits and Refresh show its
 	// changes.
 	ReadOnly bool
+	// Consumer is like ReadOnly, but can commit offsets, whether or not the owner is running. Resume and CommitOffset
+	// lock the group in that log until Close; any other consumer of it gets ErrBusy. It excludes ReadOnly.
+	Consumer bool
 	// NoBackground disables the library threads that run retention, compaction, flushes and checkpoints; call Tick
-	// instead. ReadOnly and Clock imply it.
+	// instead. ReadOnly, Consumer and Clock imply it.
 	NoBackground bool
 	// Clock, if not zero, starts a manual clock that only Tick advances. It is meant for tests.
 	Clock time.Time
@@ -111,6 +114,7 @@ func Open(ctx context.Context, dirs []string, opts *Options) (*Manager, error) {
 	}
 	flag(opts.CreateDirs, C.KLOG_OPEN_CREATE_DIRS)
 	flag(opts.ReadOnly, C.KLOG_OPEN_READ_ONLY)
+	flag(opts.Consumer, C.KLOG_OPEN_CONSUMER)
 	flag(opts.NoMmap, C.KLOG_OPEN_NO_MMAP)
 	flag(opts.HighWatermarkFromCheckpoint, C.KLOG_OPEN_HW_FROM_CHECKPOINT)
 	flag(!opts.Clock.IsZero(), C.KLOG_OPEN_MANUAL_CLOCK)
@@ -121,7 +125,7 @@ func Open(ctx context.Context, dirs []string, opts *Options) (*Manager, error) {
 		with.flags |= C.KLOG_OPEN_HAS_BROKER_EPOCH
 		with.broker_epoch = C.int64_t(*opts.BrokerEpoch)
 	}
-	if !opts.NoBackground && !opts.ReadOnly && opts.Clock.IsZero() {
+	if !opts.NoBackground && !opts.ReadOnly && !opts.Consumer && opts.Clock.IsZero() {
 		with.background_threads = 1
 	}
 	m := &Manager{manualClock: !opts.Clock.IsZero()}
@@ -129,7 +133,7 @@ func Open(ctx context.Context, dirs []string, opts *Options) (*Manager, error) {
 	if status := C.klog_manager_open(&with, &m.c, &err); status != C.KLOG_OK {
 		return nil, newError(status, &err)
 	}
-	m.warnings = startWarnings(m, opts.ReadOnly)
+	m.warnings = startWarnings(m, opts.ReadOnly || opts.Consumer)
 	return m, nil
 }
 

@@ -87,6 +87,9 @@ void queue(const std::filesystem::path &dir) {
     CHECK(MUST(MUST(log.resume("g", KLOG_RESET_LATEST)).position()) == 2);
     CHECK(log.resume("g", KLOG_RESET_ERROR).status() == KLOG_ERR_OFFSET_OUT_OF_RANGE);
     CHECK(log.resume("g", 9).status() == KLOG_ERR_INVALID_ARGUMENT);
+    klog::Manager consumer = MUST(klog::Manager::open(dir / "queue", {KLOG_OPEN_CONSUMER}));
+    MUST(MUST(consumer.log("q", 0)).commit_offset("outside", 2));
+    CHECK(MUST(log.committed_offset("outside")) == 2 && log.commit_offset("outside", 2).status() == KLOG_ERR_BUSY);
     CHECK(MUST(klog::partition_for_key(klog::bytes("abc"), 1000)) == 107);
     CHECK(klog::partition_for_key({}, 0).status() == KLOG_ERR_INVALID_PARTITIONS);
 }

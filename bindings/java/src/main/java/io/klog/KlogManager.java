@@ -76,7 +76,7 @@ public final class KlogManager implements AutoCloseable {
             frame.inLong(Layout.MANAGER_OPTIONS_BROKER_EPOCH, options.brokerEpoch);
             frame.check(Library.calls().managerOpen(in, frame.number(), frame.error()));
             long id = frame.numberValue();
-            boolean readOnly = (options.flags & Layout.OPEN_READ_ONLY) != 0;
+            boolean readOnly = (options.flags & (Layout.OPEN_READ_ONLY | Layout.OPEN_CONSUMER)) != 0;
             return new KlogManager(id, options.logWarnings ? Warnings.start(id, readOnly) : null);
         } finally {
             frame.give();

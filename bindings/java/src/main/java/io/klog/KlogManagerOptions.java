@@ -65,6 +65,18 @@ public final class KlogManagerOptions {
     }
 
     /**
+     * Like {@link #readOnly}, which it excludes, but the manager can commit offsets, whether or not the owner is running.
+     * {@link KlogGroup#resume} and {@link KlogGroup#commit} lock the group in that log until the manager is closed; any other
+     * consumer of it gets a {@link io.klog.errors.KlogBusyException}.
+     *
+     * @param on true to enable
+     * @return this
+     */
+    public KlogManagerOptions consumer(boolean on) {
+        return flag(Layout.OPEN_CONSUMER, on);
+    }
+
+    /**
      * Loads high watermarks from the checkpoints; {@link KlogLog#setHighWatermark} moves them. By default they follow
      * the log end.
      *
