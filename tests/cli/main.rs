@@ -14,6 +14,7 @@ mod append_input;
 mod brokers;
 mod cat;
 mod cat_follow;
+mod cat_group;
 mod cat_ranges;
 mod closed_pipe;
 mod contract;

@@ -37,6 +37,11 @@ fn missing_acls_are_named_and_the_documented_ones_suffice() {
     site.kafka("allow limited topic guarded describe_configs describe");
     grant(&push, "Create on topic guard.log", "topic guard.log create");
     grant(&push, "Create on topic guarded", "topic guarded create");
+    site.expect(
+        &format!("{push} --follow"),
+        1,
+        "needs the ACL Write on topic guarded",
+    );
     grant(&push, "Write on topic guarded", "topic guarded write");
     grant(
         &push,

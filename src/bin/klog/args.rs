@@ -181,7 +181,7 @@ pub(crate) enum Command {
     /// Recover every log as a broker does at startup, then shut down cleanly.
     #[command(after_long_help = manual::RECOVER)]
     Recover(DirArgs),
-    /// Print the records of a partition or topic (read-only).
+    /// Print the records of a partition or topic (read-only without --group).
     ///
     /// The default format is tab-separated text: offset, timestamp, key, value and headers. JSON lines, templates and
     /// raw batches are also available.
@@ -214,7 +214,7 @@ pub(crate) enum Command {
     /// update leaves a usable backup; an interrupted first copy is marked as incomplete until it is repeated.
     #[command(after_long_help = manual::COPY)]
     Copy(CopyArgs),
-    /// Send committed records to a running Kafka cluster, exactly once (read-only).
+    /// Send committed records to a running Kafka cluster, exactly once (read-only without --local-group).
     ///
     /// Keys, values, headers, timestamps and partitions are kept. Progress is stored in the cluster, in the same
     /// transaction as the records, so the command can be killed and run again at any time.
@@ -306,6 +306,7 @@ impl Command {
         match self {
             #[cfg(feature = "cluster")]
             Self::Push(_) | Self::Pull(_) => true,
+            Self::Cat(args) => args.group.is_some(),
             other => matches!(
                 other,
                 Self::Groups(_)
@@ -439,6 +440,10 @@ pub(crate) struct CatArgs {
     /// in the log.
     #[arg(long, value_name = "PLACE", value_parser = parse_place, allow_hyphen_values = true)]
     pub(crate) to: Option<Place>,
+    /// Start at this consumer group's committed offset, and commit what is printed or filtered out. The directory's owner
+    /// may be running.
+    #[arg(long, value_name = "GROUP", conflicts_with_all = ["from", "last"])]
+    pub(crate) group: Option<String>,
     /// Stop after N records.
     #[arg(long, short = 'n', value_name = "N")]
     pub(crate) count: Option<u64>,

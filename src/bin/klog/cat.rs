@@ -9,8 +9,10 @@ use klog::format::batches::Batches;
 use klog::format::record::Record;
 use klog::log::{Cursor, CursorOptions, FirstBatch, Isolation, Log, ReadOptions};
 use klog::types::Offset;
+use klog::{Manager, WriteDurability};
 
 use super::args::CatArgs;
+use super::cat_group::{self, Position};
 use super::follow::{Followed, pause};
 use super::range::{RECORDS_AT_ONCE, Range, is_following};
 use super::records::Format;
@@ -22,6 +24,7 @@ const RAW_BYTES: usize = 1 << 20;
 /// Prints records.
 pub(crate) fn cat(args: &CatArgs) -> std::result::Result<ExitCode, Failure> {
     let format = args.format.resolve().map_err(Failure::Usage)?;
+    cat_group::check(args, &format).map_err(Failure::Usage)?;
     let selection = select::logs(args.log.dir.dirs(), std::slice::from_ref(&args.log.name))?;
     let config = config_args::resolve(&args.log.dir.config, selection.only.first())?;
     memory::allow_batches(args.max_batch_bytes);
@@ -42,8 +45,11 @@ pub(crate) fn cat(args: &CatArgs) -> std::result::Result<ExitCode, Failure> {
     let topic = Some(&*args.log.name.text).filter(|_| args.log.name.is_topic(&selection));
     let is_named = args.print_partition || (matches!(format, Format::Json) && topic.is_some());
     let prefix = |log: &Log| format.prefix(log.partition(), is_named);
-    let mut followed = Followed::open(selection, topic, &config)?;
-    let reader = |log: &Arc<Log>| Reader::new(args, log, &format, &filter, prefix(log));
+    let mut followed = Followed::open(selection, topic, &config, args.group.is_some())?;
+    let reader = |log: &Arc<Log>| {
+        Reader::new(args, log, &format, &filter, prefix(log))?
+            .resumed(args, followed.latest_manager())
+    };
     let mut readers = followed.logs().map(reader).collect::<Result<Vec<_>>>()?;
     let mut printer = Printer {
         out: std::io::BufWriter::with_capacity(1 << 16, std::io::stdout().lock()),
@@ -63,6 +69,7 @@ struct Reader {
     cursor: Cursor,
     range: Range,
     prefix: String,
+    group: Option<Position>,
 }
 
 impl Reader {
@@ -85,7 +92,19 @@ impl Reader {
             cursor: log.cursor(range.from, options),
             range,
             prefix,
+            group: None,
         })
+    }
+
+    /// Moves to the committed offset of `--group`.
+    fn resumed(mut self, args: &CatArgs, manager: &Arc<Manager>) -> Result<Self> {
+        if let Some(group) = &args.group {
+            let (position, cursor) =
+                Position::resume(manager, self.cursor.log(), group, args.cursor_options())?;
+            self.range.from = cursor.position();
+            (self.group, self.cursor) = (Some(position), cursor);
+        }
+        Ok(self)
     }
 
     fn of_new_partition(args: &CatArgs, log: &Arc<Log>, prefix: String) -> Result<Self> {
@@ -94,6 +113,7 @@ impl Reader {
             cursor: log.cursor(range.from, args.cursor_options()),
             range,
             prefix,
+            group: None,
         })
     }
 }
@@ -168,6 +188,20 @@ impl<W: Write> Printer<W> {
         self.out.flush().map_err(|e| output_error(&e))
     }
 
+    /// Commits for `--group`, once the records before `next` are written. The last commit of a partition is synced.
+    fn commit(&mut self, group: &mut Option<Position>, next: Offset, is_last: bool) -> Result<()> {
+        let Some(group) = group else { return Ok(()) };
+        self.flush()?;
+        group.commit(
+            next,
+            if is_last {
+                WriteDurability::Synced
+            } else {
+                WriteDurability::PageCache
+            },
+        )
+    }
+
     /// Prints one partition after the other, and repeats that while following.
     fn print_records(
         &mut self,
@@ -194,7 +228,8 @@ impl<W: Write> Printer<W> {
             is_waiting = is_following(args);
             followed.refresh()?;
             for log in followed.open_new(!is_waiting)? {
-                readers.push(Reader::of_new_partition(args, &log, prefix(&log))?);
+                let reader = Reader::of_new_partition(args, &log, prefix(&log))?;
+                readers.push(reader.resumed(args, followed.latest_manager())?);
             }
         }
     }
@@ -213,10 +248,16 @@ impl<W: Write> Printer<W> {
             if self.left == 0
                 || (place >= reader.range.upto && reader.range.from <= log.end_offset())
             {
-                return Ok(true);
+                return self.commit(&mut reader.group, place, true).map(|()| true);
             }
+            self.commit(&mut reader.group, place, false)?;
             let records = match reader.cursor.next_records(RECORDS_AT_ONCE) {
-                Ok(records) if records.is_empty() => return Ok(false),
+                Ok(records) if records.is_empty() => {
+                    let end = reader.cursor.position();
+                    return self
+                        .commit(&mut reader.group, end, !args.follow)
+                        .map(|()| false);
+                }
                 Ok(records) => records,
                 Err(e) => {
                     reader.cursor.seek(passed_over(&e, args, &log, place)?);
@@ -225,7 +266,9 @@ impl<W: Write> Printer<W> {
             };
             for (i, record) in records.iter().enumerate() {
                 if record.offset >= reader.range.upto || self.left == 0 {
-                    return Ok(true);
+                    return self
+                        .commit(&mut reader.group, record.offset, true)
+                        .map(|()| true);
                 }
                 let is_wanted =
                     reader.range.has_time(record.timestamp) && self.filter.wants(&record);

@@ -23,6 +23,7 @@ pub(crate) struct Followed<'a> {
     /// The topic whose new partitions are read too.
     topic: Option<&'a str>,
     config: &'a Resolved,
+    commits: bool,
     groups: Vec<Group>,
     refreshes: u64,
 }
@@ -31,12 +32,17 @@ pub(crate) struct Followed<'a> {
 struct Group {
     warnings: Warnings,
     logs: Vec<Arc<Log>>,
-    manager: Manager,
+    manager: Arc<Manager>,
 }
 
 impl Group {
-    fn open(selection: &Selection, config: &Resolved) -> Result<Self> {
-        let manager = selection.open(&memory::files(), config)?;
+    fn open(selection: &Selection, config: &Resolved, commits: bool) -> Result<Self> {
+        let open = if commits {
+            Selection::open_consumer
+        } else {
+            Selection::open
+        };
+        let manager = Arc::new(open(selection, &memory::files(), config)?);
         let logs = selection.only.iter().map(|name| manager.log(name));
         let logs = logs.collect::<Result<Vec<_>>>()?;
         let mut findings = manager.report().to_vec();
@@ -59,9 +65,11 @@ impl<'a> Followed<'a> {
         selection: Selection,
         topic: Option<&'a str>,
         config: &'a Resolved,
+        commits: bool,
     ) -> Result<Self> {
         Ok(Self {
-            groups: vec![Group::open(&selection, config)?],
+            groups: vec![Group::open(&selection, config, commits)?],
+            commits,
             selection,
             topic,
             config,
@@ -71,6 +79,11 @@ impl<'a> Followed<'a> {
 
     pub(crate) fn logs(&self) -> impl Iterator<Item = &Arc<Log>> {
         self.groups.iter().flat_map(|group| &group.logs)
+    }
+
+    /// The manager of the logs that were opened last.
+    pub(crate) fn latest_manager(&self) -> &Arc<Manager> {
+        &self.groups[self.groups.len() - 1].manager
     }
 
     pub(crate) fn refresh(&mut self) -> Result<()> {
@@ -96,7 +109,7 @@ impl<'a> Followed<'a> {
             return Ok(Vec::new());
         }
         let selection = Selection::new(dirs.clone(), new.into_iter().collect());
-        let group = match Group::open(&selection, self.config) {
+        let group = match Group::open(&selection, self.config, self.commits) {
             // The owner is moving or deleting one of them. The next search tries again.
             Err(e)
                 if e.is_changed_meanwhile()

@@ -71,7 +71,7 @@ pub(crate) fn get(args: &GetArgs) -> Result<ExitCode, Failure> {
     let config = config_args::resolve(&args.log.dir.config, selection.only.first())?;
     memory::allow_batches(args.max_batch_bytes);
     let (is_topic, partitions) = (name.is_topic(&selection), selection.only.clone());
-    let opened = Followed::open(selection, None, &config)?;
+    let opened = Followed::open(selection, None, &config, false)?;
     let found = Table::scan_for(opened.logs().cloned().collect(), &key, args.max_batch_bytes)
         .map_err(|e| match e.kind() {
             ErrorKind::TooLarge => e.context(format_args!(

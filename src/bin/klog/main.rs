@@ -11,6 +11,7 @@ mod adopt;
 mod append;
 mod args;
 mod cat;
+mod cat_group;
 mod clean;
 #[cfg(feature = "cluster")]
 mod cluster;

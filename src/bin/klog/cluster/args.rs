@@ -94,6 +94,9 @@ pub(crate) struct PushArgs {
     /// Also commit the positions of consumer groups, translated to the cluster's offsets.
     #[arg(long)]
     pub(super) groups: bool,
+    /// Commit the progress as this consumer group in DIR, for `klog.retention.groups` and `klog groups`.
+    #[arg(long, value_name = "GROUP", conflicts_with = "status")]
+    pub(super) local_group: Option<String>,
     /// Only print what is still unsent.
     #[arg(long, conflicts_with_all = ["follow", "create", "groups", "resume_at"])]
     pub(super) status: bool,

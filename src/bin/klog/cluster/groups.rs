@@ -25,13 +25,21 @@ use crate::terminal::warn_once;
 /// A log that feeds a partition of the cluster, and a group's position in that log.
 type Feed<'a> = (&'a Stream, Offset);
 
-#[derive(Default)]
 pub(super) struct Groups {
+    /// The group of `--local-group`, which is no consumer of the cluster.
+    own: Option<String>,
     /// By group and target, the local positions that were carried over.
     carried: BTreeMap<(String, TopicPartition), Vec<Offset>>,
 }
 
 impl Groups {
+    pub(super) fn except(own: Option<String>) -> Self {
+        Self {
+            own,
+            carried: BTreeMap::new(),
+        }
+    }
+
     /// Carries over the positions that have changed. While following, a group that refuses is only warned about. `shared`
     /// has the topics that other sources feed too.
     pub(super) fn carry(
@@ -46,6 +54,7 @@ impl Groups {
         for positions in manager
             .group_offsets(None)?
             .chunk_by(|a, b| a.group == b.group)
+            .filter(|positions| Some(&positions[0].group) != self.own.as_ref())
         {
             let (group, mut client) = (&positions[0].group, None);
             let mut by_target = BTreeMap::<_, Vec<Feed<'_>>>::new();

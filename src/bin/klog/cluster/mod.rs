@@ -12,6 +12,7 @@ mod groups;
 mod java;
 mod ledger;
 mod local_copy;
+mod local_group;
 mod local_retention;
 mod native;
 mod new_topic;

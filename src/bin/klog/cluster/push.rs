@@ -21,6 +21,7 @@ use super::client::Client;
 use super::fault::{Fault, Outcome, exit_code, with_retries};
 use super::groups::Groups;
 use super::ledger::{Ledger, Progress};
+use super::local_group::LocalGroup;
 use super::refusal::Suspect;
 use super::session::End;
 use super::settings::Settings;
@@ -36,7 +37,11 @@ pub(crate) fn push(args: &PushArgs) -> std::result::Result<ExitCode, Failure> {
     let settings = Settings::read(&args.connect).map_err(Failure::Usage)?;
     let config = ConfigSet::broker_for(Purpose::Report).resolve()?;
     let dirs = select::split(&args.dir);
-    let manager = Selection::new(dirs.clone(), Vec::new()).open(&memory::files(), &config)?;
+    let selection = Selection::new(dirs.clone(), Vec::new());
+    let manager = match args.local_group {
+        Some(_) => selection.open_consumer(&memory::files(), &config)?,
+        None => selection.open(&memory::files(), &config)?,
+    };
     // From here on, librdkafka's queue bounds the memory.
     memory::lift();
     let place = format!(
@@ -55,7 +60,8 @@ pub(crate) fn push(args: &PushArgs) -> std::result::Result<ExitCode, Failure> {
         claimed: None,
         resume_at: &args.resume_at,
         pushed: BTreeMap::new(),
-        groups: Groups::default(),
+        groups: Groups::except(args.local_group.clone()),
+        local_group: args.local_group.as_deref().map(LocalGroup::new),
         suspects: BTreeMap::new(),
         held: BTreeMap::new(),
         batch_bytes_max: 1 << 20,
@@ -67,6 +73,7 @@ pub(crate) fn push(args: &PushArgs) -> std::result::Result<ExitCode, Failure> {
         let outcome = with_retries(&args.connect, &settings, |_| pusher.status());
         return Ok(exit_code(&args.connect, outcome)?);
     }
+    pusher.claim_local_group(true)?;
     signals::install()?;
     let outcome = with_retries(&args.connect, &settings, |activity| {
         while let End::Restart = pusher.session(activity)? {}
@@ -104,6 +111,7 @@ pub(super) struct Pusher<'a> {
     /// The committed records and progress of each log.
     pub(super) pushed: BTreeMap<TopicPartition, (u64, Progress)>,
     pub(super) groups: Groups,
+    pub(super) local_group: Option<LocalGroup<'a>>,
     pub(super) suspects: BTreeMap<TopicPartition, Suspect>,
     pub(super) held: BTreeMap<TopicPartition, Held>,
     /// Lowered when a topic whose limit is unknown refuses a batch.
@@ -154,6 +162,22 @@ impl Pusher<'_> {
             Some(error) => Err(Fault::of_refresh(error)),
             None => Ok(()),
         }
+    }
+
+    /// Only a failure `at_start` that needs a person ends the push. A full disk, for example, needs the push to continue.
+    pub(super) fn claim_local_group(&mut self, at_start: bool) -> Result<()> {
+        let logs = self.logs();
+        let Some(group) = &mut self.local_group else {
+            return Ok(());
+        };
+        match group.claim(&self.manager, &logs) {
+            Err(e) if at_start && e.kind() != ErrorKind::NoSpace && !e.is_changed_meanwhile() => {
+                return Err(e);
+            }
+            Err(e) => group.warn(&e),
+            Ok(()) => {}
+        }
+        Ok(())
     }
 
     fn check_names(&self) -> Result<()> {

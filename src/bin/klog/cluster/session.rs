@@ -138,6 +138,11 @@ impl Pusher<'_> {
     }
 
     fn open(&mut self) -> Outcome<Session> {
+        if self.local_group.is_some() {
+            // Before connecting, so that a log that is created during an outage shows its lag.
+            self.refresh()?;
+            self.claim_local_group(false)?;
+        }
         let (client, progress_topic) = (self.connect()?, &self.args.progress_topic);
         let (mut streams, mut stuck) = loop {
             match self.streams()? {
@@ -354,6 +359,9 @@ impl Pusher<'_> {
                 None => self.suspects.remove(name),
             };
             stream.is_dirty = false;
+            if let Some(group) = &self.local_group {
+                group.commit(&self.manager, stream);
+            }
         }
         Ok(records)
     }

@@ -12,7 +12,7 @@ use klog::log::{CursorOptions, Log, RecordSlice};
 use klog::types::{Offset, TimestampMs, TopicPartition};
 
 use super::args::PushArgs;
-use super::continuity::Writers;
+use super::continuity::{Continuity, Writers};
 use super::fault::{Fault, Outcome, Stopwatch};
 use super::fingerprint::Fingerprint;
 use super::ledger::Progress;
@@ -46,6 +46,10 @@ pub(super) struct Stream {
     pub(super) suspect: Option<Suspect>,
     /// About the offset that it resumes at.
     pub(super) warnings: Vec<String>,
+    /// The last commit for `--local-group` since the log was truncated.
+    pub(super) committed_locally: Option<Offset>,
+    /// The log's truncation counter when it was last compared with the progress.
+    checked_at: Option<u64>,
     has_reported_gap: bool,
     writers: Writers,
 }
@@ -80,6 +84,8 @@ impl Stream {
             stuck: None,
             suspect: None,
             warnings: Vec::new(),
+            committed_locally: None,
+            checked_at: None,
             has_reported_gap: false,
         })
     }
@@ -121,7 +127,18 @@ impl Stream {
         while self.writers.reload(&self.log)? {
             self.log.refresh(None).map_err(Fault::of_refresh)?;
         }
+        let truncations = self.log.cut_count();
+        if self.checked_at.replace(truncations) != Some(truncations) {
+            self.committed_locally = None;
+        }
         Ok(())
+    }
+
+    /// The next offset to send, unless a truncation may have put unsent records before it.
+    pub(super) fn checked_next(&self) -> Option<Offset> {
+        let Progress { next, writer, .. } = self.progress;
+        let is_broken = matches!(self.writers.compare(next, writer), Continuity::Broken(_));
+        (self.checked_at == Some(self.log.cut_count()) && !is_broken).then_some(next)
     }
 
     fn move_to(&mut self, next: Offset) {
