@@ -117,8 +117,10 @@ impl World {
             self.consumed[0].extend(ids);
             batch.commit_offset(&self.log(log)?, GROUPS[0], Offset(end));
         }
+        let is_claimed = commit.is_some_and(|(log, _)| self.consumers.has_claimed(log, 0));
         let is_expected = |world: &Self, e: &Error| match e.kind() {
             ErrorKind::LogEndMismatch => is_stale,
+            ErrorKind::Busy => is_claimed,
             ErrorKind::RecordListTooLarge => true,
             ErrorKind::InvalidArgument => {
                 e.message().contains("one log directory")

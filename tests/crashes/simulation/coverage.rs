@@ -19,7 +19,7 @@ macro_rules! features {
 features! {
     Append, Atomic, Idempotence, Transaction, Cursor, Fetch, Follower, Group, Retention, OnRoll, Compaction, DeleteRecords, Configuration,
     Truncation, Move, Deletion, Backup, Restore, Verify, Restart, Kill, PowerCut, FullDisk, Descriptors, IoError, Corruption,
-    Tick, Overlap, SizeLimit, Table,
+    Tick, Overlap, SizeLimit, Table, Consumer,
 }
 
 impl Feature {
@@ -39,6 +39,7 @@ impl Feature {
             Op::Follow(..) => Self::Follower,
             Op::Consume(..) => Self::Group,
             Op::Write(..) => Self::Atomic,
+            Op::Consumer(..) => Self::Consumer,
             Op::Tick => Self::Tick,
             Op::Retain(_) => Self::Retention,
             Op::Compact(..) => Self::Compaction,

@@ -2,7 +2,7 @@
 
 use super::coverage::Feature;
 use super::script::{
-    CURSORS, Class, Fetch, GROUPS, LOGS, Lookup, Mode, Op, Query, Records, Script, Step, Via,
+    Act, CURSORS, Class, Fetch, GROUPS, LOGS, Lookup, Mode, Op, Query, Records, Script, Step, Via,
 };
 use crate::crash::Random;
 
@@ -106,6 +106,8 @@ impl Generator {
             _ if outer.class() == Class::Fault => return,
             Op::LookUp(..) => (6, 2),
             Op::Write(..) => (30, 2),
+            Op::Consumer(_, _, Act::Commit(_)) => (8, 2),
+            Op::Consumer(..) => (120, 3),
             Op::Fetch(..) => (4, 3),
             _ => (10, 6),
         };
@@ -144,6 +146,7 @@ impl Generator {
             Feature::Append => 12 + self.features.len(),
             Feature::Transaction | Feature::Cursor | Feature::Follower | Feature::Group => 8,
             Feature::Atomic | Feature::Table => 12,
+            Feature::Consumer => 10,
             Feature::Retention | Feature::Compaction | Feature::Tick | Feature::Backup => 5,
             Feature::Truncation | Feature::DeleteRecords | Feature::FullDisk | Feature::Fetch => 4,
             Feature::Move | Feature::Idempotence | Feature::Descriptors => 3,
@@ -236,6 +239,16 @@ impl Generator {
             Feature::Table => self.table_op(),
             Feature::Follower => Op::Follow(log, cursor, most, !rare),
             Feature::Group => Op::Consume(log, self.random.below(GROUPS.len()), most, flag),
+            Feature::Consumer => {
+                let act = match self.random.below(10) {
+                    0 => Act::Exit,
+                    1 => Act::Refresh,
+                    2..5 => Act::Poll(most),
+                    5..8 => Act::Commit(flag),
+                    _ => Act::PollAndCommit(most, flag),
+                };
+                Op::Consumer(log, usize::from(rare), act)
+            }
             Feature::Retention => Op::Retain(log),
             Feature::Compaction => Op::Compact(log, flag),
             Feature::DeleteRecords => Op::DeleteRecords(log, self.percent()),

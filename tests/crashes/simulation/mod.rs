@@ -7,6 +7,7 @@ mod appends;
 mod atomic;
 mod backups;
 mod changes;
+mod consumers;
 mod coverage;
 mod fetches;
 mod gate;

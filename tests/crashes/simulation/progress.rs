@@ -6,7 +6,7 @@ use klog::{FileSystem, TopicPartition};
 
 use super::machine::{DIR_LIMIT_BYTES, VOLUMES, clear};
 use super::rules::{Checked, Rule};
-use super::script::{CURSORS, GROUPS, LOGS, Mode, Op, Records, Via};
+use super::script::{Act, CURSORS, GROUPS, LOGS, Mode, Op, Records, Via};
 use super::world::World;
 
 /// How often a call is tried, with upkeep in between.
@@ -27,6 +27,7 @@ const ONE_RECORD: Records = Records {
 
 impl World {
     pub(super) fn check_progress(&mut self) -> Checked {
+        self.consumers.kill_all();
         for op in [Op::Free, Op::Descriptors(true), Op::Compare] {
             self.step(op)?;
         }
@@ -65,6 +66,10 @@ impl World {
                 Op::Flush(log),
             ] {
                 self.insist(op)?;
+            }
+            if self.consumers.are_used {
+                self.insist(Op::Consumer(log, 0, Act::PollAndCommit(1, true)))?;
+                self.consumers.kill_all();
             }
             self.catch_up(log)?;
             self.insist(Op::DeleteRecords(log, 100))?;

@@ -37,7 +37,7 @@ pub(super) struct Scan {
 
 impl Scan {
     /// Reads about `most` records, and continues after corrupt ranges.
-    fn take(mut cursor: Cursor, most: usize) -> klog::Result<Self> {
+    pub(super) fn take(cursor: &mut Cursor, most: usize) -> klog::Result<Self> {
         let mut scan = Self {
             isolation: cursor.isolation(),
             records: Vec::new(),
@@ -102,7 +102,7 @@ pub(super) fn scan(log: &Arc<Log>, isolation: Isolation) -> Checked<Scan> {
         isolation,
         ..CursorOptions::default()
     };
-    Scan::take(log.cursor(log.start_offset(), options), usize::MAX)
+    Scan::take(&mut log.cursor(log.start_offset(), options), usize::MAX)
         .or_else(|e| Rule::NoFalseAlarm.broken(format!("{e:?}")))
 }
 
@@ -371,7 +371,7 @@ impl World {
     }
 
     /// The records that were sent to offsets below `offset`. A restore may bring back those that the model has dropped.
-    fn ids_below(&self, log: usize, offset: Offset) -> Ids {
+    pub(super) fn ids_below(&self, log: usize, offset: Offset) -> Ids {
         let below = self
             .sent
             .values()
@@ -437,7 +437,7 @@ impl World {
                 ErrorKind::OffsetOutOfRange => resume(OffsetReset::Earliest),
                 _ => Err(e),
             });
-            Scan::take(cursor?, most)
+            Scan::take(&mut cursor?, most)
         };
         let Outcome::Done(scan) = self.owner_call(resume, is_expected)? else {
             return Ok(());
@@ -455,6 +455,11 @@ impl World {
         self.consumed[group].extend(model.ids_below(scan.position));
         let commit = |manager: &Manager| {
             manager.commit_offset(&handle, name, Offset(scan.position), durability(sync))
+        };
+        // A consumer that exits inside the call has refused it all the same.
+        let is_claimed = self.consumers.has_claimed(log, group);
+        let is_expected = |world: &Self, e: &Error| {
+            is_expected(world, e) || is_claimed && e.kind() == ErrorKind::Busy
         };
         if let Outcome::Done(()) = self.owner_call(commit, is_expected)? {
             let model = self.model(log);

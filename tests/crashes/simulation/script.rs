@@ -88,6 +88,19 @@ pub(super) struct Lookup {
     pub(super) query: Query,
 }
 
+/// What a consumer in another process does. A flag asks for a sync.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Act {
+    /// Starts if necessary, resumes, and reads up to this many records.
+    Poll(usize),
+    Refresh,
+    /// Commits the position of its last poll.
+    Commit(bool),
+    PollAndCommit(usize, bool),
+    /// It is killed.
+    Exit,
+}
+
 /// One operation. The first number names a log, unless stated otherwise. An operation that makes no sense is skipped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Op {
@@ -116,6 +129,8 @@ pub(super) enum Op {
     Fetch(usize, Fetch),
     /// A group resumes, reads up to this many records and commits. The flag asks for a sync.
     Consume(usize, usize, usize, bool),
+    /// The consumer of a group acts in its own process.
+    Consumer(usize, usize, Act),
     /// Compares what the owner, the read-only manager and a new backup return.
     Compare,
     /// Milliseconds pass.
@@ -218,9 +233,11 @@ impl Op {
             | Self::Retain(_)
             | Self::Compact(..)
             | Self::Move(..) => Class::Upkeep,
-            Self::Follow(..) | Self::FollowTable(..) | Self::Backup(..) | Self::Verify(_) => {
-                Class::Outside
-            }
+            Self::Follow(..)
+            | Self::FollowTable(..)
+            | Self::Consumer(..)
+            | Self::Backup(..)
+            | Self::Verify(_) => Class::Outside,
             Self::Kill
             | Self::PowerCut(_)
             | Self::Fill(_)
@@ -236,10 +253,22 @@ impl Op {
         matches!(self, Self::Follow(..) | Self::FollowTable(..))
     }
 
+    /// The log and the group whose position it may change.
+    fn group(self) -> Option<(usize, usize)> {
+        match self {
+            Self::Consume(log, group, ..) | Self::Consumer(log, group, _) => Some((log, group)),
+            Self::Write(_, _, consumed, _) => consumed.map(|log| (log, 0)),
+            _ => None,
+        }
+    }
+
     /// Whether `inner` can run inside this operation. Two changes do not overlap, so that the model knows their order.
     pub(super) fn admits(self, inner: Self) -> bool {
         let is_same = std::mem::discriminant(&self) == std::mem::discriminant(&inner)
             || self.is_in_follower() && inner.is_in_follower();
+        if self.group().is_some() && self.group() == inner.group() {
+            return false;
+        }
         match (self.class(), inner.class()) {
             _ if matches!(self, Self::Compare | Self::Restore(_) | Self::Corrupt(..)) => false,
             (_, Class::Fault) => true,

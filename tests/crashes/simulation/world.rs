@@ -9,6 +9,7 @@ use klog::{
 };
 
 use super::backups::Backups;
+use super::consumers::Consumers;
 use super::coverage::{Feature, Used};
 use super::gate::{FinishOnDrop, Gate};
 use super::generate::TOPIC_KEYS;
@@ -105,6 +106,7 @@ pub(super) struct World {
     pub(super) consumed: [Ids; GROUPS.len()],
     pub(super) has_corrupt_offsets: bool,
     pub(super) readers: Readers,
+    pub(super) consumers: Consumers,
     pub(super) backups: Backups,
     pub(super) has_written_atomically: bool,
     pub(super) running: Running,
@@ -154,6 +156,7 @@ impl World {
             consumed: Default::default(),
             has_corrupt_offsets: false,
             readers: Readers::default(),
+            consumers: Consumers::default(),
             backups: Backups::default(),
             has_written_atomically: false,
             running: Running::default(),
@@ -467,6 +470,7 @@ impl World {
             Op::Fetch(log, fetch) => self.fetch(log, fetch),
             Op::Follow(log, cursor, most, refresh) => self.follow(log, cursor, most, refresh),
             Op::Consume(log, group, most, sync) => self.consume(log, group, most, sync),
+            Op::Consumer(log, group, act) => self.run_consumer(log, group, act),
             Op::Compare => self.compare(),
             Op::Checkpoint | Op::Tick => self.maintain_all(op),
             Op::Roll(log) | Op::Flush(log) | Op::Retain(log) | Op::Compact(log, _) => {
@@ -501,6 +505,7 @@ impl World {
             Op::PowerCut(seed) => {
                 processes().for_each(|process| process.kill());
                 self.readers.stop_follower();
+                self.consumers.kill_all();
                 let disk = self.machine.disk.after_power_cut(seed);
                 // Operations that still run use the old disk.
                 self.running

@@ -1,6 +1,7 @@
 //! Shrunk scripts of faults that the simulation has found.
 
 mod backups;
+mod consumers;
 mod followers;
 mod loads;
 mod moves;
@@ -40,7 +41,7 @@ fn check(modes: &[Mode], steps: &[Step]) {
 
 /// Also moves the first inner operation by a few calls, so that a small change of the engine does not hide the fault.
 fn check_around(modes: &[Mode], steps: &[Step]) {
-    for shift in -3..=3 {
+    for shift in -3..=6 {
         let mut steps = steps.to_vec();
         if let Some(At(calls, _)) = steps.iter_mut().find(|step| matches!(step, At(..))) {
             *calls = calls.saturating_add_signed(shift);

@@ -1,0 +1,84 @@
+//! Consumers in other processes.
+
+use super::super::script::Act::{Commit, Exit, Poll, PollAndCommit};
+use super::super::script::Op::Consumer;
+use super::*;
+
+#[test]
+fn no_step_of_a_move_loses_an_acknowledged_commit() {
+    for calls in (100..190).step_by(3) {
+        for fault in [Wait(1), Kill] {
+            check(
+                &[],
+                &[
+                    Run(APPEND),
+                    Run(Consumer(0, 0, PollAndCommit(1, true))),
+                    Run(Consumer(0, 0, Poll(8))),
+                    Run(Move(0, None)),
+                    At(calls, fault),
+                    At(0, Consumer(0, 0, Commit(true))),
+                    Run(Consumer(0, 0, Exit)),
+                ],
+            );
+        }
+    }
+}
+
+#[test]
+fn a_consumer_starts_during_any_step_of_a_move() {
+    for calls in (100..160).step_by(2) {
+        check(
+            &[],
+            &[
+                Run(APPEND),
+                Run(Move(0, None)),
+                At(calls, Consumer(0, 0, PollAndCommit(8, true))),
+            ],
+        );
+    }
+}
+
+#[test]
+fn a_consumer_resumes_in_a_log_that_each_refresh_loads_again() {
+    check(
+        &[],
+        &[
+            Run(APPEND),
+            Run(DeleteRecords(0, 90)),
+            Run(Truncate(0, 90)),
+            Run(Consumer(0, 0, PollAndCommit(1, true))),
+        ],
+    );
+}
+
+#[test]
+fn a_consumer_continues_after_a_restore_without_the_offsets_log() {
+    check(
+        &[],
+        &[
+            Run(APPEND),
+            Run(Backup(0, false)),
+            Run(Consume(0, 1, 8, false)),
+            Run(Consumer(0, 1, Poll(8))),
+            Run(Restore(None)),
+            Run(Consumer(0, 1, Poll(8))),
+        ],
+    );
+}
+
+#[test]
+fn a_consumer_claims_a_log_while_its_creation_succeeds_or_fails() {
+    for calls in 0..14 {
+        for fault in [Wait(1), Fill(0)] {
+            check(
+                &[],
+                &[
+                    Run(fault),
+                    Run(APPEND),
+                    At(calls, Consumer(0, 0, PollAndCommit(1, false))),
+                    Run(Kill),
+                ],
+            );
+        }
+    }
+}
