@@ -137,3 +137,27 @@ impl Table {
         })
     }
 }
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn only_a_later_record_of_the_key_or_a_removal_voids_a_check() {
+        let dir = tempfile::tempdir().unwrap();
+        let manager = crate::Manager::open_dir(dir.path()).unwrap();
+        let log = manager
+            .get_or_create_log(
+                &crate::TopicPartition::new("t", 0),
+                &crate::CreateOptions::default(),
+            )
+            .unwrap();
+        let table = log.table(&crate::TableOptions::default()).unwrap();
+        let append = |key: &[u8]| log.append_one(Some(key), Some(b"v")).unwrap();
+        let mut absent = table.check_key(&log, b"a", None).unwrap();
+        assert!(absent.holds_at(append(b"b").next()).unwrap());
+        let offset = append(b"a");
+        assert!(!absent.holds_at(offset.next()).unwrap());
+        let mut present = table.check_key(&log, b"a", Some(offset)).unwrap();
+        manager.truncate_to(&log, offset).unwrap();
+        assert!(!present.holds_at(append(b"b").next()).unwrap());
+    }
+}

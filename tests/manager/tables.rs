@@ -221,12 +221,14 @@ fn an_open_transaction_hides_only_its_own_records() {
     let tables = Tables::of(&log);
     put(&log, "a=0 d=0");
     begin(&log, 1, 0, "a=1 b=1 c=1 d");
-    begin(&log, 2, 0, "a=2 e=2");
+    begin(&log, 2, 0, "a e=2");
     put(&log, "b=3 c");
     tables.hold("a=0 b=3 d=0");
     let refused = put_if(&tables.0[0], &log, "a", Some(0)).unwrap_err();
     assert_eq!(refused.kind(), ErrorKind::InvalidTxnState, "{refused}");
     end(&log, 1, true);
+    begin(&log, 1, 4, "b g=1");
+    end(&log, 1, false);
     tables.hold("a=1 b=3");
     // The tables never see this marker.
     end(&log, 2, false);
