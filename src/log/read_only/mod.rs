@@ -95,9 +95,8 @@ pub(super) struct Seen {
     listing: Listing,
     /// The file system of the last load.
     overlay: Arc<OverlayFs>,
-    is_gone: bool,
-    /// Whether the last refresh has failed.
-    has_failed: bool,
+    /// The result of the last refresh; `None` if it has failed.
+    outcome: Option<Refreshed>,
     /// Whether the log was loaded and not refreshed since. It may lack changes made during the load.
     is_new: bool,
     /// Whether the checkpointed log start offset has fallen, which a truncation causes.
@@ -165,8 +164,7 @@ pub(super) fn load(source: Source<'_>) -> Result<(Loaded, Seen)> {
         listed: Listed::NEVER,
         listing,
         overlay,
-        is_gone: false,
-        has_failed: false,
+        outcome: Some(Refreshed::UpToDate),
         is_new: true,
         has_start_fallen: false,
         last: loaded.writer.segment().last_batch()?,
@@ -210,12 +208,12 @@ impl Refresher {
     ) -> Result<Refreshed> {
         let _order = Held::enter(Level::Flush);
         let seen = &mut *self.seen.lock();
-        if seen.is_gone {
+        if seen.outcome == Some(Refreshed::Gone) {
             return Ok(Refreshed::Gone);
         }
         seen.has_start_fallen |= stored.is_some_and(|now| now.log_start < seen.stored.log_start);
         seen.stored = stored.copied().unwrap_or(seen.stored);
-        seen.has_failed = true;
+        seen.outcome = None;
         for attempt in 1..=ATTEMPTS_MAX {
             let step = match self.stat_dir(seen)? {
                 Some(stat) => self.refresh_once(seen, &stat, attempt == 1),
@@ -238,7 +236,7 @@ impl Refresher {
                 Err(e) => return Err(e),
             }
         }
-        seen.has_failed = false;
+        seen.outcome = Some(Refreshed::UpToDate);
         // Whatever is still changing is left to the next refresh.
         Ok(Refreshed::UpToDate)
     }
@@ -246,7 +244,7 @@ impl Refresher {
     /// Waits for a running refresh, and returns whether the last one has failed.
     pub(super) fn has_failed(&self) -> bool {
         let _order = Held::enter(Level::Flush);
-        self.seen.lock().has_failed
+        self.seen.lock().outcome.is_none()
     }
 
     pub(super) fn mark_properties_changed(&self) {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{Refresher, Seen};
+use super::{Refreshed, Refresher, Seen};
 use crate::format::names::{FileState, SegmentFile, SegmentFileKind};
 
 impl Refresher {
@@ -23,7 +23,7 @@ impl Refresher {
 
     /// Closes all files of a log that is gone, whatever handles remain. Only once, because a new log may take its place.
     pub(super) fn release_all(&self, seen: &mut Seen) {
-        if !std::mem::replace(&mut seen.is_gone, true) {
+        if seen.outcome.replace(Refreshed::Gone) != Some(Refreshed::Gone) {
             self.local.fs().release_below(&self.local.dir());
         }
     }
