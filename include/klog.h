@@ -1613,6 +1613,16 @@ typedef struct {
 } klog_write_batch;
 
 /**
+ * Handle of a table: the latest record of each key in a log or a topic.
+ */
+typedef struct {
+    /**
+     * Opaque.
+     */
+    uint64_t id;
+} klog_table;
+
+/**
  * Appender options. Every field except struct_size defaults to zero.
  */
 typedef struct {
@@ -1891,16 +1901,6 @@ typedef struct {
      */
     uint64_t reserved[5];
 } klog_table_options;
-
-/**
- * Handle of a table: the latest record of each key in a log or a topic.
- */
-typedef struct {
-    /**
-     * Opaque.
-     */
-    uint64_t id;
-} klog_table;
 
 /**
  * The partition and the size of a table's record.
@@ -2997,6 +2997,22 @@ KLOG_NODISCARD
 klog_status klog_write_batch_expect_end(klog_write_batch batch,
                                         klog_log log,
                                         int64_t offset,
+                                        klog_error *err);
+
+/**
+ * Adds the condition of klog_table_append_if: before the write, the latest record of key is at expected_offset in log, or the
+ * key is absent for KLOG_KEY_ABSENT. Otherwise klog_write returns KLOG_ERR_KEY_MISMATCH. The key is copied, and the batch keeps
+ * the table's memory until it is cleared.
+ *
+ * Thread class T1 (one thread at a time), cost class C1 (no I/O). key is required unless key_len is 0; err is nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_write_batch_expect_key(klog_write_batch batch,
+                                        klog_table table,
+                                        klog_log log,
+                                        const void *key,
+                                        size_t key_len,
+                                        int64_t expected_offset,
                                         klog_error *err);
 
 /**

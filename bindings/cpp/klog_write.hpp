@@ -2,7 +2,7 @@
 #ifndef KLOG_WRITE_HPP
 #define KLOG_WRITE_HPP
 
-#include "klog_log.hpp"
+#include "klog_table.hpp"
 
 namespace klog {
 inline namespace v0 {
@@ -28,6 +28,12 @@ public:
     }
     Result<void> expect_end(Log &log, std::int64_t offset) {
         return detail::call([&](klog_error *err) { return klog_write_batch_expect_end(raw(), log.raw(), offset, err); });
+    }
+    /** Adds the condition of Table::append_if. */
+    Result<void> expect_key(const Table &table, Log &log, std::string_view key, std::int64_t expected_offset) {
+        return detail::call([&](klog_error *err) {
+            return klog_write_batch_expect_key(raw(), table.raw(), log.raw(), key.data(), key.size(), expected_offset, err);
+        });
     }
     /** Applies all items or none, durably. The batch keeps them until clear(). See klog_write. */
     Result<void> write() {

@@ -51,6 +51,11 @@ static inline klog_status klog_go_table_append_if(klog_table table, klog_log log
     return klog_table_append_if_packed(table, log, key, key_len, expected, packed, len, &with, out, err);
 }
 
+static inline klog_status klog_go_expect_key(klog_write_batch batch, klog_table table, klog_log log, const char *key,
+                                             size_t key_len, int64_t expected, klog_error *err) {
+    return klog_write_batch_expect_key(batch, table, log, key, key_len, expected, err);
+}
+
 static inline klog_status klog_go_appender_open(klog_log log, const klog_appender_options *opts,
                                                 const klog_append_options *append, klog_appender *out, klog_error *err) {
     klog_appender_options with = *opts;

@@ -37,6 +37,11 @@ func TestATableReturnsTheLatestRecordsAndGuardsAppends(t *testing.T) {
 	expectEqual(t, fmt.Sprintf("%d %s %s", found.Partition, found.Key, found.Headers), "3 a [{h v}]")
 	expectEqual(t, must[uint64](t)(table.Count()), 2)
 
+	batch := must[*klog.WriteBatch](t)(manager.WriteBatch())
+	defer batch.Close()
+	expectError(t, errors.Join(batch.Append(log, large), batch.ExpectKey(table, log, large.Key, 1), batch.Write()), nil)
+	expectError(t, batch.Write(), klog.ErrKeyMismatch)
+
 	_, err = manager.Table(ctx, "t", 3, &klog.TableOptions{MaxBytes: 10})
 	expectError(t, err, klog.ErrLimit)
 	done, cancel := context.WithCancel(ctx)

@@ -66,6 +66,15 @@ func (w *WriteBatch) ExpectEnd(log *Log, offset int64) error {
 	})
 }
 
+// ExpectKey adds the condition of Table.AppendIf: before the write, the latest record of key is at the expected offset in
+// log, or the key is absent for KeyAbsent. Otherwise Write returns ErrKeyMismatch.
+func (w *WriteBatch) ExpectKey(table *Table, log *Log, key []byte, expected int64) error {
+	defer runtime.KeepAlive(table)
+	return w.call(log, func(err *C.klog_error) C.klog_status {
+		return C.klog_go_expect_key(w.c, table.c, log.c, first(key), C.size_t(len(key)), C.int64_t(expected), err)
+	})
+}
+
 // Write applies all items or none, across errors, kills and power loss. They are durable when it returns, and concurrent
 // writes share one sync. The batch keeps its items until Clear.
 //

@@ -11,8 +11,9 @@ use super::args::{array, bytes, check_output, check_required, text};
 use super::config::put_handle;
 use super::guard::{Call, guard};
 use super::handles::{self, Access, Kind};
+use super::table::key_offset;
 use super::types::{
-    klog_append_result, klog_error, klog_log, klog_manager, klog_record, klog_status,
+    klog_append_result, klog_error, klog_log, klog_manager, klog_record, klog_status, klog_table,
     klog_write_batch,
 };
 use crate::error::{Error, ErrorKind, Result};
@@ -146,6 +147,33 @@ pub extern "C" fn klog_write_batch_expect_end(
         add_item(call, batch, log, |batch, log| {
             batch.expect_end(log, Offset(offset));
             Ok(())
+        })
+    })
+}
+
+/// Adds the condition of klog_table_append_if: before the write, the latest record of key is at expected_offset in log, or the
+/// key is absent for KLOG_KEY_ABSENT. Otherwise klog_write returns KLOG_ERR_KEY_MISMATCH. The key is copied, and the batch keeps
+/// the table's memory until it is cleared.
+///
+/// Thread class T1 (one thread at a time), cost class C1 (no I/O). key is required unless key_len is 0; err is nullable.
+#[unsafe(no_mangle)]
+#[must_use]
+pub extern "C" fn klog_write_batch_expect_key(
+    batch: klog_write_batch,
+    table: klog_table,
+    log: klog_log,
+    key: *const c_void,
+    key_len: usize,
+    expected_offset: i64,
+    err: *mut klog_error,
+) -> klog_status {
+    guard("klog_write_batch_expect_key", err, |call| {
+        let (key, expected) = (bytes(key, key_len, "key")?, key_offset(expected_offset)?);
+        add_item(call, batch, log, |batch, log| {
+            handles::with_table(call, table, |table, _| {
+                batch.expect_key(table, log, key, expected);
+                Ok(())
+            })
         })
     })
 }

@@ -39,6 +39,8 @@ impl Manager {
                         WriteDurability::Synced,
                     );
                 }
+                // The next attempt evaluates the condition again.
+                None if item.key.is_some() && error.kind() == ErrorKind::WouldBlock => Ok(()),
                 _ => item.part.log.retry_if_space_is_freed(error, bytes),
             };
             outcome.map_err(|error| {
@@ -114,6 +116,9 @@ impl Manager {
         }
         if item.commit.is_none() {
             item.part.encode(&mut item.builder)?;
+        }
+        if let Some(condition) = &item.key {
+            item.part.precondition = Some(Box::new(condition.evaluate(&item.part.log)?));
         }
         item.part.log.prepare_atomic()
     }

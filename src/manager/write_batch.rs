@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use crate::format::builder::BatchBuilder;
 use crate::log::{AppendResult, AtomicItem, Log};
+use crate::table::{KeyCondition, Table};
 use crate::types::Offset;
 
 /// Appends, commits and conditions that [`crate::Manager::write`] applies together. Each is an *item*, numbered from 0 in the
@@ -35,6 +36,7 @@ pub(super) struct Item {
     pub(super) part: AtomicItem,
     pub(super) builder: BatchBuilder,
     pub(super) commit: Option<Position>,
+    pub(super) key: Option<KeyCondition>,
 }
 
 /// An offset to commit.
@@ -71,6 +73,18 @@ impl WriteBatch {
     /// Adds the condition that `log` ends at `offset` before the write. Otherwise the write fails with LOG_END_MISMATCH.
     pub fn expect_end(&mut self, log: &Arc<Log>, offset: Offset) {
         self.push(log).part.expected_end = Some(offset);
+    }
+
+    /// Adds the condition of [`Table::append_if`]: before the write, the latest record of `key` is at the offset `expected` in
+    /// `log`, or the key is absent for `None`. Otherwise the write fails with KEY_MISMATCH.
+    pub fn expect_key(
+        &mut self,
+        table: &Table,
+        log: &Arc<Log>,
+        key: &[u8],
+        expected: Option<Offset>,
+    ) {
+        self.push(log).key = Some(KeyCondition::new(table, key, expected));
     }
 
     /// Removes all items.
@@ -120,6 +134,7 @@ impl WriteBatch {
             part: AtomicItem::new(log),
             builder,
             commit: None,
+            key: None,
         });
         &mut self.items[at]
     }
@@ -132,7 +147,9 @@ impl fmt::Debug for Item {
             Some(Position { log, group, .. }) => {
                 write!(f, "commit of group {group} in {}", log.partition())
             }
-            None if self.part.expected_end.is_some() => write!(f, "condition on {partition}"),
+            None if self.part.expected_end.is_some() || self.key.is_some() => {
+                write!(f, "condition on {partition}")
+            }
             None => write!(f, "append to {partition}"),
         }
     }

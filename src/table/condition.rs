@@ -7,51 +7,82 @@ use std::sync::Arc;
 
 use super::{Table, TableRecord};
 use crate::error::{Error, ErrorKind, Result};
+use crate::format::batches::Batches;
 use crate::format::builder::BatchBuilder;
-use crate::log::{AppendOptions, AppendResult, Log, Version};
+use crate::format::decoder::RecordDecoder;
+use crate::format::record::Record;
+use crate::log::{AppendOptions, AppendResult, Log, Precondition, Version};
 use crate::types::Offset;
 
-/// The result of a condition that held when its log ended at `end`.
-pub(crate) struct Unchanged<'a> {
-    table: &'a Table,
-    log: &'a Arc<Log>,
-    key: &'a [u8],
+/// The condition that a key has an offset, or is absent.
+#[derive(Clone, Debug)]
+pub(crate) struct KeyCondition {
+    table: Table,
+    key: Arc<[u8]>,
+    expected: Option<Offset>,
+}
+
+/// A condition that held when its log ended at `end`.
+#[derive(Debug)]
+pub(crate) struct Unchanged {
+    condition: KeyCondition,
+    log: Arc<Log>,
     version: Version,
     end: Offset,
 }
 
-impl Unchanged<'_> {
-    /// Returns whether the condition still holds now that the log ends at `end`. If not, it must be evaluated again. Takes no
-    /// lock, so the caller may hold the append lock.
-    pub(crate) fn holds_at(&mut self, end: Offset) -> Result<bool> {
+impl Precondition for Unchanged {
+    fn check(&mut self, end: Offset, pending: &[u8]) -> Result<()> {
+        self.log.check_open()?;
         let is_untouched = if self.end < end {
             self.lacks_key_below(end)
         } else {
             Ok(true)
         };
-        if self.log.version() != self.version || !is_untouched? {
-            return Ok(false);
+        if self.log.version() != self.version || !is_untouched? || self.is_in(pending)? {
+            return Err(Error::new(
+                ErrorKind::WouldBlock,
+                "the key may have changed",
+            ));
         }
         self.end = end;
-        Ok(true)
+        Ok(())
+    }
+}
+
+impl Unchanged {
+    fn is_key_of(&self, record: &Record<'_>) -> bool {
+        !record.is_control && record.key == Some(&self.condition.key)
+    }
+
+    fn is_in(&self, batches: &[u8]) -> Result<bool> {
+        let (mut batches, mut decoder) = (Batches::new(batches), RecordDecoder::new());
+        while let Some(batch) = batches.next_batch()? {
+            decoder.begin(&batch)?;
+            while let Some(record) = decoder.next(&batch)? {
+                if self.is_key_of(&record) {
+                    return Ok(true);
+                }
+            }
+        }
+        Ok(false)
     }
 
     fn lacks_key_below(&self, end: Offset) -> Result<bool> {
-        self.table.with_cursor(self.log, self.end, |cursor| {
-            while cursor.position() < end {
-                let records = cursor.next_records(256)?;
-                if records.is_empty() {
-                    break;
+        self.condition
+            .table
+            .with_cursor(&self.log, self.end, |cursor| {
+                while cursor.position() < end {
+                    let records = cursor.next_records(256)?;
+                    if records.is_empty() {
+                        break;
+                    }
+                    if records.iter().any(|record| self.is_key_of(&record)) {
+                        return Ok(false);
+                    }
                 }
-                if records
-                    .iter()
-                    .any(|record| !record.is_control && record.key == Some(self.key))
-                {
-                    return Ok(false);
-                }
-            }
-            Ok(true)
-        })
+                Ok(true)
+            })
     }
 }
 
@@ -70,29 +101,34 @@ impl Table {
         options: &AppendOptions,
     ) -> Result<AppendResult> {
         log.check_owned()?;
+        let condition = KeyCondition::new(self, key, expected);
         loop {
-            let mut unchanged = self.check_key(log, key, expected)?;
-            if let Some(done) =
-                log.append_if(builder, options, &mut |end| unchanged.holds_at(end))?
-            {
-                return Ok(done);
+            match log.append_if(builder, options, &mut condition.evaluate(log)?) {
+                Err(e) if e.kind() == ErrorKind::WouldBlock => {}
+                outcome => return outcome,
             }
         }
     }
+}
 
-    /// Evaluates the condition of [`Self::append_if`]. The caller holds no lock of the manager or the log.
-    pub(crate) fn check_key<'a>(
-        &'a self,
-        log: &'a Arc<Log>,
-        key: &'a [u8],
-        expected: Option<Offset>,
-    ) -> Result<Unchanged<'a>> {
-        let (hash, name) = (self.hash(key), log.partition());
+impl KeyCondition {
+    pub(crate) fn new(table: &Table, key: &[u8], expected: Option<Offset>) -> Self {
+        Self {
+            table: table.clone(),
+            key: key.into(),
+            expected,
+        }
+    }
+
+    /// Fails as [`Table::append_if`] does, unless the condition holds now. The caller holds no lock of the manager or a log.
+    pub(crate) fn evaluate(&self, log: &Arc<Log>) -> Result<Unchanged> {
+        let (table, key, expected) = (&self.table, &*self.key, self.expected);
+        let (hash, name) = (table.hash(key), log.partition());
         let error = |kind, text: String| Error::new(kind, text).in_partition(name.partition);
-        let (found, (version, end, open_writer)) = self.find(hash, Some(key), |state| {
+        let (found, (version, end, open_writer)) = table.find(hash, Some(key), |state| {
             let Some(partition) = state.partition(name.partition).filter(|p| Arc::ptr_eq(&p.log, log)) else {
                 log.check_open()?;
-                let source = &self.0.settings.source;
+                let source = &table.0.settings.source;
                 let text = format!("the log {name} is not part of this table of {source}; use a table of that log, from the same manager");
                 return Err(error(ErrorKind::InvalidArgument, text));
             };
@@ -129,9 +165,8 @@ impl Table {
             return Err(error(ErrorKind::InvalidTxnState, text));
         }
         Ok(Unchanged {
-            table: self,
-            log,
-            key,
+            condition: self.clone(),
+            log: Arc::clone(log),
             version,
             end,
         })
@@ -140,6 +175,9 @@ impl Table {
 
 #[cfg(test)]
 mod tests {
+    use super::*;
+    use crate::format::builder::BatchOptions;
+
     #[test]
     fn only_a_later_record_of_the_key_or_a_removal_voids_a_check() {
         let dir = tempfile::tempdir().unwrap();
@@ -152,12 +190,32 @@ mod tests {
             .unwrap();
         let table = log.table(&crate::TableOptions::default()).unwrap();
         let append = |key: &[u8]| log.append_one(Some(key), Some(b"v")).unwrap();
-        let mut absent = table.check_key(&log, b"a", None).unwrap();
-        assert!(absent.holds_at(append(b"b").next()).unwrap());
+        let evaluate = |expected| {
+            KeyCondition::new(&table, b"a", expected)
+                .evaluate(&log)
+                .unwrap()
+        };
+        let mut absent = evaluate(None);
+        for key in [b"a", b"b"] {
+            let mut pending = BatchBuilder::new();
+            pending
+                .push(log.now(), Some(key), None, std::iter::empty())
+                .unwrap();
+            let options = BatchOptions {
+                codec: crate::Codec::Lz4,
+                ..BatchOptions::default()
+            };
+            assert_eq!(
+                absent
+                    .check(append(b"b").next(), pending.finish(&options).unwrap())
+                    .is_err(),
+                key == b"a"
+            );
+        }
         let offset = append(b"a");
-        assert!(!absent.holds_at(offset.next()).unwrap());
-        let mut present = table.check_key(&log, b"a", Some(offset)).unwrap();
+        assert!(absent.check(offset.next(), &[]).is_err());
+        let mut present = evaluate(Some(offset));
         manager.truncate_to(&log, offset).unwrap();
-        assert!(!present.holds_at(append(b"b").next()).unwrap());
+        assert!(present.check(append(b"b").next(), &[]).is_err());
     }
 }

@@ -18,6 +18,7 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::log::{Cursor, Log, Version};
 use crate::types::Offset;
 
+pub(crate) use condition::KeyCondition;
 pub use cursor::TableCursor;
 use index::{Entry, Hash, Hasher};
 pub use record::TableRecord;

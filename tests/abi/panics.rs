@@ -250,6 +250,9 @@ fn call_by_name(name: &str, owner: klog_manager, t: klog_log) -> (klog_status, S
             klog_write_batch_commit_offset(BATCH, t, null(), 0, 0, e)
         }
         "klog_write_batch_expect_end" => klog_write_batch_expect_end(BATCH, t, 0, e),
+        "klog_write_batch_expect_key" => {
+            klog_write_batch_expect_key(BATCH, TABLE, t, null(), 0, 0, e)
+        }
         "klog_write" => klog_write(BATCH, null_mut(), e),
         "klog_write_batch_result" => klog_write_batch_result(BATCH, 0, null_mut(), e),
         "klog_write_batch_clear" => klog_write_batch_clear(BATCH, e),

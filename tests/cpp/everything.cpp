@@ -60,6 +60,11 @@ void tables(const std::filesystem::path &dir) {
     CHECK(!MUST(table.get("b")) && MUST(table.count()) == 1);
     klog::TableCursor cursor = MUST(table.cursor());
     CHECK(MUST(cursor.next())->offset() == 1 && !MUST(cursor.next()));
+    klog::WriteBatch atomic = MUST(manager.write_batch());
+    MUST(atomic.append(log, batch));
+    MUST(atomic.expect_key(table, log, "a", 1));
+    MUST(atomic.write());
+    CHECK(atomic.write().status() == KLOG_ERR_KEY_MISMATCH && atomic.failed_item() == 1);
     CHECK(manager.table("t", 3, {10}).status() == KLOG_ERR_LIMIT);
 }
 

@@ -5,7 +5,10 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 
-use klog::{AppendOptions, CleanOptions, ErrorKind, Log, Offset, Roll, Table, TableOptions};
+use klog::{
+    AppendOptions, CleanOptions, ErrorKind, Log, Manager, Offset, Roll, Table, TableOptions,
+    WriteBatch,
+};
 
 use crate::support::child::{self, Worker};
 use crate::support::engine::{Home, NOW, builder, rec, t0};
@@ -32,22 +35,32 @@ fn read(table: &Table, key: &str) -> (usize, Option<Offset>) {
     })
 }
 
-fn increment(table: &Table, log: &Arc<Log>, key: &str) {
+fn increment(atomic: Option<&Manager>, table: &Table, log: &Arc<Log>, key: &str) {
     let (value, offset) = read(table, key);
-    let mut batch = builder(&[rec(NOW, key, &(value + 1).to_string())]);
-    match table.append_if(
-        log,
-        key.as_bytes(),
-        offset,
-        &mut batch,
-        &AppendOptions::default(),
-    ) {
-        Ok(_) => child::say(&format!("{key} {}", value + 1)),
+    let record = rec(NOW, key, &(value + 1).to_string());
+    let written = if let Some(manager) = atomic {
+        let mut batch = WriteBatch::new();
+        batch.expect_key(table, log, key.as_bytes(), offset);
+        record.push_to(batch.append(log));
+        manager.write(&mut batch)
+    } else {
+        table
+            .append_if(
+                log,
+                key.as_bytes(),
+                offset,
+                &mut builder(&[record]),
+                &AppendOptions::default(),
+            )
+            .map(drop)
+    };
+    match written {
+        Ok(()) => child::say(&format!("{key} {}", value + 1)),
         Err(e) => assert_eq!(e.kind(), ErrorKind::KeyMismatch, "{e}"),
     }
 }
 
-/// The child. Its threads use two tables, so no lock of a table can be what orders them.
+/// The child. Its threads use two tables, so no lock of a table can be what orders them. A third use atomic writes.
 fn work(dir: &Path) {
     std::panic::set_hook(Box::new(|panic| {
         child::say(&format!("failed {:?}", panic.to_string()));
@@ -59,11 +72,12 @@ fn work(dir: &Path) {
         manager.table("t", &options).unwrap(),
     ];
     std::thread::scope(|scope| {
-        for table in tables.iter().cycle().take(THREADS) {
+        for (thread, table) in (0..THREADS).zip(tables.iter().cycle()) {
+            let atomic = (thread % 3 == 0).then_some(&manager);
             scope.spawn(move || {
                 loop {
                     for key in COUNTERS {
-                        increment(table, log, key);
+                        increment(atomic, table, log, key);
                     }
                 }
             });

@@ -1,6 +1,6 @@
 //! Tables and their conditional appends. The simulation mixes them with all other features.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -8,7 +8,7 @@ use klog::io::sim::Fault;
 use klog::{
     Access, AppendOptions, CancelToken, CleanOptions, ErrorKind, Log, Manager, ManagerOptions,
     MissingDir, Offset, Pass, ProducerId, ProducerStamp, Roll, SimFs, Table, TableOptions,
-    TableRecord, TxnMarker,
+    TableRecord, TxnMarker, WriteBatch,
 };
 
 use crate::support::engine::{Home, NOW, Rec, append, builder, fill, log, rec, t0};
@@ -411,4 +411,47 @@ fn writers_of_different_keys_never_fail_beside_plain_appends_and_compaction() {
             offset
         );
     }
+}
+
+#[test]
+fn atomic_writes_conflict_only_on_a_shared_key() {
+    let home = compacted();
+    let manager = home.open();
+    let (keys, audit) = (t0(&manager), log(&manager, "audit-0"));
+    let table = table_of(&keys);
+    let write = |key: &str| {
+        let expected = table
+            .get(key.as_bytes())
+            .unwrap()
+            .map(|found| found.offset());
+        let mut batch = WriteBatch::new();
+        for log in [&keys, &audit] {
+            rec(NOW, key, "v").push_to(batch.append(log));
+        }
+        batch.expect_key(&table, &keys, key.as_bytes(), expected);
+        let written = manager.write(&mut batch).inspect_err(|e| {
+            assert_eq!(
+                (e.kind(), batch.failed_item()),
+                (ErrorKind::KeyMismatch, Some(2))
+            );
+        });
+        written.map(|()| expected)
+    };
+    let work = |thread| {
+        let round = |_| {
+            write(&format!("k{thread}")).unwrap();
+            write("shared").ok()
+        };
+        (0..30).filter_map(round).collect::<Vec<_>>()
+    };
+    let replaced: BTreeSet<_> = std::thread::scope(|scope| {
+        let threads: Vec<_> = (0..16).map(|n| scope.spawn(move || work(n))).collect();
+        threads
+            .into_iter()
+            .flat_map(|thread| thread.join().unwrap())
+            .collect()
+    });
+    // No two writes have replaced the same record, and no failed one has left a record.
+    let records = Offset((16 * 30 + replaced.len()).try_into().unwrap());
+    assert_eq!((keys.end_offset(), audit.end_offset()), (records, records));
 }

@@ -197,6 +197,7 @@ fn argument(function: &Function, parameter: &Parameter) -> String {
         "append_one.timestamp_ms" => "KLOG_TIMESTAMP_NOW",
         "append.count" | "encode.count" | "appender_add.count" => "2",
         "append_many.count" | "append_many_packed.count" => "1",
+        "write_batch_expect_key.key_len" => "3",
         "write_batch_append.count" => "2",
         "write_batch_append_packed.len" => "packed_len",
         "append_many.items" => "&item",

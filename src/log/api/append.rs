@@ -19,8 +19,12 @@ enum Syncer {
     Caller,
 }
 
-/// Runs under the append lock with the log end offset, before each attempt. An error ends the append.
-type Precondition<'a> = Option<&'a mut dyn FnMut(Offset) -> Result<()>>;
+/// A condition on the records of a log, which is checked under the append lock before each attempt to write.
+pub(crate) trait Precondition: std::fmt::Debug + Send + Sync {
+    /// The log ends at `end`, and the batches in `pending` will precede the write. An error ends the write. WOULD_BLOCK means
+    /// that the condition must be evaluated again without the lock.
+    fn check(&mut self, end: Offset, pending: &[u8]) -> Result<()>;
+}
 
 impl Log {
     /// Appends the records of `builder` as one batch, all or nothing. Without records the result has the offsets -1.
@@ -43,29 +47,20 @@ impl Log {
         self.append_built(builder, options, now, Syncer::Append, None)
     }
 
-    /// As [`Self::append`], but appends nothing and returns `None` unless `holds_at` accepts the log end offset under the append
-    /// lock.
+    /// As [`Self::append`], if `condition` holds.
     pub(crate) fn append_if(
         &self,
         builder: &mut BatchBuilder,
         options: &AppendOptions,
-        holds_at: &mut dyn FnMut(Offset) -> Result<bool>,
-    ) -> Result<Option<AppendResult>> {
-        let mut holds = true;
-        let mut check = |end| {
-            holds = holds_at(end)?;
-            holds
-                .then_some(())
-                .ok_or_else(|| Error::new(ErrorKind::Cancelled, String::new()))
-        };
-        let appended = self.append_built(
+        condition: &mut dyn Precondition,
+    ) -> Result<AppendResult> {
+        self.append_built(
             builder,
             options,
             self.now(),
             Syncer::Append,
-            Some(&mut check),
-        );
-        holds.then_some(appended).transpose()
+            Some(condition),
+        )
     }
 
     /// As [`Self::append`], but leaves the sync of a synced append to [`Self::sync_appended`], so that several can share it.
@@ -99,7 +94,7 @@ impl Log {
         options: &AppendOptions,
         now: TimestampMs,
         syncer: Syncer,
-        precondition: Precondition<'_>,
+        precondition: Option<&mut dyn Precondition>,
     ) -> Result<AppendResult> {
         self.local.check_changeable()?;
         if options.origin != Origin::Client {
@@ -301,7 +296,7 @@ impl Log {
         config: &LogConfig,
         options: &AppendOptions,
         syncer: Syncer,
-        mut precondition: Precondition<'_>,
+        mut precondition: Option<&mut dyn Precondition>,
     ) -> Result<AppendResult> {
         self.prepare_first_append()?;
         let is_synced = options.durability == WriteDurability::Synced;
@@ -318,8 +313,8 @@ impl Log {
         let mut joined_roll = false;
         let (result, unflushed) = loop {
             let mut writer = self.writer.lock();
-            if let Some(check) = &mut precondition {
-                check(writer.end())?;
+            if let Some(condition) = &mut precondition {
+                condition.check(writer.end(), &[])?;
             }
             let attempt = writer.append(&mut incoming, version, config, options);
             let unflushed = writer.end() - self.recovery_point();

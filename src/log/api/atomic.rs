@@ -12,7 +12,7 @@ use crate::format::builder::BatchBuilder;
 use crate::format::commit_identity::CommitIdentity;
 use crate::format::journal::{self, ENTRY_BYTES_MAX, Part};
 use crate::log::writer::{Attempt, Writer, WriterGuard, check_expected_end};
-use crate::log::{AppendOptions, AppendResult, DirHealth, Log};
+use crate::log::{AppendOptions, AppendResult, DirHealth, Log, Precondition};
 use crate::types::{LeaderEpoch, Offset, TimestampMs};
 
 /// A batch for a log, or a condition on it.
@@ -21,6 +21,7 @@ pub(crate) struct AtomicItem {
     pub(crate) log: Arc<Log>,
     /// The log end offset that the log must have before the write.
     pub(crate) expected_end: Option<Offset>,
+    pub(crate) precondition: Option<Box<dyn Precondition>>,
     /// Set once its batch is stored.
     pub(crate) result: Option<AppendResult>,
     bytes: Vec<u8>,
@@ -65,6 +66,7 @@ impl AtomicItem {
         Self {
             log: Arc::clone(log),
             expected_end: None,
+            precondition: None,
             result: None,
             bytes: Vec::new(),
             batch: None,
@@ -255,6 +257,14 @@ fn assign<'l>(
                 .check_open()
                 .and_then(check)
                 .map_err(|e| Refusal::of((write, at), e))?;
+        }
+        for (at, item) in items.iter_mut().enumerate() {
+            if let Some(condition) = &mut item.precondition {
+                let share = &shares[index(&item.log)];
+                condition
+                    .check(share.writer.end(), &share.bytes)
+                    .map_err(|e| Refusal::of((write, at), e))?;
+            }
         }
         for (at, item) in items.iter_mut().enumerate() {
             let Some((header, _)) = &mut item.batch else {

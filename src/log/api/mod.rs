@@ -14,6 +14,7 @@ mod refresh;
 mod remove;
 mod space;
 
+pub(crate) use append::Precondition;
 pub(crate) use atomic::{AtomicItem, Outcome, Refusal, write_atomically};
 pub use catch_up::CopyStep;
 pub use freeze::Frozen;

@@ -116,6 +116,10 @@ impl World {
         ))
     }
 
+    pub(super) fn has_table(&self, log: usize) -> bool {
+        self.readers.tables.contains_key(&(Side::Owner, log, false))
+    }
+
     /// A query of each open table of a log, except where corruption would fail it.
     pub(super) fn table_queries(&self, log: usize) -> Vec<Op> {
         let is_usable = self.logs[log].is_some() && !self.has_corruption(None);

@@ -55,6 +55,23 @@ public final class WriteBatch implements AutoCloseable {
     }
 
     /**
+     * Adds the condition of {@link KlogTable#appendIf}. Unless it holds, {@link #write} throws
+     * {@link io.klog.errors.KeyMismatchException}.
+     *
+     * @param table a table that covers the log
+     * @param log the log that all writers of the key use
+     * @param key the key to check
+     * @param expectedOffset the offset of the key's latest record before the write, or {@link KlogTable#KEY_ABSENT}
+     * @return this batch
+     */
+    public WriteBatch expectKey(KlogTable table, KlogLog log, byte[] key, long expectedOffset) {
+        Objects.requireNonNull(key, "key");
+        Call.run((calls, frame) -> calls.writeBatchExpectKey(
+                handle.id, table.handle.id, log.id(frame), frame.put(key), key.length, expectedOffset, frame.error()));
+        return this;
+    }
+
+    /**
      * Applies all items or none, across errors, kills and power loss. They are durable when this returns, and concurrent writes
      * share one sync. The batch keeps its items until {@link #clear}.
      *

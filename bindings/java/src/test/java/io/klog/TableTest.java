@@ -37,6 +37,10 @@ class TableTest {
                     List.of(found.partition(), found.offset(), found.timestamp(), found.value().length, found.headers()));
             assertNull(table.get(B));
             assertEquals(1, table.count());
+            try (WriteBatch atomic = manager.writeBatch()) {
+                atomic.append(log, batch).expectKey(table, log, A, 1).write();
+                assertEquals(4, assertThrows(KeyMismatchException.class, atomic::write).offset());
+            }
         }
     }
 
