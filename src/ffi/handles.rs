@@ -517,6 +517,9 @@ pub(crate) fn with_write_batch<T>(
         return Err(wrong_object());
     };
     let _poison = check_poison(call, &open.poison, access)?;
+    if open.manager.strong_count() == 0 {
+        return Err(Error::new(ErrorKind::Closed, "the manager is closed"));
+    }
     let mut batch = open
         .batch
         .try_lock()
