@@ -3,7 +3,7 @@
 use klog::{Error, ErrorKind, Offset, TopicPartition, WriteBatch};
 
 use super::machine::VOLUMES;
-use super::model::{Entry, KEYS, LogModel, key_name};
+use super::model::{Entry, KEYS, LogModel};
 use super::rules::{Checked, Rule};
 use super::script::{GROUPS, LOGS, Mode, Op, Records};
 use super::world::{Outcome, World};
@@ -102,16 +102,7 @@ impl World {
             &self.log(log)?,
             Offset(self.model(log).end - i64::from(is_stale)),
         );
-        let (handle, mut expected_key) = (self.log(log)?, None);
-        // Once the program has a table of the log, it also expects the first key to be unchanged.
-        if let Some((_, entries)) = appends
-            .iter()
-            .find(|(to, _)| *to == log && self.has_table(log))
-            && let Some((table, expected)) = self.key_condition(log, &entries[0])?
-        {
-            batch.expect_key(&table, &handle, &key_name(entries[0].key), expected);
-            expected_key = expected;
-        }
+        let is_key_deleted = self.expect_key(log, &appends, &mut batch)?;
         let offsets = self
             .manager()
             .log(&TopicPartition::new("__consumer_offsets", 0));
@@ -129,7 +120,7 @@ impl World {
         }
         let is_claimed = commit.is_some_and(|(log, _)| self.consumers.has_claimed(log, 0));
         let is_expected = |world: &Self, e: &Error| match e.kind() {
-            ErrorKind::KeyMismatch => expected_key.is_some_and(|at| at < handle.start_offset()),
+            ErrorKind::KeyMismatch => is_key_deleted(),
             ErrorKind::LogEndMismatch => is_stale,
             ErrorKind::Busy => is_claimed,
             ErrorKind::RecordListTooLarge => true,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use klog::{
     AppendOptions, Error, ErrorKind, Isolation, Log, Manager, Offset, Table, TableOptions,
-    TableRecord,
+    TableRecord, WriteBatch,
 };
 
 use super::appends::builder_of;
@@ -116,8 +116,23 @@ impl World {
         ))
     }
 
-    pub(super) fn has_table(&self, log: usize) -> bool {
-        self.readers.tables.contains_key(&(Side::Owner, log, false))
+    /// Once the owner has a table of `log`, an atomic write expects its first key there to be unchanged. The result tells whether
+    /// retention has deleted that key since.
+    pub(super) fn expect_key(
+        &mut self,
+        log: usize,
+        appends: &[(usize, Vec<Entry>)],
+        batch: &mut WriteBatch,
+    ) -> Checked<impl Fn() -> bool + use<>> {
+        let (handle, mut offset) = (self.log(log)?, None);
+        if self.readers.tables.contains_key(&(Side::Owner, log, false))
+            && let Some((_, entries)) = appends.iter().find(|(to, _)| *to == log)
+            && let Some((table, expected)) = self.key_condition(log, &entries[0])?
+        {
+            batch.expect_key(&table, &handle, &key_name(entries[0].key), expected);
+            offset = expected;
+        }
+        Ok(move || offset.is_some_and(|at| at < handle.start_offset()))
     }
 
     /// A query of each open table of a log, except where corruption would fail it.
