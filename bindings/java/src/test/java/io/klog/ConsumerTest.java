@@ -19,7 +19,7 @@ class ConsumerTest {
             owned.append(1000, null, new byte[1]);
             owned.append(1000, null, new byte[1]);
             try (KlogManager consumer = KlogManager.open(new KlogManagerOptions(dir).consumer(true))) {
-                KlogLog log = consumer.log("t", 0);
+                KlogLog log = consumer.log(new TopicPartition("t", 0));
                 try (Cursor cursor = log.group("mail").resume(OffsetReset.EARLIEST, null)) {
                     log.group("mail").commit(cursor.next().offset() + 1, Durability.FSYNC);
                 }
