@@ -23,9 +23,10 @@ impl Groups {
     ) -> Result<Arc<Log>> {
         self.check_consumer(&commit.log, &commit.group)?;
         check_range(commit)?;
-        self.context
-            .essential(|| self.take_over(&commit.log, &commit.group, &create))?;
-        self.ensure_offsets_log(&commit.log, &create)?;
+        self.context.essential(|| {
+            self.take_over(&commit.log, &commit.group, &create)?;
+            self.ensure_offsets_log(&commit.log, &create)
+        })?;
         let mut state = self.store.lock();
         state.check_not_shared()?;
         Ok(state.home(&commit.group)?.0)

@@ -1,4 +1,4 @@
-//! Consumers in other processes.
+//! Faults of commits, mostly of consumers in other processes.
 
 use super::super::script::Act::{Commit, Exit, Poll, PollAndCommit};
 use super::super::script::Op::Consumer;
@@ -81,4 +81,17 @@ fn a_consumer_claims_a_log_while_its_creation_succeeds_or_fails() {
             );
         }
     }
+}
+
+#[test]
+fn an_atomic_write_creates_the_offsets_log_at_the_limit() {
+    check(
+        &[DirLimit],
+        &[
+            Run(Configure(0, "klog.on.full", "refuse")),
+            Run(Op::Write(2, keyed(1, 1, 200), None, false)),
+            Run(Flood(0)),
+            Run(Op::Write(0, old(3, 2, 40), Some(2), true)),
+        ],
+    );
 }
