@@ -509,12 +509,17 @@ pub(crate) fn push_packed(
     Ok(())
 }
 
-/// A header whose pointers were checked.
+/// A header whose pointers and lengths have passed [`nullable`].
+#[inline]
+#[expect(clippy::cast_possible_truncation, reason = "the lengths were checked")]
 fn header<'a>(header: &klog_header) -> Header<'a> {
-    let part = |pointer, len| nullable(pointer, len, "header", 0).ok().flatten();
+    let part = |pointer: *const u8, len: u64| {
+        // SAFETY: not null, and the header requires `len` readable bytes there for the duration of the call.
+        (!pointer.is_null()).then(|| unsafe { std::slice::from_raw_parts(pointer, len as usize) })
+    };
     Header {
         key: part(header.key.cast(), header.key_len).unwrap_or_default(),
-        value: part(header.value, header.value_len),
+        value: part(header.value.cast(), header.value_len),
     }
 }
 

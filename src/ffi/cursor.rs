@@ -18,7 +18,7 @@ use super::types::{
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::batch::{BatchHeader, TimestampType};
 use crate::format::packed::{BATCH_ENTRY_BYTES, HEAD_BYTES, PackedWriter};
-use crate::format::record::Record;
+use crate::format::record::{Header, Record};
 use crate::log::{ControlRecords, Cursor, CursorOptions, RecordSlice};
 use crate::service::{Ending, next_records_waiting};
 use crate::types::{Offset, to_usize};
@@ -141,20 +141,19 @@ pub extern "C" fn klog_cursor_next(
             let max = places.len().min(open.max_records);
             take(open, ending, out, max)?;
             let given = open.cursor.given_last();
-            open.headers.clear();
-            if given.header_count() > 0 {
-                open.headers.extend(
-                    given
-                        .iter()
-                        .flat_map(|record| record.headers.map(lend_header)),
-                );
-            }
-            let mut headers = open.headers.as_slice();
+            let unused = lend_header(Header {
+                key: &[],
+                value: None,
+            });
+            open.headers.resize(given.header_count(), unused);
+            let mut headers = open.headers.as_mut_slice();
             for (place, record) in places.iter_mut().zip(given.iter()) {
-                let (own, rest) = headers
-                    .split_at_checked(record.headers.len())
+                let own = headers
+                    .split_off_mut(..record.headers.len())
                     .unwrap_or_default();
-                headers = rest;
+                for (place, header) in own.iter_mut().zip(record.headers) {
+                    *place = lend_header(header);
+                }
                 *place = lend(&record, own);
             }
             let (count, first) = (given.len(), given.get(0).map(|record| record.offset.0));
@@ -323,7 +322,7 @@ fn finish(
     Ok(())
 }
 
-pub(super) fn lend_header(header: crate::format::record::Header<'_>) -> klog_header {
+pub(super) fn lend_header(header: Header<'_>) -> klog_header {
     klog_header {
         key: header.key.as_ptr().cast(),
         key_len: header.key.len() as u64,

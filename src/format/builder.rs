@@ -275,12 +275,15 @@ impl BatchBuilder {
         };
         let base = self.delete_horizon.unwrap_or(first);
         let timestamp_delta = timestamp.0.wrapping_sub(base.0);
-        let room = self
-            .buffer
-            .get_mut(self.used..)
-            .filter(|_| headers.len() == 0);
-        let written =
-            room.and_then(|room| usual::write(room, timestamp_delta, offset_delta, key, value));
+        let room = self.buffer.get_mut(self.used..).unwrap_or_default();
+        let written = usual::write(
+            room,
+            timestamp_delta,
+            offset_delta,
+            key,
+            value,
+            headers.clone(),
+        );
         let record_bytes = match written {
             Some(bytes) => bytes,
             None => self.write_any(timestamp_delta, offset_delta, key, value, headers)?,
@@ -323,6 +326,7 @@ impl BatchBuilder {
                 delta.wrapping_add(1),
                 key,
                 value,
+                std::iter::empty(),
             ) else {
                 break;
             };

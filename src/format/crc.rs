@@ -12,7 +12,22 @@ pub(super) const LEGACY_CRC_COVERS_FROM: usize = 16;
 #[must_use]
 #[inline]
 pub fn crc32c(bytes: &[u8]) -> u32 {
+    // With carry-less multiplication it is up to four times as fast, but it needs more instructions to start.
+    #[cfg(all(target_arch = "x86_64", target_os = "linux", not(miri)))]
+    if bytes.len() >= 384 {
+        return crc_fast::crc32_iscsi(bytes);
+    }
     crc32c::crc32c(bytes)
+}
+
+/// [`crc32c()`] of bytes that were just written. Wide loads wait for those stores, which only pays off for more bytes.
+#[inline]
+pub(super) fn crc32c_of_written(bytes: &[u8]) -> u32 {
+    if bytes.len() < 2048 {
+        crc32c::crc32c(bytes)
+    } else {
+        crc32c(bytes)
+    }
 }
 
 /// [`crc32c()`] of bytes that go on behind others, whose sum is `before`; that of no bytes is 0.
@@ -98,5 +113,16 @@ mod tests {
     fn the_check_values_of_both_polynomials() {
         assert_eq!(crc32c(b"123456789"), 0xe306_9283);
         assert_eq!(crc32(b"123456789"), 0xcbf4_3926);
+    }
+
+    #[test]
+    fn both_libraries_agree_at_every_length_and_alignment() {
+        let bytes: Vec<u8> = (0..1500u32)
+            .flat_map(|n| n.wrapping_mul(0x9e37_79b9).to_be_bytes())
+            .collect();
+        for len in 0..5000 {
+            let part = &bytes[len % 67..][..len];
+            assert_eq!(crc32c(part), crc32c_append(0, part));
+        }
     }
 }

@@ -3,6 +3,7 @@
 #![allow(clippy::inline_always)] // as in the decoder
 
 use super::batch::{BatchHeader, TimestampType};
+use super::usual;
 use super::varint::{read_varint, read_varlong};
 use crate::error::{Error, Result};
 use crate::types::{LeaderEpoch, Offset, TimestampMs};
@@ -132,9 +133,13 @@ impl Headers<'_> {
 impl<'a> Iterator for Headers<'a> {
     type Item = Header<'a>;
 
+    #[inline(always)]
     fn next(&mut self) -> Option<Header<'a>> {
         self.count = self.count.checked_sub(1)?;
-        let (header, rest) = read_header(self.bytes).ok()?;
+        let (header, rest) = match usual::header(self.bytes) {
+            Some(short) => short,
+            None => read_header(self.bytes).ok()?,
+        };
         self.bytes = rest;
         Some(header)
     }
@@ -329,7 +334,7 @@ pub(super) fn parse_body(body: &[u8], start: usize) -> Result<Body> {
 
 /// Reads all headers once; they must be all that is left.
 #[inline(never)]
-pub(super) fn check_headers(rest: &[u8], header_count: i32) -> Result<u32> {
+fn check_headers(rest: &[u8], header_count: i32) -> Result<u32> {
     // The claimed count is checked before anything is done that often (records.md 2.9 (e)).
     let header_count = u32::try_from(header_count)
         .ok()
@@ -369,6 +374,7 @@ fn take_nullable(rest: &mut &[u8], end: usize, what: &str) -> Result<Span> {
     Span::new(end - after.len(), len).ok_or_else(too_far)
 }
 
+#[inline(never)]
 fn read_header(bytes: &[u8]) -> Result<(Header<'_>, &[u8])> {
     let (key_len, n) = read_varint(bytes)?;
     let rest = bytes.get(n..).unwrap_or_default();

@@ -4,7 +4,7 @@
 
 #![allow(clippy::inline_always)] // each caller keeps in registers what it wants, and nothing else is computed
 
-use super::record::{Body, Span, check_headers};
+use super::record::{Body, Header, Span};
 use super::varint::{zigzag_decode32, zigzag_encode64};
 
 /// Length, attributes, both deltas and the key's length: with them in one array no place needs a check.
@@ -55,13 +55,38 @@ pub(super) fn read(bytes: &[u8], start: usize) -> Option<(Body, usize)> {
 }
 
 /// Place and number of the headers that are all of `rest`, which ends at `end`.
+#[inline(never)]
 #[cold]
 fn headers(rest: &[u8], end: usize) -> Option<(Span, u32)> {
     let mut at = 0;
-    let count = take(rest, &mut at).filter(|&count| count != 0)?;
+    let count = take(rest, &mut at).filter(|&count| count != 0 && count & 1 == 0)? / 2;
     let rest = rest.get(at..)?;
-    let count = check_headers(rest, zigzag_decode32(count)).ok()?;
-    Some((Span::new(end - rest.len(), rest.len())?, count))
+    let left = (0..count).try_fold(rest, |left, _| Some(header(left)?.1))?;
+    left.is_empty()
+        .then_some((Span::new(end - rest.len(), rest.len())?, count))
+}
+
+/// The header at the front of `bytes`, and the bytes after it.
+#[inline(always)]
+pub(super) fn header(bytes: &[u8]) -> Option<(Header<'_>, &[u8])> {
+    let (key, rest) = field(bytes)?;
+    let (value, rest) = field(rest)?;
+    Some((Header { key: key?, value }, rest))
+}
+
+/// The key or value at the front of `bytes`, and the bytes after it.
+#[inline(always)]
+fn field(bytes: &[u8]) -> Option<(Option<&[u8]>, &[u8])> {
+    let (len, rest) = match bytes {
+        [a, rest @ ..] if a & 0x81 == 0 => (usize::from(*a), rest),
+        [1, rest @ ..] => return Some((None, rest)),
+        [a, b @ ..0x80, rest @ ..] if a & 0x81 == 0x80 => {
+            (usize::from(a & 0x7f) | usize::from(*b) << 7, rest)
+        }
+        _ => return None,
+    };
+    let (field, rest) = rest.split_at_checked(len / 2)?;
+    Some((Some(field), rest))
 }
 
 /// A number of one or two bytes, as it is stored.
@@ -89,15 +114,16 @@ fn span(len: u32, at: &mut usize) -> Option<Span> {
     Some(Span { start, len })
 }
 
-/// Writes a record without headers to the front of `out`; its size. `None` if it is not usual or does not fit; `out` may be
+/// Writes a record to the front of `out`; its size. `None` if it is not usual or does not fit; `out` may be
 /// changed then.
 #[inline(always)]
-pub(super) fn write(
+pub(super) fn write<'a>(
     out: &mut [u8],
     timestamp_delta: i64,
     offset_delta: i32,
     key: Option<&[u8]>,
     value: Option<&[u8]>,
+    headers: impl ExactSizeIterator<Item = Header<'a>> + Clone,
 ) -> Option<usize> {
     let stored_len =
         |bytes: Option<&[u8]>| bytes.map_or(u64::from(NULL_LEN), |b| 2 * b.len() as u64);
@@ -110,8 +136,19 @@ pub(super) fn write(
     }
     let size = |number: u64| 1 + usize::from(number >= 0x80);
     let numbers = size(timestamp_delta) + size(offset_delta) + size(key_len) + size(value_len);
-    // With the attributes and the number of headers.
-    let body_bytes = numbers + key.len() + value.len() + 2;
+    let header_count = 2 * headers.len() as u64;
+    // With the attributes.
+    let mut body_bytes = 1 + numbers + key.len() + value.len() + size(header_count);
+    for header in headers.clone() {
+        let (key_len, value_len) = (stored_len(Some(header.key)), stored_len(header.value));
+        if key_len | value_len | body_bytes as u64 >= SHORT_END {
+            return None;
+        }
+        body_bytes += size(key_len)
+            + size(value_len)
+            + header.key.len()
+            + header.value.map_or(0, <[u8]>::len);
+    }
     if body_bytes > BODY_BYTES_MAX {
         return None;
     }
@@ -125,7 +162,13 @@ pub(super) fn write(
     put_bytes(out, &mut at, key)?;
     put(out, &mut at, value_len)?;
     put_bytes(out, &mut at, value)?;
-    put(out, &mut at, 0)?;
+    put(out, &mut at, header_count)?;
+    for header in headers {
+        put(out, &mut at, stored_len(Some(header.key)))?;
+        put_bytes(out, &mut at, header.key)?;
+        put(out, &mut at, stored_len(header.value))?;
+        put_bytes(out, &mut at, header.value.unwrap_or_default())?;
+    }
     Some(at)
 }
 
@@ -174,7 +217,12 @@ mod tests {
     use super::*;
 
     /// A record, field by field, and whether it is usual.
-    fn record(timestamp: i64, offset: i32, sizes: [i32; 2], headers: u8) -> (Vec<u8>, bool) {
+    fn record(
+        timestamp: i64,
+        offset: i32,
+        sizes: [i32; 2],
+        headers: &[[i32; 2]],
+    ) -> (Vec<u8>, bool) {
         let mut body = vec![0];
         write_varlong(&mut body, timestamp);
         write_varint(&mut body, offset);
@@ -182,8 +230,11 @@ mod tests {
             write_varint(&mut body, size);
             body.extend(content(size).unwrap_or_default());
         }
-        write_varint(&mut body, i32::from(headers));
-        body.extend((0..headers).flat_map(|_| [2, b'h', 1]));
+        write_varint(&mut body, headers.len() as i32);
+        for &size in headers.as_flattened() {
+            write_varint(&mut body, size);
+            body.extend(content(size).unwrap_or_default());
+        }
         let numbers = [timestamp, i64::from(offset), body.len() as i64];
         let mut bytes = Vec::new();
         write_varint(&mut bytes, body.len() as i32);
@@ -200,6 +251,12 @@ mod tests {
         prop_oneof![-1..2, 0..70, 0..9000, 8180..8195]
     }
 
+    /// The sizes of each header's key and value.
+    fn header_sizes() -> impl Strategy<Value = Vec<[i32; 2]>> {
+        use proptest::collection::vec;
+        prop_oneof![3 => vec([0..3, -1..3], 0..3), 1 => vec([0..70, -1..70], 0..70), 1 => vec([0..70, -1..9000], 1)]
+    }
+
     fn deltas() -> impl Strategy<Value = i32> {
         prop_oneof![4 => sizes(), 2 => sizes().prop_map(|n| -n), 1 => any::<i32>()]
     }
@@ -212,12 +269,12 @@ mod tests {
             timestamp in prop_oneof![9 => deltas().prop_map(i64::from), 1 => any::<i64>()],
             offset in deltas(),
             sizes in [sizes(), sizes()],
-            headers in 0u8..3,
+            headers in header_sizes(),
             flips in proptest::collection::vec((0usize..12, any::<bool>(), any::<u8>()), 0..3),
             cut in proptest::option::weighted(0.2, 0usize..20),
             start in 0usize..50,
         ) {
-            let (mut record, is_usual) = record(timestamp, offset, sizes, headers);
+            let (mut record, is_usual) = record(timestamp, offset, sizes, &headers);
             // What is read stands at both ends.
             for &(at, is_in_front, value) in &flips {
                 let at = at % record.len();
@@ -241,12 +298,15 @@ mod tests {
             timestamp in prop_oneof![9 => deltas().prop_map(i64::from), 1 => any::<i64>()],
             offset in deltas(),
             sizes in [sizes(), sizes()],
+            headers in header_sizes(),
             room in -3isize..9,
         ) {
-            let (expected, is_usual) = record(timestamp, offset, sizes, 0);
+            let (expected, is_usual) = record(timestamp, offset, sizes, &headers);
             let mut out = vec![0xff; expected.len().saturating_add_signed(room)];
             let [key, value] = sizes.map(content);
-            let written = write(&mut out, timestamp, offset, key.as_deref(), value.as_deref());
+            let headers: Vec<_> = headers.iter().map(|sizes| sizes.map(content)).collect();
+            let headers = headers.iter().map(|[key, value]| Header { key: key.as_ref().unwrap(), value: value.as_deref() });
+            let written = write(&mut out, timestamp, offset, key.as_deref(), value.as_deref(), headers);
             prop_assert_eq!(written.is_some(), is_usual && room >= 0 && out.len() >= FRONT_BYTES);
             if let Some(size) = written {
                 prop_assert_eq!(&out[..size], expected);
@@ -256,7 +316,7 @@ mod tests {
 
     #[test]
     fn no_place_is_taken_for_null() {
-        let (record, _) = record(0, 0, [-1, 0], 0);
+        let (record, _) = record(0, 0, [-1, 0], &[]);
         // Zeros that nobody touches take no memory.
         let mut bytes = vec![0; 1 << 31];
         let far = bytes.len() - 20;

@@ -29,6 +29,7 @@ use crate::error::{Error, Result};
 pub struct Decompressor {
     inflate: gzip::Inflater,
     zstd: zstd::Context,
+    lz4: lz4::Decoder,
     block: Block,
     state: State,
     /// How many bytes of the input are not read yet.
@@ -114,7 +115,8 @@ impl Decompressor {
                 snappy::Reader::resume(&mut self.block, state, &mut rest).read_into(out, max, limit)
             }
             State::Lz4(state) => {
-                lz4::Reader::resume(&mut self.block, state, &mut rest).read_into(out, max)
+                lz4::Reader::resume(&mut self.block, &mut self.lz4, state, &mut rest)
+                    .read_into(out, max)
             }
             State::Zstd(state) => zstd::Reader::resume(&mut self.zstd, state, &mut rest)
                 .and_then(|mut reader| reader.read_into(out, max, limit)),

@@ -128,6 +128,28 @@ fn header_checksum(descriptor: &[u8]) -> u8 {
     (XxHash32::oneshot(0, descriptor) >> 8) as u8
 }
 
+/// Decodes blocks with liblz4, which is faster, and leaves doubtful ones to lz4_flex, which decides what is valid.
+#[derive(Default)]
+pub(super) struct Decoder {
+    /// Set by the first doubtful block, so that binary records are not decoded twice.
+    is_careful: bool,
+}
+
+impl Decoder {
+    fn decode(&mut self, block: &[u8], room: &mut [u8]) -> Result<usize> {
+        if !self.is_careful && !cfg!(miri) && let Ok(capacity) = i32::try_from(room.len())
+            && let Ok(len) = lz4::block::decompress_to_buffer(block, Some(capacity), room)
+            // liblz4 accepts a match at the invalid distance 0, and writes at least four zeros for it.
+            && memchr::memmem::find(room.get(..len).unwrap_or_default(), &[0; 4]).is_none()
+        {
+            return Ok(len);
+        }
+        self.is_careful = true;
+        decompress_into(block, room)
+            .map_err(|error| corrupt(Codec::Lz4, format_args!("{error}, in a block")))
+    }
+}
+
 /// Where the reading of a frame stands.
 pub(super) struct State {
     /// How much of the current block is at the front of the input, if it is stored.
@@ -186,6 +208,7 @@ impl State {
 pub(super) struct Reader<'d, 'r, 'i> {
     /// What is left of the current block, if it was compressed.
     block: &'d mut Block,
+    decoder: &'d mut Decoder,
     state: &'d mut State,
     /// What was not read yet.
     input: &'r mut &'i [u8],
@@ -194,11 +217,13 @@ pub(super) struct Reader<'d, 'r, 'i> {
 impl<'d, 'r, 'i> Reader<'d, 'r, 'i> {
     pub(super) fn resume(
         block: &'d mut Block,
+        decoder: &'d mut Decoder,
         state: &'d mut State,
         input: &'r mut &'i [u8],
     ) -> Self {
         Self {
             block,
+            decoder,
             state,
             input,
         }
@@ -265,10 +290,8 @@ impl<'d, 'r, 'i> Reader<'d, 'r, 'i> {
         // Decoded beside `out`, since zeroing there what the block might need costs as much as copying what it has.
         // The frame's maximum is only a claim: a short block cannot fill it.
         let room = self.state.block_max.min(size.saturating_mul(EXPANSION_MAX));
-        self.block.fill(room, |room| {
-            decompress_into(bytes, room)
-                .map_err(|error| corrupt(Codec::Lz4, format_args!("{error}, in a block")))
-        })
+        self.block
+            .fill(room, |room| self.decoder.decode(bytes, room))
     }
 
     /// The content checksum has to be there, but Kafka never compared it. What follows is not looked at.

@@ -426,3 +426,31 @@ fn accepts_content(stream: &[u8], content: &[u8]) {
         decompress(Codec::Lz4, Lz4Header::Checked, stream, usize::MAX).expect("decodes") == content
     );
 }
+
+#[test]
+fn a_match_at_distance_zero_is_refused_in_every_place() {
+    // The decoder has other paths near the ends of its buffers, and for long literals and matches.
+    let good = b"\x64hello \x06\0";
+    for (before, after) in [(0, 0), (0, 40), (40, 0), (40, 40), (4675, 0), (4670, 5)] {
+        for bad in [
+            &b"\x10x\0\0"[..],
+            b"\x1ex\0\0",
+            b"\x1fx\0\0\x09",
+            b"\xf0\x01sixteen literals\0\0",
+        ] {
+            let block = concat(&[
+                &good.repeat(before),
+                bad,
+                &good.repeat(after),
+                b"\xd0final literal",
+            ]);
+            // An earlier block leaves other bytes than zeros in the buffer.
+            let first = compressed(&block_of(&vec![b'x'; 65_536]));
+            refuses(
+                Codec::Lz4,
+                &frame(&concat(&[&first, &compressed(&block)])),
+                "in a block",
+            );
+        }
+    }
+}
