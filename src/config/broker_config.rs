@@ -73,6 +73,8 @@ pub struct BrokerConfig {
     pub roll_defer_min_bytes: u32,
     /// `klog.read.mmap`.
     pub read_mmap: bool,
+    /// `klog.append.mmap`.
+    pub append_mmap: bool,
 }
 
 /// The keys of the cleaner, for all of its threads together.
@@ -158,6 +160,7 @@ impl BrokerConfig {
                 .unsigned_abs(),
             roll_defer_min_bytes: values.read(&keys::ROLL_DEFER_MIN_BYTES).unsigned_abs(),
             read_mmap: values.read(&keys::READ_MMAP),
+            append_mmap: values.read(&keys::APPEND_MMAP),
             on_corruption: OnCorruption::from_name(&values.read(&keys::ON_CORRUPTION))
                 .unwrap_or_default(),
         }

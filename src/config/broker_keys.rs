@@ -71,7 +71,8 @@ keys! {
     LOG_INDEX_INTERVAL_BYTES: i32 = Key::int("log.index.interval.bytes", 4_096,
         "Bytes of log between two entries of the offset index.").at_least(0).dynamic();
     LOG_PREALLOCATE: bool = Key::boolean("log.preallocate", false,
-        "Whether new segment files are preallocated.").dynamic();
+        "Whether new segment files are preallocated. Unless false is stated, a log that is synced often is filled with zeros \
+         up to 256 KiB ahead.").dynamic();
     LOG_SEGMENT_DELETE_DELAY_MS: i64 = Key::long("log.segment.delete.delay.ms", 60_000,
         "Milliseconds for which files marked as deleted stay on disk.").at_least(0).dynamic();
     LOG_FLUSH_INTERVAL_MESSAGES: i64 = Key::long("log.flush.interval.messages", i64::MAX,
@@ -248,6 +249,9 @@ keys! {
     READ_MMAP: bool = Key::boolean("klog.read.mmap", false,
         "Whether reads and cursors copy from memory mappings instead of calling pread. A disk error, or another process \
          truncating a file, then raises SIGBUS. Read-only managers and KLOG_OPEN_NO_MMAP never map.");
+    APPEND_MMAP: bool = Key::boolean("klog.append.mmap", false,
+        "Whether small appends are copied into a memory mapping instead of calling pwrite, on Linux. A disk error, a full \
+         copy-on-write file system, or another process truncating the file, then raises SIGBUS. KLOG_OPEN_NO_MMAP never maps.");
 }
 
 /// The text of keys that only matter with tiered storage.

@@ -92,6 +92,9 @@ impl Resolved {
         config.retention_bytes = config
             .retention_bytes
             .filter(|_| applies_if_named(config.rules.size));
+        config.maps_appends = self.broker.append_mmap;
+        // A store to a mapped page needs blocks for every hole in that page.
+        config.preallocate &= !config.maps_appends;
         config.fit_limits(self.broker.dir_max_bytes);
         config
     }

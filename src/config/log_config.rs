@@ -24,6 +24,10 @@ pub struct TopicOverrides(pub(super) Values);
 /// without settings. Durations are milliseconds and never negative.
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "the settings are independent"
+)]
 pub struct LogConfig {
     /// `cleanup.policy`.
     pub cleanup_policy: CleanupPolicy,
@@ -89,6 +93,10 @@ pub struct LogConfig {
     pub(crate) refuses_above: Option<u64>,
     /// The largest segment that the size limits allow. A larger batch gets a segment of its own.
     pub(crate) segment_bytes_max: u32,
+    /// Whether a log that is synced often is filled with zeros ahead: unless `preallocate=false` is stated.
+    pub(crate) fills_for_syncs: bool,
+    /// `klog.append.mmap`.
+    pub(crate) maps_appends: bool,
     pub(crate) stated: Stated,
     /// See [`Self::policy_warning`].
     pub(crate) contradicted_policy: Option<Box<ConfigEntry>>,
@@ -217,6 +225,8 @@ impl LogConfig {
                 .and_then(OnFull::from_name),
             refuses_above: None,
             segment_bytes_max: u32::MAX,
+            fills_for_syncs: values.read(&keys::PREALLOCATE) || !values.has(&keys::PREALLOCATE),
+            maps_appends: false,
             contradicted_policy: None,
             stated: [
                 overrides.0.stated_by(ConfigSource::Topic),

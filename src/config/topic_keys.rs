@@ -101,7 +101,8 @@ keys! {
         "Replicas that an acknowledged write needs; applies only to a cluster.")
         .at_least(1).from(&[same("min.insync.replicas")]).stored();
     PREALLOCATE: bool = Key::boolean("preallocate", false,
-        "Whether new segment files are preallocated.").from(&[same("log.preallocate")]);
+        "Whether new segment files are preallocated. Unless false is stated, a log that is synced often is filled with zeros \
+         up to 256 KiB ahead.").from(&[same("log.preallocate")]);
     REMOTE_COPY_LAG_BYTES: i64 = Key::long("remote.copy.lag.bytes", -1, TIERED)
         .at_least(-1).from(&[same("log.remote.copy.lag.bytes")]).stored();
     REMOTE_COPY_LAG_MS: i64 = Key::long("remote.copy.lag.ms", 0, TIERED)

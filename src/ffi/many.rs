@@ -218,6 +218,7 @@ fn sync_all(results: &mut [Result<(Arc<Log>, AppendResult)>]) {
             known.1 = known.1.max(end);
         }
     }
+    Log::start_flushes(ends.iter().map(|(log, _)| log));
     for (log, end) in ends {
         let Err(error) = log.sync_appended(end) else {
             continue;

@@ -8,7 +8,7 @@
 //!
 //! Promises: errors name the action and the path and keep the errno; a write either stores all bytes or answers an
 //! error (some bytes may then be on the disk, the caller cuts them back); no call is retried after a failed sync; every
-//! descriptor is close-on-exec; nothing is mapped for writing. Implements design.md, c-abi.md.
+//! descriptor is close-on-exec; only `write_mapped` writes through a mapping. Implements design.md, c-abi.md.
 #![allow(clippy::disallowed_methods)] // this is the place that the rule keeps free
 
 mod audience;
@@ -37,6 +37,8 @@ pub mod thread;
 mod unmapped;
 mod wait_fd;
 mod watched;
+mod window;
+mod zeros;
 
 use std::ffi::OsString;
 use std::fmt::Debug;
@@ -64,6 +66,7 @@ pub(crate) use pool::UnlinkWatch;
 pub use pool::{PooledFs, default_max_open};
 pub use read_only::ReadOnlyFs;
 pub use real::RealFs;
+pub(crate) use real::file_size_limit;
 #[cfg(any(test, feature = "sim"))]
 pub use sim::SimFs;
 pub use space::Volume;
@@ -72,6 +75,7 @@ pub use stream::read_stream;
 pub use unmapped::UnmappedFs;
 pub use wait_fd::WaitFd;
 pub use watched::{FileOperation, FileWatch, WatchedFs};
+pub(crate) use zeros::{Pages, write_zeros, written_end};
 
 /// How a file is opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -146,6 +150,16 @@ pub trait File: Send + Sync + Debug {
     }
     /// Writes all of `buf` at `position`. On an error any prefix of it may have been stored.
     fn write_at(&self, buf: &[u8], position: u64) -> Result<()>;
+    /// Overwrites bytes that were written before, through a mapping where possible, and stores `buf[last]` after the rest.
+    /// A disk error, or a file that is too short, may raise SIGBUS.
+    #[doc(hidden)]
+    fn write_mapped(&self, buf: &[u8], position: u64, last: Range<usize>) -> Result<()> {
+        let write =
+            |part: Range<usize>| self.write_at(&buf[part.clone()], position + part.start as u64);
+        [0..last.start, last.end..buf.len(), last]
+            .into_iter()
+            .try_for_each(write)
+    }
     /// The length in bytes.
     fn len(&self) -> Result<u64>;
     /// Where the first bytes at or behind `position` are that were ever written: all in front of them are zero. `None` if only
@@ -169,6 +183,10 @@ pub trait File: Send + Sync + Debug {
     fn set_len(&self, len: u64) -> Result<()>;
     /// Makes content and length durable. After a failure the content must be taken for lost (hard-cases.md HC41).
     fn sync(&self) -> Result<()>;
+    /// Starts to write the content to the disk, so that the syncs of several files overlap. A failure is a failed sync.
+    fn start_sync(&self) -> Result<()> {
+        Ok(())
+    }
     /// Syncs the file and discards its cached pages, so that later reads return what the disk holds. After a failed write-back
     /// Linux keeps the unwritten pages in the cache and marks them clean.
     fn drop_cache(&self) -> Result<()> {
@@ -282,22 +300,6 @@ fn allocate_by_writing(file: &dyn File, len: u64) -> Result<()> {
     let zeros = vec![0; crate::types::to_usize(len - held)];
     file.write_at(&zeros, held)
         .inspect_err(|_| drop(file.set_len(held)))
-}
-
-/// Fills a range with zeros. Large writes would get large pages in the cache, which make each later sync of a few bytes slower.
-pub(crate) fn write_zeros(file: &dyn File, mut range: Range<u64>) -> Result<()> {
-    static ZEROS: [u8; 16 << 10] = [0; _];
-    while !range.is_empty() {
-        let end = (range.start + 1)
-            .next_multiple_of(ZEROS.len() as u64)
-            .min(range.end);
-        file.write_at(
-            &ZEROS[..crate::types::to_usize(end - range.start)],
-            range.start,
-        )?;
-        range.start = end;
-    }
-    Ok(())
 }
 
 /// Resolves `path` against the working directory. Symbolic links are not followed.

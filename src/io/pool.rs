@@ -6,13 +6,13 @@
 
 mod budget;
 mod evict;
+mod file;
 mod mapped;
 mod release;
 mod unlinked;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ffi::{OsStr, OsString};
-use std::ops::Range;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -21,13 +21,11 @@ use std::sync::{Arc, Weak};
 use arc_swap::{ArcSwap, ArcSwapOption};
 use parking_lot::{Mutex, MutexGuard};
 
-use super::{
-    DirEntry, File, FileIdentity, FileLock, FileSystem, Mapping, OpenMode, PinMemory, PinnedBytes,
-    Stat,
-};
+use super::{DirEntry, File, FileIdentity, FileLock, FileSystem, OpenMode, Stat};
 use crate::error::{Error, ErrorKind, Result};
 use crate::types::TimestampMs;
 
+use file::PooledFile;
 pub(crate) use unlinked::UnlinkWatch;
 
 /// Descriptors that are left to the host program and to what klog opens besides.
@@ -386,156 +384,6 @@ impl State {
                 self.in_use.insert(name, slots);
             }
         }
-    }
-}
-
-/// A file of the pool.
-#[derive(Debug)]
-struct PooledFile {
-    slot: Arc<Slot>,
-    pool: Arc<Pool>,
-    fs: Arc<dyn FileSystem>,
-    maps_reads: bool,
-}
-
-impl PooledFile {
-    /// As [`Self::handle`], without touching the reference count of an open file.
-    #[inline]
-    fn with_handle<T>(&self, work: impl FnOnce(&Handle) -> Result<T>) -> Result<T> {
-        let (loaded, reopened);
-        loaded = self.slot.handle.load();
-        let handle = if let Some(handle) = &*loaded {
-            self.slot.is_touched.store(true, Ordering::Relaxed);
-            handle
-        } else {
-            reopened = self.handle()?;
-            &reopened
-        };
-        work(handle)
-    }
-
-    #[inline]
-    fn mark_dirty(&self) {
-        if !self.slot.is_dirty.load(Ordering::SeqCst) {
-            self.slot.is_dirty.store(true, Ordering::SeqCst);
-        }
-    }
-
-    fn handle(&self) -> Result<Arc<Handle>> {
-        self.pool.handle_of(&self.slot, &*self.fs)
-    }
-}
-
-impl Drop for PooledFile {
-    fn drop(&mut self) {
-        // Waits for an eviction sync that is running, and prevents a later one.
-        let failed = self.slot.sync_by(|| Ok(()));
-        let mut state = self.pool.state.lock();
-        if let Err(error) = failed
-            && self.slot.failed_in_eviction.load(Ordering::SeqCst)
-        {
-            state
-                .unreported
-                .insert(PathBuf::clone(&self.slot.path.load()), error);
-        }
-        state.release(&self.slot);
-        state.forget_name(&self.slot);
-        // Small files come and go; what is left of them must not pile up.
-        if state.ring.len() + state.dirty.len() > 2 * state.open + LEAST_OPEN {
-            let is_evictable = |weak: &Weak<Slot>| evict::evictable(weak).is_some();
-            state.ring.retain(is_evictable);
-            state.dirty.retain(is_evictable);
-        }
-    }
-}
-
-impl File for PooledFile {
-    fn keep_open(&self) -> Result<crate::io::KeptOpen> {
-        Ok(Some(self.handle()?))
-    }
-
-    fn ready(&self) -> Result<()> {
-        self.with_handle(|_| Ok(()))
-    }
-
-    fn read_at(&self, buf: &mut [u8], position: u64) -> Result<usize> {
-        self.with_handle(|handle| handle.file.read_at(buf, position))
-    }
-
-    fn read_mapped(&self, buf: &mut [u8], position: u64) -> Result<usize> {
-        if !self.maps_reads {
-            return self.read_at(buf, position);
-        }
-        self.with_handle(|handle| handle.mapped.read_at(&*handle.file, buf, position))
-    }
-
-    fn trusts_mappings(&self) -> bool {
-        self.maps_reads
-    }
-
-    fn write_at(&self, buf: &[u8], position: u64) -> Result<()> {
-        self.with_handle(|handle| {
-            self.mark_dirty();
-            let written = handle.file.write_at(buf, position);
-            // A concurrent sync may have cleared the flag without covering this write.
-            self.mark_dirty();
-            written
-        })
-    }
-
-    fn len(&self) -> Result<u64> {
-        self.handle()?.file.len()
-    }
-
-    fn written_from(&self, position: u64) -> Result<Option<u64>> {
-        self.handle()?.file.written_from(position)
-    }
-
-    fn identity(&self) -> Result<FileIdentity> {
-        self.handle()?.file.identity()
-    }
-
-    fn take_in_growth(&self) -> Result<u64> {
-        self.handle()?.file.take_in_growth()
-    }
-
-    fn set_len(&self, len: u64) -> Result<()> {
-        let handle = self.handle()?;
-        self.slot.is_dirty.store(true, Ordering::SeqCst);
-        let cut = handle.mapped.set_len(&*handle.file, len);
-        self.slot.is_dirty.store(true, Ordering::SeqCst);
-        cut
-    }
-
-    fn sync(&self) -> Result<()> {
-        let handle = self.handle()?;
-        self.slot.sync_by(|| handle.file.sync())
-    }
-
-    fn drop_cache(&self) -> Result<()> {
-        let handle = self.handle()?;
-        self.slot.sync_by(|| handle.file.drop_cache())
-    }
-
-    fn map(&self, len: u64) -> Result<Option<Mapping>> {
-        self.handle()?.file.map(len)
-    }
-
-    fn pin(&self, range: Range<u64>, memory: PinMemory) -> Result<PinnedBytes> {
-        self.handle()?.file.pin(range, memory)
-    }
-
-    fn is_pinned_behind(&self, len: u64) -> Result<bool> {
-        self.handle()?.file.is_pinned_behind(len)
-    }
-
-    fn rest(&self) {
-        self.pool.close(&self.slot);
-    }
-
-    fn raw_fd(&self) -> Option<std::os::fd::RawFd> {
-        self.pool.pin(&self.slot, &*self.fs).ok()?;
-        self.handle().ok()?.file.raw_fd()
     }
 }
 

@@ -15,6 +15,7 @@ use parking_lot::Mutex;
 use super::fork::{ParentOnlyFile, PerProcess};
 use super::mapping::Permit;
 use super::pin::{self, Pin, PinMemory, PinnedBytes};
+use super::window::Window;
 use super::{
     DirEntry, EntryKind, File, FileIdentity, FileLock, FileSystem, Mapping, OpenMode, Permissions,
     Stat, Volume, allocate_by_writing, descriptor, owner, platform,
@@ -31,6 +32,7 @@ struct RealFile {
     file: fs::File,
     /// The name at opening, for messages.
     path: Box<Path>,
+    window: Mutex<Option<Box<Window>>>,
     _counted: descriptor::Counted,
 }
 
@@ -85,6 +87,17 @@ impl File for RealFile {
             .map_err(|e| Error::from_io("write", &self.path, &e).at_position(position))
     }
 
+    fn write_mapped(&self, buf: &[u8], position: u64, last: Range<usize>) -> Result<()> {
+        let mut window = self.window.lock();
+        if window
+            .get_or_insert_default()
+            .write(&self.file, buf, position, last)
+        {
+            return Ok(());
+        }
+        self.write_at(buf, position)
+    }
+
     fn len(&self) -> Result<u64> {
         let metadata = self
             .file
@@ -124,6 +137,7 @@ impl File for RealFile {
     }
 
     fn set_len(&self, len: u64) -> Result<()> {
+        *self.window.lock() = None;
         self.file
             .set_len(len)
             .map_err(|e| Error::from_io("resize", &self.path, &e).at_position(len))
@@ -132,6 +146,10 @@ impl File for RealFile {
     fn sync(&self) -> Result<()> {
         // fdatasync: it covers the length, and nothing here depends on other metadata.
         platform::sync_data(&self.file).map_err(|e| Error::from_sync(&self.path, &e))
+    }
+
+    fn start_sync(&self) -> Result<()> {
+        platform::start_write_back(&self.file).map_err(|e| Error::from_sync(&self.path, &e))
     }
 
     fn drop_cache(&self) -> Result<()> {
@@ -252,6 +270,7 @@ impl FileSystem for RealFs {
         let file = RealFile {
             file: owner::open_writable(path, libc::O_CREAT).map_err(fail)?,
             path: path.into(),
+            window: Mutex::default(),
             _counted: descriptor::Counted::new(),
         };
         let held = file.len()?;
@@ -277,6 +296,7 @@ impl FileSystem for RealFs {
         Ok(Arc::new(RealFile {
             file,
             path: path.into(),
+            window: Mutex::default(),
             _counted: descriptor::Counted::new(),
         }))
     }
@@ -512,7 +532,8 @@ pub(super) fn descriptor_limit() -> u64 {
     }
 }
 
-fn file_size_limit() -> u64 {
+/// RLIMIT_FSIZE. A write beyond it raises SIGXFSZ.
+pub(crate) fn file_size_limit() -> u64 {
     // SAFETY: integers, for which zero is a value.
     let mut limit: libc::rlimit = unsafe { std::mem::zeroed() };
     // SAFETY: the kernel writes into a struct of its own type.

@@ -36,6 +36,10 @@ impl File for UnmappedFile {
         self.0.write_at(buf, position)
     }
 
+    fn write_mapped(&self, buf: &[u8], position: u64, _last: Range<usize>) -> Result<()> {
+        self.0.write_at(buf, position)
+    }
+
     fn len(&self) -> Result<u64> {
         self.0.len()
     }
@@ -58,6 +62,10 @@ impl File for UnmappedFile {
 
     fn sync(&self) -> Result<()> {
         self.0.sync()
+    }
+
+    fn start_sync(&self) -> Result<()> {
+        self.0.start_sync()
     }
 
     fn drop_cache(&self) -> Result<()> {

@@ -168,6 +168,10 @@ impl File for WatchedFile {
         self.base.sync()
     }
 
+    fn start_sync(&self) -> Result<()> {
+        self.base.start_sync()
+    }
+
     fn drop_cache(&self) -> Result<()> {
         self.tell(FileOperation::Sync)?;
         self.base.drop_cache()

@@ -206,7 +206,9 @@ impl Manager {
     /// Makes every log durable. Returns the first failure after trying all logs.
     pub fn flush_all(&self) -> Result<()> {
         self.context.check_writable()?;
-        let outcomes = self.logs().into_iter().map(|log| log.flush());
+        let logs = self.logs();
+        Log::start_flushes(logs.iter());
+        let outcomes = logs.iter().map(|log| log.flush());
         outcomes.fold(Ok(()), Result::and)
     }
 

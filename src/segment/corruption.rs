@@ -4,9 +4,10 @@ use std::fmt;
 use std::ops::Range;
 use std::path::Path;
 
-use crate::error::{Error, ErrorKind};
+use crate::error::{Error, ErrorKind, Result};
 use crate::format::batch::BatchHeader;
 use crate::format::check::Defect;
+use crate::io::{File, written_end};
 use crate::types::Offset;
 
 /// The bytes between two valid batches, or between a valid batch and the end of the file.
@@ -46,6 +47,11 @@ impl Corruption {
             .at_position(self.bytes.start)
             .at_offset(self.offsets.start)
             .resuming_at(resume.map(i64::from))
+    }
+
+    /// Whether the range is only zeros up to the end of `file`, like the space ahead of the appends.
+    pub(crate) fn is_zero_tail(&self, file: &dyn File) -> Result<bool> {
+        Ok(self.is_tail && written_end(file)? <= self.bytes.start)
     }
 
     /// Describes the offsets that cannot be read.

@@ -1,13 +1,11 @@
-//! The room of a preallocated segment, which is filled with zeros a little ahead of the appends.
+//! The zeros after the last batch of the active segment. They give later writes their blocks and the file its length.
 //!
-//! `preallocate` only sets a length, as in Kafka: all of it is a hole, and each append has the file system find pages and blocks
-//! for its few bytes. One large write finds them at half the cost, and a sync of bytes that have their blocks writes no journal.
-//! No byte and no length of the file changes by it.
+//! `preallocate` only sets a length, as in Kafka. That hole is filled a step at a time, which costs less than one block for each append.
 
 use std::ops::Range;
 
-use crate::error::Result;
-use crate::io::File;
+use crate::error::{ErrorKind, Result};
+use crate::io::{File, Pages, file_size_limit, write_zeros};
 use crate::types::to_usize;
 
 /// How much is filled at a time, from a multiple of it on.
@@ -15,19 +13,50 @@ const STEP_BYTES: u64 = 256 * 1024;
 /// A segment with less takes no more of the disk than it holds: of thousands of logs most may stay small.
 const BUSY_BYTES: u64 = 16 * 1024;
 
-/// What is still a hole of a file; nothing of one that is not preallocated, or was cut.
 #[derive(Debug, Default)]
 pub(super) struct Room {
-    hole: Range<u64>,
-    /// The file has its blocks up to this position, even if it is not preallocated.
-    reserved: u64,
+    /// The length that `preallocate` has set.
+    preallocated: u64,
+    /// Where the zeros end that were written.
+    filled: u64,
+    /// Zeros up to this position did not fit, and are not tried again.
+    refused: u64,
 }
 
 impl Room {
-    pub(super) fn of_bytes(bytes: u64) -> Self {
+    pub(super) fn of_bytes(preallocated: u64) -> Self {
         Self {
-            hole: 0..bytes,
-            reserved: 0,
+            preallocated,
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn filled(&self) -> u64 {
+        self.filled
+    }
+
+    fn fill(&mut self, file: &dyn File, zeros: Range<u64>, pages: Pages) -> Result<()> {
+        write_zeros(file, zeros.start.max(self.filled)..zeros.end, pages)?;
+        self.filled = self.filled.max(zeros.end);
+        Ok(())
+    }
+
+    /// Fills a range that starts after the last batch, unless there is no space for it.
+    pub(super) fn try_fill(
+        &mut self,
+        file: &dyn File,
+        zeros: Range<u64>,
+        pages: Pages,
+    ) -> Result<()> {
+        if zeros.end <= self.refused || zeros.end > file_size_limit() {
+            return Ok(());
+        }
+        match self.fill(file, zeros.clone(), pages) {
+            Err(e) if e.is_no_space() || e.kind() == ErrorKind::LogFull => {
+                (self.refused, self.preallocated) = (zeros.end, 0);
+                file.set_len(zeros.start.max(self.filled))
+            }
+            filled => filled,
         }
     }
 
@@ -35,46 +64,41 @@ impl Room {
     pub(super) fn reserve(
         &mut self,
         file: &dyn File,
-        write: &Range<u64>,
+        write: Range<u64>,
         may_exceed: bool,
     ) -> Result<()> {
-        let from = self.reserved.max(self.hole.start).max(write.start);
-        if from >= write.end {
-            return Ok(());
+        if may_exceed && write.start >= BUSY_BYTES && write.end > self.filled {
+            let step = (write.start / 4).next_power_of_two().min(STEP_BYTES);
+            self.try_fill(
+                file,
+                write.start..write.end.next_multiple_of(step),
+                Pages::Small,
+            )?;
         }
-        let mut fill = |end: u64| {
-            file.write_at(&vec![0; to_usize(end - from)], from)
-                .map(|()| self.reserved = end)
-        };
-        let step = (write.start / 4).next_power_of_two().min(STEP_BYTES);
-        if may_exceed && write.start >= BUSY_BYTES {
-            match fill(write.end.next_multiple_of(step)) {
-                Err(e) if e.is_no_space() => file.set_len(from)?,
-                filled => return filled,
-            }
-        }
-        fill(write.end)
+        self.fill(file, write, Pages::Small)
     }
 
-    /// Before these bytes are written, which lie behind all that count.
+    /// Fills the next step of a preallocated file before a small write.
+    #[inline]
     pub(super) fn prepare(&mut self, file: &dyn File, write: &Range<u64>) {
-        let Some(zeros) = to_fill(&self.hole, write) else {
+        if write.end > self.preallocated
+            || write.end <= self.filled
+            || write.start < BUSY_BYTES
+            || write.end - write.start >= STEP_BYTES / 4
+        {
             return;
-        };
-        self.hole.start = zeros.end;
-        let filled = file.write_at(&vec![0; to_usize(zeros.end - zeros.start)], zeros.start);
-        if filled.is_err() {
+        }
+        let end = write
+            .end
+            .next_multiple_of(STEP_BYTES)
+            .min(self.preallocated);
+        let start = write.start.max(self.filled);
+        match file.write_at(&vec![0; to_usize(end - start)], start) {
+            Ok(()) => self.filled = end,
             // A disk that is too full for this may have room for the append, whose own write tells.
-            *self = Self::default();
+            Err(_) => self.preallocated = 0,
         }
     }
-}
-
-/// What is filled of a hole before a write. Nothing for one that is large enough by itself.
-fn to_fill(hole: &Range<u64>, write: &Range<u64>) -> Option<Range<u64>> {
-    let end = write.end.next_multiple_of(STEP_BYTES).min(hole.end);
-    let is_worth_it = write.start >= BUSY_BYTES && write.end - write.start < STEP_BYTES / 4;
-    Some(hole.start.max(write.start)..end).filter(|zeros| is_worth_it && !zeros.is_empty())
 }
 
 #[cfg(test)]

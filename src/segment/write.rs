@@ -11,11 +11,11 @@ use super::room::Room;
 use super::time::MaxTimestamp;
 use super::{IndexCapacity, Segment};
 use crate::error::Result;
-use crate::format::batch::BatchHeader;
+use crate::format::batch::{BatchHeader, LEADER_EPOCH_AT, SIZE_AT};
 use crate::format::names::SegmentFileKind;
 use crate::format::offset_index::OffsetEntry;
 use crate::format::time_index::TimeEntry;
-use crate::io::{File, FileSystem, OpenMode};
+use crate::io::{File, FileSystem, OpenMode, Pages};
 use crate::types::TimestampMs;
 
 /// The one writer of a segment, held under the append lock of its log.
@@ -98,11 +98,31 @@ impl SegmentWriter {
         file.write_at(bytes, end)
     }
 
+    /// As [`Self::store`], for one batch that [has zeros](Self::has_zeros_for). Its length is stored last, so that no other
+    /// process takes a part of it for a batch.
+    pub(crate) fn store_mapped(&self, batch: &[u8]) -> Result<()> {
+        let end = self.segment.size_bytes();
+        self.segment
+            .file
+            .write_mapped(batch, end, SIZE_AT..LEADER_EPOCH_AT)
+    }
+
+    /// Whether the next `bytes` would overwrite zeros that were written.
+    pub(crate) fn has_zeros_for(&self, bytes: u64) -> bool {
+        self.segment.size_bytes() + bytes <= self.room.filled()
+    }
+
+    /// Writes zeros up to a position, unless there is no space for them.
+    pub(crate) fn try_fill(&mut self, upto: u64, pages: Pages) -> Result<()> {
+        let end = self.segment.size_bytes();
+        self.room.try_fill(&*self.segment.file, end..upto, pages)
+    }
+
     /// Writes zeros after the end, so that storing `bytes` cannot find the disk full.
     pub(crate) fn reserve(&mut self, bytes: u64, may_exceed: bool) -> Result<()> {
         let end = self.segment.size_bytes();
         self.room
-            .reserve(&*self.segment.file, &(end..end + bytes), may_exceed)
+            .reserve(&*self.segment.file, end..end + bytes, may_exceed)
     }
 
     /// Lets the batches count that were stored last, of which `headers` are the fixed parts in order.
@@ -172,7 +192,8 @@ impl SegmentWriter {
     /// cut, the index files have all entries and the last time entry. Nothing is synced. What is in memory stays as it
     /// is, so appending may go on; then this is to be done again.
     pub fn finish(&mut self) -> Result<()> {
-        if self.segment.file.len()? != self.segment.size_bytes() {
+        // This also ends the mapping of a segment whose zeros are used up.
+        if self.room.filled() > 0 || self.segment.file.len()? != self.segment.size_bytes() {
             self.cut_back()?;
         }
         self.finish_indexes()

@@ -54,8 +54,9 @@ fn mount(dir: &Path) {
     assert_eq!(status, 0, "{}", std::io::Error::last_os_error());
 }
 
-fn open(dirs: &[PathBuf]) -> Result<Manager, Error> {
+fn open(dirs: &[PathBuf], maps: bool) -> Result<Manager, Error> {
     let mut set = ConfigSet::broker();
+    set.set("klog.append.mmap", &maps.to_string()).unwrap();
     set.set("log.index.interval.bytes", "0").unwrap();
     set.set("log.segment.delete.delay.ms", "0").unwrap();
     set.set_topic("t", "internal.segment.bytes", "60000")
@@ -90,7 +91,7 @@ fn assert_full(e: &Error) {
     assert_eq!(e.os_errno(), Some(libc::ENOSPC), "{e:?}");
 }
 
-fn work(root: &Path) {
+fn work(root: &Path, maps: bool) {
     let small = root.join("small");
     let roomy = root.join("roomy");
     for dir in [&small, &roomy] {
@@ -101,7 +102,7 @@ fn work(root: &Path) {
     let ballast = small.join("ballast");
     fs::write(&ballast, vec![0; 100_000]).unwrap();
     let dirs = [small.clone(), roomy.clone()];
-    let mut manager = open(&dirs).unwrap();
+    let mut manager = open(&dirs, maps).unwrap();
     let mut full = 0;
     for round in 0..ROUNDS {
         let log = log_in(&manager, &small);
@@ -138,11 +139,11 @@ fn work(root: &Path) {
             // A close on a full disk may fail; what is found then is what was there.
             let _ = manager.close();
             drop((log, manager));
-            let opened = open(&dirs);
+            let opened = open(&dirs, maps);
             manager = opened.unwrap_or_else(|e| {
                 assert_full(&e);
                 fs::remove_file(&ballast).unwrap();
-                open(&dirs).unwrap()
+                open(&dirs, maps).unwrap()
             });
             if let Ok(log) = manager.log(&TopicPartition::new("t", 0)) {
                 assert_eq!(offsets(&log, start), kept, "round {round}, reopened");
@@ -185,13 +186,14 @@ fn work(root: &Path) {
     );
     manager.close().unwrap();
     child::say(&format!("full {full}"));
-    child::wait_for_the_end();
 }
 
 #[test]
 fn a_full_file_system_fails_one_call_and_nothing_is_lost() {
     if let Some(dir) = child::work_dir() {
-        return work(&dir);
+        work(&dir.join("written"), false);
+        work(&dir.join("mapped"), true);
+        return child::wait_for_the_end();
     }
     let root = tree::scratch();
     let mut child = match Worker::start_with_mounts(TEST, root.path()) {
@@ -201,6 +203,8 @@ fn a_full_file_system_fails_one_call_and_nothing_is_lost() {
             return;
         }
     };
-    assert_eq!(child.next_line(), format!("full {ROUNDS}"));
+    for _ in 0..2 {
+        assert_eq!(child.next_line(), format!("full {ROUNDS}"));
+    }
     child.end();
 }

@@ -77,7 +77,7 @@ fn work(dir: &Path) {
     let mut random = Random::new(number(SEED));
     let mut life = number(LIFE).cast_signed();
     child::say("opening");
-    let home = home_at(dir);
+    let home = home_at(dir).set_broker("klog.append.mmap", random.once_in(2));
     let manager = home.open();
     child::say("opened");
     // Without its log a new life begins.

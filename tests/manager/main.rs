@@ -31,3 +31,4 @@ mod retention;
 mod tables;
 mod topic_config;
 mod writer_history;
+mod zero_fill;

@@ -23,6 +23,14 @@ fill_inodes() { for ((n = 0; ; n++)); do true >"m/filler$n" || break; done; }
 
 full_disk() { mounted -t tmpfs -o size=8m none m && c full_disk m; }
 full_ext4() { ext4 16M || skip "a loop device"; c full_disk m; }
+mapped_on_full_ext4() { ext4 16M || skip "a loop device"; c full_disk m klog.append.mmap=true; }
+mapped_on_full_xfs() {
+    truncate -s 300M image
+    mkfs.xfs -q image || skip mkfs.xfs
+    mounted -o loop image m
+    fallocate -l "$(($(df --output=avail m | tail -n 1) - 10000))K" m/filler
+    c full_disk m klog.append.mmap=true
+}
 delete_on_full_disk() { mounted -t tmpfs -o size=8m none m && c delete_on_full_disk m; }
 
 # The directory is as a killed broker leaves it: no marker, no recovery point, preallocated indexes.

@@ -49,7 +49,7 @@ macro_rules! cases {
 
 cases! {
     full_disk full_ext4 delete_on_full_disk retain_without_blocks retain_without_inodes
-    reopen_after_failed_sync flush_beside_eviction
+    mapped_on_full_ext4 mapped_on_full_xfs reopen_after_failed_sync flush_beside_eviction
     retention_beside_offline_dir data_below_squashfs delete_on_overlay delete_on_fuse leased_segment cleaner_after_no_files
     clock_set_back
     root_keeps_the_owner root_does_not_follow_links

@@ -107,6 +107,7 @@ const BROKER: &str = "
     klog.roll.max.unsynced.segments INT 16 0 -
     klog.roll.defer.min.bytes INT 262144 0 -
     klog.read.mmap BOOLEAN false - -
+    klog.append.mmap BOOLEAN false - -
 ";
 
 /// config.md 3, in the same way.

@@ -8,6 +8,8 @@ use super::run::{Dump, HELD_BYTES};
 use super::source::Source;
 use super::stop::{Result, Thrown};
 use crate::format::batch::{BatchHeader, HEADER_BYTES};
+use crate::format::writer_history;
+use crate::io::{RealFs, exists, written_end};
 
 /// How much of a batch is held at once for its checksum.
 const STEP_BYTES: usize = 256 * 1024;
@@ -18,6 +20,14 @@ impl Dump<'_> {
         self.log_head(name)?;
         let mut source = Source::open(name.path())?;
         let size = ensure_segment(&source, name)?;
+        // klog fills a segment with zeros ahead without being asked to, so they are no error in its own logs.
+        let is_own =
+            exists(&RealFs, &name.path().with_file_name(writer_history::FILE)).unwrap_or(false);
+        let written = if is_own {
+            written_end(&*source.file())?
+        } else {
+            size
+        };
         let max_bytes = self.options.max_bytes;
         let limit = u64::try_from(max_bytes).map_err(|_| {
             Thrown::illegal_argument(format!(
@@ -28,7 +38,9 @@ impl Dump<'_> {
         let mut walk = Walk::new(0, end);
         let mut last_offset = -1;
         let mut records = Records::default();
-        while let Some(batch) = walk.next(&mut source, name)? {
+        while walk.position() < written
+            && let Some(batch) = walk.next(&mut source, name)?
+        {
             // As one piece, where it may be held.
             if batch.size <= HELD_BYTES as u64 {
                 source.at(batch.position, usize::try_from(batch.size).unwrap_or(0))?;
@@ -44,7 +56,7 @@ impl Dump<'_> {
             self.console.out.check()?;
         }
         let trailing = end - walk.position();
-        if trailing > 0 && max_bytes == i32::MAX {
+        if trailing > 0 && walk.position() < written && max_bytes == i32::MAX {
             let out = &mut self.console.out;
             out.text("Found ").text(&trailing.to_string());
             out.text(" invalid bytes at the end of ")

@@ -6,7 +6,8 @@ use super::index::{OffsetCheck, TimeCheck, Zeros};
 use super::partition::unless_live;
 use super::txns::{Transactions, TxnCheck};
 use super::words::{
-    EPOCHS, GAP, LOST_TAIL, MAGIC, MISSING, ODD_OFFSETS, PREALLOCATED, REBUILT, UNDECODABLE, UNSEEN,
+    EPOCHS, GAP, LOST_TAIL, MAGIC, MISSING, ODD_OFFSETS, PREALLOCATED, REBUILT, UNDECODABLE,
+    UNSEEN, ZERO_TAIL,
 };
 use super::{Known, Report, index, txns};
 use crate::error::{ErrorKind, Result};
@@ -157,6 +158,17 @@ pub(super) fn check(
             Step::Batch(scanned) => {
                 report.verdict.looked.batches += 1;
                 checks.batch(&path, base, &mut reader, &scanned, walk, report)?;
+            }
+            Step::Corrupt(lost)
+                if rank == (Rank::Active { is_clean: false })
+                    && lost.offsets.start.max(walk.log_start) >= walk.recovery_point
+                    && lost.is_zero_tail(&*file)? =>
+            {
+                let what = format!(
+                    "{} bytes of zeros after the last batch",
+                    len - lost.bytes.start
+                );
+                report.note(&path, Some(lost.bytes.start), what, ZERO_TAIL);
             }
             Step::Corrupt(lost) => {
                 is_whole = !lost.is_tail;

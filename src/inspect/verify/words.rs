@@ -114,6 +114,10 @@ pub(super) const PREALLOCATED: Words = Words {
     cost: "nothing: the next start rebuilds the index",
     mend: "the next start, or `klog repair`",
 };
+pub(super) const ZERO_TAIL: Words = Words {
+    cost: "nothing: the space was preallocated for appends",
+    mend: "the next start, or `klog recover`",
+};
 pub(super) const UNSEEN: Words = Words {
     cost: "its checksum was verified, but its records were not decoded",
     mend: "nothing to do",

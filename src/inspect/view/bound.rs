@@ -7,11 +7,9 @@ use super::View;
 use super::lineage::Lineage;
 use crate::error::Result;
 use crate::format::names::{SegmentFile, SegmentFileKind};
-use crate::io::{File, FileIdentity, FileSystem, OpenMode};
+use crate::io::{FileIdentity, FileSystem, OpenMode, written_end};
 use crate::segment::{BatchReader, Consumer, path_of};
-use crate::types::{Offset, to_usize};
-
-const CHUNK_BYTES: u64 = 64 << 10;
+use crate::types::Offset;
 
 pub(in crate::inspect) struct Bound {
     dir: PathBuf,
@@ -32,28 +30,6 @@ fn segments(fs: &dyn FileSystem, dir: &Path) -> Result<BTreeMap<Offset, FileIden
         }
     }
     Ok(found)
-}
-
-/// The position after the last byte that is not zero. A segment may end in preallocated space.
-fn written_end(file: &dyn File) -> Result<u64> {
-    let (mut low, mut end) = (0, file.len()?);
-    while end - low > CHUNK_BYTES {
-        let middle = low.midpoint(end);
-        match file.written_from(middle)? {
-            Some(_) => low = middle,
-            None => end = middle,
-        }
-    }
-    while end > 0 {
-        let start = end.saturating_sub(CHUNK_BYTES);
-        let mut chunk = vec![0; to_usize(end - start)];
-        file.read_at(&mut chunk, start)?;
-        if let Some(last) = chunk.iter().rposition(|byte| *byte != 0) {
-            return Ok(start + last as u64 + 1);
-        }
-        end = start;
-    }
-    Ok(0)
 }
 
 impl Bound {

@@ -25,6 +25,22 @@ pub(crate) fn sync_all(file: &File) -> io::Result<()> {
     file.sync_all()
 }
 
+/// Starts to write the dirty pages. It does not wait, so a later error is still reported to the next sync.
+pub(crate) fn start_write_back(file: &File) -> io::Result<()> {
+    // SAFETY: the descriptor is open, and the call takes no pointer.
+    let started =
+        unsafe { libc::sync_file_range(file.as_raw_fd(), 0, 0, libc::SYNC_FILE_RANGE_WRITE) };
+    checked(started)
+        .map(drop)
+        .or_else(|e| match e.raw_os_error() {
+            // The kernel, a sandbox or the file system lacks the call.
+            Some(libc::ENOSYS | libc::EPERM | libc::EINVAL | libc::EOPNOTSUPP | libc::EINTR) => {
+                Ok(())
+            }
+            _ => Err(e),
+        })
+}
+
 /// Gives the first `len` bytes their blocks without writing them. EOPNOTSUPP if the file system cannot.
 pub(crate) fn allocate(file: &File, len: u64) -> io::Result<()> {
     let len = len

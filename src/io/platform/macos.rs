@@ -38,6 +38,11 @@ pub(crate) fn exchange(one: &CStr, other: &CStr) -> io::Result<()> {
     checked(unsafe { libc::renamex_np(one.as_ptr(), other.as_ptr(), libc::RENAME_SWAP) }).map(drop)
 }
 
+#[expect(clippy::unnecessary_wraps, reason = "macOS has no such call")]
+pub(crate) fn start_write_back(_file: &File) -> io::Result<()> {
+    Ok(())
+}
+
 pub(crate) fn drop_pages(file: &File) -> io::Result<()> {
     let map = match memmap2::MmapOptions::new().map_raw_read_only(file) {
         Ok(map) if map.len() > 0 => map,

@@ -21,8 +21,8 @@ use posix as chosen;
 
 pub(super) use chosen::{Event, Futex, O_PATH, TimedEvent, is_standard_closed};
 pub(super) use os::{
-    O_LARGEFILE, ResidentMemory, allocate, drop_pages, exchange, stack_overhead, sync_all,
-    sync_data,
+    O_LARGEFILE, ResidentMemory, allocate, drop_pages, exchange, stack_overhead, start_write_back,
+    sync_all, sync_data,
 };
 
 use std::io;

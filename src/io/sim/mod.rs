@@ -640,6 +640,18 @@ impl File for SimFile {
         Ok(())
     }
 
+    /// Takes the failure that is injected for the next sync.
+    fn start_sync(&self) -> Result<()> {
+        let is_due = |fault: &Fault| {
+            fault.kind == Some(OpKind::Sync)
+                && fault.skip == 0
+                && fault.times > 0
+                && self.path.to_string_lossy().contains(&fault.path_part)
+        };
+        let fails = self.fs.shared.lock().faults.iter().any(is_due);
+        if fails { self.sync() } else { Ok(()) }
+    }
+
     fn drop_cache(&self) -> Result<()> {
         self.sync()?;
         self.fs.shared.lock().disk.drop_cache(self.ino);

@@ -266,6 +266,10 @@ impl File for SpaceFile {
         self.base.trusts_mappings()
     }
 
+    fn write_mapped(&self, buf: &[u8], position: u64, last: Range<usize>) -> Result<()> {
+        self.base.write_mapped(buf, position, last)
+    }
+
     fn len(&self) -> Result<u64> {
         self.base.len()
     }
@@ -284,6 +288,10 @@ impl File for SpaceFile {
 
     fn sync(&self) -> Result<()> {
         self.base.sync()
+    }
+
+    fn start_sync(&self) -> Result<()> {
+        self.base.start_sync()
     }
 
     fn drop_cache(&self) -> Result<()> {

@@ -1,5 +1,7 @@
 //! Flushes, rolls and the close.
 
+use std::sync::Arc;
+
 use crate::error::Result;
 use crate::log::{Log, PropertiesFile};
 use crate::types::Offset;
@@ -8,6 +10,13 @@ impl Log {
     /// Makes all records that are in the log now durable.
     pub fn flush(&self) -> Result<()> {
         self.flusher.flush_all()
+    }
+
+    /// Lets the disk work on all of these logs at once, before they are flushed in turn.
+    pub(crate) fn start_flushes<'a>(logs: impl ExactSizeIterator<Item = &'a Arc<Self>>) {
+        if logs.len() > 1 {
+            logs.for_each(|log| log.flusher.start_flush());
+        }
     }
 
     /// Makes the records below `upto` durable, and raises the recovery point to `upto` or the log end offset. A failed sync

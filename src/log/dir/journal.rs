@@ -12,7 +12,7 @@ use super::DirHealth;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::journal::{self, ALIGNMENT, ENTRIES_AT, FILE};
 use crate::format::uuid::Uuid;
-use crate::io::{File, FileLock, FileSystem, OpenMode, remove_file_if_exists, write_zeros};
+use crate::io::{File, FileLock, FileSystem, OpenMode, Pages, remove_file_if_exists, write_zeros};
 use crate::segment::Segment;
 use crate::types::{Offset, TopicPartition, to_usize};
 
@@ -257,7 +257,7 @@ impl JournalFile {
 
     /// Zeros make later syncs overwrites, which need no metadata.
     fn grow(&mut self, len: u64) -> Result<()> {
-        write_zeros(&*self.file, self.len..len)
+        write_zeros(&*self.file, self.len..len, Pages::Small)
             .inspect_err(|_| drop(self.file.set_len(self.len)))?;
         self.len = self.len.max(len);
         Ok(())

@@ -129,6 +129,17 @@ impl Flusher {
         self.flush(self.published.end_offset(), Offset::MAX)
     }
 
+    /// Starts to write unflushed records to the disk. The descriptor pool keeps a failure for the flush that follows.
+    pub(super) fn start_flush(&self) {
+        if self.local.check_changeable().is_ok()
+            && self.published.recovery_point() < self.published.end_offset()
+            && let Some(active) = self.published.segments().last()
+            && let Err(error) = active.file().start_sync()
+        {
+            drop(self.record_failure(error));
+        }
+    }
+
     fn raise_recovery_point(&self, to: Offset) {
         if self.published.raise_recovery_point(to) {
             self.note_flushed();
@@ -288,7 +299,8 @@ impl FlushGuard<'_> {
     /// while this thread waited for the lock.
     fn sync_active(&self, sync: fn(&Segment) -> Result<()>) -> Result<Offset> {
         let (end, active) = {
-            let writer = self.writer.lock();
+            let mut writer = self.writer.lock();
+            writer.count_sync();
             (writer.end(), Arc::clone(writer.active()))
         };
         let synced = self.local.shared().monitor().time_flush(|| sync(&active));

@@ -19,6 +19,8 @@ use crate::types::Offset;
 pub(super) struct Truncation {
     /// Whether the bytes had been flushed.
     pub(super) is_flushed: bool,
+    /// Whether they are zeros that no batch is known to have reached.
+    pub(super) is_unused: bool,
     /// The text for the load report.
     pub(super) text: String,
 }
@@ -60,7 +62,13 @@ impl Loader<'_> {
         }
         self.is_blocked |= is_flushed && matches!(self.rules.custody, Custody::ReadOnly);
         let removed = lost.bytes.start..segment.size_bytes();
-        let mut text = format!("truncated {} bytes: {lost}", removed.end - removed.start);
+        let bytes = removed.end - removed.start;
+        let is_unused = !is_corruption && lost.is_zero_tail(&**segment.file())?;
+        let mut text = if is_unused {
+            format!("trimmed {bytes} bytes of zeros after the last batch")
+        } else {
+            format!("truncated {bytes} bytes: {lost}")
+        };
         if matches!(self.rules.custody, Custody::Quarantine)
             && (is_flushed || !lost.is_tail || lost.has_intact_bytes)
         {
@@ -80,7 +88,11 @@ impl Loader<'_> {
                 Err(e) => format!("{text}; the unflushed bytes could not be saved: {e}"),
             };
         }
-        Ok(Truncation { is_flushed, text })
+        Ok(Truncation {
+            is_flushed,
+            is_unused,
+            text,
+        })
     }
 
     /// Takes a segment that follows a truncation out of the log.

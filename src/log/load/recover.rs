@@ -80,11 +80,17 @@ impl Loader<'_> {
             progress.segment_done();
         }
         self.notes.segments_recovered += 1;
-        self.notes.bytes_truncated += recovery.truncated_bytes;
+        if truncation
+            .as_ref()
+            .is_none_or(|truncation| !truncation.is_unused)
+        {
+            self.notes.bytes_truncated += recovery.truncated_bytes;
+        }
         let text = match truncation {
             Some(Truncation {
                 is_flushed: true,
                 text,
+                ..
             }) => format!("segment {base} (flushed data is corrupt): {text}"),
             Some(Truncation { text, .. }) => format!("segment {base} ({why}): {text}"),
             None => format!("segment {base} ({why})"),

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::{Refresher, Seen, overlay};
 use crate::error::Result;
-use crate::format::batch::{Batch, BatchHeader, HEADER_BYTES};
+use crate::format::batch::{Batch, BatchHeader, HEADER_BYTES, SIZE_AT};
 use crate::format::names::SegmentFileKind;
 use crate::log::marker_file;
 use crate::log::segments::segment_options;
@@ -194,11 +194,13 @@ impl Refresher {
     }
 }
 
-/// Returns whether there are only zeros where the next header would be.
+/// Returns whether the length of the next batch is zero. A mapped append stores it last.
 fn is_unwritten(segment: &Segment, position: u64) -> Result<bool> {
-    let mut head = [0; HEADER_BYTES];
-    segment.file().read_at(&mut head, position)?;
-    Ok(head == [0; HEADER_BYTES])
+    let mut length = [0; 4];
+    segment
+        .file()
+        .read_at(&mut length, position + SIZE_AT as u64)?;
+    Ok(length == [0; 4])
 }
 
 /// Reads the header at the position of a known batch again.

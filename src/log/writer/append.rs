@@ -160,7 +160,7 @@ impl WriterGuard<'_> {
         if let Some(again) = self.prepare_write(stamped, config, may_flush)? {
             return Ok(again);
         }
-        self.write(stamped, changes)?;
+        self.write(stamped, changes, config)?;
         Ok(Attempt::Appended(self.result_of(stamped)))
     }
 
@@ -250,7 +250,7 @@ impl WriterGuard<'_> {
 
     /// Writes and publishes batches. After a failure the log is unchanged, or rejects appends until it is reopened, so that no
     /// append follows a partial batch.
-    fn write(&mut self, stamped: &Stamped<'_>, changes: Changes) -> Result<()> {
+    fn write(&mut self, stamped: &Stamped<'_>, changes: Changes, config: &LogConfig) -> Result<()> {
         let state = &mut *self.state;
         let aborted = changes.aborted(state.producers.producers());
         let segment = state.active.segment();
@@ -267,8 +267,9 @@ impl WriterGuard<'_> {
             segment.file().keep_open()
         };
         let _open = opened.map_err(|e| self.local.record_error(e))?;
-        let written = state.active.store(stamped.bytes);
-        let was_written = written.is_ok();
+        let written = state.store(stamped, config);
+        // Over zeros, a short write is complete if the rest of the batch is zero.
+        let was_written = written.is_ok() || state.active.has_zeros_for(stamped.bytes.len() as u64);
         let stored = written
             .and_then(|()| {
                 aborted

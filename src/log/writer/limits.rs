@@ -23,6 +23,10 @@ impl Limits {
         }
     }
 
+    pub(super) fn space(&self) -> &Space {
+        &self.space
+    }
+
     pub(super) fn segment_closed(&mut self) {
         self.closed_bytes = u64::MAX;
     }

@@ -7,6 +7,7 @@
 mod append;
 mod atomic;
 mod epochs;
+mod fill;
 mod limits;
 mod mirror;
 mod producer_changes;
@@ -63,6 +64,7 @@ struct State {
     roll_jitter_ms: i64,
     sync: SyncState,
     limits: Limits,
+    syncs: fill::Syncs,
     /// A failure that left the files in a state which only loading can repair.
     broken: Option<Error>,
     /// Whether the writer history already covers the next append.
@@ -97,6 +99,7 @@ impl State {
             roll_jitter_ms: roll::draw_jitter_ms(&options.config),
             sync: SyncState::new(options.new_name),
             limits: Limits::new(local),
+            syncs: fill::Syncs::default(),
             broken: None,
             is_recorded: options.new_name.is_some(),
             is_frozen: false,

@@ -124,6 +124,7 @@ impl Lifecycle {
         }
         let _no_swap = self.registry.begin_swap();
         let logs = self.registry.take_all();
+        Log::start_flushes(logs.iter());
         let outcomes = self.close_logs(&logs);
         let mut first = Ok(());
         for dir in self.dirs.all() {

@@ -54,6 +54,7 @@ impl Generator {
         let mut modes = vec![
             Mode::Salvage,
             Mode::Mmap,
+            Mode::MappedAppends,
             Mode::FewFiles,
             Mode::DeferRolls,
             Mode::RollByTime,

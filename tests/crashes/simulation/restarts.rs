@@ -15,7 +15,8 @@ use super::script::{LOGS, Mode};
 use super::trace;
 use super::world::{Outcome, Program, World, partition};
 
-const MODE_KEYS: [(Mode, &str, &str); 8] = [
+const MODE_KEYS: [(Mode, &str, &str); 9] = [
+    (Mode::MappedAppends, "klog.append.mmap", "true"),
     (Mode::OnRoll, "klog.retention.on.roll", "true"),
     (Mode::Salvage, "klog.on.corruption", "salvage"),
     (Mode::Mmap, "klog.read.mmap", "true"),

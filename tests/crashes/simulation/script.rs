@@ -18,6 +18,8 @@ pub(super) enum Mode {
     Salvage,
     /// `klog.read.mmap`.
     Mmap,
+    /// `klog.append.mmap`.
+    MappedAppends,
     /// A low `klog.max.open.files`.
     FewFiles,
     /// Every roll defers its sync.
