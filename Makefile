@@ -87,6 +87,8 @@ bench-long: interop ## The same with more rounds and larger logs; then other que
 	$(BENCH) --bench growth -- --long
 	benches/peers/run --long
 	benches/application/run table
+	-benches/application/run log
+	-benches/application/run atomic
 	$(BENCH) --bench groups
 	$(BENCH) --bench calls --features sim,test-hooks
 	$(CARGO) bench --bench dump_log

@@ -63,7 +63,7 @@ static inline void make_events(void) {
 /* klog */
 
 /* Opens ROOT/NAME, with a background thread. */
-static inline klog_manager open_manager(const char *root, const char *name) {
+static inline klog_manager open_manager_with(const char *root, const char *name, const char *properties) {
     char path[4096];
     const char *dir = path;
     klog_manager manager;
@@ -73,9 +73,14 @@ static inline klog_manager open_manager(const char *root, const char *name) {
     options.dir_count = 1;
     options.flags = KLOG_OPEN_CREATE_DIRS;
     options.background_threads = 1;
+    OK(klog_config_create(KLOG_CONFIG_BROKER, &options.config, &err));
+    OK(klog_config_load(options.config, properties, KLOG_NTS, &err));
     OK(klog_manager_open(&options, &manager, &err));
+    klog_config_close(options.config);
     return manager;
 }
+
+static inline klog_manager open_manager(const char *root, const char *name) { return open_manager_with(root, name, ""); }
 
 static inline klog_log create_log(klog_manager manager, const char *topic, int partition) {
     klog_log log;

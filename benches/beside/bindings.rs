@@ -21,15 +21,11 @@ fn said(command: &mut Command, what: &str) -> Option<String> {
             Some(String::from_utf8_lossy(&output.stdout).into_owned())
         }
         Ok(output) => {
-            let error = String::from_utf8_lossy(&output.stderr);
-            let error = if error.is_empty() {
-                String::from_utf8_lossy(&output.stdout)
-            } else {
-                error
-            };
+            let text = [output.stdout, output.stderr].join(&b'\n');
             println!(
-                "{what}: left out: {}",
-                error.lines().last().unwrap_or_default()
+                "{what}: left out ({}): {}",
+                output.status,
+                reason(&String::from_utf8_lossy(&text))
             );
             None
         }
@@ -38,6 +34,18 @@ fn said(command: &mut Command, what: &str) -> Option<String> {
             None
         }
     }
+}
+
+/// Returns Maven's first error, or else the last line, without the colour codes that Maven prints even in batch mode.
+fn reason(output: &str) -> String {
+    let mut parts = output.split('\x1b');
+    let mut plain = parts.next().unwrap_or_default().to_owned();
+    plain.extend(parts.map(|part| part.split_once('m').map_or(part, |(_, rest)| rest)));
+    let error = plain.lines().find(|line| line.starts_with("[ERROR]"));
+    error
+        .or(plain.trim().lines().last())
+        .unwrap_or("it printed nothing")
+        .to_owned()
 }
 
 fn row(bench: &mut Bench, name: &'static str, includes: &'static str, ns: f64, ns_of_c: f64) {
@@ -57,7 +65,7 @@ fn metric(text: &str, unit: &str) -> Option<f64> {
 
 fn go(bench: &mut Bench) {
     let script = format!(
-        "tests/run/go-lib >/dev/null 2>&1 && cd bindings/go && go test -run none -bench BesideC -benchtime {GO_TIMES} ."
+        "tests/run/go-lib >/dev/null && cd bindings/go && go test -run none -bench BesideC -benchtime {GO_TIMES} ."
     );
     let Some(text) = said(Command::new("sh").args(["-c", &script]), "Go") else {
         return;

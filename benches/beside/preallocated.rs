@@ -51,7 +51,7 @@ pub(crate) fn rows(bench: &mut Bench) {
             unit: K_CALLS,
             klog: by_klog(&data, bench.path("klog"), true, appends),
             kafka: None,
-            other: Some(("growing file", growing, None)),
+            other: Some(("default", growing, None)),
         });
     }
 }

@@ -2,6 +2,8 @@
  * One path, so many times: for a count of its instructions (tests/run/counted). The work is the same in every run.
  *
  * Usage: counted DIR append|append_one|limited|encode|scan|read|time|time_many|clean|recover|open TIMES
+ *
+ * With the prefix event_, records have 600 bytes and three headers.
  */
 #include <stdio.h>
 #include <stdlib.h>
@@ -41,6 +43,19 @@ static void make_records(void) {
         records[i].value_len = sizeof value;
         records[i].flags = KLOG_RECORD_HAS_TIMESTAMP;
         records[i].timestamp_ms = TIME + i;
+    }
+}
+
+static void make_events(void) {
+    static char json[600];
+    static const klog_header headers[] = {{"traceparent", 11, json, 55}, {"content-type", 12, json, 16}, {"source", 6, json, 8}};
+
+    memset(json, 'j', sizeof json);
+    for (int i = 0; i < LOT; i++) {
+        records[i].value = json;
+        records[i].value_len = sizeof json;
+        records[i].headers = headers;
+        records[i].header_count = 3;
     }
 }
 
@@ -184,6 +199,10 @@ int main(int argc, char **argv) {
     dir = argv[1];
     is_limited = strcmp(argv[2], "limited") == 0;
     make_records();
+    if (strncmp(argv[2], "event_", 6) == 0) {
+        make_events();
+        argv[2] += 6;
+    }
     open_manager();
     log = prepare(argv[2]);
     for (int i = atoi(argv[3]); i > 0; i--) {

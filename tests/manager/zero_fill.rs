@@ -138,7 +138,7 @@ fn a_follower_of_mapped_appends_sees_only_whole_batches() {
         let (mut next, mut is_last) = (0, false);
         while !is_last {
             is_last = writer.is_finished();
-            followed.refresh().unwrap();
+            followed.refresh(None).unwrap();
             next = checked_end(&followed, next);
         }
         assert_eq!(next, COUNT);

@@ -26,7 +26,6 @@ impl Program {
         let mut child = command
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
-            .stderr(Stdio::null())
             .spawn()?;
         Ok(Self {
             name,
@@ -64,7 +63,7 @@ impl Peer for Program {
         match line.trim_end().split_once(' ') {
             Some(("ns", ns)) => Ok(ns.parse::<f64>()? / 1e9),
             Some(("error", error)) => Err(error.into()),
-            _ => Err("it has ended".into()),
+            _ => Err("it has ended; see its standard error above".into()),
         }
     }
 }

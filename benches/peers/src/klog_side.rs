@@ -22,14 +22,14 @@ impl Peer for Klog {
 
     fn does(&self) -> &'static str {
         if self.is_tuned {
-            return "the same with `klog.read.mmap=true` and `preallocate=true`: files have their length beforehand, as those of raft-engine and fjall";
+            return "the same with `klog.read.mmap=true` and `klog.append.mmap=true`";
         }
         "CRC-32C made and checked; copied once in, lent out; a batch is one pwrite; a sync is an fdatasync"
     }
 
     fn run(&mut self, job: &Job<'_>) -> Result<f64> {
         let mut config = ConfigSet::broker();
-        config.set("log.preallocate", &self.is_tuned.to_string())?;
+        config.set("klog.append.mmap", &self.is_tuned.to_string())?;
         config.set("klog.read.mmap", &self.is_tuned.to_string())?;
         let config = Arc::new(config.resolve()?);
         let manager = Manager::open(ManagerOptions::new(vec![job.dir.to_path_buf()], config))?;

@@ -175,6 +175,7 @@ fn run(row: &Row, rounds: usize, data: &Data, all: &mut [Turns]) -> String {
         let name = peer.peer.name();
         if let Some(failure) = &peer.failure {
             println!("{}, {name}: left out: {failure}", row.name);
+            writeln!(text, "| {} | {name} | | | | | left out: {failure} |", row.name).unwrap();
             continue;
         }
         let [ratio, if_tuned] = [klog, tuned].map(|klog| {
