@@ -45,7 +45,7 @@ use crate::format::uuid::Uuid;
 use crate::types::{TimestampMs, TopicPartition};
 
 pub(crate) use api::{
-    AtomicItem, Consumers, LogListener, Outcome, OwnerDirs, Precondition, Refusal, write_atomically,
+    Consumers, LogListener, Outcome, OwnerDirs, Precondition, Refusal, WriteItem, write_atomically,
 };
 pub use api::{CopyStep, Frozen, LastOfProducer, LastOfProducers, LogInfo};
 pub use append_options::{

@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use crate::format::builder::BatchBuilder;
-use crate::log::{AppendResult, AtomicItem, Log};
+use crate::log::{AppendResult, Log, WriteItem};
 use crate::table::{KeyCondition, Table};
 use crate::types::Offset;
 
@@ -33,7 +33,7 @@ pub struct WriteBatch {
 
 pub(super) struct Item {
     /// For a commit, its log becomes the offsets log.
-    pub(super) part: AtomicItem,
+    pub(super) part: WriteItem,
     pub(super) builder: BatchBuilder,
     pub(super) commit: Option<Position>,
     pub(super) key: Option<KeyCondition>,
@@ -131,7 +131,7 @@ impl WriteBatch {
         let (at, mut builder) = (self.len(), self.spare.pop().unwrap_or_default());
         builder.clear();
         self.items.push(Item {
-            part: AtomicItem::new(log),
+            part: WriteItem::new(log),
             builder,
             commit: None,
             key: None,

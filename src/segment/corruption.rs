@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::path::Path;
 
 use crate::error::{Error, ErrorKind, Result};
-use crate::format::batch::BatchHeader;
+use crate::format::batch::{BatchHeader, HEADER_BYTES};
 use crate::format::check::Defect;
 use crate::io::{File, written_end};
 use crate::types::Offset;
@@ -49,9 +49,11 @@ impl Corruption {
             .resuming_at(resume.map(i64::from))
     }
 
-    /// Whether the range is only zeros up to the end of `file`, like the space ahead of the appends.
+    /// Whether the range looks like the space ahead of the appends: only zeros, which could hold a batch or end a page.
     pub(crate) fn is_zero_tail(&self, file: &dyn File) -> Result<bool> {
-        Ok(self.is_tail && written_end(file)? <= self.bytes.start)
+        let Range { start, end } = self.bytes;
+        let is_space = end - start >= HEADER_BYTES as u64 || end.is_multiple_of(4096);
+        Ok(self.is_tail && is_space && written_end(file)? <= start)
     }
 
     /// Describes the offsets that cannot be read.

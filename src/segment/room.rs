@@ -4,7 +4,7 @@
 
 use std::ops::Range;
 
-use crate::error::{ErrorKind, Result};
+use crate::error::Result;
 use crate::io::{File, Pages, file_size_limit, write_zeros};
 use crate::types::to_usize;
 
@@ -52,7 +52,7 @@ impl Room {
             return Ok(());
         }
         match self.fill(file, zeros.clone(), pages) {
-            Err(e) if e.is_no_space() || e.kind() == ErrorKind::LogFull => {
+            Err(e) if e.is_no_space() => {
                 (self.refused, self.preallocated) = (zeros.end, 0);
                 file.set_len(zeros.start.max(self.filled))
             }

@@ -17,7 +17,7 @@ use crate::types::{LeaderEpoch, Offset, TimestampMs};
 
 /// A batch for a log, or a condition on it.
 #[derive(Debug)]
-pub(crate) struct AtomicItem {
+pub(crate) struct WriteItem {
     pub(crate) log: Arc<Log>,
     /// The log end offset that the log must have before the write.
     pub(crate) expected_end: Option<Offset>,
@@ -61,7 +61,7 @@ impl Refusal {
     }
 }
 
-impl AtomicItem {
+impl WriteItem {
     pub(crate) fn new(log: &Arc<Log>) -> Self {
         Self {
             log: Arc::clone(log),
@@ -167,7 +167,7 @@ impl Share<'_> {
 
 /// Stores all `writes` in their order, or none. Their logs are in one directory and cannot move, and no other thread calls this
 /// for that directory.
-pub(crate) fn write_atomically(writes: &mut [Vec<&mut AtomicItem>]) -> Outcome<()> {
+pub(crate) fn write_atomically(writes: &mut [Vec<&mut WriteItem>]) -> Outcome<()> {
     let mut logs: Vec<_> = writes
         .iter()
         .flatten()
@@ -227,10 +227,7 @@ fn order(log: &Log) -> impl Ord {
 }
 
 /// Locks the logs, checks the conditions and gives each batch its offsets.
-fn assign<'l>(
-    logs: &'l [Arc<Log>],
-    writes: &mut [Vec<&mut AtomicItem>],
-) -> Outcome<Vec<Share<'l>>> {
+fn assign<'l>(logs: &'l [Arc<Log>], writes: &mut [Vec<&mut WriteItem>]) -> Outcome<Vec<Share<'l>>> {
     let writers = Writer::lock_all(logs.iter().map(|log| &*log.writer));
     let new = |(log, writer): (&'l Arc<Log>, _)| Share {
         log,

@@ -15,7 +15,7 @@ mod remove;
 mod space;
 
 pub(crate) use append::Precondition;
-pub(crate) use atomic::{AtomicItem, Outcome, Refusal, write_atomically};
+pub(crate) use atomic::{Outcome, Refusal, WriteItem, write_atomically};
 pub use catch_up::CopyStep;
 pub use freeze::Frozen;
 pub use info::{LastOfProducer, LastOfProducers, LogInfo};

@@ -63,7 +63,9 @@ impl Loader<'_> {
         self.is_blocked |= is_flushed && matches!(self.rules.custody, Custody::ReadOnly);
         let removed = lost.bytes.start..segment.size_bytes();
         let bytes = removed.end - removed.start;
-        let is_unused = !is_corruption && lost.is_zero_tail(&**segment.file())?;
+        let is_unused = !is_corruption
+            && self.options.shutdown != Shutdown::Clean
+            && lost.is_zero_tail(&**segment.file())?;
         let mut text = if is_unused {
             format!("trimmed {bytes} bytes of zeros after the last batch")
         } else {

@@ -62,9 +62,9 @@ impl State {
         let step = end
             .next_power_of_two()
             .clamp(STEP_BYTES_MIN, STEP_BYTES_MAX);
-        let step = space
-            .limit()
-            .map_or(step, |limit| step.min(limit / LIMIT_PARTS));
+        let step = space.limit().map_or(step, |limit| {
+            step.min(1 << (limit / LIMIT_PARTS).max(1).ilog2())
+        });
         let upto = end.next_multiple_of(step).min(config.roll_bytes().into());
         // Zeros must not take the space that is kept for commits and deletions.
         if upto < end || is_essential() || space.claim(upto - end).is_err() {

@@ -177,6 +177,8 @@ fn run_line(line: &str, peak_kib: u64, home: &Home, what: &str) -> (Option<i32>,
 fn baseline_kib() -> u64 {
     static BASELINE: OnceLock<u64> = OnceLock::new();
     *BASELINE.get_or_init(|| {
+        // Cached pages next to the code that runs are mapped too, so a partly evicted file would lower the baseline.
+        std::io::copy(&mut File::open(binary()).unwrap(), &mut std::io::sink()).unwrap();
         let home = small();
         let peaks = COMMANDS.map(|line| run_line(line, PEAK_KIB, &home, "baseline").2);
         peaks.into_iter().max().unwrap() + 1024

@@ -158,7 +158,7 @@ fn a_failed_roll_between_two_writes_does_not_stop_their_replay() {
     let disk = SimFs::new();
     let manager = open(&disk);
     process(&manager, 10).unwrap();
-    disk.inject(Fault::once(OpKind::Open, "01.log", libc::EACCES));
+    disk.inject(Fault::once(OpKind::Create, "01.log", libc::EACCES));
     log(&manager, "a-0").roll().unwrap_err();
     process(&manager, 10).unwrap();
     for seed in 0..10 {
