@@ -451,7 +451,7 @@ pub fn set_base_timestamp(batch: &mut [u8], base_timestamp: TimestampMs) {
 
 /// Writes the checksum of a batch of magic 2.
 pub fn seal(batch: &mut [u8]) {
-    let crc = crc::crc32c_of_written(batch.get(CRC_COVERS_FROM..).unwrap_or_default());
+    let crc = crc32c(batch.get(CRC_COVERS_FROM..).unwrap_or_default());
     put(batch, CRC_AT, crc.to_be_bytes());
 }
 

@@ -20,16 +20,6 @@ pub fn crc32c(bytes: &[u8]) -> u32 {
     crc32c::crc32c(bytes)
 }
 
-/// [`crc32c()`] of bytes that were just written. Wide loads wait for those stores, which only pays off for more bytes.
-#[inline]
-pub(super) fn crc32c_of_written(bytes: &[u8]) -> u32 {
-    if bytes.len() < 2048 {
-        crc32c::crc32c(bytes)
-    } else {
-        crc32c(bytes)
-    }
-}
-
 /// [`crc32c()`] of bytes that go on behind others, whose sum is `before`; that of no bytes is 0.
 #[must_use]
 pub fn crc32c_append(before: u32, bytes: &[u8]) -> u32 {

@@ -28,13 +28,14 @@ use crate::types::Offset;
 pub struct WriteBatch {
     pub(super) items: Vec<Item>,
     pub(super) failed_item: Option<usize>,
-    spare: Vec<BatchBuilder>,
+    #[expect(clippy::vec_box, reason = "they move in and out of the items")]
+    spare: Vec<Box<BatchBuilder>>,
 }
 
 pub(super) struct Item {
     /// For a commit, its log becomes the offsets log.
     pub(super) part: WriteItem,
-    pub(super) builder: BatchBuilder,
+    pub(super) builder: Box<BatchBuilder>,
     pub(super) commit: Option<Position>,
     pub(super) key: Option<KeyCondition>,
 }

@@ -18,6 +18,8 @@ use crate::types::{Offset, TopicPartition, to_usize};
 
 /// The file doubles until it grows by this much at a time.
 const GROWTH_BYTES_MAX: u64 = 512 << 10;
+/// How many segments start their write-back together.
+const OVERLAPPED_SYNCS: usize = 16;
 
 /// A segment that an entry refers to.
 #[derive(Debug)]
@@ -283,6 +285,15 @@ impl JournalFile {
 
     fn sync_older(&mut self, count: usize) -> Result<()> {
         for target in self.older.iter().skip(self.older_synced).take(count) {
+            if self.older_synced.is_multiple_of(OVERLAPPED_SYNCS) {
+                let next = self
+                    .older
+                    .iter()
+                    .skip(self.older_synced)
+                    .take(OVERLAPPED_SYNCS);
+                next.filter_map(|next| next.segment.upgrade())
+                    .try_for_each(|segment| segment.file().start_sync())?;
+            }
             target.sync()?;
             self.older_synced += 1;
         }
