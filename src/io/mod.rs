@@ -154,11 +154,11 @@ pub trait File: Send + Sync + Debug {
     /// A disk error, or a file that is too short, may raise SIGBUS.
     #[doc(hidden)]
     fn write_mapped(&self, buf: &[u8], position: u64, last: Range<usize>) -> Result<()> {
-        let write =
-            |part: Range<usize>| self.write_at(&buf[part.clone()], position + part.start as u64);
-        [0..last.start, last.end..buf.len(), last]
-            .into_iter()
-            .try_for_each(write)
+        let mut unfinished = buf.to_vec();
+        unfinished[last].fill(0);
+        self.write_at(&unfinished, position)?;
+        // A page that reaches the disk with the last bytes also has the earlier ones.
+        self.write_at(buf, position)
     }
     /// The length in bytes.
     fn len(&self) -> Result<u64>;

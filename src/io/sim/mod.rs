@@ -626,7 +626,15 @@ impl File for SimFile {
     fn set_len(&self, len: u64) -> Result<()> {
         let mut shared = self.fs.shared.lock();
         shared.check(OpKind::SetLen, &self.path)?;
+        let grows = len > shared.disk.content(self.ino).len() as u64;
         shared.disk.set_len(self.ino, to_usize(len));
+        // A hole counts as used, but must not take the space that is freed later.
+        for (dir, capacity) in shared.capacities.clone() {
+            if grows && self.path.starts_with(&dir) {
+                let capacity = capacity.max(shared.bytes_used_below(&dir));
+                shared.capacities.insert(dir, capacity);
+            }
+        }
         Ok(())
     }
 

@@ -132,6 +132,8 @@ struct Reader {
     passed: Ids,
     /// How many of its log's removals it had to notice so far.
     removals_seen: usize,
+    /// Whether its last call has met a fault, which it reports after the records that it returned.
+    may_owe_error: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -281,6 +283,7 @@ impl World {
                 Side::Owner => Ids::new(),
                 Side::Follower => self.readers.excused.clone(),
             },
+            may_owe_error: false,
             removals_seen: match side {
                 Side::Owner => self.readers.removal_count(log),
                 Side::Follower => self.readers.refreshed[log],
@@ -316,7 +319,13 @@ impl World {
             .min()
             .copied();
         let start = reader.cursor.log().start_offset();
+        let has_fault = self.running.faults.io_error || self.running.faults.no_descriptors;
+        let owes = std::mem::replace(
+            &mut reader.may_owe_error,
+            has_fault && result.as_ref().is_ok_and(|records| !records.is_empty()),
+        );
         let is_expected = |world: &Self, e: &Error| match e.kind() {
+            ErrorKind::KafkaStorage | ErrorKind::NoFiles if owes => true,
             // Files may change or vanish under a follower that has not been refreshed.
             _ if side == Side::Follower && !is_current => true,
             _ if removed_from.is_some_and(|from| from < before) => true,

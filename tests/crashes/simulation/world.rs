@@ -368,13 +368,18 @@ impl World {
         self.running.refusal = Some(error.clone());
         let faults = &self.running.faults;
         let is_owner = std::ptr::eq(process, &raw const *self.owner.process);
+        // The compaction around this call may have just failed in its last renames.
+        let may_be_halfway = self.owner.may_be_halfway
+            || self.running.paused.is_some()
+                && matches!(self.running.ops[0], Op::Compact(..) | Op::Tick)
+                && (faults.no_space || faults.no_descriptors)
+                && error.to_string().contains("until it is opened again");
         match error.kind() {
             ErrorKind::NoSpace if faults.no_space => Ok(Outcome::Refused(error)),
             ErrorKind::NoFiles if faults.no_descriptors => Ok(Outcome::Refused(error)),
             ErrorKind::KafkaStorage | ErrorKind::DirOffline
                 if faults.io_error
-                    || is_owner
-                        && (self.owner.may_be_halfway || self.machine.is_earlier_sync(&error)) =>
+                    || is_owner && (may_be_halfway || self.machine.is_earlier_sync(&error)) =>
             {
                 Ok(Outcome::Unknown)
             }

@@ -126,3 +126,28 @@ fn a_compaction_on_a_full_disk_stores_its_checkpoint() {
         ],
     );
 }
+
+#[test]
+fn a_backup_during_a_failed_full_truncation_keeps_groups_valid() {
+    check_around(
+        &[],
+        &[
+            Run(Append(
+                2,
+                Records {
+                    count: 5,
+                    key: 2,
+                    size: 40,
+                    age_ms: 0,
+                },
+                Replica,
+                false,
+            )),
+            Run(TruncateFully(2, 200)),
+            At(13, Backup(0, true)),
+            At(18, IoError),
+            Run(Consume(2, 1, 8, false)),
+            Run(Backup(1, false)),
+        ],
+    );
+}

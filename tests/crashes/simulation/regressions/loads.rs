@@ -143,3 +143,56 @@ fn a_snapshot_whose_sync_has_failed_is_not_trusted() {
         ],
     );
 }
+
+#[test]
+fn a_preallocated_segment_leaves_the_reserve_usable() {
+    check(
+        &[SmallDisks],
+        &[
+            Run(Configure(0, "cleanup.policy", "compact")),
+            Run(Configure(0, "internal.segment.bytes", "4000")),
+            Run(Configure(0, "preallocate", "true")),
+            Run(Append(
+                1,
+                Records {
+                    count: 1,
+                    key: 3,
+                    size: 120,
+                    age_ms: 0,
+                },
+                Many,
+                false,
+            )),
+            Run(Move(1, None)),
+            Run(Flood(0)),
+            Run(Compact(1, true)),
+        ],
+    );
+}
+
+#[test]
+fn an_append_follows_a_swap_that_runs_out_of_descriptors() {
+    check_around(
+        &[Ticks, SmallDisks],
+        &[
+            Run(Configure(0, "cleanup.policy", "compact")),
+            Run(Flood(1)),
+            Run(Tick),
+            Run(Kill),
+            Run(Append(
+                1,
+                Records {
+                    count: 3,
+                    key: 1,
+                    size: 0,
+                    age_ms: 0,
+                },
+                Replica,
+                false,
+            )),
+            Run(Compact(1, false)),
+            At(75, Descriptors(false)),
+            At(25, Flood(1)),
+        ],
+    );
+}
