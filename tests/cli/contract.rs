@@ -613,3 +613,21 @@ fn clean_says_cleaned_error_for_a_log_that_it_cannot_clean() {
     assert_eq!(all.code, 1);
     assert_eq!(all.stdout, format!("t-0 cleaned error\nu-0 {CLEANED}"));
 }
+
+#[test]
+fn the_zeros_of_a_synced_log_fail_no_command() {
+    let home = Home::new().set("flush.messages", 1);
+    let manager = home.open();
+    fill(&t0(&manager), 12);
+    assert_eq!(home.read("0.log").len(), 65_536);
+    for _while_running_and_after_a_crash in 0..2 {
+        let segment = home.path("0.log");
+        let dumped = klog(["dump-log", "--files", segment.to_str().unwrap()]);
+        assert_eq!(dumped.stdout.matches("baseOffset").count(), 12);
+        for done in [dumped, ls(&home.dir, &[]), run("verify", &home.dir, &[])] {
+            assert_eq!(done.code, 0, "{}", done.stderr);
+            assert!(!done.stderr.contains("corrupt") && !done.stdout.contains("invalid"));
+        }
+        manager.abandon();
+    }
+}

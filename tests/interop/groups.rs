@@ -1,10 +1,10 @@
 //! Stock clients agree with klog on committed offsets and on the partition of a key.
 
-use klog::{Manager, Offset, WriteDurability, partition_for_key};
+use klog::{Manager, Offset, WriteBatch, WriteDurability, partition_for_key};
 
 use crate::broker::{home_at, place};
 use crate::support::broker::Broker;
-use crate::support::engine::log;
+use crate::support::engine::{NOW, log, rec};
 
 const PROPERTIES: &[&str] = &[
     "offsets.topic.num.partitions=7",
@@ -73,6 +73,10 @@ fn stock_clients_resume_at_klogs_commits_and_partition_keys_alike() {
             .unwrap();
     }
     manager.delete_offset(&orders, "deleted").unwrap();
+    let mut batch = WriteBatch::new();
+    rec(NOW, "k", "atomic").push_to(batch.append(&orders));
+    batch.commit_offset(&orders, "atomic", Offset(30));
+    manager.write(&mut batch).unwrap();
     manager.close().unwrap();
 
     let mut broker = Broker::start_with(&dir, PROPERTIES);
@@ -81,6 +85,8 @@ fn stock_clients_resume_at_klogs_commits_and_partition_keys_alike() {
         assert_eq!(resume(&mut broker, group, protocol), offset, "{group}");
     }
     assert_eq!(broker.lines(&["position", "deleted", "orders-0"]), ["none"]);
+    assert_eq!(broker.position("atomic", "orders-0"), 30);
+    assert_eq!(broker.consume_as("all", "orders-0").len(), 51);
     check_partitioner(&mut broker);
     broker.stop();
 

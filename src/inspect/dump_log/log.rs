@@ -8,8 +8,8 @@ use super::run::{Dump, HELD_BYTES};
 use super::source::Source;
 use super::stop::{Result, Thrown};
 use crate::format::batch::{BatchHeader, HEADER_BYTES};
-use crate::format::writer_history;
-use crate::io::{RealFs, exists, written_end};
+use crate::inspect::verify::is_written_by_klog;
+use crate::io::{RealFs, written_end};
 
 /// How much of a batch is held at once for its checksum.
 const STEP_BYTES: usize = 256 * 1024;
@@ -21,8 +21,7 @@ impl Dump<'_> {
         let mut source = Source::open(name.path())?;
         let size = ensure_segment(&source, name)?;
         // klog fills a segment with zeros ahead without being asked to, so they are no error in its own logs.
-        let is_own =
-            exists(&RealFs, &name.path().with_file_name(writer_history::FILE)).unwrap_or(false);
+        let is_own = is_written_by_klog(&RealFs, &name.path().with_file_name("")).unwrap_or(false);
         let written = if is_own {
             written_end(&*source.file())?
         } else {

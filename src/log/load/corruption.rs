@@ -67,7 +67,7 @@ impl Loader<'_> {
             && self.options.shutdown != Shutdown::Clean
             && lost.is_zero_tail(&**segment.file())?;
         let mut text = if is_unused {
-            format!("trimmed {bytes} bytes of zeros after the last batch")
+            format!("{bytes} unused bytes after the last batch")
         } else {
             format!("truncated {bytes} bytes: {lost}")
         };
