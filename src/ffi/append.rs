@@ -185,7 +185,7 @@ pub extern "C" fn klog_append_one(
                 TimestampMs(timestamp_ms)
             };
             let result = with_builder(|builder| {
-                builder.push(timestamp, key, value, [].into_iter())?;
+                builder.push(timestamp, key, value, std::iter::empty())?;
                 open.log.append_at(builder, &AppendOptions::default(), now)
             })?;
             if !offset.is_null() {
