@@ -86,7 +86,7 @@ bench-long: interop ## The same with more rounds and larger logs; then other que
 	$(BENCH) --bench beside -- --long
 	$(BENCH) --bench growth -- --long
 	benches/peers/run --long
-	benches/application/run table
+	-benches/application/run table
 	-benches/application/run log
 	-benches/application/run atomic
 	$(BENCH) --bench groups

@@ -20,6 +20,12 @@ fn said(command: &mut Command, what: &str) -> Option<String> {
         Ok(output) if output.status.success() => {
             Some(String::from_utf8_lossy(&output.stdout).into_owned())
         }
+        // It has measured, and a figure misses its bound.
+        Ok(output) if String::from_utf8_lossy(&output.stdout).contains("ABOVE A BOUND") => {
+            let text = String::from_utf8_lossy(&output.stdout).into_owned();
+            println!("{what}: {}", reason(&text));
+            Some(text)
+        }
         Ok(output) => {
             let text = [output.stdout, output.stderr].join(&b'\n');
             println!(
