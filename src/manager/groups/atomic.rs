@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::position::Consumed;
 use super::shard::LOCAL;
-use super::{Groups, OBSOLETE_BYTES_MAX, out_of_range};
+use super::{Groups, out_of_range};
 use crate::config::TopicOverrides;
 use crate::error::Result;
 use crate::format::builder::BatchBuilder;
@@ -64,10 +64,7 @@ impl Groups {
             if let Ok((offsets, shard)) = state.home(&commit.group)
                 && shard.note_written(&offsets, done.last_offset).is_ok()
             {
-                commit.due = shard.take_due(
-                    OBSOLETE_BYTES_MAX.min(offsets.obsolete_bytes_max()),
-                    &offsets,
-                );
+                commit.due = Self::take_due(&mut state, &commit.group);
             }
         }
         Ok(())

@@ -36,19 +36,22 @@ impl Groups {
             let (mut state, mut due) = (self.store.lock(), Vec::new());
             for group in &groups {
                 self.check_consumer(log, group)?;
-                due.extend(self.copy_position(&mut state, log, group)?);
+                if self.copy_position(&mut state, log, group)? {
+                    due.extend(Self::take_due(&mut state, group));
+                }
                 self.store_correction(&mut state, log, group)?;
             }
             Ok(due)
         })
     }
 
-    fn copy_position(&self, state: &mut State, log: &Log, group: &str) -> Result<Option<Arc<Log>>> {
+    /// Returns whether the position was new.
+    fn copy_position(&self, state: &mut State, log: &Log, group: &str) -> Result<bool> {
         match state.file_position(log, group)? {
             Some((position, _)) if !state.has_logged(log, group, position)? => {
-                Ok(self.write(state, log, group, position)?.1)
+                self.write(state, log, group, position).map(|_| true)
             }
-            _ => Ok(None),
+            _ => Ok(false),
         }
     }
 

@@ -247,7 +247,8 @@ impl Groups {
         state.check_not_shared()?;
         // Again, now that the lock excludes truncation.
         check_range()?;
-        let (offsets, due) = self.write(&mut state, log, group, offset)?;
+        let offsets = self.write(&mut state, log, group, offset)?;
+        let due = Self::take_due(&mut state, group);
         drop(state);
         if durability == WriteDurability::Synced {
             offsets.flush_appended(offsets.end_offset())?;
@@ -264,14 +265,14 @@ impl Groups {
         create(&TopicPartition::new(OFFSETS_TOPIC, 0), &overrides)?.flush()
     }
 
-    /// Appends a commit without syncing it. Returns its offsets log, and that again if the caller should compact it.
+    /// Appends a commit without syncing it. Returns its offsets log.
     fn write(
         &self,
         state: &mut State,
         log: &Log,
         group: &str,
         offset: Option<Offset>,
-    ) -> Result<(Arc<Log>, Option<Arc<Log>>)> {
+    ) -> Result<Arc<Log>> {
         let (offsets, shard) = state.home(group)?;
         if let Some(offset) = offset
             && self.dirs.all().len() > 1
@@ -283,11 +284,17 @@ impl Groups {
         let mut consumed = Consumed::new(log);
         let position = offset.map(|offset| (&mut consumed, offset));
         shard.write(&offsets, log.partition(), group, position)?;
-        let due = shard.take_due(
+        Ok(offsets)
+    }
+
+    /// Returns the offsets log of `group` if it is due for compaction, which the caller must then run.
+    #[must_use]
+    fn take_due(state: &mut State, group: &str) -> Option<Arc<Log>> {
+        let (offsets, shard) = state.home(group).ok()?;
+        shard.take_due(
             OBSOLETE_BYTES_MAX.min(offsets.obsolete_bytes_max()),
             &offsets,
-        );
-        Ok((offsets, due))
+        )
     }
 
     /// The overrides to create the offsets topic with. Fails if a broker owns the `consumed` log.

@@ -126,7 +126,7 @@ impl World {
             .log(&TopicPartition::new("__consumer_offsets", 0));
         let compacted = offsets
             .ok()
-            .and_then(|log| Some(log.size_bytes() - log.segments().last()?.size_bytes()));
+            .and_then(|log| log.segments().first().map(|s| s.size_bytes()));
         SEGMENTS_MAX
             + usize::from(self.has(Mode::DirLimit) && compacted > Some(DIR_LIMIT_BYTES / 32))
     }

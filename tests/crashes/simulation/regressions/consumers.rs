@@ -95,3 +95,50 @@ fn an_atomic_write_creates_the_offsets_log_at_the_limit() {
         ],
     );
 }
+
+#[test]
+fn taking_over_a_group_file_does_not_skip_a_compaction() {
+    check(
+        &[Ticks, DirLimit],
+        &[
+            Run(Op::Write(
+                0,
+                Records {
+                    count: 1,
+                    key: 2,
+                    size: 0,
+                    age_ms: 0,
+                },
+                Some(0),
+                false,
+            )),
+            Run(Consume(0, 1, 3, true)),
+            Run(Consume(0, 1, 3, true)),
+            Run(Append(
+                1,
+                Records {
+                    count: 3,
+                    key: 3,
+                    size: 10,
+                    age_ms: 5000,
+                },
+                Transaction(1),
+                false,
+            )),
+            Run(Delete(0)),
+            Run(Op::Write(
+                2,
+                Records {
+                    count: 1,
+                    key: 5,
+                    size: 10,
+                    age_ms: 5000,
+                },
+                None,
+                false,
+            )),
+            Run(Consume(1, 0, 1000, false)),
+            Run(Consumer(1, 1, PollAndCommit(3, false))),
+        ],
+    );
+}
