@@ -365,7 +365,11 @@ impl Refresher {
     /// Learns the ids that the owner has stored. Returns false if they are those of another log.
     fn refresh_ids(&self, seen: &mut Seen) -> Result<bool> {
         let (fs, dir) = (self.local.fs(), self.local.dir());
-        let properties = FileVersion::of(fs, &dir.join(log_properties::FILE))?;
+        let mut properties = FileVersion::of(fs, &dir.join(log_properties::FILE))?;
+        if properties == FileVersion::MISSING {
+            // A new log has its configuration here until its first flush.
+            properties = FileVersion::of(fs, &dir.join(log_properties::NEW_FILE))?;
+        }
         let (known, found) = (self.ids(seen), Ids::read(fs, &dir)?);
         if known.matches(&found) == Some(false) {
             return Ok(false);

@@ -218,3 +218,37 @@ fn the_owner_reads_a_swap_whose_last_sync_has_failed() {
         ],
     );
 }
+
+#[test]
+fn a_follower_learns_the_configuration_of_a_log_that_was_being_created() {
+    check_around(
+        &[],
+        &[
+            Run(Op::Write(
+                0,
+                Records {
+                    count: 3,
+                    key: 3,
+                    size: 10,
+                    age_ms: 0,
+                },
+                None,
+                false,
+            )),
+            Run(Move(0, None)),
+            Run(Delete(2)),
+            Run(Op::Write(
+                0,
+                Records {
+                    count: 3,
+                    key: 3,
+                    size: 40,
+                    age_ms: 5000,
+                },
+                None,
+                false,
+            )),
+            At(1, Follow(0, 1, 1, true)),
+        ],
+    );
+}
