@@ -6,7 +6,6 @@ use std::ops::Range;
 
 use crate::error::Result;
 use crate::io::{File, Pages, file_size_limit, write_zeros};
-use crate::types::to_usize;
 
 /// How much is filled at a time, from a multiple of it on.
 const STEP_BYTES: u64 = 256 * 1024;
@@ -92,11 +91,9 @@ impl Room {
             .end
             .next_multiple_of(STEP_BYTES)
             .min(self.preallocated);
-        let start = write.start.max(self.filled);
-        match file.write_at(&vec![0; to_usize(end - start)], start) {
-            Ok(()) => self.filled = end,
+        if self.fill(file, write.start..end, Pages::Large).is_err() {
             // A disk that is too full for this may have room for the append, whose own write tells.
-            Err(_) => self.preallocated = 0,
+            self.preallocated = 0;
         }
     }
 }
@@ -111,6 +108,7 @@ mod tests {
     use super::*;
     use crate::io::sim::{Fault, OpKind};
     use crate::io::{FileSystem, OpenMode, SimFs, read_file};
+    use crate::types::to_usize;
 
     fn preallocated(bytes: u64) -> (SimFs, Arc<dyn File>, Room) {
         let disk = SimFs::new();
