@@ -103,8 +103,19 @@ impl WriterHistory {
         ends.any(|known| known == end || is_forgotten)
     }
 
+    /// Whether a record at or after `offset` is known to have been flushed. The recovery point also covers gaps and deleted
+    /// records, which need no bytes on the disk.
+    pub(crate) fn has_flushed_from(
+        &self,
+        offset: Offset,
+        log_start: Offset,
+        recovery_point: Offset,
+    ) -> bool {
+        self.skip_gap(offset).max(log_start) < recovery_point
+    }
+
     /// The first offset from `offset` on that is not known to be in a gap.
-    pub(crate) fn skip_gap(&self, offset: Offset) -> Offset {
+    fn skip_gap(&self, offset: Offset) -> Offset {
         let at = self.0.iter().rposition(|(start, _)| *start <= offset);
         match at.and_then(|at| self.0.get(at..)) {
             Some([(_, id), (end, same), later @ ..]) if id == same => {

@@ -161,7 +161,11 @@ pub(super) fn check(
             }
             Step::Corrupt(lost)
                 if rank == (Rank::Active { is_clean: false })
-                    && lost.offsets.start.max(walk.log_start) >= walk.recovery_point
+                    && !walk.writers.has_flushed_from(
+                        lost.offsets.start,
+                        walk.log_start,
+                        walk.recovery_point,
+                    )
                     && lost.is_zero_tail(&*file)? =>
             {
                 let what = format!(

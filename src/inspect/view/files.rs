@@ -225,7 +225,7 @@ impl<'a> Files<'a> {
     }
 
     /// Ends the last segment before a batch that is being written, or before its preallocated space.
-    pub(super) fn hide_unfinished_append(&self, recovery_point: Offset) -> Result<()> {
+    pub(super) fn hide_unfinished_append(&self, is_flushed: impl Fn(Offset) -> bool) -> Result<()> {
         let Some((name, file)) = self.last_segment()? else {
             return Ok(());
         };
@@ -240,7 +240,7 @@ impl<'a> Files<'a> {
                 step.map(|step| matches!(step, Step::Batch(_)))
             };
             // A whole batch with a wrong checksum is corrupt, and so is anything that was flushed.
-            if lost.offsets.start >= recovery_point
+            if !is_flushed(lost.offsets.start)
                 && (lost.is_tail && lost.header.is_none() || is_written_by_now()?)
             {
                 let mut entries = self.entries.lock();

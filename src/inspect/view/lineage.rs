@@ -11,7 +11,7 @@ use crate::types::Offset;
 
 pub(super) struct Lineage {
     dir: FileIdentity,
-    writers: WriterHistory,
+    pub(super) writers: WriterHistory,
     epochs: Vec<EpochEntry>,
 }
 

@@ -139,7 +139,11 @@ impl<'a> LiveDir<'a> {
             if files.has_swap() {
                 settle_swaps(&files, dir)?;
             }
-            files.hide_unfinished_append(facts.recovery_point.unwrap_or_default())?;
+            let [start, point] =
+                [facts.log_start, facts.recovery_point].map(Option::unwrap_or_default);
+            files.hide_unfinished_append(|from| {
+                lineage.writers.has_flushed_from(from, start, point)
+            })?;
         }
         Ok(View {
             dir: dir.to_path_buf(),

@@ -41,11 +41,12 @@ impl Loader<'_> {
         // After a deferred roll, later segments do not prove that this tail ever reached the disk.
         let was_synced = segment.base_offset() < self.unsynced_from;
         let has_intact = !lost.is_tail || was_synced && later.any(|s| s.size_bytes() > 0);
-        // After a truncation inside a batch, the offsets below the recovery point may have no bytes.
-        let first_lost = read_writer_history(&**self.fs, self.dir)?.skip_gap(lost.offsets.start);
-        // Deleting records raises the recovery point to the log start offset without a flush.
-        let is_flushed = first_lost.max(self.options.log_start) < self.options.recovery_point
-            || (has_intact && self.options.shutdown == Shutdown::Clean);
+        let history = read_writer_history(&**self.fs, self.dir)?;
+        let is_flushed = history.has_flushed_from(
+            lost.offsets.start,
+            self.options.log_start,
+            self.options.recovery_point,
+        ) || (has_intact && self.options.shutdown == Shutdown::Clean);
         // Anything else is the torn write of a crash.
         let is_corruption = is_flushed || has_intact;
         match (self.rules.policy, &self.rules.custody) {

@@ -24,12 +24,14 @@ impl Refresher {
         // A truncation may have lowered the recovery point since it was read, or left it after a gap.
         let (fs, dir) = (self.local.fs(), self.local.dir());
         let point = self.confirmed(&dir, checkpoint::RECOVERY_POINT_FILE, point)?;
-        let first_lost = read_writer_history(fs, &dir)?.skip_gap(from);
-        Ok(if first_lost.max(seen.stored.log_start) < point {
-            point
-        } else {
-            from
-        })
+        let history = read_writer_history(fs, &dir)?;
+        Ok(
+            if history.has_flushed_from(from, seen.stored.log_start, point) {
+                point
+            } else {
+                from
+            },
+        )
     }
 
     /// Handles invalid bytes at the known end of the active segment. The owner has written the offsets below `written`.

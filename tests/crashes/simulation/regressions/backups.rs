@@ -151,3 +151,49 @@ fn a_backup_during_a_failed_full_truncation_keeps_groups_valid() {
         ],
     );
 }
+
+#[test]
+fn verify_passes_the_zeros_after_a_truncation_gap() {
+    check_around(
+        &[],
+        &[
+            Run(Op::Write(
+                1,
+                Records {
+                    count: 5,
+                    key: 5,
+                    size: 0,
+                    age_ms: 0,
+                },
+                Some(1),
+                false,
+            )),
+            Run(Append(
+                2,
+                Records {
+                    count: 1,
+                    key: 2,
+                    size: 40,
+                    age_ms: 5000,
+                },
+                Encoded,
+                false,
+            )),
+            Run(Consume(1, 0, 1, true)),
+            Run(Truncate(1, 50)),
+            Run(Consume(1, 1, 3, false)),
+            Run(Op::Write(
+                1,
+                Records {
+                    count: 1,
+                    key: 5,
+                    size: 0,
+                    age_ms: 5000,
+                },
+                Some(2),
+                false,
+            )),
+            At(7, Verify(1)),
+        ],
+    );
+}
