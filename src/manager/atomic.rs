@@ -39,9 +39,15 @@ impl Manager {
                         WriteDurability::Synced,
                     );
                 }
+                // The offsets log does not free space by itself.
+                Some(_) => {
+                    let append = Some((&*item.part.log, bytes));
+                    let has_freed = self.reclaim.on_roll().frees_space(&error, append, None);
+                    has_freed.then_some(()).ok_or(error)
+                }
                 // The next attempt evaluates the condition again.
                 None if item.key.is_some() && error.kind() == ErrorKind::WouldBlock => Ok(()),
-                _ => item.part.log.retry_if_space_is_freed(error, bytes),
+                None => item.part.log.retry_if_space_is_freed(error, bytes),
             };
             outcome.map_err(|error| {
                 batch.failed_item = at;

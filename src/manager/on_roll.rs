@@ -120,7 +120,8 @@ impl OnRoll {
         }
     }
 
-    fn frees_space(
+    /// Returns whether `error` is a lack of space, and some was freed. `append` has the log and the size of a failed append.
+    pub(super) fn frees_space(
         &self,
         error: &Error,
         append: Option<(&Log, u64)>,
