@@ -99,7 +99,12 @@ fn it_says_what_it_cannot_reach_and_stops_at_corruption() {
         shell.run("klog cat data orders-0 --template '%o %k %v' | grep xfe"),
         "30 \\xfe \\N\n"
     );
-    for part in ["replicas, backups, the quarantine", "/data.quarantine-"] {
+    shell.run("touch data/klog.journal.rejected");
+    for part in [
+        "replicas, backups, the quarantine",
+        "/data.quarantine-",
+        "klog.journal.rejected may hold",
+    ] {
         assert_prints(&shell, "klog erase data orders --key order-7", part);
     }
 }

@@ -110,8 +110,8 @@ fn erase_from(manager: &Manager, log: &Arc<Log>, key: &[u8], args: &EraseArgs) -
     Ok(format!("{line} tombstone={}", appended.last_offset))
 }
 
-/// The directories in and beside the log directories that hold other copies of these logs' records: quarantines, and stray,
-/// deleted and future logs.
+/// The paths in and beside the log directories that hold other copies of these logs' records: quarantines, rejected journals,
+/// and stray, deleted and future logs.
 fn copies(run: &Invocation<'_>, logs: &[Arc<Log>]) -> Vec<PathBuf> {
     let list = |dir: PathBuf| {
         let entries = RealFs.list(&dir).unwrap_or_default().into_iter();
@@ -134,6 +134,7 @@ fn copies(run: &Invocation<'_>, logs: &[Arc<Log>]) -> Vec<PathBuf> {
         .iter()
         .filter_map(|dir| RealFs.canonicalize(dir).ok())
     {
+        found.push(dir.join("klog.journal.rejected"));
         let is_marked = |name: &str| {
             name.rsplit_once('.')
                 .is_some_and(|(log, _)| names.contains(log))
