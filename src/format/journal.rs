@@ -18,6 +18,8 @@ pub(crate) const FILE: &str = "klog.journal";
 pub(crate) const REJECTED_FILE: &str = "klog.journal.rejected";
 /// An empty file that the writer of the journal has locked. Without that lock, the journal awaits its replay.
 pub(crate) const LOCK_FILE: &str = "klog.journal.lock";
+/// An empty file that outlasts the journal. It tells a backup that the logs of this directory must be updated together.
+pub(crate) const USED_FILE: &str = "klog.journal.used";
 /// The position of the first entry. The header has a sector to itself.
 pub(crate) const ENTRIES_AT: u64 = 512;
 pub(crate) const ENTRY_BYTES_MAX: u64 = 64 << 20;

@@ -57,7 +57,9 @@ pub(crate) use cursor::SharedTruncations;
 pub use cursor::{ControlRecords, Cursor, CursorOptions, RecordSlice};
 pub(crate) use dir::spill::has_spilled;
 pub use dir::{DirHealth, Event, EventKind, FlushStats, NewName};
-pub(crate) use dir::{EventListener, Monitor, Shared, SyncRequests, Urgency, Wake};
+pub(crate) use dir::{
+    EventListener, Monitor, Shared, SyncRequests, Urgency, Wake, note_atomic_writes,
+};
 pub(crate) use flush::FlushGroup;
 pub use load::{HighWatermark, LoadOptions, RecoveryProgress, SpareThreads};
 pub(crate) use load::{check_link, copy_quarantine, open_all, settle_swaps, start_marker};

@@ -177,6 +177,18 @@ impl Redo {
         self.note(FindingKind::Ignored, dir, part, text);
     }
 
+    /// Adds the remedy to the error of a replay on a full disk.
+    fn explain(&self, error: Error) -> Error {
+        if !error.is_no_space() {
+            return error;
+        }
+        let patches = self.files.values().flat_map(|(patches, _)| patches);
+        let bytes: usize = patches.map(|patch| patch.bytes.len()).sum();
+        error.context(format_args!(
+            "completing the atomic writes in {FILE} needs up to {bytes} bytes; keep that file, free the space elsewhere and open again"
+        ))
+    }
+
     /// Whether a log lacks records that a replay adds.
     pub(crate) fn adds_records(&self) -> bool {
         self.files.values().any(|(_, lacks_any)| *lacks_any)
@@ -310,10 +322,12 @@ pub(crate) fn complete_writes(
     // Also the bytes that are present: after a failed sync only the page cache may have them.
     for (segment, (patches, _)) in &redo.files {
         let file = fs.open(segment, OpenMode::ReadWrite)?;
-        for patch in patches {
-            file.write_at(&patch.bytes, patch.position)?;
-        }
-        file.sync()?;
+        let write = |patch: &Patch| file.write_at(&patch.bytes, patch.position);
+        let written = patches
+            .iter()
+            .try_for_each(write)
+            .and_then(|()| file.sync());
+        written.map_err(|e| redo.explain(e))?;
     }
     crate::io::remove_file_if_exists(fs, &dir.join(LOCK_FILE))?;
     if rejection.is_some() {

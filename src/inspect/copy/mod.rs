@@ -1,14 +1,15 @@
 //! Backups of logs, also while their owner runs. Each copy is a verified prefix of its log, shut down cleanly.
 //!
 //! A log is read through a stable view and compared with its copy (`compare`). What is new is written beside the copy
-//! (`stage`), and only then becomes part of it (`install`). The committed offsets are staged before all other logs and
-//! installed after them, so they are never ahead of a record. Beside atomic writes, all logs end at one `instant`.
+//! (`stage`), and only then becomes part of it (`install`), in an `order` that keeps the logs consistent with each other.
+//! Beside atomic writes, all logs end at one `instant`.
 
 mod checkpoints;
 mod compare;
 mod install;
 mod instant;
 mod kraft;
+mod order;
 mod stage;
 mod target;
 
@@ -162,12 +163,9 @@ impl Selection {
             round += 1;
             let mut run = Run::start(fs, &selection, &targets, config, options)?;
             let is_atomic = run.finish(round > 1)?;
-            if !is_atomic
-                && round == ROUNDS_MAX
-                && run.owners.iter().any(|owner| owner.writes_atomically)
-            {
-                let text = "the copy may hold part of an atomic write, because logs were moved, truncated or compacted during \
-                            each attempt; copy again";
+            if !is_atomic && round == ROUNDS_MAX && run.has_atomic_writes {
+                let text = "the copy would hold part of an atomic write, because logs were moved, truncated or compacted, or \
+                            their owner was restarted, during each attempt; copy again";
                 run.fail(0, None, &Error::new(ErrorKind::Busy, text));
             }
             done = run.done.after(done);
@@ -278,6 +276,8 @@ struct Run<'a> {
     owners: Vec<Owner>,
     /// Where the copies end, for as long as all of them can.
     bounds: Option<Bounds>,
+    /// Whether a source has ever had an atomic write, as of the last staged log.
+    has_atomic_writes: bool,
     has_failed: bool,
     done: Backup,
 }
@@ -329,6 +329,7 @@ impl<'a> Run<'a> {
             sources,
             targets,
             planned,
+            has_atomic_writes: false,
             has_failed: false,
             owners,
             bounds: None,
@@ -386,7 +387,7 @@ impl<'a> Run<'a> {
         holder.unwrap_or(source % self.targets.len())
     }
 
-    /// Copies the logs. Returns false if the copy may hold part of an atomic write.
+    /// Copies the logs. Returns false if another round is needed.
     fn finish(&mut self, has_owner_changed: bool) -> Result<bool> {
         self.report_sources()?;
         let (fs, Selection { dirs, only }) = (Arc::clone(&self.fs), self.selection);
@@ -401,10 +402,7 @@ impl<'a> Run<'a> {
             };
             self.bounds = instant::read(&*fs, &self.owners, list)?;
         }
-        self.copy_logs()?;
-        let is_atomic = only.len() == 1
-            || self.bounds.is_some()
-            || !may_split && self.owners.iter().all(|owner| owner.is_unchanged(&*fs));
+        let is_atomic = self.copy_logs()?;
         if self.selection.only.is_empty() {
             for from in 0..self.sources.len() {
                 if let Err(e) = self.copy_metadata(from) {
@@ -413,7 +411,9 @@ impl<'a> Run<'a> {
             }
             self.report_deleted()?;
         }
-        let is_whole = self.selection.only.is_empty() && !self.has_failed;
+        let is_whole = self.selection.only.is_empty()
+            && !self.has_failed
+            && (is_atomic || !self.has_atomic_writes);
         for target in &mut self.targets {
             target.finish(&self.sources, is_whole)?;
         }
@@ -423,44 +423,10 @@ impl<'a> Run<'a> {
         Ok(is_atomic)
     }
 
-    fn copy_logs(&mut self) -> Result<()> {
-        let mut waiting = Vec::new();
-        let bounded = self.bounds.iter().flat_map(Bounds::keys);
-        let (offsets, mut others): (BTreeSet<_>, BTreeSet<_>) = self
-            .planned
-            .iter()
-            .chain(bounded)
-            .cloned()
-            .partition(is_offsets);
-        for partition in &offsets {
-            match self.stage_log(partition) {
-                // In a restore the positions move back, which must precede the records.
-                Some((to, staged)) if staged.overwrites => self.install(to, &staged),
-                staged => waiting.extend(staged),
-            }
-        }
-        if self.selection.only.is_empty() && self.bounds.is_none() {
-            // The staged positions may rely on records in a log that was created since the start.
-            let now = partitions(&*self.fs, &self.selection.dirs)?;
-            others.extend(now.into_iter().filter(|partition| !is_offsets(partition)));
-        }
-        for partition in &others {
-            if let Some((to, staged)) = self.stage_log(partition) {
-                self.install(to, &staged);
-            }
-        }
-        let has_failed = self.has_failed;
-        for (to, staged) in waiting {
-            let target = &self.targets[to];
-            if has_failed && !(staged.is_new && target.is_incomplete()) {
-                target.discard(&staged.copied.partition);
-                let text = "the committed offsets are not updated, because they may be ahead of a log that failed";
-                self.warn(&target.path.clone(), Some(&staged.copied.partition), text);
-            } else {
-                self.install(to, &staged);
-            }
-        }
-        Ok(())
+    /// Whether the logs that were staged so far split no atomic write.
+    fn is_one_instant(&self) -> bool {
+        let is_quiet = |owner: &Owner| !owner.writes_atomically && owner.is_unchanged(&*self.fs);
+        self.selection.only.len() == 1 || self.bounds.is_some() || self.owners.iter().all(is_quiet)
     }
 
     /// Stages a log from whichever directory holds it. Returns the index of its target, or `None` if it has failed or was

@@ -221,7 +221,13 @@ pub(super) fn journal(fs: &dyn FileSystem, dir: &Path, report: &mut Report) {
 pub(super) fn name_in_dir(path: &Path, entry: &DirEntry, report: &mut Report) {
     let is_known = entry.name.to_str().is_some_and(|name| {
         NAMES.contains(&name)
-            || [crate::io::RESERVE_FILE, journal::FILE, journal::LOCK_FILE].contains(&name)
+            || [
+                crate::io::RESERVE_FILE,
+                journal::FILE,
+                journal::LOCK_FILE,
+                journal::USED_FILE,
+            ]
+            .contains(&name)
             || Path::new(name).extension().is_some_and(|e| e == "tmp")
     });
     if entry.name == journal::REJECTED_FILE {

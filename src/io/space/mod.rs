@@ -160,6 +160,11 @@ impl Space {
         self.journal_bytes.load(SeqCst)
     }
 
+    /// Makes the reserve survive a power cut. This takes a sync only after the reserve was created or used.
+    pub(crate) fn sync_reserve(&self) -> Result<()> {
+        self.reserve.get().map_or(Ok(()), Reserve::sync)
+    }
+
     /// `klog.dir.max.bytes`.
     pub(crate) fn limit(&self) -> Option<u64> {
         self.ledger.get().map(|ledger| ledger.limit())

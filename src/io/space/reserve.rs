@@ -1,14 +1,14 @@
-//! `klog.reserve`: a file that holds disk space for essential writes. Only its length matters, so it is never read or synced.
+//! `klog.reserve`: a file that holds disk space for essential writes. Only its length matters, so it is never read.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU8, Ordering::SeqCst};
+use std::sync::atomic::{AtomicBool, AtomicU8, Ordering::SeqCst};
 
 use parking_lot::Mutex;
 
 use super::Volume;
 use crate::error::{Error, Result};
-use crate::io::FileSystem;
+use crate::io::{FileSystem, OpenMode};
 
 /// Its name in the log directory.
 pub(crate) const FILE: &str = "klog.reserve";
@@ -31,6 +31,8 @@ pub(super) struct Reserve {
     bytes: u64,
     block_bytes: u64,
     state: AtomicU8,
+    /// Whether it has not grown since its last sync.
+    is_synced: AtomicBool,
     resizing: Mutex<()>,
 }
 
@@ -77,6 +79,7 @@ impl Reserve {
             bytes: bytes - bytes % volume.block_bytes,
             block_bytes: volume.block_bytes,
             state: AtomicU8::new(UNKNOWN),
+            is_synced: AtomicBool::new(false),
             resizing: Mutex::default(),
         }
     }
@@ -124,6 +127,7 @@ impl Reserve {
             self.state.store(WHOLE, SeqCst);
             return Ok(());
         }
+        self.is_synced.store(false, SeqCst);
         let error = match self.fs.allocate(&self.path, self.bytes) {
             Err(e) if is_disk_full(&e) => e,
             // The next append tries again.
@@ -144,6 +148,22 @@ impl Reserve {
             }
         }
         Err(error.context("the disk is full, and its last space is kept for commits"))
+    }
+
+    /// Makes its length durable.
+    pub(super) fn sync(&self) -> Result<()> {
+        if self.is_synced.load(SeqCst) {
+            return Ok(());
+        }
+        let _resizing = self.resizing.lock();
+        match self.fs.open(&self.path, OpenMode::ReadWrite) {
+            Ok(file) => file.sync()?,
+            Err(e) if e.kind().is_retriable() => return Err(e),
+            // The directory has no reserve.
+            Err(_) => {}
+        }
+        self.is_synced.store(true, SeqCst);
+        Ok(())
     }
 
     /// Fails with NO_SPACE unless `bytes` are free beside the reserve.

@@ -4,6 +4,7 @@
 //! header declares its entries obsolete. A write therefore seldom waits for more than one other sync.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::sync::{Arc, Weak};
 
 use parking_lot::MutexGuard;
@@ -12,7 +13,9 @@ use super::DirHealth;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::journal::{self, ALIGNMENT, ENTRIES_AT, FILE};
 use crate::format::uuid::Uuid;
-use crate::io::{File, FileLock, FileSystem, OpenMode, Pages, remove_file_if_exists, write_zeros};
+use crate::io::{
+    File, FileLock, FileSystem, OpenMode, Pages, exists, remove_file_if_exists, write_zeros,
+};
 use crate::segment::Segment;
 use crate::types::{Offset, TopicPartition, to_usize};
 
@@ -86,6 +89,8 @@ impl Journal<'_> {
             Some(open) => open,
             none => none.insert(JournalFile::create(fs, health).map_err(judge)?),
         };
+        // A power cut frees the space that the segments have taken for the write, and another program may get it first.
+        health.space().sync_reserve().map_err(judge)?;
         let _kept = open.file.keep_open().map_err(judge)?;
         let bytes = entry.len().next_multiple_of(ALIGNMENT) as u64;
         open.make_room(bytes, health).map_err(judge)?;
@@ -179,6 +184,16 @@ impl Journal<'_> {
     }
 }
 
+/// Durably records that the logs of a directory may hold atomic writes.
+pub(crate) fn note_atomic_writes(fs: &dyn FileSystem, dir: &Path) -> Result<()> {
+    let path = dir.join(journal::USED_FILE);
+    if exists(fs, &path)? {
+        return Ok(());
+    }
+    fs.open(&path, OpenMode::Create)?;
+    fs.sync_dir(dir)
+}
+
 impl JournalFile {
     fn create(fs: &dyn FileSystem, health: &DirHealth) -> Result<Self> {
         let path = health.path().join(FILE);
@@ -186,6 +201,7 @@ impl JournalFile {
             let text = format!("another process has locked {}", journal::LOCK_FILE);
             return Err(Error::new(ErrorKind::Busy, text).in_file(&path));
         };
+        note_atomic_writes(fs, health.path())?;
         let salt = Uuid::random()?
             .0
             .last_chunk()

@@ -28,6 +28,7 @@ use checkpoint_files::CheckpointFiles;
 pub(crate) use checkpoint_files::Urgency;
 pub(crate) use events::EventListener;
 pub use events::{Event, EventKind};
+pub(crate) use journal::note_atomic_writes;
 pub use monitor::FlushStats;
 pub(crate) use monitor::{Monitor, PinCount};
 use removals::Removals;

@@ -38,7 +38,8 @@ pub(super) struct Backups {
     runs: Vec<Run>,
     /// Whether the backup may hold records that the source has lost.
     may_conflict: bool,
-    /// Whether a first or an overwriting run has failed, after which the backup may say that it is incomplete.
+    /// Whether a first run, an overwriting one or one with atomic writes has failed, after
+    /// which the backup may say that it is incomplete.
     may_be_incomplete: bool,
 }
 
@@ -171,7 +172,8 @@ impl World {
             Outcome::Done(findings) => Some(findings),
             _ => None,
         };
-        self.backups.may_be_incomplete |= findings.is_none() && (overwrites || is_first);
+        self.backups.may_be_incomplete |=
+            findings.is_none() && (overwrites || is_first || self.has_written_atomically);
         self.backups.runs.push(Run {
             dir,
             overwrites,

@@ -18,13 +18,6 @@ fn put(disk: &SimFs, path: &str, content: &[u8]) {
     file.write_at(content, 0).unwrap();
 }
 
-fn reports(manager: &Manager, words: &str) -> bool {
-    manager
-        .report()
-        .iter()
-        .any(|found| found.text.contains(words))
-}
-
 /// A crash after three writes, of which the logs hold only the first.
 fn crashed() -> SimFs {
     let disk = SimFs::new();
@@ -85,6 +78,42 @@ fn power_loss_at_every_operation_and_again_during_replay_splits_no_write() {
         }
     }
     println!("{cuts} power cuts");
+}
+
+#[test]
+fn a_replay_on_a_full_disk_uses_the_reserve_or_says_what_it_needs() {
+    let volume = Volume {
+        bytes: 64 << 20,
+        block_bytes: 128,
+    };
+    let fill = |disk: SimFs| {
+        disk.set_volume(volume);
+        disk.set_capacity(disk.bytes_used_below(Path::new("/")));
+        disk
+    };
+    let disk = SimFs::new();
+    disk.set_volume(volume);
+    let manager = open(&disk);
+    (0..3).for_each(|_| process(&manager, 500).unwrap());
+    for seed in 0..20 {
+        assert_eq!(processed(&open(&fill(disk.after_power_cut(seed)))), 3);
+    }
+
+    let disk = disk.after_kill();
+    put(&disk, SEGMENT, &[]);
+    put(&disk, "/d/klog.reserve", &[]);
+    let disk = fill(disk);
+    let error = open_with(&disk, Access::Own, &[]).unwrap_err();
+    assert!(
+        error.message().contains("keep that file, free the space"),
+        "{error}"
+    );
+    assert_eq!(
+        processed(&open_with(&disk, Access::ReadOnly, &[]).unwrap()),
+        3
+    );
+    disk.set_capacity(u64::MAX);
+    assert_eq!(processed(&open(&disk)), 3);
 }
 
 #[test]

@@ -1,5 +1,6 @@
-//! Atomic writes: their results and refusals. `crashes` has recovery, and `concurrent` has threads and backups.
+//! Atomic writes: their results and refusals. `crashes` has recovery, `concurrent` threads, and `backups` failed updates.
 
+mod backups;
 mod concurrent;
 mod crashes;
 
@@ -72,6 +73,13 @@ fn processed(manager: &Manager) -> usize {
     assert_eq!((a.len(), b.len()), (committed, committed));
     assert!(a == b && a == input[..committed]);
     committed
+}
+
+fn reports(manager: &Manager, words: &str) -> bool {
+    manager
+        .report()
+        .iter()
+        .any(|found| found.text.contains(words))
 }
 
 fn add(batch: &mut WriteBatch, log: &Arc<Log>, value: &str) {
@@ -223,6 +231,35 @@ fn a_full_disk_refuses_a_write_and_the_directory_stays_online() {
         disk.set_capacity(u64::MAX);
         process(&manager, 500).unwrap();
         assert_eq!(processed(&open(&disk.after_power_cut(free))), count + 1);
+    }
+}
+
+#[test]
+fn a_write_frees_space_wherever_its_commit_is() {
+    for commits_first in [true, false] {
+        let disk = SimFs::new();
+        let manager = open_with(
+            &disk,
+            Access::Own,
+            &[
+                ("klog.dir.max.bytes", "1048576"),
+                ("klog.on.full", "delete"),
+            ],
+        )
+        .unwrap();
+        let output = log(&manager, "a-0");
+        for _ in 0..400 {
+            let mut batch = WriteBatch::new();
+            for is_commit in [commits_first, !commits_first] {
+                if is_commit {
+                    batch.commit_offset(&output, "g", output.end_offset());
+                } else {
+                    add(&mut batch, &output, &"x".repeat(3000));
+                }
+            }
+            manager.write(&mut batch).unwrap();
+        }
+        assert!(output.start_offset() > Offset(100));
     }
 }
 

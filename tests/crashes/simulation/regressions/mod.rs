@@ -1,5 +1,6 @@
 //! Shrunk scripts of faults that the simulation has found.
 
+mod atomic;
 mod backups;
 mod consumers;
 mod followers;

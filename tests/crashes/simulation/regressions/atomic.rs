@@ -1,0 +1,34 @@
+//! Atomic writes.
+
+use super::*;
+
+#[test]
+fn a_replay_has_space_if_the_disk_fills_after_the_power_cut() {
+    check_around(
+        &[],
+        &[
+            Run(Op::Write(2, old(1, 5, 40), None, false)),
+            Run(Op::Write(1, keyed(5, 5, 10), Some(1), false)),
+            Run(PowerCut(443)),
+            At(4, Fill(1)),
+        ],
+    );
+}
+
+#[test]
+fn a_write_frees_space_if_its_commit_meets_the_limit() {
+    check(
+        &[DirLimit],
+        &[
+            Run(Configure(0, "klog.on.full", "refuse")),
+            Run(Op::Write(0, keyed(1, 0, 10), None, true)),
+            Run(Flood(0)),
+            Run(Corrupt(0, 18, true)),
+            Run(Append(1, keyed(3, 5, 120), Transaction(2), true)),
+            Run(DeleteRecords(1, 100)),
+            Run(Move(1, None)),
+            Run(Append(1, keyed(1, 5, 200), Conditional, false)),
+            Run(Op::Write(2, keyed(2, 3, 0), Some(0), false)),
+        ],
+    );
+}
