@@ -1,9 +1,12 @@
 //! Atomic writes.
 
-use klog::{Error, ErrorKind, Offset, TopicPartition, WriteBatch};
+use std::sync::Arc;
+
+use klog::{Error, ErrorKind, Isolation, Log, Offset, TopicPartition, WriteBatch};
 
 use super::machine::VOLUMES;
 use super::model::{Entry, KEYS, LogModel};
+use super::reads::scan;
 use super::rules::{Checked, Rule};
 use super::script::{GROUPS, LOGS, Mode, Op, Records};
 use super::world::{Outcome, World};
@@ -15,6 +18,8 @@ pub(super) struct Written {
     parts: Vec<(usize, i64, u64)>,
     /// The log and the offset of a commit that raises the position of the first group.
     commit: Option<(usize, i64)>,
+    /// Whether the owner had each of the items that the program has truncated since.
+    settled: Vec<bool>,
     is_acknowledged: bool,
 }
 
@@ -82,7 +87,7 @@ impl World {
                 return Ok(());
             }
         }
-        let dir_of = |log: &klog::Log| usize::from(log.dir().starts_with(VOLUMES[1]));
+        let dir_of = |log: &Log| usize::from(log.dir().starts_with(VOLUMES[1]));
         let (dir, mut batch, mut appends) =
             (dir_of(&*self.log(log)?), WriteBatch::new(), Vec::new());
         for log in 0..LOGS {
@@ -168,8 +173,31 @@ impl World {
             dir,
             parts,
             commit: commit.filter(|_| raises),
+            settled: Vec::new(),
             is_acknowledged,
         });
+        Ok(())
+    }
+
+    /// Notes which items of the unacknowledged writes a log has, before the program truncates it.
+    pub(super) fn settle_writes(&mut self, log: usize, found: &Arc<Log>) -> Checked {
+        let manager = self.manager();
+        for write in self
+            .running
+            .writes
+            .iter_mut()
+            .filter(|write| !write.is_acknowledged)
+        {
+            let records = scan(found, Isolation::LogEnd)?.records;
+            for (.., id) in write.parts.extract_if(.., |part| part.0 == log) {
+                write.settled.push(records.iter().any(|seen| seen.id == id));
+            }
+            if let Some((_, end)) = write.commit.take_if(|commit| commit.0 == log)
+                && let Ok(position) = manager.committed_offset(found, GROUPS[0])
+            {
+                write.settled.push(position == Some(Offset(end)));
+            }
+        }
         Ok(())
     }
 
@@ -193,6 +221,7 @@ impl World {
                 {
                     found.push(position == Some(Offset(end)));
                 }
+                found.extend(&write.settled);
                 all_or_none("the owner", &found)?;
             }
         }

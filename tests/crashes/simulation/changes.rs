@@ -155,7 +155,13 @@ impl World {
             truncated
         };
         if self.remove_tail(log, from, call)? {
-            let model = self.model(log);
+            let model = self.logs[log].as_mut().unwrap();
+            // If compaction has removed the batch, the offsets below the target stay valid. An older backup may still have them.
+            let gap = model.entries.range(from..target).map(|(_, entry)| entry);
+            let compacted = gap.filter(|entry| entry.removable_by.is_some());
+            for consumed in &mut self.consumed {
+                consumed.extend(compacted.clone().map(|entry| entry.id));
+            }
             model.truncate(from);
             model.end = target;
             model.lowest_start = model.lowest_start.min(target);

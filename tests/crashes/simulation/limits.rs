@@ -53,7 +53,13 @@ impl World {
 
     /// What the limit may do to the logs of each directory now.
     pub(super) fn limits(&self) -> [Limit; 2] {
+        // These create the offsets log for the commits of other processes, which frees space on a full disk.
+        let folds = |op: &Op| matches!(op, Op::Checkpoint | Op::Tick);
+        let may_create = self.has(Mode::DirLimit)
+            && self.consumers.are_used
+            && self.running.ops.iter().any(folds);
         [0, 1].map(|dir| match self.may_free_space() {
+            false if may_create => Limit::Far,
             false => Limit::None,
             true if self.machine.counted(dir) < NEAR_LIMIT_BYTES => Limit::Far,
             true => Limit::Near,

@@ -423,6 +423,15 @@ impl LogModel {
         Ok(())
     }
 
+    /// Notes that salvage may have aborted the transactions without a marker below `gap`.
+    pub(super) fn allow_aborts_at(&mut self, gap: i64) {
+        let mut ended = BTreeSet::new();
+        for (_, entry) in self.entries.range_mut(..gap).rev() {
+            ended.extend(entry.marker.and(entry.producer));
+            entry.was_aborted |= entry.producer.is_some_and(|id| !ended.contains(&id));
+        }
+    }
+
     /// The ids of all entries below `offset`.
     pub(super) fn ids_below(&self, offset: i64) -> impl Iterator<Item = u64> {
         self.entries.range(..offset).map(|(_, entry)| entry.id)

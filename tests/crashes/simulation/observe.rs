@@ -221,6 +221,11 @@ impl World {
             _ => None,
         };
         if let Some(gap) = gap {
+            self.with_descriptors(|world| world.settle_writes(log, found))?;
+            if salvages && self.running.inner_count > 0 {
+                // A reader may have seen the markers that this truncation removes.
+                self.model(log).allow_aborts_at(gap);
+            }
             // A backup may have copied the log with its gaps.
             self.note_passing_state(log, |model| {
                 model.as_mut().unwrap().allow_loss_from(gap);
