@@ -93,11 +93,13 @@ impl<'a> Quarantine<'a> {
 
 /// Copies the quarantine of a partition that is moving, if it has one. The old directory is deleted after the move.
 pub(crate) fn copy_quarantine(fs: &dyn FileSystem, from: &Path, to: &Path) -> Result<()> {
-    let (from, to) = (from.join(QUARANTINE_DIR), to.join(QUARANTINE_DIR));
+    let (from, to, future) = (from.join(QUARANTINE_DIR), to.join(QUARANTINE_DIR), to);
     if !exists(fs, &from)? {
         return Ok(());
     }
-    create_dir_all(fs, &to)?;
+    // The future log may have been deleted meanwhile, and must not come back.
+    fs.create_dir(&to)?;
+    fs.sync_dir(future)?;
     for entry in fs
         .list(&from)?
         .iter()

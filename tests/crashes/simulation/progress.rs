@@ -217,6 +217,15 @@ impl World {
                 *segments.entry(path.parent().unwrap()).or_default() += 1;
             }
         }
+        // The loop above misses a future log without files.
+        for entry in VOLUMES[..2]
+            .iter()
+            .flat_map(|dir| disk.list(Path::new(dir)).unwrap())
+        {
+            if entry.name.to_string_lossy().ends_with("-future") {
+                problems.push(format!("{} is left", entry.name.display()));
+            }
+        }
         // A corrupt offsets log is not compacted until it has been repaired.
         segments
             .retain(|dir, _| !(self.has_corrupt_offsets && dir.ends_with("__consumer_offsets-0")));

@@ -16,7 +16,8 @@ use super::script::Op::{
 };
 use super::script::Step::{At, Run};
 use super::script::Via::{
-    Appender, Builder, Compressed, Conditional, Encoded, Idempotent, Many, Replica, Transaction,
+    Appender, Builder, Compressed, Conditional, Encoded, Idempotent, IfKey, Many, Replica,
+    Transaction,
 };
 use super::script::{Mode, Op, Records, Script, Step};
 use super::shrink::{print, run};

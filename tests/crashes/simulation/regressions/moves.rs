@@ -189,3 +189,23 @@ fn a_move_keeps_the_empty_segment_after_a_gap() {
         ],
     );
 }
+
+#[test]
+fn copying_a_quarantine_does_not_revive_a_deleted_future_log() {
+    check_around(
+        &[],
+        &[
+            Run(Append(0, keyed(1, 5, 40), Builder, false)),
+            Run(Move(0, None)),
+            Run(Backup(0, true)),
+            Run(Append(0, old(1, 4, 0), IfKey, false)),
+            Run(Append(0, keyed(1, 3, 40), Builder, false)),
+            Run(PowerCut(605)),
+            Run(Move(0, None)),
+            At(23, Delete(0)),
+            Run(Append(0, old(2, 3, 0), Replica, true)),
+            Run(Move(0, None)),
+            At(78, IoError),
+        ],
+    );
+}
