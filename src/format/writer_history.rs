@@ -111,10 +111,15 @@ impl WriterHistory {
         log_start: Offset,
         recovery_point: Offset,
     ) -> bool {
-        self.skip_gap(offset).max(log_start) < recovery_point
+        let mut first = offset.max(log_start);
+        // One gap may follow another.
+        while self.skip_gap(first) > first {
+            first = self.skip_gap(first);
+        }
+        first < recovery_point
     }
 
-    /// The first offset from `offset` on that is not known to be in a gap.
+    /// The end of the gap that `offset` is known to be in, or else `offset`.
     fn skip_gap(&self, offset: Offset) -> Offset {
         let at = self.0.iter().rposition(|(start, _)| *start <= offset);
         match at.and_then(|at| self.0.get(at..)) {
@@ -202,6 +207,18 @@ mod tests {
             [Some(Offset(5)), Some(Offset(5)), None, None]
         );
         assert_eq!(history.first_offset_after(Creator), Some(Offset(3)));
+    }
+
+    #[test]
+    fn gaps_and_deleted_records_are_not_flushed_records() {
+        let gaps = [(0, 1), (2, 1), (2, 2), (6, 2), (8, 3), (12, 3)];
+        let history = WriterHistory(gaps.map(|(at, number)| (Offset(at), id(number))).into());
+        let has_flushed =
+            |(start, point)| history.has_flushed_from(Offset(0), Offset(start), Offset(point));
+        assert_eq!(
+            [(0, 6), (0, 7), (7, 12), (8, 12), (8, 13)].map(has_flushed),
+            [false, true, true, false, true]
+        );
     }
 
     #[test]
