@@ -72,6 +72,11 @@ impl Log {
             content,
             is_new: false,
         });
+        self.sync_properties()
+    }
+
+    /// Stores a `klog.properties` that waits for the next flush.
+    pub(crate) fn sync_properties(&self) -> Result<()> {
         self.local.health().check()?;
         self.flusher.sync_properties()
     }

@@ -124,6 +124,22 @@ impl Topics {
         first
     }
 
+    /// Ensures that a partition other than the `deleted` ones stores each topic's latest settings. A deletion frees space, so
+    /// it proceeds after a failure, and the next flush tries again.
+    pub(crate) fn store_outside(&self, deleted: &[TopicPartition]) {
+        let deleted: BTreeSet<_> = deleted.iter().collect();
+        let names: BTreeSet<_> = deleted.iter().map(|partition| &partition.topic).collect();
+        let logs = self.registry.read();
+        for topic in names {
+            // From the last one, so that deleting partitions in order syncs once.
+            for log in partitions_of(&logs, topic).rev() {
+                if !deleted.contains(log.partition()) && log.sync_properties().is_ok() {
+                    break;
+                }
+            }
+        }
+    }
+
     /// As [`Self::reconfigure`], for a change that is stored. On a full disk, other topics may free space for it.
     fn reconfigure_topic(
         &self,
@@ -222,7 +238,7 @@ impl Topics {
     }
 }
 
-fn partitions_of<'l>(logs: &'l Logs, topic: &str) -> impl Iterator<Item = &'l Arc<Log>> {
+fn partitions_of<'l>(logs: &'l Logs, topic: &str) -> impl DoubleEndedIterator<Item = &'l Arc<Log>> {
     let all = TopicPartition::new(topic, i32::MIN)..=TopicPartition::new(topic, i32::MAX);
     logs.range(all).map(|(_, log)| log)
 }

@@ -252,3 +252,31 @@ fn a_follower_learns_the_configuration_of_a_log_that_was_being_created() {
         ],
     );
 }
+
+#[test]
+fn a_topic_keeps_its_configuration_without_the_only_partition_that_stored_it() {
+    check(
+        &[SmallDisks],
+        &[
+            Run(Configure(0, "compression.type", "lz4")),
+            Run(Configure(2, "retention.bytes", "800")),
+            Run(Configure(2, "klog.on.full", "refuse")),
+            Run(Append(1, keyed(1, 3, 120), Builder, true)),
+            Run(Flood(2)),
+            Run(Move(2, None)),
+            Run(Op::Write(2, keyed(2, 1, 0), Some(1), false)),
+            Run(Backup(1, false)),
+            Run(Corrupt(2, 98, true)),
+            Run(Op::Write(0, keyed(5, 2, 0), None, false)),
+            Run(Op::Consumer(1, 0, Act::Poll(3))),
+            Run(Wait(700_000)),
+            Run(Compact(1, true)),
+            Run(Backup(1, true)),
+            Run(Corrupt(0, 97, true)),
+            Run(Configure(0, "compression.type", "producer")),
+            Run(Fill(0)),
+            Run(Backup(0, false)),
+            Run(Restore(None)),
+        ],
+    );
+}
