@@ -118,6 +118,10 @@ impl Tail<'_> {
             for (partition, segment, [start, end]) in self.entries.get(&at).ok_or_else(overtaken)? {
                 match bounds.get_mut(partition) {
                     Some(bound) if !bound.is_in(self.dir) => return Err(overtaken()),
+                    // Its end was read after the entry was stored, and a truncation may have lowered it since.
+                    Some(_) if at < self.excluded && !is_offsets(partition) => {}
+                    // A truncation first makes the entries of its log obsolete.
+                    Some(_) if at < self.first => return Err(overtaken()),
                     Some(bound) if at < self.excluded => {
                         bound.end = bound.end.max((*segment, *end));
                     }

@@ -28,7 +28,20 @@ fn a_write_frees_space_if_its_commit_meets_the_limit() {
             Run(DeleteRecords(1, 100)),
             Run(Move(1, None)),
             Run(Append(1, keyed(1, 5, 200), Conditional, false)),
-            Run(Op::Write(2, keyed(2, 3, 0), Some(0), false)),
+            Run(Op::Write(2, keyed(1, 3, 0), Some(0), false)),
+        ],
+    );
+}
+
+#[test]
+fn a_backup_does_not_extend_a_log_by_a_write_that_was_truncated() {
+    check_around(
+        &[],
+        &[
+            Run(Op::Write(0, keyed(5, 2, 0), None, false)),
+            Run(Backup(0, true)),
+            At(24, Truncate(0, 80)),
+            At(24, Op::Write(2, old(1, 0, 200), Some(2), false)),
         ],
     );
 }
