@@ -8,7 +8,7 @@ use super::machine::VOLUMES;
 use super::model::{Entry, KEYS, LogModel};
 use super::reads::scan;
 use super::rules::{Checked, Rule};
-use super::script::{GROUPS, LOGS, Mode, Op, Records};
+use super::script::{GROUPS, LOGS, Op, Records};
 use super::world::{Outcome, World};
 
 /// A write of the running step that has not been refused.
@@ -44,12 +44,7 @@ fn all_or_none(what: &str, found: &[bool]) -> Checked {
 
 impl World {
     fn new_entries(&mut self, log: usize, records: Records) -> Vec<Entry> {
-        // With its copy in the journal, a write must stay within the margin of `NEAR_LIMIT_BYTES`.
-        let (count, size) = if self.has(Mode::DirLimit) {
-            (1, records.size.min(120))
-        } else {
-            (records.count, records.size)
-        };
+        let Records { count, size, .. } = records;
         let (batch, timestamp) = (self.model(log).end, self.now() - records.age_ms);
         let entry = |(offset, key): (i64, usize)| {
             let bytes = size as u64 + super::appends::OVERHEAD_BYTES;

@@ -2,10 +2,11 @@
 
 use klog::{Error, ErrorKind};
 
+use super::appends::OVERHEAD_BYTES;
 use super::machine::DIR_LIMIT_BYTES;
 use super::model::Limit;
 use super::rules::{Checked, Rule};
-use super::script::{Mode, Op};
+use super::script::{LOGS, Mode, Op};
 use super::world::{World, topic_of};
 
 /// Appends may use three quarters of this limit. Below this size, no append with its roll reaches that.
@@ -51,6 +52,17 @@ impl World {
         self.has(Mode::DirLimit) && self.running.ops.iter().any(writes)
     }
 
+    /// Whether a write of this step may reach the limit. An atomic one adds its records to each log, and again to the journal.
+    fn is_near_limit(&self, dir: usize) -> bool {
+        let atomic = self.running.ops.iter().map(|op| match op {
+            Op::Write(_, records, ..) => {
+                (2 * LOGS * records.count) as u64 * (records.size as u64 + OVERHEAD_BYTES)
+            }
+            _ => 0,
+        });
+        self.machine.counted(dir) + atomic.sum::<u64>() >= NEAR_LIMIT_BYTES
+    }
+
     /// What the limit may do to the logs of each directory now.
     pub(super) fn limits(&self) -> [Limit; 2] {
         // These create the offsets log for the commits of other processes, which frees space on a full disk.
@@ -61,8 +73,8 @@ impl World {
         [0, 1].map(|dir| match self.may_free_space() {
             false if may_create => Limit::Far,
             false => Limit::None,
-            true if self.machine.counted(dir) < NEAR_LIMIT_BYTES => Limit::Far,
-            true => Limit::Near,
+            true if self.is_near_limit(dir) => Limit::Near,
+            true => Limit::Far,
         })
     }
 
@@ -72,8 +84,7 @@ impl World {
             let mut configs = self.configs[topic_of(log)].iter();
             configs.any(super::model::Config::refuses)
         };
-        let is_near =
-            |dir| self.has(Mode::DirLimit) && self.machine.counted(dir) >= NEAR_LIMIT_BYTES;
+        let is_near = |dir| self.has(Mode::DirLimit) && self.is_near_limit(dir);
         match error.kind() {
             ErrorKind::LogFull if log.is_some_and(refuses) => true,
             // A failed move or compaction has removed its files again.
