@@ -69,6 +69,9 @@ struct State {
     broken: Option<Error>,
     /// Whether the writer history already covers the next append.
     is_recorded: bool,
+    /// The log end offset after the last truncation. It may be beyond the last batch, and zeros after that batch would look like
+    /// flushed records that were lost. So none are written ahead of the next batch.
+    truncated_to: Offset,
     /// Whether a move or a deletion makes every change wait.
     is_frozen: bool,
 }
@@ -102,6 +105,7 @@ impl State {
             syncs: fill::Syncs::default(),
             broken: None,
             is_recorded: options.new_name.is_some(),
+            truncated_to: Offset::NONE,
             is_frozen: false,
         };
         state.set_high_watermark(high_watermark);
@@ -397,6 +401,7 @@ impl WriterGuard<'_> {
         next.high_watermark = state.high_watermark;
         next.is_watermark_manual = state.is_watermark_manual;
         next.is_recorded = state.is_recorded;
+        next.truncated_to = state.truncated_to;
         next.is_frozen = state.is_frozen;
         std::mem::swap(&mut state.partly_deleted, &mut next.partly_deleted);
         std::mem::swap(state, next);

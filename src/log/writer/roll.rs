@@ -149,7 +149,7 @@ impl WriterGuard<'_> {
     }
 
     /// Reads the last batch header, because a truncation can leave the log end offset beyond it.
-    fn active_ends_at(&self, offset: Offset) -> Result<bool> {
+    pub(super) fn active_ends_at(&self, offset: Offset) -> Result<bool> {
         match self.active().read_next_offset() {
             Ok(end) => Ok(end == offset),
             Err(e) if e.is_corrupt_data() => Ok(false),

@@ -36,6 +36,7 @@ impl WriterGuard<'_> {
                 segment.map_or((offset, 0), |s| (s.base_offset(), s.size_bytes()));
             self.state.sync.truncated();
             self.state.end = offset;
+            self.state.truncated_to = offset;
             self.state.partly_deleted = PartlyDeleted::new(offset);
             self.state.is_recorded = false;
             self.state.set_high_watermark(high_watermark);
