@@ -135,6 +135,7 @@ impl Log {
         }?;
         let retired = std::mem::take(&mut loaded.retired);
         let (log, notes) = Self::assemble(place, Some(fs), options, loaded);
+        log.writer.lock().check_stable_offset()?;
         for base in retired {
             log.remover.remove_later(base);
         }

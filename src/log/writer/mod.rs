@@ -273,6 +273,17 @@ impl WriterGuard<'_> {
         self.published.publish_end(self.state.log_end(), watermarks);
     }
 
+    /// Repeats a search for the last stable offset that has failed in the load, where no event can report it.
+    pub(super) fn check_stable_offset(&mut self) -> Result<()> {
+        match self.prepare_start(self.published.start_offset()) {
+            Ok(()) => self.publish(),
+            Err(e) if e.is_disk_failure() || e.kind() == ErrorKind::NoFiles => return Err(e),
+            // A log must open on a full disk, and with corrupt records.
+            Err(_) => {}
+        }
+        Ok(())
+    }
+
     /// Reads what the last stable offset depends on once the log starts at `start`.
     pub(super) fn prepare_start(&mut self, start: Offset) -> Result<()> {
         let state = &mut *self.state;

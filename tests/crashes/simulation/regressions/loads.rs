@@ -196,3 +196,22 @@ fn an_append_follows_a_swap_that_runs_out_of_descriptors() {
         ],
     );
 }
+
+#[test]
+fn a_failed_read_in_a_load_does_not_hold_back_committed_reads() {
+    check_around(
+        &[],
+        &[
+            Run(Op::Write(1, keyed(5, 5, 200), None, false)),
+            Run(Append(0, old(1, 1, 200), Many, false)),
+            Run(Consume(0, 1, 1000, false)),
+            Run(Append(0, keyed(1, 1, 120), Transaction(2), true)),
+            Run(Append(0, keyed(3, 2, 120), Idempotent, true)),
+            Run(Append(0, keyed(1, 2, 40), Transaction(2), false)),
+            Run(Roll(0)),
+            Run(DeleteRecords(0, 80)),
+            Run(Kill),
+            At(138, IoError),
+        ],
+    );
+}
