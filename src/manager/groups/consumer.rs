@@ -5,6 +5,7 @@
 //! the new directory if a move may have missed it.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -199,6 +200,7 @@ impl Groups {
                 _ => e,
             })
         };
+        self.await_arrival(consumer, log, &dir)?;
         with_space(&|| fs.open(&path, OpenMode::Create).map(drop))?;
         let file = self.poll(LOCK_WAIT_MS, || LockedFile::lock(fs, &path))?;
         let file = file.ok_or_else(|| in_use(log, group, &path))?;
@@ -230,10 +232,31 @@ impl Groups {
             }
             Ok(false)
         };
+        self.wait_while(log, dir, is_moving)
+    }
+
+    /// Waits while `dir` has the log's name, but the owner still uses the old directory and may undo the move.
+    fn await_arrival(&self, consumer: &Consumer, log: &Log, dir: &Path) -> Result<()> {
+        let mut others = self.dirs.online().filter(|other| !other.is_parent_of(dir));
+        others.try_for_each(|other| {
+            let (fs, lock) = (
+                &*consumer.fs,
+                other.partition_path(log.partition()).join(MOVE_LOCK),
+            );
+            self.wait_while(log, dir, || Ok(exists(fs, &lock)? && fs.is_locked(&lock)?))
+        })
+    }
+
+    fn wait_while(
+        &self,
+        log: &Log,
+        dir: &Path,
+        is_moving: impl Fn() -> Result<bool>,
+    ) -> Result<()> {
         let waited = self.poll(MOVE_WAIT_MS, || Ok((!is_moving()?).then_some(())))?;
         waited.ok_or_else(|| {
             let text = format!(
-                "{} is being moved to another log directory; commit again when its owner has finished or restarted",
+                "{} is being moved to another log directory; try again when its owner has finished or restarted",
                 log.partition()
             );
             Error::new(ErrorKind::Busy, text).in_file(dir)

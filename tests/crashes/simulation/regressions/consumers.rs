@@ -142,3 +142,16 @@ fn taking_over_a_group_file_does_not_skip_a_compaction() {
         ],
     );
 }
+
+#[test]
+fn a_consumer_claims_no_group_in_a_directory_whose_move_is_not_final() {
+    check_around(
+        &[],
+        &[
+            Run(Op::Write(0, keyed(1, 3, 120), Some(2), false)),
+            Run(Move(0, Some(6))),
+            At(119, Consumer(0, 1, PollAndCommit(1000, true))),
+            At(3, Consume(0, 1, 1, true)),
+        ],
+    );
+}
