@@ -166,8 +166,9 @@ impl World {
             .as_ref()
             .filter(|_| is_exact(self) && !self.has_corruption(Some(log)));
         if let Some(model) = model {
-            // A deletion that has failed in the owner may have reached the checkpoint.
-            let deleted = model.ids_below(handle.start_offset().0.min(model.deletable_below));
+            // A deletion that has failed in the owner may have reached the checkpoint, and retention on a roll removes the file first.
+            let allowed = model.deletable_below.max(model.expired_below);
+            let deleted = model.ids_below(handle.start_offset().0.min(allowed));
             self.consumed[group].extend(deleted);
             check_position(model, group, scan.from, &self.consumed[group])?;
             // It stops at an open transaction that a failed deletion has hidden only in the owner's memory.
