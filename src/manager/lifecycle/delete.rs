@@ -26,7 +26,7 @@ impl Lifecycle {
             self.dirs.of_registered(&log)?.health().check()?;
             logs.push(log);
         }
-        self.topics.store_outside(partitions);
+        self.topics.store_outside(partitions)?;
         self.dirs.all().iter().try_for_each(|dir| {
             let here: Vec<_> = logs.iter().filter(|log| dir.holds(log)).collect();
             self.delete_from(dir, &here)

@@ -125,19 +125,23 @@ impl Topics {
     }
 
     /// Ensures that a partition other than the `deleted` ones stores each topic's latest settings. A deletion frees space, so
-    /// it proceeds after a failure, and the next flush tries again.
-    pub(crate) fn store_outside(&self, deleted: &[TopicPartition]) {
+    /// it proceeds without space or descriptors, and the next flush tries again.
+    pub(crate) fn store_outside(&self, deleted: &[TopicPartition]) -> Result<()> {
         let deleted: BTreeSet<_> = deleted.iter().collect();
         let names: BTreeSet<_> = deleted.iter().map(|partition| &partition.topic).collect();
         let logs = self.registry.read();
         for topic in names {
             // From the last one, so that deleting partitions in order syncs once.
-            for log in partitions_of(&logs, topic).rev() {
-                if !deleted.contains(log.partition()) && log.sync_properties().is_ok() {
-                    break;
+            let others = partitions_of(&logs, topic).rev();
+            for log in others.filter(|log| !deleted.contains(log.partition()) && log.is_online()) {
+                match log.sync_properties() {
+                    Ok(()) => break,
+                    Err(e) if matches!(e.kind(), ErrorKind::NoSpace | ErrorKind::NoFiles) => {}
+                    Err(e) => return Err(e),
                 }
             }
         }
+        Ok(())
     }
 
     /// As [`Self::reconfigure`], for a change that is stored. On a full disk, other topics may free space for it.
