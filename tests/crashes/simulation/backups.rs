@@ -286,7 +286,7 @@ impl World {
         let is_copied = |version: &LogModel| runs.iter().any(|run| run.dir == version.dir);
         let is_untouched = !newest_first.clone().any(is_copied);
         // Several states may fit the copy, and the first one becomes its model.
-        let sources: Vec<_> = (old.iter().flatten().filter(|_| is_untouched))
+        let mut sources: Vec<_> = (old.iter().flatten().filter(|_| is_untouched))
             .chain(newest_first)
             .chain(old.iter().flatten().filter(|_| !is_updated))
             .collect();
@@ -297,10 +297,12 @@ impl World {
         {
             return Rule::Backup.broken(format!("it ends early, at {end}"));
         }
-        if sources
-            .iter()
-            .all(|source| start > source.start.max(source.deletable_below))
-        {
+        let starts_late = |source: &&LogModel| start > source.start.max(source.deletable_below);
+        // An empty copy has no record that tells a deleted log from its successor.
+        if start == end {
+            sources.sort_by_key(starts_late);
+        }
+        if sources.iter().all(starts_late) {
             return Rule::Backup.broken(format!("it starts late, at {start}"));
         }
         let is_revived = |source: &&LogModel| {
