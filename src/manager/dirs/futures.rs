@@ -30,11 +30,17 @@ impl Dirs {
             Err(_) if future.is_deleted() => return Ok(()),
             Err(e) => return Err(e),
         };
+        let removing = self.removing_future.lock();
+        let registered = self.registry.future(partition);
+        if !registered.is_some_and(|registered| std::ptr::eq(&raw const *registered, future)) {
+            return Ok(());
+        }
         self.remove_copy(dir, partition, &future.dir())?;
         if let Some(frozen) = frozen {
             frozen.mark_deleted();
         }
         self.registry.remove_future(partition);
+        drop(removing);
         self.checkpoint(dir, Urgency::BeforeAppend)
     }
 

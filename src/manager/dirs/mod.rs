@@ -50,6 +50,8 @@ pub(super) struct Dirs {
     all: Vec<LogDir>,
     /// The cleaner checkpoints that have been read. Held while such a file is read, changed and written.
     cleaner_offsets: Mutex<BTreeMap<PathBuf, Buffered>>,
+    /// Held from the rename of a future log until it is unregistered. A closed one has no lock of its own.
+    removing_future: Mutex<()>,
     deletions: Deletions,
     registry: Arc<Registry>,
 }
@@ -63,6 +65,7 @@ impl Dirs {
         Self {
             all,
             cleaner_offsets: Mutex::default(),
+            removing_future: Mutex::default(),
             deletions: deletions.inherited(),
             registry: Arc::clone(logs),
         }

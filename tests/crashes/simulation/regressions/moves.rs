@@ -209,3 +209,21 @@ fn copying_a_quarantine_does_not_revive_a_deleted_future_log() {
         ],
     );
 }
+
+#[test]
+fn a_failed_swap_and_a_deletion_remove_the_copy_once() {
+    check_around(
+        &[],
+        &[
+            Run(Append(0, keyed(5, 0, 10), Compressed, true)),
+            Run(Append(0, keyed(5, 2, 120), Replica, true)),
+            Run(Move(0, None)),
+            At(10, Op::Write(0, keyed(3, 4, 40), Some(1), false)),
+            Run(Truncate(0, 20)),
+            Run(Append(1, keyed(2, 2, 40), Replica, false)),
+            At(6, Fill(1)),
+            Run(Move(2, Some(6))),
+            At(80, Delete(2)),
+        ],
+    );
+}
