@@ -273,6 +273,8 @@ struct Run<'a> {
     targets: Vec<Target>,
     topics: StoredTopics,
     planned: BTreeSet<TopicPartition>,
+    /// The logs that were staged or have failed.
+    found: BTreeSet<TopicPartition>,
     owners: Vec<Owner>,
     /// Where the copies end, for as long as all of them can.
     bounds: Option<Bounds>,
@@ -329,6 +331,7 @@ impl<'a> Run<'a> {
             sources,
             targets,
             planned,
+            found: BTreeSet::new(),
             has_atomic_writes: false,
             has_failed: false,
             owners,
@@ -454,12 +457,10 @@ impl<'a> Run<'a> {
             let text = format!("the log {partition} was deleted meanwhile");
             Err(Error::new(ErrorKind::UnknownTopicOrPartition, text))
         };
-        match follow() {
-            Ok(Some(staged)) => return Some((to, staged)),
-            Ok(None) => {}
-            Err(e) => self.fail(to, Some(partition), &e),
-        }
-        None
+        let staged = follow().transpose()?;
+        self.found.insert(partition.clone());
+        let staged = staged.map_err(|e| self.fail(to, Some(partition), &e));
+        Some((to, staged.ok()?))
     }
 
     fn install(&mut self, to: usize, staged: &Staged) {
@@ -524,7 +525,7 @@ impl<'a> Run<'a> {
         Ok(())
     }
 
-    /// Reports or removes the logs that only the targets have.
+    /// Reports or removes the logs that only the targets have, and reports those that were re-created too late.
     fn report_deleted(&mut self) -> Result<()> {
         let present = partitions(&*self.fs, &self.selection.dirs)?;
         let mut findings = self.done.findings.iter();
@@ -539,6 +540,13 @@ impl<'a> Run<'a> {
                     self.fail(to, Some(&partition), &e);
                 } else {
                     self.done.removed.push(partition);
+                }
+            }
+            for partition in self.targets[to].logs_other_than(&self.found) {
+                if present.contains(&partition) {
+                    let text = "the source's log was created during the backup, so the target keeps an earlier log \
+                                of this name; run the backup again";
+                    self.warn(&self.targets[to].path.clone(), Some(&partition), text);
                 }
             }
         }

@@ -134,6 +134,38 @@ fn model_of_copy(copy: &Arc<Log>, source: &LogModel) -> Checked<LogModel> {
     Ok(model)
 }
 
+/// An update that keeps a log which was deleted before it must say so.
+fn check_deleted_is_reported(
+    copy: &Arc<Log>,
+    versions: &[Option<LogModel>],
+    runs: &[Run],
+) -> Checked {
+    let (
+        [None, later @ ..],
+        [
+            Run {
+                findings: Some(findings),
+                ..
+            },
+        ],
+    ) = (versions, runs)
+    else {
+        return Ok(());
+    };
+    let is_reported = findings
+        .iter()
+        .any(|found| found.partition.as_ref() == Some(copy.partition()));
+    if is_reported
+        || later
+            .iter()
+            .flatten()
+            .any(|log| model_of_copy(copy, log).is_ok())
+    {
+        return Ok(());
+    }
+    Rule::Backup.broken("it keeps a deleted log without a warning")
+}
+
 /// Whether a log takes the idempotent producer's last batch for a new one.
 fn stores_a_retry(log: &Arc<Log>, model: &LogModel) -> bool {
     let end = log.end_offset();
@@ -318,6 +350,7 @@ impl World {
         let model = models
             .reduce(|first, next| first.or_else(|v| next.map_err(|_| v)))
             .unwrap()?;
+        check_deleted_is_reported(&copy, versions, runs)?;
         for (group, name) in GROUPS.iter().enumerate() {
             if let Ok(Some(position)) = manager.committed_offset(&copy, name) {
                 // A corrected position starts after the records that the source has deleted since this copy.

@@ -197,3 +197,17 @@ fn verify_passes_the_zeros_after_a_truncation_gap() {
         ],
     );
 }
+
+#[test]
+fn an_update_reports_a_log_that_was_created_again_too_late() {
+    for at in 0..60 {
+        let before = [
+            APPEND,
+            Append(1, RECORDS, Builder, false),
+            Backup(0, false),
+            Delete(0),
+            Backup(0, true),
+        ];
+        check(&[], &[&before.map(Run)[..], &[At(at, APPEND)]].concat());
+    }
+}
