@@ -132,6 +132,7 @@ impl Reserve {
             Err(e) if is_disk_full(&e) => e,
             // The next append tries again.
             Err(e) if e.kind().is_retriable() && !e.is_no_space() => return Ok(()),
+            Err(e) if matches!(e.os_errno(), Some(libc::EIO | libc::ENOMEM)) => return Ok(()),
             // A directory in which the file cannot exist has no reserve, and takes appends all the same.
             _ => {
                 self.state.store(WHOLE, SeqCst);
