@@ -4,7 +4,8 @@
 //! offset. So if an offset has the same writer as before, all records up to it are the same, even after they were deleted.
 //! The writer that created the log has no entry.
 //!
-//! Two consecutive entries with one id mark a gap: the log has skipped the offsets from the first to the second.
+//! Two consecutive entries with one id mark a gap: the log has skipped the offsets from the first to the second. Of three, the
+//! first starts a *hole* that was there before the gap, as compaction leaves it. Its offsets keep their earlier writer.
 
 use super::checksum_line;
 use super::uuid::Uuid;
@@ -42,10 +43,18 @@ impl WriterHistory {
         Self(vec![FORGOTTEN])
     }
 
+    /// The entries without the starts of holes.
+    fn starts(&self) -> impl DoubleEndedIterator<Item = &(Offset, Uuid)> {
+        let starts_hole =
+            |at: usize| matches!(self.0.get(at..), Some([a, b, c, ..]) if a.1 == b.1 && b.1 == c.1);
+        let entries = self.0.iter().enumerate();
+        entries.filter_map(move |(at, entry)| (!starts_hole(at)).then_some(entry))
+    }
+
     /// The latest writer that started at or before `offset`.
     #[must_use]
     pub fn writer_of(&self, offset: Offset) -> WrittenBy {
-        match self.0.iter().rfind(|(start, _)| *start <= offset) {
+        match self.starts().rfind(|(start, _)| *start <= offset) {
             None => WrittenBy::Creator,
             Some(&FORGOTTEN) => WrittenBy::Unknown,
             Some(&(_, id)) => WrittenBy::Writer(id),
@@ -76,7 +85,7 @@ impl WriterHistory {
         let WrittenBy::Writer(id) = writer else {
             return None;
         };
-        let entry = self.0.iter().find(|entry| entry.1 == id);
+        let entry = self.starts().find(|entry| entry.1 == id);
         entry.map(|(start, _)| *start)
     }
 
@@ -132,7 +141,7 @@ impl WriterHistory {
 
     /// The offset at which the writer of `offset` started.
     pub(crate) fn start_of_writer(&self, offset: Offset) -> Offset {
-        let entry = self.0.iter().rfind(|(start, _)| *start <= offset);
+        let entry = self.starts().rfind(|(start, _)| *start <= offset);
         entry.map_or(Offset::ZERO, |(start, _)| *start)
     }
 
@@ -219,6 +228,23 @@ mod tests {
             [(0, 6), (0, 7), (7, 12), (8, 12), (8, 13)].map(has_flushed),
             [false, true, true, false, true]
         );
+    }
+
+    #[test]
+    fn a_hole_has_no_records_and_keeps_its_writer() {
+        let history = WriterHistory([2, 5, 8].map(|at| (Offset(at), id(1))).into());
+        let has_flushed = |from| history.has_flushed_from(Offset(from), Offset(0), Offset(8));
+        assert_eq!([1, 2, 5].map(has_flushed), [true, false, false]);
+        assert_eq!(
+            [4, 5].map(|at| history.writer_of(Offset(at))),
+            [Creator, Writer(id(1))]
+        );
+        assert_eq!(history.start_of(Writer(id(1))), Some(Offset(5)));
+        assert_eq!(
+            WriterHistory::default().first_difference(&history),
+            Some(Offset(5))
+        );
+        assert_eq!(history.unchanged_below(Creator), Some(Offset(8)));
     }
 
     #[test]

@@ -61,6 +61,12 @@ pub(super) fn add_gap(local: &LocalLog, gap: Range<Offset>) -> Result<()> {
     add(local, &[gap.start, gap.end])
 }
 
+/// As [`add_gap`], where the offsets from `hole` to the gap had no records either.
+#[cold]
+pub(super) fn add_gap_after_hole(local: &LocalLog, hole: Offset, gap: Range<Offset>) -> Result<()> {
+    add(local, &[hole, gap.start, gap.end])
+}
+
 fn add(local: &LocalLog, starts: &[Offset]) -> Result<()> {
     if !is_kept(local) {
         return Ok(());

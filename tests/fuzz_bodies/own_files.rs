@@ -165,13 +165,17 @@ pub(super) fn writer_history(data: &[u8]) {
         content_of(flags, choices.0)
     } else {
         let mut body = head(WRITERS, "version=1\n").to_owned();
-        while !choices.is_empty() && entries.len() < 500 {
+        while !choices.is_empty() && body.len() < 12_600 {
             let (start, id) = (
                 Offset((choices.u8() % 8).into()),
                 Uuid([choices.u8() | 1; 16]),
             );
             writeln!(body, "{start} {id}").unwrap();
             entries.push((start, id));
+            // The first of three lines starts a hole, which keeps its writer.
+            if matches!(entries[..], [.., (_, a), (_, b), _] if a == id && b == id) {
+                entries.remove(entries.len() - 3);
+            }
         }
         sealed(body.as_bytes())
     };

@@ -13,7 +13,7 @@ use klog::log::AppendOptions;
 use klog::manager::{Manager, ManagerOptions, MissingDir};
 use klog::types::Offset;
 
-use crate::support::engine::{Home, NOW, append, builder, fill, rec, scan, t0};
+use crate::support::engine::{Home, NOW, append, builder, fill, five, rec, scan, t0};
 use crate::support::random::Random;
 
 fn open(disk: &SimFs) -> Manager {
@@ -129,6 +129,30 @@ fn an_append_fails_if_its_writer_cannot_be_stored() {
         records(&manager)[..],
         [(_, WrittenBy::Creator), (_, WrittenBy::Writer(_))]
     ));
+}
+
+#[test]
+fn an_append_rolls_only_after_a_gap_that_could_not_be_stored() {
+    for (failures, segments) in [(0, 1), (u64::MAX, 2)] {
+        let disk = SimFs::new();
+        let manager = open(&disk);
+        let log = t0(&manager);
+        append(&log, &five(NOW));
+        log.flush().unwrap();
+        disk.inject(Fault {
+            times: failures,
+            ..Fault::once(OpKind::Write, "klog.writers", libc::ENOSPC)
+        });
+        manager.truncate_to(&log, Offset(2)).unwrap();
+        disk.clear_faults();
+        manager.checkpoint().unwrap();
+        fill(&log, 2);
+        assert_eq!(log.segments().len(), segments);
+        for seed in 0..20 {
+            let report = format!("{:?}", open(&disk.after_power_cut(seed)).report());
+            assert!(!report.contains("flushed data is corrupt"), "{report}");
+        }
+    }
 }
 
 #[test]

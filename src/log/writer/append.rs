@@ -236,7 +236,7 @@ impl WriterGuard<'_> {
             is_index_full: state.active.is_index_full(),
         });
         // An append must help a pending roll to finish, or the flush of that roll would miss its records.
-        if reason.is_none() && !state.sync.is_roll_pending() {
+        if reason.is_none() && !state.sync.is_roll_pending() && !state.has_unrecorded_gap {
             return Ok(RollStep::Done);
         }
         // A follower's offsets may begin above the log end (log.md 3.5).

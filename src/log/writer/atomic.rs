@@ -1,7 +1,7 @@
 //! One log's steps in an atomic write, which `api::atomic` puts in order. After `secure`, only a disk failure can stop `store`.
 
 use super::append::{Stamped, check_append_size, check_range};
-use super::{Attempt, RollStep, Writer, WriterGuard};
+use super::{Attempt, Writer, WriterGuard};
 use crate::config::LogConfig;
 use crate::error::Result;
 use crate::format::batch::BatchHeader;
@@ -35,24 +35,9 @@ impl WriterGuard<'_> {
         check_append_size(&stamped, config)?;
         check_range(&stamped, self.state.end)?;
         self.claim_space(bytes.len() as u64, config)?;
-        let step = self.roll_after_gap().and_then(|step| match step {
-            RollStep::Done => self.prepare_write(&stamped, config, true),
-            step => Ok(Some(Attempt::Again {
-                step,
-                is_roll: true,
-            })),
-        });
+        let step = self.prepare_write(&stamped, config, true);
         self.release_space(bytes.len() as u64);
         step
-    }
-
-    /// The zeros of [`Self::secure`] must not directly follow the gap that a truncation has left.
-    fn roll_after_gap(&mut self) -> Result<RollStep> {
-        let end = self.state.end;
-        if end != self.state.truncated_to || self.active_ends_at(end)? {
-            return Ok(RollStep::Done);
-        }
-        self.roll_at(end)
     }
 
     /// Makes the earlier records and the leader epoch durable, and takes the descriptor and the space for the batches.

@@ -41,7 +41,7 @@ impl State {
         let follows_sync = std::mem::take(&mut self.syncs.is_recent);
         let is_small = bytes <= APPEND_BYTES_MAX;
         let maps = config.maps_appends && is_small && !follows_sync && stamped.headers.len() == 1;
-        if is_small && !self.active.has_zeros_for(bytes) && self.end != self.truncated_to {
+        if is_small && !self.active.has_zeros_for(bytes) {
             if maps {
                 self.fill(bytes, config, Pages::Large)?;
             } else if self.syncs.since_fill >= SYNCS_PER_STEP && config.fills_for_syncs {

@@ -51,6 +51,7 @@ pub(super) struct Writer {
 }
 
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 struct State {
     active: SegmentWriter,
     end: Offset,
@@ -69,9 +70,9 @@ struct State {
     broken: Option<Error>,
     /// Whether the writer history already covers the next append.
     is_recorded: bool,
-    /// The log end offset after the last truncation. It may be beyond the last batch, and zeros after that batch would look like
-    /// flushed records that were lost. So none are written ahead of the next batch.
-    truncated_to: Offset,
+    /// Whether a truncation has left the log end offset beyond the last batch, and the writer history does not cover that gap.
+    /// Zeros or a torn batch after it would look like flushed records that were lost, so the next append rolls first.
+    has_unrecorded_gap: bool,
     /// Whether a move or a deletion makes every change wait.
     is_frozen: bool,
 }
@@ -105,7 +106,7 @@ impl State {
             syncs: fill::Syncs::default(),
             broken: None,
             is_recorded: options.new_name.is_some(),
-            truncated_to: Offset::NONE,
+            has_unrecorded_gap: false,
             is_frozen: false,
         };
         state.set_high_watermark(high_watermark);
@@ -412,7 +413,7 @@ impl WriterGuard<'_> {
         next.high_watermark = state.high_watermark;
         next.is_watermark_manual = state.is_watermark_manual;
         next.is_recorded = state.is_recorded;
-        next.truncated_to = state.truncated_to;
+        next.has_unrecorded_gap |= state.has_unrecorded_gap;
         next.is_frozen = state.is_frozen;
         std::mem::swap(&mut state.partly_deleted, &mut next.partly_deleted);
         std::mem::swap(state, next);

@@ -149,7 +149,7 @@ impl WriterGuard<'_> {
     }
 
     /// Reads the last batch header, because a truncation can leave the log end offset beyond it.
-    pub(super) fn active_ends_at(&self, offset: Offset) -> Result<bool> {
+    fn active_ends_at(&self, offset: Offset) -> Result<bool> {
         match self.active().read_next_offset() {
             Ok(end) => Ok(end == offset),
             Err(e) if e.is_corrupt_data() => Ok(false),
@@ -223,6 +223,7 @@ impl WriterGuard<'_> {
             old.close();
         }
         self.state.sync.set_stray_snapshot(false);
+        self.state.has_unrecorded_gap = false;
         self.state.limits.segment_closed();
         self.state.roll_jitter_ms = draw_jitter_ms(&config);
         self.published.add_segment(self.active());

@@ -10,9 +10,10 @@ use crate::io::remove_file_if_exists;
 use crate::log::dir::{Event, EventKind};
 use crate::log::producer_log::Shutdown;
 use crate::log::published::LogEnd;
+use crate::log::read_writer_history;
 use crate::log::report::LoadNotes;
 use crate::log::segments::{SegmentList, create_segment};
-use crate::log::writer_history::add_gap;
+use crate::log::writer_history::{add_gap, add_gap_after_hole};
 use crate::segment::{SegmentWriter, path_of};
 use crate::types::Offset;
 
@@ -36,7 +37,6 @@ impl WriterGuard<'_> {
                 segment.map_or((offset, 0), |s| (s.base_offset(), s.size_bytes()));
             self.state.sync.truncated();
             self.state.end = offset;
-            self.state.truncated_to = offset;
             self.state.partly_deleted = PartlyDeleted::new(offset);
             self.state.is_recorded = false;
             self.state.set_high_watermark(high_watermark);
@@ -108,13 +108,19 @@ impl WriterGuard<'_> {
     }
 
     /// Notes in the writer history that a truncation has left the offsets from `first_removed` to the log end offset without
-    /// records. A truncation must work on a full disk, where this is skipped.
+    /// records. A truncation must work on a full disk, where the next append rolls instead.
     pub(crate) fn record_gap(&mut self, first_removed: Offset) -> Result<()> {
         let end = self.state.end;
-        let recorded = match (first_removed >= end).then(|| self.active().read_next_offset()) {
-            Some(Ok(next)) if next >= end => return Ok(()),
-            Some(Err(e)) if !e.is_corrupt_data() && !e.kind().is_retriable() => Err(e),
-            _ => add_gap(self.local, first_removed.min(end)..end),
+        let (gap, next) = (
+            first_removed.min(end)..end,
+            self.active().read_next_offset(),
+        );
+        self.state.has_unrecorded_gap = false;
+        let recorded = match &next {
+            Ok(next) if *next < gap.start => add_gap_after_hole(self.local, *next, gap),
+            Ok(_) if gap.is_empty() => return Ok(()),
+            Err(e) if !e.is_corrupt_data() && !e.kind().is_retriable() => Err(e.clone()),
+            _ => add_gap(self.local, gap),
         };
         match recorded {
             Ok(()) => self.state.is_recorded = true,
@@ -125,7 +131,17 @@ impl WriterGuard<'_> {
                 return Err(self.local.record_error(e));
             }
         }
+        self.state.has_unrecorded_gap = !next.is_ok_and(|next| self.is_known_empty_from(next));
         Ok(())
+    }
+
+    /// Whether a load can tell that no record is stored from `offset` on.
+    fn is_known_empty_from(&self, offset: Offset) -> bool {
+        let end = self.state.end;
+        offset >= end
+            || read_writer_history(self.local.fs(), &self.local.dir()).is_ok_and(|history| {
+                !history.has_flushed_from(offset, self.published.start_offset(), end)
+            })
     }
 
     /// Rebuilds the producers if `truncated` succeeded. After a failure the next load finishes the truncation.

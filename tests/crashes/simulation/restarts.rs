@@ -125,6 +125,7 @@ impl World {
                     for finding in manager.report() {
                         trace::line(format_args!("  reported: {}", finding.text));
                     }
+                    self.check_report(&manager)?;
                     report.extend_from_slice(manager.report());
                     self.owner.report.clone_from(&report);
                     let logs = manager.failed_logs().into_iter().map(|log| log.error);
@@ -152,6 +153,17 @@ impl World {
                 }
                 _ => process.kill(),
             }
+        }
+    }
+
+    /// A crash can tear only the bytes that were not flushed.
+    fn check_report(&self, manager: &Manager) -> Checked {
+        let mut texts = manager.report().iter().map(|finding| &finding.text);
+        match texts.find(|text| text.contains("flushed data is corrupt")) {
+            Some(text) if !self.has_corruption(None) => {
+                Rule::NoFalseAlarm.broken(format!("the load reports: {text}"))
+            }
+            _ => Ok(()),
         }
     }
 

@@ -47,7 +47,7 @@ fn a_backup_does_not_extend_a_log_by_a_write_that_was_truncated() {
 }
 
 #[test]
-fn no_zeros_follow_the_gap_of_a_compaction_and_a_truncation() {
+fn zeros_after_a_compaction_and_a_truncation_are_not_corruption() {
     let before = [
         Configure(0, "cleanup.policy", "compact"),
         APPEND,

@@ -215,3 +215,49 @@ fn a_failed_read_in_a_load_does_not_hold_back_committed_reads() {
         ],
     );
 }
+
+#[test]
+fn a_torn_append_after_a_compaction_and_a_truncation_is_not_corruption() {
+    for seed in 0..8 {
+        let script = [
+            Configure(0, "cleanup.policy", "compact"),
+            APPEND,
+            APPEND,
+            Roll(0),
+            Compact(0, true),
+            Truncate(0, 50),
+            Flush(0),
+            Checkpoint,
+            APPEND,
+            PowerCut(seed),
+        ];
+        check(&[], &script.map(Run));
+    }
+}
+
+#[test]
+fn the_reserve_is_created_after_one_failed_attempt() {
+    check_around(
+        &[SmallDisks],
+        &[
+            Run(Configure(0, "index.interval.bytes", "0")),
+            Run(Op::Write(0, keyed(1, 1, 120), Some(1), true)),
+            Run(Move(0, None)),
+            Run(Flood(1)),
+            Run(PowerCut(189)),
+            Run(Append(1, keyed(1, 1, 40), Replica, true)),
+            At(0, IoError),
+            Run(Append(1, keyed(1, 5, 40), Builder, true)),
+            Run(Append(1, keyed(5, 5, 200), Many, false)),
+            Run(Append(0, keyed(1, 0, 0), IfKey, false)),
+            Run(Append(0, keyed(3, 1, 200), Conditional, false)),
+            Run(Append(0, keyed(3, 1, 10), Conditional, false)),
+            Run(Append(0, keyed(1, 2, 10), Transaction(1), false)),
+            Run(Append(0, keyed(5, 0, 10), Builder, false)),
+            Run(Append(0, keyed(1, 5, 10), Appender, false)),
+            Run(Append(0, keyed(5, 2, 10), Many, true)),
+            Run(Restart),
+            Run(EndTransaction(0, 1, true)),
+        ],
+    );
+}
