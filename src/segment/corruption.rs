@@ -3,12 +3,18 @@
 use std::fmt;
 use std::ops::Range;
 use std::path::Path;
+use std::sync::Arc;
 
+use super::{BatchScan, Scanned};
 use crate::error::{Error, ErrorKind, Result};
-use crate::format::batch::{BatchHeader, HEADER_BYTES};
-use crate::format::check::Defect;
+use crate::format::batch::{BatchHeader, HEADER_BYTES, SIZE_AT};
+use crate::format::check::{self, Defect};
+use crate::format::control::END_MARKER_BYTES;
 use crate::io::{File, written_end};
 use crate::types::Offset;
+
+/// How many zeros a batch with a corrupt size may end in. It bounds the search in a preallocated file.
+const OWN_ZEROS_MAX: u64 = 4096;
 
 /// The bytes between two valid batches, or between a valid batch and the end of the file.
 #[derive(Clone, Debug)]
@@ -54,6 +60,50 @@ impl Corruption {
         let Range { start, end } = self.bytes;
         let is_space = end - start >= HEADER_BYTES as u64 || end.is_multiple_of(4096);
         Ok(self.is_tail && is_space && written_end(file)? <= start)
+    }
+
+    /// Narrows a tail to its first batch, if only zeros follow it and it accounts for all offsets below `end`. The zeros are
+    /// then the space ahead of the appends.
+    pub(crate) fn without_zeros(mut self, file: &Arc<dyn File>, end: Offset) -> Result<Self> {
+        if self.is_tail
+            && !self.is_one_batch
+            && let Some(batch) = self.batch_before_zeros(file)?
+            && end - self.offsets.start <= check::width(&batch.header).max(1)
+        {
+            self.bytes.end = batch.end();
+            self.header = Some(batch.header);
+            self.is_one_batch = true;
+        }
+        Ok(self)
+    }
+
+    /// The first batch, if it has the last byte that is not zero. Its CRC may prove a flipped bit in its size.
+    fn batch_before_zeros(&self, file: &Arc<dyn File>) -> Result<Option<Scanned>> {
+        let (position, written) = (self.bytes.start, written_end(&**file)?);
+        if written <= position || self.bytes.end - position < HEADER_BYTES as u64 {
+            return Ok(None);
+        }
+        let mut head = [0; HEADER_BYTES];
+        file.read_at(&mut head, position)?;
+        let framed = |head: [u8; HEADER_BYTES]| {
+            let header = check::frame(&head, self.bytes.end - position).ok()?;
+            Some(Scanned { position, header }).filter(|batch| batch.end() >= written)
+        };
+        let mut scan = BatchScan::headers(Arc::clone(file), self.bytes.clone());
+        for bit in 0..32 {
+            let mut flipped = head;
+            flipped[SIZE_AT + bit / 8] ^= 1 << (bit % 8);
+            if let Some(batch) = framed(flipped)
+                && batch.end() - written <= OWN_ZEROS_MAX
+                && scan.has_valid_crc(&batch)?
+            {
+                return Ok(Some(batch));
+            }
+        }
+        // A marker with a wrong size must not pass for a data batch.
+        Ok(framed(head).filter(|Scanned { header, .. }| {
+            !header.attributes.is_control() || END_MARKER_BYTES.contains(&header.size_bytes)
+        }))
     }
 
     /// Describes the offsets that cannot be read.

@@ -146,3 +146,37 @@ fn a_truncated_or_missing_index_does_not_expose_aborted_records() {
         assert_eq!(committed(&home.open()), [0]);
     }
 }
+
+#[test]
+fn zeros_after_a_corrupt_last_batch_change_no_outcome() {
+    for last in ["C 1/0 0", "P 1"] {
+        let intact = written(Home::new(), &["T 1/0 0+1", last]);
+        let start = raw::intact(&intact.read("0.log"))[1].position as usize;
+        // The base offset, the size, the magic, the CRC, the last offset and the record.
+        for at in [7, 9, 10, 11, 16, 18, 26, 66] {
+            let outcomes = [0, 5000].map(|zeros| {
+                let home = intact.copied();
+                home.flip("0.log", start + at);
+                home.extend("0.log", &vec![0; zeros]);
+                home.forget_marker();
+                home.remove("2.snapshot");
+                let by_key = home.copied().set_broker("klog.on.corruption", "salvage");
+                let state =
+                    |manager: Manager| (committed(&manager), t0(&manager).last_stable_offset());
+                let run = klog(["repair", "--salvage", "--apply", home.dir.to_str().unwrap()]);
+                assert_eq!(run.code, 0, "{run:?}");
+                [
+                    state(by_key.follow()),
+                    state(by_key.open()),
+                    state(home.open()),
+                ]
+            });
+            assert_eq!(outcomes[0], outcomes[1], "byte {at} of {last}");
+            assert_eq!(
+                outcomes[0][1].0 == [0],
+                last != "P 1",
+                "byte {at} of {last}"
+            );
+        }
+    }
+}

@@ -42,16 +42,17 @@ fn mend_headers(
         .reader(limit, Consumer::Inspection)
         .with_recovery_point(recovery_point);
     while let Some(lost) = reader.next_corruption()? {
+        let end = if lost.offsets.end == Offset::MAX {
+            recovery_point
+        } else {
+            lost.offsets.end
+        };
+        let lost = lost.without_zeros(segment.file(), end)?;
         let Some(header) = lost
             .header
             .filter(|header| header.is_v2() && lost.is_one_batch)
         else {
             continue;
-        };
-        let end = if lost.offsets.end == Offset::MAX {
-            recovery_point
-        } else {
-            lost.offsets.end
         };
         match lost.defect {
             Defect::Magic(_) => write(fs, &path, lost.bytes.start + MAGIC_AT as u64, &[2])?,

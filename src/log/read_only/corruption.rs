@@ -66,6 +66,9 @@ impl Refresher {
             self.published.set_blocked(Some(error.context(advice)));
             return Ok(false);
         }
+        // The owner's next appends overwrite the zeros.
+        let end = lost.offsets.end;
+        let lost = lost.without_zeros(segment.file(), end)?;
         let markers = LostMarkers::of(segment, &lost)?;
         let mut writer = self.writer.lock();
         let markers = match markers {

@@ -162,7 +162,10 @@ impl Walk<'_> {
         let path = segment.path(SegmentFileKind::Log);
         self.plan.notes.push(format!("{}: {lost}", path.display()));
         self.plan.unreadable += lost.offsets.end.0.abs_diff(lost.offsets.start.0);
-        let markers = match LostMarkers::of(segment, lost)? {
+        let written = lost
+            .clone()
+            .without_zeros(segment.file(), lost.offsets.end)?;
+        let markers = match LostMarkers::of(segment, &written)? {
             LostMarkers::None => BTreeMap::new(),
             LostMarkers::Restored(marker) => {
                 let offset = self.end_txn(&marker)?.base_offset;

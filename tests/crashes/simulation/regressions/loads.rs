@@ -261,3 +261,17 @@ fn the_reserve_is_created_after_one_failed_attempt() {
         ],
     );
 }
+
+#[test]
+fn salvage_aborts_no_transaction_for_the_zeros_after_a_corrupt_batch() {
+    check(
+        &[Salvage, Mode::MappedAppends],
+        &[
+            Run(Append(0, keyed(3, 3, 120), Builder, true)),
+            Run(Append(0, keyed(2, 0, 10), Transaction(1), false)),
+            Run(Append(0, keyed(1, 2, 200), Appender, true)),
+            Run(DeleteRecords(0, 80)),
+            Run(Corrupt(0, 78, true)),
+        ],
+    );
+}
