@@ -101,6 +101,7 @@ impl World {
 
     pub(super) fn start(&mut self) -> Checked<Loss> {
         let (mut loss, mut report) = (Loss::Memory, Vec::new());
+        let mut needs_higher_limit = false;
         loop {
             self.stop();
             if self.machine.take_has_failed_sync() {
@@ -116,7 +117,13 @@ impl World {
                 process: Arc::clone(&process),
                 ..Program::default()
             };
-            let options = self.options(fs, &VOLUMES[..2], Access::Own);
+            let mut options = self.options(fs, &VOLUMES[..2], Access::Own);
+            // The operator lifts the limit for one start, so that the quarantine fits.
+            let is_lifted = std::mem::take(&mut needs_higher_limit);
+            if is_lifted {
+                options.config = self.broker_config_without(Some(Mode::DirLimit));
+                self.owner.bytes_max = [u64::MAX; 2];
+            }
             let inner_count = self.running.inner_count;
             let opened = self.call(&process, || Manager::open(options))?;
             let was_disturbed = self.running.inner_count > inner_count;
@@ -141,7 +148,10 @@ impl World {
                 Err(e) => Some(e),
             };
             match failure {
-                None if !process.is_dead() => return Ok(loss),
+                None if !process.is_dead() && !is_lifted => return Ok(loss),
+                Some(e) if self.explains_lack_of_space(&e) && is_quarantine_at_limit(&e) => {
+                    needs_higher_limit = true;
+                }
                 Some(e) if !was_disturbed => {
                     if !self.explains_lack_of_space(&e) {
                         self.tolerate(Rule::Progress.broken(format!("opening fails: {e:?}")))?;
@@ -220,6 +230,11 @@ impl World {
         }
         Ok(())
     }
+}
+
+fn is_quarantine_at_limit(error: &klog::Error) -> bool {
+    let words = ["klog-quarantine", "klog.dir.max.bytes"];
+    words.iter().all(|word| error.message().contains(word))
 }
 
 /// The first batch in `bytes`, or nothing.
