@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use crate::error::Result;
 use crate::log::read_only::ATTEMPTS_MAX;
-use crate::log::{Log, Refreshed, Stored};
+use crate::log::{Log, LogPlace, Refreshed, Stored};
 
 impl Log {
     /// Applies what the owner of a read-only log has changed, and its checkpoints if `stored` is given. A batch that is still
@@ -15,10 +15,13 @@ impl Log {
         let Some(refresher) = &self.refresher else {
             return Ok(Refreshed::UpToDate);
         };
-        refresher.refresh(stored, || {
-            let dirs = self.owner_dirs();
-            dirs.map_or(Ok(Vec::new()), |dirs| dirs.places(self))
-        })
+        refresher.refresh(stored, || self.places())
+    }
+
+    /// Where the owner may have put this log.
+    fn places(&self) -> Result<Vec<(LogPlace, Stored)>> {
+        let dirs = self.owner_dirs();
+        dirs.map_or(Ok(Vec::new()), |dirs| dirs.places(self))
     }
 
     /// Refreshes a read-only log with its owner's present checkpoints, and closes it if it was deleted.
@@ -69,7 +72,7 @@ impl Log {
     #[inline(never)]
     pub(in crate::log) fn refresh_if_overwritten(&self) -> Result<()> {
         match &self.refresher {
-            Some(refresher) if refresher.is_overwritten()? => {
+            Some(refresher) if refresher.is_overwritten(|| self.places())? => {
                 self.catch_up_with_owner()?;
                 self.check_open()
             }

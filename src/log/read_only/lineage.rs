@@ -6,19 +6,21 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use super::{Refresher, Seen};
+use super::{Refresher, Seen, Stored};
 use crate::error::Result;
 use crate::format::batch::BatchHeader;
 use crate::format::commit_identity::LogIdentity;
+use crate::format::names::SegmentFileKind;
 use crate::format::uuid::Uuid;
 use crate::format::writer_history::{self, WriterHistory};
 use crate::format::{epoch_checkpoint, log_properties, partition_metadata};
 use crate::io::{FileIdentity, FileSystem, SMALL_FILE_BYTES_MAX, read_parsed};
 use crate::log::load::Loaded;
+use crate::log::local::LogPlace;
 use crate::log::lock_order::{Held, Level};
 use crate::log::properties::PropertiesFile;
 use crate::log::segments::SegmentList;
-use crate::segment::BatchScan;
+use crate::segment::{BatchScan, path_of};
 use crate::state::epochs::EpochCache;
 use crate::types::{Offset, TimestampMs};
 
@@ -134,15 +136,20 @@ impl Refresher {
         Ok(true)
     }
 
-    /// Whether the owner has reused known offsets since the last refresh, so that a read may have returned the new records.
-    /// Usually takes two `stat` calls.
-    pub(crate) fn is_overwritten(&self) -> Result<bool> {
+    /// Whether the owner may have reused known offsets since the last refresh, so that a read may have returned the new records.
+    /// Usually takes three `stat` calls.
+    pub(crate) fn is_overwritten(
+        &self,
+        places: impl Fn() -> Result<Vec<(LogPlace, Stored)>>,
+    ) -> Result<bool> {
         let (fs, dir) = (self.local.fs(), self.local.dir());
         let versions = [
             FileVersion::of(fs, &dir.join(writer_history::FILE))?,
             FileVersion::of(fs, &dir.join(epoch_checkpoint::FILE))?,
         ];
-        if *self.harmless.lock() == versions {
+        let base = self.published.ends().0.segment_base;
+        let active = FileVersion::of(fs, &path_of(&dir, base, SegmentFileKind::Log))?.0;
+        if *self.harmless.lock() == Some((versions, active)) {
             return Ok(false);
         }
         let _order = Held::enter(Level::Flush);
@@ -161,8 +168,25 @@ impl Refresher {
         if first_of_newer_epoch(self.writer.lock().epochs(), &stored).is_some_and(|at| at < end) {
             return Ok(true);
         }
-        *self.harmless.lock() = versions;
+        // A restore takes the history of a truncation with it, while the open files keep the records that followed.
+        if seen.listing.log(base).is_some_and(|known| known != active) {
+            if self.stat_dir(&seen)?.is_none() {
+                return Ok(self.find(&seen, places)?.is_some() || self.has_other_bytes(&seen)?);
+            }
+            if seen.listing.has_replaced(fs, &dir)? {
+                return Ok(true);
+            }
+        }
+        *self.harmless.lock() = Some((versions, active));
         Ok(false)
+    }
+
+    /// Whether the active segment was truncated before it lost its name. A file that is no longer open cannot be read either.
+    fn has_other_bytes(&self, seen: &Seen) -> Result<bool> {
+        match self.was_truncated(seen.last.as_ref()) {
+            Err(e) if e.is_changed_meanwhile() => Ok(false),
+            outcome => outcome,
+        }
     }
 
     /// The first known offset whose record `loaded` lacks or has replaced, apart from retention and compaction.

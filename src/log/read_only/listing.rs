@@ -98,6 +98,18 @@ impl Listing {
         Ok(true)
     }
 
+    /// Whether another file now has the name of one of these segments.
+    pub(super) fn has_replaced(&self, fs: &dyn FileSystem, dir: &Path) -> Result<bool> {
+        for (&base, known) in &self.logs {
+            match fs.stat(&dir.join(SegmentFile::live(base, SegmentFileKind::Log).name())) {
+                Ok(stat) if stat.identity != *known => return Ok(true),
+                Err(e) if !e.is_not_found() => return Err(e),
+                _ => {}
+            }
+        }
+        Ok(false)
+    }
+
     /// Whether `segments` has exactly the closed segments of this listing.
     pub(super) fn has_bases(&self, segments: &SegmentList, active: Offset) -> bool {
         let own = segments.iter().map(|segment| segment.base_offset());

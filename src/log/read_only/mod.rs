@@ -78,8 +78,9 @@ pub(super) struct Refresher {
     producer_expiration_ms: i64,
     /// Held during a refresh. In the lock order it takes the place of the flush lock.
     seen: Mutex<Seen>,
-    /// Versions of the writer history and the leader epoch checkpoint that reuse no known offset. A leaf lock.
-    harmless: Mutex<[FileVersion; 2]>,
+    /// Versions of the writer history and the leader epoch checkpoint that reuse no known offset, and the file that had the
+    /// name of the active segment then. A leaf lock.
+    harmless: Mutex<Option<([FileVersion; 2], FileIdentity)>>,
     /// Whether `klog.properties` may have changed since the manager read it.
     has_new_properties: AtomicBool,
 }
@@ -194,7 +195,7 @@ impl Refresher {
             writer: Arc::clone(writer),
             producer_expiration_ms: options.producer_expiration_ms,
             seen: Mutex::new(seen),
-            harmless: Mutex::new([FileVersion::MISSING; 2]),
+            harmless: Mutex::default(),
             has_new_properties: AtomicBool::new(false),
         }
     }

@@ -7,7 +7,7 @@ use super::listing::Listing;
 use super::{ATTEMPTS_MAX, Attempt, Listed, Refresher, Seen, Stored, gone};
 use crate::error::Result;
 use crate::format::checkpoint::LOG_START_FILE;
-use crate::io::{FileSystem, OverlayFs, exists};
+use crate::io::{FileIdentity, FileSystem, OverlayFs, exists};
 use crate::log::corruption_rules::{CorruptionRules, Custody};
 use crate::log::load::{self, HighWatermark, LoadOptions, Loaded, Source};
 use crate::log::local::LogPlace;
@@ -59,6 +59,21 @@ impl Refresher {
         seen: &mut Seen,
         places: impl Fn() -> Result<Vec<(LogPlace, Stored)>>,
     ) -> Result<Attempt> {
+        let Some((place, stored, identity)) = self.find(seen, places)? else {
+            return Ok(Attempt::Gone);
+        };
+        seen.stored = stored;
+        self.reload(seen, Offset::ZERO, Some(&place))?;
+        seen.dir = identity;
+        Ok(Attempt::Again)
+    }
+
+    /// The first of `places` that holds this log, and the identity of its directory.
+    pub(super) fn find(
+        &self,
+        seen: &Seen,
+        places: impl Fn() -> Result<Vec<(LogPlace, Stored)>>,
+    ) -> Result<Option<(LogPlace, Stored, FileIdentity)>> {
         // Twice, because the log may move to a directory that was just searched.
         for _ in 0..2 {
             for (place, stored) in places()? {
@@ -74,14 +89,11 @@ impl Refresher {
                     None => seen.writers.continues_in(self.local.fs(), &place.dir)?,
                 };
                 if is_same {
-                    seen.stored = stored;
-                    self.reload(seen, Offset::ZERO, Some(&place))?;
-                    seen.dir = identity;
-                    return Ok(Attempt::Again);
+                    return Ok(Some((place, stored, identity)));
                 }
             }
         }
-        Ok(Attempt::Gone)
+        Ok(None)
     }
 
     /// Loads the log again, from `place` if it has moved. Running reads start again, and handles stay valid.

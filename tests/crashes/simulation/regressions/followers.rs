@@ -280,3 +280,18 @@ fn a_topic_keeps_its_configuration_without_the_only_partition_that_stored_it() {
         ],
     );
 }
+
+#[test]
+fn a_cursor_gets_no_record_that_came_and_went_between_two_refreshes() {
+    let before = [APPEND, Backup(0, true), Follow(0, 0, 1000, true)];
+    for restore in [Restore(None), Restore(Some(0))] {
+        for close in [Flush(0), Roll(0)] {
+            for relocate in [Flush(0), Move(0, None)] {
+                let known = [close, relocate, Follow(0, 0, 1000, true)];
+                let unseen = [Truncate(0, 0), APPEND, restore, Follow(0, 1, 2, false)];
+                let script = [&before[..], &known, &unseen].concat();
+                check(&[], &script.into_iter().map(Run).collect::<Vec<_>>());
+            }
+        }
+    }
+}
