@@ -454,6 +454,7 @@ impl World {
                 ..model
             });
         }
+        self.readers.excuse(&self.readers.compacted.clone());
         let loss = self.start()?;
         (0..TOPICS.len()).try_for_each(|topic| self.restate_config(topic))?;
         self.observe(loss)

@@ -159,7 +159,11 @@ impl World {
             // If compaction has removed the batch, the offsets below the target stay valid. An older backup may still have them.
             let gap = model.entries.range(from..target).map(|(_, entry)| entry);
             let compacted = gap.filter(|entry| entry.removable_by.is_some());
-            for consumed in &mut self.consumed {
+            for consumed in self
+                .consumed
+                .iter_mut()
+                .chain([&mut self.readers.compacted])
+            {
                 consumed.extend(compacted.clone().map(|entry| entry.id));
             }
             model.truncate(from);

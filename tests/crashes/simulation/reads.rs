@@ -154,6 +154,8 @@ pub(super) struct Readers {
     /// How many of them the follower had to notice so far.
     refreshed: [usize; LOGS],
     excused: Ids,
+    /// The compacted records in the gap of a truncation. Cursors pass their offsets, and a restore may bring them back.
+    pub(super) compacted: Ids,
 }
 
 impl Readers {
