@@ -64,6 +64,22 @@ impl Backups {
         dirs.collect::<Option<_>>().unwrap_or_default()
     }
 
+    /// The backup may lack the markers for which a cursor has skipped records of `source`.
+    pub(super) fn note_aborts(&mut self, log: usize, source: &LogModel) {
+        let aborted: Ids = source
+            .entries
+            .values()
+            .filter(|e| e.was_aborted)
+            .map(|e| e.id)
+            .collect();
+        for entry in self.logs[log]
+            .iter_mut()
+            .flat_map(|model| model.entries.values_mut())
+        {
+            entry.was_aborted |= aborted.contains(&entry.id);
+        }
+    }
+
     pub(super) fn note_removal(&mut self) {
         self.may_conflict = true;
     }
@@ -435,17 +451,6 @@ impl World {
             disk.sync_dir(volume).unwrap();
         }
         for log in (0..LOGS).filter(|&log| only.is_none_or(|only| only == log)) {
-            // The backup may lack the marker for which a cursor has skipped records.
-            let entries = self.logs[log]
-                .iter()
-                .flat_map(|model| model.entries.values());
-            let aborted: Ids = entries.filter(|e| e.was_aborted).map(|e| e.id).collect();
-            for entry in self.backups.logs[log]
-                .iter_mut()
-                .flat_map(|model| model.entries.values_mut())
-            {
-                entry.was_aborted |= aborted.contains(&entry.id);
-            }
             self.forget(log);
             self.logs[log] = self.backups.logs[log].clone().map(|model| LogModel {
                 durable_below: Some(model.end),

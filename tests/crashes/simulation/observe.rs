@@ -121,6 +121,9 @@ impl World {
             .excuse(&compacted.map(|(_, entry)| entry.id).collect());
         self.readers.note_removal(log, offset);
         self.backups.note_removal();
+        if let Some(model) = &self.logs[log] {
+            self.backups.note_aborts(log, model);
+        }
     }
 
     /// Observes one log, whose acknowledged records end at `acknowledged`.
