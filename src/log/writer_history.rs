@@ -37,7 +37,7 @@ pub(crate) fn copy_writer_history(fs: &dyn FileSystem, from: &Path, to: &Path) -
 }
 
 /// The offsets topic has no history. A commit must not need a new file: retention on a full disk may be waiting for it.
-fn is_kept(local: &LocalLog) -> bool {
+pub(super) fn is_kept(local: &LocalLog) -> bool {
     *local.partition().topic != *OFFSETS_TOPIC
 }
 

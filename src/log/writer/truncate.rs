@@ -10,10 +10,9 @@ use crate::io::remove_file_if_exists;
 use crate::log::dir::{Event, EventKind};
 use crate::log::producer_log::Shutdown;
 use crate::log::published::LogEnd;
-use crate::log::read_writer_history;
 use crate::log::report::LoadNotes;
 use crate::log::segments::{SegmentList, create_segment};
-use crate::log::writer_history::{add_gap, add_gap_after_hole};
+use crate::log::writer_history::{add_gap, add_gap_after_hole, is_kept};
 use crate::segment::{SegmentWriter, path_of};
 use crate::types::Offset;
 
@@ -131,17 +130,9 @@ impl WriterGuard<'_> {
                 return Err(self.local.record_error(e));
             }
         }
-        self.state.has_unrecorded_gap = !next.is_ok_and(|next| self.is_known_empty_from(next));
+        let is_covered = self.state.is_recorded && is_kept(self.local);
+        self.state.has_unrecorded_gap = !next.is_ok_and(|next| next >= end || is_covered);
         Ok(())
-    }
-
-    /// Whether a load can tell that no record is stored from `offset` on.
-    fn is_known_empty_from(&self, offset: Offset) -> bool {
-        let end = self.state.end;
-        offset >= end
-            || read_writer_history(self.local.fs(), &self.local.dir()).is_ok_and(|history| {
-                !history.has_flushed_from(offset, self.published.start_offset(), end)
-            })
     }
 
     /// Rebuilds the producers if `truncated` succeeded. After a failure the next load finishes the truncation.
