@@ -113,6 +113,7 @@ impl World {
             ..CreateOptions::default()
         };
         self.doubts[log].is_created = true;
+        let inner_count = self.running.inner_count;
         let created = self.owner_call(
             |manager| {
                 if let Some(overrides) = overrides {
@@ -122,6 +123,10 @@ impl World {
             },
             |world, e| world.explains_corruption(Some(log), e),
         )?;
+        if self.running.inner_count > inner_count && self.machine.is_limited() {
+            // A follower may have opened the directory of a first attempt, which was removed for lack of space.
+            self.readers.note_removal(log, -1);
+        }
         // A backup may have copied the empty log, even if its creation has failed since.
         self.logs[log] = Some(LogModel::default());
         self.backups.note_versions(&self.running.ops, &self.logs);
