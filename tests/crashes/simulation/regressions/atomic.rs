@@ -48,23 +48,16 @@ fn a_backup_does_not_extend_a_log_by_a_write_that_was_truncated() {
 
 #[test]
 fn zeros_after_a_compaction_and_a_truncation_are_not_corruption() {
-    let before = [
-        Configure(0, "cleanup.policy", "compact"),
-        APPEND,
-        APPEND,
-        Roll(0),
-        Compact(0, true),
-        Truncate(0, 50),
-        Flush(0),
-        Checkpoint,
-    ];
     for (modes, write, calls) in [
         (&[][..], Op::Write(0, RECORDS, None, false), 70),
         (&[Mode::MappedAppends], APPEND, 8),
     ] {
         for at in 0..calls {
             let during = [Run(write), At(at, Backup(0, false))];
-            check(modes, &[&before.map(Run)[..], &during].concat());
+            check(
+                modes,
+                &[&GAP_AFTER_COMPACTION.map(Run)[..], &during].concat(),
+            );
         }
     }
 }

@@ -219,19 +219,8 @@ fn a_failed_read_in_a_load_does_not_hold_back_committed_reads() {
 #[test]
 fn a_torn_append_after_a_compaction_and_a_truncation_is_not_corruption() {
     for seed in 0..8 {
-        let script = [
-            Configure(0, "cleanup.policy", "compact"),
-            APPEND,
-            APPEND,
-            Roll(0),
-            Compact(0, true),
-            Truncate(0, 50),
-            Flush(0),
-            Checkpoint,
-            APPEND,
-            PowerCut(seed),
-        ];
-        check(&[], &script.map(Run));
+        let tear = [Run(APPEND), Run(PowerCut(seed))];
+        check(&[], &[&GAP_AFTER_COMPACTION.map(Run)[..], &tear].concat());
     }
 }
 

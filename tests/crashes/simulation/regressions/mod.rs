@@ -29,6 +29,17 @@ const RECORDS: Records = Records {
     age_ms: 0,
 };
 const APPEND: Op = Append(0, RECORDS, Builder, false);
+/// Leaves the recovery point beyond the last batch.
+const GAP_AFTER_COMPACTION: [Op; 8] = [
+    Configure(0, "cleanup.policy", "compact"),
+    APPEND,
+    APPEND,
+    Roll(0),
+    Compact(0, true),
+    Truncate(0, 50),
+    Flush(0),
+    Checkpoint,
+];
 
 fn check(modes: &[Mode], steps: &[Step]) {
     let script = Script {
