@@ -153,7 +153,7 @@ impl Refresher {
             return Ok(false);
         }
         let _order = Held::enter(Level::Flush);
-        let seen = self.seen.lock();
+        let mut seen = self.seen.lock();
         let end = self.published.end_offset();
         if !seen.writers.is_current(fs, &dir)? {
             let now = Writers::read(fs, &dir)?;
@@ -171,7 +171,8 @@ impl Refresher {
         // A restore takes the history of a truncation with it, while the open files keep the records that followed.
         if seen.listing.log(base).is_some_and(|known| known != active) {
             if self.stat_dir(&seen)?.is_none() {
-                return Ok(self.find(&seen, places)?.is_some() || self.has_other_bytes(&seen)?);
+                seen.was_read_deleted = self.find(&seen, places)?.is_none();
+                return Ok(!seen.was_read_deleted || self.has_other_bytes(&seen)?);
             }
             if seen.listing.has_replaced(fs, &dir)? {
                 return Ok(true);

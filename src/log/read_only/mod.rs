@@ -102,6 +102,8 @@ pub(super) struct Seen {
     is_new: bool,
     /// Whether the checkpointed log start offset has fallen, which a truncation causes.
     has_start_fallen: bool,
+    /// Whether a cursor has read the log after its deletion. No history covers those records, so a restored copy is another log.
+    was_read_deleted: bool,
     /// The last batch of the active segment. If it differs now, the log was truncated.
     last: Option<Scanned>,
     stored: Stored,
@@ -168,6 +170,7 @@ pub(super) fn load(source: Source<'_>) -> Result<(Loaded, Seen)> {
         outcome: Some(Refreshed::UpToDate),
         is_new: true,
         has_start_fallen: false,
+        was_read_deleted: false,
         last: loaded.writer.segment().last_batch()?,
         stored: Stored {
             recovery_point: options.recovery_point,

@@ -74,6 +74,9 @@ impl Refresher {
         seen: &Seen,
         places: impl Fn() -> Result<Vec<(LogPlace, Stored)>>,
     ) -> Result<Option<(LogPlace, Stored, FileIdentity)>> {
+        if seen.was_read_deleted {
+            return Ok(None);
+        }
         // Twice, because the log may move to a directory that was just searched.
         for _ in 0..2 {
             for (place, stored) in places()? {

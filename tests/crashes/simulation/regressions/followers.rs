@@ -295,3 +295,21 @@ fn a_cursor_gets_no_record_that_came_and_went_between_two_refreshes() {
         }
     }
 }
+
+#[test]
+fn a_cursor_that_has_read_a_deleted_log_does_not_continue_in_its_restored_copy() {
+    for restore in [Restore(None), Restore(Some(0))] {
+        let script = [
+            APPEND,
+            Roll(0),
+            Backup(0, true),
+            Follow(0, 0, 1000, true),
+            Truncate(0, 0),
+            APPEND,
+            Delete(0),
+            Follow(0, 1, 2, false),
+            restore,
+        ];
+        check(&[], &script.map(Run));
+    }
+}
