@@ -282,7 +282,10 @@ impl Refresher {
             };
             // A load that finds the log start offset beyond the last batch rolls in memory, while the owner keeps its segment.
             let active = self.published.ends().0.segment_base;
-            if is_first && seen.listing.log(active).is_none() && !listing.is_replacing() {
+            // Such a segment has no file to compare, so any change of the directory may concern it.
+            if seen.listing.log(active).is_none()
+                && (listing != seen.listing || is_first && !listing.is_replacing())
+            {
                 return Ok(Attempt::Reload(Offset::ZERO));
             }
             if let Some(next) = self.compare(seen, &listing)? {

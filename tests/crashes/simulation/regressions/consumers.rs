@@ -155,3 +155,18 @@ fn a_consumer_claims_no_group_in_a_directory_whose_move_is_not_final() {
         ],
     );
 }
+
+#[test]
+fn a_consumer_that_saw_a_log_without_segments_notices_the_swap_of_the_first() {
+    check_around(
+        &[],
+        &[
+            Run(Configure(2, "cleanup.policy", "compact")),
+            Run(Append(2, keyed(5, 0, 120), Many, false)),
+            At(4, Op::Consumer(2, 0, Act::Poll(8))),
+            Run(Compact(2, true)),
+            At(30, Compact(2, true)),
+            At(29, Op::Consumer(2, 0, Act::Poll(8))),
+        ],
+    );
+}
