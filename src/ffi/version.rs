@@ -16,6 +16,7 @@ pub const KLOG_LAYOUT_HASH: u64 = 3_914_627_859_466_206_559;
 const RELEASED_LAYOUT_HASHES: &[u64] = &[
     3_106_880_494_487_818_162, // 0.1.0
     4_881_513_801_442_910_978, // 0.2.0
+    3_914_627_859_466_206_559, // 0.3.0
 ];
 
 /// Whether a library whose own layout hash is `library` supports the header with the hash `header`.

@@ -5,7 +5,13 @@ use klog::{Manager, Pass};
 
 use crate::support::{command, fixture};
 
-const RELEASES: [&str; 3] = ["klog-0.1.0", "klog-0.2.0", "klog-0.2.0-crashed"];
+const RELEASES: [&str; 5] = [
+    "klog-0.1.0",
+    "klog-0.2.0",
+    "klog-0.2.0-crashed",
+    "klog-0.3.0",
+    "klog-0.3.0-crashed",
+];
 
 #[test]
 fn released_directories_dump_as_they_did_in_their_release() {
@@ -49,7 +55,12 @@ fn released_directories_keep_their_records_through_recovery_retention_and_append
         let manager = Manager::open_dir(&fixture.dir).unwrap();
         let mut logs = manager.logs();
         logs.retain(|log| &*log.partition().topic != "__consumer_offsets");
-        assert_eq!(logs.len(), if name == "klog-0.1.0" { 4 } else { 5 });
+        let count = match name.trim_end_matches("-crashed") {
+            "klog-0.1.0" => 4,
+            "klog-0.2.0" => 5,
+            _ => 7,
+        };
+        assert_eq!(logs.len(), count);
         for log in &logs {
             let end = log.end_offset();
             assert_eq!(log.append_one(Some(b"key"), None).unwrap(), end);
@@ -81,5 +92,33 @@ fn the_files_of_format_version_2_keep_their_meaning() {
         assert_eq!(std::fs::read(events.join("klog.writers")).unwrap(), writers);
         let quarantined = std::fs::read_dir(events.join("klog-quarantine")).unwrap();
         assert!(quarantined.count() > 0);
+    }
+}
+
+#[test]
+fn the_files_of_format_version_3_keep_their_meaning() {
+    for (name, jobs_bytes, invoices_bytes) in
+        [("klog-0.3.0", 1404, 243), ("klog-0.3.0-crashed", 65536, 0)]
+    {
+        let fixture = fixture::extract(name);
+        let bytes = |log: &str| {
+            let segment = fixture.dir.join(log).join("00000000000000000000.log");
+            segment.metadata().unwrap().len()
+        };
+        assert_eq!(
+            (bytes("jobs-0"), bytes("invoices-0")),
+            (jobs_bytes, invoices_bytes)
+        );
+
+        let manager = Manager::open_dir(&fixture.dir).unwrap();
+        let log = |topic| manager.log(&TopicPartition::new(topic, 0)).unwrap();
+        assert_eq!(log("jobs").end_offset(), Offset(36));
+        assert_eq!(log("invoices").end_offset(), Offset(3));
+        for (group, offset) in [("uplink", 7), ("billing", 3)] {
+            let committed = manager.committed_offset(&log("jobs"), group).unwrap();
+            assert_eq!(committed, Some(Offset(offset)));
+        }
+        manager.close().unwrap();
+        assert_eq!((bytes("jobs-0"), bytes("invoices-0")), (1404, 243));
     }
 }

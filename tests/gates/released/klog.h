@@ -43,9 +43,12 @@ inline Struct klog_init() {
 #define KLOG_OPEN_HW_FROM_CHECKPOINT 8
 #define KLOG_OPEN_READ_ONLY 16
 #define KLOG_OPEN_NO_MMAP 32
+#define KLOG_OPEN_CONSUMER 64
 #define KLOG_CLOSE_ABANDON 1
 #define KLOG_CLOSE_DISCARD 2
 #define KLOG_CLOSE_KEEP_RESULTS 4
+#define KLOG_BACKUP_OVERWRITE 1
+#define KLOG_BACKUP_PRUNE 2
 #define KLOG_LOG_CREATE 1
 #define KLOG_LOG_HAS_TOPIC_ID 2
 #define KLOG_LOG_MANUAL_HW 4
@@ -89,6 +92,8 @@ inline Struct klog_init() {
 #define KLOG_OFFSET_EARLIEST -101
 #define KLOG_OFFSET_LATEST -102
 #define KLOG_OFFSET_LAST -103
+#define KLOG_ALL_PARTITIONS -1
+#define KLOG_KEY_ABSENT -1
 #define KLOG_RESET_EARLIEST 0
 #define KLOG_RESET_LATEST 1
 #define KLOG_RESET_ERROR 2
@@ -130,6 +135,7 @@ inline Struct klog_init() {
 #define KLOG_ERRF_CALLER_BUG 8
 #define KLOG_ERRF_MESSAGE_CUT 16
 #define KLOG_ERRF_PATH_CUT 32
+#define KLOG_ERRF_LOG_TRUNCATED 64
 #define KLOG_OK 0
 #define KLOG_ERR_NULL_ARGUMENT 1
 #define KLOG_ERR_INVALID_ARGUMENT 2
@@ -188,6 +194,8 @@ inline Struct klog_init() {
 #define KLOG_ERR_NO_FILES 65
 #define KLOG_ERR_CORRUPT_INDEX 66
 #define KLOG_ERR_CORRUPT_STATE 67
+#define KLOG_ERR_LOG_FULL 68
+#define KLOG_ERR_KEY_MISMATCH 69
 #define KLOG_ERR_CLEAN_ABORTED 70
 #define KLOG_ERR_CLEAN_PAUSED 71
 #define KLOG_ERR_NO_MEMORY 80
@@ -195,7 +203,7 @@ inline Struct klog_init() {
 #define KLOG_ERR_PANIC 90
 #define KLOG_ERR_POISONED 91
 #define KLOG_ERR_BUG 92
-#define KLOG_LAYOUT_HASH 4881513801442910978
+#define KLOG_LAYOUT_HASH 3914627859466206559
 typedef int32_t klog_status;
 typedef struct {
     uint32_t struct_size;
@@ -361,6 +369,12 @@ typedef struct {
     uint64_t reserved;
 } klog_packed_item;
 typedef struct {
+    uint64_t id;
+} klog_write_batch;
+typedef struct {
+    uint64_t id;
+} klog_table;
+typedef struct {
     uint32_t struct_size;
     uint32_t flags;
     const klog_append_options *append;
@@ -427,6 +441,22 @@ typedef struct {
     uint32_t reserved0;
     uint64_t reserved[3];
 } klog_view_info;
+typedef struct {
+    uint32_t struct_size;
+    uint32_t flags;
+    uint64_t max_bytes;
+    klog_cancel cancel;
+    uint64_t reserved[5];
+} klog_table_options;
+typedef struct {
+    uint32_t struct_size;
+    int32_t partition;
+    uint64_t bytes_needed;
+    uint64_t reserved[4];
+} klog_table_result;
+typedef struct {
+    uint64_t id;
+} klog_table_cursor;
 typedef struct {
     uint32_t struct_size;
     int32_t leader_epoch;
@@ -623,6 +653,25 @@ klog_status klog_append_many(klog_manager manager, klog_append_item *items, size
 KLOG_NODISCARD
 klog_status klog_append_many_packed(klog_manager manager, klog_packed_item *items, size_t count, const klog_append_options *opts, klog_error *err);
 KLOG_NODISCARD
+klog_status klog_write_batch_open(klog_manager manager, klog_write_batch *out, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_write_batch_append(klog_write_batch batch, klog_log log, const klog_record *records, size_t count, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_write_batch_append_packed(klog_write_batch batch, klog_log log, const void *packed, size_t len, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_write_batch_commit_offset(klog_write_batch batch, klog_log log, const char *group, size_t group_len, int64_t offset, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_write_batch_expect_end(klog_write_batch batch, klog_log log, int64_t offset, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_write_batch_expect_key(klog_write_batch batch, klog_table table, klog_log log, const void *key, size_t key_len, int64_t expected_offset, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_write(klog_write_batch batch, int64_t *failed_item, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_write_batch_result(klog_write_batch batch, size_t item, klog_append_result *out, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_write_batch_clear(klog_write_batch batch, klog_error *err);
+klog_status klog_write_batch_close(klog_write_batch batch);
+KLOG_NODISCARD
 klog_status klog_appender_open(klog_log log, const klog_appender_options *opts, klog_appender *out, klog_error *err);
 KLOG_NODISCARD
 klog_status klog_appender_add(klog_appender appender, const klog_record *records, size_t count, int64_t timeout_ms, uint64_t *ticket, klog_error *err);
@@ -646,6 +695,8 @@ klog_status klog_cursor_seek(klog_cursor cursor, int64_t offset, klog_error *err
 KLOG_NODISCARD
 klog_status klog_cursor_position(klog_cursor cursor, int64_t *offset, klog_error *err);
 KLOG_NODISCARD
+klog_status klog_cursor_skipped(klog_cursor cursor, uint64_t *count, klog_error *err);
+KLOG_NODISCARD
 klog_status klog_cursor_get(klog_cursor cursor, int64_t offset, klog_record *record, klog_error *err);
 klog_status klog_cursor_close(klog_cursor cursor);
 KLOG_NODISCARD
@@ -663,6 +714,22 @@ klog_status klog_partition_for_key(const void *key, size_t key_len, int32_t part
 KLOG_NODISCARD
 klog_status klog_view_open(klog_log log, int64_t start_offset, const klog_read_options *opts, klog_view *out, klog_view_info *info, klog_error *err);
 klog_status klog_view_close(klog_view view);
+KLOG_NODISCARD
+klog_status klog_table_open(klog_manager manager, const char *topic_name, size_t topic_len, int32_t partition, const klog_table_options *opts, klog_table *out, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_table_get(klog_table table, const void *key, size_t key_len, void *buf, size_t cap, klog_record *record, klog_table_result *out, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_table_count(klog_table table, uint64_t *count, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_table_append_if(klog_table table, klog_log log, const void *key, size_t key_len, int64_t expected_offset, const klog_record *records, size_t count, const klog_append_options *opts, klog_append_result *out, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_table_append_if_packed(klog_table table, klog_log log, const void *key, size_t key_len, int64_t expected_offset, const void *packed, size_t len, const klog_append_options *opts, klog_append_result *out, klog_error *err);
+klog_status klog_table_close(klog_table table);
+KLOG_NODISCARD
+klog_status klog_table_cursor_open(klog_table table, klog_table_cursor *out, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_table_cursor_next(klog_table_cursor cursor, void *buf, size_t cap, klog_record *record, klog_table_result *out, klog_error *err);
+klog_status klog_table_cursor_close(klog_table_cursor cursor);
 KLOG_NODISCARD
 klog_status klog_decode(const void *batches, size_t len, uint32_t flags, klog_record *records, size_t cap, void *buf, size_t buf_cap, klog_read_result *out, klog_error *err);
 KLOG_NODISCARD
@@ -718,6 +785,8 @@ klog_status klog_verify_start(const char *dir, size_t dir_len, klog_job *out, kl
 KLOG_NODISCARD
 klog_status klog_backup_start(const char *dir, size_t dir_len, const char *target, size_t target_len, klog_job *out, klog_error *err);
 KLOG_NODISCARD
+klog_status klog_backup_start_with(const char *dir, size_t dir_len, const char *target, size_t target_len, uint32_t flags, klog_job *out, klog_error *err);
+KLOG_NODISCARD
 klog_status klog_job_wait(klog_job job, int64_t timeout_ms, klog_job_progress *progress, klog_error *err);
 KLOG_NODISCARD
 klog_status klog_job_report(klog_job job, char *buf, size_t cap, size_t *needed, klog_error *err);
@@ -729,6 +798,8 @@ klog_status klog_cancel_close(klog_cancel cancel);
 KLOG_NODISCARD
 klog_status klog_wait(klog_log log, const klog_wait_options *opts, int64_t *offset, klog_error *err);
 KLOG_NODISCARD
+klog_status klog_wait_for_space(klog_log log, uint64_t bytes, int64_t timeout_ms, klog_cancel cancel, klog_error *err);
+KLOG_NODISCARD
 klog_status klog_waiter_open(klog_manager manager, klog_waiter *out, int *fd, klog_error *err);
 KLOG_NODISCARD
 klog_status klog_waiter_arm(klog_waiter waiter, klog_log log, const klog_wait_options *opts, uint64_t user_data, klog_error *err);
@@ -739,6 +810,8 @@ KLOG_NODISCARD
 klog_status klog_metric_describe(uint32_t index, klog_metric *out, klog_error *err);
 KLOG_NODISCARD
 klog_status klog_metrics_read(klog_manager manager, klog_log only, uint64_t *values, size_t cap, size_t *count, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_metrics_list(klog_manager manager, klog_log only, char *buf, size_t cap, size_t *needed, klog_error *err);
 KLOG_NODISCARD
 klog_status klog_metrics_text(klog_manager manager, uint32_t format, char *buf, size_t cap, size_t *needed, klog_error *err);
 KLOG_NODISCARD
