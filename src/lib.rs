@@ -71,6 +71,8 @@
 )]
 
 #[doc(hidden)]
+pub mod backup;
+#[doc(hidden)]
 pub mod cleaner;
 #[doc(hidden)]
 pub mod config;
@@ -84,10 +86,13 @@ pub mod format;
 pub mod inspect;
 #[doc(hidden)]
 pub mod io;
+mod job;
 #[doc(hidden)]
 pub mod log;
 #[doc(hidden)]
 pub mod manager;
+#[doc(hidden)]
+pub mod repair;
 #[doc(hidden)]
 pub mod segment;
 #[doc(hidden)]
@@ -100,6 +105,7 @@ pub mod types;
 
 #[doc(inline)]
 pub use {
+    backup::BackupOptions,
     cleaner::stats::{Cleaned, Stats as CleanStats},
     config::{
         ConfigEntry, ConfigSet, ConfigSource, ConfigWarning, LogConfig, Resolved, TopicOverrides,
@@ -112,8 +118,8 @@ pub use {
         record::{Header, Record},
         uuid::Uuid,
     },
-    inspect::{Job, JobProgress, copy::BackupOptions},
     io::{Clock, Deadline, FileSystem, ManualClock, RealFs, SystemClock},
+    job::{Job, JobProgress},
     log::{
         AppendOptions, AppendResult, Condition, ControlRecords, Cursor, CursorOptions, Event,
         EventKind, Finding, FindingKind, FirstBatch, HighWatermark, Isolation, LeaderEpochRule,

@@ -22,8 +22,8 @@ use super::types::{
 use super::write::OpenWriteBatch;
 use crate::config::ConfigSet;
 use crate::error::{Error, ErrorKind, Result};
-use crate::inspect::Job;
 use crate::io::fork::{PerProcess, forks};
+use crate::job::Job;
 use crate::log::{Cursor, Log, View};
 use crate::manager::{Manager, WriteBatch};
 use crate::service::{Appender, Ending, EventStream, Waiter};

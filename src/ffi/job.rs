@@ -10,10 +10,10 @@ use super::guard::guard;
 use super::handles::{self, Kind, Removed};
 use super::manager::lines;
 use super::types::{klog_error, klog_job, klog_job_progress, klog_status};
+use crate::backup::BackupOptions;
 use crate::error::Result;
-use crate::inspect::Job;
-use crate::inspect::copy::BackupOptions;
 use crate::io::{Deadline, RealFs};
+use crate::job::Job;
 
 /// Starts a job that checks every file of a log directory, as `klog verify` does. It writes nothing and takes no lock,
 /// so the directory may be open. klog_job_wait returns KLOG_ERR_CORRUPT_MESSAGE if any file is corrupt.

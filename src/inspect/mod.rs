@@ -4,31 +4,29 @@
 //! and writes nothing, so the directory may be a live broker's. Implements fixtures/README.md 2.
 
 mod batch_text;
-pub mod copy;
 mod disk_use;
 mod dump;
 #[cfg(feature = "cli")]
 #[doc(hidden)]
 pub mod dump_log;
-mod job;
 mod level;
 mod list;
 mod preview;
-pub mod repair;
+mod released;
 mod selection;
 pub mod stat;
 mod state_lines;
 mod transactions;
 pub mod verify;
-mod view;
+pub(crate) mod view;
 
 pub use batch_text::Print;
 pub use disk_use::{FileUse, Taken, disk_use};
 pub use dump::{DumpOptions, dump, log_text};
-pub use job::{Job, JobProgress};
 pub use level::check_level;
 pub use list::{LogLine, list_logs};
 pub use preview::{explain_retention, preview};
+pub use released::{Job, JobProgress, copy, repair};
 pub use selection::Selection;
 pub use state_lines::{
     print_aborted, print_open, print_producers, producer_lines, stable_line, time_line,
@@ -192,7 +190,7 @@ pub fn open_for_reading(
 
 /// The options for a manager that inspects, copies or repairs logs. `config` may be that of the program that owns them, but
 /// this manager runs no retention on its own.
-fn load_options(dirs: Vec<PathBuf>, config: &Resolved) -> ManagerOptions {
+pub(crate) fn load_options(dirs: Vec<PathBuf>, config: &Resolved) -> ManagerOptions {
     let mut config = config.clone();
     config.broker.retention_on_roll = false;
     config.broker.dir_max_bytes = None;
@@ -200,7 +198,7 @@ fn load_options(dirs: Vec<PathBuf>, config: &Resolved) -> ManagerOptions {
 }
 
 /// What goes beneath an overlay: that keeps every file that it has seen, which may be more than a process has descriptors.
-fn pooled(base: &Arc<dyn FileSystem>) -> Arc<dyn FileSystem> {
+pub(crate) fn pooled(base: &Arc<dyn FileSystem>) -> Arc<dyn FileSystem> {
     Arc::new(PooledFs::new(Arc::clone(base), default_max_open()))
 }
 
@@ -297,7 +295,7 @@ fn has_vanished(failed: &FailedLog) -> bool {
 }
 
 /// LOG_DIR_NOT_FOUND for what is no directory.
-fn ensure_is_dir(fs: &dyn FileSystem, dir: &Path) -> Result<()> {
+pub(crate) fn ensure_is_dir(fs: &dyn FileSystem, dir: &Path) -> Result<()> {
     let what = match fs.stat(dir) {
         Ok(stat) if stat.kind == EntryKind::Dir => return Ok(()),
         Ok(_) => "is not a directory",
@@ -312,7 +310,7 @@ fn ensure_is_dir(fs: &dyn FileSystem, dir: &Path) -> Result<()> {
 }
 
 /// Whether `path`, which need not exist, is the directory `dir` or lies below it.
-fn is_within(fs: &dyn FileSystem, path: &Path, dir: &Path) -> Result<bool> {
+pub(crate) fn is_within(fs: &dyn FileSystem, path: &Path, dir: &Path) -> Result<bool> {
     let path = crate::io::absolute(path)?;
     match path.ancestors().find(|above| fs.stat(above).is_ok()) {
         Some(above) => Ok(fs.canonicalize(above)?.starts_with(fs.canonicalize(dir)?)),
@@ -320,7 +318,7 @@ fn is_within(fs: &dyn FileSystem, path: &Path, dir: &Path) -> Result<bool> {
     }
 }
 
-fn lock(fs: &dyn FileSystem, dir: &Path) -> Result<Box<dyn FileLock>> {
+pub(crate) fn lock(fs: &dyn FileSystem, dir: &Path) -> Result<Box<dyn FileLock>> {
     fs.lock(&dir.join(".lock"))?.ok_or_else(|| {
         Error::new(
             ErrorKind::DirLocked,
@@ -334,7 +332,7 @@ fn lock(fs: &dyn FileSystem, dir: &Path) -> Result<Box<dyn FileLock>> {
 }
 
 /// Reads an offset checkpoint. A missing or malformed file counts as empty.
-fn read_offsets(fs: &dyn FileSystem, path: &Path) -> Result<Offsets> {
+pub(crate) fn read_offsets(fs: &dyn FileSystem, path: &Path) -> Result<Offsets> {
     let read = read_parsed(fs, path, SMALL_FILE_BYTES_MAX, checkpoint::parse)?;
     Ok(read.and_then(Result::ok).unwrap_or_default())
 }

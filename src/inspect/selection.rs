@@ -30,7 +30,7 @@ impl Selection {
         Self { dirs, only }
     }
 
-    pub(super) fn in_dir<'a>(
+    pub(crate) fn in_dir<'a>(
         dir: &Path,
         only: impl IntoIterator<Item = &'a TopicPartition>,
     ) -> Self {
@@ -38,7 +38,7 @@ impl Selection {
     }
 
     /// Returns a test of whether a partition is selected.
-    pub(super) fn filter(&self) -> impl Fn(&TopicPartition) -> bool {
+    pub(crate) fn filter(&self) -> impl Fn(&TopicPartition) -> bool {
         let only: HashSet<_> = self.only.iter().collect();
         move |partition| only.is_empty() || only.contains(partition)
     }
@@ -52,7 +52,7 @@ impl Selection {
     }
 
     /// Adds the logs that hold committed offsets.
-    pub(super) fn with_offsets(&self, fs: &dyn FileSystem) -> Result<Self> {
+    pub(crate) fn with_offsets(&self, fs: &dyn FileSystem) -> Result<Self> {
         let mut wider = self.clone();
         for dir in &self.dirs {
             for entry in fs.list(dir)? {
@@ -67,7 +67,7 @@ impl Selection {
     }
 
     /// A file system that hides the other logs.
-    pub(super) fn narrow(&self, base: &Arc<dyn FileSystem>) -> Result<Arc<dyn FileSystem>> {
+    pub(crate) fn narrow(&self, base: &Arc<dyn FileSystem>) -> Result<Arc<dyn FileSystem>> {
         self.dirs
             .iter()
             .try_for_each(|dir| ensure_is_dir(&**base, dir))?;
@@ -153,7 +153,7 @@ impl Selection {
         BrokerView::read(fs, &self.dirs, &config.broker).topic(topic)
     }
 
-    pub(super) fn relevant(&self, mut findings: Vec<Finding>) -> Vec<Finding> {
+    pub(crate) fn relevant(&self, mut findings: Vec<Finding>) -> Vec<Finding> {
         let includes = self.filter();
         findings.retain(|finding| finding.partition.as_ref().is_none_or(&includes));
         findings

@@ -3,8 +3,8 @@
 use std::io::Write;
 use std::process::ExitCode;
 
+use klog::backup::{Backup, BackupOptions};
 use klog::error::Result;
-use klog::inspect::copy::{Backup, BackupOptions};
 
 use super::args::CopyArgs;
 use super::{Failure, config_args, memory, output_error, progress, select, tell};

@@ -7,9 +7,9 @@ use std::sync::Arc;
 
 use klog::config::Resolved;
 use klog::error::{Error, Result};
-use klog::inspect::repair::{self, Cost, Fate, Method, Plan};
 use klog::inspect::verify::{Flaw, Verdict};
 use klog::io::{Clock, FileSystem, RealFs, SystemClock};
+use klog::repair::{self, Cost, Fate, Method, Plan};
 use klog::types::TopicPartition;
 use serde_json::json;
 

@@ -12,13 +12,13 @@ use crate::io::{FileSystem, OpenMode};
 use crate::segment::{BatchReader, Consumer, Step};
 use crate::types::{Offset, TopicPartition};
 
-pub(in crate::inspect) const QUORUM_STATE: &str = "quorum-state";
-pub(in crate::inspect) const BOOTSTRAP: &str = "bootstrap.checkpoint";
+pub(crate) const QUORUM_STATE: &str = "quorum-state";
+pub(crate) const BOOTSTRAP: &str = "bootstrap.checkpoint";
 /// The type of the control record that ends a snapshot.
 const SNAPSHOT_FOOTER: i16 = 4;
 
 /// Returns the end offset in the name of a snapshot, `OFFSET-EPOCH.checkpoint`.
-pub(in crate::inspect) fn snapshot_end(name: &OsStr) -> Option<Offset> {
+pub(crate) fn snapshot_end(name: &OsStr) -> Option<Offset> {
     let (offset, epoch) = name
         .to_str()?
         .strip_suffix(".checkpoint")?
@@ -27,7 +27,7 @@ pub(in crate::inspect) fn snapshot_end(name: &OsStr) -> Option<Offset> {
 }
 
 /// Fails with CORRUPT_MESSAGE unless the file consists of valid batches and ends with a snapshot footer.
-pub(in crate::inspect) fn check_snapshot(fs: &dyn FileSystem, path: &Path) -> Result<()> {
+pub(crate) fn check_snapshot(fs: &dyn FileSystem, path: &Path) -> Result<()> {
     let file = fs.open(path, OpenMode::Read)?;
     let len = file.len()?;
     let mut reader =

@@ -5,7 +5,7 @@
 //! Reports what recovery would lose or make anew ([`Severity::Damage`]) apart from what is only odd ([`Severity::Note`]).
 
 mod index;
-pub(super) mod kraft;
+pub(crate) mod kraft;
 mod partition;
 mod segment;
 mod small_files;
@@ -72,7 +72,7 @@ pub struct Flaw {
 
 impl Flaw {
     /// Whether it is about leader epochs, which the batches tell as well.
-    pub(super) fn is_of_epochs(&self) -> bool {
+    pub(crate) fn is_of_epochs(&self) -> bool {
         self.cost == EPOCHS.cost || self.path.ends_with(crate::format::epoch_checkpoint::FILE)
     }
 }
@@ -238,7 +238,7 @@ impl Selection {
     }
 
     /// As [`Self::verify`], whether or not the directories are locked.
-    pub(super) fn verify_idle(&self, fs: &dyn FileSystem) -> Result<Verdict> {
+    pub(crate) fn verify_idle(&self, fs: &dyn FileSystem) -> Result<Verdict> {
         Run::new(fs, self, true).run()
     }
 }

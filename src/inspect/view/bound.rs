@@ -11,12 +11,12 @@ use crate::io::{FileIdentity, FileSystem, OpenMode, written_end};
 use crate::segment::{BatchReader, Consumer, path_of};
 use crate::types::Offset;
 
-pub(in crate::inspect) struct Bound {
+pub(crate) struct Bound {
     dir: PathBuf,
     lineage: Lineage,
     segments: BTreeMap<Offset, FileIdentity>,
     /// The log had the batches that start before this position in the segment with this base offset.
-    pub(in crate::inspect) end: (Offset, u64),
+    pub(crate) end: (Offset, u64),
 }
 
 fn segments(fs: &dyn FileSystem, dir: &Path) -> Result<BTreeMap<Offset, FileIdentity>> {
@@ -33,7 +33,7 @@ fn segments(fs: &dyn FileSystem, dir: &Path) -> Result<BTreeMap<Offset, FileIden
 }
 
 impl Bound {
-    pub(in crate::inspect) fn read(fs: &dyn FileSystem, dir: &Path) -> Result<Self> {
+    pub(crate) fn read(fs: &dyn FileSystem, dir: &Path) -> Result<Self> {
         let (lineage, segments) = (Lineage::read(fs, dir)?, segments(fs, dir)?);
         let end = match segments.keys().next_back() {
             Some(base) => (
@@ -52,7 +52,7 @@ impl Bound {
         })
     }
 
-    pub(in crate::inspect) fn is_in(&self, log_dir: &Path) -> bool {
+    pub(crate) fn is_in(&self, log_dir: &Path) -> bool {
         self.dir.parent() == Some(log_dir)
     }
 }
@@ -60,7 +60,7 @@ impl Bound {
 impl View<'_> {
     /// Hides what was appended after `bound`. Returns false, and hides nothing, if the rest would not be a state that the log has
     /// had: it was moved or truncated, or retention or compaction have acted on later records.
-    pub(in crate::inspect) fn end_at(&mut self, bound: &Bound) -> Result<bool> {
+    pub(crate) fn end_at(&mut self, bound: &Bound) -> Result<bool> {
         let ((base, bytes), now) = (bound.end, segments(&*self.files, &self.dir)?);
         if self.dir != bound.dir || now.get(&base) != bound.segments.get(&base) {
             return Ok(false);

@@ -24,7 +24,7 @@ use crate::types::{Offset, TimestampMs, to_usize};
 
 /// The file system below a view.
 #[derive(Clone, Debug)]
-pub(in crate::inspect) enum Base<'a> {
+pub(crate) enum Base<'a> {
     /// Each open file takes a descriptor, so the files of a long log are partly opened on demand.
     Plain(&'a dyn FileSystem),
     /// It limits its descriptors itself.
@@ -48,7 +48,7 @@ impl Base<'_> {
 }
 
 #[derive(Debug)]
-pub(in crate::inspect) struct Files<'a> {
+pub(crate) struct Files<'a> {
     base: Base<'a>,
     dir: PathBuf,
     entries: Mutex<BTreeMap<OsString, Entry>>,

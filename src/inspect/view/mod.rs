@@ -21,8 +21,8 @@ use crate::log::settle_swaps;
 use crate::manager::{ForeignCheckpoint, has_moved};
 use crate::types::{Offset, TopicPartition};
 
-pub(super) use bound::Bound;
-pub(super) use files::{Base, Files};
+pub(crate) use bound::Bound;
+pub(crate) use files::{Base, Files};
 use lineage::Lineage;
 
 /// How often a directory is listed until two listings agree.
@@ -31,7 +31,7 @@ const LISTINGS_MAX: usize = 200;
 const READS_MAX: usize = 20;
 
 /// A log directory, with its checkpoints as they were last read.
-pub(super) struct LiveDir<'a> {
+pub(crate) struct LiveDir<'a> {
     base: Base<'a>,
     path: PathBuf,
     /// Whether the caller knows that nobody else writes, and may hold the lock itself.
@@ -43,27 +43,27 @@ pub(super) struct LiveDir<'a> {
 
 /// What the log directory says about one log.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Facts {
+pub(crate) struct Facts {
     /// Whether an owner is running, so that a change may be half done.
-    pub(super) is_live: bool,
+    pub(crate) is_live: bool,
     /// Whether the last owner has shut down cleanly.
-    pub(super) is_clean: bool,
-    pub(super) recovery_point: Option<Offset>,
-    pub(super) log_start: Option<Offset>,
-    pub(super) first_dirty: Option<Offset>,
+    pub(crate) is_clean: bool,
+    pub(crate) recovery_point: Option<Offset>,
+    pub(crate) log_start: Option<Offset>,
+    pub(crate) first_dirty: Option<Offset>,
 }
 
 /// One partition directory at one instant.
-pub(super) struct View<'a> {
-    pub(super) dir: PathBuf,
+pub(crate) struct View<'a> {
+    pub(crate) dir: PathBuf,
     /// A file system in which `dir` does not change.
-    pub(super) files: Arc<Files<'a>>,
-    pub(super) facts: Facts,
+    pub(crate) files: Arc<Files<'a>>,
+    pub(crate) facts: Facts,
     lineage: Lineage,
 }
 
 impl<'a> LiveDir<'a> {
-    pub(super) fn new(base: Base<'a>, path: &Path, is_idle: bool) -> Self {
+    pub(crate) fn new(base: Base<'a>, path: &Path, is_idle: bool) -> Self {
         let checkpoint = |name| ForeignCheckpoint::new(path.join(name));
         Self {
             base,
@@ -76,13 +76,13 @@ impl<'a> LiveDir<'a> {
     }
 
     /// Whether an owner is running.
-    pub(super) fn is_live(&self) -> Result<bool> {
+    pub(crate) fn is_live(&self) -> Result<bool> {
         Ok(!self.is_idle && self.base.fs().is_locked(&self.path.join(".lock"))?)
     }
 
     /// Runs `reader` on a view of the log in the subdirectory `dir`, until it has seen one state throughout. Returns `None`
     /// if the log is no longer there.
-    pub(super) fn read<T>(
+    pub(crate) fn read<T>(
         &mut self,
         dir: &Path,
         partition: &TopicPartition,
@@ -173,7 +173,7 @@ impl<'a> LiveDir<'a> {
 
 impl View<'_> {
     /// Fails with an error that [`Error::is_changed_meanwhile`] if the owner may have overwritten bytes of this view.
-    pub(super) fn check(&self) -> Result<()> {
+    pub(crate) fn check(&self) -> Result<()> {
         let now = Lineage::read(self.files.base(), &self.dir)?;
         match self.lineage.first_change(&now) {
             Some(offset) if !self.files.ends_by(offset)? => {
@@ -195,7 +195,7 @@ fn busy(dir: &Path, why: &str) -> Error {
 }
 
 /// The partitions in `dirs`, including one that moves between them meanwhile.
-pub(super) fn partitions(
+pub(crate) fn partitions(
     fs: &dyn FileSystem,
     dirs: &[PathBuf],
 ) -> Result<BTreeSet<TopicPartition>> {
@@ -214,7 +214,7 @@ pub(super) fn partitions(
 }
 
 /// The indexes of the directories that hold a partition now. The original of a finished move does not count.
-pub(super) fn holders(
+pub(crate) fn holders(
     fs: &dyn FileSystem,
     dirs: &[PathBuf],
     partition: &TopicPartition,

@@ -12,13 +12,13 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::verify::{Severity, Verdict};
-use super::{Selection, lock, read_offsets};
 use crate::config::Resolved;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::checkpoint::{self, Offsets, RECOVERY_POINT_FILE};
 use crate::format::names::{DirKind, classify_dir};
 use crate::format::{epoch_checkpoint, marker};
+use crate::inspect::verify::{Severity, Verdict};
+use crate::inspect::{Selection, lock, read_offsets};
 use crate::io::{
     Audience, File, FileSystem, OpenMode, OverlayFs, absolute, copy_to_file, create_dir_all,
     exists, remove_file_if_exists, replace_file, sync_name,
@@ -172,7 +172,7 @@ fn dry_run(
     }
     // The overlay knows a file by its path, and the manager uses absolute paths.
     let dir = &absolute(dir)?;
-    let overlay = Arc::new(OverlayFs::new(super::pooled(base)));
+    let overlay = Arc::new(OverlayFs::new(crate::inspect::pooled(base)));
     let fs: Arc<dyn FileSystem> = Arc::clone(&overlay) as Arc<dyn FileSystem>;
     let was_clean = exists(&*fs, &dir.join(marker::FILE))?;
     let completed = crate::log::complete_writes(&*fs, dir, false)?;
@@ -242,7 +242,7 @@ pub fn apply_logs(
     let was_clean = exists(&**fs, &root.join(marker::FILE))?;
     crate::log::complete_writes(&**fs, root, false)?;
     prepare(
-        &super::pooled(&guarded),
+        &crate::inspect::pooled(&guarded),
         root,
         only,
         &plan.verdict,
@@ -385,7 +385,7 @@ fn recover(
             [] => Arc::clone(fs),
             only => scope::limited(fs, dir, only),
         },
-        ..super::load_options(vec![dir.to_path_buf()], config)
+        ..crate::inspect::load_options(vec![dir.to_path_buf()], config)
     };
     let shutdown = marker::write(options.broker_epoch);
     let manager = Manager::open_with(options, Custody::Repair)?;
@@ -474,7 +474,7 @@ fn ensure_outside(fs: &dyn FileSystem, dir: &Path, quarantine: &Path) -> Result<
     if exists(fs, quarantine)? {
         return refuse("is there already");
     }
-    if super::is_within(fs, quarantine, dir)? {
+    if crate::inspect::is_within(fs, quarantine, dir)? {
         return refuse("lies inside of the log directory");
     }
     Ok(())

@@ -11,11 +11,11 @@ use std::thread::JoinHandle;
 
 use parking_lot::Mutex;
 
-use super::copy::BackupOptions;
-use super::verify::{Severity, verify};
-use super::{Selection, check_level, ensure_is_dir};
+use crate::backup::BackupOptions;
 use crate::config::ConfigSet;
 use crate::error::{Error, ErrorKind, Result};
+use crate::inspect::verify::{Severity, verify};
+use crate::inspect::{Selection, check_level, ensure_is_dir};
 use crate::io::{
     Bell, Deadline, EntryKind, FileOperation, FileSystem, FileWatch, WatchedFs, thread,
 };
@@ -110,7 +110,7 @@ impl Job {
     /// finding with the status CORRUPT_MESSAGE, and a harmless oddity is [`FindingKind::Ignored`].
     pub fn verify(fs: Arc<dyn FileSystem>, dir: &Path) -> Result<Self> {
         Self::start(fs, dir, |fs, dir| {
-            let verdict = verify(&*super::pooled(fs), dir, None)?;
+            let verdict = verify(&*crate::inspect::pooled(fs), dir, None)?;
             let finding = |is_damage: bool, partition, text| Finding {
                 kind: if is_damage {
                     FindingKind::Failed

@@ -18,8 +18,6 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::view::{Base, LiveDir, holders, partitions};
-use super::{Selection, ensure_is_dir, is_within};
 use crate::config::Resolved;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::checkpoint::RECOVERY_POINT_FILE;
@@ -28,6 +26,8 @@ use crate::format::incomplete::{self, Incomplete};
 use crate::format::meta_properties;
 use crate::format::names::{DirKind, classify_dir, parse_topic_partition};
 use crate::format::offset_commit::OFFSETS_TOPIC;
+use crate::inspect::view::{Base, LiveDir, holders, partitions};
+use crate::inspect::{Selection, ensure_is_dir, is_within};
 use crate::io::{EntryKind, FileSystem, absolute, exists};
 use crate::log::{Finding, FindingKind, check_link};
 use crate::manager::{BrokerView, StoredTopics, read_incomplete};
@@ -299,7 +299,7 @@ impl<'a> Run<'a> {
             .map(|dir| Owner::of(&**base, dir))
             .collect::<Result<_>>()?;
         let (completed, findings) = crate::log::with_writes_completed(base, dirs)?;
-        let fs = super::pooled(&completed);
+        let fs = crate::inspect::pooled(&completed);
         let planned = selection.check_copy(&*fs, paths, options)?;
         let topics: BTreeSet<_> = only.iter().map(|partition| &partition.topic).collect();
         let mut sources = Vec::new();
