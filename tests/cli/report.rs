@@ -8,7 +8,7 @@
 
 use crate::support;
 /// How the command writes numbers.
-#[path = "../../src/bin/klog/units.rs"]
+#[path = "../../src/bin/klog/output/units.rs"]
 #[allow(
     dead_code,
     clippy::indexing_slicing,

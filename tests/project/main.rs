@@ -8,6 +8,7 @@
 
 mod architecture;
 mod citations;
+mod command;
 mod configuration;
 mod docs;
 mod ownership;

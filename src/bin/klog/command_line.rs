@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Parser;
 
-use crate::args::Args;
+use crate::commands::Args;
 use crate::select;
 
 pub(crate) fn parse() -> Result<Args, clap::Error> {
@@ -19,7 +19,7 @@ pub(crate) fn parse() -> Result<Args, clap::Error> {
     });
     let is_path = |dir: &&Path| select::exists(dir) || dir.to_string_lossy().contains(['/', ',']);
     match &typed {
-        Ok(args) if args.command.loads().0.iter().any(is_path) => typed,
+        Ok(args) if args.command.verb().loads().dirs.iter().any(is_path) => typed,
         _ => with_log_dirs(words).map_or(typed, Ok),
     }
 }
@@ -48,5 +48,5 @@ fn with_log_dirs(mut words: Vec<OsString>) -> Option<Args> {
     // With a source and a target it is unclear which was omitted.
     Args::try_parse_from(words)
         .ok()
-        .filter(|args| args.command.loads().0.len() == 1)
+        .filter(|args| args.command.verb().loads().dirs.len() == 1)
 }

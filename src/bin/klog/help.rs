@@ -5,42 +5,9 @@
 
 use clap::{Command, CommandFactory};
 
-use crate::args::Args;
+use crate::commands::{Args, TASKS};
 
 const COLUMNS: usize = 100;
-
-/// A command that is not named here is listed in the last group.
-const TASKS: [(&str, &[&str]); 8] = [
-    (
-        "Read and write records",
-        &["cat", "get", "append", "offsets"],
-    ),
-    (
-        "Inspect logs",
-        &[
-            "ls",
-            "du",
-            "stat",
-            "report",
-            "transactions",
-            "producers",
-            "dump",
-            "dump-log",
-        ],
-    ),
-    (
-        "Manage topics and groups",
-        &["config", "groups", "delete-topic"],
-    ),
-    ("Free disk space", &["retain", "clean"]),
-    (
-        "Remove chosen records",
-        &["delete-records", "truncate", "erase"],
-    ),
-    ("Check and repair", &["verify", "repair", "recover"]),
-    ("Back up and move", &["copy", "adopt", "push", "pull"]),
-    ("Get help", &["man", "completions", "help"]),
-];
 
 /// The definition of the command line, with the grouped list in its help.
 pub(crate) fn command() -> Command {

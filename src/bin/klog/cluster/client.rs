@@ -14,10 +14,10 @@ use super::native::{Operation, TopicIds, check_allowed, topic_ids};
 use super::reach::bootstrap_remedy;
 use super::settings::{Observer, Settings};
 
-pub(super) const POLL: Duration = Duration::from_millis(100);
+pub(crate) const POLL: Duration = Duration::from_millis(100);
 
 /// What a poll returned.
-pub(super) enum Event<'a> {
+pub(crate) enum Event<'a> {
     Record(BorrowedMessage<'a>),
     /// The partition with this number has no more records for now.
     End(i32),
@@ -25,14 +25,14 @@ pub(super) enum Event<'a> {
 }
 
 /// A consumer that joins no group. It reads committed records unless told otherwise.
-pub(super) struct Client {
-    pub(super) consumer: BaseConsumer<Observer>,
-    pub(super) timeout: Duration,
+pub(crate) struct Client {
+    pub(crate) consumer: BaseConsumer<Observer>,
+    pub(crate) timeout: Duration,
 }
 
 impl Client {
     /// Creates a client, which connects when it is first used.
-    pub(super) fn new(settings: &Settings, fixed: &[(&str, &str)]) -> Outcome<Self> {
+    pub(crate) fn new(settings: &Settings, fixed: &[(&str, &str)]) -> Outcome<Self> {
         let defaults = [
             ("group.id", "klog"),
             ("enable.auto.commit", "false"),
@@ -51,7 +51,7 @@ impl Client {
     }
 
     /// Creates a client and waits until a broker answers a request about `topic`.
-    pub(super) fn connect(
+    pub(crate) fn connect(
         settings: &Settings,
         topic: &str,
         fixed: &[(&str, &str)],
@@ -98,7 +98,7 @@ impl Client {
     }
 
     /// The partition count of a topic, or `None` if it does not exist.
-    pub(super) fn partitions(&self, topic: &str) -> Outcome<Option<i32>> {
+    pub(crate) fn partitions(&self, topic: &str) -> Outcome<Option<i32>> {
         let acl = format!("Describe on topic {topic}");
         let fault = |e| Fault::needing(format_args!("describe topic {topic}"), &e, &acl);
         let metadata = self
@@ -115,7 +115,7 @@ impl Client {
         }
     }
 
-    pub(super) fn topic_ids<'a>(
+    pub(crate) fn topic_ids<'a>(
         &self,
         names: impl IntoIterator<Item = &'a str>,
     ) -> Outcome<TopicIds> {
@@ -123,12 +123,12 @@ impl Client {
     }
 
     /// Fails if the user lacks an ACL for `operations` on the topic.
-    pub(super) fn check_allowed(&self, topic: &str, operations: &[Operation]) -> Outcome<()> {
+    pub(crate) fn check_allowed(&self, topic: &str, operations: &[Operation]) -> Outcome<()> {
         check_allowed(self.consumer.client(), topic, operations, self.timeout)
     }
 
     /// The log start offset, and the end that this client's isolation level allows.
-    pub(super) fn range(&self, partition: &TopicPartition) -> Outcome<(i64, i64)> {
+    pub(crate) fn range(&self, partition: &TopicPartition) -> Outcome<(i64, i64)> {
         let waiting = Stopwatch::start();
         loop {
             match self.consumer.fetch_watermarks(
@@ -151,13 +151,13 @@ impl Client {
         }
     }
 
-    pub(super) fn assign(&self, starts: &[(&TopicPartition, Offset)]) -> Outcome<()> {
+    pub(crate) fn assign(&self, starts: &[(&TopicPartition, Offset)]) -> Outcome<()> {
         self.consumer
             .assign(&offset_list(starts)?)
             .map_err(|e| Fault::of("start reading", &e))
     }
 
-    pub(super) fn poll(&self, wait: Duration) -> Outcome<Event<'_>> {
+    pub(crate) fn poll(&self, wait: Duration) -> Outcome<Event<'_>> {
         match self.consumer.poll(wait) {
             Some(Ok(record)) => Ok(Event::Record(record)),
             Some(Err(KafkaError::PartitionEOF(partition))) => Ok(Event::End(partition)),
@@ -183,7 +183,7 @@ impl Client {
     }
 
     /// Reads a partition until `visit` returns false, or to its end.
-    pub(super) fn scan(
+    pub(crate) fn scan(
         &self,
         partition: &TopicPartition,
         from: Offset,
@@ -204,7 +204,7 @@ impl Client {
     }
 }
 
-pub(super) fn offset_list(offsets: &[(&TopicPartition, Offset)]) -> Outcome<TopicPartitionList> {
+pub(crate) fn offset_list(offsets: &[(&TopicPartition, Offset)]) -> Outcome<TopicPartitionList> {
     let mut list = TopicPartitionList::new();
     for (partition, offset) in offsets {
         list.add_partition_offset(&partition.topic, partition.partition, *offset)

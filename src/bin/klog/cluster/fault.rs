@@ -13,20 +13,20 @@ use rdkafka::error::{KafkaError, RDKafkaErrorCode as Code};
 use super::args::ConnectArgs;
 use super::reach::unreachable_broker;
 use super::settings::Settings;
-use crate::units;
+use crate::output::units;
 
 const BACKOFF_MIN: Duration = Duration::from_millis(250);
 const BACKOFF_MAX: Duration = Duration::from_secs(15);
 /// The remedy for records that take too long.
-pub(super) const SLOW_LINK: &str = "If the link is slow, raise --timeout";
+pub(crate) const SLOW_LINK: &str = "If the link is slow, raise --timeout";
 
-pub(super) enum Fault {
+pub(crate) enum Fault {
     /// A new session may succeed.
     Transient(String),
     Fatal(Error),
 }
 
-pub(super) type Outcome<T> = Result<T, Fault>;
+pub(crate) type Outcome<T> = Result<T, Fault>;
 
 impl Display for Fault {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -43,12 +43,12 @@ impl From<Error> for Fault {
     }
 }
 
-pub(super) fn fatal<T>(kind: ErrorKind, text: String) -> Outcome<T> {
+pub(crate) fn fatal<T>(kind: ErrorKind, text: String) -> Outcome<T> {
     Err(Error::new(kind, text).into())
 }
 
 /// The error for a missing ACL, such as "Write on topic orders".
-pub(super) fn denied(what: impl Display, acl: impl Display) -> Fault {
+pub(crate) fn denied(what: impl Display, acl: impl Display) -> Fault {
     Fault::Fatal(Error::new(
         ErrorKind::InvalidConfig,
         format!("{what}; the user needs the ACL {acl}"),
@@ -57,7 +57,7 @@ pub(super) fn denied(what: impl Display, acl: impl Display) -> Fault {
 
 impl Fault {
     /// As [`Self::of`], for an action that needs `acl`.
-    pub(super) fn needing(action: impl Display, error: &KafkaError, acl: impl Display) -> Self {
+    pub(crate) fn needing(action: impl Display, error: &KafkaError, acl: impl Display) -> Self {
         match code_of(error) {
             Code::TopicAuthorizationFailed
             | Code::GroupAuthorizationFailed
@@ -73,7 +73,7 @@ impl Fault {
     }
 
     /// Classifies the error of a refresh. The owner may be creating, deleting or truncating a log just now.
-    pub(super) fn of_refresh(error: Error) -> Self {
+    pub(crate) fn of_refresh(error: Error) -> Self {
         if error.is_changed_meanwhile() {
             Self::Transient(error.to_string())
         } else {
@@ -82,7 +82,7 @@ impl Fault {
     }
 
     /// Classifies the error of an `action` such as "create topic orders".
-    pub(super) fn of(action: impl Display, error: &KafkaError) -> Self {
+    pub(crate) fn of(action: impl Display, error: &KafkaError) -> Self {
         let text = format!("cannot {action}: {error}");
         let (kind, remedy) = match code_of(error) {
             Code::MessageSizeTooLarge | Code::MessageBatchTooLarge => (
@@ -138,7 +138,7 @@ impl Fault {
     }
 }
 
-pub(super) fn code_of(error: &KafkaError) -> Code {
+pub(crate) fn code_of(error: &KafkaError) -> Code {
     match error {
         KafkaError::AdminOp(code) => *code,
         other => other.rdkafka_error_code().unwrap_or(Code::Unknown),
@@ -147,20 +147,20 @@ pub(super) fn code_of(error: &KafkaError) -> Code {
 
 /// Measures monotonic time.
 #[derive(Clone, Copy)]
-pub(super) struct Stopwatch(i64);
+pub(crate) struct Stopwatch(i64);
 
 impl Stopwatch {
-    pub(super) fn start() -> Self {
+    pub(crate) fn start() -> Self {
         Self(SystemClock.monotonic().0)
     }
 
-    pub(super) fn elapsed(self) -> Duration {
+    pub(crate) fn elapsed(self) -> Duration {
         Duration::from_millis(SystemClock.monotonic().0.abs_diff(self.0))
     }
 }
 
 /// Tracks the progress of all sessions, and shows it on a terminal.
-pub(super) struct Activity {
+pub(crate) struct Activity {
     spinner: ProgressBar,
     since_progress: Cell<Stopwatch>,
     backoff: Cell<Duration>,
@@ -168,7 +168,7 @@ pub(super) struct Activity {
 
 impl Activity {
     /// Records that the session works, has copied more `records`, and has `left` offsets to go.
-    pub(super) fn advance(&self, records: u64, left: i64) {
+    pub(crate) fn advance(&self, records: u64, left: i64) {
         self.since_progress.set(Stopwatch::start());
         if self.backoff.replace(BACKOFF_MIN) > BACKOFF_MIN {
             self.spinner.suspend(|| eprintln!("klog: resumed"));
@@ -183,7 +183,7 @@ impl Activity {
 }
 
 /// Runs sessions until one succeeds or fails for good.
-pub(super) fn with_retries<T>(
+pub(crate) fn with_retries<T>(
     args: &ConnectArgs,
     settings: &Settings,
     mut session: impl FnMut(&Activity) -> Outcome<T>,
@@ -219,7 +219,7 @@ pub(super) fn with_retries<T>(
 }
 
 /// Prints the error of a command that may succeed later, and returns `--retry-exit-code` for it.
-pub(super) fn exit_code(
+pub(crate) fn exit_code(
     args: &ConnectArgs,
     outcome: Result<ExitCode, Error>,
 ) -> Result<ExitCode, Error> {

@@ -15,14 +15,14 @@ use super::native::headers_of;
 
 /// A record's offset, timestamp and content hash. The progress topic stores it, so the hash must not change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Fingerprint {
-    pub(super) offset: Offset,
-    pub(super) timestamp: i64,
-    pub(super) hash: u64,
+pub(crate) struct Fingerprint {
+    pub(crate) offset: Offset,
+    pub(crate) timestamp: i64,
+    pub(crate) hash: u64,
 }
 
 impl Fingerprint {
-    pub(super) fn local(record: &Record<'_>) -> Self {
+    pub(crate) fn local(record: &Record<'_>) -> Self {
         Self {
             offset: record.offset,
             timestamp: record.timestamp.0,
@@ -31,7 +31,7 @@ impl Fingerprint {
     }
 
     /// Unreadable headers count as none, which is how `klog pull` stores them.
-    pub(super) fn remote(record: &BorrowedMessage<'_>) -> Self {
+    pub(crate) fn remote(record: &BorrowedMessage<'_>) -> Self {
         let headers = headers_of(record).unwrap_or_default();
         Self {
             offset: Offset(record.offset()),
@@ -62,7 +62,7 @@ fn hash<'a>(
     hasher.finish()
 }
 
-pub(super) fn committed_cursor(log: &Arc<Log>, from: Offset) -> Cursor {
+pub(crate) fn committed_cursor(log: &Arc<Log>, from: Offset) -> Cursor {
     log.cursor(
         from,
         CursorOptions {
@@ -73,7 +73,7 @@ pub(super) fn committed_cursor(log: &Arc<Log>, from: Offset) -> Cursor {
 }
 
 /// The fingerprints of the committed records in a range of a local log.
-pub(super) fn in_range(
+pub(crate) fn in_range(
     log: &Arc<Log>,
     range: Range<Offset>,
 ) -> impl Iterator<Item = Result<Fingerprint>> + use<> {

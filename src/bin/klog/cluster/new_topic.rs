@@ -5,7 +5,7 @@ use klog::log::Log;
 
 use super::topics::{TopicConfig, is_portable};
 
-pub(super) type Pairs = Vec<(&'static str, String)>;
+pub(crate) type Pairs = Vec<(&'static str, String)>;
 
 /// Limits under which a broker may refuse records that the log holds.
 const REFUSING: [&str; 4] = [
@@ -19,7 +19,7 @@ const LOCAL: [&str; 5] = ["segment.", "index.", "flush.", "file.", "preallocate"
 
 /// Splits a log's stored overrides into those for its new topic and those to omit. `defaults` is the configuration of a
 /// topic that has none of these overrides.
-pub(super) fn of_log(log: &Log, defaults: &TopicConfig, follows: bool) -> (Pairs, Pairs) {
+pub(crate) fn of_log(log: &Log, defaults: &TopicConfig, follows: bool) -> (Pairs, Pairs) {
     // The log is a broker's, or was pulled from one. Otherwise its limits size a buffer.
     let is_from_cluster = log.topic_id().is_some();
     let limit = |value: &str| value.parse::<u64>().unwrap_or(u64::MAX);
@@ -48,7 +48,7 @@ pub(super) fn of_log(log: &Log, defaults: &TopicConfig, follows: bool) -> (Pairs
 ///
 /// Each start of a pusher reads the topic whole. Only closed segments are compacted, and `delete.retention.ms` also keeps
 /// the marker of each transaction.
-pub(super) fn of_progress() -> [Pairs; 2] {
+pub(crate) fn of_progress() -> [Pairs; 2] {
     let compacted = |segment_bytes: u32| {
         vec![
             ("cleanup.policy", "compact".to_owned()),
@@ -60,7 +60,7 @@ pub(super) fn of_progress() -> [Pairs; 2] {
 }
 
 /// As `kafka-configs.sh --add-config` takes them.
-pub(super) fn joined(pairs: &[(&str, String)]) -> String {
+pub(crate) fn joined(pairs: &[(&str, String)]) -> String {
     let pair = |(key, value): &(&str, String)| {
         if value.contains(',') {
             format!("{key}=[{value}]")

@@ -93,15 +93,15 @@ impl Entry {
 }
 
 /// The user's properties. It has no `Debug`, because they include passwords.
-pub(super) struct Settings {
+pub(crate) struct Settings {
     properties: BTreeMap<String, String>,
-    pub(super) timeout: Duration,
+    pub(crate) timeout: Duration,
     /// The brokers' addresses, as the cluster reported them to the current session.
-    pub(super) advertised: RefCell<Vec<String>>,
+    pub(crate) advertised: RefCell<Vec<String>>,
 }
 
 impl Settings {
-    pub(super) fn read(args: &ConnectArgs) -> Result<Self> {
+    pub(crate) fn read(args: &ConnectArgs) -> Result<Self> {
         let mut settings = Self {
             properties: BTreeMap::new(),
             timeout: args.timeout,
@@ -210,15 +210,15 @@ impl Settings {
         Ok(())
     }
 
-    pub(super) fn servers(&self) -> &str {
+    pub(crate) fn servers(&self) -> &str {
         self.get("bootstrap.servers").unwrap_or_default()
     }
 
-    pub(super) fn get(&self, key: &str) -> Option<&str> {
+    pub(crate) fn get(&self, key: &str) -> Option<&str> {
         self.properties.get(key).map(String::as_str)
     }
 
-    pub(super) fn observer(&self) -> Observer {
+    pub(crate) fn observer(&self) -> Observer {
         let is_secret = |key: &str| {
             [
                 "password",
@@ -242,7 +242,7 @@ impl Settings {
     }
 
     /// Creates a client. The user's properties override `defaults`, and `fixed` overrides both.
-    pub(super) fn client<C: ClientContext, T: FromClientConfigAndContext<C>>(
+    pub(crate) fn client<C: ClientContext, T: FromClientConfigAndContext<C>>(
         &self,
         context: C,
         defaults: Pairs<'_>,
@@ -289,10 +289,10 @@ impl Settings {
 }
 
 /// Receives a client's log lines and connection errors.
-pub(super) struct Observer {
+pub(crate) struct Observer {
     secrets: Vec<String>,
     is_verbose: bool,
-    pub(super) last_error: Mutex<Option<(Code, String)>>,
+    pub(crate) last_error: Mutex<Option<(Code, String)>>,
 }
 
 impl Observer {

@@ -15,7 +15,7 @@ use super::new_topic::joined;
 use super::settings::{Observer, Settings};
 
 /// Whether a topic key means the same on another cluster or in a local directory.
-pub(super) fn is_portable(key: &str) -> bool {
+pub(crate) fn is_portable(key: &str) -> bool {
     let is_local = ["klog.", "internal.", "remote.", "local."]
         .iter()
         .any(|prefix| key.starts_with(prefix));
@@ -23,25 +23,25 @@ pub(super) fn is_portable(key: &str) -> bool {
 }
 
 /// A topic's configuration. It is empty if the user may not describe it.
-pub(super) struct TopicConfig(pub(super) Vec<ConfigEntry>);
+pub(crate) struct TopicConfig(pub(crate) Vec<ConfigEntry>);
 
 impl TopicConfig {
-    pub(super) fn get(&self, key: &str) -> Option<String> {
+    pub(crate) fn get(&self, key: &str) -> Option<String> {
         self.0.iter().find(|entry| entry.name == key)?.value.clone()
     }
 
-    pub(super) fn number(&self, key: &str) -> Option<i64> {
+    pub(crate) fn number(&self, key: &str) -> Option<i64> {
         self.get(key)?.parse().ok()
     }
 }
 
-pub(super) struct Topics {
+pub(crate) struct Topics {
     admin: AdminClient<Observer>,
     options: AdminOptions,
 }
 
 impl Topics {
-    pub(super) fn new(settings: &Settings) -> Outcome<Self> {
+    pub(crate) fn new(settings: &Settings) -> Outcome<Self> {
         let timeout = Some(settings.timeout);
         Ok(Self {
             admin: settings.client(settings.observer(), &[], &[])?,
@@ -52,7 +52,7 @@ impl Topics {
     }
 
     /// Creates a topic unless it exists, and waits until `client` sees it. Returns its partition count.
-    pub(super) fn create(
+    pub(crate) fn create(
         &self,
         client: &Client,
         name: &str,
@@ -82,7 +82,7 @@ impl Topics {
         wait_for(client, name, 1)
     }
 
-    pub(super) fn grow(&self, client: &Client, name: &str, partitions: i32) -> Outcome<i32> {
+    pub(crate) fn grow(&self, client: &Client, name: &str, partitions: i32) -> Outcome<i32> {
         let acl = format!("Alter on topic {name}");
         let fault = |e| Fault::needing(format_args!("add partitions to topic {name}"), &e, &acl);
         let request = NewPartitions::new(name, partitions.unsigned_abs() as usize);
@@ -98,7 +98,7 @@ impl Topics {
         wait_for(client, name, partitions)
     }
 
-    pub(super) fn config(&self, name: &str) -> Outcome<TopicConfig> {
+    pub(crate) fn config(&self, name: &str) -> Outcome<TopicConfig> {
         // The result is also empty while a broker has not learnt of a new topic.
         for _ in 0..10 {
             let described = block_on(
@@ -115,7 +115,7 @@ impl Topics {
                 _ => std::thread::park_timeout(POLL),
             }
         }
-        crate::terminal::warn_once(
+        crate::output::terminal::warn_once(
             name,
             format_args!(
                 "the configuration of topic {name} is neither checked nor copied: the user needs the ACL DescribeConfigs on it"

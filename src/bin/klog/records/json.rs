@@ -106,7 +106,7 @@ mod tests {
         let text: String = ('\0'..'\u{900}').chain(['\u{1f600}', '"']).collect();
         let (mut ours, mut theirs) = (Vec::new(), b"\":".to_vec());
         super::finish_field(&mut ours, Some(text.as_bytes())).unwrap();
-        serde_json::to_writer(crate::terminal::Escaping(&mut theirs), &text).unwrap();
+        serde_json::to_writer(crate::output::terminal::Escaping(&mut theirs), &text).unwrap();
         assert_eq!(ours, theirs);
     }
 }

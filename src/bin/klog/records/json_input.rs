@@ -11,7 +11,7 @@ use serde::de::{Deserialize, Deserializer, MapAccess, SeqAccess, Visitor};
 
 use super::Incoming;
 use super::escape::OwnHeaders;
-use crate::terminal::warn_once;
+use crate::output::terminal::warn_once;
 
 const CONTENT: [&str; 7] = [
     "key",

@@ -3,7 +3,7 @@
 use klog::error::{Error, Result};
 
 use super::{BOM, Template};
-use crate::terminal::warn_once;
+use crate::output::terminal::warn_once;
 
 /// Returns line `number` without what an editor adds to it. A verbatim template loses only the LF.
 pub(super) fn content<'a>(

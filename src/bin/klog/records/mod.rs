@@ -128,7 +128,7 @@ impl Format {
                 return Ok(None);
             }
             if !line.is_empty() && !template.is_some_and(Template::is_verbatim) {
-                crate::terminal::warn_once(
+                crate::output::terminal::warn_once(
                     "blank line",
                     format_args!(
                         "line {number} has only white space, but matches the template and is stored"

@@ -5,10 +5,9 @@ use std::ptr;
 use std::time::Duration;
 
 use klog::types::{Offset, TopicPartition};
-use rdkafka::ClientContext;
-use rdkafka::bindings as c;
 use rdkafka::client::Client;
 use rdkafka::error::RDKafkaErrorCode as Code;
+use rdkafka::{ClientContext, bindings as c};
 
 use super::{Owned, request};
 

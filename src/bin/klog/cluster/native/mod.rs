@@ -7,14 +7,13 @@ mod topics;
 
 use std::time::Duration;
 
-use rdkafka::ClientContext;
-use rdkafka::bindings as c;
 use rdkafka::client::Client;
 use rdkafka::error::RDKafkaErrorCode as Code;
+use rdkafka::{ClientContext, bindings as c};
 
-pub(super) use groups::{group_names, group_offsets};
-pub(super) use headers::headers_of;
-pub(super) use topics::{Operation, TopicIds, check_allowed, topic_ids};
+pub(crate) use groups::{group_names, group_offsets};
+pub(crate) use headers::headers_of;
+pub(crate) use topics::{Operation, TopicIds, check_allowed, topic_ids};
 
 /// A librdkafka object and the function that frees it.
 struct Owned<T>(*mut T, unsafe extern "C" fn(*mut T));

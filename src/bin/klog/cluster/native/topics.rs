@@ -5,10 +5,9 @@ use std::ffi::{CStr, CString};
 use std::time::Duration;
 
 use klog::format::uuid::Uuid;
-use rdkafka::ClientContext;
-use rdkafka::bindings as c;
 use rdkafka::client::Client;
 use rdkafka::error::{KafkaError, RDKafkaErrorCode as Code};
+use rdkafka::{ClientContext, bindings as c};
 
 use super::{Owned, request};
 use crate::cluster::fault::{Fault, Outcome, denied};

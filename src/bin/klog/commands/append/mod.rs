@@ -1,0 +1,137 @@
+//! `klog append`: appends the records of standard input to a partition or a topic.
+
+pub(super) mod args;
+mod input;
+mod lines;
+mod targets;
+mod writer;
+
+use std::io::Write;
+use std::process::ExitCode;
+use std::sync::Arc;
+
+use klog::error::{Error, ErrorKind, Result};
+use klog::log::Log;
+use klog::manager::{CreateOptions, Manager};
+use klog::types::TopicPartition;
+
+use crate::options::config_args;
+use crate::output::warnings::{Topics, Warnings};
+use crate::output::{Exit, Failure, output_error, tell_done};
+use crate::records::Format;
+use crate::verb::{Loads, Verb};
+use crate::{memory, select};
+use args::AppendArgs;
+use targets::Targets;
+use writer::{Done, Upkeep, Writer};
+
+impl Verb for AppendArgs {
+    fn loads(&self) -> Loads<'_> {
+        Loads::dirs(&[&self.log.dir.dir]).groups(true)
+    }
+
+    fn run(&self) -> Exit {
+        append(self)
+    }
+}
+
+/// Appends what standard input has, and shuts the directory down cleanly.
+fn append(args: &AppendArgs) -> Exit {
+    let format = args.format.resolve().map_err(Failure::Usage)?;
+    if let Format::Template(template) = &format {
+        template.ensure_readable().map_err(Failure::Usage)?;
+    }
+    let targets = Targets::of(args, &format)?;
+    let (partitions, first) = (&targets.partitions, &targets.partitions[0]);
+    let config = config_args::resolve_for_append(&args.log.dir, first)?;
+    let retains = config.broker.retention_on_roll;
+    let dirs = args.log.dir.dirs();
+    select::check_not_elsewhere(&dirs, partitions, &config)?;
+    targets.check_complete(args, &config)?;
+    if args.create {
+        select::warn_if_known(dirs, first, &config);
+    }
+    let mut options = memory::manager_options(&args.log.dir.dir, config);
+    if args.create {
+        options.missing_dir = klog::manager::MissingDir::Create;
+    }
+    let manager = Manager::open(options)?;
+    let mut findings = manager.report().to_vec();
+    findings.retain(|f| {
+        f.partition
+            .as_ref()
+            .is_some_and(|log| partitions.binary_search(log).is_ok())
+    });
+    tell_done(&findings);
+    config_args::warn(&findings);
+    let mut warnings = Warnings::of(&manager, Topics::Of(first.clone()))?;
+    if args.partitions.is_some() {
+        // The memory limit was set before these logs existed.
+        memory::lift();
+    }
+    let logs = partitions
+        .iter()
+        .map(|partition| log_of(&manager, partition, args.create));
+    let done = logs.collect::<Result<Vec<_>>>().and_then(|logs| {
+        let retains = |log: &Log| retains && manager.is_managed(log);
+        let config = logs[0].config();
+        if let Some(warning) = config.size_limit_warning() {
+            eprintln!("klog: warning: {warning}");
+            warnings.omit([warning]);
+        }
+        if let Some(warning) = config.policy_warning().filter(|_| retains(&logs[0])) {
+            eprintln!("klog: warning: {warning}");
+        }
+        let writer = |log| Writer::new(Upkeep::start(&manager, log, &warnings, retains(log)), args);
+        let mut writers: Vec<_> = logs.iter().map(|log: &Arc<Log>| writer(log)).collect();
+        memory::lift();
+        match format {
+            Format::Raw => writers[0]
+                .take_raw(&mut std::io::stdin().lock())
+                .map_err(|e| e.context(writers[0].done.sentence())),
+            format => lines::feed(&mut writers, &format, args.batch_bytes),
+        }?;
+        Ok(writers
+            .iter()
+            .map(|writer| writer.done)
+            .collect::<Vec<Done>>())
+    });
+    let closed = manager.close();
+    let done = done?;
+    closed.map_err(|e| {
+        let records: u64 = done.iter().map(|done| done.records).sum();
+        e.context(format_args!(
+            "{records} records were written but may not be durable"
+        ))
+    })?;
+    let mut out = crate::output::terminal::stdout();
+    for (partition, done) in partitions.iter().zip(done) {
+        let prefix = if targets.is_topic {
+            format!("{partition} ")
+        } else {
+            String::new()
+        };
+        writeln!(out, "{prefix}{}", done.line()).map_err(|e| output_error(&e))?;
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+fn log_of(manager: &Manager, partition: &TopicPartition, create: bool) -> Result<Arc<Log>> {
+    if create {
+        return manager.get_or_create_log(partition, &CreateOptions::default());
+    }
+    manager.log(partition).map_err(|e| {
+        if e.kind() == ErrorKind::UnknownTopicOrPartition {
+            e.context("--create makes it")
+        } else {
+            e
+        }
+    })
+}
+
+fn input_error(error: &std::io::Error) -> Error {
+    Error::new(
+        ErrorKind::KafkaStorage,
+        format!("cannot read standard input: {error}"),
+    )
+}

@@ -1,0 +1,324 @@
+//! Collects records into batches and appends them to one log.
+
+use std::io::Read;
+use std::sync::Arc;
+
+use klog::error::{Error, ErrorKind, Result};
+use klog::format::batch::{Next, PREFIX_AND_MAGIC_BYTES, next_in_file};
+use klog::format::builder::{BatchBuilder, BatchOptions};
+use klog::format::codec::Codec;
+use klog::log::{AppendOptions, AppendResult, Log, Origin};
+use klog::manager::{Manager, Pass};
+use klog::types::{LeaderEpoch, Offset, TimestampMs};
+
+use super::args::AppendArgs;
+use super::input_error;
+use crate::options::values;
+use crate::output::units;
+use crate::output::warnings::Warnings;
+use crate::records::Incoming;
+
+/// The work before the first append and after each one.
+pub(super) struct Upkeep<'a> {
+    manager: &'a Manager,
+    log: &'a Arc<Log>,
+    warnings: &'a Warnings,
+    /// Whether `klog.retention.on.roll` applies to the log.
+    retains: bool,
+    /// The base offset of the active segment when retention last ran.
+    active: Option<Offset>,
+}
+
+impl<'a> Upkeep<'a> {
+    /// Does the work before the first append.
+    pub(super) fn start(
+        manager: &'a Manager,
+        log: &'a Arc<Log>,
+        warnings: &'a Warnings,
+        retains: bool,
+    ) -> Self {
+        let mut upkeep = Self {
+            manager,
+            log,
+            warnings,
+            retains,
+            active: None,
+        };
+        upkeep.run();
+        upkeep
+    }
+
+    /// Applies retention to this log alone, at first and after each roll, and prints warnings. A failure of retention does
+    /// not fail the append.
+    fn run(&mut self) {
+        if self.retains && self.active != self.active_base() {
+            let retained = self
+                .manager
+                .retain(self.log, Pass::Apply)
+                // No reader holds the deleted segments, so their files need not wait.
+                .and_then(|_| self.log.remove_retired_by(TimestampMs(i64::MAX)));
+            if let Err(e) = retained {
+                eprintln!(
+                    "klog: warning: {}: retention failed: {e}",
+                    self.log.partition()
+                );
+            }
+            self.active = self.active_base();
+        }
+        self.warnings.print();
+    }
+
+    fn active_base(&self) -> Option<Offset> {
+        self.log
+            .segments()
+            .last()
+            .map(|active| active.base_offset())
+    }
+}
+
+/// What was appended so far.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Done {
+    pub(super) records: u64,
+    batches: u64,
+    /// The line of the last record.
+    pub(super) last_line: u64,
+    range: Option<(Offset, Offset)>,
+}
+
+impl Done {
+    pub(super) fn line(self) -> String {
+        let (records, batches) = (self.records, self.batches);
+        match self.range {
+            Some((first, last)) => {
+                format!("appended records={records} batches={batches} first={first} last={last}")
+            }
+            None => format!("appended records={records} batches={batches} first=- last=-"),
+        }
+    }
+
+    pub(super) fn sentence(self) -> String {
+        match self.range {
+            Some((first, last)) => format!(
+                "{} stored at offsets {first}..{last}",
+                units::counted(self.records, "record was", "records were")
+            ),
+            None => "nothing was appended (0 records were stored)".to_owned(),
+        }
+    }
+}
+
+/// Collects records into batches and appends them.
+pub(super) struct Writer<'a> {
+    log: &'a Log,
+    upkeep: Upkeep<'a>,
+    args: &'a AppendArgs,
+    builder: BatchBuilder,
+    /// Of the batch that is collected.
+    batch: Option<Batch>,
+    last_offset: i64,
+    /// The line of each record in `builder`.
+    lines: Vec<u64>,
+    pub(super) done: Done,
+}
+
+/// What the records of a batch have to share.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Batch {
+    base_offset: i64,
+    codec: Option<Codec>,
+    leader_epoch: LeaderEpoch,
+    append_time: Option<TimestampMs>,
+}
+
+impl<'a> Writer<'a> {
+    pub(super) fn new(upkeep: Upkeep<'a>, args: &'a AppendArgs) -> Self {
+        Self {
+            log: upkeep.log,
+            upkeep,
+            args,
+            builder: BatchBuilder::new(),
+            batch: None,
+            last_offset: -1,
+            lines: Vec::new(),
+            done: Done::default(),
+        }
+    }
+
+    /// The first line whose record was added but is not stored.
+    pub(super) fn first_pending_line(&self) -> Option<u64> {
+        self.lines.first().copied()
+    }
+
+    /// Adds the record of a line. Returns whether it began a new batch.
+    pub(super) fn add(&mut self, record: &Incoming, line: u64) -> Result<bool> {
+        let at_line = |e: Error| e.context(format_args!("line {line} of standard input"));
+        let keep = self.args.keep_offsets;
+        let offset = match (record.offset, keep) {
+            (Some(offset), true) => offset,
+            (None, true) => {
+                return Err(at_line(Error::invalid_argument(
+                    "--keep-offsets needs an offset in each record",
+                )));
+            }
+            (_, false) => 0,
+        };
+        let timestamp = TimestampMs(record.timestamp.unwrap_or_else(|| self.log.now().0));
+        values::warn_if_seconds(timestamp.0);
+        let wanted = Batch {
+            base_offset: offset,
+            codec: self.args.codec.map(Into::into).or(record.codec),
+            // Records of old formats have none: they are the first leader's.
+            leader_epoch: if keep {
+                record.leader_epoch.max(LeaderEpoch(0))
+            } else {
+                LeaderEpoch::NONE
+            },
+            append_time: (keep && record.is_append_time).then_some(timestamp),
+        };
+        let fits = self.batch.is_some_and(|batch| {
+            let delta = offset.checked_sub(batch.base_offset);
+            let is_near = !keep || delta.is_some_and(|delta| i32::try_from(delta).is_ok());
+            let room = self
+                .args
+                .batch_bytes
+                .saturating_sub(self.builder.uncompressed_bytes());
+            is_near
+                && record.bytes() <= room
+                && Batch {
+                    base_offset: 0,
+                    ..batch
+                } == Batch {
+                    base_offset: 0,
+                    ..wanted
+                }
+        });
+        if !fits {
+            self.flush()?;
+            self.batch = Some(wanted);
+        }
+        self.push(record, offset, timestamp).map_err(at_line)?;
+        self.lines.push(line);
+        Ok(!fits)
+    }
+
+    fn push(&mut self, record: &Incoming, offset: i64, timestamp: TimestampMs) -> Result<()> {
+        let (key, value) = (record.key.as_deref(), record.value.as_deref());
+        if !self.args.keep_offsets {
+            return self.builder.push(timestamp, key, value, record.headers());
+        }
+        if offset <= self.last_offset {
+            return Err(Error::invalid_argument(format!(
+                "the offset {offset} is not above {}, the offset of the previous record",
+                self.last_offset
+            )));
+        }
+        self.last_offset = offset;
+        let base = self.batch.map_or(offset, |batch| batch.base_offset);
+        let delta = i32::try_from(offset - base).unwrap_or(i32::MAX);
+        self.builder
+            .push_at(delta, timestamp, key, value, record.headers())
+    }
+
+    /// Appends the pending batch. An error names the line of the rejected record, or else the lines of the batch.
+    pub(super) fn flush(&mut self) -> Result<()> {
+        let (Some(batch), Some(&last_line)) = (self.batch.take(), self.lines.last()) else {
+            return Ok(());
+        };
+        let appended = self.append(batch).map_err(|e| {
+            let rejected = e.record_index().and_then(|index| self.lines.get(index));
+            let place = match (rejected, &*self.lines) {
+                (Some(line), _) | (None, [line]) => format!("line {line}"),
+                (None, lines) => format!("lines {} to {last_line}", lines[0]),
+            };
+            e.context(format_args!("{place} of standard input"))
+        })?;
+        self.stored(
+            self.lines.len() as u64,
+            appended.first_offset,
+            appended.last_offset,
+        );
+        self.done.last_line = last_line;
+        self.builder.clear();
+        self.lines.clear();
+        Ok(())
+    }
+
+    fn append(&mut self, batch: Batch) -> Result<AppendResult> {
+        if !self.args.keep_offsets {
+            let options = AppendOptions {
+                codec: batch.codec,
+                ..AppendOptions::default()
+            };
+            return self.log.append(&mut self.builder, &options);
+        }
+        let bytes = self.builder.finish(&BatchOptions {
+            base_offset: Offset(batch.base_offset),
+            leader_epoch: batch.leader_epoch,
+            codec: batch.codec.unwrap_or(Codec::None),
+            log_append_time: batch.append_time,
+            ..BatchOptions::default()
+        })?;
+        self.log.append_batches(bytes, &follower())
+    }
+
+    pub(super) fn take_raw(&mut self, input: &mut impl Read) -> Result<()> {
+        let mut bytes = Vec::new();
+        let mut position = 0_u64;
+        loop {
+            bytes.clear();
+            let read = input
+                .take(PREFIX_AND_MAGIC_BYTES as u64)
+                .read_to_end(&mut bytes)
+                .map_err(|e| input_error(&e))?;
+            if read == 0 {
+                return Ok(());
+            }
+            let at = |e: Error| e.context(format_args!("byte {position} of standard input"));
+            let cut_off = || at(Error::corrupt("the input ends inside a batch"));
+            let prefix = bytes
+                .first_chunk::<PREFIX_AND_MAGIC_BYTES>()
+                .ok_or_else(cut_off)?;
+            let Next::Batch(size) = next_in_file(prefix, u64::MAX).map_err(at)? else {
+                return Err(cut_off());
+            };
+            if size as usize > self.args.max_batch_bytes {
+                return Err(at(Error::new(
+                    ErrorKind::TooLarge,
+                    format!("a batch of {size} bytes exceeds the limit; raise --max-batch-bytes"),
+                )));
+            }
+            input
+                .take(u64::from(size) - read as u64)
+                .read_to_end(&mut bytes)
+                .map_err(|e| input_error(&e))?;
+            if bytes.len() < size as usize {
+                return Err(cut_off());
+            }
+            let appended = self.log.append_batches(&bytes, &follower()).map_err(at)?;
+            self.stored(
+                u64::from(appended.records),
+                appended.first_offset,
+                appended.last_offset,
+            );
+            position += u64::from(size);
+        }
+    }
+
+    /// Records a stored batch.
+    fn stored(&mut self, records: u64, first: Offset, last: Offset) {
+        self.done.records += records;
+        self.done.batches += 1;
+        let first = self.done.range.map_or(first, |(first, _)| first);
+        self.done.range = Some((first, last));
+        self.upkeep.run();
+    }
+}
+
+/// Batches that bring their offsets are taken as those of a leader.
+fn follower() -> AppendOptions {
+    AppendOptions {
+        origin: Origin::Replication,
+        ..AppendOptions::default()
+    }
+}

@@ -1,0 +1,427 @@
+//! `klog cat`: prints the records of a partition or topic.
+
+pub(super) mod args;
+mod group;
+mod range;
+
+use std::io::Write;
+use std::process::ExitCode;
+use std::sync::Arc;
+
+use klog::error::{Error, ErrorKind, Result};
+use klog::format::batches::Batches;
+use klog::format::record::Record;
+use klog::log::{Cursor, FirstBatch, Log, ReadOptions};
+use klog::types::Offset;
+use klog::{Manager, WriteDurability};
+
+use crate::options::config_args;
+use crate::output::{Exit, Failure, output_error, until_pipe_closes};
+use crate::read::follow::{Followed, pause};
+use crate::read::scan::RECORDS_AT_ONCE;
+use crate::records::Format;
+use crate::verb::{Loads, Verb};
+use crate::{memory, select};
+use args::CatArgs;
+use group::Position;
+use range::{Range, is_following};
+
+impl Verb for CatArgs {
+    fn loads(&self) -> Loads<'_> {
+        Loads::dirs(&[&self.log.dir.dir])
+            .only(self.log.name.as_partition())
+            .groups(self.group.is_some())
+    }
+
+    fn run(&self) -> Exit {
+        until_pipe_closes(cat(self))
+    }
+}
+
+/// Bytes that are read of raw batches at once, if none is larger.
+const RAW_BYTES: usize = 1 << 20;
+
+/// Prints records.
+fn cat(args: &CatArgs) -> Exit {
+    let format = args.format.resolve().map_err(Failure::Usage)?;
+    group::check(args, &format).map_err(Failure::Usage)?;
+    let selection = select::logs(args.log.dir.dirs(), std::slice::from_ref(&args.log.name))?;
+    let config = config_args::resolve(&args.log.dir.config, selection.only.first())?;
+    memory::allow_batches(args.max_batch_bytes);
+    let filter = Filter::new(args).map_err(Failure::Usage)?;
+    if matches!(format, Format::Raw) {
+        let usage = |text| Err(Failure::Usage(Error::invalid_argument(text)));
+        if !filter.is_empty() {
+            return usage(
+                "raw batches cannot be filtered: --key, --key-prefix, --header, --count and --last need another format",
+            );
+        }
+        if selection.only.len() > 1 || args.print_partition {
+            return usage(
+                "raw batches do not carry their partition: name one partition, without --print-partition",
+            );
+        }
+    }
+    let topic = Some(&*args.log.name.text).filter(|_| args.log.name.is_topic(&selection));
+    let is_named = args.print_partition || (matches!(format, Format::Json) && topic.is_some());
+    let prefix = |log: &Log| format.prefix(log.partition(), is_named);
+    let mut followed = Followed::open(selection, topic, &config, args.group.is_some())?;
+    let reader = |log: &Arc<Log>| {
+        Reader::new(args, log, &format, &filter, prefix(log))?
+            .resumed(args, followed.latest_manager())
+    };
+    let mut readers = followed.logs().map(reader).collect::<Result<Vec<_>>>()?;
+    let mut printer = Printer {
+        out: std::io::BufWriter::with_capacity(1 << 16, std::io::stdout().lock()),
+        left: args.count.unwrap_or(u64::MAX),
+        filter,
+    };
+    match &format {
+        Format::Raw => printer.print_raw(args, &mut readers[0], &mut followed)?,
+        format => printer.print_records(args, readers, format, &mut followed, prefix)?,
+    }
+    printer.flush()?;
+    Ok(ExitCode::SUCCESS)
+}
+
+/// The range of one partition that is printed.
+struct Reader {
+    cursor: Cursor,
+    range: Range,
+    prefix: String,
+    group: Option<Position>,
+}
+
+impl Reader {
+    fn new(
+        args: &CatArgs,
+        log: &Arc<Log>,
+        format: &Format,
+        filter: &Filter,
+        prefix: String,
+    ) -> Result<Self> {
+        let options = args.cursor_options();
+        let mut range = Range::new(args, log)?;
+        match (format, args.last) {
+            (Format::Raw, _) => range.end_at_last_in_time(log, options),
+            (_, Some(count)) => range.keep_last(log, options, count, |record| filter.wants(record)),
+            (_, None) => Ok(()),
+        }
+        .map_err(|e| with_advice(e, log))?;
+        Ok(Self {
+            cursor: log.cursor(range.from, options),
+            range,
+            prefix,
+            group: None,
+        })
+    }
+
+    /// Moves to the committed offset of `--group`.
+    fn resumed(mut self, args: &CatArgs, manager: &Arc<Manager>) -> Result<Self> {
+        if let Some(group) = &args.group {
+            let (position, cursor) =
+                Position::resume(manager, self.cursor.log(), group, args.cursor_options())?;
+            self.range.from = cursor.position();
+            (self.group, self.cursor) = (Some(position), cursor);
+        }
+        Ok(self)
+    }
+
+    fn of_new_partition(args: &CatArgs, log: &Arc<Log>, prefix: String) -> Result<Self> {
+        let range = Range::of_new_partition(args, log)?;
+        Ok(Self {
+            cursor: log.cursor(range.from, args.cursor_options()),
+            range,
+            prefix,
+            group: None,
+        })
+    }
+}
+
+/// Which records are wanted.
+struct Filter {
+    key: Option<Vec<u8>>,
+    key_prefix: Option<Vec<u8>>,
+    headers: Vec<(Vec<u8>, Option<Vec<u8>>)>,
+    has_count: bool,
+}
+
+impl Filter {
+    fn new(args: &CatArgs) -> Result<Self> {
+        let headers = args.headers.iter().map(|text| {
+            let (name, value) = match text.split_once('=') {
+                Some((name, value)) => (name, Some(value.as_bytes().to_vec())),
+                None => (text.as_str(), None),
+            };
+            if name.is_empty() {
+                return Err(Error::invalid_argument(format!(
+                    "--header {text}: expected NAME or NAME=VALUE"
+                )));
+            }
+            Ok((name.as_bytes().to_vec(), value))
+        });
+        Ok(Self {
+            key: args.key.as_ref().map(|key| key.as_bytes().to_vec()),
+            key_prefix: args.key_prefix.as_ref().map(|key| key.as_bytes().to_vec()),
+            headers: headers.collect::<Result<_>>()?,
+            has_count: args.count.or(args.last).is_some(),
+        })
+    }
+
+    fn is_empty(&self) -> bool {
+        self.key.is_none()
+            && self.key_prefix.is_none()
+            && self.headers.is_empty()
+            && !self.has_count
+    }
+
+    fn wants(&self, record: &Record<'_>) -> bool {
+        let has_key = self
+            .key
+            .as_deref()
+            .is_none_or(|key| record.key == Some(key));
+        let has_prefix = self
+            .key_prefix
+            .as_deref()
+            .is_none_or(|prefix| record.key.is_some_and(|key| key.starts_with(prefix)));
+        has_key
+            && has_prefix
+            && self.headers.iter().all(|(name, value)| {
+                record.headers.into_iter().any(|header| {
+                    header.key == name
+                        && value
+                            .as_deref()
+                            .is_none_or(|value| header.value == Some(value))
+                })
+            })
+    }
+}
+
+struct Printer<W: Write> {
+    out: W,
+    left: u64,
+    filter: Filter,
+}
+
+impl<W: Write> Printer<W> {
+    fn flush(&mut self) -> Result<()> {
+        self.out.flush().map_err(|e| output_error(&e))
+    }
+
+    /// Commits for `--group`, once the records before `next` are written. The last commit of a partition is synced.
+    fn commit(&mut self, group: &mut Option<Position>, next: Offset, is_last: bool) -> Result<()> {
+        let Some(group) = group else { return Ok(()) };
+        self.flush()?;
+        group.commit(
+            next,
+            if is_last {
+                WriteDurability::Synced
+            } else {
+                WriteDurability::PageCache
+            },
+        )
+    }
+
+    /// Prints one partition after the other, and repeats that while following.
+    fn print_records(
+        &mut self,
+        args: &CatArgs,
+        mut readers: Vec<Reader>,
+        format: &Format,
+        followed: &mut Followed<'_>,
+        prefix: impl Fn(&Log) -> String,
+    ) -> Result<()> {
+        let mut is_waiting = args.follow;
+        loop {
+            for mut reader in std::mem::take(&mut readers) {
+                if !self.print_available(args, &mut reader, format)? && is_waiting {
+                    memory::lift();
+                    readers.push(reader);
+                }
+            }
+            if readers.is_empty() || self.left == 0 {
+                return Ok(());
+            }
+            self.flush()?;
+            pause();
+            // Decided before the refresh, so that the last round has every record that arrived in time.
+            is_waiting = is_following(args);
+            followed.refresh()?;
+            for log in followed.open_new(!is_waiting)? {
+                let reader = Reader::of_new_partition(args, &log, prefix(&log))?;
+                readers.push(reader.resumed(args, followed.latest_manager())?);
+            }
+        }
+    }
+
+    /// Prints up to the end of the log. Returns whether `--to` or `--count` was reached.
+    fn print_available(
+        &mut self,
+        args: &CatArgs,
+        reader: &mut Reader,
+        format: &Format,
+    ) -> Result<bool> {
+        let log = Arc::clone(reader.cursor.log());
+        loop {
+            let place = reader.cursor.position();
+            // The cursor reports a start beyond the end of the log.
+            if self.left == 0
+                || (place >= reader.range.upto && reader.range.from <= log.end_offset())
+            {
+                return self.commit(&mut reader.group, place, true).map(|()| true);
+            }
+            self.commit(&mut reader.group, place, false)?;
+            let records = match reader.cursor.next_records(RECORDS_AT_ONCE) {
+                Ok(records) if records.is_empty() => {
+                    let end = reader.cursor.position();
+                    return self
+                        .commit(&mut reader.group, end, !args.follow)
+                        .map(|()| false);
+                }
+                Ok(records) => records,
+                Err(e) => {
+                    reader.cursor.seek(passed_over(&e, args, &log, place)?);
+                    continue;
+                }
+            };
+            for (i, record) in records.iter().enumerate() {
+                if record.offset >= reader.range.upto || self.left == 0 {
+                    return self
+                        .commit(&mut reader.group, record.offset, true)
+                        .map(|()| true);
+                }
+                let is_wanted =
+                    reader.range.has_time(record.timestamp) && self.filter.wants(&record);
+                let Some(batch) = records.batch_of(i).filter(|_| is_wanted) else {
+                    continue;
+                };
+                self.left -= 1;
+                self.out
+                    .write_all(reader.prefix.as_bytes())
+                    .and_then(|()| format.write(&mut self.out, log.partition(), &record, batch))
+                    .map_err(|e| output_error(&e))?;
+            }
+        }
+    }
+
+    fn print_raw(
+        &mut self,
+        args: &CatArgs,
+        reader: &mut Reader,
+        followed: &mut Followed<'_>,
+    ) -> Result<()> {
+        let log = &Arc::clone(reader.cursor.log());
+        let mut buffer = vec![0; RAW_BYTES];
+        let mut next = reader.range.from;
+        let mut is_waiting = args.follow;
+        let options = ReadOptions {
+            max_bytes: RAW_BYTES,
+            first_batch: FirstBatch::Always,
+            isolation: args.isolation(),
+            ..ReadOptions::default()
+        };
+        let mut is_at_end = false;
+        while next < reader.range.upto {
+            // The cursor reads nothing. It only reports a truncation below this offset.
+            reader.cursor.seek(next);
+            if std::mem::take(&mut is_at_end) {
+                self.flush()?;
+                pause();
+                is_waiting = is_following(args);
+                followed.refresh()?;
+            }
+            let read = log.read(next, &mut buffer, &options);
+            let read = match reader.cursor.next_records(0).and(read) {
+                Err(e) if e.kind() == ErrorKind::BufferTooSmall => {
+                    let needed = usize::try_from(e.position().unwrap_or(0)).unwrap_or(usize::MAX);
+                    if needed <= buffer.len() {
+                        return Err(e);
+                    }
+                    if let Err(e) = log.check_batch_at(next) {
+                        next = passed_over(&e, args, log, next)?;
+                        continue;
+                    }
+                    if needed > args.max_batch_bytes {
+                        let error = Error::new(
+                            ErrorKind::TooLarge,
+                            format!("the batch at offset {next} has {needed} bytes"),
+                        );
+                        return Err(with_advice(error, log));
+                    }
+                    buffer.resize(needed, 0);
+                    continue;
+                }
+                Err(e) => {
+                    next = passed_over(&e, args, log, next)?;
+                    continue;
+                }
+                Ok(read) => read,
+            };
+            let mut batches = Batches::new(buffer.get(..read.bytes).unwrap_or_default());
+            while let Ok(Some(batch)) = batches.next_batch() {
+                next = batch.header().last_offset.next();
+                if batch.header().is_v2() && batch.header().base_offset >= reader.range.upto {
+                    return Ok(());
+                }
+                self.out
+                    .write_all(batch.bytes())
+                    .map_err(|e| output_error(&e))?;
+            }
+            if let Err(e) = batches.next_batch() {
+                if next < reader.range.upto {
+                    let located = log.check_batch_at(next).err().unwrap_or(e);
+                    next = passed_over(&located, args, log, next)?;
+                }
+                continue;
+            }
+            next = next.max(read.next_offset);
+            is_at_end = read.bytes == 0;
+            if is_at_end && !is_waiting {
+                return Ok(());
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Returns where to continue after a corrupt range that may be skipped, or after `--follow` met retention or a truncation.
+fn passed_over(error: &Error, args: &CatArgs, log: &Log, place: Offset) -> Result<Offset> {
+    if let Some(resume) = error.resume_offset() {
+        if error.is_log_truncation() {
+            if !args.follow {
+                return Err(error
+                    .clone()
+                    .context("stopped at a truncation (--follow continues after one)"));
+            }
+            eprintln!("klog: warning: {error}");
+            return Ok(Offset(resume));
+        }
+        if !args.skip_corrupt {
+            return Err(error
+                .clone()
+                .context("stopped at corruption (--skip-corrupt prints the other records)"));
+        }
+        eprintln!("klog: skipped: {error}");
+        return Ok(Offset(resume));
+    }
+    let start = log.start_offset();
+    if args.follow && error.kind() == ErrorKind::OffsetOutOfRange && place < start {
+        let partition = log.partition();
+        eprintln!("klog: {partition}: offsets {place}..{start} were deleted before they were read");
+        return Ok(start);
+    }
+    Err(with_advice(error.clone(), log))
+}
+
+fn with_advice(error: Error, log: &Log) -> Error {
+    match error.kind() {
+        ErrorKind::TooLarge => error.context(format!(
+            "{}: raise --max-batch-bytes to read it",
+            log.partition()
+        )),
+        ErrorKind::OffsetOutOfRange if !error.is_log_truncation() => {
+            error.context("the offset is not in the log; `klog ls` prints the valid range")
+        }
+        _ => error,
+    }
+}

@@ -1,0 +1,145 @@
+//! Resolves `--from`, `--to` and `--last` of `klog cat` for one log.
+//!
+//! Timestamps need not rise with offsets: producers have their own clocks, and a transaction marker has the broker's. A time
+//! therefore bounds each record's timestamp. It yields a first offset, but no last one.
+
+use std::ops::ControlFlow;
+use std::sync::Arc;
+
+use klog::error::Result;
+use klog::format::record::Record;
+use klog::io::{Clock, SystemClock};
+use klog::log::{ControlRecords, CursorOptions, Isolation, Log};
+use klog::types::{Offset, TimestampMs};
+
+use super::args::CatArgs;
+use crate::options::args::Place;
+use crate::read::scan::{Seen, offset_of, scan};
+
+/// The offsets and timestamps of the selected records. Upper bounds are exclusive.
+pub(crate) struct Range {
+    pub(crate) from: Offset,
+    pub(crate) upto: Offset,
+    since: Option<TimestampMs>,
+    until: Option<TimestampMs>,
+}
+
+impl Range {
+    pub(crate) fn new(args: &CatArgs, log: &Log) -> Result<Self> {
+        let time = |place| match place {
+            Place::Time(ms) => Some(TimestampMs(ms)),
+            _ => None,
+        };
+        let upto = match args.to {
+            None | Some(Place::Time(_)) if is_following(args) => Offset::MAX,
+            None | Some(Place::Time(_)) => log.end_offset(),
+            Some(place) => offset_of(log, place)?,
+        };
+        Ok(Self {
+            from: offset_of(log, args.from)?,
+            upto,
+            since: time(args.from),
+            until: args.to.and_then(time),
+        })
+    }
+
+    /// The range of a partition that appears while following. All its records are new, so only times and `--to OFFSET` apply.
+    pub(crate) fn of_new_partition(args: &CatArgs, log: &Log) -> Result<Self> {
+        let upto = match args.to {
+            Some(Place::Offset(offset)) => Offset(offset),
+            _ => Offset::MAX,
+        };
+        Ok(Self {
+            from: log.start_offset(),
+            upto,
+            ..Self::new(args, log)?
+        })
+    }
+
+    pub(crate) fn has_time(&self, time: TimestampMs) -> bool {
+        self.since.is_none_or(|since| time >= since) && self.until.is_none_or(|until| time < until)
+    }
+
+    /// Raises the first offset so that the range holds only the last `count` records that are `wanted`. Reads backwards in
+    /// windows of doubling size, because markers, compaction and filters leave offsets without a record.
+    pub(crate) fn keep_last(
+        &mut self,
+        log: &Arc<Log>,
+        options: CursorOptions,
+        count: u64,
+        wanted: impl Fn(&Record<'_>) -> bool,
+    ) -> Result<()> {
+        let readable = match options.isolation {
+            Isolation::TxnCommitted => log.last_stable_offset(),
+            _ => log.end_offset(),
+        };
+        // Returns the offset of the wanted record with this index in a window, and how many came before it.
+        let find = |window: std::ops::Range<Offset>, index: u64| {
+            let (mut offset, mut before) = (window.end, 0);
+            scan(log, options, window, |seen| {
+                if let Seen::Record(record) = seen
+                    && self.has_time(record.timestamp)
+                    && wanted(record)
+                {
+                    if before == index {
+                        offset = record.offset;
+                        return ControlFlow::Break(());
+                    }
+                    before += 1;
+                }
+                ControlFlow::Continue(())
+            })
+            .map(|()| (offset, before))
+        };
+        let lowest = self.from.max(log.start_offset());
+        let (mut first, mut missing) = (self.upto.min(readable), count);
+        let mut width = i64::try_from(count).unwrap_or(i64::MAX);
+        while missing > 0 && first > lowest {
+            let window = Offset(first.0.saturating_sub(width)).max(lowest)..first;
+            let (_, found) = find(window.clone(), u64::MAX)?;
+            first = match found.saturating_sub(missing) {
+                0 => window.start,
+                excess => find(window, excess)?.0,
+            };
+            missing = missing.saturating_sub(found);
+            width = width.saturating_mul(2);
+        }
+        self.from = self.from.max(first);
+        Ok(())
+    }
+
+    /// Ends the range after the last record or marker before the time of `--to`. Raw batches need this: they are printed
+    /// without gaps, so that no marker between them is lost.
+    pub(crate) fn end_at_last_in_time(
+        &mut self,
+        log: &Arc<Log>,
+        options: CursorOptions,
+    ) -> Result<()> {
+        if self.until.is_none() || self.upto == Offset::MAX || self.from > self.upto {
+            return Ok(());
+        }
+        let options = CursorOptions {
+            control_records: ControlRecords::Show,
+            isolation: Isolation::LogEnd,
+            ..options
+        };
+        let mut end = self.from;
+        let window = self.from.max(log.start_offset())..self.upto;
+        scan(log, options, window, |seen| {
+            match seen {
+                Seen::Record(record) if !self.has_time(record.timestamp) => {}
+                Seen::Record(record) => end = record.offset.next(),
+                // Its timestamps are unknown.
+                Seen::CorruptUpTo(offset) => end = offset,
+            }
+            ControlFlow::Continue(())
+        })?;
+        self.upto = self.upto.min(end);
+        Ok(())
+    }
+}
+
+/// Whether to wait for more records: with `--follow`, until the clock reaches the time of `--to`.
+pub(crate) fn is_following(args: &CatArgs) -> bool {
+    args.follow && !matches!(args.to, Some(Place::Time(ms)) if SystemClock.now().0 >= ms)
+}

@@ -1,0 +1,221 @@
+//! `klog config`: prints and changes the configuration of topics.
+
+use std::collections::BTreeMap;
+use std::io::Write;
+use std::sync::Arc;
+
+use klog::config::{ConfigEntry, ConfigSet, Resolved, Suspension, TopicOverrides};
+use klog::error::{Error, ErrorKind, Result};
+use klog::inspect::Selection;
+use klog::io::{Clock, SystemClock};
+use klog::log::Finding;
+use klog::manager::Manager;
+use klog::types::TopicPartition;
+use serde_json::{Value, json};
+
+use crate::options::args::DirArgs;
+use crate::options::{config_args, values};
+use crate::output::warnings::{Topics, Warnings};
+use crate::output::{Exit, Failure, output_error, tell};
+use crate::verb::{Loads, Verb};
+use crate::{memory, select};
+
+const MANUAL: &str = "\
+Output:
+  [TOPIC] KEY=VALUE SOURCE [(not applied: REASON)]
+
+Examples:
+  klog config /var/lib/kafka/data orders --properties server.properties
+  klog config data orders --set retention.ms=1d --delete retention.bytes";
+
+/// Print the effective configuration of topics (read-only), or change it with --set and --delete.
+///
+/// Values come from a broker's metadata or from the overrides that klog stored. Only topic keys are printed.
+#[derive(Debug, clap::Args)]
+#[command(after_long_help = MANUAL)]
+pub(crate) struct TopicConfigArgs {
+    #[command(flatten)]
+    dir: DirArgs,
+    /// Print or change only this topic.
+    #[arg(value_name = "TOPIC")]
+    topic: Option<String>,
+    /// Store an override for a topic that does not belong to a broker. May be repeated.
+    #[arg(long, value_name = "KEY=VALUE", requires = "topic")]
+    set: Vec<String>,
+    /// Delete a stored override, so that the key takes its inherited value. May be repeated.
+    #[arg(long, value_name = "KEY", requires = "topic")]
+    delete: Vec<String>,
+    /// Print one JSON object.
+    #[arg(long)]
+    json: bool,
+}
+
+impl Verb for TopicConfigArgs {
+    fn loads(&self) -> Loads<'_> {
+        Loads::dirs(&[&self.dir.dir])
+    }
+
+    fn run(&self) -> Exit {
+        config(self)
+    }
+}
+
+type Described = BTreeMap<String, Vec<ConfigEntry>>;
+
+/// Applies `--set` and `--delete`, then prints the effective configuration.
+fn config(args: &TopicConfigArgs) -> Exit {
+    let set = parse_changes(args).map_err(Failure::Usage)?;
+    let partitions = partitions_of_topic(args)?;
+    let config = config_args::resolve_for_report(&args.dir, partitions.first())?;
+    let alters = !(args.set.is_empty() && args.delete.is_empty());
+    let (described, findings) = match &args.topic {
+        Some(topic) if alters => alter(args, config, topic, &partitions, &set)?,
+        _ => look(args, &config, &partitions, |manager| {
+            Ok(describe(args, manager))
+        })?,
+    };
+    print(args, &described).map_err(|e| output_error(&e))?;
+    config_args::warn(&findings);
+    let tell = if alters {
+        crate::output::tell_done
+    } else {
+        tell
+    };
+    Ok(tell(&findings))
+}
+
+fn parse_changes(args: &TopicConfigArgs) -> Result<TopicOverrides> {
+    let mut set = ConfigSet::topic();
+    for pair in args.set.iter().flat_map(|text| values::pairs(text)) {
+        let (key, value) = pair
+            .split_once('=')
+            .ok_or_else(|| Error::invalid_argument(format!("--set {pair}: expected KEY=VALUE")))?;
+        set.set(key, &values::config_value(key, value))?;
+    }
+    for key in &args.delete {
+        set.get(key)?;
+    }
+    for warning in set.warnings() {
+        eprintln!("klog: {warning}");
+    }
+    set.topic_overrides()
+}
+
+/// The partitions of the named topic, or none if no topic is named.
+fn partitions_of_topic(args: &TopicConfigArgs) -> Result<Vec<TopicPartition>> {
+    let (Some(topic), dir) = (&args.topic, &args.dir.dir) else {
+        return Ok(Vec::new());
+    };
+    let (mut found, mut hint) = (Vec::new(), "`klog ls` lists the logs".to_owned());
+    for partition in select::partitions(&args.dir.dirs())? {
+        if *partition.topic == **topic {
+            found.push(partition);
+        } else if partition.to_string() == *topic {
+            hint = format!("it is a partition of topic {}", partition.topic);
+        }
+    }
+    if found.is_empty() {
+        let text = format!("topic {topic} does not exist in {}; {hint}", dir.display());
+        return Err(Error::new(ErrorKind::UnknownTopicOrPartition, text));
+    }
+    Ok(found)
+}
+
+fn look<T>(
+    args: &TopicConfigArgs,
+    config: &Arc<Resolved>,
+    partitions: &[TopicPartition],
+    work: impl FnOnce(&Manager) -> Result<T>,
+) -> Result<(T, Vec<Finding>)> {
+    Selection::new(args.dir.dirs(), partitions.to_vec()).preview(
+        &memory::files(),
+        config,
+        SystemClock.now(),
+        work,
+    )
+}
+
+fn alter(
+    args: &TopicConfigArgs,
+    config: Arc<Resolved>,
+    topic: &str,
+    partitions: &[TopicPartition],
+    set: &TopicOverrides,
+) -> Result<(Described, Vec<Finding>)> {
+    let delete: Vec<&str> = args.delete.iter().map(String::as_str).collect();
+    let change = |manager: &Manager| manager.alter_topic_config(topic, set, &delete);
+    // Tried in memory first, so that a refusal leaves a broker's directory untouched.
+    look(args, &config, partitions, change)?;
+    let manager = Manager::open(memory::manager_options(&args.dir.dir, config))?;
+    let _warnings = Warnings::of(&manager, Topics::None)?;
+    let described = change(&manager).map(|()| describe(args, &manager));
+    let closed = manager.close();
+    Ok((described?, closed.map(|()| manager.report().to_vec())?))
+}
+
+/// The configuration of each topic's first partition. Differences in the other partitions go to standard error.
+fn describe(args: &TopicConfigArgs, manager: &Manager) -> Described {
+    let mut described = Described::new();
+    for log in manager.logs() {
+        let (partition, config) = (log.partition(), log.config());
+        if args
+            .topic
+            .as_ref()
+            .is_some_and(|topic| **topic != *partition.topic)
+        {
+            continue;
+        }
+        if let Some(first) = described.get(&*partition.topic) {
+            for entry in config
+                .entries()
+                .iter()
+                .filter(|entry| !first.contains(entry))
+            {
+                eprintln!("klog: warning: {partition} differs from its topic: {entry}");
+            }
+            continue;
+        }
+        if let Some(warning) = config.size_limit_warning() {
+            eprintln!("klog: warning: {}: {warning}", partition.topic);
+        }
+        described.insert(partition.topic.to_string(), config.entries());
+    }
+    described
+}
+
+fn print(args: &TopicConfigArgs, described: &Described) -> std::io::Result<()> {
+    let mut out = std::io::BufWriter::new(crate::output::terminal::stdout());
+    if args.json {
+        // One topic at a time, so that thousands of them need little memory.
+        write!(out, "{{\"topics\":[")?;
+        for (index, (topic, entries)) in described.iter().enumerate() {
+            let configs: Vec<Value> = entries.iter().map(to_json).collect();
+            let comma = if index == 0 { "" } else { "," };
+            write!(
+                out,
+                "{comma}{}",
+                json!({ "topic": topic, "configs": configs })
+            )?;
+        }
+        writeln!(out, "]}}")?;
+        return out.flush();
+    }
+    for (topic, entries) in described {
+        for entry in entries {
+            match args.topic {
+                Some(_) => writeln!(out, "{entry}")?,
+                None => writeln!(out, "{topic} {entry}")?,
+            }
+        }
+    }
+    out.flush()
+}
+
+fn to_json(entry: &ConfigEntry) -> Value {
+    json!({
+        "key": entry.key,
+        "value": entry.value,
+        "source": entry.source.name(),
+        "suspended": entry.suspended.map(Suspension::name),
+    })
+}

@@ -1,0 +1,103 @@
+//! `klog copy`.
+
+use std::io::Write;
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+use klog::backup::{Backup, BackupOptions};
+use klog::error::Result;
+
+use crate::memory;
+use crate::options::args::ConfigArgs;
+use crate::options::config_args;
+use crate::output::{Exit, output_error, progress, tell};
+use crate::select::{self, Name};
+use crate::verb::{Loads, Verb};
+
+const MANUAL: &str = "\
+Examples:
+  klog copy /var/lib/kafka/data /mnt/copy
+  klog copy /var/lib/kafka/data /mnt/copy --prune
+  klog copy /var/lib/kafka/data /mnt/copy orders-0 orders-1";
+
+/// Copy a verified prefix of each log from SRC to DST. A broker may be running on SRC, but not on DST.
+///
+/// Run it again to update the backup. Without partition names, a broker's metadata is copied too. The exit status is 1 if the
+/// source is corrupt, or if a log in DST would lose records that retention or compaction did not delete. An interrupted
+/// update leaves a usable backup; an interrupted first copy is marked as incomplete until it is repeated.
+#[derive(Debug, clap::Args)]
+#[command(after_long_help = MANUAL)]
+pub(crate) struct CopyArgs {
+    /// The directory to copy from, or several separated by commas.
+    #[arg(value_name = "SRC")]
+    source: PathBuf,
+    /// The directory to copy to, or several; created if necessary.
+    #[arg(value_name = "DST")]
+    target: PathBuf,
+    /// Copy only these partitions or topics.
+    #[arg(value_name = "TOPIC-PARTITION", value_parser = Name::parse)]
+    names: Vec<Name>,
+    /// The configuration.
+    #[command(flatten)]
+    config: ConfigArgs,
+    /// Overwrite a log in DST that is a different log, or that holds records which SRC lacks.
+    #[arg(long)]
+    force: bool,
+    /// Remove the logs in DST that SRC does not have, if everything else succeeds.
+    #[arg(long, conflicts_with = "names")]
+    prune: bool,
+}
+
+impl Verb for CopyArgs {
+    fn loads(&self) -> Loads<'_> {
+        Loads::dirs(&[&self.source, &self.target])
+    }
+
+    fn run(&self) -> Exit {
+        copy(self)
+    }
+}
+
+/// Copies logs and prints a line for each.
+fn copy(args: &CopyArgs) -> Exit {
+    let config = config_args::resolve(&args.config, None)?;
+    let selection = select::logs(select::split(&args.source), &args.names)?;
+    let targets = select::split(&args.target);
+    let partitions = match &selection.only[..] {
+        [] => Vec::from_iter(select::partitions(&selection.dirs)?),
+        only => only.to_vec(),
+    };
+    select::check_not_elsewhere(&targets, &partitions, &config)?;
+    let mut options = BackupOptions::default();
+    (options.overwrite, options.prune) = (args.force, args.prune);
+    let done = progress::show("copying", || {
+        selection.copy(&memory::files(), &targets, &config, options)
+    })?;
+    let printed = print(&done);
+    let code = tell(&done.findings);
+    if code == ExitCode::SUCCESS {
+        printed?;
+    }
+    Ok(code)
+}
+
+fn print(done: &Backup) -> Result<()> {
+    let mut out = crate::output::terminal::stdout();
+    for copied in &done.copied {
+        writeln!(
+            out,
+            "copied {} start={} end={} segments={} new_segments={} new_bytes={}",
+            copied.partition,
+            copied.start,
+            copied.end,
+            copied.segments,
+            copied.segments_copied,
+            copied.bytes_copied
+        )
+        .map_err(|e| output_error(&e))?;
+    }
+    for partition in &done.removed {
+        writeln!(out, "removed {partition}").map_err(|e| output_error(&e))?;
+    }
+    Ok(())
+}

@@ -1,0 +1,98 @@
+//! `klog delete-topic`.
+
+use klog::config::ConfigSet;
+use klog::error::{Error, ErrorKind, Result};
+use klog::manager::{BrokerTopic, stored_log_id};
+
+use crate::memory;
+use crate::options::args::DirArgs;
+use crate::output::Exit;
+use crate::plan::upkeep::Invocation;
+use crate::plan::{broker_topic, carry_out};
+use crate::select::{self, Name};
+use crate::verb::{Loads, Verb};
+
+const MANUAL: &str = "\
+Output:
+  delete-topic TOPIC-PARTITION start=S end=E segments=N bytes=B
+
+Examples:
+  klog delete-topic data orders
+  klog delete-topic data orders --apply";
+
+/// Print a plan to delete a topic; --apply carries it out.
+///
+/// Deletes its logs, configuration and committed offsets. A broker's topic is refused, because the cluster's metadata
+/// would bring it back.
+#[derive(Debug, clap::Args)]
+#[command(after_long_help = MANUAL)]
+pub(crate) struct DeleteTopicArgs {
+    #[command(flatten)]
+    dir: DirArgs,
+    /// The topic, e.g. orders.
+    #[arg(value_name = "TOPIC", value_parser = Name::topic)]
+    topic: Name,
+    /// Carry out the plan. No program may be using the directory.
+    #[arg(long)]
+    apply: bool,
+}
+
+impl Verb for DeleteTopicArgs {
+    fn loads(&self) -> Loads<'_> {
+        Loads::dirs(&[&self.dir.dir]).groups(true)
+    }
+
+    fn run(&self) -> Exit {
+        delete_topic(self)
+    }
+}
+
+/// Deletes all logs of a topic, with its configuration and committed offsets.
+fn delete_topic(args: &DeleteTopicArgs) -> Exit {
+    let run = Invocation::new(&args.dir, Some(&args.topic), None, !args.apply)?;
+    check_no_broker(&run, &args.topic.text)?;
+    carry_out(&run, |manager, _| {
+        let logs = run.logs(manager)?;
+        let line = |info: klog::log::LogInfo, partition| {
+            Ok(format!(
+                "delete-topic {partition} start={} end={} segments={} bytes={}",
+                info.log_start_offset, info.log_end_offset, info.segments, info.bytes
+            ))
+        };
+        let lines = logs
+            .iter()
+            .map(|log| line(log.info(), log.partition()))
+            .collect();
+        if args.apply {
+            manager.delete_logs(&run.selection.only)?;
+            // No reader holds the deleted logs, so their files need not wait.
+            let mut no_delay = ConfigSet::broker();
+            no_delay.set("log.segment.delete.delay.ms", "0")?;
+            manager.set_config(&no_delay)?;
+            manager.remove_deleted()?;
+        }
+        Ok(lines)
+    })
+}
+
+/// Fails if a broker has the topic, or may have it.
+fn check_no_broker(run: &Invocation<'_>, topic: &str) -> Result<()> {
+    let is_klogs = |partition| {
+        let dir = select::holder(&run.selection.dirs, partition);
+        let id = dir.map(|dir| stored_log_id(&*memory::files(), &dir.join(partition.to_string())));
+        matches!(id, Some(Ok(Some(_))))
+    };
+    let why = match broker_topic(run) {
+        BrokerTopic::None => return Ok(()),
+        BrokerTopic::Unknown(_) if run.selection.only.iter().all(is_klogs) => return Ok(()),
+        BrokerTopic::Unknown(why) => format!("may belong to a broker ({why})"),
+        _ => "belongs to a broker".to_owned(),
+    };
+    let text = format!(
+        "topic {topic} {why}, whose metadata would bring it back empty. Start the broker and run \
+         `kafka-topics.sh --bootstrap-server HOST:PORT --delete --topic {topic}`. To free its space now, run \
+         `klog delete-records {} {topic} --before end`",
+        run.args.dir.display()
+    );
+    Err(Error::new(ErrorKind::Unsupported, text))
+}

@@ -1,0 +1,154 @@
+//! The choices of `kafka-consumer-groups.sh --reset-offsets`.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use klog::error::{Error, Result};
+use klog::io::{Clock, SystemClock};
+use klog::log::Log;
+use klog::types::{Offset, TopicPartition};
+
+use crate::options::args::Place;
+use crate::options::values;
+use crate::read::scan::offset_of;
+use crate::select;
+
+/// Where the offsets are reset to.
+#[derive(Debug, clap::Args)]
+#[group(id = "scenario", multiple = false, requires = "reset_offsets")]
+#[command(next_help_heading = "Where to reset")]
+pub(super) struct Scenario {
+    /// Reset to the log start offset.
+    #[arg(long)]
+    to_earliest: bool,
+    /// Reset to the log end offset.
+    #[arg(long)]
+    to_latest: bool,
+    /// Commit the present offset again, or the log end offset if there is none.
+    #[arg(long)]
+    to_current: bool,
+    /// Reset to this offset.
+    #[arg(long, value_name = "N", allow_negative_numbers = true)]
+    to_offset: Option<i64>,
+    /// Move the offset by N, which may be negative.
+    #[arg(long, value_name = "N", allow_negative_numbers = true)]
+    shift_by: Option<i64>,
+    /// Reset to the first offset at or after this time, e.g. 2026-01-31T12:00:00.000.
+    #[arg(long, value_name = "TIME", value_parser = values::time, allow_hyphen_values = true)]
+    to_datetime: Option<i64>,
+    /// Reset to the first offset at or after this long ago, e.g. 2h or PT2H.
+    #[arg(long, value_name = "D", value_parser = time_ago)]
+    by_duration: Option<i64>,
+    /// Reset to the offsets in a CSV file as --export prints it.
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["topics", "all_topics"])]
+    pub(super) from_file: Option<PathBuf>,
+}
+
+impl Scenario {
+    /// The offset that was asked for, which may be outside the log. With `--from-file` it is `listed`.
+    pub(super) fn offset(
+        &self,
+        log: &Log,
+        current: Option<Offset>,
+        listed: Option<Offset>,
+    ) -> Result<Offset> {
+        if let Some(shift) = self.shift_by {
+            let current = current.ok_or_else(|| {
+                Error::invalid_argument("there is no committed offset to shift; use --to-offset")
+            })?;
+            return Ok(Offset(current.0.saturating_add(shift)));
+        }
+        let place = match (self.to_offset, self.to_datetime.or(self.by_duration)) {
+            (Some(offset), _) => Place::Offset(offset),
+            (_, Some(ms)) => Place::Time(ms.max(0)),
+            _ if self.to_earliest => Place::Start,
+            _ if self.to_latest => Place::End,
+            _ if self.to_current => return Ok(current.unwrap_or_else(|| log.end_offset())),
+            _ => {
+                return listed
+                    .ok_or_else(|| Error::invalid_argument("the file has no offset for it"));
+            }
+        };
+        offset_of(log, place)
+    }
+}
+
+/// Parses a duration, also in Kafka's form `PnDTnHnMnS`, into the time that long ago.
+fn time_ago(text: &str) -> std::result::Result<i64, String> {
+    let upper = text.to_ascii_uppercase();
+    let duration = match upper
+        .strip_prefix('P')
+        .map(|rest| rest.split_once('T').unwrap_or((rest, "")))
+    {
+        Some((days, time))
+            if days.is_empty() || days.trim_start_matches(char::is_numeric) == "D" =>
+        {
+            values::duration(&format!("{days}{time}").to_ascii_lowercase())?
+        }
+        _ => values::duration(text)?,
+    };
+    let ms = i64::try_from(duration.as_millis()).unwrap_or(i64::MAX);
+    Ok(SystemClock.now().0.saturating_sub(ms))
+}
+
+/// The offsets of a file, by group and partition.
+pub(super) type Listed = BTreeMap<(String, TopicPartition), Option<Offset>>;
+
+/// Reads lines of `TOPIC,PARTITION,OFFSET`, which need `group`, or of `GROUP,TOPIC,PARTITION,OFFSET`.
+pub(super) fn read_csv(path: &Path, group: Option<&str>) -> Result<Listed> {
+    let content = select::read_input(path, "offsets")?;
+    let text = String::from_utf8_lossy(&content);
+    let mut listed = Listed::new();
+    for (line, number) in text.trim_start_matches('\u{feff}').lines().zip(1..) {
+        if line.trim().is_empty() {
+            continue;
+        }
+        let (name, partition, offset) = parse_line(line, group).ok_or_else(|| {
+            Error::invalid_argument(format!(
+                "line {number} of {} is {line:?}; expected GROUP,TOPIC,PARTITION,OFFSET, or TOPIC,PARTITION,OFFSET with --group",
+                path.display()
+            ))
+        })?;
+        if group.is_none_or(|group| group == name) {
+            listed.insert((name, partition), Some(offset));
+        }
+    }
+    Ok(listed)
+}
+
+fn parse_line(line: &str, group: Option<&str>) -> Option<(String, TopicPartition, Offset)> {
+    // Only the group, which comes first, can contain a comma.
+    let mut fields = line.rsplitn(4, ',').map(|field| {
+        let field = field.trim();
+        match field
+            .strip_prefix('"')
+            .and_then(|rest| rest.strip_suffix('"'))
+        {
+            Some(quoted) => quoted.replace("\"\"", "\""),
+            None => field.to_owned(),
+        }
+    });
+    let offset = Offset(fields.next()?.parse().ok()?);
+    let number = fields.next()?.parse().ok()?;
+    let partition = TopicPartition::new(fields.next()?, number);
+    Some((
+        fields.next().or_else(|| group.map(str::to_owned))?,
+        partition,
+        offset,
+    ))
+}
+
+/// One line for [`read_csv`].
+pub(super) fn csv_line(group: Option<&str>, partition: &TopicPartition, offset: Offset) -> String {
+    let group = group.map_or_else(String::new, |group| {
+        if group.contains([',', '"', ' ']) {
+            format!("\"{}\",", group.replace('"', "\"\""))
+        } else {
+            format!("{group},")
+        }
+    });
+    format!(
+        "{group}{},{},{offset}",
+        partition.topic, partition.partition
+    )
+}

@@ -1,0 +1,58 @@
+//! The arguments and help of `klog pull`.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use crate::cluster::args::{ConnectArgs, name};
+use crate::options::args::CodecName;
+use crate::options::values;
+
+const MANUAL: &str = "\
+Output:
+  pulled TOPIC-PARTITION records=N start=OFFSET end=OFFSET
+
+Examples:
+  klog pull backup orders users --bootstrap-server broker:9092
+  klog pull backup orders --bootstrap-server broker:9092 --follow --groups --retention-time 30d";
+
+/// Copy topics from a running Kafka cluster, with their offsets and configuration.
+///
+/// Only committed records are copied. Run it again to continue where it stopped.
+#[derive(Debug, clap::Args)]
+#[command(after_long_help = MANUAL)]
+pub(crate) struct PullArgs {
+    /// The log directory; created if necessary.
+    #[arg(value_name = "DIR")]
+    pub(super) dir: PathBuf,
+    /// The topics to copy.
+    #[arg(value_name = "TOPIC", required = true, value_parser = name)]
+    pub(super) topics: Vec<String>,
+    #[command(flatten)]
+    pub(super) connect: ConnectArgs,
+    /// Compress the local batches with this codec.
+    #[arg(long, value_name = "CODEC", default_value = "lz4")]
+    pub(super) codec: CodecName,
+    /// Continue with a warning if the cluster deleted records before they were pulled, or if a record's headers are
+    /// unreadable.
+    #[arg(long)]
+    pub(super) skip_gaps: bool,
+    /// Also copy the committed offsets that consumer groups have in these topics.
+    #[arg(long)]
+    pub(super) groups: bool,
+    /// Delete local segments whose records are older than this, e.g. 30d [default: no limit].
+    #[arg(long, value_name = "DURATION", value_parser = retention_time)]
+    pub(super) retention_time: Option<Duration>,
+    /// Delete the oldest local segments of a partition beyond this size, e.g. 10G [default: no limit].
+    #[arg(long, value_name = "SIZE", value_parser = retention_size)]
+    pub(super) retention_size: Option<u64>,
+}
+
+fn retention_time(text: &str) -> Result<Duration, String> {
+    let time = Some(values::duration(text)?).filter(|time| time.as_secs() >= 1);
+    time.ok_or_else(|| "expected at least 1s; omit the option to keep all records".to_owned())
+}
+
+fn retention_size(text: &str) -> Result<u64, String> {
+    let size = Some(values::size(text)?).filter(|size| *size >= 1 << 20);
+    size.ok_or_else(|| "expected at least 1M; omit the option to keep all records".to_owned())
+}

@@ -1,0 +1,279 @@
+//! `klog push --groups`: commits the positions of local consumer groups in the cluster.
+//!
+//! Markers, aborted attempts and other sources shift the cluster's offsets. Instead of keeping an ever-growing map, a
+//! position is translated by finding the group's next record in the cluster.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::Write;
+
+use klog::error::ErrorKind;
+use klog::log::TimeTarget;
+use klog::manager::Manager;
+use klog::types::{Offset, TimestampMs, TopicPartition};
+use rdkafka::Offset as Remote;
+use rdkafka::consumer::{CommitMode, Consumer};
+
+use super::stream::Stream;
+use crate::cluster::client::{Client, POLL, offset_list};
+use crate::cluster::fault::{Fault, Outcome, Stopwatch, fatal};
+use crate::cluster::fingerprint::{Fingerprint, in_range};
+use crate::cluster::native::Operation;
+use crate::cluster::settings::Settings;
+use crate::cluster::topics::TopicConfig;
+use crate::output::terminal::warn_once;
+
+/// A log that feeds a partition of the cluster, and a group's position in that log.
+type Feed<'a> = (&'a Stream, Offset);
+
+pub(super) struct Groups {
+    /// The group of `--local-group`, which is no consumer of the cluster.
+    own: Option<String>,
+    /// By group and target, the local positions that were carried over.
+    carried: BTreeMap<(String, TopicPartition), Vec<Offset>>,
+}
+
+impl Groups {
+    pub(super) fn except(own: Option<String>) -> Self {
+        Self {
+            own,
+            carried: BTreeMap::new(),
+        }
+    }
+
+    /// Carries over the positions that have changed. While following, a group that refuses is only warned about. `shared`
+    /// has the topics that other sources feed too.
+    pub(super) fn carry(
+        &mut self,
+        settings: &Settings,
+        manager: &Manager,
+        streams: &[&Stream],
+        configs: &BTreeMap<String, TopicConfig>,
+        shared: &BTreeSet<&str>,
+        follows: bool,
+    ) -> Outcome<()> {
+        for positions in manager
+            .group_offsets(None)?
+            .chunk_by(|a, b| a.group == b.group)
+            .filter(|positions| Some(&positions[0].group) != self.own.as_ref())
+        {
+            let (group, mut client) = (&positions[0].group, None);
+            let mut by_target = BTreeMap::<_, Vec<Feed<'_>>>::new();
+            for position in positions {
+                let is_read = |stream: &&Stream| *stream.log.partition() == position.partition;
+                if let Some(stream) = streams.iter().copied().find(is_read) {
+                    let local = position.offset.min(stream.progress.next);
+                    by_target
+                        .entry(&stream.target)
+                        .or_default()
+                        .push((stream, local));
+                }
+            }
+            for (target, feeds) in by_target {
+                let key = (group.clone(), target.clone());
+                let local: Vec<_> = feeds.iter().map(|(_, offset)| *offset).collect();
+                if self.carried.get(&key) == Some(&local) {
+                    continue;
+                }
+                let client = match &mut client {
+                    Some(client) => client,
+                    none => none.insert(Client::new(settings, &[("group.id", group)])?),
+                };
+                let is_shared = shared.contains(&*target.topic);
+                let offset = first_unread(client, target, &configs[&*target.topic], &feeds);
+                match offset.and_then(|offset| commit(client, group, target, offset, is_shared)) {
+                    Err(Fault::Fatal(e)) if follows => {
+                        warn_once(&format!("group {group}"), format_args!("{e}"));
+                    }
+                    committed => {
+                        // A failure to print must not end the push.
+                        let _ = writeln!(
+                            crate::output::terminal::stdout(),
+                            "group {group} {target} offset={}",
+                            committed?
+                        );
+                        self.carried.insert(key, local);
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The cluster's offset of the first record that the group has not read in any of `feeds`, or else the end of their records.
+fn first_unread(
+    client: &Client,
+    target: &TopicPartition,
+    config: &TopicConfig,
+    feeds: &[Feed<'_>],
+) -> Outcome<i64> {
+    client.check_allowed(&target.topic, &[Operation::Read])?;
+    let (mut unread, mut end) = (Vec::new(), client.range(target)?.0);
+    for &(stream, position) in feeds {
+        unread.extend(translate(client, stream, config, position)?);
+        end = end.max(stream.progress.target_next);
+    }
+    Ok(unread.into_iter().min().unwrap_or(end))
+}
+
+/// The cluster's offset of the first pushed record from `position` on, or `None` if there is no such record.
+fn translate(
+    client: &Client,
+    stream: &Stream,
+    config: &TopicConfig,
+    position: Offset,
+) -> Outcome<Option<i64>> {
+    let Stream {
+        log,
+        target,
+        progress,
+        ..
+    } = stream;
+    let Some(wanted) = in_range(log, position..progress.next)
+        .next()
+        .transpose()?
+        .or(progress.last.filter(|last| position <= last.offset))
+    else {
+        return Ok(None);
+    };
+    let (start, mut end) = client.range(target)?;
+    // The broker writes the markers after it has answered the commit.
+    let waiting = Stopwatch::start();
+    while end < progress.target_next {
+        if waiting.elapsed() >= client.timeout {
+            return fatal(
+                ErrorKind::TimedOut,
+                format!(
+                    "an open transaction in {target} prevents the translation of group positions"
+                ),
+            );
+        }
+        std::thread::park_timeout(POLL);
+        end = client.range(target)?.1;
+    }
+    // If the group's next record was deleted locally, nothing is known to search for.
+    let found = if position < log.start_offset() {
+        None
+    } else {
+        find(client, stream, config, wanted)?
+    };
+    Ok(found.or_else(|| {
+        eprintln!("klog: warning: offset {position} of {} was deleted or compacted away; its group reads {target} from the start", log.partition());
+        Some(start)
+    }))
+}
+
+/// The cluster's offset of a pushed record.
+fn find(
+    client: &Client,
+    stream: &Stream,
+    config: &TopicConfig,
+    wanted: Fingerprint,
+) -> Outcome<Option<i64>> {
+    let Stream {
+        log,
+        target,
+        progress,
+        ..
+    } = stream;
+    let has_time = wanted.timestamp > 0
+        && config
+            .get("message.timestamp.type")
+            .is_none_or(|kind| kind == "CreateTime");
+    let is_alike = |other: Fingerprint| {
+        other.hash == wanted.hash && (!has_time || other.timestamp == wanted.timestamp)
+    };
+    let (mut local_from, mut from) = (Offset::ZERO, Remote::Beginning);
+    if has_time {
+        local_from = log
+            .offset_for_timestamp(TimeTarget::At(TimestampMs(wanted.timestamp)))?
+            .map_or(local_from, |found| found.offset);
+        let found = client.consumer.offsets_for_times(
+            offset_list(&[(target, Remote::Offset(wanted.timestamp))])?,
+            client.timeout,
+        );
+        let found = found.map_err(|e| Fault::of(format_args!("search {target}"), &e))?;
+        from = found
+            .elements()
+            .first()
+            .filter(|entry| entry.error().is_ok())
+            .map_or(
+                from,
+                rdkafka::topic_partition_list::TopicPartitionListElem::offset,
+            );
+    }
+    // Identical records are told apart by counting.
+    let mut earlier = 0_u64;
+    for record in in_range(log, local_from..wanted.offset) {
+        earlier += u64::from(is_alike(record?));
+    }
+    let (mut seen, mut found) = (0, None);
+    client.scan(target, from, |record| {
+        let record = Fingerprint::remote(record);
+        if is_alike(record) {
+            if seen == 0 || seen == earlier {
+                found = Some(record.offset.0);
+            }
+            seen += 1;
+        }
+        Ok(seen <= earlier && record.offset.0 + 1 < progress.target_next)
+    })?;
+    Ok(found)
+}
+
+/// Commits `offset`, unless the group has already read further in the cluster. Returns its position there.
+///
+/// In a shared topic a position is not advanced either, because it may be that of another source's unread records.
+fn commit(
+    client: &Client,
+    group: &str,
+    target: &TopicPartition,
+    offset: i64,
+    is_shared: bool,
+) -> Outcome<i64> {
+    let warn = |effect: &str| {
+        warn_once(
+            &format!("shared {group} {target}"),
+            format_args!(
+                "other sources also feed topic {}: group {group} {effect}. To choose its position, run `kafka-consumer-groups.sh --reset-offsets`",
+                target.topic
+            ),
+        );
+    };
+    let fault = |e| {
+        Fault::needing(
+            format_args!("set the position of group {group} in {target}"),
+            &e,
+            format_args!("Read on group {group}"),
+        )
+    };
+    let list = offset_list(&[(target, Remote::Offset(offset))])?;
+    for current in client
+        .consumer
+        .committed_offsets(list.clone(), client.timeout)
+        .map_err(fault)?
+        .elements()
+    {
+        current.error().map_err(fault)?;
+        if let Remote::Offset(current) = current.offset()
+            && (current >= offset || is_shared)
+        {
+            if is_shared && current != offset {
+                warn(&format!(
+                    "stays at offset {current} of {target}, although its position in this source is offset {offset}"
+                ));
+            }
+            return Ok(current);
+        }
+    }
+    client
+        .consumer
+        .commit(&list, CommitMode::Sync)
+        .map_err(fault)?;
+    if is_shared {
+        warn(&format!(
+            "does not read their records before offset {offset} of {target}"
+        ));
+    }
+    Ok(offset)
+}

@@ -1,0 +1,311 @@
+//! `klog push`.
+
+pub(super) mod args;
+mod continuity;
+mod groups;
+mod ledger;
+mod local_group;
+mod refusal;
+mod resume;
+mod sender;
+mod session;
+mod signals;
+mod source;
+mod status;
+mod stream;
+mod targets;
+
+use std::cell::Cell;
+use std::collections::BTreeMap;
+use std::io::Write;
+use std::process::ExitCode;
+use std::sync::Arc;
+use std::time::Duration;
+
+use klog::config::{ConfigSet, Purpose};
+use klog::error::{Error, ErrorKind, Result};
+use klog::format::uuid::Uuid;
+use klog::inspect::Selection;
+use klog::io::{Clock, FileSystem, RealFs, SystemClock};
+use klog::log::Log;
+use klog::manager::Manager;
+use klog::types::{TimestampMs, TopicPartition};
+
+use crate::cluster::client::Client;
+use crate::cluster::fault::{Fault, Outcome, exit_code, with_retries};
+use crate::cluster::settings::Settings;
+use crate::output::warnings::{self, Warnings};
+use crate::output::{Exit, Failure, output_error};
+use crate::verb::{Loads, Verb};
+use crate::{memory, select};
+use args::PushArgs;
+use groups::Groups;
+use ledger::{Ledger, Progress};
+use local_group::LocalGroup;
+use refusal::Suspect;
+use session::End;
+use stream::{Held, ResumeAt, Stream};
+
+impl Verb for PushArgs {
+    fn loads(&self) -> Loads<'_> {
+        Loads::dirs(&[&self.dir]).groups(true)
+    }
+
+    fn run(&self) -> Exit {
+        push(self)
+    }
+}
+
+/// The logs that cannot be pushed, and why.
+type Stuck = BTreeMap<TopicPartition, Error>;
+
+fn push(args: &PushArgs) -> Exit {
+    let settings = Settings::read(&args.connect).map_err(Failure::Usage)?;
+    let config = ConfigSet::broker_for(Purpose::Report).resolve()?;
+    let dirs = select::split(&args.dir);
+    let selection = Selection::new(dirs.clone(), Vec::new());
+    let manager = match args.local_group {
+        Some(_) => selection.open_consumer(&memory::files(), &config)?,
+        None => selection.open(&memory::files(), &config)?,
+    };
+    // From here on, librdkafka's queue bounds the memory.
+    memory::lift();
+    let place = format!(
+        "{}:{}",
+        hostname::get().unwrap_or_default().display(),
+        RealFs.canonicalize(&dirs[0])?.display()
+    );
+    let mut pusher = Pusher {
+        args,
+        settings: &settings,
+        warnings: Warnings::of(&manager, warnings::Topics::None)?,
+        manager,
+        progress_log: TopicPartition::new(args.progress_topic.as_str(), 0),
+        id: format!("{place} {}", Uuid::random()?),
+        place,
+        claimed: None,
+        resume_at: &args.resume_at,
+        pushed: BTreeMap::new(),
+        groups: Groups::except(args.local_group.clone()),
+        local_group: args.local_group.as_deref().map(LocalGroup::new),
+        suspects: BTreeMap::new(),
+        held: BTreeMap::new(),
+        batch_bytes_max: 1 << 20,
+        retry_pause: settings.timeout,
+        refreshed_at: Cell::new(SystemClock.now()),
+    };
+    pusher.check_names()?;
+    if args.status {
+        let outcome = with_retries(&args.connect, &settings, |_| pusher.status());
+        return Ok(exit_code(&args.connect, outcome)?);
+    }
+    pusher.claim_local_group(true)?;
+    signals::install()?;
+    let outcome = with_retries(&args.connect, &settings, |activity| {
+        while let End::Restart = pusher.session(activity)? {}
+        Ok(ExitCode::SUCCESS)
+    });
+    let printed = pusher
+        .pushed
+        .iter()
+        .try_for_each(|(partition, (records, progress))| {
+            writeln!(
+                crate::output::terminal::stdout(),
+                "pushed {partition} records={records} next={}",
+                progress.next
+            )
+        });
+    let outcome = outcome.and_then(|code| printed.map(|()| code).map_err(|e| output_error(&e)));
+    Ok(exit_code(&args.connect, outcome)?)
+}
+
+/// What outlives a session.
+struct Pusher<'a> {
+    args: &'a PushArgs,
+    settings: &'a Settings,
+    manager: Manager,
+    warnings: Warnings,
+    progress_log: TopicPartition,
+    /// The host and path of the directory.
+    place: String,
+    /// Identifies this process in its claim.
+    id: String,
+    /// The source, once this process has claimed it.
+    claimed: Option<String>,
+    /// Empty after the first commit: it does not cover later losses.
+    resume_at: &'a ResumeAt,
+    /// The committed records and progress of each log.
+    pushed: BTreeMap<TopicPartition, (u64, Progress)>,
+    groups: Groups,
+    local_group: Option<LocalGroup<'a>>,
+    suspects: BTreeMap<TopicPartition, Suspect>,
+    held: BTreeMap<TopicPartition, Held>,
+    /// Lowered when a topic whose limit is unknown refuses a batch.
+    batch_bytes_max: i64,
+    /// How long a session lasts before it tries stuck logs again.
+    retry_pause: Duration,
+    refreshed_at: Cell<TimestampMs>,
+}
+
+impl Pusher<'_> {
+    fn is_wanted(&self, partition: &TopicPartition) -> bool {
+        let topic = &*partition.topic;
+        match &self.args.topics[..] {
+            [] => !topic.starts_with("__") && topic != self.args.progress_topic,
+            named => named.iter().any(|name| name == topic),
+        }
+    }
+
+    fn logs(&self) -> Vec<Arc<Log>> {
+        let mut logs = self.manager.logs();
+        logs.retain(|log| self.is_wanted(log.partition()));
+        logs
+    }
+
+    fn failed_logs(&self) -> Stuck {
+        let failed = self.manager.failed_logs().into_iter();
+        failed
+            .filter(|failed| self.is_wanted(&failed.partition))
+            .map(|failed| {
+                (
+                    failed.partition.clone(),
+                    failed.error.context(failed.partition),
+                )
+            })
+            .collect()
+    }
+
+    fn refresh(&self) -> Outcome<()> {
+        self.warnings.print();
+        let now = SystemClock.now();
+        self.manager.refresh().map_err(Fault::of_refresh)?;
+        self.refreshed_at.set(now);
+        match self
+            .failed_logs()
+            .into_values()
+            .find(Error::is_changed_meanwhile)
+        {
+            Some(error) => Err(Fault::of_refresh(error)),
+            None => Ok(()),
+        }
+    }
+
+    /// Only a failure `at_start` that needs a person ends the push. A full disk, for example, needs the push to continue.
+    fn claim_local_group(&mut self, at_start: bool) -> Result<()> {
+        let logs = self.logs();
+        let Some(group) = &mut self.local_group else {
+            return Ok(());
+        };
+        match group.claim(&self.manager, &logs) {
+            Err(e) if at_start && e.kind() != ErrorKind::NoSpace && !e.is_changed_meanwhile() => {
+                return Err(e);
+            }
+            Err(e) => group.warn(&e),
+            Ok(()) => {}
+        }
+        Ok(())
+    }
+
+    fn check_names(&self) -> Result<()> {
+        let (args, logs, failed) = (self.args, self.logs(), self.failed_logs());
+        if let Some(error) = failed.values().next().filter(|_| logs.is_empty()) {
+            return Err(error.clone());
+        }
+        let opened = logs.iter().map(|log| log.partition());
+        let logs: Vec<_> = opened.chain(failed.keys()).collect();
+        for (index, (topic, _)) in args.rename.iter().enumerate() {
+            if args.rename[..index].iter().any(|(other, _)| other == topic) {
+                return Err(Error::invalid_argument(format!(
+                    "--rename names {topic} twice; run one push for each target"
+                )));
+            }
+        }
+        let mut resumed = args.resume_at.iter().filter_map(|(only, _)| only.as_ref());
+        if let Some(name) = resumed.find(|name| !logs.contains(name)) {
+            return Err(Error::new(
+                ErrorKind::UnknownTopicOrPartition,
+                format!(
+                    "--resume-at names {name}, which is not among the logs to push; `klog ls` lists them"
+                ),
+            ));
+        }
+        let mut resumed = args.resume_at.iter();
+        if let Some((_, offset)) = resumed.find(|(only, at)| only.is_none() && at.0 > 0)
+            && logs.len() > 1
+        {
+            return Err(Error::invalid_argument(format!(
+                "--resume-at {offset} would apply to each of {} logs; name one, as in --resume-at {}={offset}",
+                logs.len(),
+                logs[0]
+            )));
+        }
+        let mut named = args
+            .topics
+            .iter()
+            .chain(args.rename.iter().map(|(topic, _)| topic));
+        let text = match named.find(|topic| !logs.iter().any(|log| *log.topic == ***topic)) {
+            Some(topic) => format!("{} has no topic {topic} to push", args.dir.display()),
+            None if logs.is_empty() => format!("{} has no topic to push", args.dir.display()),
+            None => return Ok(()),
+        };
+        if !args.connect.follow {
+            return Err(Error::new(
+                ErrorKind::UnknownTopicOrPartition,
+                format!("{text}; `klog ls` lists the logs, as TOPIC-PARTITION"),
+            ));
+        }
+        eprintln!("klog: warning: {text} yet");
+        Ok(())
+    }
+
+    /// Refreshes the directory. Returns a stream for each log that can be read, and the errors of the others.
+    fn streams(&self) -> Outcome<(Vec<Stream>, Stuck)> {
+        self.refresh()?;
+        let (mut streams, mut stuck) = (Vec::new(), self.failed_logs());
+        for log in self.logs() {
+            let name = log.partition().clone();
+            match Stream::new(log, self.args) {
+                _ if stuck.contains_key(&name) => {}
+                Ok(stream) => streams.push(stream),
+                Err(error) => drop(stuck.insert(name, error)),
+            }
+        }
+        Ok((streams, stuck))
+    }
+
+    /// The cluster's topics that a push of these streams writes to.
+    fn topics_of<'a>(
+        &'a self,
+        streams: impl Iterator<Item = &'a Stream> + Clone,
+    ) -> impl Iterator<Item = &'a str> + Clone {
+        streams
+            .map(|stream| &*stream.target.topic)
+            .chain([&*self.args.progress_topic])
+    }
+
+    /// This client sees past open transactions, such as the one that a killed pusher left.
+    fn connect(&self) -> Outcome<Client> {
+        Client::connect(
+            self.settings,
+            &self.args.progress_topic,
+            &[("isolation.level", "read_uncommitted")],
+        )
+    }
+
+    fn source(&self, ledger: &Ledger, streams: &[Stream]) -> Result<String> {
+        if let Some(source) = self.claimed.as_ref().or(self.args.source.as_ref()) {
+            return Ok(source.clone());
+        }
+        let id_of = |log| Stream::new(log, self.args).ok()?.progress.log_id;
+        let ids = self.manager.logs().into_iter().filter_map(id_of).collect();
+        source::name(ledger, &ids, &self.place, streams)
+    }
+
+    /// Reads the progress topic, if it exists. `client` is from [`Self::connect`], and `reader` reads committed records.
+    fn ledger(&self, client: &Client, reader: &Client) -> Outcome<Ledger> {
+        match client.partitions(&self.args.progress_topic)? {
+            Some(_) => Ledger::read(client, reader, &self.progress_log),
+            None => Ok(Ledger::default()),
+        }
+    }
+}

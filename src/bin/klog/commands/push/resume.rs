@@ -1,0 +1,115 @@
+//! Finds where each log continues, from the progress topic.
+
+use klog::error::{Error, ErrorKind, Result};
+
+use super::ledger::{Ledger, Unreadable};
+use super::stream::Stream;
+use super::{Pusher, source};
+use crate::cluster::client::Client;
+use crate::cluster::fault::Outcome;
+use crate::cluster::native::TopicIds;
+
+/// What the cluster knows about a source.
+pub(super) struct Known<'a> {
+    pub(super) client: &'a Client,
+    pub(super) ledger: &'a Ledger,
+    pub(super) source: &'a str,
+    pub(super) ids: &'a TopicIds,
+}
+
+impl Pusher<'_> {
+    /// Sets the position of each stream, or marks it as stuck. Prints nothing.
+    pub(super) fn resume(&self, known: &Known<'_>, streams: &mut [Stream]) -> Outcome<()> {
+        for stream in streams {
+            stream.stuck = self.resume_one(known, stream)?.err();
+        }
+        Ok(())
+    }
+
+    fn resume_one(&self, known: &Known<'_>, stream: &mut Stream) -> Outcome<Result<()>> {
+        let Known {
+            client,
+            ledger,
+            source,
+            ids,
+        } = *known;
+        stream.read_writers()?;
+        let id = ids.get(&*stream.target.topic).copied();
+        stream.progress.target_id = id.flatten();
+        let (name, topic) = (stream.log.partition().clone(), &self.args.progress_topic);
+        let key = stream.key(source);
+        let (stored, unreadable) = (ledger.progress(&key), ledger.unreadable(&key));
+        let remembered = self.pushed.get(&name).map(|(_, progress)| progress);
+        let progress = stored.map(|(progress, _)| progress).or(remembered);
+        let problem = match unreadable {
+            Some(Unreadable::LaterVersion) => Some(format!(
+                "a later release of klog wrote its progress to {topic}; upgrade klog"
+            )),
+            Some(Unreadable::Foreign)
+                if progress.is_none() && stream.named_in(self.resume_at).is_none() =>
+            {
+                Some(format!(
+                    "another program has overwritten its progress in {topic}; pass --resume-at {name}=OFFSET with the first unsent offset"
+                ))
+            }
+            _ => None,
+        };
+        if let Some(problem) = problem {
+            return Ok(Err(Error::new(
+                ErrorKind::CorruptState,
+                format!("{name}: {problem}"),
+            )));
+        }
+        let Some(progress) = progress else {
+            let warning = match self.args.source {
+                Some(_) => Ok(None),
+                None => source::check_others(ledger, source, stream),
+            };
+            return Ok(warning.and_then(|warning| {
+                stream.warnings.extend(warning);
+                stream.begin(self.resume_at)
+            }));
+        };
+        let is_same_topic = id.is_some_and(|id| {
+            id.zip(progress.target_id)
+                .is_none_or(|(now, then)| now == then)
+        });
+        let end = is_same_topic
+            .then(|| client.range(&stream.target))
+            .transpose()?;
+        let accepted = &self.args.continue_after;
+        let resumed = stream.resume(progress, end.map(|(_, end)| end), self.resume_at, accepted);
+        if stored.is_none() {
+            stream.warnings.push(format!(
+                "{topic} has lost the progress of {name}; continuing at offset {}",
+                stream.progress.next
+            ));
+        }
+        stream.is_dirty |=
+            unreadable.is_some() || stored.is_none_or(|(_, place)| place != self.place);
+        Ok(resumed)
+    }
+}
+
+/// Prints the warnings of the streams that can continue.
+pub(super) fn warn(streams: &[Stream], follows: bool) {
+    let streams = streams.iter().filter(|stream| stream.stuck.is_none());
+    for warning in streams.clone().flat_map(|stream| &stream.warnings) {
+        eprintln!("klog: warning: {warning}");
+    }
+    // Logs that were pushed before, or will be followed, and whose writer history does not cover their records.
+    let mut unproven = streams
+        .filter(|stream| (follows || stream.progress.last.is_some()) && stream.is_unproven())
+        .map(|stream| stream.log.partition());
+    let Some(first) = unproven.next() else { return };
+    let others = match unproven.count() {
+        0 => String::new(),
+        count => format!(" and {count} more"),
+    };
+    crate::output::terminal::warn_once(
+        "unproven",
+        format_args!(
+            "{first}{others}: the writer history is incomplete, as in a broker's log. Records that replace pushed ones are detected only if the last pushed offset holds a different record"
+        ),
+    );
+}

@@ -1,0 +1,490 @@
+//! One session of `klog push`: it claims the source, and then commits records in rounds.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use klog::error::{Error, ErrorKind};
+use klog::log::Log;
+
+use super::args::Loss;
+use super::ledger::{Ledger, encode_claim};
+use super::refusal::{Refusal, Suspect};
+use super::resume::{self, Known};
+use super::sender::Sender;
+use super::stream::{Sending, Stream, target_of};
+use super::{Pusher, Stuck, targets};
+use crate::cluster::client::{Client, Event, POLL};
+use crate::cluster::fault::{Activity, Fault, Outcome, Stopwatch};
+use crate::cluster::native::{Operation, TopicIds};
+use crate::cluster::topics::{TopicConfig, Topics};
+
+/// The size of a transaction adapts within these bounds, so that it commits in time on a slow link too.
+const TRANSACTION_BYTES_MIN: usize = 128 << 10;
+const TRANSACTION_BYTES_MAX: usize = 128 << 20;
+/// How often `--follow` checks idle logs and carries group positions over.
+const UPKEEP: Duration = Duration::from_secs(5);
+/// How long the configuration of a target is trusted to tell that it refuses a record.
+const CONFIG_LIFETIME: Duration = Duration::from_secs(30);
+/// The longest pause before `--follow` tries stuck logs again.
+const RETRY_PAUSE_MAX: Duration = Duration::from_mins(15);
+
+/// Why a session ended without a fault.
+pub(super) enum End {
+    Done,
+    /// Something has changed that only a new session picks up.
+    Restart,
+}
+
+struct Session {
+    sender: Sender,
+    source: String,
+    ledger: Ledger,
+    /// Reads later claims. Without transactions the broker fences nobody.
+    watcher: Option<Client>,
+    configs: BTreeMap<String, TopicConfig>,
+    /// All selected logs, to notice a change.
+    logs: Vec<Arc<Log>>,
+    streams: Vec<Stream>,
+    /// The logs that have no stream.
+    stuck: Stuck,
+    budget: usize,
+    age: Stopwatch,
+}
+
+impl Session {
+    fn errors(&self) -> impl Iterator<Item = &Error> {
+        let of_streams = self
+            .streams
+            .iter()
+            .filter_map(|stream| stream.stuck.as_ref());
+        self.stuck.values().chain(of_streams)
+    }
+}
+
+/// Moves the streams that cannot continue to `stuck`.
+fn set_aside(streams: &mut Vec<Stream>, stuck: &mut Stuck) {
+    streams.retain_mut(|stream| {
+        let Some(error) = stream.stuck.take() else {
+            return true;
+        };
+        stuck.insert(stream.log.partition().clone(), error);
+        false
+    });
+}
+
+/// The errors without the repetitions that the partitions of one topic cause.
+fn distinct<'a>(errors: impl Iterator<Item = &'a Error>) -> Vec<&'a Error> {
+    let mut errors: Vec<_> = errors.collect();
+    errors.dedup_by(|a, b| a.message() == b.message());
+    errors
+}
+
+/// Fails with the last error, after printing the others.
+fn fail_with<'a>(errors: impl Iterator<Item = &'a Error>) -> Outcome<()> {
+    let errors = distinct(errors);
+    let Some((last, others)) = errors.split_last() else {
+        return Ok(());
+    };
+    for error in others {
+        eprintln!("klog: {}: {error}", error.kind());
+    }
+    Err((*last).clone().into())
+}
+
+impl Pusher<'_> {
+    /// Pushes until all is sent or, with `--follow`, until no log can continue.
+    pub(super) fn session(&mut self, activity: &Activity) -> Outcome<End> {
+        let (mut session, follows) = (self.open()?, self.args.connect.follow);
+        let (mut upkeep, mut reported, mut has_worked) = (Stopwatch::start(), Vec::new(), false);
+        loop {
+            let records = match self.round(&mut session) {
+                Ok(records) => records,
+                Err(fault) => return self.after_fault(&session, fault, has_worked),
+            };
+            has_worked = true;
+            let unsent = session.streams.iter().map(Stream::unsent).sum();
+            if records > 0 || follows {
+                activity.advance(records, unsent);
+            }
+            let is_done = unsent == 0 && !follows;
+            if is_done || (follows && upkeep.elapsed() >= UPKEEP) {
+                if let Err(fault) = self.upkeep(&mut session) {
+                    return self.after_fault(&session, fault, follows);
+                }
+                upkeep = Stopwatch::start();
+            }
+            if is_done {
+                session
+                    .streams
+                    .iter()
+                    .for_each(Stream::warn_of_open_transaction);
+            }
+            if is_done || session.streams.iter().all(|stream| stream.stuck.is_some()) {
+                return fail_with(session.errors()).map(|()| End::Done);
+            }
+            if unsent == 0 {
+                session.sender.poll();
+                std::thread::park_timeout(POLL);
+            }
+            if follows
+                && (self.is_retry_due(&session, &mut reported)
+                    || self.have_logs_changed(&session)?)
+            {
+                return Ok(End::Restart);
+            }
+        }
+    }
+
+    fn open(&mut self) -> Outcome<Session> {
+        if self.local_group.is_some() {
+            // Before connecting, so that a log that is created during an outage shows its lag.
+            self.refresh()?;
+            self.claim_local_group(false)?;
+        }
+        let (client, progress_topic) = (self.connect()?, &self.args.progress_topic);
+        let (mut streams, mut stuck) = loop {
+            match self.streams()? {
+                (streams, stuck)
+                    if streams.is_empty() && stuck.is_empty() && self.args.connect.follow =>
+                {
+                    std::thread::park_timeout(POLL);
+                }
+                found => break found,
+            }
+        };
+        let logs = self.logs();
+        let (topics, reader) = (
+            Topics::new(self.settings)?,
+            Client::new(self.settings, &[])?,
+        );
+        client.check_allowed(progress_topic, &[Operation::Read, Operation::Write])?;
+        targets::check_progress_topic(&topics, &client, progress_topic)?;
+        let ledger = self.ledger(&client, &reader)?;
+        ledger.warn_if_bloated(progress_topic);
+        let source = self.source(&ledger, &streams)?;
+        if self.claimed.is_some() {
+            ledger.check_claim(&source, &self.id)?;
+        }
+        let fed = ledger.targets_of(&source);
+        let configs = targets::prepare(self.args, &topics, &client, &mut streams, &fed)?;
+        set_aside(&mut streams, &mut stuck);
+        if streams.is_empty() {
+            fail_with(stuck.values())?;
+        }
+        targets::create_progress_topic(self.args, &topics, &client)?;
+        drop(topics);
+        let ids = targets::ids_of(&client, self.topics_of(streams.iter()))?;
+        let mut known = Known {
+            client: &client,
+            ledger: &ledger,
+            source: &source,
+            ids: &ids,
+        };
+        if self.claimed.is_none() {
+            self.check_before_claim(&known, streams.clone(), stuck.clone())?;
+        }
+        let (sender, claim_offset) = self.claim(&ledger, &source, &configs, &ids)?;
+        let ledger = Ledger::read_to(&reader, &self.progress_log, claim_offset)?;
+        known.ledger = &ledger;
+        // The previous pusher may have sent records that were appended since the last refresh.
+        self.refresh()?;
+        self.resume(&known, &mut streams)?;
+        resume::warn(&streams, self.args.connect.follow);
+        set_aside(&mut streams, &mut stuck);
+        if streams.is_empty() {
+            fail_with(stuck.values())?;
+        }
+        for stream in &mut streams {
+            targets::warn_of_retention(stream, &configs[&*stream.target.topic]);
+            stream.suspect = self.suspects.get(stream.log.partition()).cloned();
+        }
+        if self.args.at_least_once {
+            client.assign(&[(&self.progress_log, rdkafka::Offset::Offset(claim_offset))])?;
+        }
+        Ok(Session {
+            sender,
+            source,
+            ledger,
+            watcher: self.args.at_least_once.then_some(client),
+            configs,
+            logs,
+            streams,
+            stuck,
+            budget: TRANSACTION_BYTES_MIN,
+            age: Stopwatch::start(),
+        })
+    }
+
+    /// Fails if this push should not fence a running one: no log can continue, or some cannot and the directory may be an
+    /// old copy of the one that was pushed last.
+    fn check_before_claim(
+        &self,
+        known: &Known<'_>,
+        mut streams: Vec<Stream>,
+        mut stuck: Stuck,
+    ) -> Outcome<()> {
+        self.refresh()?;
+        self.resume(known, &mut streams)?;
+        set_aside(&mut streams, &mut stuck);
+        let claim = known.ledger.claim(known.source);
+        if streams.is_empty() || claim.is_some_and(|claim| claim.place() != self.place) {
+            fail_with(stuck.values())?;
+        }
+        Ok(())
+    }
+
+    /// Fences the previous pusher of `source`. Returns the sender and the offset of its claim.
+    fn claim(
+        &mut self,
+        ledger: &Ledger,
+        source: &str,
+        configs: &BTreeMap<String, TopicConfig>,
+        ids: &TopicIds,
+    ) -> Outcome<(Sender, i64)> {
+        // librdkafka does not split a batch that is too large. A sixteenth is left for incompressible data.
+        let limits = configs
+            .values()
+            .filter_map(|config| config.number("max.message.bytes"));
+        let batch_bytes = (limits.fold(self.batch_bytes_max, i64::min) / 16 * 15).max(1);
+        let (transactional_id, is_plain) = (format!("klog-push-{source}"), self.args.at_least_once);
+        let connect = |id| Sender::new(self.settings, id, batch_bytes, ids.clone());
+        let sender = connect((!is_plain).then_some(&*transactional_id))?;
+        let claim = |is_plain| {
+            let claim = encode_claim(&self.id, is_plain);
+            sender.transaction(|| sender.send_text(&self.progress_log, source, &claim))
+        };
+        if is_plain && ledger.claim(source).is_some_and(|claim| !claim.is_plain) {
+            // A transactional pusher reads the claims only after the broker has fenced it.
+            claim(false)?;
+            if let Err(fault) = connect(Some(&transactional_id)) {
+                eprintln!(
+                    "klog: warning: if a push of the source {source} is running without --at-least-once, stop it, or both send each record. It was not fenced: {fault}"
+                );
+            }
+        }
+        claim(is_plain)?;
+        self.claimed = Some(source.to_owned());
+        match sender.end_of(&self.progress_log) - 1 {
+            ..0 => Err(Fault::Transient(
+                "the broker acknowledged a record without its offset".to_owned(),
+            )),
+            offset => Ok((sender, offset)),
+        }
+    }
+
+    /// Commits about `budget` bytes of records together with their progress. Returns the number of records.
+    fn round(&mut self, session: &mut Session) -> Outcome<u64> {
+        let Session {
+            sender,
+            source,
+            streams,
+            budget,
+            configs,
+            ..
+        } = session;
+        while let Some(watcher) = &session.watcher
+            && let Event::Record(record) = watcher.poll(Duration::ZERO)?
+        {
+            session.ledger.replay(&record);
+        }
+        session.ledger.check_claim(source, &self.id)?;
+        let searching = streams.iter().position(Stream::is_searching);
+        let is_due = |index, stream: &Stream| {
+            stream.unsent() > 0 && searching.is_none_or(|only| only == index)
+        };
+        let busy = (0..)
+            .zip(&*streams)
+            .filter(|(index, stream)| is_due(*index, stream))
+            .count();
+        let is_config_fresh = session.age.elapsed() < CONFIG_LIFETIME;
+        let seen_at = self.refreshed_at.get();
+        if busy > 0 || streams.iter().any(|stream| stream.is_dirty) {
+            let (took, mut bytes) = (Stopwatch::start(), 0);
+            sender.transaction(|| {
+                for (_, stream) in (0..)
+                    .zip(&mut *streams)
+                    .filter(|(index, stream)| is_due(*index, stream))
+                {
+                    let policy = configs[&*stream.target.topic].get("cleanup.policy");
+                    let sending = Sending {
+                        sender,
+                        quota: *budget / busy,
+                        needs_key: is_config_fresh
+                            && policy.is_some_and(|policy| policy.contains("compact")),
+                        skips: self.args.continue_after.contains(&Loss::Refused),
+                    };
+                    bytes = bytes.max(stream.send(&sending)? * busy);
+                }
+                // Progress holds the acknowledged offsets. Without a transaction it also must not overtake the records.
+                sender.flush()?;
+                sender.check_unchanged(
+                    self.topics_of(streams.iter().filter(|stream| stream.is_dirty)),
+                )?;
+                for stream in streams.iter_mut().filter(|stream| stream.is_dirty) {
+                    stream.note_seen(seen_at);
+                    stream.progress.target_next = stream
+                        .progress
+                        .target_next
+                        .max(sender.end_of(&stream.target));
+                    sender.send_text(
+                        &self.progress_log,
+                        &stream.key(source),
+                        &stream.progress.encode(&self.place),
+                    )?;
+                }
+                Ok(())
+            })?;
+            *budget = match took.elapsed().as_secs() {
+                0..2 if bytes >= *budget => TRANSACTION_BYTES_MAX.min(*budget * 4),
+                0..8 => *budget,
+                _ => TRANSACTION_BYTES_MIN.max(*budget / 2),
+            };
+        }
+        self.resume_at = &[];
+        let records = streams.iter().map(|stream| stream.records).sum();
+        for stream in streams {
+            stream.note_seen(seen_at);
+            let name = stream.log.partition();
+            let earlier = self.pushed.get(name).map_or(0, |(records, _)| *records);
+            let total = earlier + std::mem::take(&mut stream.records);
+            self.pushed
+                .insert(name.clone(), (total, stream.progress.clone()));
+            stream
+                .suspect
+                .take_if(|suspect| suspect.is_passed(stream.progress.next));
+            match &stream.suspect {
+                Some(suspect) => self.suspects.insert(name.clone(), suspect.clone()),
+                None => self.suspects.remove(name),
+            };
+            stream.is_dirty = false;
+            if let Some(group) = &self.local_group {
+                group.commit(&self.manager, stream);
+            }
+        }
+        Ok(records)
+    }
+
+    /// Restarts after a fault that may concern only some logs, so that the next session can set them aside.
+    fn after_fault(&mut self, session: &Session, fault: Fault, has_worked: bool) -> Outcome<End> {
+        if let Some(refusal) = session.sender.take_refusal()
+            && self.suspect(session, &refusal)
+        {
+            return Ok(End::Restart);
+        }
+        match fault {
+            // An ACL was revoked.
+            Fault::Fatal(e) if has_worked && e.kind() == ErrorKind::InvalidConfig => {
+                Ok(End::Restart)
+            }
+            fault => Err(fault),
+        }
+    }
+
+    /// Starts or narrows the search for a refused record. Returns false if no log has sent it.
+    fn suspect(&mut self, session: &Session, refusal: &Refusal) -> bool {
+        let has_sent = |stream: &&Stream| stream.target == refusal.target && stream.records > 0;
+        let senders: Vec<_> = session.streams.iter().filter(has_sent).collect();
+        for stream in &senders {
+            let suspect = match senders.len() {
+                1 => Suspect::of(&stream.log, refusal, &session.sender.codec),
+                _ => Suspect::new(refusal.offsets.clone()),
+            };
+            self.suspects
+                .insert(stream.log.partition().clone(), suspect);
+        }
+        let config = session.configs.get(&*refusal.target.topic);
+        if refusal.error.kind() == ErrorKind::MessageTooLarge
+            && refusal.offsets.end - refusal.offsets.start > 1
+            && config.is_some_and(|config| config.get("max.message.bytes").is_none())
+        {
+            self.batch_bytes_max = (self.batch_bytes_max / 4).max(1 << 10);
+        }
+        !senders.is_empty()
+    }
+
+    fn upkeep(&mut self, session: &mut Session) -> Outcome<()> {
+        let follows = self.args.connect.follow;
+        for stream in session
+            .streams
+            .iter_mut()
+            .filter(|stream| stream.stuck.is_none())
+        {
+            stream.check_idle()?;
+            if follows {
+                let held = self.held.entry(stream.log.partition().clone());
+                stream.warn_of_abandoned_transaction(held.or_default());
+            }
+        }
+        session
+            .sender
+            .check_unchanged(self.topics_of(session.streams.iter()))?;
+        if self.args.groups {
+            // A group's position depends on all the logs that feed a partition.
+            let unknown: Vec<_> = session
+                .stuck
+                .keys()
+                .map(|name| target_of(name, self.args))
+                .collect();
+            let streams = session
+                .streams
+                .iter()
+                .filter(|stream| !unknown.contains(&stream.target));
+            self.groups.carry(
+                self.settings,
+                &self.manager,
+                &streams.collect::<Vec<_>>(),
+                &session.configs,
+                &session.ledger.targets_of_others(&session.source),
+                follows,
+            )?;
+        }
+        Ok(())
+    }
+
+    /// Prints the errors that are not `reported` yet, and returns whether it is time to try their logs again.
+    fn is_retry_due(&mut self, session: &Session, reported: &mut Vec<String>) -> bool {
+        for error in distinct(session.errors()) {
+            if !reported.iter().any(|text| text == error.message()) {
+                eprintln!("klog: {}: {error}. The other logs continue", error.kind());
+                reported.push(error.message().to_owned());
+            }
+        }
+        if session.age.elapsed() < self.retry_pause {
+            return false;
+        }
+        if reported.is_empty() {
+            self.retry_pause = self.settings.timeout;
+            return false;
+        }
+        self.retry_pause = RETRY_PAUSE_MAX.min(self.retry_pause * 2);
+        self.suspects.values_mut().for_each(Suspect::reopen);
+        true
+    }
+
+    fn have_logs_changed(&self, session: &Session) -> Outcome<bool> {
+        self.refresh()?;
+        if self
+            .logs()
+            .iter()
+            .map(Arc::as_ptr)
+            .eq(session.logs.iter().map(Arc::as_ptr))
+            && self
+                .failed_logs()
+                .keys()
+                .all(|name| session.stuck.contains_key(name))
+        {
+            return Ok(false);
+        }
+        for stream in &session.streams {
+            if self.manager.log(stream.log.partition()).is_err() {
+                eprintln!(
+                    "klog: warning: {} was deleted; it was pushed up to offset {}",
+                    stream.log.partition(),
+                    stream.progress.next
+                );
+            }
+        }
+        Ok(true)
+    }
+}

@@ -1,0 +1,44 @@
+//! SIGTERM and SIGINT. They end the process at once, except during a transaction, which would block `read_committed`
+//! consumers until its timeout.
+
+use std::sync::atomic::Ordering::SeqCst;
+use std::sync::atomic::{AtomicBool, AtomicUsize};
+use std::sync::{Arc, LazyLock};
+
+use klog::error::{Error, ErrorKind, Result};
+use signal_hook::consts::{SIGINT, SIGTERM};
+use signal_hook::{flag, low_level};
+
+/// Whether a signal has its default effect.
+static IS_DEADLY: LazyLock<Arc<AtomicBool>> = LazyLock::new(|| Arc::new(true.into()));
+/// The signal that was deferred, or 0.
+static PENDING: LazyLock<Arc<AtomicUsize>> = LazyLock::new(Arc::default);
+
+pub(super) fn install() -> Result<()> {
+    let install = |signal: i32| {
+        flag::register_conditional_default(signal, Arc::clone(&IS_DEADLY))?;
+        flag::register_usize(signal, Arc::clone(&PENDING), signal.unsigned_abs() as usize)?;
+        // A second signal does not wait.
+        flag::register(signal, Arc::clone(&IS_DEADLY)).map(drop)
+    };
+    [SIGTERM, SIGINT]
+        .into_iter()
+        .try_for_each(install)
+        .map_err(|e| Error::new(ErrorKind::Limit, format!("cannot handle signals: {e}")))
+}
+
+/// Runs `work`. A signal that arrives meanwhile ends the process afterwards.
+pub(super) fn deferred<T>(work: impl FnOnce() -> T) -> T {
+    IS_DEADLY.store(false, SeqCst);
+    let done = work();
+    IS_DEADLY.store(true, SeqCst);
+    if let Ok(signal @ 1..) = PENDING.load(SeqCst).try_into() {
+        let _ = low_level::emulate_default_handler(signal);
+    }
+    done
+}
+
+/// Whether a signal is waiting for [`deferred`] to return.
+pub(super) fn is_pending() -> bool {
+    PENDING.load(SeqCst) != 0
+}

@@ -1,0 +1,92 @@
+//! `klog push --status`.
+
+use std::io::Write;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use klog::error::Error;
+use klog::types::TopicPartition;
+use serde_json::json;
+
+use super::Pusher;
+use super::resume::{self, Known};
+use super::stream::{Stream, target_of};
+use crate::cluster::client::{Client, POLL};
+use crate::cluster::fault::{Outcome, Stopwatch};
+use crate::cluster::native::Operation;
+use crate::output::output_error;
+
+/// How long to wait for transactions in the progress topic. A running pusher's are shorter.
+const SETTLE: Duration = Duration::from_secs(2);
+
+impl Pusher<'_> {
+    pub(super) fn status(&self) -> Outcome<ExitCode> {
+        let (client, reader) = (self.connect()?, Client::new(self.settings, &[])?);
+        let topic = &self.args.progress_topic;
+        client.check_allowed(topic, &[Operation::Read])?;
+        if client.partitions(topic)?.is_some() {
+            let (end, waiting) = (client.range(&self.progress_log)?.1, Stopwatch::start());
+            while reader.range(&self.progress_log)?.1 < end && waiting.elapsed() < SETTLE {
+                std::thread::park_timeout(POLL);
+            }
+        }
+        let ledger = self.ledger(&client, &reader)?;
+        let (mut streams, failed) = self.streams()?;
+        let known = Known {
+            client: &client,
+            ledger: &ledger,
+            source: &self.source(&ledger, &streams)?,
+            ids: &client.topic_ids(self.topics_of(streams.iter()))?,
+        };
+        self.resume(&known, &mut streams)?;
+        resume::warn(&streams, false);
+        if ledger.is_unconfirmed(known.source) {
+            eprintln!(
+                "klog: warning: another producer's open transaction in {topic} hides whether the latest progress was committed; it is shown as sent"
+            );
+        }
+        let (mut code, mut lines) = (ExitCode::SUCCESS, String::new());
+        let of_streams = streams.iter().map(|stream| {
+            (
+                stream.log.partition(),
+                stream.stuck.as_ref().map_or(Ok(stream), Err),
+            )
+        });
+        for (name, state) in of_streams.chain(failed.iter().map(|(name, e)| (name, Err(e)))) {
+            match state {
+                Ok(stream) => stream.warn_of_open_transaction(),
+                Err(e) => {
+                    eprintln!("klog: {e}");
+                    code = ExitCode::FAILURE;
+                }
+            }
+            lines.extend(self.status_line(name, state));
+        }
+        write!(crate::output::terminal::stdout(), "{lines}").map_err(|e| output_error(&e))?;
+        Ok(code)
+    }
+
+    fn status_line(&self, name: &TopicPartition, state: Result<&Stream, &Error>) -> Option<String> {
+        let offsets = state
+            .ok()
+            .map(|stream| (stream.progress.next, stream.log.end_offset()));
+        if !self.args.json {
+            let (next, end) = offsets?;
+            return Some(format!(
+                "status {name} next={next} end={end} unsent={}\n",
+                end - next
+            ));
+        }
+        let line = json!({
+            "topic": &*name.topic,
+            "partition": name.partition,
+            "target": &*target_of(name, self.args).topic,
+            "next": offsets.map(|(next, _)| next.0),
+            "end": offsets.map(|(_, end)| end.0),
+            "unsent": offsets.map(|(next, end)| end - next),
+            "held_from": state.ok().and_then(Stream::held_from).map(|offset| offset.0),
+            "error": state.err().map(ToString::to_string),
+        });
+        Some(format!("{line}\n"))
+    }
+}

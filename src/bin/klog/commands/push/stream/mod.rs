@@ -1,0 +1,190 @@
+//! One local log on its way to one partition of the cluster.
+
+mod position;
+mod send;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use klog::error::{Error, Result};
+use klog::io::{Clock, RealFs, SystemClock};
+use klog::log::{CursorOptions, Log, RecordSlice};
+use klog::types::{Offset, TimestampMs, TopicPartition};
+
+use super::args::PushArgs;
+use super::continuity::{Continuity, Writers};
+use super::ledger::Progress;
+use super::refusal::Suspect;
+use crate::cluster::fault::{Fault, Outcome, Stopwatch};
+use crate::cluster::fingerprint::Fingerprint;
+
+pub(super) use position::ResumeAt;
+pub(super) use send::Sending;
+
+/// A local transaction that is open for longer is reported. It is the default `transaction.timeout.ms`.
+const OPEN_MAX: Duration = Duration::from_mins(1);
+
+/// The open transaction that a follower has seen in a log.
+#[derive(Default)]
+pub(super) struct Held {
+    /// Its first offset, and the time since it was first seen.
+    seen: Option<(Offset, Stopwatch)>,
+    is_reported: bool,
+}
+
+#[derive(Clone)]
+pub(super) struct Stream {
+    pub(super) log: Arc<Log>,
+    pub(super) target: TopicPartition,
+    pub(super) progress: Progress,
+    /// Whether `progress` differs from what the cluster has stored.
+    pub(super) is_dirty: bool,
+    /// The records sent in the current transaction.
+    pub(super) records: u64,
+    /// Why it cannot continue in this session.
+    pub(super) stuck: Option<Error>,
+    pub(super) suspect: Option<Suspect>,
+    /// About the offset that it resumes at.
+    pub(super) warnings: Vec<String>,
+    /// The last commit for `--local-group` since the log was truncated.
+    pub(super) committed_locally: Option<Offset>,
+    /// The log's truncation counter when it was last compared with the progress.
+    checked_at: Option<u64>,
+    has_reported_gap: bool,
+    writers: Writers,
+}
+
+/// The partition of the cluster that a log is sent to.
+pub(super) fn target_of(name: &TopicPartition, args: &PushArgs) -> TopicPartition {
+    let renamed = args.rename.iter().find(|(from, _)| **from == *name.topic);
+    TopicPartition::new(renamed.map_or(&*name.topic, |(_, to)| to), name.partition)
+}
+
+impl Stream {
+    pub(super) fn new(log: Arc<Log>, args: &PushArgs) -> Result<Self> {
+        let own_id = klog::manager::stored_log_id(&RealFs, &log.dir())?;
+        let id = own_id.or(log.topic_id());
+        let progress = Progress {
+            log_id: id.map(|id| format!("{id}.{}", log.partition().partition)),
+            next: log.start_offset(),
+            last: None,
+            epoch: None,
+            writer: None,
+            target_next: 0,
+            target_id: None,
+            complete_at: None,
+        };
+        Ok(Self {
+            writers: Writers::new(&log, own_id),
+            target: target_of(log.partition(), args),
+            log,
+            progress,
+            is_dirty: true,
+            records: 0,
+            stuck: None,
+            suspect: None,
+            warnings: Vec::new(),
+            committed_locally: None,
+            checked_at: None,
+            has_reported_gap: false,
+        })
+    }
+
+    /// Its key in the progress topic.
+    pub(super) fn key(&self, source: &str) -> String {
+        format!("{source} {} {}", self.log.partition(), self.target.topic)
+    }
+
+    /// The offsets that can be sent now, including markers and aborted records.
+    pub(super) fn unsent(&self) -> i64 {
+        match self.stuck {
+            Some(_) => 0,
+            None => (self.log.last_stable_offset() - self.progress.next).max(0),
+        }
+    }
+
+    /// Whether its next records need a transaction of their own.
+    pub(super) fn is_searching(&self) -> bool {
+        let next = self.progress.next;
+        self.unsent() > 0
+            && self
+                .suspect
+                .as_ref()
+                .is_some_and(|suspect| suspect.is_searching(next))
+    }
+
+    /// Records that the log was refreshed at `time`.
+    pub(super) fn note_seen(&mut self, time: TimestampMs) {
+        if self.progress.next >= self.log.last_stable_offset()
+            || self.progress.complete_at.is_none()
+        {
+            self.progress.complete_at = Some(time);
+        }
+    }
+
+    /// Reads the writer history, and refreshes the log until both describe the same moment.
+    pub(super) fn read_writers(&mut self) -> Outcome<()> {
+        while self.writers.reload(&self.log)? {
+            self.log.refresh(None).map_err(Fault::of_refresh)?;
+        }
+        let truncations = self.log.cut_count();
+        if self.checked_at.replace(truncations) != Some(truncations) {
+            self.committed_locally = None;
+        }
+        Ok(())
+    }
+
+    /// The next offset to send, unless a truncation may have put unsent records before it.
+    pub(super) fn checked_next(&self) -> Option<Offset> {
+        let Progress { next, writer, .. } = self.progress;
+        let is_broken = matches!(self.writers.compare(next, writer), Continuity::Broken(_));
+        (self.checked_at == Some(self.log.cut_count()) && !is_broken).then_some(next)
+    }
+
+    fn move_to(&mut self, next: Offset) {
+        (self.progress.next, self.progress.writer) = (next, self.writers.before(next));
+    }
+
+    /// The first offset of an open transaction.
+    pub(super) fn held_from(&self) -> Option<Offset> {
+        Some(self.log.last_stable_offset()).filter(|stable| *stable < self.log.end_offset())
+    }
+
+    pub(super) fn warn_of_open_transaction(&self) {
+        if let Some(next) = self.held_from() {
+            eprintln!(
+                "klog: warning: {}: an open transaction holds back the records from offset {next} on. If its producer is gone, see `klog transactions`",
+                self.log.partition()
+            );
+        }
+    }
+
+    /// Warns once of a transaction that was open at the previous call too, and is older than [`OPEN_MAX`].
+    pub(super) fn warn_of_abandoned_transaction(&self, held: &mut Held) {
+        let from = self.held_from();
+        let Some((from, seen)) = held.seen.filter(|(seen, _)| Some(*seen) == from) else {
+            *held = Held {
+                seen: from.map(|from| (from, Stopwatch::start())),
+                is_reported: false,
+            };
+            return;
+        };
+        let age = || {
+            let mut cursor = self.log.cursor(from, CursorOptions::default());
+            let began = cursor.next_records(1).ok()?.get(0)?.timestamp;
+            u64::try_from(SystemClock.now().0.saturating_sub(began.0))
+                .ok()
+                .map(Duration::from_millis)
+        };
+        if !held.is_reported && seen.elapsed().max(age().unwrap_or_default()) >= OPEN_MAX {
+            held.is_reported = true;
+            self.warn_of_open_transaction();
+        }
+    }
+}
+
+/// The fingerprint and the leader epoch of a record.
+fn identify(records: &RecordSlice<'_>, index: usize) -> Option<(Fingerprint, i32)> {
+    let epoch = records.batch_of(index)?.leader_epoch;
+    Some((Fingerprint::local(&records.get(index)?), epoch.0))
+}

@@ -1,0 +1,198 @@
+//! The cluster's topics that `klog push` writes to.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use klog::error::{Error, ErrorKind};
+use klog::types::{Offset, TimestampMs};
+use rdkafka::consumer::Consumer;
+
+use super::args::PushArgs;
+use super::stream::Stream;
+use crate::cluster::client::Client;
+use crate::cluster::fault::{Fault, Outcome, fatal};
+use crate::cluster::native::{Operation, TopicIds};
+use crate::cluster::new_topic;
+use crate::cluster::topics::{TopicConfig, Topics};
+use crate::output::terminal::warn_once;
+use crate::read::expiry;
+
+/// Checks or creates the target topics, and marks the streams that have no usable target as stuck. `fed` has the topics that
+/// this source pushed to before. Returns the configurations of the targets.
+pub(super) fn prepare(
+    args: &PushArgs,
+    topics: &Topics,
+    client: &Client,
+    streams: &mut [Stream],
+    fed: &BTreeSet<&str>,
+) -> Outcome<BTreeMap<String, TopicConfig>> {
+    let (mut configs, mut by_topic) = (BTreeMap::new(), BTreeMap::<_, Vec<_>>::new());
+    for stream in streams {
+        by_topic
+            .entry(stream.target.topic.to_string())
+            .or_default()
+            .push(stream);
+    }
+    for (name, mut streams) in by_topic {
+        streams.sort_by_key(|stream| std::cmp::Reverse(stream.target.partition));
+        let needed = streams[0].target.partition.saturating_add(1);
+        let count = match provide(args, topics, client, streams[0], fed.contains(&*name)) {
+            Ok(count) => count,
+            Err(Fault::Fatal(error)) => {
+                for stream in streams {
+                    stream.stuck = Some(error.clone());
+                }
+                continue;
+            }
+            Err(fault) => return Err(fault),
+        };
+        for stream in streams
+            .into_iter()
+            .filter(|stream| stream.target.partition >= count)
+        {
+            let text = format!(
+                "cannot push {}: topic {name} has too few partitions ({count}); run `kafka-topics.sh --alter --topic {name} --partitions {needed}`",
+                stream.log.partition()
+            );
+            stream.stuck = Some(Error::new(ErrorKind::InvalidPartitions, text));
+        }
+        let config = topics.config(&name)?;
+        configs.insert(name, config);
+    }
+    Ok(configs)
+}
+
+/// Checks, creates or extends the topic whose highest partition `stream` feeds. Returns its partition count.
+fn provide(
+    args: &PushArgs,
+    topics: &Topics,
+    client: &Client,
+    stream: &Stream,
+    was_fed: bool,
+) -> Outcome<i32> {
+    let (name, needed) = (
+        &*stream.target.topic,
+        stream.target.partition.saturating_add(1),
+    );
+    client.check_allowed(name, &[Operation::Write])?;
+    match client.partitions(name)? {
+        // More partitions move keys, so a topic grows only for a partition that appeared after the first push.
+        Some(count) if count < needed && args.create && was_fed => {
+            topics.grow(client, name, needed)
+        }
+        Some(count) => Ok(count),
+        None if args.create => {
+            create_progress_topic(args, topics, client)?;
+            // The progress topic inherits the cluster's limits.
+            let defaults = topics.config(&args.progress_topic)?;
+            let (copied, omitted) = new_topic::of_log(&stream.log, &defaults, args.connect.follow);
+            let count = topics.create(client, name, needed, args.replication_factor, &copied)?;
+            if !omitted.is_empty() {
+                eprintln!(
+                    "klog: warning: topic {name} does not get the settings that size the local log, or that could refuse or restamp its records. If it should, run after the push: kafka-configs.sh --bootstrap-server HOST:PORT --alter --topic {name} --add-config {}",
+                    new_topic::joined(&omitted)
+                );
+            }
+            client.check_allowed(name, &[Operation::Write])?;
+            Ok(count)
+        }
+        None => fatal(
+            ErrorKind::UnknownTopicOrPartition,
+            format!("the cluster has no topic {name}; --create creates it"),
+        ),
+    }
+}
+
+/// Creates the progress topic unless it exists.
+pub(super) fn create_progress_topic(
+    args: &PushArgs,
+    topics: &Topics,
+    client: &Client,
+) -> Outcome<()> {
+    let name = &*args.progress_topic;
+    if client.partitions(name)?.is_some() {
+        return Ok(());
+    }
+    let metadata = client
+        .consumer
+        .fetch_metadata(Some(name), client.timeout)
+        .map_err(|e| Fault::of("list the brokers", &e))?;
+    let replicas = args
+        .replication_factor
+        .or(metadata.brokers().len().min(3).try_into().ok());
+    let [small, large] = new_topic::of_progress();
+    match topics.create(client, name, 1, replicas, &small) {
+        Err(Fault::Fatal(_)) => topics.create(client, name, 1, replicas, &large),
+        created => created,
+    }?;
+    client.check_allowed(name, &[Operation::Read, Operation::Write])
+}
+
+/// Fails if the progress topic exists and would delete its records.
+pub(super) fn check_progress_topic(topics: &Topics, client: &Client, name: &str) -> Outcome<()> {
+    if client.partitions(name)?.is_none() {
+        return Ok(());
+    }
+    match topics
+        .config(name)?
+        .get("cleanup.policy")
+        .filter(|policy| policy != "compact")
+    {
+        Some(policy) => fatal(
+            ErrorKind::InvalidConfig,
+            format!(
+                "progress would expire: topic {name} has cleanup.policy={policy}, expected compact"
+            ),
+        ),
+        None => Ok(()),
+    }
+}
+
+/// The ids of topics that were just checked or created.
+pub(super) fn ids_of<'a>(
+    client: &Client,
+    mut names: impl Iterator<Item = &'a str> + Clone,
+) -> Outcome<TopicIds> {
+    let ids = client.topic_ids(names.clone())?;
+    match names.find(|name| !ids.contains_key(*name)) {
+        Some(name) => Err(Fault::Transient(format!(
+            "topic {name} is not available yet"
+        ))),
+        None => Ok(ids),
+    }
+}
+
+pub(super) fn warn_of_retention(stream: &Stream, config: &TopicConfig) {
+    let (topic, log) = (&stream.target.topic, &stream.log);
+    let Some(Ok(first)) =
+        crate::cluster::fingerprint::in_range(log, stream.progress.next..Offset::MAX).next()
+    else {
+        return;
+    };
+    let keeps_time = config
+        .get("message.timestamp.type")
+        .is_none_or(|kind| kind == "CreateTime");
+    if !keeps_time {
+        warn_once(
+            &format!("{topic} time"),
+            format_args!(
+                "topic {topic} uses LogAppendTime, so the cluster replaces the timestamps"
+            ),
+        );
+    }
+    let bytes = if stream.progress.last.is_none() {
+        log.info().bytes
+    } else {
+        0
+    };
+    if let Some(why) = expiry::exceeded(
+        |key| config.get(key),
+        keeps_time.then_some(TimestampMs(first.timestamp)),
+        bytes,
+    ) {
+        eprintln!(
+            "klog: warning: the cluster will soon delete records pushed to {}: {why}. To keep them, stop the push and run: {}. Then send deleted records again with a new --source NAME",
+            stream.target,
+            expiry::remedy(topic)
+        );
+    }
+}

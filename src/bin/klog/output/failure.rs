@@ -1,0 +1,38 @@
+//! How a command fails.
+
+use std::process::ExitCode;
+
+use klog::error::{Error, ErrorKind};
+
+/// The exit status of a verb, or the failure that ended it.
+pub(crate) type Exit = Result<ExitCode, Failure>;
+
+pub(crate) enum Failure {
+    Usage(Error),
+    Error(Error),
+}
+
+impl From<Error> for Failure {
+    fn from(error: Error) -> Self {
+        Self::Error(error)
+    }
+}
+
+/// Ends a command successfully when its reader has closed the pipe. Only for commands that do nothing but print, and whose
+/// output has no bound; the others write to `terminal::stdout`.
+pub(crate) fn until_pipe_closes(outcome: Exit) -> Exit {
+    match outcome {
+        Err(Failure::Error(e)) if e.os_errno() == Some(libc::EPIPE) => Ok(ExitCode::SUCCESS),
+        outcome => outcome,
+    }
+}
+
+pub(crate) fn output_error(error: &std::io::Error) -> Error {
+    match error.raw_os_error() {
+        Some(_) => Error::from_io("write to", std::path::Path::new("standard output"), error),
+        None => Error::new(
+            ErrorKind::KafkaStorage,
+            format!("cannot write to standard output: {error}"),
+        ),
+    }
+}

@@ -1,0 +1,86 @@
+//! Prints the load report. A command that writes nothing loads the logs in memory, and words the report accordingly.
+
+use std::process::ExitCode;
+
+use klog::log::{Finding, FindingKind};
+
+/// The verbs with which the load report starts a statement about a change.
+const VERBS: [(&str, &str); 12] = [
+    ("removed ", "remove"),
+    ("rebuilt ", "rebuild"),
+    ("renamed ", "rename"),
+    ("dropped ", "drop"),
+    ("retired ", "retire"),
+    ("truncated ", "truncate"),
+    ("salvaged ", "salvage"),
+    ("finished ", "finish"),
+    ("split ", "split"),
+    ("took back ", "restore"),
+    ("restored ", "restore"),
+    ("deleted ", "delete"),
+];
+
+/// Returns the label and the text of a finding, saying what recovery would do and not that it was done.
+pub(crate) fn hypothetical(finding: &Finding) -> (&'static str, String) {
+    let label = match finding.kind {
+        FindingKind::Recovered => "scanned",
+        FindingKind::Repaired => "needs repair",
+        kind => return (kind.name(), finding.text.clone()),
+    };
+    let reword = |clause: &str| {
+        let with_verb = |(done, verb): &(&str, &str)| {
+            Some(format!(
+                "recovery would {verb} {}",
+                clause.strip_prefix(done)?
+            ))
+        };
+        VERBS
+            .iter()
+            .find_map(with_verb)
+            .unwrap_or_else(|| clause.to_owned())
+    };
+    (
+        label,
+        finding
+            .text
+            .split(": ")
+            .map(reword)
+            .collect::<Vec<_>>()
+            .join(": "),
+    )
+}
+
+/// Prints what loading found for a person; a failure among it is the command's. What is odd about the configuration was
+/// said when it was read.
+pub(crate) fn tell(findings: &[Finding]) -> ExitCode {
+    print_findings(findings, hypothetical)
+}
+
+/// As [`tell`], for a command that opened the directory for writing.
+pub(crate) fn tell_done(findings: &[Finding]) -> ExitCode {
+    print_findings(findings, |finding| {
+        (finding.kind.name(), finding.text.clone())
+    })
+}
+
+fn print_findings(findings: &[Finding], words: fn(&Finding) -> (&'static str, String)) -> ExitCode {
+    for finding in findings
+        .iter()
+        .filter(|finding| finding.kind != FindingKind::Config)
+    {
+        let place = match &finding.partition {
+            Some(partition) => partition.to_string(),
+            None => finding.dir.display().to_string(),
+        };
+        let (label, text) = words(finding);
+        eprintln!("klog: {label}: {place}: {text}");
+    }
+    if findings
+        .iter()
+        .any(|finding| finding.kind == FindingKind::Failed)
+    {
+        ExitCode::FAILURE
+    } else {
+        ExitCode::SUCCESS
+    }
+}
