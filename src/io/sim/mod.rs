@@ -144,6 +144,7 @@ struct Shared {
     /// How often each file is open, and the path under which it was first opened.
     open: BTreeMap<Ino, (usize, PathBuf)>,
     failed_syncs: Vec<PathBuf>,
+    refused_writes: u64,
     powered: bool,
     trace: Option<Vec<Op>>,
     snapshots: Option<Vec<Disk>>,
@@ -179,6 +180,7 @@ impl SimFs {
             volume: None,
             open: BTreeMap::new(),
             failed_syncs: Vec::new(),
+            refused_writes: 0,
             powered: true,
             trace: None,
             snapshots: None,
@@ -285,6 +287,20 @@ impl SimFs {
     #[must_use]
     pub fn failed_syncs(&self) -> Vec<PathBuf> {
         self.shared.lock().failed_syncs.clone()
+    }
+
+    /// How many writes have failed because a capacity was reached.
+    #[must_use]
+    pub fn refused_writes(&self) -> u64 {
+        self.shared.lock().refused_writes
+    }
+
+    /// The bytes of the files that have a name below `dir`, each rounded up to whole blocks.
+    #[must_use]
+    pub fn disk_usage(&self, dir: &Path, block_bytes: u64) -> u64 {
+        let disk = &self.shared.lock().disk;
+        let bytes = |ino| (disk.content(ino).len() as u64).next_multiple_of(block_bytes);
+        disk.inodes_below(dir).into_iter().map(bytes).sum()
     }
 
     /// What was done so far.
@@ -607,6 +623,7 @@ impl File for SimFile {
         let grows = end.saturating_sub(shared.disk.content(self.ino).len() as u64);
         let room = shared.bytes_free_for(&self.path);
         if grows > room {
+            shared.refused_writes += 1;
             let stored = buf.len() - to_usize((grows - room).min(buf.len() as u64));
             shared.disk.write(self.ino, position, &buf[..stored]);
             return Err(os_error("write", &self.path, libc::ENOSPC).at_position(position));

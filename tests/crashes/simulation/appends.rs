@@ -5,15 +5,16 @@ use std::sync::Arc;
 use klog::format::builder::BatchOptions;
 use klog::{
     AppendOptions, AppendResult, Appender, AppenderOptions, BatchBuilder, Codec, CreateOptions,
-    ErrorKind, LeaderEpoch, Log, Offset, Origin, Patience, ProducerId, ProducerStamp, TxnMarker,
+    LeaderEpoch, Log, Offset, Origin, Patience, ProducerId, ProducerStamp, TxnMarker,
     WriteDurability,
 };
 
+use super::guarantees::Request;
 use super::machine::VOLUMES;
-use super::model::{Entry, IDEMPOTENT_PRODUCER, KEYS, LogModel, Producer, key_name};
+use super::model::{Entry, IDEMPOTENT_PRODUCER, LogModel, Producer, key_name};
 use super::observe::Loss;
 use super::rules::{Checked, Rule};
-use super::script::{Class, LOGS, Mode, Records, Via};
+use super::script::{Class, Load, Mode, NULL_KEY, Records, Via};
 use super::tables::unless_deleted;
 use super::world::{Outcome, TOPICS, World, partition, topic_of};
 
@@ -44,18 +45,28 @@ fn send(
 ) -> klog::Result<AppendResult> {
     match via {
         Via::Compressed => options.codec = Some(Codec::Snappy),
+        Via::Codec(codec) => options.codec = Some(codec),
         Via::Conditional => options.expected_log_end = Some(Offset(entries[0].batch)),
         Via::Encoded => {
             let mut builder = builder_of(entries)?;
             return log.append_batches(builder.finish(&BatchOptions::default())?, &options);
         }
-        Via::Replica => {
+        Via::Replica | Via::Producers => {
             let mut bytes = Vec::new();
             for entry in entries.chunks(1) {
+                let producer = match via {
+                    Via::Producers => BatchOptions {
+                        producer_id: ProducerId(1000 + entry[0].id.cast_signed()),
+                        producer_epoch: 0,
+                        base_sequence: 0,
+                        ..BatchOptions::default()
+                    },
+                    _ => BatchOptions::default(),
+                };
                 bytes.extend_from_slice(builder_of(entry)?.finish(&BatchOptions {
                     base_offset: Offset(entry[0].batch),
                     leader_epoch: LeaderEpoch(0),
-                    ..BatchOptions::default()
+                    ..producer
                 })?);
             }
             options.origin = Origin::Replication;
@@ -106,15 +117,17 @@ impl World {
             return Ok(true);
         }
         let topic = topic_of(log);
-        let is_first = (0..LOGS).all(|i| topic_of(i) != topic || self.logs[i].is_none());
+        let is_first = (0..self.logs.len()).all(|i| topic_of(i) != topic || self.logs[i].is_none());
         let overrides = is_first.then(|| self.overrides(topic));
+        let dir = if self.has(Mode::OneDir) { 0 } else { log % 2 };
         let options = CreateOptions {
-            dir: Some(VOLUMES[log % 2].into()),
+            dir: Some(VOLUMES[dir].into()),
             ..CreateOptions::default()
         };
         self.doubts[log].is_created = true;
         let inner_count = self.running.inner_count;
-        let created = self.owner_call(
+        let created = self.owner_write(
+            Request::new_log(dir, 0),
             |manager| {
                 if let Some(overrides) = overrides {
                     manager.set_topic_config(TOPICS[topic], &overrides)?;
@@ -128,7 +141,10 @@ impl World {
             self.readers.note_removal(log, -1);
         }
         // A backup may have copied the empty log, even if its creation has failed since.
-        self.logs[log] = Some(LogModel::default());
+        self.logs[log] = Some(LogModel {
+            dir,
+            ..LogModel::default()
+        });
         self.backups.note_versions(&self.running.ops, &self.logs);
         if !matches!(created, Outcome::Done(_)) {
             self.logs[log] = None;
@@ -140,7 +156,8 @@ impl World {
 
     /// The state of a producer. One whose state the log may have lost starts a new epoch.
     fn producer(&mut self, log: usize, id: i64) -> Producer {
-        let epoch = i16::try_from(self.sent.len()).unwrap();
+        self.epoch += 1;
+        let epoch = self.epoch;
         let known = self.model(log).producers.get(&id).cloned();
         known.unwrap_or(Producer {
             epoch,
@@ -148,7 +165,37 @@ impl World {
         })
     }
 
-    pub(super) fn register(&mut self, log: usize, offset: i64, mut entry: Entry) -> Entry {
+    /// The entries that an append adds at the end of a log.
+    pub(super) fn new_entries(&mut self, log: usize, records: Records, via: Via) -> Vec<Entry> {
+        let (base, timestamp) = (self.model(log).end, self.now() - records.age_ms);
+        let entry = |(offset, key)| {
+            let entry = Entry {
+                key: if records.key == NULL_KEY {
+                    NULL_KEY
+                } else {
+                    key % self.keys
+                },
+                size: records.size,
+                timestamp,
+                batch: if via.is_replication() { offset } else { base },
+                bytes: records.size as u64 + OVERHEAD_BYTES,
+                producer: if let Via::Transaction(id) = via {
+                    Some(id)
+                } else {
+                    None
+                },
+                ..Entry::default()
+            };
+            self.register(log, offset, entry)
+        };
+        (base..)
+            .zip(records.key..)
+            .take(records.count)
+            .map(entry)
+            .collect()
+    }
+
+    fn register(&mut self, log: usize, offset: i64, mut entry: Entry) -> Entry {
         let id = self.sent.len() as u64 + 1;
         entry.id = id;
         self.sent.insert(id, (log, offset, entry.clone()));
@@ -159,7 +206,7 @@ impl World {
         if !self.create(log)? {
             return Ok(());
         }
-        let (base, now) = (self.model(log).end, self.now());
+        let base = self.model(log).end;
         let (transaction, producer_id) = match via {
             Via::Transaction(id) => (Some(id), Some(id)),
             _ => (
@@ -168,23 +215,10 @@ impl World {
             ),
         };
         let producer = producer_id.map(|id| (id, self.producer(log, id)));
-        let entry = |(offset, key)| {
-            let entry = Entry {
-                key: key % KEYS,
-                size: records.size,
-                timestamp: now - records.age_ms,
-                batch: if via == Via::Replica { offset } else { base },
-                bytes: records.size as u64 + OVERHEAD_BYTES,
-                producer: transaction,
-                ..Entry::default()
-            };
-            self.register(log, offset, entry)
-        };
-        let entries: Vec<Entry> = (base..)
-            .zip(records.key..)
-            .take(records.count)
-            .map(entry)
-            .collect();
+        let entries = self.new_entries(log, records, via);
+        if via == Via::Producers {
+            self.model(log).single_producers += records.count as u64;
+        }
         let options = AppendOptions {
             durability: durability(sync),
             producer: producer.as_ref().map(|(id, producer)| ProducerStamp {
@@ -253,11 +287,13 @@ impl World {
         append: impl FnOnce(&Arc<Log>) -> klog::Result<AppendResult> + Send,
     ) -> Checked<bool> {
         let (handle, base) = (self.log(log)?, self.model(log).end);
-        let is_expected = |world: &Self, e: &klog::Error| {
-            e.kind() == ErrorKind::RecordListTooLarge || world.explains_corruption(Some(log), e)
-        };
+        let is_expected = |world: &Self, e: &klog::Error| world.explains_corruption(Some(log), e);
         let inner_count = self.running.inner_count;
-        match self.owner_call(|_| append(&handle), is_expected)? {
+        match self.owner_write(
+            self.request(&[(log, entries)]),
+            |_| append(&handle),
+            is_expected,
+        )? {
             Outcome::Done(done) => {
                 let model = self.model(log);
                 model.append(entries);
@@ -310,12 +346,47 @@ impl World {
         let Some(resend) = resend(self.model(log)) else {
             return Ok(());
         };
-        let is_expected = |world: &Self, e: &klog::Error| {
-            e.kind() == ErrorKind::RecordListTooLarge || world.explains_corruption(Some(log), e)
+        let is_expected = |world: &Self, e: &klog::Error| world.explains_corruption(Some(log), e);
+        let model = self.model(log);
+        let last = model
+            .entries
+            .range(model.producers[&IDEMPOTENT_PRODUCER].last_batch.clone());
+        let entries: Vec<_> = last.map(|(_, entry)| entry.clone()).collect();
+        let request = Request {
+            is_retry: true,
+            ..self.request(&[(log, &entries)])
         };
-        self.owner_call(|_| resend(&handle), is_expected)?;
+        self.owner_write(request, |_| resend(&handle), is_expected)?;
         if handle.end_offset().0 > end {
             return Rule::StoredOnce.broken("the retry is stored again");
+        }
+        Ok(())
+    }
+
+    pub(super) fn stream(&mut self, first: usize, load: Load) -> Checked {
+        self.running.refusal = None;
+        let mut records = load.records;
+        for turn in 0..load.appends {
+            let log = (first + turn % load.logs) % self.logs.len();
+            self.clock.advance(1);
+            self.append(log, records, load.via, false)?;
+            if self.running.refusal.is_some() || self.is_stopping() {
+                break;
+            }
+            if let Some(lag) = load.lag {
+                let model = self.model(log);
+                let position = (model.end - lag).max(model.commits[0].acknowledged);
+                self.commit(log, 0, position, false)?;
+            }
+            if self.is_stopping() {
+                break;
+            }
+            if !self.has(Mode::FullSize) && self.limit.is_some() {
+                self.observe(Loss::Nothing)?;
+            }
+            if records.key != NULL_KEY && (turn + 1) % load.logs == 0 {
+                records.key += records.count;
+            }
         }
         Ok(())
     }

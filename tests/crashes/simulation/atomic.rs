@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use klog::{Error, ErrorKind, Isolation, Log, Offset, TopicPartition, WriteBatch};
 
-use super::machine::VOLUMES;
-use super::model::{Entry, KEYS, LogModel};
+use super::guarantees::{Rank, Request};
+use super::model::{Entry, LogModel};
 use super::reads::scan;
 use super::rules::{Checked, Rule};
-use super::script::{GROUPS, LOGS, Op, Records};
-use super::world::{Outcome, World};
+use super::script::{GROUPS, Op, Records, Via};
+use super::world::{Outcome, World, dir_of};
 
 /// A write of the running step that has not been refused.
 pub(super) struct Written {
@@ -43,32 +43,36 @@ fn all_or_none(what: &str, found: &[bool]) -> Checked {
 }
 
 impl World {
-    fn new_entries(&mut self, log: usize, records: Records) -> Vec<Entry> {
-        let Records { count, size, .. } = records;
-        let (batch, timestamp) = (self.model(log).end, self.now() - records.age_ms);
-        let entry = |(offset, key): (i64, usize)| {
-            let bytes = size as u64 + super::appends::OVERHEAD_BYTES;
-            self.register(
-                log,
-                offset,
-                Entry {
-                    key: key % KEYS,
-                    size,
-                    timestamp,
-                    batch,
-                    bytes,
-                    ..Entry::default()
-                },
-            )
-        };
-        (batch..)
-            .zip(records.key..)
-            .take(count)
-            .map(entry)
-            .collect()
+    pub(super) fn commit_all(&mut self) -> Checked {
+        self.has_written_atomically = true;
+        let (mut batch, mut logs) = (WriteBatch::new(), Vec::new());
+        for (log, model) in self.logs.iter().enumerate() {
+            if let Some(model) = model
+                .as_ref()
+                .filter(|model| model.end > 0 && !self.consumers.has_claimed(log, 0))
+            {
+                self.consumed[0].extend(model.ids_below(model.end));
+                batch.commit_offset(&self.log(log)?, GROUPS[0], Offset(model.end));
+                logs.push(log);
+            }
+        }
+        let outcome = self.owner_write(
+            Request::commit(),
+            |manager| manager.write(&mut batch),
+            |world, e| world.explains_corruption(None, e),
+        )?;
+        for log in logs
+            .into_iter()
+            .filter(|_| matches!(outcome, Outcome::Done(())))
+        {
+            let model = self.model(log);
+            (model.commits[0].acknowledged, model.commits[0].synced) = (model.end, model.end);
+            model.set_durable_below(model.end);
+        }
+        Ok(())
     }
 
-    /// Appends to all logs in the directory of `log`, and commits the end of `consumed`. `is_stale` adds a false condition.
+    /// Appends to up to five logs in the directory of `log`, and commits the end of `consumed`. `is_stale` adds a false condition.
     pub(super) fn write(
         &mut self,
         log: usize,
@@ -77,18 +81,19 @@ impl World {
         is_stale: bool,
     ) -> Checked {
         self.has_written_atomically = true;
-        for log in [log, LOGS - 1 - log] {
+        for log in [log, self.logs.len() - 1 - log] {
             if self.is_stopping() || !self.create(log)? {
                 return Ok(());
             }
         }
-        let dir_of = |log: &Log| usize::from(log.dir().starts_with(VOLUMES[1]));
+
         let (dir, mut batch, mut appends) =
             (dir_of(&*self.log(log)?), WriteBatch::new(), Vec::new());
-        for log in 0..LOGS {
+        let count = self.logs.len();
+        for log in (0..count).filter(|other| (other + count - log) % count < 5) {
             if self.logs[log].is_some() && dir_of(&*self.log(log)?) == dir {
                 let (entries, builder) = (
-                    self.new_entries(log, records),
+                    self.new_entries(log, records, Via::Builder),
                     batch.append(&self.log(log)?),
                 );
                 entries
@@ -123,18 +128,26 @@ impl World {
             ErrorKind::KeyMismatch => is_key_deleted(),
             ErrorKind::LogEndMismatch => is_stale,
             ErrorKind::Busy => is_claimed,
-            ErrorKind::RecordListTooLarge => true,
+
             ErrorKind::InvalidArgument => {
                 e.message().contains("one log directory")
                     && (is_split && commit.is_some()
                         || matches!(world.running.ops[0], Op::Move(..)))
             }
-            _ => appends.iter().any(|(log, _)| {
-                world.explains_corruption(Some(*log), e) || world.explains_refusal(Some(*log), e)
-            }),
+            _ => appends
+                .iter()
+                .any(|(log, _)| world.explains_corruption(Some(*log), e)),
         };
+        let parts: Vec<_> = appends
+            .iter()
+            .map(|(log, entries)| (*log, &entries[..]))
+            .collect();
+        let mut request = self.request(&parts);
+        if commit.is_some_and(|(log, _)| raises && self.is_held_by_first_group(log, dir)) {
+            request.rank = Rank::Freeing;
+        }
         let is_acknowledged =
-            match self.owner_call(|manager| manager.write(&mut batch), is_expected)? {
+            match self.owner_write(request, |manager| manager.write(&mut batch), is_expected)? {
                 Outcome::Done(()) if is_stale => {
                     return Rule::Atomicity.broken("a false condition is accepted");
                 }
@@ -143,14 +156,27 @@ impl World {
                 // The next observation finds any record of it.
                 _ => return Ok(()),
             };
+        let acknowledged = is_acknowledged.then_some(&batch);
+        self.note_write(dir, appends, (commit, raises), acknowledged)
+    }
+
+    /// Updates the models after a write that was not refused. `acknowledged` is `None` if its outcome is unknown.
+    fn note_write(
+        &mut self,
+        dir: usize,
+        appends: Vec<(usize, Vec<Entry>)>,
+        (commit, raises): (Option<(usize, i64)>, bool),
+        acknowledged: Option<&WriteBatch>,
+    ) -> Checked {
+        let is_acknowledged = acknowledged.is_some();
         let mut parts = Vec::new();
         for (item, (log, entries)) in appends.into_iter().enumerate() {
             let id = entries.last().unwrap().id;
             parts.push((log, self.sent[&id].1, id));
-            if !is_acknowledged {
+            let Some(batch) = acknowledged else {
                 self.doubts[log].appended = entries;
                 continue;
-            }
+            };
             let model = self.model(log);
             model.append(&entries);
             model.set_durable_below(model.end);

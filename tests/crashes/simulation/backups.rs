@@ -14,7 +14,7 @@ use super::machine::{BACKUP, Process, VOLUMES, clear};
 use super::model::{Ids, LogModel, Seen};
 use super::reads::{check_position, scan};
 use super::rules::{Checked, Rule};
-use super::script::{GROUPS, LOGS, Mode, Op};
+use super::script::{GROUPS, Op};
 use super::world::{Outcome, TOPICS, World, partition};
 
 const INCOMPLETE: &str = "klog.incomplete";
@@ -30,11 +30,11 @@ struct Run {
 #[derive(Default)]
 pub(super) struct Backups {
     /// What the backup holds.
-    logs: [Option<LogModel>; LOGS],
+    logs: Vec<Option<LogModel>>,
     /// The states that each log has had during this step, if the step has a backup.
-    versions: [Vec<Option<LogModel>>; LOGS],
+    versions: Vec<Vec<Option<LogModel>>>,
     /// The other states that a power cut may leave, because an update has failed before it synced its changes.
-    unsynced: [Vec<Option<LogModel>>; LOGS],
+    unsynced: Vec<Vec<Option<LogModel>>>,
     runs: Vec<Run>,
     /// Whether the backup may hold records that the source has lost.
     may_conflict: bool,
@@ -44,6 +44,15 @@ pub(super) struct Backups {
 }
 
 impl Backups {
+    pub(super) fn new(logs: usize) -> Self {
+        Self {
+            logs: vec![None; logs],
+            versions: vec![Vec::new(); logs],
+            unsynced: vec![Vec::new(); logs],
+            ..Self::default()
+        }
+    }
+
     /// Whether the backup has this log, or any log for `None`.
     pub(super) fn has(&self, log: Option<usize>) -> bool {
         log.map_or(self.logs.iter().any(Option::is_some), |log| {
@@ -193,7 +202,7 @@ impl World {
         let ((process, fs), config) = (self.machine.spawn(), self.broker_config());
         // A job loads logs in several threads, whose calls have no fixed order.
         let holds = |volume: usize, log| self.exists(volume, &partition(log).to_string());
-        let is_first = !(0..LOGS).any(|log| holds(dir, log) && holds(BACKUP, log));
+        let is_first = !(0..self.logs.len()).any(|log| holds(dir, log) && holds(BACKUP, log));
         let is_alone = self.running.ops.len() == 1;
         let result = self.call(&process, || match overwrites {
             true => copy(&fs, (dir, BACKUP), &[], &config, OnConflict::Overwrite),
@@ -245,7 +254,7 @@ impl World {
     /// Starts over with an empty backup.
     pub(super) fn clear_backup(&mut self) {
         clear(&self.machine.disk, Path::new(VOLUMES[BACKUP]));
-        self.backups = Backups::default();
+        self.backups = Backups::new(self.logs.len());
     }
 
     /// Opens a copy of the backup, so that the checks do not change it.
@@ -263,7 +272,12 @@ impl World {
     /// Checks the backup after a step that has updated it or cut the power.
     pub(super) fn check_backup(&mut self) -> Checked {
         let runs = std::mem::take(&mut self.backups.runs);
-        let versions = std::mem::take(&mut self.backups.versions);
+        let versions: Vec<_> = self
+            .backups
+            .versions
+            .iter_mut()
+            .map(std::mem::take)
+            .collect();
         if runs.is_empty() && !(self.cuts_power() && self.backups.has(None)) {
             return Ok(());
         }
@@ -386,7 +400,7 @@ impl World {
                 disk.set_capacity_below(Path::new(volume), u64::MAX);
             }
             let mut options = self.options(Arc::new(disk), &VOLUMES[..BACKUP], Access::Own);
-            options.config = self.broker_config_without(Some(Mode::DirLimit));
+            options.config = self.broker_config_with(None);
             let crashed = Manager::open(options);
             let source = crashed
                 .as_ref()
@@ -450,7 +464,7 @@ impl World {
             disk.remove_file(&volume.join(INCOMPLETE)).unwrap();
             disk.sync_dir(volume).unwrap();
         }
-        for log in (0..LOGS).filter(|&log| only.is_none_or(|only| only == log)) {
+        for log in (0..self.logs.len()).filter(|&log| only.is_none_or(|only| only == log)) {
             self.forget(log);
             self.logs[log] = self.backups.logs[log].clone().map(|model| LogModel {
                 durable_below: Some(model.end),
@@ -505,7 +519,7 @@ impl World {
             }
         }
         let backup = self.open_backup(disk)?;
-        for log in 0..LOGS {
+        for log in 0..self.logs.len() {
             if self.logs[log].is_none() || self.has_corruption(Some(log)) {
                 continue;
             }

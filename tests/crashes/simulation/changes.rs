@@ -4,9 +4,10 @@ use std::path::Path;
 
 use klog::{CleanOptions, ConfigSet, Error, ErrorKind, Offset, Pass, Roll, TopicOverrides};
 
+use super::guarantees::Request;
 use super::machine::VOLUMES;
 use super::rules::{Checked, Rule};
-use super::script::{LOGS, Mode, Op};
+use super::script::{Mode, Op};
 use super::world::{Outcome, TOPICS, World, partition, topic_of};
 
 /// A move that takes more steps never ends.
@@ -97,7 +98,8 @@ impl World {
             }
             Ok(())
         };
-        let outcome = self.owner_call(
+        let outcome = self.owner_write(
+            Request::new_log(to, handle.size_bytes()),
             |manager| manager.move_log(&handle, Path::new(VOLUMES[to]), count_step),
             |world, e| e.kind() == ErrorKind::Cancelled || world.explains_upkeep(Some(log), e),
         )?;
@@ -260,7 +262,7 @@ impl World {
         let mut config = configs.last().unwrap().clone();
         config.0.insert(key, value);
         configs.push(config.clone());
-        if (0..LOGS).all(|log| topic_of(log) != topic || self.logs[log].is_none()) {
+        if (0..self.logs.len()).all(|log| topic_of(log) != topic || self.logs[log].is_none()) {
             return Ok(());
         }
         let change = overrides_of([(key, value)]);
@@ -284,7 +286,9 @@ impl World {
 
     fn check_config(&self, topic: usize) -> Checked {
         let config = self.configs[topic].last().unwrap();
-        for log in (0..LOGS).filter(|&log| topic_of(log) == topic && self.logs[log].is_some()) {
+        for log in
+            (0..self.logs.len()).filter(|&log| topic_of(log) == topic && self.logs[log].is_some())
+        {
             if !super::observe::has_config(&*self.log(log)?, config) {
                 return Rule::StateIsKept.broken(format!("{} lacks {config:?}", partition(log)));
             }

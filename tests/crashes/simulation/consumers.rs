@@ -9,7 +9,7 @@ use super::machine::{Process, VOLUMES};
 use super::model::Commit;
 use super::reads::{Scan, check_position, options_of};
 use super::rules::{Checked, Rule};
-use super::script::{Act, GROUPS, LOGS, Op};
+use super::script::{Act, GROUPS, Op};
 use super::world::{Outcome, World, partition};
 
 #[derive(Default)]
@@ -23,8 +23,8 @@ struct Consumer {
     process: Arc<Process>,
     manager: Arc<Manager>,
     /// The logs in which it has tried to claim its group.
-    claimed: [bool; LOGS],
-    uncommitted: [Option<Read>; LOGS],
+    claimed: Vec<bool>,
+    uncommitted: Vec<Option<Read>>,
 }
 
 /// A read whose position is still to be committed.
@@ -122,8 +122,8 @@ impl World {
         self.consumers.running[group] = Some(Consumer {
             process,
             manager: Arc::new(manager),
-            claimed: [false; LOGS],
-            uncommitted: Default::default(),
+            claimed: vec![false; self.logs.len()],
+            uncommitted: self.logs.iter().map(|_| None).collect(),
         });
         Ok(true)
     }

@@ -30,6 +30,7 @@ impl Feature {
             Op::Append(_, _, Via::IfKey, _) | Op::LookUp(..) | Op::FollowTable(..) => Self::Table,
             Op::Append(..)
             | Op::Roll(_)
+            | Op::Stream(..)
             | Op::Flush(_)
             | Op::Checkpoint
             | Op::Wait(_)
@@ -38,7 +39,8 @@ impl Feature {
             Op::Fetch(..) => Self::Fetch,
             Op::Follow(..) => Self::Follower,
             Op::Consume(..) => Self::Group,
-            Op::Write(..) => Self::Atomic,
+            Op::Limit(_) => Self::SizeLimit,
+            Op::Write(..) | Op::CommitAll => Self::Atomic,
             Op::Consumer(..) => Self::Consumer,
             Op::Tick => Self::Tick,
             Op::Retain(_) => Self::Retention,

@@ -34,7 +34,7 @@ fn request(
         };
         (view.bytes().to_vec(), view.next_offset(), aborted)
     } else {
-        let mut bytes = vec![0; 1 << 13];
+        let mut bytes = vec![0; usize::try_from(log.size_bytes()).unwrap() + (1 << 13)];
         let (read, aborted) = log.read_with_aborted(from, &mut bytes, options)?;
         bytes.truncate(read.bytes);
         (bytes, read.next_offset, aborted)

@@ -1,8 +1,11 @@
 //! Draws a script from a seed. Each seed enables a random subset of the features.
 
+use klog::Codec;
+
 use super::coverage::Feature;
 use super::script::{
-    Act, CURSORS, Class, Fetch, GROUPS, LOGS, Lookup, Mode, Op, Query, Records, Script, Step, Via,
+    Act, CURSORS, Class, Fetch, GROUPS, KEYS, LOGS, Load, Lookup, Mode, NULL_KEY, Op, Query,
+    Records, Script, Step, Via,
 };
 use crate::crash::Random;
 
@@ -17,12 +20,23 @@ pub(super) const TOPIC_KEYS: [(&str, &[&str]); 10] = [
     ("klog.on.full", &["delete", "refuse"]),
     ("internal.segment.bytes", &["1200", "500", "4000"]),
     ("index.interval.bytes", &["150", "0", "4096"]),
-    ("compression.type", &["producer", "lz4"]),
+    (
+        "compression.type",
+        &["producer", "lz4", "gzip", "snappy", "zstd", "uncompressed"],
+    ),
     ("flush.messages", &["1000000", "4"]),
     ("preallocate", &["false", "true"]),
 ];
 
+/// The first keys, which [`Mode::Defaults`] also states.
+pub(super) const POLICY_KEYS: usize = 4;
+
 struct Generator {
+    logs: usize,
+    keys: usize,
+    producers: usize,
+    has_defaults: bool,
+    has_null_keys: bool,
     random: Random,
     features: Vec<Feature>,
     /// Most operations go to the log of the previous one, so that features meet on one log.
@@ -35,6 +49,16 @@ pub(super) fn generate(seed: u64) -> Script {
     let mut features = Feature::ALL.to_vec();
     features.retain(|&feature| feature == Feature::Append || random.below(10) < share);
     let mut generator = Generator {
+        logs: match random.below(40) {
+            0 => 9 + random.below(56),
+            1..5 => 4 + random.below(5),
+            5..16 => 1 + random.below(2),
+            _ => LOGS,
+        },
+        keys: *random.pick(&[2, KEYS, KEYS, KEYS, 40, 300]),
+        producers: *random.pick(&[2, 2, 2, 6]),
+        has_defaults: random.one_in(5),
+        has_null_keys: random.one_in(4),
         random,
         features,
         log: 0,
@@ -60,10 +84,17 @@ impl Generator {
             Mode::RollByTime,
             Mode::NoDeleteDelay,
             Mode::Pinned,
+            Mode::OneDir,
         ];
         modes.retain(|_| self.random.one_in(3));
         modes.extend(self.has(Feature::Tick).then_some(Mode::Ticks));
         modes.extend(self.has(Feature::OnRoll).then_some(Mode::OnRoll));
+        modes.extend([Mode::Logs(self.logs), Mode::Keys(self.keys)]);
+        modes.extend(self.has_defaults.then_some(Mode::Defaults));
+        if self.logs > LOGS {
+            // They do not fit on the small disks. `workloads` puts them under a limit.
+            return modes;
+        }
         modes.extend((self.has(Feature::FullDisk) && self.flag()).then_some(Mode::SmallDisks));
         modes.extend((self.has(Feature::SizeLimit) && self.flag()).then_some(Mode::DirLimit));
         modes
@@ -71,8 +102,8 @@ impl Generator {
 
     fn steps(&mut self) -> Vec<Step> {
         let mut steps = Vec::new();
-        for log in [0, LOGS - 1] {
-            for (key, values) in TOPIC_KEYS {
+        for log in [0, 2, 3] {
+            for &(key, values) in self.topic_keys() {
                 let value = *self.random.pick(values);
                 let is_wanted = match key {
                     "cleanup.policy" => self.has(Feature::Compaction),
@@ -84,6 +115,16 @@ impl Generator {
                     steps.push(Step::Run(Op::Configure(log, key, value)));
                 }
             }
+        }
+        if self.logs > LOGS {
+            let load = Load {
+                logs: self.logs,
+                appends: self.logs,
+                records: self.records(),
+                via: Via::Builder,
+                lag: None,
+            };
+            steps.push(Step::Run(Op::Stream(0, load)));
         }
         for _ in 0..STEPS {
             let outer = self.op();
@@ -134,6 +175,14 @@ impl Generator {
         }
     }
 
+    fn topic_keys(&self) -> &'static [(&'static str, &'static [&'static str])] {
+        if self.has_defaults {
+            &TOPIC_KEYS[..=POLICY_KEYS]
+        } else {
+            &TOPIC_KEYS
+        }
+    }
+
     fn flag(&mut self) -> bool {
         self.random.one_in(2)
     }
@@ -165,14 +214,21 @@ impl Generator {
         Feature::Append
     }
 
-    fn append(&mut self, via: Via) -> Op {
-        let records = Records {
+    fn records(&mut self) -> Records {
+        Records {
             count: *self.random.pick(&[1, 1, 2, 3, 5]),
-            key: self.random.below(6),
+            key: if self.has_null_keys && self.random.one_in(4) {
+                NULL_KEY
+            } else {
+                self.random.below(self.keys)
+            },
             size: *self.random.pick(&[0, 10, 10, 40, 40, 120, 200]),
             age_ms: *self.random.pick(&[0, 0, 0, 0, 5000]),
-        };
-        Op::Append(self.log, records, via, self.random.one_in(4))
+        }
+    }
+
+    fn append(&mut self, via: Via) -> Op {
+        Op::Append(self.log, self.records(), via, self.random.one_in(4))
     }
 
     fn plain_op(&mut self) -> Op {
@@ -183,10 +239,11 @@ impl Generator {
             5 if self.flag() => Op::Checkpoint,
             5 => Op::Compare,
             _ => {
+                let codec = *self.random.pick(&Codec::ALL);
                 let via = *self.random.pick(&[
                     Via::Builder,
                     Via::Builder,
-                    Via::Compressed,
+                    Via::Codec(codec),
                     Via::Encoded,
                     Via::Replica,
                     Via::Appender,
@@ -216,14 +273,15 @@ impl Generator {
 
     fn op(&mut self) -> Op {
         if self.random.one_in(5) {
-            self.log = self.random.below(LOGS);
+            self.log = self.random.below(self.logs);
         }
         let (log, flag, rare) = (self.log, self.flag(), self.random.one_in(5));
         let (cursor, dir) = (self.random.below(CURSORS), self.random.below(2));
         let most = *self.random.pick(&[1, 3, 8, 1000]);
-        let producer = *self.random.pick(&[1, 2]);
+        let producer = 1 + i64::try_from(self.random.below(self.producers)).unwrap();
         match self.feature() {
             Feature::Idempotence if self.random.one_in(3) => Op::Retry(log),
+            Feature::Idempotence if rare => self.append(Via::Producers),
             Feature::Idempotence => self.append(Via::Idempotent),
             Feature::Transaction if self.flag() => Op::EndTransaction(log, producer, flag),
             Feature::Transaction => self.append(Via::Transaction(producer)),
@@ -254,7 +312,7 @@ impl Generator {
             Feature::Compaction => Op::Compact(log, flag),
             Feature::DeleteRecords => Op::DeleteRecords(log, self.percent()),
             Feature::Configuration => {
-                let (key, values) = *self.random.pick(&TOPIC_KEYS);
+                let (key, values) = *self.random.pick(self.topic_keys());
                 Op::Configure(log, key, values[self.random.below(values.len())])
             }
             Feature::Truncation if rare => Op::TruncateFully(log, self.percent() * 2),
@@ -272,17 +330,18 @@ impl Generator {
             Feature::FullDisk => Op::Fill(self.random.below(3)),
             Feature::SizeLimit => Op::Flood(log),
             Feature::Descriptors => Op::Descriptors(!self.random.one_in(3)),
-            Feature::Corruption => {
-                Op::Corrupt(if rare { LOGS } else { log }, self.random.below(101), flag)
-            }
+            Feature::Corruption => Op::Corrupt(
+                if rare { self.logs } else { log },
+                self.random.below(101),
+                flag,
+            ),
+            Feature::Atomic if self.random.one_in(8) => Op::CommitAll,
             Feature::Atomic => {
-                let Op::Append(_, records, ..) = self.append(Via::Builder) else {
-                    unreachable!("it is an append")
-                };
+                let records = self.records();
                 Op::Write(
                     log,
                     records,
-                    flag.then_some(self.random.below(LOGS)),
+                    flag.then_some(self.random.below(self.logs)),
                     rare && dir == 0,
                 )
             }

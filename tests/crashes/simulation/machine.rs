@@ -34,6 +34,31 @@ pub(super) struct Process {
     lacks_descriptors: AtomicBool,
     calls: AtomicU64,
     gate: Mutex<Option<Arc<Gate>>>,
+    meter: Mutex<Option<Meter>>,
+}
+
+/// Measures the log directories whenever they may be about to shrink.
+#[derive(Debug)]
+struct Meter {
+    disk: SimFs,
+    block_bytes: u64,
+    has_grown: [bool; 2],
+    peaks: [u64; 2],
+}
+
+impl Meter {
+    fn before(&mut self, operation: FileOperation, path: &Path) {
+        use FileOperation::{Remove, Rename, SetLen, Write};
+        let dir = usize::from(path.starts_with(VOLUMES[1]));
+        if matches!(operation, Remove | Rename | SetLen) && std::mem::take(&mut self.has_grown[dir])
+        {
+            let bytes = self
+                .disk
+                .disk_usage(Path::new(VOLUMES[dir]), self.block_bytes);
+            self.peaks[dir] = self.peaks[dir].max(bytes);
+        }
+        self.has_grown[dir] |= matches!(operation, Write | SetLen);
+    }
 }
 
 impl Process {
@@ -56,6 +81,14 @@ impl Process {
 
     pub(super) fn set_gate(&self, gate: Option<Arc<Gate>>) {
         *self.gate.lock() = gate;
+    }
+
+    /// The most bytes that each log directory has had since this was last asked. See [`Machine::measure`].
+    pub(super) fn take_peaks(&self) -> [u64; 2] {
+        self.meter
+            .lock()
+            .as_mut()
+            .map_or([0; 2], |meter| std::mem::take(&mut meter.peaks))
     }
 
     /// Whether it has made too many calls since this was last asked.
@@ -81,6 +114,9 @@ impl FileWatch for Process {
         let (id, name) = (self.id, path.display());
         trace::line(format_args!("    {id}: {operation:?} {name} {errno}"));
         if errno == 0 {
+            if let Some(meter) = &mut *self.meter.lock() {
+                meter.before(operation, path);
+            }
             return Ok(());
         }
         let error = std::io::Error::from_raw_os_error(errno);
@@ -90,6 +126,7 @@ impl FileWatch for Process {
 
 pub(super) struct Machine {
     pub(super) disk: SimFs,
+    block_bytes: u64,
     size: u64,
     capacities: [u64; 3],
     /// The size that each volume must have, given what it has held. A missing part of its reserve counts as free.
@@ -100,7 +137,7 @@ pub(super) struct Machine {
 
 impl Machine {
     /// A machine whose volumes have `size` bytes each.
-    pub(super) fn new(size: u64) -> Self {
+    pub(super) fn new(size: u64, is_full_size: bool) -> Self {
         let disk = SimFs::new();
         for volume in VOLUMES {
             disk.create_dir(Path::new(volume)).unwrap();
@@ -108,6 +145,7 @@ impl Machine {
         disk.sync_all();
         let mut machine = Self {
             disk,
+            block_bytes: if is_full_size { 4096 } else { BLOCK_BYTES },
             size,
             capacities: [size; 3],
             floors: [0; 3],
@@ -166,9 +204,18 @@ impl Machine {
 
     /// The bytes of the files that have a name in a volume, in whole blocks.
     pub(super) fn du(&self, volume: usize) -> u64 {
-        let files = self.disk.files_below(Path::new(VOLUMES[volume]));
-        let blocks = |bytes: &[u8]| (bytes.len() as u64).next_multiple_of(BLOCK_BYTES);
-        files.iter().map(|(_, bytes)| blocks(bytes)).sum()
+        self.disk
+            .disk_usage(Path::new(VOLUMES[volume]), self.block_bytes)
+    }
+
+    /// Records the peaks of [`Self::du`] inside the calls of a process.
+    pub(super) fn measure(&self, process: &Process) {
+        *process.meter.lock() = Some(Meter {
+            disk: self.disk.clone(),
+            block_bytes: self.block_bytes,
+            has_grown: [false; 2],
+            peaks: [0; 2],
+        });
     }
 
     /// As [`Self::du`], as the limit counts: an empty file takes a block, a directory three, and the reserve is always there.
@@ -237,7 +284,7 @@ impl Machine {
         self.disk.set_volume(Volume {
             // klog reserves at most an eighth of a volume, and commits do not shrink with the blocks.
             bytes: self.size.max(8 * RESERVE_BYTES),
-            block_bytes: BLOCK_BYTES,
+            block_bytes: self.block_bytes,
         });
         for (at, (volume, capacity)) in VOLUMES.iter().zip(self.capacities).enumerate() {
             let capacity = match capacity {

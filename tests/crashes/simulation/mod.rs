@@ -12,6 +12,7 @@ mod coverage;
 mod fetches;
 mod gate;
 mod generate;
+mod guarantees;
 mod interrupted;
 mod limits;
 mod machine;
@@ -26,6 +27,7 @@ mod script;
 mod shrink;
 mod tables;
 mod trace;
+mod workloads;
 mod world;
 
 use std::collections::BTreeMap;
@@ -36,14 +38,15 @@ use crate::crash::run::Seeds;
 use coverage::Coverage;
 
 const SEEDS: u64 = 600;
+const LIMIT_SEEDS: u64 = 40;
 
-#[test]
-fn every_rule_holds_with_all_features_mixed() {
+/// Runs the script of each seed. Returns what they covered, unless the environment has chosen other seeds.
+fn run_seeds(test: &str, count: u64, generate: fn(u64) -> script::Script) -> Option<Coverage> {
     let totals = Mutex::new((Coverage::default(), BTreeMap::<&str, u64>::new()));
-    let seeds = Seeds::from_env(SEEDS);
+    let seeds = Seeds::from_env(count);
     let shrinks = std::env::var_os("KLOG_KEEP_GOING").is_none();
-    seeds.run("crashes simulation", |seed| {
-        let script = generate::generate(seed);
+    seeds.run(&format!("crashes {test}"), |seed| {
+        let script = generate(seed);
         let summary = shrink::run(&script).map_err(|violation| {
             if !shrinks {
                 return violation.to_string();
@@ -60,14 +63,25 @@ fn every_rule_holds_with_all_features_mixed() {
         Ok(())
     });
     let (coverage, known) = totals.into_inner();
-    println!("{coverage}");
+
     for (fault, runs) in known {
         println!("known fault in {runs} runs: {fault}");
     }
+    seeds.are_all_of(count).then_some(coverage)
+}
+
+#[test]
+fn every_rule_holds_at_the_size_limit() {
+    run_seeds("at_the_size_limit", LIMIT_SEEDS, workloads::generate);
+}
+
+#[test]
+fn every_rule_holds_with_all_features_mixed() {
+    let Some(coverage) = run_seeds("all_features_mixed", SEEDS, generate::generate) else {
+        return;
+    };
+    println!("{coverage}");
     let (runs, one, other) = coverage.rarest();
     println!("the rarest pair is {one:?} with {other:?}, in {runs} runs");
-    assert!(
-        runs >= 10 || !seeds.are_all_of(SEEDS),
-        "too little is covered"
-    );
+    assert!(runs >= 10, "too little is covered");
 }

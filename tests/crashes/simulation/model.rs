@@ -1,19 +1,23 @@
 //! What a log must hold, and which of its records may be missing.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
+use std::sync::LazyLock;
 
 use klog::{BatchBuilder, Header, Isolation, Record, TimestampMs};
 
 use super::rules::{Checked, Rule};
-use super::script::GROUPS;
+use super::script::{GROUPS, NULL_KEY};
+use crate::crash::Random;
 
 /// The `delete.retention.ms` of all topics.
 pub(super) const TOMBSTONE_MS: i64 = 1000;
 pub(super) const IDEMPOTENT_PRODUCER: i64 = 7;
 
-/// The number of different keys.
-pub(super) const KEYS: usize = 6;
+/// Larger values are random, so that no codec shrinks them.
+const COMPRESSIBLE_BYTES_MAX: usize = 350;
+static NOISE: LazyLock<Vec<u8>> = LazyLock::new(|| Random::new(0).bytes(4 << 20));
 
 pub(super) fn key_name(key: usize) -> Vec<u8> {
     format!("k{key}").into_bytes()
@@ -60,7 +64,7 @@ pub(super) struct Seen {
     pub(super) offset: i64,
     pub(super) id: u64,
     timestamp: i64,
-    key: Vec<u8>,
+    key: Option<Vec<u8>>,
     value: Option<Vec<u8>>,
 }
 
@@ -72,18 +76,22 @@ impl Seen {
             offset: record.offset.0,
             id: id.map_or(0, |id| u64::from_be_bytes(id.try_into().unwrap())),
             timestamp: record.timestamp.0,
-            key: record.key.unwrap_or_default().to_vec(),
+            key: record.key.map(<[u8]>::to_vec),
             value: record.value.map(<[u8]>::to_vec),
         }
     }
 }
 
 impl Entry {
-    fn key(&self) -> Vec<u8> {
-        key_name(self.key)
+    fn key(&self) -> Option<Vec<u8>> {
+        (self.key != NULL_KEY).then(|| key_name(self.key))
     }
 
-    fn value(&self) -> Option<Vec<u8>> {
+    fn value(&self) -> Option<Cow<'static, [u8]>> {
+        if self.size > COMPRESSIBLE_BYTES_MAX {
+            let at = usize::try_from(self.id).unwrap() * 1_000_003 % (NOISE.len() - self.size);
+            return Some(NOISE[at..][..self.size].into());
+        }
         let bytes = self.id.to_le_bytes().into_iter().cycle();
         (self.size > 0).then(|| bytes.take(self.size).collect())
     }
@@ -95,16 +103,17 @@ impl Entry {
             value: Some(&id),
         };
         let (time, key, value) = (TimestampMs(self.timestamp), self.key(), self.value());
-        builder.push(time, Some(&key), value.as_deref(), [header].into_iter())
+        builder.push(time, key.as_deref(), value.as_deref(), [header].into_iter())
     }
 
     pub(super) fn is(&self, seen: &Seen) -> bool {
         (self.id, self.timestamp) == (seen.id, seen.timestamp)
-            && (self.key(), self.value()) == (seen.key.clone(), seen.value.clone())
+            && self.key() == seen.key
+            && self.value().as_deref() == seen.value.as_deref()
     }
 
     /// Whether a reader must get it, if it reads that far.
-    fn is_due(&self, isolation: Isolation) -> bool {
+    pub(super) fn is_due(&self, isolation: Isolation) -> bool {
         self.marker.is_none()
             && self.removable_by.is_none()
             && (isolation != Isolation::TxnCommitted || self.state != State::Aborted)
@@ -126,13 +135,23 @@ impl Config {
         limit.filter(|&limit| limit >= 0 && self.has_policy("delete"))
     }
 
+    /// Whether `klog.dir.max.bytes` deletes unread records.
+    pub(super) fn is_ring(&self) -> bool {
+        self.has_policy("delete") && self.0.get("klog.on.full") == Some(&"delete")
+    }
+
+    /// The groups in `klog.retention.groups`.
+    pub(super) fn groups(&self) -> impl Iterator<Item = usize> {
+        (0..GROUPS.len()).filter(|&group| self.0["klog.retention.groups"].contains(GROUPS[group]))
+    }
+
     /// Whether `retention.bytes` refuses appends.
     pub(super) fn refuses(&self) -> bool {
-        self.0["klog.on.full"] == "refuse" && self.limit("retention.bytes").is_some()
+        self.0.get("klog.on.full") == Some(&"refuse") && self.limit("retention.bytes").is_some()
     }
 
     /// Whether `klog.retention.groups` keeps a record. `consumed` has what each group has passed.
-    fn holds(&self, entry: &Entry, consumed: &[Ids]) -> bool {
+    pub(super) fn holds(&self, entry: &Entry, consumed: &[Ids]) -> bool {
         let is_waiting = |(group, consumed): (&&str, &Ids)| {
             self.0["klog.retention.groups"].contains(group) && !consumed.contains(&entry.id)
         };
@@ -186,6 +205,8 @@ pub(super) struct LogModel {
     pub(super) awaits_config: bool,
     /// The index of its log directory.
     pub(super) dir: usize,
+    /// How many producers have written one batch each.
+    pub(super) single_producers: u64,
 }
 
 impl LogModel {
@@ -319,6 +340,7 @@ impl LogModel {
                     None
                 }
                 (_, State::Open) => None,
+                _ if entry.key == NULL_KEY => Some(-1),
                 (_, State::Aborted) => next_marker.get(&entry.producer).copied(),
                 (_, State::Committed) => {
                     let marker = next_marker.get(&entry.producer).copied();
@@ -342,7 +364,7 @@ impl LogModel {
         dir_limit: Limit,
     ) {
         let deletes = config.has_policy("delete");
-        let gives_way = deletes && dir_limit == Limit::Near && config.0["klog.on.full"] == "delete";
+        let gives_way = dir_limit == Limit::Near && config.is_ring();
         let frees_consumed = deletes
             && (dir_limit > Limit::None || config.refuses())
             && !config.0["klog.retention.groups"].is_empty();
@@ -402,7 +424,8 @@ impl LogModel {
         let latest = seen
             .iter()
             .map(|seen| (seen.offset, &self.entries[&seen.offset]));
-        let latest = latest.filter(|(_, entry)| entry.state == State::Committed);
+        let latest =
+            latest.filter(|(_, entry)| entry.state == State::Committed && entry.key != NULL_KEY);
         let latest: BTreeMap<_, _> = latest
             .map(|(offset, e)| (e.key, (offset, e.size)))
             .collect();

@@ -8,7 +8,7 @@ use super::machine::VOLUMES;
 use super::model::{Config, Entry, Limit, LogModel};
 use super::reads::scan;
 use super::rules::{Checked, Rule};
-use super::script::{Class, LOGS, Mode, Op};
+use super::script::{Class, Mode, Op};
 use super::trace;
 use super::world::{World, partition, topic_of};
 
@@ -68,7 +68,7 @@ impl World {
     }
 
     pub(super) fn observe(&mut self, loss: Loss) -> Checked {
-        let mut stored_ends = [0; LOGS];
+        let mut stored_ends = vec![0; self.logs.len()];
         for (log, model) in self.logs.iter_mut().enumerate() {
             let Some(model) = model else { continue };
             stored_ends[log] = model.end;
@@ -340,10 +340,13 @@ impl World {
             | Op::TruncateFully(..)
             | Op::Kill
             | Op::PowerCut(_)
+            | Op::Stream(..)
             | Op::IoError => true,
             _ => op.class() == Class::Alone,
         };
-        if self.running.ops.iter().any(may_rewrite) || self.limits().contains(&Limit::Near) {
+        if self.running.ops.iter().any(may_rewrite)
+            || !self.has(Mode::FullSize) && self.limits().contains(&Limit::Near)
+        {
             self.with_descriptors(Self::check_contents)?;
         }
         let copied = self.backups.copied_dirs();
@@ -371,7 +374,7 @@ impl World {
     }
 
     fn check_contents(&mut self) -> Checked {
-        for log in 0..LOGS {
+        for log in 0..self.logs.len() {
             let Some(model) = &self.logs[log] else {
                 continue;
             };

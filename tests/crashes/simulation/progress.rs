@@ -31,17 +31,22 @@ impl World {
         for op in [Op::Free, Op::Descriptors(true), Op::Compare] {
             self.step(op)?;
         }
-        for log in 0..LOGS {
+        for log in 0..self.logs.len() {
             if self.logs[log]
                 .as_ref()
                 .is_some_and(super::model::LogModel::has_corruption)
             {
                 self.insist(Op::Delete(log))?;
             }
-            self.catch_up(log)?;
+            if log < LOGS {
+                self.catch_up(log)?;
+            }
         }
+        // The rest takes a hundred steps for three logs.
+        let logs = self.logs.len().min(LOGS);
+        self.delete_from(logs)?;
         // What a program does about a full disk.
-        for log in 0..LOGS {
+        for log in 0..logs {
             self.insist(Op::Configure(log, "retention.bytes", "800"))?;
             self.insist(Op::Configure(log, "preallocate", "false"))?;
             self.insist(Op::DeleteRecords(log, 100))?;
@@ -51,10 +56,11 @@ impl World {
         // The other runs end without a journal.
         if self.has_written_atomically {
             self.insist(Op::Write(0, ONE_RECORD, Some(0), false))?;
-            self.insist(Op::Write(1, ONE_RECORD, Some(1), false))?;
-            (0..LOGS).try_for_each(|log| self.insist(Op::DeleteRecords(log, 100)))?;
+            self.insist(Op::Write(1 % logs, ONE_RECORD, Some(1 % logs), false))?;
+            self.delete_from(logs)?;
+            (0..logs).try_for_each(|log| self.insist(Op::DeleteRecords(log, 100)))?;
         }
-        for log in 0..LOGS {
+        for log in 0..logs {
             for op in [
                 Op::Append(log, ONE_RECORD, Via::Builder, true),
                 Op::EndTransaction(log, 1, true),
@@ -87,6 +93,15 @@ impl World {
             self.insist(op)?;
         }
         self.check_bounds()
+    }
+
+    fn delete_from(&mut self, first: usize) -> Checked {
+        for log in first..self.logs.len() {
+            if self.logs[log].is_some() {
+                self.insist(Op::Delete(log))?;
+            }
+        }
+        Ok(())
     }
 
     fn catch_up(&mut self, log: usize) -> Checked {
@@ -154,7 +169,7 @@ impl World {
     }
 
     fn run_upkeep(&mut self) -> Checked {
-        (0..LOGS).try_for_each(|log| self.step(Op::Retain(log)))?;
+        (0..self.logs.len().min(LOGS)).try_for_each(|log| self.step(Op::Retain(log)))?;
         self.step(Op::Wait(700_000))?;
         self.step(Op::Tick)?;
         // On a real disk a thread releases the removed files of an idle read-only manager. Here a refresh does.

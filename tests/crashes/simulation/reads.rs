@@ -8,11 +8,12 @@ use klog::{
 };
 
 use super::appends::durability;
+use super::guarantees::Request;
 use super::machine::{Process, VOLUMES};
 use super::model::{Entry, Ids, LogModel, Seen, State};
 use super::observe::has_config;
 use super::rules::{Checked, Rule};
-use super::script::{GROUPS, LOGS, Mode, Op};
+use super::script::{GROUPS, Mode, Op};
 use super::tables::OpenTable;
 use super::world::{Outcome, World, partition, topic_of};
 
@@ -150,15 +151,23 @@ pub(super) struct Readers {
     /// By side, first log, and whether it covers the topic.
     pub(super) tables: BTreeMap<(Side, usize, bool), OpenTable>,
     /// For each log, the first offset of each truncation, or -1 where the whole log was replaced.
-    removals: [Vec<i64>; LOGS],
+    removals: Vec<Vec<i64>>,
     /// How many of them the follower had to notice so far.
-    refreshed: [usize; LOGS],
+    refreshed: Vec<usize>,
     excused: Ids,
     /// The compacted records in the gap of a truncation. Cursors pass their offsets, and a restore may bring them back.
     pub(super) compacted: Ids,
 }
 
 impl Readers {
+    pub(super) fn new(logs: usize) -> Self {
+        Self {
+            removals: vec![Vec::new(); logs],
+            refreshed: vec![0; logs],
+            ..Self::default()
+        }
+    }
+
     pub(super) fn note_removal(&mut self, log: usize, offset: i64) {
         self.removals[log].push(offset);
     }
@@ -252,7 +261,7 @@ impl World {
             return Ok(false);
         }
         self.readers.excused.clear();
-        for log in 0..LOGS {
+        for log in 0..self.logs.len() {
             self.readers.refreshed[log] = self.readers.removal_count(log);
             let config = self.configs[topic_of(log)].last().unwrap();
             let text = match (manager.log(&partition(log)), &self.logs[log]) {
@@ -463,21 +472,33 @@ impl World {
             let text = format!("group {name} resumes at {}, not {committed}", scan.from);
             return Rule::StateIsKept.broken(text);
         }
-        self.consumed[group].extend(model.ids_below(scan.position));
+        self.commit(log, group, scan.position, sync)
+    }
+
+    pub(super) fn commit(
+        &mut self,
+        log: usize,
+        group: usize,
+        position: i64,
+        sync: bool,
+    ) -> Checked {
+        let (handle, name) = (self.log(log)?, GROUPS[group]);
+        let model = self.logs[log].as_ref().unwrap();
+        self.consumed[group].extend(model.ids_below(position));
         let commit = |manager: &Manager| {
-            manager.commit_offset(&handle, name, Offset(scan.position), durability(sync))
+            manager.commit_offset(&handle, name, Offset(position), durability(sync))
         };
         // A consumer that exits inside the call has refused it all the same.
         let is_claimed = self.consumers.has_claimed(log, group);
         let is_expected = |world: &Self, e: &Error| {
-            is_expected(world, e) || is_claimed && e.kind() == ErrorKind::Busy
+            world.explains_corruption(Some(log), e) || is_claimed && e.kind() == ErrorKind::Busy
         };
-        if let Outcome::Done(()) = self.owner_call(commit, is_expected)? {
+        if let Outcome::Done(()) = self.owner_write(Request::commit(), commit, is_expected)? {
             let model = self.model(log);
-            model.commits[group].acknowledged = scan.position;
-            if sync && scan.position > 0 {
-                model.commits[group].synced = scan.position;
-                model.set_durable_below(scan.position);
+            model.commits[group].acknowledged = position;
+            if sync && position > 0 {
+                model.commits[group].synced = position;
+                model.set_durable_below(position);
             }
         }
         Ok(())

@@ -11,11 +11,11 @@ use super::machine::VOLUMES;
 use super::model::TOMBSTONE_MS;
 use super::observe::Loss;
 use super::rules::{Checked, Rule};
-use super::script::{LOGS, Mode};
+use super::script::Mode;
 use super::trace;
 use super::world::{Outcome, Program, World, partition};
 
-const MODE_KEYS: [(Mode, &str, &str); 9] = [
+const MODE_KEYS: [(Mode, &str, &str); 8] = [
     (Mode::MappedAppends, "klog.append.mmap", "true"),
     (Mode::OnRoll, "klog.retention.on.roll", "true"),
     (Mode::Salvage, "klog.on.corruption", "salvage"),
@@ -23,29 +23,35 @@ const MODE_KEYS: [(Mode, &str, &str); 9] = [
     (Mode::FewFiles, "klog.max.open.files", "8"),
     (Mode::DeferRolls, "klog.roll.defer.min.bytes", "0"),
     (Mode::RollByTime, "log.roll.ms", "60000"),
-    (Mode::DirLimit, "klog.dir.max.bytes", "32768"),
     (Mode::NoDeleteDelay, "log.segment.delete.delay.ms", "0"),
 ];
 
 impl World {
     pub(super) fn broker_config(&self) -> Arc<Resolved> {
-        self.broker_config_without(None)
+        self.broker_config_with(self.limit)
     }
 
-    pub(super) fn broker_config_without(&self, omitted: Option<Mode>) -> Arc<Resolved> {
+    pub(super) fn broker_config_with(&self, limit: Option<u64>) -> Arc<Resolved> {
         let mut config = ConfigSet::broker();
         let tombstone_ms = TOMBSTONE_MS.to_string();
-        let modes = MODE_KEYS
-            .iter()
-            .filter(|(mode, ..)| self.has(*mode) && Some(*mode) != omitted);
+        let modes = MODE_KEYS.iter().filter(|(mode, ..)| self.has(*mode));
         for (key, value) in modes.map(|&(_, key, value)| (key, value)).chain([
-            ("log.cleaner.dedupe.buffer.size", "1048577"),
-            ("log.cleaner.io.buffer.size", "16384"),
-            ("log.cleaner.delete.retention.ms", &tombstone_ms),
+            ("log.cleaner.delete.retention.ms", tombstone_ms.as_str()),
             ("num.recovery.threads.per.data.dir", "1"),
             ("producer.id.expiration.ms", "2000000000"),
         ]) {
             config.set(key, value).unwrap();
+        }
+        if !self.has(Mode::Defaults) {
+            config
+                .set("log.cleaner.dedupe.buffer.size", "1048577")
+                .unwrap();
+            config.set("log.cleaner.io.buffer.size", "16384").unwrap();
+        }
+        if let Some(limit) = limit {
+            config
+                .set("klog.dir.max.bytes", &limit.to_string())
+                .unwrap();
         }
         Arc::new(config.resolve().unwrap())
     }
@@ -112,6 +118,9 @@ impl World {
                 loss = Loss::Unsynced;
             }
             let (process, fs) = self.machine.spawn();
+            if self.limit.is_some() {
+                self.machine.measure(&process);
+            }
             self.owner = Program {
                 bytes_max: self.bytes_max(),
                 process: Arc::clone(&process),
@@ -121,7 +130,7 @@ impl World {
             // The operator lifts the limit for one start, so that the quarantine fits.
             let is_lifted = std::mem::take(&mut needs_higher_limit);
             if is_lifted {
-                options.config = self.broker_config_without(Some(Mode::DirLimit));
+                options.config = self.broker_config_with(None);
                 self.owner.bytes_max = [u64::MAX; 2];
             }
             let inner_count = self.running.inner_count;
@@ -184,7 +193,7 @@ impl World {
 
     pub(super) fn corrupt(&mut self, log: usize, percent: usize, kill: bool) -> Checked {
         let (name, start) = match self.logs.get(log) {
-            _ if self.has_corruption((log < LOGS).then_some(log)) => return Ok(()),
+            _ if self.has_corruption((log < self.logs.len()).then_some(log)) => return Ok(()),
             Some(Some(model)) => (partition(log).to_string(), model.start),
             Some(None) => return Ok(()),
             None => ("__consumer_offsets-0".to_owned(), 0),

@@ -34,6 +34,8 @@ pub(super) enum Rule {
     Progress,
     /// Once faults stop, disk use and open files return to their bounds.
     Bounds,
+    /// The guarantees of `klog.dir.max.bytes` hold.
+    SizeLimit,
 }
 
 #[derive(Clone, Debug)]
@@ -91,4 +93,5 @@ const fn known(name: &'static str, rule: Rule, words: &'static [&'static str]) -
 
 #[rustfmt::skip]
 const KNOWN: &[Known] = &[
+    known("the size limit lacks its guarantees", Rule::SizeLimit, &[]),
 ];

@@ -1,7 +1,13 @@
 //! The scripts that the simulation runs. Their `Debug` form is Rust, so a printed script can be pasted into a test.
 
-/// The logs are `t-0`, `t-1` and `u-0`.
+use klog::Codec;
+
+/// The number of logs without [`Mode::Logs`]: `t-0`, `t-1` and `u-0`.
 pub(super) const LOGS: usize = 3;
+/// The number of keys without [`Mode::Keys`].
+pub(super) const KEYS: usize = 6;
+/// The key of records that have none.
+pub(super) const NULL_KEY: usize = 9_999_999;
 /// The groups are `g` and `h`. The second one reads committed records.
 pub(super) const GROUPS: [&str; 2] = ["g", "h"];
 /// Each log has this many cursors in the owner and in the read-only manager. The second one reads committed records.
@@ -34,6 +40,16 @@ pub(super) enum Mode {
     DirLimit,
     /// Views hold the bytes that a truncation removes, so it must replace its segment with a copy.
     Pinned,
+    /// The number of logs. Of every four, two belong to the topic `t`, one to `u` and one to `v`.
+    Logs(usize),
+    /// The number of different keys.
+    Keys(usize),
+    /// All logs are created in the first directory.
+    OneDir,
+    /// Segments, indexes, flushes and the cleaner's buffers have their default settings.
+    Defaults,
+    /// Blocks have 4 KiB, so that the reserve and [`Op::Limit`] have their real sizes.
+    FullSize,
 }
 
 /// How records are appended.
@@ -41,9 +57,12 @@ pub(super) enum Mode {
 pub(super) enum Via {
     Builder,
     Compressed,
+    Codec(Codec),
     Encoded,
     /// As a follower replica appends: one batch for each record.
     Replica,
+    /// The same, with a new producer for each batch.
+    Producers,
     Appender,
     /// As `klog_append_many` does: the sync is a call of its own.
     Many,
@@ -63,6 +82,17 @@ pub(super) struct Records {
     pub(super) key: usize,
     pub(super) size: usize,
     pub(super) age_ms: i64,
+}
+
+/// Appends to `logs` neighbouring logs in turn, with new keys each time, until one is refused.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Load {
+    pub(super) logs: usize,
+    pub(super) appends: usize,
+    pub(super) records: Records,
+    pub(super) via: Via,
+    /// After each append the first group commits all but this many records.
+    pub(super) lag: Option<i64>,
 }
 
 /// One read of stored batches, from this percentage of the offsets.
@@ -108,7 +138,7 @@ pub(super) enum Act {
 pub(super) enum Op {
     /// Appends, and creates the log if necessary. The flag asks for a sync.
     Append(usize, Records, Via, bool),
-    /// Appends atomically to all logs of its directory, and commits the end of the second log. The flag adds a false condition.
+    /// Appends atomically to up to five logs of its directory, and commits the end of the second log. The flag adds a false condition.
     Write(usize, Records, Option<usize>, bool),
     /// Sends the idempotent producer's last batch again.
     Retry(usize),
@@ -116,6 +146,11 @@ pub(super) enum Op {
     EndTransaction(usize, i64, bool),
     /// Appends until the small disk is full or the limit is reached.
     Flood(usize),
+    Stream(usize, Load),
+    /// The first group commits the ends of all logs in one atomic write.
+    CommitAll,
+    /// Restarts the owner with this `klog.dir.max.bytes`, in MiB.
+    Limit(u64),
     Roll(usize),
     Flush(usize),
     Checkpoint,
@@ -170,8 +205,8 @@ pub(super) enum Op {
     Descriptors(bool),
     /// The next file system call fails with EIO.
     IoError,
-    /// Stops the owner and flips a bit in the batch at this percentage of a log, or of the offsets log for 3. The flag kills
-    /// the owner.
+    /// Stops the owner and flips a bit in the batch at this percentage of a log, or of the offsets log if there is no such log.
+    /// The flag kills the owner.
     Corrupt(usize, usize, bool),
 }
 
@@ -204,6 +239,36 @@ pub(super) enum Class {
     Alone,
 }
 
+impl Script {
+    pub(super) fn logs(&self) -> usize {
+        let count = |mode: &Mode| {
+            if let Mode::Logs(count) = mode {
+                Some(*count)
+            } else {
+                None
+            }
+        };
+        self.modes.iter().find_map(count).unwrap_or(LOGS)
+    }
+
+    pub(super) fn keys(&self) -> usize {
+        let count = |mode: &Mode| {
+            if let Mode::Keys(count) = mode {
+                Some(*count)
+            } else {
+                None
+            }
+        };
+        self.modes.iter().find_map(count).unwrap_or(KEYS)
+    }
+}
+
+impl Via {
+    pub(super) fn is_replication(self) -> bool {
+        matches!(self, Self::Replica | Self::Producers)
+    }
+}
+
 impl Step {
     pub(super) fn op(self) -> Op {
         let (Self::Run(op) | Self::At(_, op)) = self;
@@ -218,6 +283,8 @@ impl Op {
             | Self::Retry(_)
             | Self::EndTransaction(..)
             | Self::Flood(_)
+            | Self::Stream(..)
+            | Self::CommitAll
             | Self::Write(..)
             | Self::Consume(..)
             | Self::DeleteRecords(..)
@@ -247,7 +314,11 @@ impl Op {
             | Self::Descriptors(_)
             | Self::IoError
             | Self::Wait(_) => Class::Fault,
-            Self::Compare | Self::Restore(_) | Self::Restart | Self::Corrupt(..) => Class::Alone,
+            Self::Compare
+            | Self::Restore(_)
+            | Self::Restart
+            | Self::Limit(_)
+            | Self::Corrupt(..) => Class::Alone,
         }
     }
 
@@ -268,7 +339,13 @@ impl Op {
     pub(super) fn admits(self, inner: Self) -> bool {
         let is_same = std::mem::discriminant(&self) == std::mem::discriminant(&inner)
             || self.is_in_follower() && inner.is_in_follower();
-        if self.group().is_some() && self.group() == inner.group() {
+        let commits_anywhere = |one, other: Self| {
+            matches!(one, Self::Stream(..) | Self::CommitAll) && other.group().is_some()
+        };
+        if self.group().is_some() && self.group() == inner.group()
+            || commits_anywhere(self, inner)
+            || commits_anywhere(inner, self)
+        {
             return false;
         }
         match (self.class(), inner.class()) {

@@ -5,7 +5,7 @@ use std::sync::mpsc;
 use std::time::Duration;
 
 use super::rules::{Checked, Rule, Violation};
-use super::script::{Script, Step};
+use super::script::{Mode, Script, Step};
 use super::world::{Summary, simulate};
 
 /// A run takes a fraction of a second. One that takes this long is deadlocked.
@@ -46,8 +46,17 @@ pub(super) fn shrink(mut script: Script, mut violation: Violation) -> (Script, V
     if violation.text == "deadlock" {
         return (script, violation);
     }
-    let mut still_fails = |script: Script| match run(&script) {
-        Err(found) if found.rule == violation.rule => {
+    let shape_of = |script: &Script| {
+        (
+            script.logs(),
+            script.modes.contains(&Mode::FullSize),
+            script.modes.contains(&Mode::Defaults),
+        )
+    };
+    let shape = shape_of(&script);
+    let mut still_fails = |script: Script| match (shape_of(&script) == shape).then(|| run(&script))
+    {
+        Some(Err(found)) if found.rule == violation.rule => {
             violation = found;
             true
         }

@@ -10,10 +10,10 @@ use klog::{
 
 use super::appends::builder_of;
 use super::machine::Process;
-use super::model::{Entry, KEYS, Seen, State, key_name};
+use super::model::{Entry, Seen, State, key_name};
 use super::reads::{Side, scan};
 use super::rules::{Checked, Rule};
-use super::script::{LOGS, Lookup, Op, Query};
+use super::script::{Lookup, NULL_KEY, Op, Query};
 use super::world::{Outcome, TOPICS, World, partition, topic_of};
 
 /// The log and the latest record of each key.
@@ -23,12 +23,12 @@ type Map = BTreeMap<usize, (usize, Seen)>;
 pub(super) type OpenTable = (Table, Option<Arc<Log>>);
 
 /// Returns the records, or for [`Query::Count`] only their number.
-fn ask(table: &Table, query: Query) -> klog::Result<(Vec<TableRecord>, usize)> {
+fn ask(table: &Table, query: Query, keys: usize) -> klog::Result<(Vec<TableRecord>, usize)> {
     let mut records = Vec::new();
     match query {
         Query::Count => return Ok((records, table.count()?.try_into().unwrap())),
         Query::Get => {
-            for key in 0..KEYS {
+            for key in 0..keys {
                 records.extend(table.get(&key_name(key))?);
             }
         }
@@ -43,8 +43,8 @@ fn ask(table: &Table, query: Query) -> klog::Result<(Vec<TableRecord>, usize)> {
     Ok((records, count))
 }
 
-fn logs_of(log: usize, is_topic: bool) -> Vec<usize> {
-    (0..LOGS)
+fn logs_of(log: usize, is_topic: bool, count: usize) -> Vec<usize> {
+    (0..count)
         .filter(|&other| other == log || is_topic && topic_of(other) == topic_of(log))
         .collect()
 }
@@ -96,7 +96,7 @@ impl World {
             for seen in read.records {
                 model.check_record(&seen, Isolation::LogEnd)?;
                 let entry = &model.entries[&seen.offset];
-                if entry.state == State::Committed {
+                if entry.state == State::Committed && entry.key != NULL_KEY {
                     latest.insert(entry.key, (entry.clone(), log, seen));
                 }
             }
@@ -183,7 +183,7 @@ impl World {
         Lookup { is_topic, query }: Lookup,
         is_current: bool,
     ) -> Checked {
-        let logs = logs_of(log, is_topic);
+        let (logs, keys) = (logs_of(log, is_topic, self.logs.len()), self.keys);
         let removals = |world: &Self| {
             logs.iter()
                 .map(|&log| world.readers.removal_count(log))
@@ -197,7 +197,7 @@ impl World {
         let (inner_count, removed) = (self.running.inner_count, removals(self));
         let mut kept = self.readers.tables.remove(&(side, logs[0], is_topic));
         let result = self.call(process, || {
-            ask(open(&mut kept, manager, log, is_topic)?, query)
+            ask(open(&mut kept, manager, log, is_topic)?, query, keys)
         })?;
         self.readers.tables.extend(
             kept.filter(|_| !process.is_dead())
@@ -240,9 +240,9 @@ impl World {
             before.get(key) == after.get(key)
                 && (is_quiet || before.contains_key(key) && !has_removals && logs.len() == 1)
         };
-        let stable: Vec<_> = (0..KEYS).filter(is_stable).collect();
+        let stable: Vec<_> = (0..keys).filter(is_stable).collect();
         let at_least = stable.iter().filter(|key| after.contains_key(key)).count();
-        if !(at_least..=at_least + KEYS - stable.len()).contains(&count)
+        if !(at_least..=at_least + keys - stable.len()).contains(&count)
             || query != Query::Count && stable.iter().any(|key| found.get(key) != after.get(key))
         {
             let offsets = |map: &Map| {
@@ -303,6 +303,9 @@ impl World {
         log: usize,
         entry: &Entry,
     ) -> Checked<Option<(Table, Option<Offset>)>> {
+        if entry.key == NULL_KEY {
+            return Ok(None);
+        }
         let (manager, handle) = (self.manager(), self.log(log)?);
         let Some(map) = self.plain_map(Side::Owner, &manager, &[log])? else {
             return Ok(None);

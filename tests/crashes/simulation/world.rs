@@ -12,24 +12,33 @@ use super::backups::Backups;
 use super::consumers::Consumers;
 use super::coverage::{Feature, Used};
 use super::gate::{FinishOnDrop, Gate};
-use super::generate::TOPIC_KEYS;
-use super::machine::{Machine, Process, SMALL_DISK_BYTES};
+use super::generate::{POLICY_KEYS, TOPIC_KEYS};
+use super::guarantees::{DirState, Request};
+use super::machine::{DIR_LIMIT_BYTES, Machine, Process, SMALL_DISK_BYTES, VOLUMES};
 use super::model::{Config, Entry, Ids, LogModel};
 use super::observe::{Doubt, Loss};
 use super::reads::Readers;
 use super::rules::{Checked, Rule};
-use super::script::{Class, GROUPS, LOGS, Mode, Op, Script, Step};
+use super::script::{Class, GROUPS, Mode, Op, Script, Step};
 use super::trace;
 use crate::crash::T;
 
-pub(super) const TOPICS: [&str; 2] = ["t", "u"];
+pub(super) const TOPICS: [&str; 3] = ["t", "u", "v"];
 
 pub(super) fn topic_of(log: usize) -> usize {
-    log / 2
+    (log % 4).saturating_sub(1)
 }
 
 pub(super) fn partition(log: usize) -> TopicPartition {
-    TopicPartition::new(TOPICS[topic_of(log)], i32::from(log == 1))
+    let number = (0..log)
+        .filter(|&other| topic_of(other) == topic_of(log))
+        .count();
+    TopicPartition::new(TOPICS[topic_of(log)], number.try_into().unwrap())
+}
+
+/// The index of the directory that holds a log.
+pub(super) fn dir_of(log: &Log) -> usize {
+    usize::from(log.dir().starts_with(VOLUMES[1]))
 }
 
 /// How a call ended, as far as the program can tell.
@@ -75,8 +84,8 @@ pub(super) struct Running {
     /// How many inner operations have run.
     pub(super) inner_count: usize,
     pub(super) faults: Faults,
-    /// The log that the running call appends to.
-    pub(super) appends_to: Option<usize>,
+    /// What the running call writes.
+    pub(super) request: Request,
     pub(super) writes: Vec<super::atomic::Written>,
     /// The last error that was excused.
     pub(super) refusal: Option<Error>,
@@ -96,8 +105,15 @@ pub(super) struct World {
     pub(super) owner: Program,
     /// What the disk holds once the power is back.
     pub(super) after_power_cut: Option<SimFs>,
-    pub(super) logs: [Option<LogModel>; LOGS],
-    pub(super) doubts: [Doubt; LOGS],
+    pub(super) logs: Vec<Option<LogModel>>,
+    pub(super) doubts: Vec<Doubt>,
+    /// The number of different keys.
+    pub(super) keys: usize,
+    /// The last producer epoch in use.
+    pub(super) epoch: i16,
+    /// `klog.dir.max.bytes`.
+    pub(super) limit: Option<u64>,
+    pub(super) dirs: [DirState; 2],
     /// The configurations that each topic may have during this step. The last one is current.
     pub(super) configs: [Vec<Config>; TOPICS.len()],
     /// Every record that was ever sent, by id, with its log and offset.
@@ -115,7 +131,7 @@ pub(super) struct World {
 
 /// Runs a script, and then checks that the system makes progress.
 pub(super) fn simulate(script: &Script) -> Checked<Summary> {
-    let mut world = World::new(&script.modes);
+    let mut world = World::new(script);
     let mut checked = world
         .restart()
         .and_then(|()| world.run_steps(&script.steps));
@@ -132,32 +148,45 @@ pub(super) fn simulate(script: &Script) -> Checked<Summary> {
 }
 
 impl World {
-    fn new(modes: &[Mode]) -> Self {
+    fn new(script: &Script) -> Self {
+        let (modes, logs) = (&script.modes, script.logs());
         let has = |mode| modes.contains(&mode);
-        let config = Config(TOPIC_KEYS.map(|(key, values)| (key, values[0])).into());
+        let keys = TOPIC_KEYS.iter().take(if has(Mode::Defaults) {
+            POLICY_KEYS
+        } else {
+            usize::MAX
+        });
+        let config = Config(keys.map(|(key, values)| (*key, values[0])).collect());
         let mut summary = Summary::default();
         let features = &mut summary.used.features;
         features.extend(has(Mode::OnRoll).then_some(Feature::OnRoll));
         features.extend(has(Mode::DirLimit).then_some(Feature::SizeLimit));
         Self {
-            modes: modes.to_vec(),
-            machine: Machine::new(if has(Mode::SmallDisks) {
-                SMALL_DISK_BYTES
-            } else {
-                u64::MAX
-            }),
+            modes: modes.clone(),
+            machine: Machine::new(
+                if has(Mode::SmallDisks) {
+                    SMALL_DISK_BYTES
+                } else {
+                    u64::MAX
+                },
+                has(Mode::FullSize),
+            ),
             clock: Arc::new(ManualClock::new(TimestampMs(T))),
             owner: Program::default(),
             after_power_cut: None,
-            logs: Default::default(),
-            doubts: Default::default(),
-            configs: [vec![config.clone()], vec![config]],
+            logs: vec![None; logs],
+            doubts: (0..logs).map(|_| Doubt::default()).collect(),
+            keys: script.keys(),
+            epoch: 0,
+            limit: has(Mode::DirLimit).then_some(DIR_LIMIT_BYTES),
+            dirs: Default::default(),
+            configs: TOPICS.map(|_| vec![config.clone()]),
             sent: BTreeMap::new(),
             consumed: Default::default(),
             has_corrupt_offsets: false,
-            readers: Readers::default(),
+            readers: Readers::new(logs),
             consumers: Consumers::default(),
-            backups: Backups::default(),
+            backups: Backups::new(logs),
             has_written_atomically: false,
             running: Running::default(),
             summary,
@@ -339,6 +368,19 @@ impl World {
         Ok(())
     }
 
+    /// As [`Self::owner_call`], for a call that needs space.
+    pub(super) fn owner_write<T: Send>(
+        &mut self,
+        request: Request,
+        work: impl FnOnce(&Manager) -> klog::Result<T> + Send,
+        is_expected: impl Fn(&Self, &Error) -> bool,
+    ) -> Checked<Outcome<T>> {
+        self.running.request = request;
+        let outcome = self.owner_call(work, is_expected);
+        self.running.request = Request::default();
+        outcome
+    }
+
     /// Makes a call of the owner. `is_expected` accepts errors that no fault explains.
     pub(super) fn owner_call<T: Send>(
         &mut self,
@@ -346,7 +388,11 @@ impl World {
         is_expected: impl Fn(&Self, &Error) -> bool,
     ) -> Checked<Outcome<T>> {
         let (process, manager) = (Arc::clone(&self.owner.process), self.manager());
+        let starts = self.ring_starts();
         let result = self.call(&process, || work(&manager))?;
+        if !process.is_dead() {
+            self.check_guarantees(&starts, result.as_ref().err())?;
+        }
         let outcome = self.judge(&process, result, is_expected)?;
         self.owner.must_reopen |= matches!(outcome, Outcome::Unknown);
         Ok(outcome)
@@ -383,9 +429,7 @@ impl World {
             {
                 Ok(Outcome::Unknown)
             }
-            _ if self.explains_refusal(self.running.appends_to, &error) => {
-                Ok(Outcome::Refused(error))
-            }
+            _ if self.explains_refusal(&error) => Ok(Outcome::Refused(error)),
             _ if is_expected(self, &error) => Ok(Outcome::Refused(error)),
             _ => {
                 self.tolerate(Rule::NoFalseAlarm.broken(format!("{error:?}")))?;
@@ -405,7 +449,8 @@ impl World {
             self.doubts[i].was_corrupt
                 || self.logs[i].as_ref().is_some_and(LogModel::has_corruption)
         };
-        self.has_corrupt_offsets || log.map_or_else(|| (0..LOGS).any(is_corrupt), is_corrupt)
+        self.has_corrupt_offsets
+            || log.map_or_else(|| (0..self.logs.len()).any(is_corrupt), is_corrupt)
     }
 
     fn run(&mut self, op: Op) -> Checked {
@@ -444,17 +489,9 @@ impl World {
             let outer = Feature::of(self.running.ops[0]);
             used.overlaps.insert((outer, Feature::of(op)));
         }
-        let appends_to = match op {
-            Op::Write(log, ..)
-            | Op::Append(log, ..)
-            | Op::Retry(log)
-            | Op::EndTransaction(log, ..)
-            | Op::Flood(log) => Some(log),
-            _ => None,
-        };
-        let outer = std::mem::replace(&mut self.running.appends_to, appends_to);
+        let outer = std::mem::take(&mut self.running.request);
         let checked = self.dispatch(op);
-        self.running.appends_to = outer;
+        self.running.request = outer;
         checked
     }
 
@@ -469,6 +506,9 @@ impl World {
                 self.end_transaction(log, producer, commit)
             }
             Op::Flood(log) => self.flood(log),
+            Op::Stream(log, load) => self.stream(log, load),
+            Op::CommitAll => self.commit_all(),
+            Op::Limit(mib) => self.set_limit(mib << 20),
             Op::Read(log, cursor, most) => self.read(log, cursor, most),
             Op::LookUp(log, lookup) => self.look_up(log, lookup),
             Op::FollowTable(log, lookup, refresh) => self.look_up_in_follower(log, lookup, refresh),
