@@ -3,16 +3,19 @@
 //! The ends are read first, and then moved by the journal entries that were written meanwhile: up to one entry all are included,
 //! and the later ones are excluded. The ends of the offsets logs are read before that entry is chosen, so that no plain commit
 //! is ahead of an excluded write.
+//!
+//! The log start offsets are read before the ends, and the files are opened right after them. A processor may thus delete the
+//! records that an excluded write has consumed: the copy still has them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-use super::is_offsets;
+use super::{Run, is_offsets};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::journal::{self, Content, FILE_BYTES_MAX, Part};
 use crate::format::marker;
 use crate::format::names::SegmentFileKind;
-use crate::inspect::view::{Bound, holders};
+use crate::inspect::view::{Bound, holders, partitions};
 use crate::io::{FileIdentity, FileSystem, OpenMode, read_parsed};
 use crate::segment::path_of;
 use crate::types::{Offset, TopicPartition};
@@ -20,6 +23,8 @@ use crate::types::{Offset, TopicPartition};
 /// The journals are read again after this many logs, before their entries are overwritten.
 const LOGS_PER_READ: usize = 64;
 const ATTEMPTS_MAX: usize = 20;
+/// How often the instant is chosen again because a segment was removed before it was opened.
+const INSTANTS_MAX: usize = 5;
 
 pub(super) type Bounds = BTreeMap<TopicPartition, Bound>;
 
@@ -146,8 +151,57 @@ fn is_stored(fs: &dyn FileSystem, dir: &Path, part: &Part<'_>) -> Result<bool> {
     }
 }
 
+impl Run<'_> {
+    /// Chooses the instant that the copies show, and holds the files of the logs.
+    pub(super) fn fix_instant(&mut self) -> Result<()> {
+        let mut shortened = Vec::new();
+        for _ in 0..INSTANTS_MAX {
+            shortened = self.try_instant()?;
+            if shortened.is_empty() {
+                break;
+            }
+        }
+        for (from, partition) in shortened {
+            let text = "its oldest segments were deleted as the backup started, so a restored group may not get their records";
+            self.warn(&self.selection.dirs[from], Some(&partition), text);
+        }
+        Ok(())
+    }
+
+    /// Returns the logs that have lost segments meanwhile, each with its source. Staging reports the logs that cannot be read.
+    fn try_instant(&mut self) -> Result<Vec<(usize, TopicPartition)>> {
+        let (fs, dirs) = (&*self.fs, &self.selection.dirs);
+        let list = || {
+            if self.selection.only.is_empty() {
+                partitions(fs, dirs)
+            } else {
+                Ok(self.planned.clone())
+            }
+        };
+        let (logs, mut starts) = (list()?, BTreeMap::new());
+        for source in &mut self.sources {
+            source.live.release_held();
+            starts.extend(
+                logs.iter()
+                    .filter_map(|log| Some((log, source.live.start_of(log).ok()?))),
+            );
+        }
+        self.bounds = read(fs, &self.owners, list)?;
+        let mut shortened = Vec::new();
+        for (log, bound) in self.bounds.iter().flatten() {
+            let start = starts.get(log).copied().unwrap_or_default();
+            if let Some(from) = dirs.iter().position(|dir| bound.is_in(dir))
+                && matches!(self.sources[from].live.hold(log, start), Ok(false))
+            {
+                shortened.push((from, log.clone()));
+            }
+        }
+        Ok(shortened)
+    }
+}
+
 /// Returns the ends of the logs that `list` names, or `None` if an owner has changed or is too fast.
-pub(super) fn read(
+fn read(
     fs: &dyn FileSystem,
     owners: &[Owner],
     list: impl Fn() -> Result<BTreeSet<TopicPartition>>,

@@ -393,17 +393,9 @@ impl<'a> Run<'a> {
     /// Copies the logs. Returns false if another round is needed.
     fn finish(&mut self, has_owner_changed: bool) -> Result<bool> {
         self.report_sources()?;
-        let (fs, Selection { dirs, only }) = (Arc::clone(&self.fs), self.selection);
         let may_split = self.owners.iter().any(|owner| owner.writes_atomically);
-        if only.len() != 1 && (may_split || has_owner_changed) {
-            let list = || {
-                if only.is_empty() {
-                    partitions(&*fs, dirs)
-                } else {
-                    Ok(self.planned.clone())
-                }
-            };
-            self.bounds = instant::read(&*fs, &self.owners, list)?;
+        if self.selection.only.len() != 1 && (may_split || has_owner_changed) {
+            self.fix_instant()?;
         }
         let is_atomic = self.copy_logs()?;
         if self.selection.only.is_empty() {

@@ -8,14 +8,14 @@ mod bound;
 mod files;
 mod lineage;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::checkpoint::{CLEANER_FILE, LOG_START_FILE, RECOVERY_POINT_FILE};
 use crate::format::marker;
-use crate::format::names::{DirKind, classify_dir};
+use crate::format::names::{DirKind, SegmentFile, SegmentFileKind, classify_dir};
 use crate::io::{EntryKind, FileIdentity, FileSystem, exists};
 use crate::log::settle_swaps;
 use crate::manager::{ForeignCheckpoint, has_moved};
@@ -39,6 +39,8 @@ pub(crate) struct LiveDir<'a> {
     recovery_points: ForeignCheckpoint,
     log_starts: ForeignCheckpoint,
     first_dirty: ForeignCheckpoint,
+    /// The views that [`Self::hold`] took, until they are read.
+    held: BTreeMap<PathBuf, View<'a>>,
 }
 
 /// What the log directory says about one log.
@@ -72,12 +74,37 @@ impl<'a> LiveDir<'a> {
             recovery_points: checkpoint(RECOVERY_POINT_FILE),
             log_starts: checkpoint(LOG_START_FILE),
             first_dirty: checkpoint(CLEANER_FILE),
+            held: BTreeMap::new(),
         }
     }
 
     /// Whether an owner is running.
     pub(crate) fn is_live(&self) -> Result<bool> {
         Ok(!self.is_idle && self.base.fs().is_locked(&self.path.join(".lock"))?)
+    }
+
+    /// The present log start offset of a log.
+    pub(crate) fn start_of(&mut self, partition: &TopicPartition) -> Result<Offset> {
+        let (fs, dir) = (self.base.fs(), self.path.join(partition.to_string()));
+        let first = first_base(fs, &dir)?;
+        Ok(first.max(self.log_starts.get(fs, partition)?.unwrap_or_default()))
+    }
+
+    /// Takes the view for the next [`Self::read`] of a log now, so that later deletions and compactions do not affect it. The view
+    /// starts at the log's earlier `start`. Returns false if segments since then are gone.
+    pub(crate) fn hold(&mut self, partition: &TopicPartition, start: Offset) -> Result<bool> {
+        let dir = self.path.join(partition.to_string());
+        let Some(mut view) = self.view(&dir, partition)? else {
+            return Ok(true);
+        };
+        view.facts.log_start = view.facts.log_start.min(Some(start));
+        let is_whole = first_base(&*view.files, &dir)? <= start;
+        self.held.insert(dir, view);
+        Ok(is_whole)
+    }
+
+    pub(crate) fn release_held(&mut self) {
+        self.held.clear();
     }
 
     /// Runs `reader` on a view of the log in the subdirectory `dir`, until it has seen one state throughout. Returns `None`
@@ -108,6 +135,9 @@ impl<'a> LiveDir<'a> {
     }
 
     fn view(&mut self, dir: &Path, partition: &TopicPartition) -> Result<Option<View<'a>>> {
+        if let Some(view) = self.held.remove(dir) {
+            return Ok(Some(view));
+        }
         let mut why = String::new();
         for _ in 0..LISTINGS_MAX {
             match self.try_view(dir, partition) {
@@ -182,6 +212,15 @@ impl View<'_> {
             _ => Ok(()),
         }
     }
+}
+
+fn first_base(fs: &dyn FileSystem, dir: &Path) -> Result<Offset> {
+    let files = fs
+        .list(dir)?
+        .into_iter()
+        .filter_map(|entry| SegmentFile::parse(&entry.name));
+    let logs = files.filter(|file| *file == SegmentFile::live(file.offset, SegmentFileKind::Log));
+    Ok(logs.map(|file| file.offset).min().unwrap_or_default())
 }
 
 fn changed(path: &Path, how: &str) -> Error {

@@ -1,7 +1,9 @@
 //! An update of a backup that fails or is interrupted.
 
+use std::sync::atomic::{AtomicIsize, Ordering::SeqCst};
+
 use klog::inspect::copy::copy;
-use klog::io::OpenMode;
+use klog::io::{FileOperation, FileWatch, OpenMode, WatchedFs};
 use klog::{Finding, FindingKind};
 
 use super::*;
@@ -104,5 +106,54 @@ fn a_log_that_fails_stops_the_update_of_the_others_unless_they_are_named() {
             )
             .1
         );
+    }
+}
+
+/// A processor that deletes what it has consumed. It takes a step at the chosen operation on its directory, and at each write of
+/// the backup.
+#[derive(Debug)]
+struct Deleting {
+    manager: Manager,
+    countdown: AtomicIsize,
+}
+
+impl FileWatch for Deleting {
+    fn before(&self, operation: FileOperation, path: &Path) -> klog::Result<()> {
+        if operation == FileOperation::Write
+            || path.starts_with("/d") && self.countdown.fetch_sub(1, SeqCst) == 0
+        {
+            process(&self.manager, 10)?;
+            let input = log(&self.manager, "in-0");
+            input.roll()?;
+            self.manager.delete_records(&input, input.end_offset())?;
+            input.delete_below_start()?;
+        }
+        Ok(())
+    }
+}
+
+#[test]
+fn a_backup_keeps_the_input_that_a_processor_deletes_meanwhile() {
+    for at in (0..200).step_by(5) {
+        let (disk, manager) = outdated();
+        let owner = Arc::new(Deleting {
+            manager,
+            countdown: at.into(),
+        });
+        let fs: Arc<dyn FileSystem> = Arc::new(WatchedFs::new(Arc::new(disk.clone()), owner));
+        let config = ConfigSet::broker().resolve().unwrap().into();
+        let (_, findings) = copy(&fs, "/d".as_ref(), "/copy".as_ref(), &[], &config).unwrap();
+        assert!(
+            findings.iter().all(|found| found.status.is_none()),
+            "{at}: {findings:?}"
+        );
+        let disk = disk.after_kill();
+        disk.rename("/d".as_ref(), "/lost".as_ref()).unwrap();
+        disk.rename("/copy".as_ref(), "/d".as_ref()).unwrap();
+        let restored = open(&disk);
+        let [input, a, b] = ["in-0", "a-0", "b-0"].map(|name| log(&restored, name));
+        let next = restored.committed_offset(&input, "g").unwrap().unwrap();
+        assert_eq!([a.end_offset(), b.end_offset()], [next; 2], "{at}");
+        assert!(next >= input.start_offset().max(Offset(3)), "{at}");
     }
 }
