@@ -8,7 +8,7 @@ use klog::types::Offset;
 use crate::site::{PASSWORD, Site};
 use crate::support::engine::log;
 
-/// It grants exactly what docs/cluster.md lists; each but the group's after the error that asks for it.
+/// It grants exactly what docs/cluster.md lists; each after the error that asks for it.
 #[test]
 fn missing_acls_are_named_and_the_documented_ones_suffice() {
     const LOGIN: &str = "-F secure -X sasl.mechanism=PLAIN -X sasl.username=limited";
@@ -55,7 +55,7 @@ fn missing_acls_are_named_and_the_documented_ones_suffice() {
     site.expect(&pull, 1, "needs the ACL Read on topic guarded");
     let push = format!("{push} --groups");
     grant(&push, "Read on topic guarded", "topic guarded read");
-    site.kafka("allow limited group guards read");
+    grant(&push, "Read on group guards", "group guards read");
     site.expect(&push, 0, "group guards guarded-0 offset=1");
     site.expect_no_warning(&pull);
     site.expect("groups e", 0, "guards");

@@ -123,3 +123,17 @@ fn local_retention_bounds_a_backup_that_follows() {
     site.expect("pull e bounded -b --retention-size 5", 2, "at least 1M");
     site.run("verify e");
 }
+
+#[test]
+fn the_offsets_of_a_streams_group_are_pulled() {
+    let site = Site::new();
+    site.kafka("create streamed 1");
+    site.kafka("produce streamed-0 none plain 0 3");
+    site.kafka("streams counting streamed 2");
+    site.run("pull d streamed -b --groups");
+    site.expect(
+        "groups d --group counting --json",
+        0,
+        "\"current_offset\":2,",
+    );
+}

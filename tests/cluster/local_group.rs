@@ -53,3 +53,15 @@ fn the_local_group_shows_and_keeps_what_is_unsent() {
     expect_lag(0);
     site.assert_committed("forwarded-0", "a b c d e f x y z");
 }
+
+#[test]
+fn a_follower_waits_for_its_directory() {
+    let site = Site::new();
+    site.kafka("create booted 1");
+    site.expect("push d -b", 1, "does not exist");
+    let mut follower = site.spawn("push d -b --follow --local-group uplink");
+    site.wait_for_error(&mut follower, "does not exist yet");
+    site.append("d", "booted-0", "a b");
+    site.wait_for(&mut follower, "groups d --json", "\"lag\":0,");
+    site.assert_committed("booted-0", "a b");
+}

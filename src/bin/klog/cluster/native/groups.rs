@@ -51,7 +51,12 @@ pub(crate) fn group_offsets<C: ClientContext>(
         );
         let client = client.native_ptr();
         c::rd_kafka_ListConsumerGroupOffsets(client, &raw mut wanted.0, 1, ptr::null(), queue);
-    })?;
+    });
+    let event = match event {
+        // A share group, for example, has no committed offsets.
+        Err(Code::GroupIdNotFound) => return Ok(Vec::new()),
+        event => event?,
+    };
     let (mut offsets, mut count) = (Vec::new(), 0);
     // SAFETY: the event is the result of ListConsumerGroupOffsets, and every pointer read here belongs to it. The arrays
     // have `count` and `cnt` elements, a topic name is never null, and `rd_kafka_error_code` accepts null.
@@ -60,7 +65,7 @@ pub(crate) fn group_offsets<C: ClientContext>(
         let groups = c::rd_kafka_ListConsumerGroupOffsets_result_groups(result, &raw mut count);
         for group in (0..count).map(|index| *groups.add(index)) {
             match c::rd_kafka_error_code(c::rd_kafka_group_result_error(group)).into() {
-                Code::NoError => {}
+                Code::NoError | Code::GroupIdNotFound => {}
                 code => return Err(code),
             }
             let Some(list) = c::rd_kafka_group_result_partitions(group).as_ref() else {

@@ -14,8 +14,18 @@ use crate::output::terminal::warn_once;
 /// Copies the offsets in `topics`. One beyond the local log end is stored as that end, until the log has caught up.
 pub(super) fn copy(client: &Client, manager: &Manager, topics: &[&str]) -> Outcome<()> {
     let (native, timeout) = (client.consumer.client(), client.timeout);
-    let groups = group_names(native, timeout)
+    let mut groups = group_names(native, timeout)
         .map_err(|code| Fault::of("list the groups", &KafkaError::AdminOp(code)))?;
+    // That list omits the groups of other protocols, such as Streams. This one has them, but may hide a broker's error.
+    let all = (client.consumer.fetch_group_list(None, timeout))
+        .map_err(|e| Fault::of("list the groups", &e))?;
+    groups.extend(
+        all.groups()
+            .iter()
+            .flat_map(|group| std::ffi::CString::new(group.name())),
+    );
+    groups.sort();
+    groups.dedup();
     if groups.is_empty() {
         warn_once(
             "no groups",

@@ -12,12 +12,13 @@ use klog::manager::Manager;
 use klog::types::{Offset, TimestampMs, TopicPartition};
 use rdkafka::Offset as Remote;
 use rdkafka::consumer::{CommitMode, Consumer};
+use rdkafka::error::KafkaError;
 
 use super::stream::Stream;
 use crate::cluster::client::{Client, POLL, offset_list};
 use crate::cluster::fault::{Fault, Outcome, Stopwatch, fatal};
 use crate::cluster::fingerprint::{Fingerprint, in_range};
-use crate::cluster::native::Operation;
+use crate::cluster::native::{Operation, group_offsets};
 use crate::cluster::settings::Settings;
 use crate::cluster::topics::TopicConfig;
 use crate::output::terminal::warn_once;
@@ -76,7 +77,13 @@ impl Groups {
                 }
                 let client = match &mut client {
                     Some(client) => client,
-                    none => none.insert(Client::new(settings, &[("group.id", group)])?),
+                    none => match connect(settings, group) {
+                        Err(Fault::Fatal(e)) if follows => {
+                            warn_once(&format!("group {group}"), format_args!("{e}"));
+                            break;
+                        }
+                        client => none.insert(client?),
+                    },
                 };
                 let is_shared = shared.contains(&*target.topic);
                 let offset = first_unread(client, target, &configs[&*target.topic], &feeds);
@@ -98,6 +105,21 @@ impl Groups {
         }
         Ok(())
     }
+}
+
+/// Creates a client for a group. An admin request reports a missing ACL, where a consumer would wait for its coordinator.
+fn connect(settings: &Settings, group: &str) -> Outcome<Client> {
+    let client = Client::new(settings, &[("group.id", group)])?;
+    if let Ok(name) = std::ffi::CString::new(group) {
+        group_offsets(client.consumer.client(), &name, client.timeout).map_err(|code| {
+            Fault::needing(
+                format_args!("get the offsets of group {group}"),
+                &KafkaError::AdminOp(code),
+                format_args!("Read on group {group}"),
+            )
+        })?;
+    }
+    Ok(client)
 }
 
 /// The cluster's offset of the first record that the group has not read in any of `feeds`, or else the end of their records.

@@ -63,6 +63,9 @@ fn push(args: &PushArgs) -> Exit {
     let settings = Settings::read(&args.connect).map_err(Failure::Usage)?;
     let config = ConfigSet::broker_for(Purpose::Report).resolve()?;
     let dirs = select::split(&args.dir);
+    for dir in dirs.iter().filter(|_| args.connect.follow) {
+        wait_for(dir);
+    }
     let selection = Selection::new(dirs.clone(), Vec::new());
     let manager = match args.local_group {
         Some(_) => selection.open_consumer(&memory::files(), &config)?,
@@ -117,6 +120,22 @@ fn push(args: &PushArgs) -> Exit {
         });
     let outcome = outcome.and_then(|code| printed.map(|()| code).map_err(|e| output_error(&e)));
     Ok(exit_code(&args.connect, outcome)?)
+}
+
+/// Waits for a directory. At the first boot, the application may create it after the pusher has started.
+fn wait_for(dir: &std::path::Path) {
+    let is_missing = || RealFs.stat(dir).is_err_and(|e| e.is_not_found());
+    if is_missing() {
+        eprintln!(
+            "klog: warning: the log directory {} does not exist yet; waiting for it",
+            dir.display()
+        );
+        while is_missing() {
+            std::thread::park_timeout(Duration::from_millis(250));
+        }
+        // The memory limit was set before its logs existed.
+        memory::lift();
+    }
 }
 
 /// What outlives a session.

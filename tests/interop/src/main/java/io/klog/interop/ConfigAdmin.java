@@ -38,6 +38,7 @@ final class ConfigAdmin {
             new Command("trim", "TOPIC PARTITION OFFSET", this::trim),
             new Command("scram", "USER PASSWORD", this::scram),
             new Command("allow", "USER TYPE NAME|PREFIX* OPERATION...", this::allow),
+            new Command("streams", "GROUP TOPIC OFFSET", new StreamsGroup(clients)::create),
             new Command("configs", "[TOPIC]", this::describe));
     }
 
