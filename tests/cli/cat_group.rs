@@ -139,3 +139,19 @@ fn followers_hold_their_groups_until_they_are_killed() {
     fill(&t0(&owner), 1);
     assert_eq!(cat(&home, "t"), "3 ");
 }
+
+#[test]
+fn recover_hands_the_offsets_over_without_an_offsets_log() {
+    let home = Home::new();
+    let owner = home.open();
+    fill(&t0(&owner), 3);
+    owner.close().unwrap();
+    assert_eq!(cat(&home, "t -n 2"), "0 1 ");
+    let done = run(&home, "recover", "");
+    assert!(
+        done.code == 0 && done.stderr.contains("created"),
+        "{done:?}"
+    );
+    std::fs::remove_file(home.dir.join("t-0/klog.g.group")).unwrap();
+    assert_eq!(cat(&home, "t"), "2 ");
+}
