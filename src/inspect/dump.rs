@@ -75,7 +75,16 @@ pub fn dump(
         }
         print(&mut text, out)?;
     }
-    Ok(findings)
+    // An `error` line says that the log's files are invalid, which is not known of this log.
+    match look
+        .failed_logs()
+        .find(|log| log.error.is_changed_meanwhile())
+    {
+        Some(log) => Err(log
+            .error
+            .context(format_args!("the dump lacks {}", log.partition))),
+        None => Ok(findings),
+    }
 }
 
 /// The text of a log that is open, as it is now. `fs` is the file system that it is on.
@@ -248,7 +257,7 @@ fn write_segment(
                 print(text, out)?;
             }
             Ok(None) => break,
-            Err(e) if e.is_corrupt_data() => {
+            Err(e) if e.is_corrupt_data() && !e.is_changed_meanwhile() => {
                 let _ = writeln!(text, "bad pos={position}");
                 return Ok(());
             }

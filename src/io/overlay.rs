@@ -78,6 +78,16 @@ impl OverlayFs {
         });
     }
 
+    /// Shows the files of a directory as the base has them now. Returns false if the base lacks the directory.
+    pub(crate) fn revert_dir(&self, dir: &Path) -> Result<bool> {
+        let mut names = self.names.lock();
+        let is_of_base = !names.contains_key(dir) && super::exists(&*self.base, dir)?;
+        if is_of_base {
+            names.retain(|path, _| !path.starts_with(dir));
+        }
+        Ok(is_of_base)
+    }
+
     /// Hides a file that the base has or may get.
     pub(crate) fn hide(&self, path: &Path) {
         self.names.lock().insert(path.to_path_buf(), Node::Gone);

@@ -234,12 +234,13 @@ impl Manager {
             }
         }
         // A command may have opened only some of the log directories, and must not create a second offsets log.
-        if self.groups.has_offsets_log() {
+        // One that works on some logs may be changing a backup, whose offsets log must remain a prefix of its source.
+        if !self.context.shared().is_for_some_logs() && self.groups.has_offsets_log() {
             self.fold_group_files();
-        }
-        for offsets in self.groups.take_due_at_close() {
-            self.context
-                .essential(|| self.compaction.compact_now(&offsets));
+            for offsets in self.groups.take_due_at_close() {
+                self.context
+                    .essential(|| self.compaction.compact_now(&offsets));
+            }
         }
         self.sweep().after(());
         self.lifecycle.close()

@@ -228,6 +228,19 @@ impl Manager {
         Ok(Self::open(ManagerOptions { access, ..options })?.into_consumer(fs))
     }
 
+    /// As [`Self::open`], for a command that works on some `logs`. Recovery removes no record from another log: if that is
+    /// corrupt, it fails to load with CANCELLED. Closing does no maintenance on the committed offsets.
+    #[doc(hidden)]
+    pub fn open_for(
+        options: ManagerOptions,
+        logs: &[crate::types::TopicPartition],
+    ) -> Result<Self> {
+        Self::open_with(
+            options,
+            Custody::Only(Arc::new(logs.iter().cloned().collect())),
+        )
+    }
+
     /// Lets a read-only manager commit, through `fs`.
     pub(crate) fn into_consumer(self, fs: Arc<dyn FileSystem>) -> Self {
         self.groups.enable_consumer(fs);

@@ -8,7 +8,7 @@ use super::index::Indexes;
 use super::open::EntriesDue;
 use super::time::MaxTimestamp;
 use super::write::SegmentWriter;
-use super::{Consumer, Corruption, Segment, Step};
+use super::{BatchReader, BatchScan, Consumer, Corruption, Segment, Step};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::batch::{Batch, BatchHeader};
 use crate::format::txn_index::AbortedTxn;
@@ -90,9 +90,23 @@ impl Segment {
         let mut reader = self
             .reader(limit, Consumer::Recovery)
             .with_recovery_point(recovery_point);
-        let mut valid_bytes = 0;
+        let (mut valid_bytes, mut resumed) = (0, None);
         let corruption = loop {
-            let scanned = match reader.step()? {
+            let next_offset = reader.next_offset();
+            let step = reader.step();
+            if !matches!(step, Ok(Step::Batch(_)))
+                && limit == Offset::MAX
+                && self.has_tail_changed(&step, valid_bytes)?
+                && resumed != Some(valid_bytes..self.size_bytes())
+            {
+                let rest = resumed.insert(valid_bytes..self.size_bytes());
+                let scan = BatchScan::new(Arc::clone(&self.file), rest.clone());
+                reader = BatchReader::new(scan, next_offset..limit, Consumer::Recovery)
+                    .with_index_of(self)
+                    .with_recovery_point(recovery_point);
+                continue;
+            }
+            let scanned = match step? {
                 Step::Batch(scanned) => scanned,
                 Step::Corrupt(lost) => break Some(lost),
                 Step::End => break None,
@@ -124,6 +138,27 @@ impl Segment {
             valid_bytes,
             corruption,
         })
+    }
+
+    /// Whether `step` failed at `position` because a running owner has trimmed or overwritten the zeros after its last batch.
+    /// Adopts the trimmed length.
+    #[cold]
+    fn has_tail_changed(&self, step: &Result<Step>, position: u64) -> Result<bool> {
+        let rest = position..self.size_bytes();
+        match step {
+            Err(e) if e.is_changed_meanwhile() => {
+                let len = self.file.take_in_growth()?;
+                if rest.contains(&len) {
+                    self.size_bytes.store(len, Ordering::SeqCst);
+                }
+                Ok(rest.contains(&len))
+            }
+            Ok(Step::Corrupt(lost)) if !lost.is_tail => {
+                let mut again = BatchScan::headers(Arc::clone(&self.file), rest);
+                Ok(again.intact_at(position)?.is_some())
+            }
+            _ => Ok(false),
+        }
     }
 
     /// Takes over what [`Self::verify`] found, with the transactions that were found to be aborted: see [`Self::recover`].

@@ -88,6 +88,11 @@ impl Shared {
         &self.spaces
     }
 
+    /// Whether the manager was opened for a command that works on some of its logs.
+    pub(crate) fn is_for_some_logs(&self) -> bool {
+        matches!(self.corruption.custody, Custody::Only(_))
+    }
+
     pub(super) fn corruption(&self) -> &CorruptionRules {
         &self.corruption
     }

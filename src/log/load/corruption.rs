@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::quarantine::Quarantine;
 use super::{LoadOptions, Loader, Restart};
 use crate::config::OnCorruption;
-use crate::error::{ErrorKind, Result};
+use crate::error::{Error, ErrorKind, Result};
 use crate::format::names::SegmentFileKind;
 use crate::io::FileSystem;
 use crate::log::salvage::Salvage;
@@ -51,6 +51,13 @@ impl Loader<'_> {
         let is_corruption = is_flushed || has_intact;
         match (self.rules.policy, &self.rules.custody) {
             (_, Custody::Repair) => {}
+            _ if is_corruption && self.rules.is_spared => {
+                let text = format!(
+                    "{}: {lost}; this command does not recover the log, so it is unchanged; run `klog repair` to see the choices",
+                    path.display()
+                );
+                return Err(Error::new(ErrorKind::Cancelled, text).in_file(&path));
+            }
             (OnCorruption::Fail, _) if is_corruption => {
                 let advice = "the log is unchanged because klog.on.corruption=fail; run `klog repair` to see the choices";
                 return Err(lost.error(&path).context(advice));
@@ -66,7 +73,11 @@ impl Loader<'_> {
         let bytes = removed.end - removed.start;
         let is_unused = !is_corruption
             && self.options.shutdown != Shutdown::Clean
-            && lost.is_zero_tail(&**segment.file())?;
+            && match lost.is_zero_tail(&**segment.file()) {
+                // A running owner has just trimmed the zeros.
+                Err(e) if e.is_changed_meanwhile() => true,
+                is_zero => is_zero?,
+            };
         let mut text = if is_unused {
             format!("{bytes} unused bytes after the last batch")
         } else {

@@ -36,11 +36,11 @@ use super::producer_log::{ProducerLog, RebuildRange, Shutdown};
 use super::report::{FindingKind, LoadNotes};
 use super::segments::{SegmentList, preallocation, segment_options, with_limits};
 use crate::config::{LogConfig, OnCorruption};
-use crate::error::{ErrorKind, Result};
+use crate::error::{Error, ErrorKind, Result};
 use crate::format::names::{FileState, SegmentFile, SegmentFileKind};
 use crate::format::uuid::Uuid;
 use crate::format::{epoch_checkpoint, roll_marker};
-use crate::io::{Clock, FileSystem};
+use crate::io::{Clock, FileSystem, OverlayFs};
 use crate::segment::{
     Consumer, IndexFiles, Scanned, Segment, SegmentOptions, SegmentWriter, rename_files,
 };
@@ -114,18 +114,41 @@ pub(super) struct Source<'a> {
 /// Loads the log of `dir`. A segment that holds offsets too far from its base is split where recovery meets it, and the load
 /// begins again (log.md 8.6).
 pub(super) fn load(source: Source<'_>) -> Result<Loaded> {
-    let loaded = load_whole(source);
+    let loaded = match &source.rules.custody {
+        Custody::DryRun(overlay) => load_beside_owner(source, overlay),
+        _ => load_whole(source),
+    };
     if let Some(progress) = &source.options.progress {
         progress.ends();
     }
     loaded
 }
 
+/// Starts again if a running owner removes or shortens a file. Fails with "not found" only if the whole log is gone.
+fn load_beside_owner(source: Source<'_>, overlay: &OverlayFs) -> Result<Loaded> {
+    const LOADS_MAX: usize = 20;
+    let mut loads = 0;
+    loop {
+        loads += 1;
+        match load_whole(source) {
+            Err(e) if e.is_changed_meanwhile() && overlay.revert_dir(source.dir)? => {
+                if loads == LOADS_MAX {
+                    let text = format!(
+                        "the log keeps changing; try again when its owner is less busy: {e}"
+                    );
+                    return Err(Error::new(ErrorKind::Busy, text).as_cut_meanwhile());
+                }
+            }
+            outcome => return outcome,
+        }
+    }
+}
+
 fn load_whole(source: Source<'_>) -> Result<Loaded> {
     let (fs, dir, options) = (source.fs, source.dir, source.options);
     let mut notes = LoadNotes::default();
     let mut last_restart = None;
-    let mut rules = source.rules.clone();
+    let mut rules = source.rules.of_log(dir);
     loop {
         if let Some(progress) = &options.progress {
             progress.begins();

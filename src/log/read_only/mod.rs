@@ -218,9 +218,11 @@ impl Refresher {
         seen.has_start_fallen |= stored.is_some_and(|now| now.log_start < seen.stored.log_start);
         seen.stored = stored.copied().unwrap_or(seen.stored);
         seen.outcome = None;
-        for attempt in 1..=ATTEMPTS_MAX {
+        // Counted apart, so that one failure after many rolls does not fail the refresh.
+        let (mut steps, mut failures) = (0, 0);
+        while steps < ATTEMPTS_MAX {
             let step = match self.stat_dir(seen)? {
-                Some(stat) => self.refresh_once(seen, &stat, attempt == 1),
+                Some(stat) => self.refresh_once(seen, &stat, steps + failures == 0),
                 None => self.relocate(seen, &places),
             };
             let step = match step {
@@ -233,8 +235,9 @@ impl Refresher {
                 other => other.map(drop),
             };
             match step {
-                Ok(()) => {}
-                Err(e) if e.is_changed_meanwhile() && attempt < ATTEMPTS_MAX => {
+                Ok(()) => (steps, failures) = (steps + 1, 0),
+                Err(e) if e.is_changed_meanwhile() && failures < ATTEMPTS_MAX => {
+                    failures += 1;
                     seen.listed = Listed::NEVER;
                 }
                 Err(e) => return Err(e),

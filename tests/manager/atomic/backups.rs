@@ -122,11 +122,15 @@ impl FileWatch for Deleting {
         if operation == FileOperation::Write
             || path.starts_with("/d") && self.countdown.fetch_sub(1, SeqCst) == 0
         {
-            process(&self.manager, 10)?;
-            let input = log(&self.manager, "in-0");
-            input.roll()?;
-            self.manager.delete_records(&input, input.end_offset())?;
-            input.delete_below_start()?;
+            let step = || {
+                process(&self.manager, 10)?;
+                let input = log(&self.manager, "in-0");
+                input.roll()?;
+                self.manager.delete_records(&input, input.end_offset())?;
+                input.delete_below_start()
+            };
+            // In its own thread, which holds none of the backup's locks.
+            std::thread::scope(|scope| scope.spawn(step).join().unwrap())?;
         }
         Ok(())
     }

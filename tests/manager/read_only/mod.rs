@@ -20,5 +20,6 @@ mod random_history;
 mod rolled;
 mod tail;
 mod threads;
+mod trimmed;
 mod truncated;
 mod untouched;
