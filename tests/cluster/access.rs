@@ -54,8 +54,8 @@ fn missing_acls_are_named_and_the_documented_ones_suffice() {
     let pull = format!("pull e guarded {LOGIN} --groups");
     site.expect(&pull, 1, "needs the ACL Read on topic guarded");
     let push = format!("{push} --groups");
-    grant(&push, "Read on topic guarded", "topic guarded read");
     grant(&push, "Read on group guards", "group guards read");
+    grant(&push, "Read on topic guarded", "topic guarded read");
     site.expect(&push, 0, "group guards guarded-0 offset=1");
     site.expect_no_warning(&pull);
     site.expect("groups e", 0, "guards");

@@ -12,11 +12,11 @@ use klog::manager::Manager;
 use klog::types::{Offset, TimestampMs, TopicPartition};
 use rdkafka::Offset as Remote;
 use rdkafka::consumer::{CommitMode, Consumer};
-use rdkafka::error::KafkaError;
+use rdkafka::error::RDKafkaErrorCode as Code;
 
 use super::stream::Stream;
 use crate::cluster::client::{Client, POLL, offset_list};
-use crate::cluster::fault::{Fault, Outcome, Stopwatch, fatal};
+use crate::cluster::fault::{Fault, Outcome, Stopwatch, denied, fatal};
 use crate::cluster::fingerprint::{Fingerprint, in_range};
 use crate::cluster::native::{Operation, group_offsets};
 use crate::cluster::settings::Settings;
@@ -110,14 +110,15 @@ impl Groups {
 /// Creates a client for a group. An admin request reports a missing ACL, where a consumer would wait for its coordinator.
 fn connect(settings: &Settings, group: &str) -> Outcome<Client> {
     let client = Client::new(settings, &[("group.id", group)])?;
-    if let Ok(name) = std::ffi::CString::new(group) {
-        group_offsets(client.consumer.client(), &name, client.timeout).map_err(|code| {
-            Fault::needing(
-                format_args!("get the offsets of group {group}"),
-                &KafkaError::AdminOp(code),
-                format_args!("Read on group {group}"),
-            )
-        })?;
+    // The consumer reports or retries any other failure.
+    if let Ok(name) = std::ffi::CString::new(group)
+        && let Err(Code::GroupAuthorizationFailed) =
+            group_offsets(client.consumer.client(), &name, client.timeout / 4)
+    {
+        return Err(denied(
+            format_args!("cannot get the offsets of group {group}"),
+            format_args!("Read on group {group}"),
+        ));
     }
     Ok(client)
 }
