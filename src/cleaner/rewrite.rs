@@ -27,6 +27,9 @@ pub(super) struct Rewriter {
     held_bytes_max: Option<usize>,
 }
 
+/// The base offset and the last offset delta of a batch.
+type Span = (Offset, i32);
+
 /// Which records of a batch are kept, a bit for each: of a small compressed batch there may be a billion.
 #[derive(Default)]
 struct Verdicts {
@@ -134,8 +137,8 @@ impl Rewriter {
         let bytes = match outcome {
             Outcome::Nothing => return Ok(None),
             Outcome::Verbatim => batch.bytes(),
-            Outcome::Empty => self.empty(&header)?,
-            Outcome::Rewritten(horizon) => self.rewrite(batch, horizon)?,
+            Outcome::Empty => self.empty(&header, None)?,
+            Outcome::Rewritten(horizon) => self.rewrite(batch, horizon, None)?,
         };
         stats.written_bytes += bytes.len() as u64;
         Ok(Some(bytes))
@@ -227,37 +230,60 @@ impl Rewriter {
 
     /// The bytes of a batch without the records that have this key.
     pub(super) fn without_key<'a>(&'a mut self, batch: &Batch<'a>, key: &[u8]) -> Result<&'a [u8]> {
-        let header = batch.header();
-        match self.find_key(batch, key)? {
-            0 => Ok(batch.bytes()),
-            found if found == self.verdicts.len as u64 => self.empty(header),
-            _ => self.rewrite(
-                batch,
-                header.delete_horizon().filter(|horizon| horizon.0 >= 0),
-            ),
+        let (header, found) = (batch.header(), self.find_key(batch, key)?);
+        if found == 0 {
+            return Ok(batch.bytes());
         }
+        // The new batch covers all offsets of the old one, so that none looks lost. An old format stores only the last one.
+        let mut base = header.base_offset;
+        if !header.is_v2() {
+            self.decoder.begin(batch)?;
+            base = self.decoder.next(batch)?.map_or(base, |first| first.offset);
+        }
+        let span = i32::try_from(header.last_offset - base)
+            .ok()
+            .map(|delta| (base, delta));
+        if found == self.verdicts.len as u64 {
+            return self.empty(header, span);
+        }
+        self.rewrite(
+            batch,
+            header.delete_horizon().filter(|horizon| horizon.0 >= 0),
+            span,
+        )
     }
 
     /// A batch that says what the old one said, without a record.
-    fn empty(&mut self, header: &BatchHeader) -> Result<&[u8]> {
+    fn empty(&mut self, header: &BatchHeader, span: Option<Span>) -> Result<&[u8]> {
+        let (base, delta) = span.unwrap_or((header.base_offset, header.last_offset_delta()));
         self.builder.clear();
         let options = BatchOptions {
-            last_offset_delta: Some(header.last_offset_delta()),
+            last_offset_delta: Some(delta),
             max_timestamp: Some(header.max_timestamp),
-            ..options_of(header, header.base_offset)
+            ..options_of(header, base)
         };
         self.builder.finish(&options).map(|bytes| &*bytes)
     }
 
     /// A batch of magic 2 with the kept records.
-    fn rewrite(&mut self, batch: &Batch<'_>, horizon: Option<TimestampMs>) -> Result<&[u8]> {
+    fn rewrite(
+        &mut self,
+        batch: &Batch<'_>,
+        horizon: Option<TimestampMs>,
+        span: Option<Span>,
+    ) -> Result<&[u8]> {
         let header = batch.header();
         check_producer(header)?;
         self.builder.clear();
         if let Some(horizon) = horizon {
             self.builder.set_delete_horizon(horizon);
         }
-        let mut base = header.is_v2().then_some(header.base_offset);
+        let span = span.or_else(|| {
+            header
+                .is_v2()
+                .then(|| (header.base_offset, header.last_offset_delta()))
+        });
+        let mut base = span.map(|(base, _)| base);
         let Self {
             decoder,
             builder,
@@ -290,8 +316,8 @@ impl Rewriter {
         }
         let base = base.unwrap_or(header.base_offset);
         let options = BatchOptions {
-            // Of an old format it ends with its last record.
-            last_offset_delta: header.is_v2().then(|| header.last_offset_delta()),
+            // Without a span it ends with its last record.
+            last_offset_delta: span.map(|(_, delta)| delta),
             codec: header.attributes.codec()?,
             ..options_of(header, base)
         };
