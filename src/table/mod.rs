@@ -100,15 +100,28 @@ impl Table {
         key: &[u8],
         batch_bytes_max: usize,
     ) -> Result<Option<TableRecord>> {
-        let (source, only_key) = (Source::Logs(logs), Some(key.into()));
-        Self::empty(Settings {
+        Self::of_logs(logs, Some(key), batch_bytes_max)?.get(key)
+    }
+
+    /// As [`Self::scan_for`], for the current records of all keys.
+    #[doc(hidden)]
+    pub fn scan_all(logs: Vec<Arc<Log>>, batch_bytes_max: usize) -> Result<TableCursor> {
+        Self::of_logs(logs, None, batch_bytes_max)?.cursor()
+    }
+
+    fn of_logs(
+        logs: Vec<Arc<Log>>,
+        only_key: Option<&[u8]>,
+        batch_bytes_max: usize,
+    ) -> Result<Self> {
+        let (source, only_key) = (Source::Logs(logs), only_key.map(Into::into));
+        Ok(Self::empty(Settings {
             source,
             hasher: Hasher::new()?,
             bytes_max: usize::MAX,
             only_key,
             batch_bytes_max,
-        })
-        .get(key)
+        }))
     }
 
     /// Returns the latest record of a key, or `None` if the key is absent.

@@ -109,3 +109,14 @@ fn corruption_is_an_error_and_not_an_absent_key() {
         }
     }
 }
+
+#[test]
+fn all_prints_the_current_record_of_each_key() {
+    let shell = crate::examples::Shell::on("klog-0.1.0");
+    shell.run(r"printf '%s\n' 'a 1' 'b 2' 'c 3' 'a 4' 'b \N' '\N 5' | klog append app t --create --partitions 2 --template '%k %v'");
+    assert_eq!(
+        shell.run("klog get app t --all --template '%k %v' | sort"),
+        "a 4\nc 3\n"
+    );
+    shell.run("klog get app t a --all # exits with 2");
+}

@@ -101,6 +101,13 @@ pub(crate) fn allow_groups(dirs: &[PathBuf]) {
     allow(bulk.stored_bytes.saturating_mul(BYTES_PER_OFFSETS_BYTE));
 }
 
+/// Raises the limit for the index of all keys in a log.
+pub(crate) fn allow_keys(log: &klog::Log) {
+    let mut bulk = Bulk::default();
+    bulk.add_log(&log.dir());
+    allow(bulk.stored_bytes.saturating_mul(8));
+}
+
 /// Makes room for batches of this size.
 pub(crate) fn allow_batches(bytes: usize) {
     allow((bytes.saturating_sub(BATCH_BYTES) as u64).saturating_mul(8));

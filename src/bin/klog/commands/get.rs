@@ -7,13 +7,13 @@ use std::process::ExitCode;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use klog::{Error, ErrorKind, Table, TopicPartition};
+use klog::{Error, ErrorKind, Table, TableRecord, TopicPartition};
 
 use crate::options::args::{FormatArgs, TopicArgs};
 use crate::options::{config_args, values};
 use crate::output::{Exit, Failure, output_error, terminal};
 use crate::read::follow::Followed;
-use crate::records::Format;
+use crate::records::{Format, unescaped_key};
 use crate::verb::{Loads, Verb};
 use crate::{memory, select};
 
@@ -30,17 +30,21 @@ Exit status:
 
 Examples:
   klog get /var/lib/kafka/data orders order-7
-  klog get /var/lib/kafka/data orders order-7 --template %V";
+  klog get /var/lib/kafka/data orders order-7 --template %V
+  klog get /var/lib/kafka/data users --all";
 
-/// Print the latest record of a key in a partition or topic (read-only).
+/// Print the latest record of a key, or of every key, in a partition or topic (read-only).
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = MANUAL)]
 pub(crate) struct GetArgs {
     #[command(flatten)]
     log: TopicArgs,
-    /// The key. Put -- before a key that starts with a hyphen.
-    #[arg(value_name = "KEY")]
-    key: OsString,
+    /// The key, verbatim or with the escapes that `cat` prints. Put -- before a key that starts with a hyphen.
+    #[arg(value_name = "KEY", required_unless_present = "all")]
+    key: Option<OsString>,
+    /// Print the current record of every key, as a table has them. Deleted keys are left out.
+    #[arg(long, conflicts_with_all = ["key", "base64"])]
+    all: bool,
     /// Decode KEY from base64, in which `cat --format json` prints binary keys.
     #[arg(long)]
     base64: bool,
@@ -75,8 +79,9 @@ fn get(args: &GetArgs) -> Exit {
             "get prints a record, not a raw batch; for the bare value use --template %V".into(),
         ));
     }
-    let (typed, name) = (args.key.display(), &args.log.name);
-    let mut key = args.key.as_bytes().to_vec();
+    let text = args.key.as_deref().unwrap_or_default();
+    let (typed, name) = (text.display(), &args.log.name);
+    let mut key = text.as_bytes().to_vec();
     if args.base64 {
         key = STANDARD
             .decode(key)
@@ -87,14 +92,37 @@ fn get(args: &GetArgs) -> Exit {
     memory::allow_batches(args.max_batch_bytes);
     let (is_topic, partitions) = (name.is_topic(&selection), selection.only.clone());
     let opened = Followed::open(selection, None, &config, false)?;
-    let found = Table::scan_for(opened.logs().cloned().collect(), &key, args.max_batch_bytes)
-        .map_err(|e| match e.kind() {
-            ErrorKind::TooLarge => e.context(format_args!(
-                "{}: raise --max-batch-bytes to read it",
-                name.text
-            )),
-            _ => e,
-        })?;
+    let logs = || opened.logs().cloned().collect();
+    let advise = |e: Error| match e.kind() {
+        ErrorKind::TooLarge => e.context(format_args!(
+            "{}: raise --max-batch-bytes to read it",
+            name.text
+        )),
+        _ => e,
+    };
+    let is_named = args.print_partition || (is_topic && matches!(format, Format::Json));
+    let print = |records: &mut dyn Iterator<Item = klog::Result<TableRecord>>| {
+        let mut out = std::io::BufWriter::new(terminal::stdout());
+        for found in records {
+            let found = found.map_err(advise)?;
+            let partition = TopicPartition::new(&*partitions[0].topic, found.partition());
+            out.write_all(format.prefix(&partition, is_named).as_bytes())
+                .and_then(|()| format.write(&mut out, &partition, &found.record(), found.batch()))
+                .map_err(|e| output_error(&e))?;
+        }
+        out.flush().map_err(|e| output_error(&e))?;
+        Ok(ExitCode::SUCCESS)
+    };
+    if args.all {
+        opened.logs().for_each(|log| memory::allow_keys(log));
+        let mut cursor = Table::scan_all(logs(), args.max_batch_bytes).map_err(advise)?;
+        return print(&mut std::iter::from_fn(|| cursor.next_record().transpose()));
+    }
+    let find = |key: &[u8]| Table::scan_for(logs(), key, args.max_batch_bytes).map_err(advise);
+    let found = match (find(&key)?, unescaped_key(&key)) {
+        (None, Some(key)) if !args.base64 => find(&key)?,
+        (found, _) => found,
+    };
     let Some(found) = found else {
         match &partitions[..] {
             [only] => eprintln!("klog: the key {typed} is absent from {only}"),
@@ -106,12 +134,5 @@ fn get(args: &GetArgs) -> Exit {
         }
         return Ok(ExitCode::from(ABSENT));
     };
-    let partition = TopicPartition::new(&*partitions[0].topic, found.partition());
-    let is_named = args.print_partition || (is_topic && matches!(format, Format::Json));
-    let mut out = std::io::BufWriter::new(terminal::stdout());
-    out.write_all(format.prefix(&partition, is_named).as_bytes())
-        .and_then(|()| format.write(&mut out, &partition, &found.record(), found.batch()))
-        .and_then(|()| out.flush())
-        .map_err(|e| output_error(&e))?;
-    Ok(ExitCode::SUCCESS)
+    print(&mut std::iter::once(Ok(found)))
 }

@@ -159,3 +159,8 @@ fn number(what: &str, text: &[u8]) -> Result<i64> {
             ))
         })
 }
+
+/// The key that `cat` prints as `text`, if that is not the text itself.
+pub(crate) fn unescaped_key(text: &[u8]) -> Option<Vec<u8>> {
+    escape::read(text).ok()?.filter(|key| key != text)
+}

@@ -39,13 +39,16 @@ pub(crate) struct CatArgs {
     /// may be running.
     #[arg(long, value_name = "GROUP", conflicts_with_all = ["from", "last"])]
     pub(super) group: Option<String>,
+    /// With --group, commit nothing and take no lock, so that the group's consumer may be running.
+    #[arg(long, requires = "group")]
+    pub(super) no_commit: bool,
     /// Stop after N records.
     #[arg(long, short = 'n', value_name = "N")]
     pub(super) count: Option<u64>,
     /// Print only the last N selected records of each partition.
     #[arg(long, value_name = "N")]
     pub(super) last: Option<u64>,
-    /// Print only records with this key.
+    /// Print only records with this key, verbatim or with the escapes that are printed.
     #[arg(long, value_name = "TEXT")]
     pub(super) key: Option<String>,
     /// Print only records whose key has this prefix.

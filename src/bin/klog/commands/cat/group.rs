@@ -15,12 +15,25 @@ pub(crate) fn check(args: &CatArgs, format: &Format) -> Result<()> {
         (Some(_), Format::Raw, _) => {
             "--group may resume inside a batch, so it needs another format than raw"
         }
-        (Some(_), _, Some(Place::Time(_))) => {
+        (Some(_), _, Some(Place::Time(_))) if !args.no_commit => {
             "--group would commit the records that --to TIME leaves out; pass an offset, or use --count"
         }
         _ => return Ok(()),
     };
     Err(Error::invalid_argument(text))
+}
+
+/// The offset at which a group would resume. It does not claim the group.
+pub(super) fn next_offset(manager: &Manager, log: &Log, group: &str) -> Result<Offset> {
+    let (start, committed) = (log.start_offset(), manager.committed_offset(log, group)?);
+    let valid = committed.filter(|offset| (start..=log.end_offset()).contains(offset));
+    if valid.is_none() {
+        eprintln!(
+            "klog: {}: group {group} has no committed offset in the log, so it starts at offset {start}",
+            log.partition()
+        );
+    }
+    Ok(valid.unwrap_or(start))
 }
 
 pub(crate) struct Position {

@@ -19,7 +19,7 @@ use crate::options::config_args;
 use crate::output::{Exit, Failure, output_error, until_pipe_closes};
 use crate::read::follow::{Followed, pause};
 use crate::read::scan::RECORDS_AT_ONCE;
-use crate::records::Format;
+use crate::records::{Format, unescaped_key};
 use crate::verb::{Loads, Verb};
 use crate::{memory, select};
 use args::CatArgs;
@@ -118,7 +118,10 @@ impl Reader {
 
     /// Moves to the committed offset of `--group`.
     fn resumed(mut self, args: &CatArgs, manager: &Arc<Manager>) -> Result<Self> {
-        if let Some(group) = &args.group {
+        if let Some(group) = args.group.as_ref().filter(|_| args.no_commit) {
+            self.range.from = group::next_offset(manager, self.cursor.log(), group)?;
+            self.cursor.seek(self.range.from);
+        } else if let Some(group) = &args.group {
             let (position, cursor) =
                 Position::resume(manager, self.cursor.log(), group, args.cursor_options())?;
             self.range.from = cursor.position();
@@ -141,6 +144,7 @@ impl Reader {
 /// Which records are wanted.
 struct Filter {
     key: Option<Vec<u8>>,
+    unescaped_key: Option<Vec<u8>>,
     key_prefix: Option<Vec<u8>>,
     headers: Vec<(Vec<u8>, Option<Vec<u8>>)>,
     has_count: bool,
@@ -162,6 +166,10 @@ impl Filter {
         });
         Ok(Self {
             key: args.key.as_ref().map(|key| key.as_bytes().to_vec()),
+            unescaped_key: args
+                .key
+                .as_ref()
+                .and_then(|key| unescaped_key(key.as_bytes())),
             key_prefix: args.key_prefix.as_ref().map(|key| key.as_bytes().to_vec()),
             headers: headers.collect::<Result<_>>()?,
             has_count: args.count.or(args.last).is_some(),
@@ -179,7 +187,8 @@ impl Filter {
         let has_key = self
             .key
             .as_deref()
-            .is_none_or(|key| record.key == Some(key));
+            .is_none_or(|key| record.key == Some(key))
+            || record.key.is_some() && record.key == self.unescaped_key.as_deref();
         let has_prefix = self
             .key_prefix
             .as_deref()
