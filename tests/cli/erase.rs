@@ -108,3 +108,68 @@ fn it_says_what_it_cannot_reach_and_stops_at_corruption() {
         assert_prints(&shell, "klog erase data orders --key order-7", part);
     }
 }
+
+#[test]
+fn a_key_is_taken_as_cat_prints_it_or_verbatim() {
+    let shell = Shell::on("klog-0.1.0");
+    shell.run(r"printf '%s v\n' '\x00\x07' 'corp\\tom' 'a\tb' 'a\\tb' | klog append app t-0 --create --template '%k %v'");
+    assert_eq!(shell.run(r"klog get app t '\x00\x07' --template %o; klog cat app t --key '\x00\x07' --template %o"), "0\n0\n");
+    for key in [r"\x00\x07", r"corp\tom"] {
+        let erase = format!("klog erase app t --key '{key}'");
+        assert_eq!(
+            plan_and_apply(&shell, &erase),
+            "erase t-0 records=1 segments=1\n"
+        );
+        assert_prints(&shell, &erase, "warning: no record");
+    }
+    assert_prints(
+        &shell,
+        r"klog erase app t --key 'a\tb' --apply # exits with 1",
+        "matches two keys",
+    );
+    assert_eq!(shell.run("klog cat app t --template %o"), "2\n3\n");
+}
+
+#[test]
+fn several_topics_and_their_deleted_logs_are_erased_and_a_tombstone_can_follow() {
+    const DELETED: &str = "0123456789abcdef0123456789abcdef-delete";
+    let shell = Shell::on("klog-0.1.0");
+    shell.run(&format!(
+        "for topic in t u kept; do echo 'me secret' | klog append app $topic --create --partitions 3 --template '%k %v'; done
+         for n in 0 1 2; do cp -r app/t-$n app/gone-$n.{DELETED}; done"
+    ));
+    let home = shell.run("klog cat app t --template '%p me'");
+    shell.run("klog erase app t typo --key me --apply # exits with 1");
+    assert_prints(&shell, "klog erase app gone --key me", "is a deleted log");
+    assert_eq!(plan_and_apply(&shell, "klog erase app gone --key me"), "");
+    assert_eq!(
+        plan_and_apply(&shell, "klog erase app t u --key me")
+            .matches("records=1")
+            .count(),
+        2
+    );
+    assert_eq!(shell.run("grep -rl secret app | cut -d- -f1"), "app/kept\n");
+    plan_and_apply(&shell, "klog erase app t --key me --tombstone");
+    assert_eq!(shell.run("klog cat app t --template '%p %k%V'"), home);
+}
+
+#[test]
+fn erasing_the_end_of_an_old_segment_loses_no_offset() {
+    Shell::on("kafka-legacy").run(
+        r#"log=old-m1-lz4-0; mkdir app; mv data/$log app; klog recover app; klog copy app backup
+           klog erase app $log --key "$(klog cat app $log --to 2214 --last 1 --template %k)" --apply
+           klog verify app; klog copy app backup; cmp <(klog cat app $log) <(klog cat backup $log)"#,
+    );
+}
+
+#[test]
+fn a_backup_can_be_updated_after_an_erasure_in_it() {
+    Shell::on("klog-0.1.0").run(
+        "klog cat data users --group first; klog recover data
+         klog cat data users --group second -n 5; klog copy data backup
+         klog groups data --group first --reset-offsets --all-topics --to-earliest --apply
+         echo 'order-7 later' | klog append data users-0 --template '%k %v'
+         klog erase data users --key order-7 --tombstone --apply; klog erase backup users --key order-7 --apply
+         klog copy data backup; cmp <(klog cat data users) <(klog cat backup users)",
+    );
+}

@@ -8,10 +8,11 @@
 use klog::format::builder::BatchBuilder;
 use klog::log::AppendOptions;
 use klog::types::TimestampMs;
-use klog::{Offset, WriteDurability};
+use klog::{Manager, ManagerOptions, Offset, WriteDurability};
 
 use crate::brokers::assert_prints;
 use crate::examples::Shell;
+use crate::plans::run;
 use crate::removal::{assert_refused, plan_and_apply};
 use crate::support::command::klog;
 use crate::support::engine::{Home, NOW, fill, log, t0};
@@ -153,4 +154,200 @@ fn two_hundred_thousand_groups_fit_the_memory_limit() {
     assert_eq!(table.stdout.lines().count(), 200_002, "{}", table.stderr);
     let page = klog(["report", dir, "t-0", "-o", "-"]);
     assert!(page.stdout.contains("and 199801 more"), "{}", page.stderr);
+}
+
+fn commit(manager: &Manager, name: &str, group: &str, offset: i64) {
+    let log = manager
+        .logs()
+        .into_iter()
+        .find(|log| log.partition().to_string() == name);
+    manager
+        .commit_offset(
+            &log.unwrap(),
+            group,
+            Offset(offset),
+            WriteDurability::PageCache,
+        )
+        .unwrap();
+}
+
+fn stored(home: &Home) -> Vec<(String, i64)> {
+    let rows = home.follow().group_offsets(None).unwrap().into_iter();
+    rows.map(|row| (row.group, row.offset.0)).collect()
+}
+
+/// A stopped directory in which these groups are at offset 1 of t-0.
+fn with_groups(groups: &[&str]) -> Home {
+    let home = Home::new();
+    let manager = home.open();
+    fill(&t0(&manager), 9);
+    fill(&log(&manager, "t-1"), 9);
+    for group in groups {
+        commit(&manager, "t-0", group, 1);
+    }
+    manager.close().unwrap();
+    home
+}
+
+#[test]
+fn a_reset_changes_all_offsets_or_none_whether_or_not_the_owner_runs() {
+    for is_running in [false, true] {
+        let home = with_groups(&["inside"]);
+        let _owner = is_running.then(|| home.open());
+        let offsets = || {
+            stored(&home)
+                .into_iter()
+                .map(|(_, offset)| offset)
+                .collect::<Vec<_>>()
+        };
+        let reset = |options: &str| {
+            run(
+                &home,
+                &format!("groups --reset-offsets --topic t --to-offset 2 {options}"),
+            )
+        };
+        assert_eq!(run(&home, "cat t --group mail").code, 0);
+        let worker = Manager::open_consumer(home.options()).unwrap();
+        commit(&worker, "t-1", "mail", 8);
+        for (option, code) in [("--dry-run", 0), ("--apply", 1)] {
+            let done = reset(&format!("--group mail {option}"));
+            assert!(
+                done.code == code && done.stderr.contains("t-1 has a running consumer"),
+                "{done:?}"
+            );
+        }
+        assert_eq!(
+            run(&home, "cat t --group mail --no-commit --template %p:%o").stdout,
+            "1:8\n"
+        );
+        worker.close().unwrap();
+        assert_eq!(reset("--group mail --dry-run --execute").code, 2);
+        assert_eq!(offsets(), [1, 9, 8]);
+        assert_eq!(reset("--group mail --apply").code, 0);
+        assert_eq!(offsets(), [1, 2, 2]);
+        assert_eq!(reset("--group inside --apply").code, i32::from(is_running));
+    }
+}
+
+#[test]
+fn a_failed_commit_undoes_the_earlier_ones() {
+    let home = with_groups(&["mail"]);
+    let (file, before) = (home.dir.with_file_name("offsets.csv"), stored(&home));
+    std::fs::write(
+        &file,
+        format!("mail,t,0,5\nnew,t,0,5\n{},t,0,5\n", "z".repeat(40_000)),
+    )
+    .unwrap();
+    let done = run(
+        &home,
+        &format!(
+            "groups --all-groups --reset-offsets --apply --from-file {}",
+            file.display()
+        ),
+    );
+    assert!(done.code == 1 && done.stderr.contains("no offset was changed"));
+    assert_eq!(stored(&home), before);
+}
+
+#[test]
+fn a_reset_in_one_of_two_directories_creates_no_second_offsets_log() {
+    let (first, second) = (with_groups(&["mail"]), Home::new());
+    fill(&log(&second.open(), "u-0"), 5);
+    let both = || {
+        Manager::open(ManagerOptions {
+            dirs: vec![first.dir.clone(), second.dir.clone()],
+            ..first.options()
+        })
+        .unwrap()
+    };
+    let manager = both();
+    commit(&manager, "u-0", "mail", 1);
+    manager.close().unwrap();
+    assert_eq!(
+        run(
+            &second,
+            "groups --group mail --reset-offsets --topic u --to-latest --apply"
+        )
+        .code,
+        0
+    );
+    let manager = both();
+    assert!(manager.failed_logs().is_empty());
+    assert_eq!(
+        manager
+            .committed_offset(&log(&manager, "u-0"), "mail")
+            .unwrap(),
+        Some(Offset(5))
+    );
+}
+
+fn import(home: &Home, content: &[u8]) -> i32 {
+    let file = home.dir.with_file_name("offsets.csv");
+    std::fs::write(&file, content).unwrap();
+    run(
+        home,
+        &format!(
+            "groups --all-groups --reset-offsets --apply --from-file {}",
+            file.display()
+        ),
+    )
+    .code
+}
+
+#[test]
+fn any_group_name_survives_an_export() {
+    let home = with_groups(&[
+        "1",
+        "2. x",
+        " a ",
+        "a\nb",
+        "a\r\n",
+        "\t",
+        "\"",
+        "\"\",\"",
+        "#",
+        "\u{1b}[0m\0",
+        "\u{85}",
+        "\u{feff}x",
+        "b\u{fc}ro",
+        "a\\n",
+    ]);
+    let saved = run(
+        &home,
+        "groups --all-groups --all-topics --reset-offsets --to-current --export",
+    );
+    let other = with_groups(&[]);
+    assert_eq!(import(&other, saved.stdout.as_bytes()), 0);
+    assert_eq!(stored(&other), stored(&home));
+}
+
+#[test]
+fn a_file_of_offsets_is_understood_or_refused_and_invents_no_group() {
+    for (content, is_valid) in [
+        (&b"a,t,0,5\rb,t,0,5\r"[..], true),
+        (
+            b"\xef\xbb\xbf\"a\",\"t\",\"0\",\"5\"\r\n\r\n b , t , 0 , 5 ",
+            true,
+        ),
+        (b"1,a,t,0,5\n2,b,t,0,5\n", false),
+        (b"1,t,0,5\n", false),
+        (b"\"1\",\"t\",\"0\",\"5\"\n", false),
+        (b"     1\ta,t,0,5\n", false),
+        (b"1:a,t,0,5\n", false),
+        (b"#a,t,0,5\n", false),
+        (b"a,t,0,5\nb\xfcro,t,0,5\n", false),
+        (b"\"a,t,0,5\nb,t,0,5\n", false),
+    ] {
+        let home = with_groups(&["a", "b"]);
+        assert_eq!(
+            import(&home, content),
+            i32::from(!is_valid),
+            "{}",
+            content.escape_ascii()
+        );
+        assert_eq!(
+            stored(&home),
+            ["a", "b"].map(|group| (group.to_owned(), if is_valid { 5 } else { 1 }))
+        );
+    }
 }

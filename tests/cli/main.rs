@@ -28,6 +28,7 @@ mod groups;
 mod hostile;
 mod live_directory;
 mod manual;
+mod plans;
 mod removal;
 mod report;
 mod scope;

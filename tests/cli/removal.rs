@@ -78,6 +78,8 @@ fn delete_records_by_time_is_not_stopped_by_a_marker() {
 fn truncate_ends_at_a_batch_boundary_and_lowers_the_groups() {
     let shell = Shell::on("klog-0.1.0");
     shell.run("klog groups data --group g --reset-offsets --topic orders:0 --to-latest --apply");
+    // The second reset moves the offset from its group file into the new offsets log.
+    shell.run("klog recover data; klog groups data --group g --reset-offsets --all-topics --to-current --apply");
     assert_refused(&shell, "klog truncate data orders-0 --at 2", "starts at 3");
     assert_refused(&shell, "klog truncate data orders-0 --at 31", "ends at 30");
     shell.run("klog truncate data orders --at 0 # exits with 2");

@@ -63,5 +63,9 @@ fn a_follower_waits_for_its_directory() {
     site.wait_for_error(&mut follower, "does not exist yet");
     site.append("d", "booted-0", "a b");
     site.wait_for(&mut follower, "groups d --json", "\"lag\":0,");
+    assert!(
+        site.errors()
+            .contains("topic booted keeps no records for group uplink")
+    );
     site.assert_committed("booted-0", "a b");
 }

@@ -93,7 +93,7 @@ fn a_target_inside_the_source_and_an_unmounted_source_are_refused() {
 #[test]
 fn a_copy_of_one_topic_says_that_it_lacks_the_positions() {
     run(
-        "fill s 1 9; klog groups s --group g --reset-offsets --topic t --to-latest --apply
+        "fill s 1 9; klog groups s --group g --reset-offsets --topic t --to-latest --apply; klog recover s
         klog copy s b t >out 2>&1; said 'offsets.*not copied'
         klog copy s b t __consumer_offsets >out 2>&1; never 'not copied'",
     );

@@ -87,9 +87,9 @@ fn apply(
         partition,
     );
     // First, as it is the one that may be in use.
-    let broker = Manager::open(broker)?;
+    let broker = Manager::open_for(broker, std::slice::from_ref(partition))?;
     let _warnings = Warnings::of(&broker, Topics::None)?;
-    let done = Manager::open(source).and_then(|source| {
+    let done = Manager::open_for(source, std::slice::from_ref(partition)).and_then(|source| {
         let _warnings = Warnings::of(&source, Topics::None)?;
         if let (Ok(from), Ok(to)) = (source.log(partition), broker.log(partition))
             && to.end_offset().0 == 0

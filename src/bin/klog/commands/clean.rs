@@ -90,6 +90,17 @@ fn clean(dir: &DirArgs, name: Option<&Name>, args: &CleanArgs) -> Exit {
         pass: args.dry_run.then_some(Pass::DryRun),
         ..CleanOptions::default()
     };
+    run.check_first(|manager, log| {
+        let config = log.config();
+        if run.has_options() && config.cleanup_policy.compact {
+            return Ok(());
+        }
+        let dry = CleanOptions {
+            pass: Some(Pass::DryRun),
+            ..options
+        };
+        apply(&run, manager, &dry, &mut Vec::new()).map(drop)
+    })?;
     let (done, told) = run.on_manager("cleaning", Topics::None, |manager, notes| {
         apply(&run, manager, &options, notes)
     })?;

@@ -146,7 +146,7 @@ fn alter(
     let change = |manager: &Manager| manager.alter_topic_config(topic, set, &delete);
     // Tried in memory first, so that a refusal leaves a broker's directory untouched.
     look(args, &config, partitions, change)?;
-    let manager = Manager::open(memory::manager_options(&args.dir.dir, config))?;
+    let manager = Manager::open_for(memory::manager_options(&args.dir.dir, config), partitions)?;
     let _warnings = Warnings::of(&manager, Topics::None)?;
     let described = change(&manager).map(|()| describe(args, &manager));
     let closed = manager.close();

@@ -43,7 +43,7 @@ pub(crate) struct DeleteRecordsArgs {
 
 impl Verb for DeleteRecordsArgs {
     fn loads(&self) -> Loads<'_> {
-        Loads::dirs(&[&self.log.dir.dir])
+        Loads::dirs(&[&self.log.dir.dir]).groups(true)
     }
 
     fn run(&self) -> Exit {
@@ -54,11 +54,16 @@ impl Verb for DeleteRecordsArgs {
 /// Raises the log start offsets, and removes the segments below them.
 fn delete_records(args: &DeleteRecordsArgs) -> Exit {
     let run = invocation(&args.log, args.apply)?;
-    if let Some(replicas) = other_replicas(&run) {
+    if let Some(replicas) = other_replicas(&run, &run.scope) {
         eprintln!(
             "klog: warning: {replicas}; the records return if one of them leads, so run this on each"
         );
     }
+    run.check_first(|_, log| {
+        check_local(log)
+            .and_then(|()| target_of(log, args.before))
+            .map(drop)
+    })?;
     carry_out(&run, |manager, notes| {
         let (mut targets, mut old_starts) = (Vec::new(), Vec::new());
         for log in run.logs(manager)? {

@@ -1,6 +1,5 @@
 //! `klog delete-topic`.
 
-use klog::config::ConfigSet;
 use klog::error::{Error, ErrorKind, Result};
 use klog::manager::{BrokerTopic, stored_log_id};
 
@@ -8,7 +7,7 @@ use crate::memory;
 use crate::options::args::DirArgs;
 use crate::output::Exit;
 use crate::plan::upkeep::Invocation;
-use crate::plan::{broker_topic, carry_out};
+use crate::plan::{broker_topic, carry_out, note_deleted, remove_deleted};
 use crate::select::{self, Name};
 use crate::verb::{Loads, Verb};
 
@@ -51,7 +50,7 @@ impl Verb for DeleteTopicArgs {
 fn delete_topic(args: &DeleteTopicArgs) -> Exit {
     let run = Invocation::new(&args.dir, Some(&args.topic), None, !args.apply)?;
     check_no_broker(&run, &args.topic.text)?;
-    carry_out(&run, |manager, _| {
+    carry_out(&run, |manager, notes| {
         let logs = run.logs(manager)?;
         let line = |info: klog::log::LogInfo, partition| {
             Ok(format!(
@@ -63,13 +62,10 @@ fn delete_topic(args: &DeleteTopicArgs) -> Exit {
             .iter()
             .map(|log| line(log.info(), log.partition()))
             .collect();
+        note_deleted(&run, notes);
+        manager.delete_logs(&run.selection.only)?;
         if args.apply {
-            manager.delete_logs(&run.selection.only)?;
-            // No reader holds the deleted logs, so their files need not wait.
-            let mut no_delay = ConfigSet::broker();
-            no_delay.set("log.segment.delete.delay.ms", "0")?;
-            manager.set_config(&no_delay)?;
-            manager.remove_deleted()?;
+            remove_deleted(manager)?;
         }
         Ok(lines)
     })
@@ -82,7 +78,7 @@ fn check_no_broker(run: &Invocation<'_>, topic: &str) -> Result<()> {
         let id = dir.map(|dir| stored_log_id(&*memory::files(), &dir.join(partition.to_string())));
         matches!(id, Some(Ok(Some(_))))
     };
-    let why = match broker_topic(run) {
+    let why = match broker_topic(run, topic) {
         BrokerTopic::None => return Ok(()),
         BrokerTopic::Unknown(_) if run.selection.only.iter().all(is_klogs) => return Ok(()),
         BrokerTopic::Unknown(why) => format!("may belong to a broker ({why})"),

@@ -5,26 +5,31 @@ use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use klog::TopicPartition;
 use klog::error::{Error, Result};
 use klog::format::builder::BatchBuilder;
+use klog::format::names::MAX_NAME_BYTES;
 use klog::io::{FileSystem, RealFs};
 use klog::log::{AppendOptions, Log};
 use klog::manager::{Manager, Pass};
 
+use crate::memory;
 use crate::options::args::TopicArgs;
 use crate::options::values;
 use crate::output::{Exit, Failure};
 use crate::plan::upkeep::Invocation;
-use crate::plan::{carry_out, invocation, other_replicas};
+use crate::plan::{carry_out, check_not_internal, note_deleted, other_replicas, remove_deleted};
+use crate::read::disk::deleted_logs;
+use crate::records::unescaped_key;
+use crate::select::{self, Name};
 use crate::verb::{Loads, Verb};
-use crate::{memory, select};
 
 const MANUAL: &str = "\
 Output:
   erase TOPIC-PARTITION records=N segments=N [tombstone=OFFSET]
 
 Examples:
-  klog erase /var/lib/kafka/data users --key user-7
+  klog erase /var/lib/kafka/data users orders --key user-7
   klog erase /var/lib/kafka/data users --key user-7 --tombstone --apply";
 
 /// Print a plan to erase the records with one key from the disk; --apply carries it out.
@@ -36,7 +41,10 @@ Examples:
 pub(crate) struct EraseArgs {
     #[command(flatten)]
     log: TopicArgs,
-    /// Erase the records with this key.
+    /// Further partitions or topics.
+    #[arg(value_name = "MORE", value_parser = Name::parse)]
+    more: Vec<Name>,
+    /// Erase the records with this key, verbatim or with the escapes that `cat` prints.
     #[arg(
         long,
         value_name = "TEXT",
@@ -48,6 +56,7 @@ pub(crate) struct EraseArgs {
     #[arg(long, value_name = "BASE64", conflicts_with = "key")]
     key_base64: Option<String>,
     /// Append a tombstone to each partition that held the key, so that consumers delete it too. It contains the key.
+    /// If no partition of a topic has the key any more, the one that Kafka's Java producer chooses gets it.
     #[arg(long)]
     tombstone: bool,
     /// Leave a log unchanged if it has a batch larger than this, stored or decompressed.
@@ -76,21 +85,30 @@ fn erase(args: &EraseArgs) -> Exit {
         })?,
         None => args.key.clone().unwrap_or_default().into_bytes(),
     };
-    let run = invocation(&args.log, args.apply)?;
+    let (scope, has_deleted) = named_logs(args)?;
+    let run = Invocation::without_repairs(&args.log.dir, scope, !args.apply)?;
     memory::allow_batches(args.max_batch_bytes);
-    let replicas = other_replicas(&run);
     carry_out(&run, |manager, notes| {
-        let logs = run.logs(manager)?;
-        let line = |log: &Arc<Log>| {
-            erase_from(manager, log, &key, args).map_err(|e| e.context(log.partition()))
-        };
-        let lines = logs.iter().map(line).collect();
+        let logs: Vec<_> = run.scope.iter().flat_map(|log| manager.log(log)).collect();
+        let key = meant_key(manager, &logs, key, args, notes)?;
+        let mut lines = Vec::new();
+        for topic in run.scope.chunk_by(|a, b| a.topic == b.topic) {
+            let replicas = other_replicas(&run, topic);
+            let home = home_of(&key, topic, args, replicas.is_some());
+            lines.extend(erase_from(manager, topic, &key, home, args, notes));
+            notes.extend(replicas.map(|replicas| format!("warning: {replicas}; run this on each")));
+        }
+        if has_deleted {
+            note_deleted(&run, notes);
+            if args.apply {
+                lines.extend(remove_deleted(manager).err().map(Err));
+            }
+        }
         notes.push(
             "erasing does not reach replicas, backups, the quarantine of a repair, consumers, or blocks that the file \
              system has freed"
                 .to_owned(),
         );
-        notes.extend(replicas.map(|replicas| format!("warning: {replicas}; run this on each")));
         if logs.iter().any(|log| log.config().tiered) {
             notes.push("warning: the segments in remote storage are not erased".to_owned());
         }
@@ -105,30 +123,152 @@ fn erase(args: &EraseArgs) -> Exit {
     })
 }
 
-fn erase_from(manager: &Manager, log: &Arc<Log>, key: &[u8], args: &EraseArgs) -> Result<String> {
+impl EraseArgs {
+    fn names(&self) -> impl Iterator<Item = &Name> {
+        std::iter::once(&self.log.name).chain(&self.more)
+    }
+}
+
+/// Returns the named logs, and whether a name also stands for a deleted log. A name that stands for neither is an error.
+fn named_logs(args: &EraseArgs) -> Result<(Vec<TopicPartition>, bool)> {
+    let dirs = args.log.dir.dirs();
+    let (all, deleted) = (select::partitions(&dirs)?, deleted_logs(&dirs));
+    let (mut logs, mut has_deleted) = (std::collections::BTreeSet::new(), false);
+    for name in args.names() {
+        name.check_changeable()?;
+        let is_deleted = deleted.iter().any(|(log, path)| {
+            let is_shortened = path
+                .file_name()
+                .is_some_and(|file| file.len() == MAX_NAME_BYTES);
+            name.as_partition().contains(log)
+                || *name.text == *log.topic
+                || is_shortened && name.text.starts_with(&*log.topic)
+        });
+        has_deleted |= is_deleted;
+        match select::logs(dirs.clone(), std::slice::from_ref(name)) {
+            Ok(found) if found.only.iter().all(|log| all.contains(log)) => logs.extend(found.only),
+            _ if is_deleted => {}
+            Err(e) => return Err(e),
+            Ok(_) => {
+                let text = format!("there is no log {}; `klog ls` lists the logs", name.text);
+                return Err(Error::new(klog::ErrorKind::UnknownTopicOrPartition, text));
+            }
+        }
+    }
+    logs.iter()
+        .try_for_each(|log| check_not_internal(&log.topic))?;
+    Ok((logs.into_iter().collect(), has_deleted))
+}
+
+/// Decides whether a key with backslashes is meant verbatim or as `cat` prints it, by which of the two the logs have.
+fn meant_key(
+    manager: &Manager,
+    logs: &[Arc<Log>],
+    typed: Vec<u8>,
+    args: &EraseArgs,
+    notes: &mut Vec<String>,
+) -> Result<Vec<u8>> {
+    let Some(unescaped) = unescaped_key(&typed).filter(|_| args.key.is_some()) else {
+        return Ok(typed);
+    };
+    // The erasure reports a log that cannot be read.
+    let is_held = |key: &[u8]| {
+        let count = |log| manager.erase_key(log, key, Pass::DryRun, Some(args.max_batch_bytes));
+        logs.iter().flat_map(count).any(|found| found.records > 0)
+    };
+    let [verbatim, decoded] = [&typed, &unescaped].map(|key| STANDARD.encode(key));
+    if !is_held(&typed) {
+        notes.push(format!(
+            "the escapes in the key are decoded, as with --key-base64 {decoded}"
+        ));
+        return Ok(unescaped);
+    }
+    if is_held(&unescaped) {
+        return Err(Error::invalid_argument(format!(
+            "--key matches two keys; pass --key-base64 {decoded} for the one that `cat` prints this way, or --key-base64 {verbatim} \
+             for the one with these backslashes"
+        )));
+    }
+    Ok(typed)
+}
+
+/// The index of the partition that gets a tombstone if none of them has the key, or `None` if that cannot be known.
+fn home_of(
+    key: &[u8],
+    topic: &[TopicPartition],
+    args: &EraseArgs,
+    is_shared: bool,
+) -> Option<usize> {
+    if args.names().any(|name| name.as_partition() == topic) {
+        return Some(0);
+    }
+    let count = i32::try_from(topic.len()).ok()?;
+    let is_whole = !is_shared
+        && args.names().any(|name| *name.text == *topic[0].topic)
+        && topic.iter().map(|log| log.partition).eq(0..count);
+    usize::try_from(klog::partition_for_key(key, count).ok()?)
+        .ok()
+        .filter(|_| is_whole)
+}
+
+/// Erases the key from partitions of one topic, and returns their lines.
+fn erase_from(
+    manager: &Manager,
+    topic: &[TopicPartition],
+    key: &[u8],
+    home: Option<usize>,
+    args: &EraseArgs,
+    notes: &mut Vec<String>,
+) -> Vec<Result<String>> {
     let pass = if args.apply {
         Pass::Apply
     } else {
         Pass::DryRun
     };
-    let erased = manager.erase_key(log, key, pass, Some(args.max_batch_bytes))?;
-    let line = format!(
-        "erase {} records={} segments={}",
-        log.partition(),
-        erased.records,
-        erased.segments
-    );
-    if !args.tombstone || erased.records == 0 {
-        return Ok(line);
+    let with_tombstone = |partition: &TopicPartition, line: String| {
+        let (log, mut builder) = (manager.log(partition)?, BatchBuilder::new());
+        builder.push(log.now(), Some(key), None, [].into_iter())?;
+        let appended = log.append(&mut builder, &AppendOptions::default())?;
+        Ok(format!("{line} tombstone={}", appended.last_offset))
+    };
+    let mut records = 0;
+    let mut erase = |partition: &TopicPartition| {
+        let erased = manager.erase_key(
+            &manager.log(partition)?,
+            key,
+            pass,
+            Some(args.max_batch_bytes),
+        )?;
+        records += erased.records;
+        let line = format!(
+            "erase {partition} records={} segments={}",
+            erased.records, erased.segments
+        );
+        if args.tombstone && erased.records > 0 {
+            return with_tombstone(partition, line);
+        }
+        Ok(line)
+    };
+    let mut lines: Vec<_> = topic
+        .iter()
+        .map(|log| erase(log).map_err(|e: Error| e.context(log)))
+        .collect();
+    if records == 0 && lines.iter().all(Result::is_ok) {
+        let name = &topic[0].topic;
+        notes.push(format!(
+            "warning: no record in the selected logs of {name} has this key"
+        ));
+        match home {
+            _ if !args.tombstone => {}
+            Some(at) => lines[at] = lines[at].clone().and_then(|line| with_tombstone(&topic[at], line)),
+            None => notes.push(format!("warning: {name} gets no tombstone, because the key's partition is unknown; name that partition alone")),
+        }
     }
-    let mut builder = BatchBuilder::new();
-    builder.push(log.now(), Some(key), None, [].into_iter())?;
-    let appended = log.append(&mut builder, &AppendOptions::default())?;
-    Ok(format!("{line} tombstone={}", appended.last_offset))
+    lines
 }
 
 /// The paths in and beside the log directories that hold other copies of these logs' records: quarantines, rejected journals,
-/// and stray, deleted and future logs.
+/// and stray and future logs.
 fn copies(run: &Invocation<'_>, logs: &[Arc<Log>]) -> Vec<PathBuf> {
     let list = |dir: PathBuf| {
         let entries = RealFs.list(&dir).unwrap_or_default().into_iter();
@@ -154,7 +294,7 @@ fn copies(run: &Invocation<'_>, logs: &[Arc<Log>]) -> Vec<PathBuf> {
         found.push(dir.join("klog.journal.rejected"));
         let is_marked = |name: &str| {
             name.rsplit_once('.')
-                .is_some_and(|(log, _)| names.contains(log))
+                .is_some_and(|(log, mark)| names.contains(log) && !mark.ends_with("-delete"))
         };
         found.extend(
             list(dir.clone())

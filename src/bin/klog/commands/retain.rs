@@ -11,6 +11,7 @@ use crate::options::args::DirArgs;
 use crate::options::values;
 use crate::output::warnings::Topics;
 use crate::output::{Exit, output_error};
+use crate::plan::losses::noting_unread;
 use crate::plan::upkeep::{Invocation, NO_OPTIONS};
 use crate::select::Name;
 use crate::verb::{Loads, Verb};
@@ -69,7 +70,9 @@ fn retain(args: &DirArgs, name: Option<&Name>, now_ms: Option<i64>, dry_run: boo
         .cloned()
         .map_or(Topics::All, Topics::Of);
     let ((done, has_failed), loaded) = run.on_manager("deleting", topics, |manager, notes| {
-        apply(&run, manager, notes)
+        noting_unread(manager, &run.scope, notes, |notes| {
+            apply(&run, manager, notes)
+        })
     })?;
     let mut out = crate::output::terminal::stdout();
     for log in &done {

@@ -13,7 +13,6 @@ use crate::options::args::TopicArgs;
 use crate::output::{Exit, Failure};
 use crate::plan::{carry_out, check_local, invocation, other_replicas};
 use crate::verb::{Loads, Verb};
-use crate::{memory, select};
 
 const MANUAL: &str = "\
 Output:
@@ -70,12 +69,9 @@ fn truncate(args: &TruncateArgs) -> Exit {
             args.log.name.text
         ))));
     };
-    let mut wider = run.selection.clone();
-    wider.only.extend(select::offsets_logs(&wider.dirs)?);
     let preview = |manager: &Manager| effects(manager, &manager.log(partition)?, Offset(args.at));
-    let (mut effects, _) =
-        wider.preview(&memory::files(), &run.config, SystemClock.now(), preview)?;
-    effects.dangers.extend(other_replicas(&run).map(|replicas| {
+    let (mut effects, _) = run.preview(SystemClock.now(), preview)?;
+    effects.dangers.extend(other_replicas(&run, &run.scope).map(|replicas| {
         format!("{replicas}, and they diverge unless all are truncated alike while the cluster is stopped")
     }));
     if !args.force && !effects.dangers.is_empty() {
@@ -129,20 +125,17 @@ fn effects(manager: &Manager, log: &Arc<Log>, at: Offset) -> Result<Effects> {
             "{partition}: no batch ends just before offset {at}, so the log ends at {end}"
         ));
     }
-    match positions {
-        Ok(positions) => {
-            let beyond = positions
-                .iter()
-                .filter(|row| row.partition == *partition && row.offset > end);
-            notes.extend(beyond.map(|row| {
-                format!(
-                    "{partition}: group {} has already read up to offset {}",
-                    row.group, row.offset
-                )
-            }));
-        }
-        Err(e) => notes.push(format!("warning: cannot read the committed offsets: {e}")),
-    }
+    // The plan warns if the offsets cannot be read.
+    let beyond = positions
+        .iter()
+        .flatten()
+        .filter(|row| row.partition == *partition && row.offset > end);
+    notes.extend(beyond.map(|row| {
+        format!(
+            "{partition}: group {} has already read up to offset {}",
+            row.group, row.offset
+        )
+    }));
     let reopened = open_transactions(log).into_iter().filter(|open| {
         !open_before
             .iter()

@@ -59,8 +59,18 @@ pub(crate) fn tell(findings: &[Finding]) -> ExitCode {
 /// As [`tell`], for a command that opened the directory for writing.
 pub(crate) fn tell_done(findings: &[Finding]) -> ExitCode {
     print_findings(findings, |finding| {
-        (finding.kind.name(), finding.text.clone())
+        let label = if is_spared(finding) {
+            "warning"
+        } else {
+            finding.kind.name()
+        };
+        (label, finding.text.clone())
     })
+}
+
+/// Whether a corrupt log was not loaded because the command does not work on it.
+fn is_spared(finding: &Finding) -> bool {
+    finding.status == Some(klog::ErrorKind::Cancelled)
 }
 
 fn print_findings(findings: &[Finding], words: fn(&Finding) -> (&'static str, String)) -> ExitCode {
@@ -77,7 +87,7 @@ fn print_findings(findings: &[Finding], words: fn(&Finding) -> (&'static str, St
     }
     if findings
         .iter()
-        .any(|finding| finding.kind == FindingKind::Failed)
+        .any(|finding| finding.kind == FindingKind::Failed && !is_spared(finding))
     {
         ExitCode::FAILURE
     } else {

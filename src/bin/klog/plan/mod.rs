@@ -1,10 +1,12 @@
 //! What the commands that remove chosen records share. Each prints its plan, and changes the directory only with `--apply`.
 
+pub(crate) mod losses;
 pub(crate) mod upkeep;
 
 use std::io::Write;
 use std::process::ExitCode;
 
+use klog::config::ConfigSet;
 use klog::error::{Error, ErrorKind, Result};
 use klog::log::Log;
 use klog::manager::{BrokerTopic, Manager};
@@ -13,8 +15,11 @@ use crate::memory;
 use crate::options::args::TopicArgs;
 use crate::output::warnings::Topics;
 use crate::output::{Exit, Failure, output_error};
+use crate::read::disk::deleted_logs;
 use crate::select::OFFSETS_TOPIC;
 use upkeep::Invocation;
+
+pub(crate) const ONLY_A_PLAN: &str = "nothing was changed; --apply carries out this plan";
 
 /// The topics in which a broker keeps its own state.
 const INTERNAL_TOPICS: [&str; 3] = [OFFSETS_TOPIC, "__transaction_state", "__share_group_state"];
@@ -25,29 +30,34 @@ pub(crate) fn invocation(
     apply: bool,
 ) -> std::result::Result<Invocation<'_>, Failure> {
     let run = Invocation::new(&args.dir, Some(&args.name), None, !apply)?;
-    let topic = topic_of(&run);
+    run.scope
+        .iter()
+        .try_for_each(|log| check_not_internal(&log.topic))?;
+    Ok(run)
+}
+
+pub(crate) fn check_not_internal(topic: &str) -> Result<()> {
     if INTERNAL_TOPICS.contains(&topic) {
         let text = format!(
             "{topic} holds the state of groups or transactions, which removing records would corrupt; \
              change a group's offsets with `klog groups`"
         );
-        return Err(Error::new(ErrorKind::InvalidTopic, text).into());
+        return Err(Error::new(ErrorKind::InvalidTopic, text));
     }
-    Ok(run)
+    Ok(())
 }
 
-pub(crate) fn topic_of<'a>(run: &'a Invocation<'_>) -> &'a str {
-    run.selection.only.first().map_or("", |first| &first.topic)
-}
-
-pub(crate) fn broker_topic(run: &Invocation<'_>) -> BrokerTopic {
+pub(crate) fn broker_topic(run: &Invocation<'_>, topic: &str) -> BrokerTopic {
     run.selection
-        .broker_topic(&*memory::files(), &run.config, topic_of(run))
+        .broker_topic(&*memory::files(), &run.config, topic)
 }
 
-/// Says which other brokers hold replicas of the named logs, or may hold some. `None` if there are none.
-pub(crate) fn other_replicas(run: &Invocation<'_>) -> Option<String> {
-    match (broker_topic(run), &*run.selection.only) {
+/// Says which other brokers hold replicas of these logs of one topic, or may hold some. `None` if there are none.
+pub(crate) fn other_replicas(
+    run: &Invocation<'_>,
+    logs: &[klog::TopicPartition],
+) -> Option<String> {
+    match (broker_topic(run, &logs.first()?.topic), logs) {
         (BrokerTopic::Unknown(why), _) => Some(format!("other brokers may hold replicas ({why})")),
         (
             BrokerTopic::Known {
@@ -93,7 +103,9 @@ pub(crate) fn carry_out(
     run: &Invocation<'_>,
     work: impl FnOnce(&Manager, &mut Vec<String>) -> Result<Vec<Result<String>>>,
 ) -> Exit {
-    let (lines, loaded) = run.on_manager("changing", Topics::None, work)?;
+    let (lines, loaded) = run.on_manager("changing", Topics::None, |manager, notes| {
+        losses::noting_unread(manager, &run.scope, notes, |notes| work(manager, notes))
+    })?;
     let mut out = crate::output::terminal::stdout();
     for line in &lines {
         match line {
@@ -102,11 +114,30 @@ pub(crate) fn carry_out(
         }
     }
     if run.dry_run {
-        eprintln!("klog: nothing was changed; --apply carries out this plan");
+        eprintln!("klog: {ONLY_A_PLAN}");
     }
     Ok(if lines.iter().all(Result::is_ok) {
         loaded
     } else {
         ExitCode::FAILURE
     })
+}
+
+/// Notes the logs that were deleted earlier, which [`remove_deleted`] removes too.
+pub(crate) fn note_deleted(run: &Invocation<'_>, notes: &mut Vec<String>) {
+    let note = |(_, path): (_, std::path::PathBuf)| {
+        format!(
+            "{} is a deleted log; its files are removed too",
+            path.display()
+        )
+    };
+    notes.extend(deleted_logs(&run.selection.dirs).into_iter().map(note));
+}
+
+/// Removes the files of all deleted logs. No reader holds them, so they need not wait. It must be the last step of a run.
+pub(crate) fn remove_deleted(manager: &Manager) -> Result<()> {
+    let mut no_delay = ConfigSet::broker();
+    no_delay.set("log.segment.delete.delay.ms", "0")?;
+    manager.set_config(&no_delay)?;
+    manager.remove_deleted().map(drop)
 }

@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 use std::process::ExitCode;
 use std::sync::Arc;
 
-use klog::config::{Resolved, Suspension};
+use klog::config::{OnCorruption, Resolved, Suspension};
 use klog::error::Result;
 use klog::inspect::Selection;
 use klog::io::{Clock, ManualClock, SystemClock};
-use klog::log::Log;
+use klog::log::{Finding, FindingKind, Log};
 use klog::manager::{Manager, ManagerOptions};
-use klog::types::TimestampMs;
+use klog::types::{TimestampMs, TopicPartition};
 
 use crate::memory;
 use crate::options::args::DirArgs;
@@ -25,6 +25,8 @@ pub(crate) struct Invocation<'a> {
     pub(crate) name: Option<&'a Name>,
     /// The partitions that the name stands for.
     pub(crate) selection: Selection,
+    /// The logs that may lose records, sorted. Recovery leaves any other log unchanged if it is corrupt.
+    pub(crate) scope: Vec<TopicPartition>,
     pub(crate) config: Arc<Resolved>,
     now_ms: Option<i64>,
     pub(crate) dry_run: bool,
@@ -48,12 +50,52 @@ impl<'a> Invocation<'a> {
             }
             None => Selection::new(args.dirs(), Vec::new()),
         };
+        let config = config_args::resolve_for_deletion(args, selection.only.first())?;
+        let mut scope = selection.only.clone();
+        if name.is_none() {
+            // Opening reports a directory that cannot be listed.
+            let listed = selection.dirs.chunks(1).flat_map(select::partitions);
+            let is_for_topic = |pair: &String| {
+                pair.split_once('=')
+                    .is_some_and(|(key, _)| key.contains(':'))
+            };
+            let is_general =
+                !args.config.properties.is_empty() || !args.config.pairs.iter().all(is_for_topic);
+            scope.extend(
+                listed
+                    .flatten()
+                    .filter(|log| is_general || config.topics().any(|topic| *topic == *log.topic)),
+            );
+            scope.sort();
+        }
         Ok(Self {
             args,
             name,
-            config: config_args::resolve_for_deletion(args, selection.only.first())?,
             selection,
+            scope,
+            config,
             now_ms,
+            dry_run,
+        })
+    }
+
+    /// A run in which recovery truncates no corrupt log, not even one in `scope`.
+    pub(crate) fn without_repairs(
+        args: &'a DirArgs,
+        scope: Vec<TopicPartition>,
+        dry_run: bool,
+    ) -> std::result::Result<Self, Failure> {
+        let mut config = config_args::resolve_for_deletion(args, scope.first())?;
+        let broker = &mut Arc::make_mut(&mut config).broker;
+        // At the size limit, its writes would delete records that are in no plan.
+        (broker.on_corruption, broker.dir_max_bytes) = (OnCorruption::Fail, None);
+        Ok(Self {
+            args,
+            name: None,
+            selection: Selection::new(args.dirs(), scope.clone()),
+            scope,
+            config,
+            now_ms: None,
             dry_run,
         })
     }
@@ -96,16 +138,16 @@ impl<'a> Invocation<'a> {
         };
         let dir = &self.args.dir;
         let (done, findings) = if self.dry_run {
-            progress::show("reading", || {
-                self.selection
-                    .preview(&memory::files(), &self.config, now, work)
-            })?
+            progress::show("reading", || self.preview(now, work))?
         } else {
             progress::show(activity, || -> Result<_> {
-                let manager = Manager::open(ManagerOptions {
-                    clock: Arc::new(ManualClock::new(now)),
-                    ..memory::manager_options(dir, Arc::clone(&self.config))
-                })?;
+                let manager = Manager::open_for(
+                    ManagerOptions {
+                        clock: Arc::new(ManualClock::new(now)),
+                        ..memory::manager_options(dir, Arc::clone(&self.config))
+                    },
+                    &self.scope,
+                )?;
                 let done = work(&manager).and_then(|done| {
                     // No reader holds the deleted segments, so their files need not wait.
                     for log in manager.logs() {
@@ -138,6 +180,48 @@ impl<'a> Invocation<'a> {
         Ok((done, tell(&findings)))
     }
 
+    /// Runs the checks that may refuse the command in memory, so that recovery truncates nothing before a refusal.
+    pub(crate) fn check_first(
+        &self,
+        check: impl Fn(&Manager, &Arc<Log>) -> Result<()>,
+    ) -> Result<()> {
+        if self.dry_run || self.name.is_none() {
+            return Ok(());
+        }
+        let check_all = |manager: &Manager| {
+            self.logs(manager)?
+                .iter()
+                .try_for_each(|log| check(manager, log))
+        };
+        self.preview(SystemClock.now(), check_all).map(drop)
+    }
+
+    /// Runs `work` in memory on the logs that applying it would recover, and returns their load report.
+    pub(crate) fn preview<T>(
+        &self,
+        now: TimestampMs,
+        work: impl FnOnce(&Manager) -> Result<T>,
+    ) -> Result<(T, Vec<Finding>)> {
+        let mut loaded = self.selection.clone();
+        if !loaded.only.is_empty() {
+            loaded.only.extend(select::offsets_logs(&loaded.dirs)?);
+        }
+        let is_spared = |log: &TopicPartition| {
+            self.scope.binary_search(log).is_err() && &*log.topic != select::OFFSETS_TOPIC
+        };
+        let (done, mut findings) =
+            loaded.preview(&memory::files(), &self.config, now, |manager| {
+                super::losses::warn_of_recovery(manager, &self.config, |log| !is_spared(log));
+                work(manager)
+            })?;
+        findings.retain(|found| {
+            let is_recovery = found.kind == FindingKind::Recovered
+                || found.status == Some(klog::ErrorKind::CorruptMessage);
+            !(is_recovery && found.partition.as_ref().is_some_and(is_spared))
+        });
+        Ok((done, findings))
+    }
+
     /// Warns once for each topic whose known cleanup policy the options contradict.
     fn warn_of_policies(&self, manager: &Manager) {
         let mut warned = BTreeSet::new();
@@ -165,9 +249,9 @@ impl<'a> Invocation<'a> {
                 .any(|partition| *partition.topic == *topic)
         };
         let note = |topic: &str| match self.selection.only.first() {
-            Some(named) if *named.topic != *topic => Some(format!(
+            Some(named) if self.scope.iter().all(|log| *log.topic != *topic) => Some(format!(
                 "the keys for topic {topic} do not apply to {}",
-                self.name.map_or("", |name| &name.text)
+                self.name.map_or(&*named.topic, |name| &name.text)
             )),
             None if !exists(topic) => Some(format!(
                 "topic {topic} does not exist in {}",

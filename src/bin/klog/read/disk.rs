@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use klog::error::Result;
-use klog::format::names::{DirKind, classify_dir};
+use klog::format::names::{DirKind, classify_dir, parse_topic_partition};
 use klog::io::{EntryKind, FileSystem, RealFs};
 
 use crate::output::units;
@@ -41,4 +41,20 @@ pub(crate) fn mention_strays(dirs: &[PathBuf]) {
             }
         }
     }
+}
+
+/// The deleted logs that await removal. A topic's name is shortened in them if it is very long.
+pub(crate) fn deleted_logs(dirs: &[PathBuf]) -> Vec<(klog::TopicPartition, PathBuf)> {
+    let mut found = Vec::new();
+    for dir in dirs {
+        for entry in RealFs.list(dir).unwrap_or_default() {
+            if classify_dir(&entry.name) == DirKind::Delete
+                && let Some((name, _)) = entry.name.to_string_lossy().rsplit_once('.')
+            {
+                found.extend(parse_topic_partition(name).map(|log| (log, dir.join(&entry.name))));
+            }
+        }
+    }
+    found.sort();
+    found
 }

@@ -55,7 +55,7 @@ fn append(args: &AppendArgs) -> Exit {
     if args.create {
         options.missing_dir = klog::manager::MissingDir::Create;
     }
-    let manager = Manager::open(options)?;
+    let manager = Manager::open_for(options, partitions)?;
     let mut findings = manager.report().to_vec();
     findings.retain(|f| {
         f.partition

@@ -1,17 +1,23 @@
 //! `klog groups --reset-offsets` and `--delete-offsets`.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io::{IsTerminal, Write};
+use std::process::ExitCode;
 
-use klog::WriteDurability;
 use klog::error::{Error, ErrorKind, Result};
-use klog::log::escape;
+use klog::inspect::holding_groups;
+use klog::log::{FindingKind, escape};
 use klog::manager::Manager;
-use klog::types::{Offset, TopicPartition};
+use klog::types::TopicPartition;
 
-use super::GroupsArgs;
-use super::scenario::{Listed, Scenario, csv_line, read_csv};
-use crate::output::{Exit, Failure};
-use crate::plan::carry_out;
+use super::scenario::Scenario;
+use super::store::{Route, Step, place, store};
+use super::{GroupsArgs, csv};
+use crate::memory;
+use crate::output::warnings::{Topics, Warnings};
+use crate::output::{Exit, Failure, output_error, tell, terminal};
+use crate::plan::ONLY_A_PLAN;
+use crate::plan::losses::keeps_everything;
 use crate::plan::upkeep::Invocation;
 
 #[derive(Debug, clap::Args)]
@@ -37,9 +43,12 @@ pub(super) struct ChangeArgs {
     /// Print the new offsets as CSV, for --from-file.
     #[arg(long, requires = "reset_offsets")]
     export: bool,
-    /// Carry out the plan. The directory's broker must be stopped.
+    /// Carry out the plan. The group's consumers, and the directory's broker, must be stopped.
     #[arg(long, alias = "execute", requires = "action")]
     apply: bool,
+    /// Only print the plan, which is the default.
+    #[arg(long, requires = "action", conflicts_with = "apply")]
+    dry_run: bool,
     #[command(flatten)]
     scenario: Scenario,
 }
@@ -63,14 +72,6 @@ fn parse_topic(text: &str) -> std::result::Result<(String, Vec<i32>), String> {
     Ok((topic.to_owned(), numbers))
 }
 
-/// One committed offset before and after the change.
-struct Step {
-    group: String,
-    partition: TopicPartition,
-    old: Option<Offset>,
-    new: Option<Offset>,
-}
-
 /// Prints a line for each offset, and stores the changes with `--apply`. If one offset cannot be planned, none is changed.
 pub(super) fn change(args: &GroupsArgs) -> Exit {
     let (change, group) = (&args.change, args.group.as_deref());
@@ -82,47 +83,83 @@ pub(super) fn change(args: &GroupsArgs) -> Exit {
     if change.topics.is_empty() && !change.all_topics && file.is_none() {
         return usage("name the topics with --topic, or pass --all-topics");
     }
-    let listed = file.map(|path| read_csv(path, group)).transpose()?;
-    let run = Invocation::new(&args.dir, None, None, !change.apply)?;
-    carry_out(&run, |manager, notes| {
-        let steps = plan(manager, args, listed, notes)?;
+    let run = Invocation::without_repairs(&args.dir, Vec::new(), change.dry_run || !change.apply)?;
+    let route = Route::of(&run.selection.dirs)?;
+    let work = |manager: &Manager, notes: &mut Vec<String>| {
+        let steps = plan(manager, args, notes)?;
         if steps.is_empty() {
             return Err(Error::invalid_argument(
                 "no offset matches these options; `klog groups` lists the committed offsets",
             ));
         }
-        // A preview keeps the commits in memory, and shows whether they are possible. The close syncs real ones.
-        let mut lines = Vec::new();
-        for step in &steps {
-            let stored = manager.log(&step.partition).and_then(|log| match step.new {
-                Some(offset) => {
-                    manager.commit_offset(&log, &step.group, offset, WriteDurability::PageCache)
-                }
-                None => manager.delete_offset(&log, &step.group),
-            });
-            match stored {
-                Ok(()) => lines.push(Ok(step.line(change))),
-                Err(e) if lines.is_empty() => return Err(e),
-                Err(e) => lines.push(Err(e.context(place(&step.group, &step.partition)))),
-            }
+        match route.check(&steps) {
+            Err(e) if run.dry_run => notes.push(format!("warning: --apply would fail: {e}")),
+            checked => checked?,
         }
-        Ok(lines)
-    })
+        // The owner's preview keeps the commits in memory, and shows whether they are possible.
+        if change.apply || route == Route::Owner {
+            store(manager, &steps, route)?;
+        }
+        Ok(steps
+            .iter()
+            .map(|step| step.line(change) + "\n")
+            .collect::<String>())
+    };
+    let (lines, code) = match route {
+        Route::Owner => run.on_manager("changing", Topics::None, work)?,
+        _ => as_consumer(&run, work)?,
+    };
+    // A file needs the exact names.
+    if change.export && !std::io::stdout().is_terminal() {
+        terminal::raw_stdout().write_all(lines.as_bytes())
+    } else {
+        terminal::stdout().write_all(lines.as_bytes())
+    }
+    .map_err(|e| output_error(&e))?;
+    if run.dry_run {
+        eprintln!("klog: {ONLY_A_PLAN}");
+    }
+    Ok(code)
 }
 
-fn plan(
-    manager: &Manager,
-    args: &GroupsArgs,
-    listed: Option<Listed>,
-    notes: &mut Vec<String>,
-) -> Result<Vec<Step>> {
+/// As [`Invocation::on_manager`], without owning the directories.
+fn as_consumer(
+    run: &Invocation<'_>,
+    work: impl FnOnce(&Manager, &mut Vec<String>) -> Result<String>,
+) -> Result<(String, ExitCode)> {
+    let manager = run.selection.open_consumer(&memory::files(), &run.config)?;
+    let _warnings = Warnings::of(&manager, Topics::None)?;
+    let mut notes = Vec::new();
+    let lines = work(&manager, &mut notes)?;
+    for note in notes {
+        eprintln!("klog: {note}");
+    }
+    let mut failures = manager.report().to_vec();
+    failures.retain(|finding| finding.kind == FindingKind::Failed);
+    Ok((lines, tell(&failures)))
+}
+
+fn plan(manager: &Manager, args: &GroupsArgs, notes: &mut Vec<String>) -> Result<Vec<Step>> {
     let change = &args.change;
     let rows = manager.group_offsets(args.group.as_deref())?.into_iter();
     let committed: BTreeMap<_, _> = rows
         .map(|row| ((row.group, row.partition), row.offset))
         .collect();
-    let chosen = match listed {
-        Some(listed) => listed,
+    let known: BTreeSet<_> = committed.keys().map(|(group, _)| &**group).collect();
+    let chosen = match &change.scenario.from_file {
+        Some(path) => {
+            // The rows of other groups are skipped, whatever their names are.
+            let only = args.group.as_deref();
+            let listed = csv::read(path, only, |group| only.is_some() || known.contains(group))?;
+            let groups: BTreeSet<_> = listed.keys().map(|(group, _)| &**group).collect();
+            notes.extend(groups.difference(&known).map(|group| {
+                format!(
+                    "group {} is new: it has no committed offset yet",
+                    escape(group)
+                )
+            }));
+            listed
+        }
         None if change.all_topics => committed.keys().map(|key| (key.clone(), None)).collect(),
         None => {
             let known = committed.keys().map(|(group, _)| group);
@@ -162,9 +199,12 @@ fn plan(
             new = Some(offset);
         }
         if old.or(new).is_some() {
+            if new.is_none() && holding_groups(&log).contains(&group) {
+                notes.push(format!("warning: {}", keeps_everything(&partition, &group)));
+            }
             steps.push(Step {
                 group,
-                partition,
+                log,
                 old,
                 new,
             });
@@ -201,19 +241,15 @@ fn named_partitions(
     Ok(named)
 }
 
-fn place(group: &str, partition: &TopicPartition) -> String {
-    format!("group {group} in {partition}")
-}
-
 impl Step {
     fn line(&self, change: &ChangeArgs) -> String {
-        let (group, partition) = (escape(&self.group), &self.partition);
+        let (group, partition) = (escape(&self.group), self.log.partition());
         let old = self
             .old
             .map_or_else(|| "-".to_owned(), |old| old.to_string());
         match self.new {
             Some(new) if change.export => {
-                csv_line(change.all_groups.then_some(&*self.group), partition, new)
+                csv::row(change.all_groups.then_some(&*self.group), partition, new)
             }
             Some(new) => format!("reset {partition} group={group} old={old} new={new}"),
             None => format!("delete {partition} group={group} old={old}"),

@@ -1,7 +1,9 @@
 //! `klog groups`.
 
 mod change;
+mod csv;
 mod scenario;
+mod store;
 
 use std::io::Write;
 
@@ -32,7 +34,8 @@ Examples:
 /// Print the committed offsets and the lag of consumer groups (read-only), or reset or delete the offsets.
 ///
 /// --reset-offsets and --delete-offsets take the options of kafka-consumer-groups.sh. They print a plan, which --apply
-/// carries out. In a broker's directory they require a cluster of one broker.
+/// carries out for all offsets or for none. The group of a stopped consumer process can be changed while the directory's
+/// owner runs. In a broker's directory they require a cluster of one broker.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = MANUAL)]
 pub(crate) struct GroupsArgs {

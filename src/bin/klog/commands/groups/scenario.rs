@@ -1,17 +1,15 @@
 //! The choices of `kafka-consumer-groups.sh --reset-offsets`.
 
-use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use klog::error::{Error, Result};
 use klog::io::{Clock, SystemClock};
 use klog::log::Log;
-use klog::types::{Offset, TopicPartition};
+use klog::types::Offset;
 
 use crate::options::args::Place;
 use crate::options::values;
 use crate::read::scan::offset_of;
-use crate::select;
 
 /// Where the offsets are reset to.
 #[derive(Debug, clap::Args)]
@@ -89,66 +87,4 @@ fn time_ago(text: &str) -> std::result::Result<i64, String> {
     };
     let ms = i64::try_from(duration.as_millis()).unwrap_or(i64::MAX);
     Ok(SystemClock.now().0.saturating_sub(ms))
-}
-
-/// The offsets of a file, by group and partition.
-pub(super) type Listed = BTreeMap<(String, TopicPartition), Option<Offset>>;
-
-/// Reads lines of `TOPIC,PARTITION,OFFSET`, which need `group`, or of `GROUP,TOPIC,PARTITION,OFFSET`.
-pub(super) fn read_csv(path: &Path, group: Option<&str>) -> Result<Listed> {
-    let content = select::read_input(path, "offsets")?;
-    let text = String::from_utf8_lossy(&content);
-    let mut listed = Listed::new();
-    for (line, number) in text.trim_start_matches('\u{feff}').lines().zip(1..) {
-        if line.trim().is_empty() {
-            continue;
-        }
-        let (name, partition, offset) = parse_line(line, group).ok_or_else(|| {
-            Error::invalid_argument(format!(
-                "line {number} of {} is {line:?}; expected GROUP,TOPIC,PARTITION,OFFSET, or TOPIC,PARTITION,OFFSET with --group",
-                path.display()
-            ))
-        })?;
-        if group.is_none_or(|group| group == name) {
-            listed.insert((name, partition), Some(offset));
-        }
-    }
-    Ok(listed)
-}
-
-fn parse_line(line: &str, group: Option<&str>) -> Option<(String, TopicPartition, Offset)> {
-    // Only the group, which comes first, can contain a comma.
-    let mut fields = line.rsplitn(4, ',').map(|field| {
-        let field = field.trim();
-        match field
-            .strip_prefix('"')
-            .and_then(|rest| rest.strip_suffix('"'))
-        {
-            Some(quoted) => quoted.replace("\"\"", "\""),
-            None => field.to_owned(),
-        }
-    });
-    let offset = Offset(fields.next()?.parse().ok()?);
-    let number = fields.next()?.parse().ok()?;
-    let partition = TopicPartition::new(fields.next()?, number);
-    Some((
-        fields.next().or_else(|| group.map(str::to_owned))?,
-        partition,
-        offset,
-    ))
-}
-
-/// One line for [`read_csv`].
-pub(super) fn csv_line(group: Option<&str>, partition: &TopicPartition, offset: Offset) -> String {
-    let group = group.map_or_else(String::new, |group| {
-        if group.contains([',', '"', ' ']) {
-            format!("\"{}\",", group.replace('"', "\"\""))
-        } else {
-            format!("{group},")
-        }
-    });
-    format!(
-        "{group}{},{},{offset}",
-        partition.topic, partition.partition
-    )
 }

@@ -83,7 +83,15 @@ fn pull(args: &PullArgs) -> Exit {
         Arc::new(ConfigSet::broker_for(Purpose::Command).resolve()?),
     );
     options.missing_dir = MissingDir::Create;
-    let manager = Manager::open(options)?;
+    let held = options
+        .dirs
+        .chunks(1)
+        .flat_map(select::partitions)
+        .flatten();
+    let pulled: Vec<_> = held
+        .filter(|log| args.topics.iter().any(|topic| **topic == *log.topic))
+        .collect();
+    let manager = Manager::open_for(options, &pulled)?;
     let mut puller = Puller {
         args,
         settings: &settings,

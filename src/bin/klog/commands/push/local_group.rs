@@ -31,6 +31,7 @@ impl<'a> LocalGroup<'a> {
         let mut claim = |log: &Arc<Log>| {
             let known = self.claimed.get(log.partition());
             if known.is_none_or(|known| known.as_ptr() != Arc::as_ptr(log)) {
+                warn_unless_kept(log, self.name);
                 let start = manager
                     .resume(
                         log,
@@ -78,6 +79,21 @@ impl<'a> LocalGroup<'a> {
             format_args!(
                 "the local group {} stays behind what is pushed until it can commit: {error}",
                 self.name
+            ),
+        );
+    }
+}
+
+fn warn_unless_kept(log: &Log, group: &str) {
+    let (topic, mut groups) = (&log.partition().topic, klog::inspect::holding_groups(log));
+    if !groups.iter().any(|holding| holding == group) {
+        groups.push(group.to_owned());
+        warn_once(
+            &format!("unkept {topic}"),
+            format_args!(
+                "topic {topic} keeps no records for group {group}, so retention or compaction may delete them before they are \
+                 pushed; set klog.retention.groups={} for it, with `klog config` or in the application",
+                groups.join(",")
             ),
         );
     }
