@@ -50,7 +50,13 @@ fn released_directories_keep_their_records_through_recovery_retention_and_append
         manager.close().unwrap();
         let expected = records(&fixture::expected(name));
         assert!(expected.len() > 50);
-        assert_eq!(records(&command::dump(&fixture.dir)), expected);
+        let mut found = records(&command::dump(&fixture.dir));
+        let stored = found.len();
+        if name == "klog-0.3.0-crashed" {
+            // The close has copied the offset of the group "uplink" from its file.
+            assert!(found.remove(4).contains("75706c696e6b"));
+        }
+        assert_eq!(found, expected);
 
         let manager = Manager::open_dir(&fixture.dir).unwrap();
         let mut logs = manager.logs();
@@ -68,7 +74,7 @@ fn released_directories_keep_their_records_through_recovery_retention_and_append
         manager.close().unwrap();
         assert_eq!(
             records(&command::dump(&fixture.dir)).len(),
-            expected.len() + logs.len()
+            stored + logs.len()
         );
     }
 }
