@@ -54,6 +54,8 @@ pub(crate) struct Published {
     /// The log start offset in the checkpoint, and the local one, when the log was loaded.
     starts_at_load: (Offset, Offset),
     recovery_point: AtomicI64,
+    /// The journal of atomic writes has made the log durable below this offset.
+    journaled_below: AtomicI64,
     /// Recovery has made the log durable below this offset, so the checkpoint may be that high (compatibility.md D90).
     recovered_below: AtomicI64,
     /// The highest recovery point that may be checkpointed while files are spilled.
@@ -78,6 +80,7 @@ impl Published {
             passed: Mutex::default(),
             starts_at_load: (options.log_start, loaded.log_start),
             recovery_point: AtomicI64::new(loaded.recovery_point.0),
+            journaled_below: AtomicI64::new(0),
             recovered_below: AtomicI64::new(loaded.recovered_below.0),
             checkpoint_limit: AtomicI64::new(options.recovery_point.0),
             blocked: Mutex::default(),
@@ -173,6 +176,18 @@ impl Published {
         has_risen
     }
 
+    /// The offset below which the records survive power loss.
+    pub(crate) fn durable_offset(&self) -> Offset {
+        self.recovery_point()
+            .max(Offset(self.journaled_below.load(SeqCst)))
+    }
+
+    /// Records that the journal covers the log below `end`, which is published already.
+    pub(super) fn raise_journaled(&self, end: Offset) {
+        self.journaled_below.store(end.0, SeqCst);
+        self.notify();
+    }
+
     /// Sets the recovery point of a read-only log from its owner's checkpoint.
     pub(super) fn mirror_recovery_point(&self, point: Offset) {
         self.recovery_point.store(point.0, SeqCst);
@@ -256,6 +271,7 @@ impl Truncation<'_> {
         high_watermark: Offset,
     ) {
         self.0.recovery_point.fetch_min(end.offset.0, SeqCst);
+        self.0.journaled_below.fetch_min(end.offset.0, SeqCst);
         self.0.recovered_below.fetch_min(end.offset.0, SeqCst);
         self.0.start.store(start.0, SeqCst);
         self.0.segments.store(Arc::new(segments));

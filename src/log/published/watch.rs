@@ -15,7 +15,7 @@ pub enum WaitKind {
     HighWatermark,
     /// The last stable offset.
     LastStable,
-    /// The recovery point: records below survive a power cut.
+    /// The recovery point, or the end of a later atomic write: records below survive a power cut.
     Durable,
 }
 
@@ -173,7 +173,7 @@ impl Published {
             WaitKind::LogEnd => end.offset,
             WaitKind::HighWatermark => watermarks.high_watermark,
             WaitKind::LastStable => watermarks.last_stable_offset(),
-            WaitKind::Durable => self.recovery_point(),
+            WaitKind::Durable => self.durable_offset(),
         };
         (end, value)
     }

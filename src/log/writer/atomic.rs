@@ -78,5 +78,6 @@ impl WriterGuard<'_> {
         self.state.producers.set_map_end(end);
         self.state.sync.journaled(end);
         self.publish_end(end);
+        self.published.raise_journaled(end);
     }
 }

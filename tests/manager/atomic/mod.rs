@@ -279,3 +279,34 @@ fn erasing_a_key_also_erases_it_from_the_journal() {
         );
     }
 }
+
+#[test]
+fn a_write_ends_a_wait_for_durable_records() {
+    use klog::log::{Condition, WaitKind};
+    use klog::service::{Patience, wait};
+    let home = Home::new();
+    let manager = home.open();
+    let t = crate::support::engine::t0(&manager);
+    let durable = |offset, patience| {
+        wait(
+            &t,
+            Condition {
+                kind: WaitKind::Durable,
+                offset,
+                min_bytes: 0,
+            },
+            &patience,
+        )
+        .ok()
+    };
+    let mut batch = WriteBatch::new();
+    rec(NOW, "k", "v").push_to(batch.append(&t));
+    std::thread::scope(|scope| {
+        let waiting = scope.spawn(|| durable(Offset(2), Patience::ENDLESS));
+        (0..3).for_each(|_| manager.write(&mut batch).unwrap());
+        assert_eq!(waiting.join().unwrap(), Some(Offset(3)));
+    });
+    manager.truncate_to(&t, Offset(1)).unwrap();
+    t.append_one(None, None).unwrap();
+    assert_eq!(durable(Offset(1), Patience::NONE), None);
+}
