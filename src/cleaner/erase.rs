@@ -56,6 +56,7 @@ impl<'a> Eraser<'a> {
     /// Removes the records with the key, and the files that held them. Corruption anywhere in the log fails this before any
     /// change, because a corrupt batch may hold the key.
     pub(crate) fn erase(&mut self) -> Result<Erased> {
+        self.log.resume()?;
         let (_, shape) = self.log.segments_and_shape();
         let (found, holders) = self.find()?;
         if let Some(last) = holders.last() {

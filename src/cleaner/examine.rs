@@ -41,6 +41,7 @@ pub fn examine(
     active: Active,
     now: TimestampMs,
 ) -> Result<Examined> {
+    log.resume()?;
     let config = log.config();
     let (list, shape) = log.segments_and_shape();
     let (end, watermarks) = log.ends();

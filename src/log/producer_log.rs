@@ -171,15 +171,23 @@ impl ProducerLog {
         Ok(())
     }
 
+    pub(super) fn remove_below(&mut self, limit: Offset) -> Result<()> {
+        while let Some(&oldest) = self.snapshots.range(..limit).next() {
+            self.remove(oldest)?;
+        }
+        Ok(())
+    }
+
     /// Renames the snapshot of a segment that goes away, to be removed later (state.md 6.3).
     pub(super) fn retire(&mut self, offset: Offset) -> Result<()> {
-        if self.snapshots.remove(&offset) {
+        if self.snapshots.contains(&offset) {
             let file = SegmentFile::live(offset, SegmentFileKind::Snapshot);
             let retired = self.dir.join(file.in_state(FileState::Deleted).name());
             match self.fs.rename(&self.path(offset), &retired) {
                 Err(e) if e.is_not_found() => {}
                 other => other?,
             }
+            self.snapshots.remove(&offset);
         }
         Ok(())
     }
@@ -187,9 +195,7 @@ impl ProducerLog {
     /// Removes all snapshots and forgets all producers; the state begins anew at `start` (log.md 8.7 (b)).
     pub(super) fn restart_at(&mut self, start: Offset) -> Result<()> {
         self.producers.clear();
-        for offset in std::mem::take(&mut self.snapshots) {
-            remove_file_if_exists(&*self.fs, &self.path(offset))?;
-        }
+        self.remove_below(Offset::MAX)?;
         self.map_end = start;
         self.last_snapshot = Offset::ZERO;
         Ok(())

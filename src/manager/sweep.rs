@@ -53,7 +53,7 @@ impl Sweep {
         let (removals, registry) = (self.context.shared().removals(), self.registry.upgrade());
         let due = removals.take_due(now).into_iter();
         let logs = due.filter_map(|partition| registry.as_ref()?.log(&partition).ok());
-        for_each(logs, |log| log.remove_due(now).map(drop))?;
+        for_each(logs, |log| log.resume().and(log.remove_due(now)).map(drop))?;
         Ok(removals.next_due())
     }
 

@@ -62,8 +62,11 @@ impl Segment {
     /// Gives the name of the segment's file to `prefix`, durably. The segment over it; this one still reads the old file.
     pub(super) fn swapped_for(&self, prefix: Arc<dyn File>) -> Result<Arc<Self>> {
         let from = self.dir.join(self.prefix_file().name());
-        self.fs.rename(&from, &self.path(SegmentFileKind::Log))?;
-        self.fs.sync_dir(&self.dir)?;
+        match self.fs.rename(&from, &self.path(SegmentFileKind::Log)) {
+            Err(e) if !e.is_not_found() => return Err(e),
+            // An earlier attempt may have failed after the rename.
+            _ => self.fs.sync_dir(&self.dir)?,
+        }
         Ok(Arc::new(Self {
             fs: Arc::clone(&self.fs),
             dir: Arc::clone(&self.dir),

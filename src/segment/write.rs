@@ -175,14 +175,16 @@ impl SegmentWriter {
     pub fn cut_back(&mut self) -> Result<()> {
         self.room = Room::default();
         let segment = &self.segment;
-        let prefix = match self.prefix.take() {
+        let prefix = match self.prefix.clone() {
             None => segment.prefix_if_pinned(segment.size_bytes())?,
             made => made,
         };
         match prefix {
             None => segment.file.set_len(segment.size_bytes()),
             Some(prefix) => {
+                self.prefix = Some(Arc::clone(&prefix));
                 self.segment = segment.swapped_for(prefix)?;
+                self.prefix = None;
                 Ok(())
             }
         }

@@ -18,6 +18,7 @@ mod limits;
 mod machine;
 mod outbox;
 mod real;
+mod resuming;
 mod soak;
 mod space;
 mod terminal;

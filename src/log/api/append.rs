@@ -328,7 +328,9 @@ impl Log {
                 // A failed write was truncated away, which must be durable before the caller sees the error.
                 Err(error) => Err(self.flusher.sync_rollback(error)),
             };
-            prepared.or_else(|e| self.retry_if_space_is_freed(e, incoming.size_bytes()))?;
+            prepared
+                .or_else(|e| self.retry_if_resumed(e))
+                .or_else(|e| self.retry_if_space_is_freed(e, incoming.size_bytes()))?;
         };
         let is_due = result.bytes_appended > 0 && unflushed >= config.flush_messages;
         if (is_synced && syncer == Syncer::Append) || is_due {

@@ -109,6 +109,7 @@ impl Log {
 
     /// Must precede an atomic write to this log. The caller holds no lock.
     pub(crate) fn prepare_atomic(&self) -> Result<()> {
+        self.resume()?;
         self.prepare_first_append()?;
         self.flusher.sync_properties()
     }

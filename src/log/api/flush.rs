@@ -83,13 +83,14 @@ impl Log {
 
     /// Starts a new segment at the log end offset, and returns that.
     pub fn roll(&self) -> Result<Offset> {
-        let base = self.flusher.roll()?;
+        let base = self.roll_for_upkeep()?;
         self.notify_listener(|listener| listener.rolled(self));
         Ok(base)
     }
 
     /// As [`Self::roll`], as a step of retention or compaction: it does not trigger `klog.retention.on.roll`.
     pub(crate) fn roll_for_upkeep(&self) -> Result<Offset> {
+        self.resume()?;
         self.flusher.roll()
     }
 
@@ -101,7 +102,8 @@ impl Log {
             self.abandon();
             return Ok(());
         }
-        self.flusher.close()
+        let resumed = self.resume();
+        self.flusher.close().map_err(|e| resumed.err().unwrap_or(e))
     }
 
     /// Closes without writing anything, as a crash of the process would.

@@ -259,6 +259,7 @@ impl Log {
                 "the leader epoch {epoch} at offset {start_offset}: neither may be negative"
             )));
         }
+        self.resume()?;
         let mut writer = self.writer.lock();
         writer.check_writable()?;
         let assigned =

@@ -4,13 +4,12 @@
 use std::sync::Arc;
 
 use crate::config::LogConfig;
-use crate::error::Result;
-use crate::format::names::FileState;
+use crate::error::{Error, ErrorKind, Result};
 use crate::io::{wall_offset_ms, wall_time};
 use crate::log::counters::retention_percent;
 use crate::log::dir::spill;
 use crate::log::{Deleted, Expired, Log, SegmentList, Shape};
-use crate::segment::{Segment, SegmentWriter, remove_files};
+use crate::segment::{Segment, SegmentWriter};
 use crate::types::{Offset, TimestampMs};
 
 impl Log {
@@ -122,12 +121,12 @@ impl Log {
     /// Removes the files of a `.cleaned` segment, ignoring failures.
     #[doc(hidden)]
     pub fn discard_cleaned(&self, base: Offset) {
-        let _ = remove_files(self.local.fs(), &self.dir(), base, FileState::Cleaned);
+        let _ = self.remover.discard_cleaned(base);
     }
 
     /// Replaces `old` segments with `new` ones, which are complete and synced. Fails with CLEAN_ABORTED, changing nothing, if the
-    /// log was truncated since `shape` or an old segment was deleted. After a failure halfway the log rejects changes until it
-    /// is reopened, which finishes the swap.
+    /// log was truncated since `shape` or an old segment was deleted. After a failure halfway, the next change of
+    /// the log or the next load finishes the swap.
     #[doc(hidden)]
     pub fn replace_segments(
         &self,
@@ -141,6 +140,21 @@ impl Log {
             let _ = self.remove_due(TimestampMs(i64::MAX));
         }
         Ok(())
+    }
+
+    /// Completes a swap or a truncation that has failed halfway. The caller holds no lock of the log.
+    pub(crate) fn resume(&self) -> Result<()> {
+        self.remover.resume()
+    }
+
+    /// Returns `error`, unless it came from an unfinished swap or truncation, which is now complete.
+    #[cold]
+    pub(super) fn retry_if_resumed(&self, error: Error) -> Result<()> {
+        if error.kind() == ErrorKind::Busy {
+            self.resume()
+        } else {
+            Err(error)
+        }
     }
 
     /// Runs a deletion, during which derived files that do not fit on the disk are kept in memory.

@@ -5,10 +5,11 @@
 
 mod full_disk;
 mod replace;
+mod resume;
 mod retention;
 mod truncate;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use parking_lot::Mutex;
@@ -36,6 +37,10 @@ pub(super) struct Remover {
     flusher: Arc<Flusher>,
     /// The base offset of each `.deleted` segment and its time of removal on the monotonic clock, oldest first.
     retired: Mutex<VecDeque<(Offset, TimestampMs)>>,
+    /// Present while the writer is suspended. Changes only under the flush lock.
+    unfinished: Mutex<Option<Box<resume::Unfinished>>>,
+    /// The base offsets that may have `.cleaned` files.
+    cleaned: Mutex<BTreeSet<Offset>>,
 }
 
 impl Remover {
@@ -51,13 +56,15 @@ impl Remover {
             writer: Arc::clone(writer),
             flusher: Arc::clone(flusher),
             retired: Mutex::default(),
+            unfinished: Mutex::default(),
+            cleaned: Mutex::default(),
         }
     }
 
     /// Takes the flush lock and the append lock to delete records below `upto`. The log's directory and all segments that have
     /// rolled so far are durable then, so no flushed record is given up for an unsynced segment.
     fn lock_for_deletion(&self, upto: Offset) -> Result<(FlushGuard<'_>, WriterGuard<'_>)> {
-        let flush = self.flusher.lock();
+        let flush = self.lock_and_resume()?;
         self.local.check_open()?;
         // If power loss took a new log but not its checkpoint entry, that would hide records in a re-created log.
         flush.sync_new_log()?;

@@ -11,8 +11,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::{Remover, WriterGuard};
-use crate::error::{Error, ErrorKind, Result};
+use super::resume::Unfinished;
+use super::{FlushGuard, Remover, WriterGuard};
+use crate::error::{ErrorKind, Result};
 use crate::format::names::{FileState, SegmentFile, SegmentFileKind};
 use crate::log::segments::{SegmentList, preallocation, segment_options};
 use crate::segment::{Segment, SegmentWriter, remove_files, rename_files};
@@ -21,6 +22,15 @@ use crate::types::Offset;
 /// Detects a truncation since the segments were listed. Records that it deleted must not return.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Shape(u64);
+
+/// New segments, and the old ones that they replace.
+#[derive(Debug)]
+pub(super) struct Swap {
+    new: Vec<Arc<Segment>>,
+    old: Vec<Arc<Segment>>,
+    /// The offset after the last new batch.
+    end: Offset,
+}
 
 impl Remover {
     pub(crate) fn segments_and_shape(&self) -> (Arc<SegmentList>, Shape) {
@@ -33,7 +43,9 @@ impl Remover {
 
     pub(crate) fn create_cleaned(&self, base: Offset) -> Result<SegmentWriter> {
         // After a swap has failed halfway, a `.cleaned` file would make a load discard the only copy of its records.
+        self.resume()?;
         self.writer.lock().check_writable()?;
+        self.cleaned.lock().insert(base);
         let (local, config) = (&self.local, self.local.config());
         let (options, now) = (segment_options(&config), local.clock().now());
         Segment::create_cleaned(
@@ -47,28 +59,60 @@ impl Remover {
         .map_err(|e| local.record_error(e))
     }
 
+    pub(crate) fn discard_cleaned(&self, base: Offset) -> Result<()> {
+        remove_files(self.local.fs(), &self.local.dir(), base, FileState::Cleaned)?;
+        self.cleaned.lock().remove(&base);
+        Ok(())
+    }
+
     pub(crate) fn replace_segments(
         &self,
         new: &[Arc<Segment>],
         old: &[Arc<Segment>],
         shape: Shape,
     ) -> Result<()> {
+        let (_flush, swap) = self.prepare_swap(new, old, shape).inspect_err(|_| {
+            for segment in new.iter().filter(|_| self.local.check_open().is_ok()) {
+                let _ = self.discard_cleaned(segment.base_offset());
+            }
+        })?;
+        if let Err(error) = self.swap_in(new) {
+            let _ = self.undo_swap(swap);
+            return Err(self.local.record_error(error));
+        }
+        self.finish_swap(swap)
+    }
+
+    /// Takes the steps whose failure changes nothing.
+    fn prepare_swap(
+        &self,
+        new: &[Arc<Segment>],
+        old: &[Arc<Segment>],
+        shape: Shape,
+    ) -> Result<(FlushGuard<'_>, Swap)> {
         // The flush lock excludes truncation, retention and moves. Appends only touch later segments, so they continue.
-        let (_flush, writer) = self.lock_for_deletion(Offset::ZERO)?;
+        let (flush, writer) = self.lock_for_deletion(Offset::ZERO)?;
         self.check_replaceable(&writer, old, shape)?;
         let active = writer.active().base_offset();
         drop(writer);
         self.local.leave_journal(active)?;
-        // Opens the files for their readers first, so that a failure to do so changes nothing.
-        old.iter()
-            .try_for_each(|segment| segment.detach())
-            .and_then(|()| self.swap_in(new))
-            .map_err(|e| self.undo_swap(new, e))?;
-        self.finish_swap(new, old).map_err(|error| {
-            self.writer.lock().mark_broken(error.clone());
-            self.local
-                .record_failure("replacement of segments of", error)
-        })
+        let failed = |e| self.local.record_error(e);
+        // Readers keep using the files while their names change.
+        for segment in old.iter().chain(new) {
+            segment.detach().map_err(failed)?;
+        }
+        let (mut end, mut leftovers) = (Offset::ZERO, self.cleaned.lock().clone());
+        for segment in new {
+            end = end.max(segment.read_next_offset().map_err(failed)?);
+            leftovers.remove(&segment.base_offset());
+        }
+        // A `.cleaned` file of an earlier attempt would make a load discard this swap, even after step 2.
+        for base in leftovers {
+            self.discard_cleaned(base).map_err(failed)?;
+        }
+        self.cleaned.lock().clear();
+        let (new, old) = (new.to_vec(), old.to_vec());
+        Ok((flush, Swap { new, old, end }))
     }
 
     fn check_replaceable(
@@ -106,13 +150,12 @@ impl Remover {
         Ok(())
     }
 
-    /// Undoes step 1. A leftover `.swap` file would replace newer data at the next load, so if it cannot be removed, the log
-    /// rejects all changes.
-    fn undo_swap(&self, new: &[Arc<Segment>], error: Error) -> Error {
-        if self.remove_swaps(new).is_err() {
-            self.writer.lock().mark_broken(error.clone());
-        }
-        self.local.record_error(error)
+    /// Undoes step 1. A leftover `.swap` file would replace newer data at the next load, so no other change may come first.
+    pub(super) fn undo_swap(&self, swap: Swap) -> Result<()> {
+        self.remove_swaps(&swap.new).map_err(|error| {
+            self.suspend(Unfinished::Undo(swap));
+            self.local.record_error(error)
+        })
     }
 
     /// At every step a load finds the set unfinished.
@@ -143,15 +186,20 @@ impl Remover {
         remove_all(FileState::Cleaned)
     }
 
-    fn finish_swap(&self, new: &[Arc<Segment>], old: &[Arc<Segment>]) -> Result<()> {
+    /// Takes steps 2 and 3, or what is left of them.
+    pub(super) fn finish_swap(&self, swap: Swap) -> Result<()> {
+        self.rename_all(&swap).map_err(|error| {
+            self.suspend(Unfinished::Swap(swap));
+            self.local
+                .record_failure("replacement of segments of", error)
+        })
+    }
+
+    fn rename_all(&self, Swap { new, old, end }: &Swap) -> Result<()> {
         let old_bases: BTreeSet<Offset> = old.iter().map(|old| old.base_offset()).collect();
         let is_old = |segment: &Segment| old_bases.contains(&segment.base_offset());
-        let mut end = Offset::ZERO;
-        for segment in new {
-            end = end.max(segment.read_next_offset()?);
-        }
         for segment in old {
-            let is_beyond = segment.base_offset() >= end;
+            let is_beyond = segment.base_offset() >= *end;
             if is_beyond {
                 self.rename_log_first(segment, FileState::Deleted)?;
             }
@@ -160,7 +208,7 @@ impl Remover {
                 self.local.sync_dir()?;
             }
         }
-        for segment in new {
+        for segment in new.iter().filter(|new| new.state() != FileState::Live) {
             // A load deletes every segment between the remaining `.swap` files, so these are renamed in order.
             self.local.sync_dir()?;
             self.rename_log_first(segment, FileState::Live)?;
@@ -184,14 +232,18 @@ impl Remover {
 
     /// Renames the `.log` before its indexes if it has aborted transactions, which would be visible without their index.
     fn rename_log_first(&self, segment: &Segment, to: FileState) -> Result<()> {
-        if segment.aborted_txns()?.is_empty() {
+        if segment.state() == to || segment.aborted_txns()?.is_empty() {
             return Ok(());
         }
         let log = SegmentFile::live(segment.base_offset(), SegmentFileKind::Log);
         let renamed = self.local.dir().join(log.in_state(to).name());
-        self.local
+        match self
+            .local
             .fs()
-            .rename(&segment.path(SegmentFileKind::Log), &renamed)?;
-        self.local.sync_dir()
+            .rename(&segment.path(SegmentFileKind::Log), &renamed)
+        {
+            Err(e) if !e.is_not_found() => Err(e),
+            _ => self.local.sync_dir(),
+        }
     }
 }

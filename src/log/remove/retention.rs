@@ -209,6 +209,7 @@ impl Remover {
     /// Raises the log start offset past the expired segments. If they include the active one, the log rolls first.
     /// If the log was truncated since they were found, they are left to the next pass.
     pub(crate) fn begin_retention(&self, expired: &Expired) -> Result<()> {
+        self.resume()?;
         if expired.is_all {
             // Records that are appended meanwhile are beyond `log_start`, and stay.
             self.flusher.roll()?;

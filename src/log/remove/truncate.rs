@@ -6,11 +6,27 @@
 
 use std::sync::Arc;
 
+use super::resume::Unfinished;
 use super::{FlushGuard, Remover, WriterGuard};
 use crate::error::{Error, Result};
 use crate::log::segments::SegmentList;
 use crate::segment::Segment;
 use crate::types::Offset;
+
+/// What remains of a truncation that readers see already.
+#[derive(Debug)]
+pub(super) struct Truncation {
+    next: Step,
+    first_removed: Offset,
+}
+
+#[derive(Debug)]
+enum Step {
+    /// Delete these segments. Then truncate the active one, which keeps this many aborted transactions, or create one.
+    Files(Vec<Arc<Segment>>, Option<usize>),
+    Producers,
+    WriterHistory,
+}
 
 impl Remover {
     /// Returns whether any record was deleted.
@@ -47,14 +63,18 @@ impl Remover {
             self.published.start_offset().min(end),
             writer.high_watermark().min(end),
         );
-        let truncated = writer
-            .begin_truncation(list, start, high_watermark, end, first_removed, || {
-                kept.take_cut(plan, self.local.clock().now()).map(Some)
-            })
-            .and_then(|()| self.retire_from_last(&mut writer, above))
-            .and_then(|()| writer.truncate_active(aborted));
-        writer.end_truncation(truncated)?;
-        writer.record_gap(first_removed).map(|()| true)
+        writer.begin_truncation(list, start, high_watermark, end, first_removed, || {
+            kept.take_cut(plan, self.local.clock().now()).map(Some)
+        })?;
+        let next = Step::Files(above.to_vec(), Some(aborted));
+        self.finish_truncation(
+            &mut writer,
+            Truncation {
+                next,
+                first_removed,
+            },
+        )
+        .map(|()| true)
     }
 
     pub(crate) fn truncate_fully(&self, target: Offset, start: Offset) -> Result<()> {
@@ -68,7 +88,7 @@ impl Remover {
     }
 
     fn lock_for_truncation(&self) -> Result<(FlushGuard<'_>, WriterGuard<'_>)> {
-        let flush = self.flusher.lock();
+        let flush = self.lock_and_resume()?;
         flush.sync_new_log()?;
         self.local.check_open()?;
         flush.stop_deferring()?;
@@ -82,14 +102,45 @@ impl Remover {
     fn restart(&self, writer: &mut WriterGuard<'_>, target: Offset, start: Offset) -> Result<()> {
         let (all, first_removed) = (self.published.segments(), self.published.start_offset());
         let (none, high_watermark) = (SegmentList::new([]), target.max(start));
-        let truncated = writer
-            .begin_truncation(none, start, high_watermark, target, Offset::ZERO, || {
-                Ok(None)
-            })
-            .and_then(|()| self.retire_from_last(writer, all.as_slice()))
-            .and_then(|()| writer.restart());
-        writer.end_truncation(truncated)?;
-        writer.record_gap(first_removed)
+        writer.begin_truncation(none, start, high_watermark, target, Offset::ZERO, || {
+            Ok(None)
+        })?;
+        let next = Step::Files(all.as_slice().to_vec(), None);
+        self.finish_truncation(
+            writer,
+            Truncation {
+                next,
+                first_removed,
+            },
+        )
+    }
+
+    pub(super) fn finish_truncation(
+        &self,
+        writer: &mut WriterGuard<'_>,
+        mut rest: Truncation,
+    ) -> Result<()> {
+        let done = self.take_steps(writer, &mut rest);
+        done.map_err(|error| {
+            self.suspend(Unfinished::Truncation(rest));
+            self.local.record_failure("truncation of", error)
+        })
+    }
+
+    fn take_steps(&self, writer: &mut WriterGuard<'_>, rest: &mut Truncation) -> Result<()> {
+        if let Step::Files(deleted, aborted) = &rest.next {
+            self.retire_from_last(writer, deleted)?;
+            match aborted {
+                Some(count) => writer.truncate_active(*count)?,
+                None => writer.restart()?,
+            }
+            rest.next = Step::Producers;
+        }
+        if let Step::Producers = rest.next {
+            writer.end_truncation()?;
+            rest.next = Step::WriterHistory;
+        }
+        writer.record_gap(rest.first_removed)
     }
 
     fn retire_from_last(

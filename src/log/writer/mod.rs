@@ -17,6 +17,7 @@ mod truncate;
 mod unstable;
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::{Condvar, Mutex, MutexGuard};
 
@@ -48,6 +49,8 @@ pub(super) struct Writer {
     published: Arc<Published>,
     state: Mutex<State>,
     thawed: Condvar,
+    /// Whether a swap or a truncation must be resumed before any other change.
+    is_suspended: AtomicBool,
 }
 
 #[derive(Debug)]
@@ -81,6 +84,7 @@ struct State {
 pub(super) struct WriterGuard<'a> {
     local: &'a LocalLog,
     published: &'a Published,
+    is_suspended: &'a AtomicBool,
     state: MutexGuard<'a, State>,
     _order: Option<Held>,
 }
@@ -153,6 +157,7 @@ impl Writer {
             published: Arc::clone(published),
             state: Mutex::new(State::new(local, loaded, options)),
             thawed: Condvar::new(),
+            is_suspended: AtomicBool::new(false),
         };
         writer.lock_frozen().publish();
         writer
@@ -183,6 +188,7 @@ impl Writer {
         WriterGuard {
             local: &self.local,
             published: &self.published,
+            is_suspended: &self.is_suspended,
             state: self.state.lock(),
             _order: order,
         }
@@ -194,6 +200,14 @@ impl Writer {
         self.local.check_open()?;
         state.is_frozen = true;
         Ok(())
+    }
+
+    pub(super) fn is_suspended(&self) -> bool {
+        self.is_suspended.load(Ordering::SeqCst)
+    }
+
+    pub(super) fn set_suspended(&self, is_suspended: bool) {
+        self.is_suspended.store(is_suspended, Ordering::SeqCst);
     }
 
     pub(super) fn thaw(&self) {
@@ -239,6 +253,13 @@ impl WriterGuard<'_> {
                 self.local.partition()
             );
             return Err(self.local.error(ErrorKind::KafkaStorage, text));
+        }
+        if self.is_suspended.load(Ordering::SeqCst) {
+            let text = format!(
+                "a compaction or truncation of {} has just failed halfway; try again, which completes it",
+                self.local.partition()
+            );
+            return Err(self.local.error(ErrorKind::Busy, text));
         }
         if has_postponed || self.local.has_spilled_files() {
             return self.local.write_spilled();

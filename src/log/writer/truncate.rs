@@ -53,7 +53,7 @@ impl WriterGuard<'_> {
         }
         drop(truncation);
         self.published.notify();
-        if let Some(active) = active? {
+        if let Some(active) = active.inspect_err(|e| self.mark_broken(e.clone()))? {
             self.state.active = active;
         }
         Ok(())
@@ -100,7 +100,7 @@ impl WriterGuard<'_> {
         )?;
         state.roll_jitter_ms = draw_jitter_ms(&config);
         self.published.add_segment(state.active.segment());
-        if state.epochs.cache_mut().clear().is_change() {
+        if state.epochs.cache_mut().clear().is_change() || !state.epochs.is_stored() {
             state.epochs.store()?;
         }
         state.producers.restart_at(state.end)
@@ -124,37 +124,25 @@ impl WriterGuard<'_> {
         match recorded {
             Ok(()) => self.state.is_recorded = true,
             Err(e) if e.is_no_space() || e.kind() == ErrorKind::NoFiles => {}
-            Err(e) => {
-                // The caller sees a failed truncation, so it must not append after it.
-                self.mark_broken(e.clone());
-                return Err(self.local.record_error(e));
-            }
+            Err(e) => return Err(e),
         }
         let is_covered = self.state.is_recorded && is_kept(self.local);
         self.state.has_unrecorded_gap = !next.is_ok_and(|next| next >= end || is_covered);
         Ok(())
     }
 
-    /// Rebuilds the producers if `truncated` succeeded. After a failure the next load finishes the truncation.
-    pub(crate) fn end_truncation(&mut self, truncated: Result<()>) -> Result<()> {
-        let done = truncated.and_then(|()| {
-            let (segments, range) = (self.published.segments(), self.rebuild_range());
-            let mut notes = LoadNotes::default();
-            self.state.producers.rebuild(
-                segments.as_slice(),
-                range,
-                Shutdown::Unclean,
-                &mut notes,
-            )?;
-            self.publish_high_watermark(self.state.high_watermark);
-            // For the snapshots that were removed and created.
-            self.local.sync_dir()
-        });
+    /// Rebuilds the producers once the files are truncated.
+    pub(crate) fn end_truncation(&mut self) -> Result<()> {
+        let (segments, range) = (self.published.segments(), self.rebuild_range());
+        let (producers, notes) = (&mut self.state.producers, &mut LoadNotes::default());
+        producers
+            .rebuild(segments.as_slice(), range, Shutdown::Unclean, notes)
+            // The next attempt must not trust the partial state.
+            .inspect_err(|_| producers.set_map_end(Offset::NONE))?;
+        self.publish_high_watermark(self.state.high_watermark);
+        // For the snapshots that were removed and created.
+        self.local.sync_dir()?;
         self.state.sync.entries_synced();
-        if let Err(error) = done {
-            self.mark_broken(error.clone());
-            return Err(self.local.record_failure("cut of", error));
-        }
         let offset = Some(self.state.end);
         self.local
             .emit(EventKind::Truncated, |event| Event { offset, ..event });

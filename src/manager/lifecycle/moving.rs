@@ -138,6 +138,7 @@ impl Lifecycle {
         let (from, partition) = (self.dirs.of_registered(log)?, log.partition());
         from.health().check()?;
         to.health().check()?;
+        log.resume()?;
         let frozen = self.context.essential(|| log.freeze())?;
         self.catch_up_with_frozen(moving, &frozen)?;
         if future.start_offset() < log.start_offset() {

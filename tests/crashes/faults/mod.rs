@@ -272,11 +272,7 @@ fn run_until_death(steps: &[Step], config: &Arc<Resolved>, last_op: u64) -> Chec
             Step::Create(..) => ErrorKind::KafkaStorage,
             _ => ErrorKind::DirOffline,
         };
-        // A read that fails during a truncation stops only that log.
-        let is_stopped = error
-            .message()
-            .contains("takes no appends until it is opened again: cannot read");
-        if !is_stopped && error.os_errno() != Some(libc::EIO) && error.kind() != offline {
+        if error.os_errno() != Some(libc::EIO) && error.kind() != offline {
             return Err(format!("{step:?} failed with {error:?}"));
         }
         match step {

@@ -318,7 +318,7 @@ impl World {
         }
     }
 
-    /// A cut that failed has done nothing, or has cut the log, which takes no appends then. What a crash leaves is between the
+    /// A cut that failed has done nothing, or has cut the log, and the next change completes it. What a crash leaves is between the
     /// two. The log is opened again.
     pub(crate) fn check_failed_cut(&mut self, i: usize) -> Checked {
         let i = i % self.models.len();
@@ -330,13 +330,6 @@ impl World {
             .collect();
         let (_, log) = self.log(i);
         let is_cut = (log.start_offset().0, log.end_offset().0) != (model.start, model.end);
-        if is_cut {
-            let record = Record::random(&mut Random::new(1), 1, T);
-            match log.append(&mut crash::builder_of(&[record]), &AppendOptions::default()) {
-                Err(e) if matches!(e.kind(), ErrorKind::KafkaStorage | ErrorKind::DirOffline) => {}
-                other => return Err(format!("after a failed cut {other:?}")),
-            }
-        }
         let killed = self.disk.after_kill();
         self.check_disk(&killed, &expected)
             .map_err(|e| format!("after a kill: {e}"))?;
@@ -349,6 +342,12 @@ impl World {
             .collect();
         self.check_disk(&cut, &durable)
             .map_err(|e| format!("after the power cut {seed:#x}: {e}"))?;
+        if is_cut
+            && let Err(e) = log.truncate_to(log.end_offset())
+            && !matches!(e.kind(), ErrorKind::NoSpace | ErrorKind::DirOffline)
+        {
+            return Err(format!("after a failed cut {e:?}"));
+        }
         self.manager.take().unwrap().abandon();
         self.manager =
             Some(crash::open(&self.disk, &self.clock, &self.config).map_err(|e| format!("{e:?}"))?);
