@@ -458,9 +458,15 @@ inline Struct klog_init() {
 #define KLOG_WAIT_LAST_STABLE 2
 
 /**
- * klog_wait_options.kind: wait for the recovery point. Records below it survive power loss.
+ * klog_wait_options.kind: wait for the offset below which a sync or an atomic write has made the records durable.
  */
 #define KLOG_WAIT_DURABLE 3
+
+/**
+ * klog_wait_options.kind: wait as klog_wait_for_space does, for min_bytes. offset must be 0, and the result is the log end offset.
+ * A waiter runs one thread while it has such entries.
+ */
+#define KLOG_WAIT_SPACE 4
 
 /**
  * klog_checkpoint: recovery points.
@@ -972,7 +978,7 @@ inline Struct klog_init() {
 /**
  * Identifies the struct layouts and constants of this header, for klog_abi_check.
  */
-#define KLOG_LAYOUT_HASH 3914627859466206559
+#define KLOG_LAYOUT_HASH 325861964894400924
 
 /**
  * The result of a call: KLOG_OK or a KLOG_ERR_ constant.
@@ -4072,8 +4078,9 @@ klog_status klog_wait(klog_log log,
                       klog_error *err);
 
 /**
- * Waits until the log has space for an append of this many stored bytes. 0 stands for its last append that failed with
- * KLOG_ERR_LOG_FULL or KLOG_ERR_NO_SPACE. The call frees space as that append would, and checks at least every 50 ms.
+ * Waits until the log has space for an append of this many stored bytes. 0 stands for its last append or atomic write
+ * that failed with KLOG_ERR_LOG_FULL or KLOG_ERR_NO_SPACE. The call frees space as that write would. Commits, deletions and
+ * compactions wake it; it notices expiry and the changes of other processes within 500 ms. A waiter takes KLOG_WAIT_SPACE.
  * Another writer may take the space first, so append in a loop.
  *
  * timeout_ms: 0 does not wait, -1 waits indefinitely.

@@ -468,6 +468,12 @@ impl Error {
         self
     }
 
+    /// Puts ": why" after the message.
+    pub(crate) fn because(mut self, why: impl fmt::Display) -> Self {
+        self.0.message = format!("{}: {why}", self.0.message);
+        self
+    }
+
     /// Sets the offset at which a reader can resume.
     pub(crate) fn resuming_at(mut self, offset: Option<i64>) -> Self {
         self.0.resume_offset = offset;
@@ -587,6 +593,11 @@ impl Error {
     /// Whether the file system or the quota has no free block or inode.
     pub(crate) fn is_no_space(&self) -> bool {
         self.0.kind == ErrorKind::NoSpace
+    }
+
+    /// Whether the disk is full, or a size limit is reached.
+    pub(crate) fn lacks_space(&self) -> bool {
+        matches!(self.0.kind, ErrorKind::NoSpace | ErrorKind::LogFull)
     }
 
     /// Whether recovery takes this for the end of the log: bytes that were read and found wrong (records.md 2.16).

@@ -22,7 +22,7 @@ const (
 	WaitHighWatermark WaitKind = C.KLOG_WAIT_HIGH_WATERMARK
 	// WaitLastStable waits for the last stable offset.
 	WaitLastStable WaitKind = C.KLOG_WAIT_LAST_STABLE
-	// WaitDurable waits for the recovery point. Records below it survive power loss.
+	// WaitDurable waits for the offset below which a sync or an atomic write has made the records durable.
 	WaitDurable WaitKind = C.KLOG_WAIT_DURABLE
 )
 
@@ -37,12 +37,11 @@ func (l *Log) Wait(ctx context.Context, kind WaitKind, offset int64) (int64, err
 }
 
 // WaitForSpace blocks until the log has space for an append of this many stored bytes, or ctx is done. 0 stands for its
-// last append that failed with ErrLogFull or ErrNoSpace. Another writer may take the space first, so append in a loop.
+// last append or atomic write that failed with ErrLogFull or ErrNoSpace. It holds no thread while waiting. Another writer
+// may take the space first, so write in a loop.
 func (l *Log) WaitForSpace(ctx context.Context, bytes uint64) error {
-	defer runtime.KeepAlive(l)
-	return l.named(cancellable(ctx, func(token C.klog_cancel, err *C.klog_error) C.klog_status {
-		return C.klog_wait_for_space(l.c, C.uint64_t(bytes), -1, token, err)
-	}))
+	_, err := l.wait(ctx, wanted{kind: C.KLOG_WAIT_SPACE, minBytes: bytes}, nil)
+	return err
 }
 
 // wanted is what is waited for.
@@ -65,9 +64,11 @@ func (l *Log) wait(ctx context.Context, what wanted, cursor *Cursor) (int64, err
 	if ctx.Err() != nil {
 		return 0, l.named(cancelled(ctx))
 	}
-	end, status, failed := l.look(what)
-	if status != C.KLOG_ERR_TIMED_OUT {
-		return end, failed
+	// A check for space can take a compaction, so it is left to the waiter's thread.
+	if what.kind != C.KLOG_WAIT_SPACE {
+		if end, status, failed := l.look(what); status != C.KLOG_ERR_TIMED_OUT {
+			return end, failed
+		}
 	}
 	waits := &l.manager.waits
 	on, err := waits.join(l, what)

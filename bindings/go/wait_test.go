@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"runtime/pprof"
 	"strings"
 	"sync"
 	"testing"
@@ -445,10 +446,19 @@ func TestAWriterWaitsForSpace(t *testing.T) {
 		t.Fatal(err)
 	}
 	ctx, done := within(t), make(chan error)
-	go func() { done <- log.WaitForSpace(ctx, 0) }()
+	threads := pprof.Lookup("threadcreate").Count()
+	for range 200 {
+		go func() { done <- log.WaitForSpace(ctx, 0) }()
+		time.Sleep(200 * time.Microsecond)
+	}
+	if added := pprof.Lookup("threadcreate").Count() - threads; added > 50 {
+		t.Errorf("200 waiting goroutines took %d threads", added)
+	}
 	must[int64](t)(log.DeleteRecords(1))
-	if err := <-done; err != nil {
-		t.Fatal(err)
+	for range 200 {
+		if err := <-done; err != nil {
+			t.Fatal(err)
+		}
 	}
 	expectEqual(t, must[int64](t)(log.AppendOne(nil, value, time.Time{})), 1)
 }

@@ -18,6 +18,7 @@ mod output;
 pub mod pass;
 mod rewrite;
 mod source;
+pub(crate) mod split;
 pub mod state;
 pub mod stats;
 mod superseded;

@@ -69,8 +69,7 @@ impl<'l> Files<'l> {
             let base = writer.segment().base_offset();
             let is_full = size > 0 && size + bytes.len() as u64 > self.bytes_max;
             if is_full {
-                written += self.finish_segment()?;
-                self.writer = Some(self.log.create_cleaned(header.base_offset)?);
+                written += self.start_segment(header.base_offset)?;
             } else if header.last_offset - base > i64::from(MAX_RELATIVE_OFFSET) {
                 return Err(Error::corrupt(format!(
                     "the offset {} is too far from its segment's base offset {base}",
@@ -85,6 +84,13 @@ impl<'l> Files<'l> {
         if self.buffer.len() >= WRITE_BYTES {
             written += self.write()?;
         }
+        Ok(written)
+    }
+
+    /// Completes the segment, and starts one at `base`. Returns the bytes that were written.
+    pub(super) fn start_segment(&mut self, base: Offset) -> Result<u64> {
+        let written = self.finish_segment()?;
+        self.writer = Some(self.log.create_cleaned(base)?);
         Ok(written)
     }
 

@@ -207,7 +207,9 @@ impl Pass<'_> {
         };
         for group in self.groups(&sources)? {
             let group = sources.get(group).unwrap_or_default();
-            self.clean_group(group, &mut copy)?;
+            let bytes = group.iter().map(|segment| segment.size_bytes()).sum();
+            let log = self.log;
+            log.rewriting(bytes, || self.clean_group(group, &mut copy))?;
         }
         Ok(end)
     }

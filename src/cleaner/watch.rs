@@ -43,6 +43,7 @@ pub type CancelCheck<'a> = &'a (dyn Fn() -> Result<()> + Sync);
 #[derive(Debug)]
 pub struct Watch {
     is_aborted: AtomicBool,
+    is_awaited: AtomicBool,
     phase: AtomicU8,
     bytes_done: AtomicU64,
     bytes_total: AtomicU64,
@@ -55,6 +56,7 @@ impl Default for Watch {
     fn default() -> Self {
         Self {
             is_aborted: AtomicBool::new(false),
+            is_awaited: AtomicBool::new(false),
             phase: AtomicU8::new(0),
             bytes_done: AtomicU64::new(0),
             bytes_total: AtomicU64::new(0),
@@ -66,6 +68,11 @@ impl Default for Watch {
 }
 
 impl Watch {
+    /// Lifts the throttle for the rest of the pass, because a writer waits for its space.
+    pub(crate) fn hurry(&self) {
+        self.is_awaited.store(true, Ordering::SeqCst);
+    }
+
     /// Lets the pass end at its next look.
     pub fn abort(&self) {
         self.is_aborted.store(true, Ordering::SeqCst);
@@ -169,6 +176,7 @@ impl<'a> Steps<'a> {
     pub(super) fn throttled(&self, bytes: u64) {
         if let Some(throttle) = self.throttle
             && bytes > 0
+            && !self.watch.is_awaited.load(Ordering::SeqCst)
         {
             throttle.passed(bytes);
         }

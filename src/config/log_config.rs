@@ -258,6 +258,11 @@ impl LogConfig {
         self.segment_bytes.min(self.segment_bytes_max)
     }
 
+    /// Whether the log loses its oldest records at `klog.dir.max.bytes`.
+    pub(crate) fn deletes_when_full(&self) -> bool {
+        self.on_full == Some(OnFull::Delete) && self.cleanup_policy.delete
+    }
+
     /// Applies `klog.dir.max.bytes`, and a `retention.bytes` that refuses appends.
     pub(super) fn fit_limits(&mut self, dir_max_bytes: Option<u64>) {
         let refuses = self.on_full == Some(OnFull::Refuse) && self.cleanup_policy.delete;
@@ -268,6 +273,10 @@ impl LogConfig {
             self.segment_bytes_max = segment_bytes_within(limit);
         }
         if dir_max_bytes.is_some() {
+            if self.cleanup_policy.compact {
+                // Compaction can enlarge a segment by a third.
+                self.segment_bytes_max = (self.segment_bytes_max / 4 * 3).max(1);
+            }
             // Both would hold space that no record uses.
             (self.preallocate, self.file_delete_delay_ms) = (false, 0);
         }

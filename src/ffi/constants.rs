@@ -168,8 +168,11 @@ pub const KLOG_WAIT_LOG_END: u32 = 0;
 pub const KLOG_WAIT_HIGH_WATERMARK: u32 = 1;
 /// klog_wait_options.kind: wait for the last stable offset.
 pub const KLOG_WAIT_LAST_STABLE: u32 = 2;
-/// klog_wait_options.kind: wait for the recovery point. Records below it survive power loss.
+/// klog_wait_options.kind: wait for the offset below which a sync or an atomic write has made the records durable.
 pub const KLOG_WAIT_DURABLE: u32 = 3;
+/// klog_wait_options.kind: wait as klog_wait_for_space does, for min_bytes. offset must be 0, and the result is the log end offset.
+/// A waiter runs one thread while it has such entries.
+pub const KLOG_WAIT_SPACE: u32 = 4;
 
 /// klog_checkpoint: recovery points.
 pub const KLOG_CHECKPOINT_RECOVERY_POINT: u32 = 1;

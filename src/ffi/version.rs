@@ -9,7 +9,7 @@ use super::types::{klog_error, klog_status};
 use crate::error::{Error, ErrorKind};
 
 /// Identifies the struct layouts and constants of this header, for klog_abi_check.
-pub const KLOG_LAYOUT_HASH: u64 = 3_914_627_859_466_206_559;
+pub const KLOG_LAYOUT_HASH: u64 = 325_861_964_894_400_924;
 
 /// The layout hash of every released header of this ABI. The C interface gate checks that the current header only adds to
 /// them.
@@ -306,6 +306,6 @@ mod tests {
         assert_eq!(of(klog_kafka_error_name(1)), "OFFSET_OUT_OF_RANGE");
         assert_eq!(of(klog_kafka_error_name(-1)), "UNKNOWN_SERVER_ERROR");
         assert_eq!(of(klog_version_string()), env!("CARGO_PKG_VERSION"));
-        assert_eq!(klog_version_number(), 0x0300);
+        assert_eq!(klog_version_number(), 0x0400);
     }
 }

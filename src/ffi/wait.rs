@@ -45,9 +45,13 @@ pub extern "C" fn klog_wait(
         let condition = condition(&options)?;
         let deadline = Deadline::after(options.timeout_ms)?;
         let token = token(options.cancel)?;
-        handles::with_log(call, log, Access::Look, |open| {
+        handles::with_log(call, log, access(condition), |open| {
             let patience = patience(deadline, token.as_ref()).ended_by(&open.ending);
-            let reached = wait(&open.log, condition, &patience)?;
+            let reached = match condition {
+                Some(condition) => wait(&open.log, condition, &patience)?,
+                None => wait_for_space(&open.log, options.min_bytes, &patience)
+                    .map(|()| open.log.end_offset())?,
+            };
             if !offset.is_null() {
                 // SAFETY: not null, and the header requires an int64_t there.
                 unsafe { offset.write_unaligned(reached.0) };
@@ -57,8 +61,9 @@ pub extern "C" fn klog_wait(
     })
 }
 
-/// Waits until the log has space for an append of this many stored bytes. 0 stands for its last append that failed with
-/// KLOG_ERR_LOG_FULL or KLOG_ERR_NO_SPACE. The call frees space as that append would, and checks at least every 50 ms.
+/// Waits until the log has space for an append of this many stored bytes. 0 stands for its last append or atomic write
+/// that failed with KLOG_ERR_LOG_FULL or KLOG_ERR_NO_SPACE. The call frees space as that write would. Commits, deletions and
+/// compactions wake it; it notices expiry and the changes of other processes within 500 ms. A waiter takes KLOG_WAIT_SPACE.
 /// Another writer may take the space first, so append in a loop.
 ///
 /// timeout_ms: 0 does not wait, -1 waits indefinitely.
@@ -87,7 +92,12 @@ pub extern "C" fn klog_wait_for_space(
     })
 }
 
-fn condition(options: &klog_wait_options) -> Result<Condition> {
+fn access(condition: Option<Condition>) -> Access {
+    condition.map_or(Access::Change, |_| Access::Look)
+}
+
+/// Returns `None` for a wait for space.
+fn condition(options: &klog_wait_options) -> Result<Option<Condition>> {
     check_reserved(&options.reserved, "opts")?;
     if options.offset < 0 {
         return Err(Error::invalid_argument(format!(
@@ -95,12 +105,18 @@ fn condition(options: &klog_wait_options) -> Result<Condition> {
             options.offset
         )));
     }
-    Ok(Condition {
+    Ok(Some(Condition {
         kind: match options.kind {
             KLOG_WAIT_LOG_END => WaitKind::LogEnd,
             KLOG_WAIT_HIGH_WATERMARK => WaitKind::HighWatermark,
             KLOG_WAIT_LAST_STABLE => WaitKind::LastStable,
             KLOG_WAIT_DURABLE => WaitKind::Durable,
+            KLOG_WAIT_SPACE if options.offset == 0 => return Ok(None),
+            KLOG_WAIT_SPACE => {
+                return Err(Error::invalid_argument(
+                    "opts.offset must be 0 with KLOG_WAIT_SPACE",
+                ));
+            }
             other => {
                 return Err(Error::invalid_argument(format!(
                     "opts.kind {other} is not a KLOG_WAIT_ constant"
@@ -109,11 +125,12 @@ fn condition(options: &klog_wait_options) -> Result<Condition> {
         },
         offset: Offset(options.offset),
         min_bytes: options.min_bytes,
-    })
+    }))
 }
 
-fn kind_number(kind: WaitKind) -> u32 {
-    match kind {
+fn kind_number(condition: Condition) -> u32 {
+    match condition.kind {
+        _ if condition.offset == Offset::NONE => KLOG_WAIT_SPACE,
         WaitKind::LogEnd => KLOG_WAIT_LOG_END,
         WaitKind::HighWatermark => KLOG_WAIT_HIGH_WATERMARK,
         WaitKind::LastStable => KLOG_WAIT_LAST_STABLE,
@@ -180,9 +197,15 @@ pub extern "C" fn klog_waiter_arm(
             ));
         }
         handles::with_waiter(call, waiter, |waiter| {
-            handles::with_log(call, log, Access::Look, |open| {
+            handles::with_log(call, log, access(condition), |open| {
                 let ending = Some(Arc::clone(&open.ending));
-                waiter.arm(&open.log, condition, deadline, (log, user_data), ending)
+                let tag = (log, user_data);
+                match condition {
+                    Some(condition) => waiter.arm(&open.log, condition, deadline, tag, ending),
+                    None => {
+                        waiter.arm_for_space(&open.log, options.min_bytes, deadline, tag, ending)
+                    }
+                }
             })
         })
     })
@@ -233,7 +256,7 @@ fn entry(ready: &Ready<(klog_log, u64)>) -> klog_ready {
         log,
         user_data,
         offset,
-        kind: kind_number(ready.condition.kind),
+        kind: kind_number(ready.condition),
         status,
     }
 }

@@ -231,6 +231,11 @@ pub fn write_pieces<I: Iterator<Item = StoredEntry>>(
     write(&piece, at)
 }
 
+/// The size of a snapshot with this many producers.
+pub(crate) fn size_bytes(producers: usize) -> u64 {
+    (HEADER_BYTES + producers * ENTRY_BYTES) as u64
+}
+
 fn put_header(out: &mut [u8], crc: u32, count: u32) {
     put(out, 0, VERSION.to_be_bytes());
     put(out, 2, crc.to_be_bytes());

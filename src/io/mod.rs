@@ -70,7 +70,10 @@ pub(crate) use real::file_size_limit;
 #[cfg(any(test, feature = "sim"))]
 pub use sim::SimFs;
 pub use space::Volume;
-pub(crate) use space::{RESERVE_FILE, Space, SpaceFs, Spaces, borrowing_reserve, is_essential};
+pub(crate) use space::{
+    Budget, Demand, RESERVE_FILE, Rank, Request, Space, SpaceFs, Spaces, Usage, Waiters,
+    borrowing_reserve, is_essential,
+};
 pub use stream::read_stream;
 pub use unmapped::UnmappedFs;
 pub use wait_fd::WaitFd;

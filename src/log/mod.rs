@@ -45,7 +45,8 @@ use crate::format::uuid::Uuid;
 use crate::types::{TimestampMs, TopicPartition};
 
 pub(crate) use api::{
-    Consumers, LogListener, Outcome, OwnerDirs, Precondition, Refusal, WriteItem, write_atomically,
+    Consumers, LogListener, Need, Outcome, OwnerDirs, Precondition, Refusal, Refused, WriteItem,
+    write_atomically,
 };
 pub use api::{CopyStep, Frozen, LastOfProducer, LastOfProducers, LogInfo};
 pub use append_options::{
@@ -79,6 +80,7 @@ pub(crate) use salvage::{Salvage, is_filler};
 pub use segments::SegmentList;
 pub(crate) use segments::with_limits;
 pub use validation::Origin;
+pub(crate) use writer::Slack;
 pub use writer::{RollInput, RollReason, should_roll};
 pub(crate) use writer_history::{copy_writer_history, read as read_writer_history};
 
@@ -226,10 +228,15 @@ impl Log {
     /// Replaces its configuration. Each value applies from its next use (config.md 5.11).
     #[doc(hidden)]
     pub fn set_config(&self, config: Arc<LogConfig>) {
-        let flush_ms = config.flush_ms;
-        if self.local.replace_config(config).flush_ms > flush_ms {
+        let (flush_ms, policy) = (config.flush_ms, config.cleanup_policy);
+        let before = self.local.replace_config(config);
+        if before.flush_ms > flush_ms {
             self.flusher.shorten_interval(flush_ms);
         }
+        if before.cleanup_policy != policy {
+            self.writer.lock_frozen().update_demand();
+        }
+        self.space_waiters().wake();
     }
 
     /// Its topic id.

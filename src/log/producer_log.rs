@@ -171,6 +171,11 @@ impl ProducerLog {
         Ok(())
     }
 
+    /// The offsets of the snapshots at or below `offset`.
+    pub(super) fn snapshots_upto(&self, offset: Offset) -> impl DoubleEndedIterator<Item = Offset> {
+        self.snapshots.range(..=offset).copied()
+    }
+
     pub(super) fn remove_below(&mut self, limit: Offset) -> Result<()> {
         while let Some(&oldest) = self.snapshots.range(..limit).next() {
             self.remove(oldest)?;

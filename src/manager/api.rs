@@ -242,6 +242,7 @@ impl Manager {
                     .essential(|| self.compaction.compact_now(&offsets));
             }
         }
+        self.reclaim.before_close();
         self.sweep().after(());
         self.lifecycle.close()
     }

@@ -7,7 +7,8 @@ use super::write_batch::{Item, WriteBatch};
 use super::write_queue::Queued;
 use super::{CreateOptions, Manager};
 use crate::error::{Error, ErrorKind, Result};
-use crate::log::{Log, Outcome, Refusal, WriteDurability, write_atomically};
+use crate::io::{Rank, Request};
+use crate::log::{Log, LogListener, Need, Outcome, Refusal, Refused, write_atomically};
 
 impl Manager {
     /// Applies all items of `batch` or none, across errors, kills and power loss. They are durable when this returns, and
@@ -20,42 +21,31 @@ impl Manager {
         batch.failed_item = None;
         let items = &mut batch.items;
         for item in &mut *items {
-            item.part.result = None;
+            (item.part.result, item.part.rank) = (None, Rank::Plain);
         }
         self.context.check_writable()?;
-        while let Err(Refusal { error, at, bytes }) = self.try_write(items) {
+        while let Err(Refusal { error, at, request }) = self.try_write(items) {
             let at = at.map(|(_, item)| item);
             let item = &items[at.unwrap_or(0)];
-            let outcome = match &item.commit {
-                // Unlike the journal, a plain commit may use the reserve, so that a consumer can free space.
-                Some(only)
-                    if items.len() == 1
-                        && matches!(error.kind(), ErrorKind::NoSpace | ErrorKind::LogFull) =>
-                {
-                    return self.commit_offset(
-                        &only.log,
-                        &only.group,
-                        only.offset,
-                        WriteDurability::Synced,
-                    );
-                }
-                // The offsets log does not free space by itself.
-                Some(_) => {
-                    let append = Some((&*item.part.log, bytes));
-                    let has_freed = self.reclaim.on_roll().frees_space(&error, append, None);
-                    has_freed.then_some(()).ok_or(error)
-                }
-                // The next attempt evaluates the condition again.
-                None if item.key.is_some() && error.kind() == ErrorKind::WouldBlock => Ok(()),
-                None => item.part.log.retry_if_space_is_freed(error, bytes),
-            };
-            outcome.map_err(|error| {
-                batch.failed_item = at;
-                match at {
-                    Some(at) => error.context(format_args!("item {at} ({item:?})")),
-                    None => error,
-                }
-            })?;
+            // The next attempt evaluates the condition again.
+            if item.key.is_some() && error.kind() == ErrorKind::WouldBlock {
+                continue;
+            }
+            let rank = self
+                .free_space_for(items, item, error, request)
+                .map_err(|error| {
+                    batch.failed_item = at;
+                    match at {
+                        Some(at) => error.context(format_args!("item {at} ({item:?})")),
+                        None => error,
+                    }
+                })?;
+            for item in &mut *items {
+                item.part.rank = rank;
+            }
+        }
+        if items.iter().any(|item| item.commit.is_some()) {
+            self.context.shared().spaces().waiters().wake();
         }
         for item in items {
             item.part.finish();
@@ -67,6 +57,55 @@ impl Manager {
         Ok(())
     }
 
+    /// Returns `error`, unless it is a lack of space that has now been dealt with. Then returns the rank for the next attempt.
+    fn free_space_for(
+        &self,
+        items: &[Item],
+        failed: &Item,
+        error: Error,
+        request: Request,
+    ) -> Result<Rank> {
+        if !error.lacks_space() {
+            return Err(error);
+        }
+        let (log, request) = (
+            &failed.part.log,
+            Request {
+                rank: failed.part.rank,
+                ..request
+            },
+        );
+        if request.rank == Rank::Plain && appends(items).next().is_none() {
+            return Ok(Rank::Essential);
+        }
+        if error.kind() == ErrorKind::LogFull && request.rank == Rank::Plain && brings_relief(items)
+        {
+            return Ok(Rank::Relief { loan: 0 });
+        }
+        let own_bytes = if error.path().is_none() {
+            request.bytes
+        } else {
+            0
+        };
+        self.reclaim
+            .on_roll()
+            .free_space(error, Need::of(log, request))
+            .inspect_err(|_| {
+                // The program may wait for space on any log of the write.
+                for item in items {
+                    let named = item
+                        .commit
+                        .as_ref()
+                        .map_or(&item.part.log, |commit| &commit.log);
+                    named.note_refusal(Refused {
+                        request,
+                        own_bytes,
+                        log: Arc::downgrade(log),
+                    });
+                }
+            })
+    }
+
     fn try_write(&self, items: &mut Vec<Item>) -> Outcome<()> {
         let mut home = None;
         // Commits come last, so that an invalid write creates no offsets log.
@@ -76,7 +115,7 @@ impl Manager {
                 .enumerate()
                 .filter(|(_, item)| item.commit.is_some() == commits)
             {
-                self.prepare_item(item, &mut home)
+                self.ranked(item.part.rank, || self.prepare_item(item, &mut home))
                     .map_err(|e| Refusal::of((0, at), e))?;
             }
         }
@@ -87,6 +126,14 @@ impl Manager {
                 self.try_write(items)
             }
             outcome => outcome,
+        }
+    }
+
+    fn ranked<T>(&self, rank: Rank, work: impl FnOnce() -> T) -> T {
+        if rank == Rank::Essential {
+            self.context.essential(work)
+        } else {
+            work()
         }
     }
 
@@ -171,11 +218,31 @@ impl Manager {
         if self.dirs.all().len() > 1 && !items.all(|item| dir.holds(&item.part.log)) {
             return Err(Error::new(ErrorKind::LogDirNotFound, "a log has moved").into());
         }
+        let ranks = all
+            .iter()
+            .flat_map(|write| &write.items)
+            .map(|item| item.part.rank);
+        let rank = ranks.min().unwrap_or_default();
         self.groups.committing(all, |all| {
             let parts = all
                 .iter_mut()
                 .map(|write| write.items.iter_mut().map(|item| &mut item.part).collect());
-            write_atomically(&mut parts.collect::<Vec<_>>())
+            self.ranked(rank, || {
+                write_atomically(&mut parts.collect::<Vec<_>>(), rank)
+            })
         })
     }
+}
+
+fn appends(items: &[Item]) -> impl Iterator<Item = &Item> {
+    items
+        .iter()
+        .filter(|item| item.commit.is_none() && item.builder.record_count() > 0)
+}
+
+/// Whether a write advances a group that holds records, or appends only tombstones.
+fn brings_relief(items: &[Item]) -> bool {
+    let mut commits = items.iter().filter_map(|item| item.commit.as_ref());
+    commits.any(|commit| commit.log.advances_hold(&commit.group, commit.offset))
+        || appends(items).all(|item| item.part.only_deletes())
 }

@@ -4,7 +4,9 @@
 //! A thread that changes what the cleaner reads waits for the end of the running pass, and delays the next one meanwhile.
 
 use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::thread::{self, ThreadId};
 use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
@@ -22,12 +24,27 @@ use crate::types::TopicPartition;
 /// The longest that a waiting thread sleeps before it checks its condition again.
 const WAIT: Duration = Duration::from_millis(100);
 
+/// Whether this thread can delete or rewrite the segments of a log.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Availability {
+    #[default]
+    Free,
+    /// Once another thread has finished.
+    Busy,
+    /// The program has paused its cleaning, or this thread is working on it.
+    Paused,
+}
+
 /// Which logs are being cleaned, are paused, or cannot be cleaned.
 #[derive(Debug)]
 pub(super) struct Cleaning {
     context: Arc<Context>,
     states: Mutex<States>,
     changed: Condvar,
+    /// The threads that have a [`Work`] or a [`Paused`] of each log. Unlike the program's own pause, these end by themselves.
+    users: Mutex<BTreeMap<TopicPartition, Vec<ThreadId>>>,
+    /// The work that uses the headroom of each directory with a size limit.
+    rewrites: Mutex<BTreeMap<PathBuf, (ThreadId, Arc<Watch>)>>,
     /// The logs on which a pass failed, and why. The cleaner skips them until they are compacted explicitly.
     uncleanable: Mutex<BTreeMap<TopicPartition, Error>>,
     /// `log.cleaner.io.max.bytes.per.second`, for all passes together.
@@ -40,6 +57,8 @@ impl Cleaning {
             context: Arc::clone(context),
             states: Mutex::default(),
             changed: Condvar::new(),
+            users: Mutex::default(),
+            rewrites: Mutex::default(),
             uncleanable: Mutex::default(),
             throttle: ArcSwapOption::empty(),
         };
@@ -60,6 +79,67 @@ impl Cleaning {
     /// Waits until a log's state changes, or for a tenth of a second.
     pub(super) fn wait_for_change(&self) {
         self.changed.wait_for(&mut self.states.lock(), WAIT);
+    }
+
+    pub(super) fn availability(&self, partition: &TopicPartition) -> Availability {
+        let states = self.states.lock();
+        if states.is_free(partition) {
+            return Availability::Free;
+        }
+        match self.users.lock().get(partition) {
+            Some(users) if !users.contains(&thread::current().id()) => Availability::Busy,
+            _ => Availability::Paused,
+        }
+    }
+
+    /// Whether this thread holds a log, so that waiting for another holder could deadlock.
+    pub(super) fn is_held_by_caller(&self) -> bool {
+        let caller = thread::current().id();
+        self.users
+            .lock()
+            .values()
+            .any(|users| users.contains(&caller))
+    }
+
+    /// The pass of another thread that uses the headroom of `dir`.
+    pub(super) fn rewrite_in(&self, dir: &Path) -> Option<Arc<Watch>> {
+        let (thread, watch) = self.rewrites.lock().get(dir)?.clone();
+        (thread != thread::current().id()).then_some(watch)
+    }
+
+    /// Waits for a change, unless the work on all of these logs has ended.
+    pub(super) fn wait_for_any(&self, logs: &[TopicPartition]) {
+        let mut states = self.states.lock();
+        if logs.iter().any(|log| !states.is_free(log)) {
+            self.changed.wait_for(&mut states, WAIT);
+        }
+    }
+
+    fn enter(&self, partition: &TopicPartition) -> ThreadId {
+        let user = thread::current().id();
+        self.users
+            .lock()
+            .entry(partition.clone())
+            .or_default()
+            .push(user);
+        user
+    }
+
+    fn leave(&self, partition: &TopicPartition, user: ThreadId) {
+        let mut all = self.users.lock();
+        if let Some(users) = all.get_mut(partition)
+            && let Some(at) = users.iter().position(|known| *known == user)
+        {
+            users.swap_remove(at);
+            if users.is_empty() {
+                all.remove(partition);
+            }
+        }
+    }
+
+    fn notify(&self) {
+        self.changed.notify_all();
+        self.context.shared().spaces().waiters().wake();
     }
 
     /// Marks a log as being cleaned. Returns `None` if it already is, or is paused.
@@ -90,13 +170,16 @@ impl Cleaning {
 
     pub(super) fn resume(&self, partition: &TopicPartition) -> Result<()> {
         let resumed = self.states.lock().resume(partition);
-        self.changed.notify_all();
+        self.notify();
         resumed
     }
 
     /// Aborts the log's running pass, and pauses its cleaning until the result is dropped.
     pub(super) fn hold<'a>(&'a self, partition: &'a TopicPartition) -> Result<Paused<'a>> {
-        self.pause(partition).map(|()| Paused(self, partition))
+        let user = self.enter(partition);
+        self.pause(partition)
+            .inspect_err(|_| self.leave(partition, user))?;
+        Ok(Paused(self, partition, user))
     }
 
     /// As [`Self::hold`], but returns `None` at once if the log is being cleaned or is paused.
@@ -105,7 +188,9 @@ impl Cleaning {
         if !states.is_free(log) {
             return Ok(None);
         }
-        states.abort_and_pause(log).map(|_| Some(Paused(self, log)))
+        states
+            .abort_and_pause(log)
+            .map(|_| Some(Paused(self, log, self.enter(log))))
     }
 
     /// Aborts all passes and waits for their end, for a close.
@@ -136,6 +221,10 @@ impl Cleaning {
 
     pub(super) fn uncleanable(&self) -> Vec<(TopicPartition, Error)> {
         self.uncleanable.lock().clone().into_iter().collect()
+    }
+
+    pub(super) fn why_uncleanable(&self, partition: &TopicPartition) -> Option<Error> {
+        self.uncleanable.lock().get(partition).cloned()
     }
 
     pub(super) fn is_uncleanable(&self, partition: &TopicPartition) -> bool {
@@ -177,6 +266,9 @@ const fn is_transient(kind: ErrorKind) -> bool {
             | ErrorKind::DirOffline
             | ErrorKind::KafkaStorage
             | ErrorKind::NoMemory
+            | ErrorKind::NoSpace
+            | ErrorKind::NoFiles
+            | ErrorKind::Busy
             | ErrorKind::InvalidConfig
     )
 }
@@ -187,6 +279,7 @@ pub(super) struct Work<'a> {
     cleaning: Option<&'a Cleaning>,
     partition: &'a TopicPartition,
     watch: Arc<Watch>,
+    user: ThreadId,
 }
 
 impl<'a> Work<'a> {
@@ -195,6 +288,7 @@ impl<'a> Work<'a> {
             cleaning: Some(all),
             partition: log,
             watch: states.begin(log)?,
+            user: all.enter(log),
         })
     }
 
@@ -202,10 +296,41 @@ impl<'a> Work<'a> {
         &self.watch
     }
 
+    /// Takes the headroom of `dir` until this work ends, once no other work has it. `check` can end the wait.
+    pub(super) fn take_headroom(&self, dir: &Path, check: impl Fn() -> Result<()>) -> Result<()> {
+        let Some(cleaning) = self.cleaning else {
+            return Ok(());
+        };
+        loop {
+            let mut states = cleaning.states.lock();
+            let own = || (self.user, Arc::clone(&self.watch));
+            // An aborted pass ends before it writes.
+            if cleaning
+                .rewrites
+                .lock()
+                .entry(dir.to_owned())
+                .or_insert_with(own)
+                .0
+                == self.user
+                || self.watch.is_aborted()
+            {
+                return Ok(());
+            }
+            cleaning.changed.wait_for(&mut states, WAIT);
+            drop(states);
+            check()?;
+        }
+    }
+
     pub(super) fn end(&mut self) -> Result<()> {
         self.cleaning.take().map_or(Ok(()), |cleaning| {
+            cleaning
+                .rewrites
+                .lock()
+                .retain(|_, (_, watch)| !Arc::ptr_eq(watch, &self.watch));
             let ended = cleaning.states.lock().end(self.partition);
-            cleaning.changed.notify_all();
+            cleaning.leave(self.partition, self.user);
+            cleaning.notify();
             ended.map(drop)
         })
     }
@@ -218,10 +343,11 @@ impl Drop for Work<'_> {
 }
 
 /// Resumes when dropped, however the change ended (KAFKA-15082).
-pub(super) struct Paused<'a>(&'a Cleaning, &'a TopicPartition);
+pub(super) struct Paused<'a>(&'a Cleaning, &'a TopicPartition, ThreadId);
 
 impl Drop for Paused<'_> {
     fn drop(&mut self) {
         let _ = self.0.resume(self.1);
+        self.0.leave(self.1, self.2);
     }
 }

@@ -16,14 +16,14 @@ use super::sweep::Sweep;
 use super::unattended::Unattended;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::offset_commit::OFFSETS_TOPIC;
-use crate::log::{Event, EventKind, Log, LogListener};
+use crate::io::Rank;
+use crate::log::{Event, EventKind, Log, LogListener, Need};
 use crate::types::{TimestampMs, TopicPartition};
 
 /// The part that frees space. It is above this one, and its caller holds no lock.
 pub(super) trait FreeSpace: Send + Sync {
-    /// Frees some space after `error`, but none of the topic `spared`. `append` has the log and the size of a failed append.
-    /// Returns whether the write should be tried again.
-    fn free_space(&self, error: &Error, append: Option<(&Log, u64)>, spared: Option<&str>) -> bool;
+    /// Frees space after `error`. Returns the rank for the next attempt, or the final error.
+    fn free_space(&self, error: Error, need: Need<'_>) -> Result<Rank>;
 }
 
 /// What a manager does when its logs are opened and rolled.
@@ -114,42 +114,27 @@ impl OnRoll {
     ) -> Result<T> {
         loop {
             match operation() {
-                Err(e) if self.frees_space(&e, None, spared) => {}
+                Err(e) => self.free_space(
+                    e,
+                    Need {
+                        spared,
+                        ..Need::default()
+                    },
+                )?,
                 outcome => return outcome,
-            }
+            };
         }
     }
 
-    /// Returns whether `error` is a lack of space, and some was freed. `append` has the log and the size of a failed append.
-    pub(super) fn frees_space(
-        &self,
-        error: &Error,
-        append: Option<(&Log, u64)>,
-        spared: Option<&str>,
-    ) -> bool {
-        let reclaim = self.reclaim.get().and_then(Weak::upgrade);
-        matches!(error.kind(), ErrorKind::NoSpace | ErrorKind::LogFull)
-            && (self.retain_unopened(spared)
-                || reclaim.is_some_and(|reclaim| reclaim.free_space(error, append, spared)))
-    }
-
-    /// Applies retention if the key is set.
+    /// Applies retention to a managed log if the key is set. A failure is an event.
     pub(super) fn retain(&self, log: &Log) {
-        if self.retains {
-            self.remove_expired(log);
+        if self.retains
+            && log.config().rules.is_managed
+            && let Some(work) = self.cleaning.begin_if_free(log.partition())
+            && let Err(error) = remove_expired(log, &work)
+        {
+            self.report_failure(log, &error);
         }
-    }
-
-    /// Removes the expired segments of a managed log at once, and returns whether there were any. A failure is an event.
-    pub(super) fn remove_expired(&self, log: &Log) -> bool {
-        let work = log
-            .config()
-            .rules
-            .is_managed
-            .then(|| self.cleaning.begin_if_free(log.partition()));
-        let removed = work.flatten().map(|work| remove_expired(log, work));
-        let report = |e: &Error| self.report_failure(log, e);
-        removed.is_some_and(|removed| removed.inspect_err(report).unwrap_or(false))
     }
 
     pub(super) fn report_failure(&self, log: &Log, error: &Error) {
@@ -181,8 +166,17 @@ impl LogListener for OnRoll {
         self.unattended.check_rolled(log);
     }
 
-    fn free_space(&self, error: &Error, log: &Log, bytes: u64) -> bool {
-        self.frees_space(error, Some((log, bytes)), None)
+    fn free_space(&self, error: Error, need: Need<'_>) -> Result<Rank> {
+        match self
+            .reclaim
+            .get()
+            .and_then(Weak::upgrade)
+            .filter(|_| error.lacks_space())
+        {
+            None => Err(error),
+            Some(_) if self.retain_unopened(need.spared) => Ok(need.request.rank),
+            Some(reclaim) => reclaim.free_space(error, need),
+        }
     }
 
     fn flush_is_pending(&self) {
@@ -190,7 +184,8 @@ impl LogListener for OnRoll {
     }
 }
 
-fn remove_expired(log: &Log, _work: Work<'_>) -> Result<bool> {
+/// Removes the expired segments at once, and returns whether there were any.
+pub(super) fn remove_expired(log: &Log, _: &Work<'_>) -> Result<bool> {
     let expired = log.expired_under(&log.config().in_background())?;
     log.warn_of_unconsumed(expired.log_start, "retention.bytes");
     let mut has_removed = false;

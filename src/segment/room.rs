@@ -34,7 +34,7 @@ impl Room {
         self.filled
     }
 
-    fn fill(&mut self, file: &dyn File, zeros: Range<u64>, pages: Pages) -> Result<()> {
+    pub(super) fn fill(&mut self, file: &dyn File, zeros: Range<u64>, pages: Pages) -> Result<()> {
         write_zeros(file, zeros.start.max(self.filled)..zeros.end, pages)?;
         self.filled = self.filled.max(zeros.end);
         Ok(())
@@ -57,24 +57,6 @@ impl Room {
             }
             filled => filled,
         }
-    }
-
-    /// Takes the space for a write. If `may_exceed`, a busy segment takes more, for the writes that follow.
-    pub(super) fn reserve(
-        &mut self,
-        file: &dyn File,
-        write: Range<u64>,
-        may_exceed: bool,
-    ) -> Result<()> {
-        if may_exceed && write.start >= BUSY_BYTES && write.end > self.filled {
-            let step = (write.start / 4).next_power_of_two().min(STEP_BYTES);
-            self.try_fill(
-                file,
-                write.start..write.end.next_multiple_of(step),
-                Pages::Small,
-            )?;
-        }
-        self.fill(file, write, Pages::Small)
     }
 
     /// Fills the next step of a preallocated file before a small write.

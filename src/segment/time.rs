@@ -188,12 +188,23 @@ impl Segment {
 
     /// Max timestamp of the first batch, from which time-based rolling counts; none for an empty segment.
     pub fn first_batch_timestamp(&self) -> Result<Option<TimestampMs>> {
+        Ok(self.first_header()?.map(|header| header.max_timestamp))
+    }
+
+    /// Whether it can be split. An unreadable segment counts as one that can, so that the split reports the error.
+    pub(crate) fn has_several_batches(&self) -> bool {
+        let is_followed = |first: BatchHeader| u64::from(first.size_bytes) < self.size_bytes();
+        self.first_header()
+            .map_or(true, |first| first.is_some_and(is_followed))
+    }
+
+    fn first_header(&self) -> Result<Option<BatchHeader>> {
         let mut head = [0; HEADER_BYTES];
         let read = self
             .file
             .read_at(&mut head, 0)?
             .min(to_usize(self.size_bytes()));
-        Ok(BatchHeader::parse(&head[..read]).map(|header| header.max_timestamp))
+        Ok(BatchHeader::parse(&head[..read]))
     }
 }
 

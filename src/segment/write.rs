@@ -112,6 +112,11 @@ impl SegmentWriter {
         self.segment.size_bytes() + bytes <= self.room.filled()
     }
 
+    /// How many zeros follow the last batch.
+    pub(crate) fn zero_bytes(&self) -> u64 {
+        self.room.filled().saturating_sub(self.segment.size_bytes())
+    }
+
     /// Writes zeros up to a position, unless there is no space for them.
     pub(crate) fn try_fill(&mut self, upto: u64, pages: Pages) -> Result<()> {
         let end = self.segment.size_bytes();
@@ -119,10 +124,10 @@ impl SegmentWriter {
     }
 
     /// Writes zeros after the end, so that storing `bytes` cannot find the disk full.
-    pub(crate) fn reserve(&mut self, bytes: u64, may_exceed: bool) -> Result<()> {
+    pub(crate) fn reserve(&mut self, bytes: u64) -> Result<()> {
         let end = self.segment.size_bytes();
         self.room
-            .reserve(&*self.segment.file, end..end + bytes, may_exceed)
+            .fill(&*self.segment.file, end..end + bytes, Pages::Small)
     }
 
     /// Lets the batches count that were stored last, of which `headers` are the fixed parts in order.

@@ -14,10 +14,6 @@ use crate::types::Offset;
 /// How often a read-only log is refreshed while a caller waits for it.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// The first and the longest pause between two looks for space.
-const SPACE_POLL_MIN: Duration = Duration::from_millis(1);
-const SPACE_POLL_MAX: Duration = Duration::from_millis(50);
-
 /// Waits until a condition holds, and answers where the end is then that was waited for. A read-only log is refreshed
 /// meanwhile.
 ///
@@ -76,24 +72,6 @@ fn wait_until(log: &Log, mut watch: Watch, patience: &Patience<'_>) -> Result<Of
             Ok(found.map_or(Look::NotYet, Look::There))
         },
     )
-}
-
-/// Waits until the log has space for an append of `bytes`; 0 stands for its last append that failed with LOG_FULL or NO_SPACE.
-/// It frees space as that append would. Another writer may take the space first, so append in a loop.
-///
-/// TIMED_OUT, CANCELLED, CLOSED by `patience`. RECORD_LIST_TOO_LARGE if the append can never fit.
-pub fn wait_for_space(log: &Log, bytes: u64, patience: &Patience<'_>) -> Result<()> {
-    // Room also comes from the clock and from other processes, which wake nobody.
-    let mut pause = SPACE_POLL_MIN;
-    let look = || match log.free_space(bytes) {
-        Err(e) if matches!(e.kind(), ErrorKind::LogFull | ErrorKind::NoSpace) => {
-            let again = Deadline::within(pause);
-            pause = (pause * 2).min(SPACE_POLL_MAX);
-            Ok(Look::NotBefore(again))
-        }
-        outcome => outcome.map(Look::There),
-    };
-    wait_for(patience, "the log had no space", |_| (), look)
 }
 
 /// What a reader of an isolation waits for.

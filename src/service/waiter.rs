@@ -3,7 +3,7 @@
 //!
 //! Being armed costs an entry in the list of those who wait for that log; nothing is scanned. What is taken was looked at
 //! then and there: an entry that was woken for nothing is armed again, and never given. Only while read-only
-//! logs are armed does a thread run, which refreshes them.
+//! logs are armed does a thread run, which refreshes them. Likewise one thread frees the space that entries wait for.
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::fmt::Debug;
@@ -17,6 +17,7 @@ use parking_lot::Mutex;
 
 use super::patience::{Ending, Look, Patience, wait_for};
 use super::sleepers::Sleepers;
+use super::space::{NEVER, SpaceWait, SpaceWaits};
 use super::wait::POLL_INTERVAL;
 use crate::error::{Error, ErrorKind, Result};
 use crate::io::{Bell, Deadline, Stopwatch, WaitFd, thread};
@@ -82,6 +83,7 @@ struct Shared<T: Tag> {
     state: Mutex<State<T>>,
     fd: WaitFd,
     pollers: Sleepers,
+    space: Arc<SpaceWaits>,
 }
 
 #[derive(Debug)]
@@ -106,6 +108,8 @@ struct Armed<T: Tag> {
     deadline: Deadline,
     ending: Option<Arc<Ending>>,
     watch: Mutex<Watch>,
+    /// Present if it waits for space. The watch then only wakes it when the log ends.
+    space: Option<Arc<SpaceWait>>,
     is_woken: AtomicBool,
     /// Why its read-only log could not be refreshed.
     failure: Mutex<Option<Error>>,
@@ -174,6 +178,9 @@ impl<T: Tag> Armed<T> {
     /// What it ends with, if it ends.
     fn look(&self) -> Option<Result<Offset>> {
         let ended = self.ending.as_ref().map_or(Ok(()), |ending| ending.check());
+        if let Some(space) = &self.space {
+            return ended.and_then(|()| space.outcome()).transpose();
+        }
         match ended.and_then(|()| self.log.published().look_for(&mut self.watch.lock())) {
             Ok(found) => found
                 .map(Ok)
@@ -203,6 +210,7 @@ impl<T: Tag> Shared<T> {
         };
         // Not under the lock: each leaves its lists.
         drop(armed);
+        self.space.wake();
         self.pollers.wake_all();
     }
 
@@ -330,7 +338,10 @@ impl<T: Tag> Shared<T> {
                 };
                 ready.push(Ready {
                     tag: armed.tag.clone(),
-                    condition: *armed.watch.lock().condition(),
+                    condition: armed.space.as_ref().map_or_else(
+                        || *armed.watch.lock().condition(),
+                        |space| space.condition(),
+                    ),
                     outcome,
                 });
             }
@@ -370,6 +381,7 @@ impl<T: Tag> Waiter<T> {
             }),
             fd: WaitFd::new()?,
             pollers: Sleepers::default(),
+            space: Arc::default(),
         });
         manager.listen(&(Arc::clone(&shared) as Arc<dyn EventListener>))?;
         Ok(Self {
@@ -389,13 +401,50 @@ impl<T: Tag> Waiter<T> {
         tag: T,
         ending: Option<Arc<Ending>>,
     ) -> Result<()> {
+        self.shared
+            .arm(&self.entry(log, condition, None, deadline, tag, ending))
+    }
+
+    /// As [`Self::arm`], for what [`super::wait_for_space`] waits for. The outcome is the log end offset. The condition that comes back
+    /// has the offset -1, and `bytes` as its minimum.
+    pub fn arm_for_space(
+        &self,
+        log: &Arc<Log>,
+        bytes: u64,
+        deadline: Deadline,
+        tag: T,
+        ending: Option<Arc<Ending>>,
+    ) -> Result<()> {
+        log.check_owned()?;
+        let space = SpaceWait::new(log, bytes);
+        let armed = self.entry(log, NEVER, Some(Arc::clone(&space)), deadline, tag, ending);
+        if deadline.has_passed() {
+            space.check_now();
+        } else {
+            self.shared
+                .space
+                .add(&space, Arc::new(Caller(Arc::downgrade(&armed))))?;
+        }
+        self.shared.arm(&armed)
+    }
+
+    fn entry(
+        &self,
+        log: &Arc<Log>,
+        condition: Condition,
+        space: Option<Arc<SpaceWait>>,
+        deadline: Deadline,
+        tag: T,
+        ending: Option<Arc<Ending>>,
+    ) -> Arc<Armed<T>> {
         let watch = log.published().watch(condition);
         let id = {
             let mut state = self.shared.state.lock();
             state.next_id += 1;
             state.next_id
         };
-        self.shared.arm(&Arc::new(Armed {
+        Arc::new(Armed {
+            space,
             id,
             log: Arc::clone(log),
             tag,
@@ -406,7 +455,7 @@ impl<T: Tag> Waiter<T> {
             failure: Mutex::default(),
             places: Mutex::default(),
             shared: Arc::downgrade(&self.shared),
-        }))
+        })
     }
 
     /// Takes up to `max` of those that are ready, the first woken first, and waits for the first one. TIMED_OUT if none was

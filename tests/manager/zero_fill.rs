@@ -58,12 +58,12 @@ fn open_on(disk: &SimFs, home: &Home) -> Manager {
 #[test]
 fn zeros_are_written_for_frequent_syncs_and_trimmed_at_roll_and_close() {
     for (home, durability, most) in [
-        (Home::new(), Synced, 65_536),
-        (mapped(), PageCache, 65_536),
+        (Home::new(), Synced, 8192),
+        (mapped(), PageCache, 8192),
         (
             Home::new().set_broker("klog.dir.max.bytes", 4 << 20),
             Synced,
-            16_384,
+            8192,
         ),
         (Home::new(), PageCache, 0),
         (Home::new().set("preallocate", false), Synced, 0),
@@ -195,4 +195,39 @@ fn an_error_at_the_start_of_write_back_reaches_its_log() {
             [0, 1]
         );
     }
+}
+
+#[test]
+fn zeros_follow_the_write_rate_and_the_limit() {
+    let limited = Home::new().set_broker("klog.dir.max.bytes", 4 << 20);
+    for (home, pause_ms, step) in [
+        (Home::new(), 0, 256 << 10),
+        (limited, 0, 16 << 10),
+        (Home::new(), 10_000, 4 << 10),
+    ] {
+        let disk = SimFs::new();
+        let manager = open_on(&disk, &home);
+        let log = t0(&manager);
+        let zeros = (0..600).map(|_| {
+            home.clock.advance(pause_ms);
+            append(&log, Synced, 1);
+            let active = log.segment_list().pop().unwrap();
+            active.file().len().unwrap() - active.size_bytes()
+        });
+        let most = zeros.max().unwrap();
+        assert!((step / 2..step).contains(&most), "{most} of {step}");
+    }
+}
+
+#[test]
+fn zeros_give_way_to_the_records_of_other_logs() {
+    let disk = SimFs::new();
+    disk.set_capacity(600_000);
+    let manager = open_on(&disk, &Home::new());
+    let (idle, busy) = (t0(&manager), log(&manager, "busy-0"));
+    append(&idle, Synced, 400);
+    assert!(disk.bytes_used_below("/d".as_ref()) > idle.size_bytes() + 200_000);
+    while try_append(&busy, PageCache).is_ok() {}
+    assert!(idle.size_bytes() + busy.size_bytes() > 595_000);
+    assert_eq!(checked_end(&idle, 0), 400);
 }

@@ -20,7 +20,7 @@ const BLOCK: u64 = 4096;
 const GROUPS: &str = "klog.retention.groups";
 const ON_FULL: &str = "klog.on.full";
 
-fn disk() -> SimFs {
+pub(crate) fn disk() -> SimFs {
     with_volume(SimFs::new())
 }
 
@@ -32,7 +32,7 @@ fn with_volume(disk: SimFs) -> SimFs {
     disk
 }
 
-fn unlimited() -> Home {
+pub(crate) fn unlimited() -> Home {
     Home::at(Path::new("/d")).set("retention.ms", -1)
 }
 
@@ -41,7 +41,7 @@ fn limited() -> Home {
 }
 
 /// What `du` would show.
-fn du(disk: &SimFs) -> u64 {
+pub(crate) fn du(disk: &SimFs) -> u64 {
     let files = disk.files_below(Path::new("/d"));
     let dirs = disk.list(Path::new("/d")).unwrap().len() as u64;
     let blocks = |(_, bytes): &(_, Vec<u8>)| (bytes.len() as u64).next_multiple_of(BLOCK);
@@ -67,7 +67,7 @@ fn flood(log: &Log) -> ErrorKind {
     (0..2000).find_map(|_| put(log).err()).unwrap()
 }
 
-fn commit(manager: &Manager, log: &Log, group: &str, offset: Offset) {
+pub(crate) fn commit(manager: &Manager, log: &Log, group: &str, offset: Offset) {
     let committed = manager.commit_offset(log, group, offset, WriteDurability::PageCache);
     committed.unwrap();
 }

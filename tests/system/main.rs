@@ -13,6 +13,7 @@ mod native;
 mod support;
 
 mod failures;
+mod guarantees;
 mod host;
 mod limits;
 mod machine;

@@ -93,7 +93,10 @@ impl SpaceFs {
         {
             ledger.remove(path);
         }
-        outcome.inspect(|()| _ = space.removals.fetch_add(1, SeqCst))
+        outcome.inspect(|()| {
+            space.removals.fetch_add(1, SeqCst);
+            self.spaces.waiters.wake();
+        })
     }
 }
 

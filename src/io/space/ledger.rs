@@ -11,15 +11,11 @@ use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 
 use parking_lot::Mutex;
 
+use super::budget::{Budget, Demand, Rank, Request, Usage};
 use super::is_essential;
-use crate::config::segment_bytes_within;
 use crate::error::{Error, ErrorKind, Result};
 use crate::io::{EntryKind, FileSystem};
 
-/// The files that the first commit creates, and those of compacting the offsets log.
-const COMMIT_BLOCKS: u64 = 32;
-/// The checkpoint files and their temporary copies.
-const CHECKPOINT_BLOCKS: u64 = 8;
 /// The producer snapshot and the temporary file that closing a log may add.
 const BLOCKS_PER_DIR: u64 = 2;
 
@@ -51,12 +47,9 @@ type Entries = BTreeMap<OsString, Arc<Entry>>;
 
 #[derive(Debug)]
 pub(super) struct Ledger {
-    limit: u64,
-    block_bytes: u64,
-    /// What upkeep must leave.
-    commit_headroom: u64,
-    /// What appends may use: the limit without the headroom.
-    append_ceiling: u64,
+    budget: Budget,
+    /// The ceiling for plain writes, which they check without the lock.
+    plain_ceiling: AtomicU64,
     /// What the directory counts for when it is empty.
     fixed: u64,
     /// The entries, and the running appends.
@@ -70,49 +63,75 @@ struct State {
     entries: Entries,
     /// The sum of the entries, and the fixed part.
     used: u64,
-    /// The limit, or more while a directory that was too large when it was opened has not shrunk yet.
-    ceiling: u64,
+    /// The logs that need more than the ordinary headroom, and their total.
+    demands: BTreeMap<u64, Demand>,
+    demand: Demand,
+    /// See [`Usage::excess`].
+    excess: u64,
+    /// Whether the directory has lacked the headroom for a rewrite since it was opened.
+    is_crowded: bool,
+    /// What running rewrites may take beyond the limit.
+    overdraft: u64,
 }
 
 impl Ledger {
-    pub(super) fn new(limit: u64, block_bytes: u64, reserve_bytes: u64) -> Self {
-        let commit_headroom = (limit / 32).min(32 << 20) + COMMIT_BLOCKS * block_bytes;
-        let upkeep_headroom =
-            u64::from(segment_bytes_within(limit)) + CHECKPOINT_BLOCKS * block_bytes;
-        let fixed = reserve_bytes + block_bytes;
+    pub(super) fn new(budget: Budget, reserve_bytes: u64) -> Self {
+        let fixed = reserve_bytes + budget.block;
         Self {
-            limit,
-            block_bytes,
-            commit_headroom,
-            append_ceiling: limit.saturating_sub(commit_headroom + upkeep_headroom),
+            budget,
+            plain_ceiling: AtomicU64::new(budget.ceiling(Demand::default(), Rank::Plain)),
             fixed,
             taken: AtomicU64::new(fixed),
             state: Mutex::new(State {
-                entries: Entries::new(),
                 used: fixed,
-                ceiling: limit,
+                ..State::default()
             }),
         }
     }
 
-    pub(super) fn limit(&self) -> u64 {
-        self.limit
+    pub(super) fn budget(&self) -> Budget {
+        self.budget
     }
 
-    pub(super) fn block_bytes(&self) -> u64 {
-        self.block_bytes
+    pub(super) fn usage(&self) -> Usage {
+        let state = self.state.lock();
+        Usage {
+            budget: self.budget,
+            demand: state.demand,
+            taken: self.taken.load(SeqCst),
+            excess: state.excess,
+        }
     }
 
-    /// The largest append that fits beside an empty log and the offsets log.
-    pub(super) fn append_bytes_max(&self) -> u64 {
-        let others = self.fixed + (CHECKPOINT_BLOCKS + COMMIT_BLOCKS) * self.block_bytes;
-        self.append_ceiling.saturating_sub(others)
+    /// The usage with only an empty log and the offsets log.
+    pub(super) fn least_usage(&self) -> Usage {
+        Usage {
+            budget: self.budget,
+            demand: Demand::default(),
+            taken: self.fixed + self.budget.least_use(),
+            excess: 0,
+        }
     }
 
-    /// Adds a running append, whether or not it fits. Returns whether it does.
+    /// Sets space aside for a write if it fits, and returns how much.
     #[inline]
-    pub(super) fn claim(&self, bytes: u64) -> bool {
-        self.taken.fetch_add(bytes, SeqCst) + bytes <= self.append_ceiling
+    pub(super) fn claim(&self, request: &Request) -> Option<u64> {
+        if request.rank == Rank::Plain && request.rewrite <= self.budget.segment_bytes() {
+            let fits = |taken| taken + request.bytes <= self.plain_ceiling.load(SeqCst);
+            return self.take_if(request.bytes, fits);
+        }
+        let usage = self.usage();
+        let fits = |taken| Usage { taken, ..usage }.shortfall(request) == 0;
+        self.take_if(self.budget.cost(usage.demand, request), fits)
+    }
+
+    #[inline]
+    pub(super) fn take_if(&self, bytes: u64, fits: impl Fn(u64) -> bool) -> Option<u64> {
+        let add = |taken| fits(taken).then_some(taken + bytes);
+        self.taken
+            .fetch_update(SeqCst, SeqCst, add)
+            .ok()
+            .map(|_| bytes)
     }
 
     #[inline]
@@ -120,9 +139,40 @@ impl Ledger {
         self.taken.fetch_sub(bytes, SeqCst);
     }
 
-    /// How many bytes must be freed for an append of `bytes`.
-    pub(super) fn shortfall(&self, bytes: u64) -> u64 {
-        (self.taken.load(SeqCst) + bytes).saturating_sub(self.append_ceiling)
+    pub(super) fn set_demand(&self, log: u64, demand: Demand) {
+        let mut state = self.state.lock();
+        if demand == Demand::default() {
+            state.demands.remove(&log);
+        } else {
+            state.demands.insert(log, demand);
+        }
+        state.demand = state
+            .demands
+            .values()
+            .copied()
+            .fold(Demand::default(), Demand::with);
+        self.plain_ceiling
+            .store(self.budget.ceiling(state.demand, Rank::Plain), SeqCst);
+    }
+
+    /// Lets a rewrite exceed the limit if its segments may be older than the limit. Returns by how much.
+    pub(super) fn begin_overdraft(&self, rewrite: u64) -> u64 {
+        let mut state = self.state.lock();
+        if !state.is_crowded && rewrite <= self.budget.segment_bytes() {
+            return 0;
+        }
+        // Each of the new segments has files of its own.
+        let bytes = rewrite + rewrite / 2 + 4 * self.budget.roll_bytes();
+        state.overdraft += bytes;
+        bytes
+    }
+
+    pub(super) fn end_overdraft(&self, bytes: u64) {
+        if bytes > 0 {
+            let mut state = self.state.lock();
+            state.overdraft -= bytes;
+            self.accept_excess(&mut state);
+        }
     }
 
     /// Adds an existing file or directory tree, whether or not it fits.
@@ -147,18 +197,36 @@ impl Ledger {
     /// Gives a directory that has outgrown its limit the headroom to load its logs and to shrink.
     pub(super) fn accept_present_use(&self) {
         let mut state = self.state.lock();
-        if state.used > self.limit - self.commit_headroom / 2 {
-            state.ceiling = state.used + (self.limit - self.append_ceiling);
+        state.is_crowded = self.lacks_headroom(&state);
+        self.accept_excess(&mut state);
+    }
+
+    fn lacks_headroom(&self, state: &State) -> bool {
+        state.used
+            > self
+                .budget
+                .ceiling(Demand::default(), Rank::Relief { loan: 0 })
+    }
+
+    fn accept_excess(&self, state: &mut State) {
+        if state.excess > 0 || state.used > self.budget.upkeep_ceiling() {
+            state.excess = self.excess_of(state);
         }
     }
 
+    fn excess_of(&self, state: &State) -> u64 {
+        state
+            .used
+            .saturating_sub(self.budget.ceiling(Demand::default(), Rank::Plain))
+    }
+
     fn blocks_of(&self, len: u64) -> u64 {
-        let rounded = len.max(1).checked_next_multiple_of(self.block_bytes);
+        let rounded = len.max(1).checked_next_multiple_of(self.budget.block);
         rounded.unwrap_or(u64::MAX / 2)
     }
 
     fn allowance(&self, entry: &Entry) -> u64 {
-        u64::from(entry.is_dir) * BLOCKS_PER_DIR * self.block_bytes
+        u64::from(entry.is_dir) * BLOCKS_PER_DIR * self.budget.block
     }
 
     fn insert(&self, state: &mut State, path: &Path, len: u64, is_dir: bool) -> Arc<Entry> {
@@ -184,21 +252,20 @@ impl Ledger {
     fn credit(&self, state: &mut State, bytes: u64) {
         state.used -= bytes;
         self.taken.fetch_sub(bytes, SeqCst);
-        if state.used <= self.append_ceiling {
-            state.ceiling = self.limit;
-        }
+        state.excess = state.excess.min(self.excess_of(state));
+        state.is_crowded &= self.lacks_headroom(state);
     }
 
     fn check_fits(&self, state: &State, bytes: u64, path: &Path) -> Result<()> {
-        let kept = if is_essential() {
-            0
+        let ceiling = if is_essential() {
+            self.budget.limit
         } else {
-            self.commit_headroom / 2
+            self.budget.upkeep_ceiling()
         };
-        if state.used.saturating_add(bytes) <= state.ceiling - kept {
+        if state.used.saturating_add(bytes) <= ceiling + state.excess + state.overdraft {
             return Ok(());
         }
-        let (name, limit) = (path.display(), self.limit);
+        let (name, limit) = (path.display(), self.budget.limit);
         let text = format!(
             "cannot write {name}: its log directory would exceed klog.dir.max.bytes={limit}"
         );
@@ -212,7 +279,7 @@ impl Ledger {
     /// Adds a file or directory that is about to be created. Fails with NO_SPACE if it does not fit.
     pub(super) fn add_new(&self, path: &Path, is_dir: bool) -> Result<Arc<Entry>> {
         let mut state = self.state.lock();
-        self.check_fits(&state, self.block_bytes, path)?;
+        self.check_fits(&state, self.budget.block, path)?;
         Ok(self.insert(&mut state, path, 0, is_dir))
     }
 

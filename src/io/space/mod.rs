@@ -4,13 +4,15 @@
 //!
 //! | Rank | Under `klog.dir.max.bytes` | On a full disk |
 //! |---|---|---|
-//! | Appends and new logs | Leave the headroom | Fail until the reserve is whole again |
+//! | Appends and new logs | Leave the [headroom](budget) | Fail until the reserve is whole again |
 //! | Upkeep: rolls, checkpoints, compaction | Leave the headroom for commits | Fail |
 //! | [Essential](Spaces::essential): commits, markers, configuration, truncation | May reach the limit | Shrink the reserve |
 
+mod budget;
 mod fs;
 mod ledger;
 mod reserve;
+mod waiters;
 
 use std::cell::Cell;
 use std::path::{Path, PathBuf};
@@ -20,17 +22,17 @@ use std::sync::{Arc, OnceLock};
 use super::{DirEntry, FileSystem};
 use crate::error::{Error, ErrorKind, Result};
 
+pub(crate) use budget::{Budget, Demand, Rank, Request, Usage};
 pub(crate) use fs::SpaceFs;
 use ledger::Ledger;
 use reserve::Reserve;
 pub(crate) use reserve::{FILE as RESERVE_FILE, borrowing_reserve};
+pub(crate) use waiters::Waiters;
 
 /// The block size of a file system that does not report one.
 const BLOCK_BYTES: u64 = 4096;
 /// A smaller limit would leave too little beside the reserve and the headroom.
 const LIMIT_BLOCKS_MIN: u64 = 256;
-/// What the files of a new log take.
-const NEW_LOG_BLOCKS: u64 = 10;
 /// The size of the journal, unless that is more than a sixteenth of the volume or the limit.
 const JOURNAL_BYTES: u64 = 8 << 20;
 
@@ -54,22 +56,30 @@ pub struct Volume {
 
 /// The log directories of a manager.
 #[derive(Debug, Default)]
-pub(crate) struct Spaces(boxcar::Vec<Arc<Space>>);
+pub(crate) struct Spaces {
+    all: boxcar::Vec<Arc<Space>>,
+    waiters: Waiters,
+}
 
 impl Spaces {
     /// Adds a directory. It has neither a limit nor a reserve until [`Space::open`].
     pub(crate) fn add(&self, dir: &Path) -> Arc<Space> {
         let space = Arc::new(Space::new(dir));
-        self.0.push(Arc::clone(&space));
+        self.all.push(Arc::clone(&space));
         space
     }
 
+    pub(crate) fn waiters(&self) -> &Waiters {
+        &self.waiters
+    }
+
     fn holding(&self, path: &Path) -> Option<&Arc<Space>> {
-        let mut all = self.0.iter().map(|(_, space)| space);
+        let mut all = self.all.iter().map(|(_, space)| space);
         all.find(|space| ledger::is_below(path.as_os_str(), space.dir.as_os_str()))
     }
 
-    /// Runs a small change that may free space, or lets a consumer go on. Afterwards the reserves take back what is free.
+    /// Runs a small change that may free space, or lets a consumer go on. Afterwards the reserves take back what is free, and
+    /// the waiters are woken.
     pub(crate) fn essential<T>(&self, work: impl FnOnce() -> T) -> T {
         struct End;
         impl Drop for End {
@@ -85,12 +95,13 @@ impl Spaces {
             work()
         };
         self.refill();
+        self.waiters.wake();
         outcome
     }
 
     /// Lets the reserves that were used take back what is free, before another process does.
     pub(crate) fn refill(&self) {
-        let reserves = self.0.iter().filter_map(|(_, space)| space.reserve.get());
+        let reserves = self.all.iter().filter_map(|(_, space)| space.reserve.get());
         for reserve in reserves.filter(|reserve| reserve.is_short()) {
             let _ = reserve.refill();
         }
@@ -105,6 +116,8 @@ pub(crate) struct Space {
     reserve: OnceLock<Reserve>,
     removals: AtomicU64,
     journal_bytes: AtomicU64,
+    /// The size at which logs that are not compacted roll: refusing ones, and deleting ones.
+    roll_bytes: [AtomicU64; 2],
 }
 
 impl Space {
@@ -115,6 +128,7 @@ impl Space {
             reserve: OnceLock::new(),
             removals: AtomicU64::new(0),
             journal_bytes: AtomicU64::new(JOURNAL_BYTES),
+            roll_bytes: [u64::MAX; 2].map(AtomicU64::new),
         }
     }
 
@@ -140,7 +154,10 @@ impl Space {
                 );
                 return Err(Error::new(ErrorKind::InvalidConfig, text).in_file(&self.dir));
             }
-            let ledger = Ledger::new(limit, block, reserve.as_ref().map_or(0, Reserve::bytes));
+            let ledger = Ledger::new(
+                Budget { limit, block },
+                reserve.as_ref().map_or(0, Reserve::bytes),
+            );
             for entry in fs.list(&self.dir)? {
                 if entry.name != RESERVE_FILE && is_own(&entry) {
                     ledger.count(&**fs, &self.dir.join(entry.name))?;
@@ -167,21 +184,69 @@ impl Space {
 
     /// `klog.dir.max.bytes`.
     pub(crate) fn limit(&self) -> Option<u64> {
-        self.ledger.get().map(|ledger| ledger.limit())
+        self.budget().map(|budget| budget.limit)
     }
 
-    /// Sets `bytes` aside for an append, until [`Self::release`]. Fails with NO_SPACE if the disk has no space for the
-    /// reserve, and with LOG_FULL at the limit.
     #[inline]
-    pub(crate) fn claim(&self, bytes: u64) -> Result<()> {
+    pub(crate) fn budget(&self) -> Option<Budget> {
+        self.ledger.get().map(|ledger| ledger.budget())
+    }
+
+    pub(crate) fn usage(&self) -> Option<Usage> {
+        self.ledger.get().map(|ledger| ledger.usage())
+    }
+
+    /// Replaces the demand of the log that has this number.
+    pub(crate) fn set_demand(&self, log: u64, demand: Demand) {
+        if let Some(ledger) = self.ledger.get() {
+            ledger.set_demand(log, demand);
+        }
+    }
+
+    /// The segment size that the planner has chosen for deleting topics, or for refusing ones.
+    pub(crate) fn roll_bytes(&self, deletes: bool) -> u64 {
+        self.roll_bytes[usize::from(deletes)].load(SeqCst)
+    }
+
+    pub(crate) fn set_roll_bytes(&self, deletes: bool, bytes: u64) {
+        self.roll_bytes[usize::from(deletes)].store(bytes, SeqCst);
+    }
+
+    /// Runs a rewrite that takes `bytes`. It may exceed the limit if its segments were not written under that limit.
+    pub(crate) fn rewriting<T>(&self, bytes: u64, rewrite: impl FnOnce() -> T) -> T {
+        let Some(ledger) = self.ledger.get() else {
+            return rewrite();
+        };
+        let overdraft = ledger.begin_overdraft(bytes);
+        let outcome = rewrite();
+        ledger.end_overdraft(overdraft);
+        outcome
+    }
+
+    /// Runs `work` while other writers cannot take the next `bytes` that become free.
+    pub(crate) fn withholding<T>(&self, bytes: u64, work: impl FnOnce() -> T) -> T {
+        if let Some(ledger) = self.ledger.get() {
+            ledger.take_if(bytes, |_| true);
+        }
+        let outcome = work();
+        self.release(bytes);
+        outcome
+    }
+
+    /// Sets space aside for a write, and returns the bytes to [release](Self::release). Fails with NO_SPACE if the disk has no space
+    /// for the reserve, and with LOG_FULL at the limit.
+    #[inline]
+    pub(crate) fn claim(&self, request: &Request) -> Result<u64> {
         if let Some(reserve) = self.reserve.get()
             && !reserve.is_whole()
         {
             refill_before_append(reserve)?;
         }
         match self.ledger.get() {
-            Some(ledger) if !ledger.claim(bytes) => self.refuse(ledger, bytes),
-            _ => Ok(()),
+            Some(ledger) => ledger
+                .claim(request)
+                .map_or_else(|| self.refuse(ledger, request), Ok),
+            None => Ok(0),
         }
     }
 
@@ -193,31 +258,40 @@ impl Space {
     }
 
     #[cold]
-    fn refuse(&self, ledger: &Ledger, bytes: u64) -> Result<()> {
+    fn refuse(&self, ledger: &Ledger, request: &Request) -> Result<u64> {
         if is_essential() {
-            return Ok(());
+            return Ok(0);
         }
-        ledger.release(bytes);
-        let (dir, limit) = (self.dir.display(), ledger.limit());
-        let most = ledger.append_bytes_max();
-        let error = if bytes > most {
-            let text = format!(
-                "an append of {bytes} bytes can never fit in {dir}, where klog.dir.max.bytes={limit} allows at most {most}; \
-                 append less at once, or raise the limit"
-            );
-            Error::new(ErrorKind::RecordListTooLarge, text)
-        } else {
-            let text = format!(
-                "the log directory {dir} has reached klog.dir.max.bytes={limit}; consume or delete records, and try again"
-            );
-            Error::new(ErrorKind::LogFull, text)
-        };
-        Err(error.in_file(&self.dir))
+        let (dir, limit, bytes) = (self.dir.display(), ledger.budget().limit, request.bytes);
+        let lacking = ledger.least_usage().shortfall(&Request {
+            rank: Rank::Plain,
+            ..*request
+        });
+        if lacking == 0 {
+            return Err(self.full());
+        }
+        let text = format!(
+            "an append of {bytes} bytes can never fit in {dir}: with its headroom it exceeds klog.dir.max.bytes={limit} by \
+             {lacking} bytes; append less at once, or raise the limit"
+        );
+        Err(Error::new(ErrorKind::RecordListTooLarge, text).in_file(&self.dir))
+    }
+
+    /// The error at the limit. The planner adds what holds the space.
+    pub(crate) fn full(&self) -> Error {
+        let (dir, limit) = (self.dir.display(), self.limit().unwrap_or_default());
+        let text = format!("the log directory {dir} has reached klog.dir.max.bytes={limit}");
+        Error::new(ErrorKind::LogFull, text).in_file(&self.dir)
     }
 
     /// Fails as [`Self::claim`] does, but sets nothing aside.
-    pub(crate) fn check(&self, bytes: u64) -> Result<()> {
-        self.claim(bytes).map(|()| self.release(bytes))
+    pub(crate) fn check(&self, request: &Request) -> Result<()> {
+        self.claim(request).map(|bytes| self.release(bytes))
+    }
+
+    /// Whether `bytes` of zeros, which only add speed, leave all reserves alone.
+    pub(crate) fn has_spare(&self, bytes: u64) -> bool {
+        !is_essential() && self.check(&Request::of(bytes)).is_ok()
     }
 
     /// Fails with LOG_FULL if the limit leaves no space for another log, and with NO_SPACE if the reserve is in use.
@@ -225,13 +299,12 @@ impl Space {
         if self.limit().is_none() && !self.reserve.get().is_some_and(Reserve::is_short) {
             return Ok(());
         }
-        self.check(self.new_log_bytes())
+        self.check(&self.new_log())
     }
 
-    /// The bytes that a new log needs under the limit.
-    pub(crate) fn new_log_bytes(&self) -> u64 {
-        let block = self.ledger.get().map_or(0, |ledger| ledger.block_bytes());
-        NEW_LOG_BLOCKS * block
+    /// What a new log needs under the limit.
+    pub(crate) fn new_log(&self) -> Request {
+        Request::of(self.budget().map_or(0, Budget::new_log_bytes))
     }
 
     /// Fails with NO_SPACE unless the disk has `bytes` free beside the reserve.
@@ -240,18 +313,14 @@ impl Space {
         reserve.map_or(Ok(()), |reserve| reserve.probe(bytes))
     }
 
-    /// Whether removing `files` files with `size` bytes in all could free space for an append of `bytes`.
-    pub(crate) fn would_fit_without(&self, bytes: u64, files: u64, size: u64) -> bool {
-        self.ledger
-            .get()
-            .is_none_or(|ledger| ledger.shortfall(bytes) <= size + files * ledger.block_bytes())
-    }
-
     /// How many obsolete bytes an offsets log in this directory may hold without using up the headroom for commits.
     pub(crate) fn obsolete_bytes_max(&self) -> u64 {
         let short = self.reserve.get().filter(|reserve| reserve.is_short());
         let on_disk = short.map_or(u64::MAX, |reserve| reserve.bytes() / 8);
-        on_disk.min(self.limit().map_or(u64::MAX, |limit| limit / 128))
+        on_disk.min(
+            self.budget()
+                .map_or(u64::MAX, Budget::obsolete_commit_bytes),
+        )
     }
 
     /// Counts a file that another process has created, possibly with space from the reserve.

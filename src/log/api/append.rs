@@ -6,6 +6,7 @@ use crate::format::batch::{Batch, BatchHeader};
 use crate::format::builder::{BatchBuilder, BatchOptions};
 use crate::format::codec::Codec;
 use crate::format::control;
+use crate::io::{Rank, Request};
 use crate::log::validation::{self, Origin};
 use crate::log::writer::{Attempt, Incoming, RollStep, check_expected_end};
 use crate::log::{AppendOptions, AppendResult, Log, ProducerStamp, TxnMarker, WriteDurability};
@@ -303,20 +304,20 @@ impl Log {
         if is_synced || config.flush_messages < i64::MAX {
             // The flush would store them after the write, when a failure could no longer leave the log unchanged.
             while let Err(error) = self.flusher.sync_properties() {
-                self.retry_if_space_is_freed(error, 0)?;
+                self.retry_if_space_is_freed(error, Request::of(0))?;
             }
         }
         let version = options
             .txn_version
             .map(TxnVersion::from_number)
             .transpose()?;
-        let mut joined_roll = false;
+        let (mut joined_roll, mut rank) = (false, Rank::Plain);
         let (result, unflushed) = loop {
             let mut writer = self.writer.lock();
             if let Some(condition) = &mut precondition {
                 condition.check(writer.end(), &[])?;
             }
-            let attempt = writer.append(&mut incoming, version, config, options);
+            let attempt = writer.append(&mut incoming, version, config, options, rank);
             let unflushed = writer.end() - self.recovery_point();
             drop(writer);
             let prepared = match attempt {
@@ -328,9 +329,9 @@ impl Log {
                 // A failed write was truncated away, which must be durable before the caller sees the error.
                 Err(error) => Err(self.flusher.sync_rollback(error)),
             };
-            prepared
-                .or_else(|e| self.retry_if_resumed(e))
-                .or_else(|e| self.retry_if_space_is_freed(e, incoming.size_bytes()))?;
+            if let Err(error) = prepared.or_else(|e| self.retry_if_resumed(e)) {
+                rank = self.retry_append(error, &incoming, rank)?;
+            }
         };
         let is_due = result.bytes_appended > 0 && unflushed >= config.flush_messages;
         if (is_synced && syncer == Syncer::Append) || is_due {

@@ -11,9 +11,13 @@ use crate::format::batch::{self, BatchHeader};
 use crate::format::builder::BatchBuilder;
 use crate::format::commit_identity::CommitIdentity;
 use crate::format::journal::{self, ENTRY_BYTES_MAX, Part};
-use crate::log::writer::{Attempt, Writer, WriterGuard, check_expected_end};
+use crate::io::{Rank, Request};
+use crate::log::writer::{Attempt, Writer, WriterGuard, check_expected_end, request_for};
 use crate::log::{AppendOptions, AppendResult, DirHealth, Log, Precondition};
 use crate::types::{LeaderEpoch, Offset, TimestampMs};
+
+/// At least what a journal entry stores about one log, beside its topic and its batches.
+const PART_BYTES_MAX: usize = 256;
 
 /// A batch for a log, or a condition on it.
 #[derive(Debug)]
@@ -22,6 +26,7 @@ pub(crate) struct WriteItem {
     /// The log end offset that the log must have before the write.
     pub(crate) expected_end: Option<Offset>,
     pub(crate) precondition: Option<Box<dyn Precondition>>,
+    pub(crate) rank: Rank,
     /// Set once its batch is stored.
     pub(crate) result: Option<AppendResult>,
     bytes: Vec<u8>,
@@ -36,8 +41,8 @@ pub(crate) struct Refusal {
     pub(crate) error: Error,
     /// The indexes of the write and of its item.
     pub(crate) at: Option<(usize, usize)>,
-    /// The space that was needed.
-    pub(crate) bytes: u64,
+    /// The space that was needed: in the log of that item if it has met its own limit, and otherwise in the directory.
+    pub(crate) request: Request,
 }
 
 pub(crate) type Outcome<T> = std::result::Result<T, Refusal>;
@@ -47,7 +52,7 @@ impl From<Error> for Refusal {
         Self {
             error,
             at: None,
-            bytes: 0,
+            request: Request::default(),
         }
     }
 }
@@ -67,6 +72,7 @@ impl WriteItem {
             log: Arc::clone(log),
             expected_end: None,
             precondition: None,
+            rank: Rank::Plain,
             result: None,
             bytes: Vec::new(),
             batch: None,
@@ -91,6 +97,11 @@ impl WriteItem {
             self.batch = Some((header, time));
         }
         Ok(())
+    }
+
+    /// Whether its encoded records are all tombstones.
+    pub(crate) fn only_deletes(&self) -> bool {
+        self.log.only_deletes(&self.bytes)
     }
 
     /// Runs the manager's hook for a roll. The caller holds no lock.
@@ -137,9 +148,18 @@ impl Share<'_> {
             .map_or(self.writer.end(), |last| last.last_offset.saturating_next())
     }
 
+    fn request(&self) -> Request {
+        request_for(
+            self.bytes.len() as u64,
+            self.headers.len(),
+            &self.log.local.config(),
+            Rank::Plain,
+        )
+    }
+
     fn refusal(&self, error: Error) -> Refusal {
         Refusal {
-            bytes: self.bytes.len() as u64,
+            request: self.request(),
             ..Refusal::of(self.last, error)
         }
     }
@@ -168,7 +188,7 @@ impl Share<'_> {
 
 /// Stores all `writes` in their order, or none. Their logs are in one directory and cannot move, and no other thread calls this
 /// for that directory.
-pub(crate) fn write_atomically(writes: &mut [Vec<&mut WriteItem>]) -> Outcome<()> {
+pub(crate) fn write_atomically(writes: &mut [Vec<&mut WriteItem>], rank: Rank) -> Outcome<()> {
     let mut logs: Vec<_> = writes
         .iter()
         .flatten()
@@ -183,6 +203,9 @@ pub(crate) fn write_atomically(writes: &mut [Vec<&mut WriteItem>]) -> Outcome<()
             .iter_mut()
             .filter(|share| !share.headers.is_empty())
             .collect();
+        let Some(claim) = Claim::new(&mut written, rank)? else {
+            break;
+        };
         let mut steps = Vec::new();
         for share in &mut written {
             let step = share.writer.prepare_atomic(
@@ -196,10 +219,10 @@ pub(crate) fn write_atomically(writes: &mut [Vec<&mut WriteItem>]) -> Outcome<()
             }
         }
         if steps.is_empty() {
-            commit(&mut written)?;
+            commit(&mut written, claim)?;
             break;
         }
-        drop(shares);
+        drop((claim, shares));
         for (log, at, step) in steps {
             log.take_step(step).map_err(|e| Refusal::of(at, e))?;
         }
@@ -288,13 +311,81 @@ fn assign<'l>(logs: &'l [Arc<Log>], writes: &mut [Vec<&mut WriteItem>]) -> Outco
     Ok(shares)
 }
 
-fn commit(shares: &mut [&mut Share<'_>]) -> Outcome<()> {
+/// The space of a whole write, which is set aside before any of its logs rolls.
+struct Claim {
+    health: Arc<DirHealth>,
+    request: Request,
+    held: u64,
+}
+
+impl Claim {
+    /// Returns `None` if nothing is written.
+    fn new(shares: &mut [&mut Share<'_>], rank: Rank) -> Outcome<Option<Self>> {
+        let Some((health, at)) = shares
+            .first()
+            .map(|first| (first.log.dir_health(), first.last))
+        else {
+            return Ok(None);
+        };
+        let (mut request, mut descriptions) = (
+            Request {
+                rank,
+                ..Request::default()
+            },
+            0,
+        );
+        for share in &mut *shares {
+            let checked =
+                share
+                    .writer
+                    .check_atomic(&share.bytes, &share.headers, &share.log.local.config());
+            checked.map_err(|e| share.refusal(e))?;
+            let own = share.request();
+            request.bytes += own.bytes;
+            request.rolls += own.rolls;
+            request.rewrite = request.rewrite.max(own.rewrite);
+            descriptions += PART_BYTES_MAX + share.log.partition().topic.len();
+        }
+        let (growth, transient) = health
+            .journal()
+            .growth_for(request.bytes + descriptions as u64);
+        (request.bytes, request.transient) = (request.bytes + growth, transient);
+        let held = health.space().claim(&request).map_err(|e| Refusal {
+            request,
+            ..Refusal::of(at, health.judge(e))
+        })?;
+        for share in shares.iter_mut().filter(|_| request.rewrite > 0) {
+            let rewrite = share.request().rewrite;
+            share.writer.raise_demand(rewrite);
+        }
+        Ok(Some(Self {
+            health,
+            request,
+            held,
+        }))
+    }
+
+    /// Releases bytes that the files have taken by now.
+    fn release(&mut self, bytes: u64) {
+        let bytes = bytes.min(self.held);
+        self.held -= bytes;
+        self.health.space().release(bytes);
+    }
+}
+
+impl Drop for Claim {
+    fn drop(&mut self) {
+        self.release(self.held);
+    }
+}
+
+fn commit(shares: &mut [&mut Share<'_>], mut claim: Claim) -> Outcome<()> {
     let Some(local) = shares.first().map(|share| &share.log.local) else {
         return Ok(());
     };
     let batch_bytes: usize = shares.iter().map(|share| share.bytes.len()).sum();
     let (mut entry, mut identity) = (
-        Vec::with_capacity(batch_bytes + 256 * shares.len()),
+        Vec::with_capacity(batch_bytes + PART_BYTES_MAX * shares.len()),
         String::new(),
     );
     journal::begin_entry(&mut entry);
@@ -312,13 +403,12 @@ fn commit(shares: &mut [&mut Share<'_>]) -> Outcome<()> {
     }
     let health = local.health();
     let mut journal = health.journal();
-    let bytes = batch_bytes as u64 + journal.growth_for(entry.len() as u64);
+    let request = claim.request;
     let refusal = |error| Refusal {
         error,
         at: None,
-        bytes,
+        request,
     };
-    health.space().claim(bytes).map_err(refusal)?;
     let secured: Outcome<Vec<_>> = (shares.iter_mut())
         .map(|share| {
             share
@@ -327,7 +417,7 @@ fn commit(shares: &mut [&mut Share<'_>]) -> Outcome<()> {
                 .map_err(|e| share.refusal(e))
         })
         .collect();
-    health.space().release(bytes);
+    claim.release(batch_bytes as u64);
     let committed = secured.and_then(|open| {
         let targets = shares
             .iter()
@@ -337,6 +427,7 @@ fn commit(shares: &mut [&mut Share<'_>]) -> Outcome<()> {
             .map(|()| open)
             .map_err(refusal)
     });
+    drop(claim);
     let _open = committed.inspect_err(|_| {
         for share in shares.iter_mut().filter(|_| health.check().is_ok()) {
             share.writer.unsecure();

@@ -42,7 +42,7 @@ impl Log {
             own_end.max(readable)
         };
         let mut config = self.config();
-        let max_bytes = CHUNK_BYTES.min(config.segment_bytes as usize);
+        let max_bytes = CHUNK_BYTES.min(config.roll_bytes() as usize);
         let found = match read_at(source, from, max_bytes, buffer) {
             Err(e) if e.kind() == ErrorKind::OffsetOutOfRange && from < source.start_offset() => {
                 // The log start offset has just risen.

@@ -83,6 +83,7 @@ impl Log {
 
     /// Starts a new segment at the log end offset, and returns that.
     pub fn roll(&self) -> Result<Offset> {
+        self.free_space_to_roll()?;
         let base = self.roll_for_upkeep()?;
         self.notify_listener(|listener| listener.rolled(self));
         Ok(base)

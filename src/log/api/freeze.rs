@@ -81,8 +81,9 @@ impl Frozen<'_> {
 
     /// Makes every later call report that the log was deleted. Its files are not touched again.
     pub fn mark_deleted(&self) {
-        let _writer = self.log.writer.lock_frozen();
+        let mut writer = self.log.writer.lock_frozen();
         self.log.local.mark_deleted();
+        writer.update_demand();
         self.log.published.wake_all();
     }
 

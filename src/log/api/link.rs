@@ -1,11 +1,15 @@
 //! The calls from a log up to its manager: consumer positions, hooks into appends, and a read-only log's directories.
 
 use std::fmt::Debug;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
+use parking_lot::Mutex;
+
+use super::space::{Need, Refused};
 use crate::error::{Error, Result};
 use crate::format::commit_identity::LogIdentity;
+use crate::io::{Rank, Request};
 use crate::log::{Event, EventKind, Log, LogPlace, Stored, identity};
 use crate::types::Offset;
 
@@ -38,8 +42,8 @@ pub(crate) trait LogListener: Debug + Send + Sync {
     /// An append or the program has rolled the log.
     fn rolled(&self, log: &Log);
 
-    /// An append of `bytes` has met a full disk or a size limit. Returns whether it should be tried again.
-    fn free_space(&self, error: &Error, log: &Log, bytes: u64) -> bool;
+    /// A write has failed with `error`. Frees space if it lacks any, and returns the rank for the next attempt, or the final error.
+    fn free_space(&self, error: Error, need: Need<'_>) -> Result<Rank>;
 
     /// An append found that the flush for `flush.ms` has not run yet.
     fn flush_is_pending(&self);
@@ -52,21 +56,24 @@ pub(crate) struct Link {
     /// Whether a position may be beyond the log end, because a crash or a repair shortened the log.
     is_unchecked: AtomicBool,
     owner: OnceLock<Arc<dyn OwnerDirs>>,
-    /// The size of the last append that found no space.
-    refused_bytes: AtomicU64,
-}
-
-impl Link {
-    pub(super) fn note_refusal(&self, bytes: u64) {
-        self.refused_bytes.store(bytes, Ordering::SeqCst);
-    }
-
-    pub(super) fn last_refusal(&self) -> u64 {
-        self.refused_bytes.load(Ordering::SeqCst)
-    }
+    /// The last write that found no space.
+    refused: Mutex<Option<Box<Refused>>>,
 }
 
 impl Log {
+    pub(crate) fn note_refusal(&self, refused: Refused) {
+        *self.link.refused.lock() = Some(Box::new(refused));
+    }
+
+    pub(crate) fn last_refusal(&self) -> Refused {
+        self.link
+            .refused
+            .lock()
+            .as_deref()
+            .cloned()
+            .unwrap_or_default()
+    }
+
     pub(crate) fn link_consumers(&self, consumers: Arc<dyn Consumers>) {
         self.link.consumers.get_or_init(|| consumers);
         self.link.is_unchecked.store(true, Ordering::SeqCst);
@@ -119,7 +126,7 @@ impl Log {
         {
             self.notify_listener(|listener| listener.before_first_append(self));
             while let Err(error) = consumers.rewind_to_end(self) {
-                self.retry_if_space_is_freed(error, 0)?;
+                self.retry_if_space_is_freed(error, Request::of(0))?;
             }
             self.link.is_unchecked.store(false, Ordering::SeqCst);
         }
@@ -147,6 +154,21 @@ impl Log {
         self.slowest_group_by(Consumers::durable_position)
     }
 
+    /// As [`Self::slowest_group`], without a sync.
+    pub(crate) fn holding_group(&self) -> Option<(Offset, String)> {
+        self.slowest_group_by(Consumers::position)
+    }
+
+    /// Whether committing `offset` advances a group in `klog.retention.groups`.
+    pub(crate) fn advances_hold(&self, group: &str, offset: Offset) -> bool {
+        let position = || self.link.consumers.get()?.position(self, group).ok()?;
+        self.config()
+            .retention_groups
+            .iter()
+            .any(|held| held == group)
+            && offset > position().unwrap_or(Offset::ZERO).max(self.start_offset())
+    }
+
     fn slowest_group_by(
         &self,
         position: impl Fn(&(dyn Consumers + 'static), &Log, &str) -> Result<Option<Offset>>,
@@ -171,7 +193,7 @@ impl Log {
     /// Names the group that holds records back, if there is one.
     pub(crate) fn describe_hold(&self) -> Option<String> {
         let (position, group) = self
-            .slowest_group_by(Consumers::position)
+            .holding_group()
             .filter(|(position, _)| *position < self.end_offset())?;
         Some(format!(
             "klog.retention.groups keeps the records from offset {position} for group {group}"

@@ -138,6 +138,7 @@ impl Log {
         if self.local.health().space().limit().is_some() {
             // The headroom holds one group at a time. A failed removal stays queued.
             let _ = self.remove_due(TimestampMs(i64::MAX));
+            self.writer.lock().update_demand();
         }
         Ok(())
     }

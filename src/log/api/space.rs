@@ -1,33 +1,123 @@
 //! What a writer does at a size limit or on a full disk: it lets the manager free space, and tries again.
 
-use crate::error::{Error, ErrorKind, Result};
-use crate::log::Log;
+use std::sync::{Arc, Weak};
 
-impl Log {
-    /// Returns `error`, unless it is a lack of space for an append of `bytes` and the manager has now freed some.
-    #[cold]
-    pub(crate) fn retry_if_space_is_freed(&self, error: Error, bytes: u64) -> Result<()> {
-        if error.kind() != ErrorKind::LogFull && !error.is_no_space() {
-            return Err(error);
-        }
-        self.link.note_refusal(bytes);
-        match self.notify_listener(|listener| listener.free_space(&error, self, bytes)) {
-            Some(true) => Ok(()),
-            _ if error.kind() == ErrorKind::LogFull => Err(self.with_hold(error)),
-            _ => Err(error),
+use crate::error::{Error, ErrorKind, Result};
+use crate::format::batch::Batch;
+use crate::format::decoder::RecordDecoder;
+use crate::io::{Budget, Rank, Request, Waiters};
+use crate::log::Log;
+use crate::log::writer::{Incoming, Slack, request_for};
+use crate::types::Offset;
+
+/// A change for which the manager is asked to free space.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Need<'a> {
+    pub(crate) log: Option<&'a Log>,
+    /// The default stands for a new log.
+    pub(crate) request: Request,
+    /// A topic that must lose nothing, because its configuration is about to change.
+    pub(crate) spared: Option<&'a str>,
+    /// Whether to fail instead of waiting for a running compaction or move.
+    pub(crate) is_impatient: bool,
+}
+
+impl<'a> Need<'a> {
+    pub(crate) fn of(log: &'a Log, request: Request) -> Self {
+        Self {
+            log: Some(log),
+            request,
+            ..Self::default()
         }
     }
+}
 
-    fn with_hold(&self, error: Error) -> Error {
-        match self.describe_hold() {
-            Some(hold) => error.context(hold),
-            None => error,
+/// A write that found no space.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Refused {
+    pub(crate) request: Request,
+    /// What counts against the log's own limit.
+    pub(crate) own_bytes: u64,
+    /// For an atomic write, the log at which it failed.
+    pub(crate) log: Weak<Log>,
+}
+
+impl Log {
+    /// Returns `error`, unless it is a lack of space for `incoming` that has now been dealt with. Then returns the next rank.
+    #[cold]
+    pub(super) fn retry_append(
+        &self,
+        error: Error,
+        incoming: &Incoming<'_>,
+        rank: Rank,
+    ) -> Result<Rank> {
+        let (bytes, batches) = incoming.batches();
+        if error.kind() == ErrorKind::LogFull
+            && rank == Rank::Plain
+            && batches == 1
+            && self.only_deletes(bytes)
+        {
+            return Ok(Rank::Relief { loan: 0 });
         }
+        self.retry_if_space_is_freed(
+            error,
+            request_for(bytes.len() as u64, batches, &self.config(), rank),
+        )
+    }
+
+    /// Returns `error`, unless it is a lack of space and the manager has now freed some.
+    #[cold]
+    pub(super) fn retry_if_space_is_freed(&self, error: Error, request: Request) -> Result<Rank> {
+        if !error.lacks_space() {
+            return Err(error);
+        }
+        self.ask_for_space(error, Need::of(self, request))
+            .inspect_err(|_| {
+                self.note_refusal(Refused {
+                    request,
+                    own_bytes: request.bytes,
+                    log: Weak::new(),
+                });
+            })
+    }
+
+    fn ask_for_space(&self, error: Error, need: Need<'_>) -> Result<Rank> {
+        let freed = self.notify_listener(|listener| listener.free_space(error.clone(), need));
+        freed.unwrap_or(Err(error))
+    }
+
+    /// Whether this log is compacted, and the batch has only tombstones.
+    pub(super) fn only_deletes(&self, batch: &[u8]) -> bool {
+        let has_value = || -> Result<bool> {
+            let (batch, mut decoder) = (Batch::new(batch)?, RecordDecoder::new());
+            decoder.begin(&batch)?;
+            while let Some(record) = decoder.next(&batch)? {
+                if record.value.is_some() {
+                    return Ok(true);
+                }
+            }
+            Ok(false)
+        };
+        self.config().cleanup_policy.compact && matches!(has_value(), Ok(false))
     }
 
     /// Runs a change that may use the reserve and the headroom.
     pub(crate) fn essential<T>(&self, change: impl FnOnce() -> T) -> T {
         self.local.shared().spaces().essential(change)
+    }
+
+    pub(crate) fn budget(&self) -> Option<Budget> {
+        self.local.health().space().budget()
+    }
+
+    pub(crate) fn space_waiters(&self) -> &Waiters {
+        self.local.shared().spaces().waiters()
+    }
+
+    /// Runs the compaction or the split of segments that have `bytes` in all.
+    pub(crate) fn rewriting<T>(&self, bytes: u64, rewrite: impl FnOnce() -> T) -> T {
+        let bytes = Budget::rewrite_bytes(bytes, self.config().cleanup_policy.compact);
+        self.local.health().space().rewriting(bytes, rewrite)
     }
 
     /// How many obsolete bytes it may hold as an offsets log, without using up the headroom for commits.
@@ -39,29 +129,128 @@ impl Log {
         self.writer.lock().check_own_limit(bytes, &self.config())
     }
 
-    /// Frees space as an append of `bytes` would, and fails as it would. 0 stands for the append that last found no space.
-    pub(crate) fn free_space(&self, bytes: u64) -> Result<()> {
-        self.local.check_changeable()?;
-        let bytes = if bytes == 0 {
-            self.link.last_refusal()
-        } else {
-            bytes
+    /// Waits for a running append, and updates the log's headroom. Returns what it can free without losing a record.
+    pub(crate) fn slack(&self) -> Slack {
+        let mut writer = self.writer.lock();
+        writer.update_demand();
+        writer.slack()
+    }
+
+    pub(crate) fn trim_zeros(&self) -> Result<()> {
+        self.writer.lock().trim_zeros()
+    }
+
+    /// Makes the closed segments and their producer snapshots durable. Returns the offset after them.
+    pub(crate) fn sync_closed_segments(&self) -> Result<Offset> {
+        let base = self.ends().0.segment_base;
+        self.flusher.flush_before_append().map(|()| base)
+    }
+
+    /// Removes the producer snapshots that a recovery from `base` does not need.
+    pub(crate) fn remove_snapshots_before(&self, base: Offset) -> Result<()> {
+        self.writer.lock().remove_snapshots_before(base)
+    }
+
+    /// What a copy of its records needs.
+    pub(crate) fn request_to_copy(&self) -> Request {
+        let (all, start, config) = (self.segments(), self.start_offset(), self.config());
+        let segments = all.from_floor(start);
+        let deleted = segments.first().map_or(0, |first| {
+            let position = first.position_of(start, first.size_bytes());
+            position.ok().flatten().unwrap_or(first.size_bytes())
+        });
+        let bytes = segments
+            .iter()
+            .map(|segment| segment.size_bytes())
+            .sum::<u64>()
+            .saturating_sub(deleted);
+        let batches = segments
+            .iter()
+            .skip(usize::from(deleted > 0))
+            .filter(|segment| !segment.has_several_batches());
+        let largest = batches
+            .map(|segment| segment.size_bytes())
+            .max()
+            .unwrap_or(0);
+        Request {
+            bytes,
+            rolls: 1 + 2 * bytes / u64::from(config.roll_bytes()),
+            ..request_for(largest, 1, &config, Rank::Plain)
+        }
+    }
+
+    /// Keeps the rolls that a program asks for out of the headroom.
+    pub(super) fn free_space_to_roll(&self) -> Result<()> {
+        let Some(budget) = self.budget().filter(|_| self.ends().0.position > 0) else {
+            return Ok(());
         };
-        // No batch is larger, and sums of sizes cannot overflow.
-        let bytes = bytes.min(u64::from(u32::MAX));
-        while let Err(error) = self.check_space(bytes) {
-            self.retry_if_space_is_freed(error, bytes)?;
+        self.local.check_changeable()?;
+        let mut request = Request {
+            bytes: budget.roll_bytes(),
+            rank: Rank::Relief { loan: 0 },
+            ..Request::default()
+        };
+        let space = Arc::clone(self.local.health().space());
+        while space
+            .usage()
+            .is_some_and(|usage| usage.shortfall(&request) > 0)
+        {
+            request.rank = self.ask_for_space(
+                space.full(),
+                Need {
+                    request,
+                    ..Need::default()
+                },
+            )?;
         }
         Ok(())
     }
 
-    fn check_space(&self, bytes: u64) -> Result<()> {
+    /// Frees space as an append of `bytes` would, without waiting for other threads' work. Returns whether it fits now. 0 stands
+    /// for the write that last found no space.
+    pub(crate) fn free_space(&self, bytes: u64) -> Result<bool> {
+        self.local.check_changeable()?;
+        let Refused {
+            mut request,
+            own_bytes,
+            log,
+        } = if bytes == 0 {
+            self.last_refusal()
+        } else {
+            // No batch is larger, and sums of sizes cannot overflow.
+            let own_bytes = bytes.min(u64::from(u32::MAX));
+            Refused {
+                request: request_for(own_bytes, 1, &self.config(), Rank::Plain),
+                own_bytes,
+                log: Weak::new(),
+            }
+        };
+        // A loan holds for one attempt.
+        request.rank = request.rank.min(Rank::Relief { loan: 0 });
+        let other = log.upgrade().filter(|log| log.check_open().is_ok());
+        let log = other.as_deref().unwrap_or(self);
+        while let Err(error) = log.check_space(&request, own_bytes) {
+            match self.ask_for_space(
+                error,
+                Need {
+                    is_impatient: true,
+                    ..Need::of(log, request)
+                },
+            ) {
+                Err(e) if e.lacks_space() => return self.check_open().map(|()| false),
+                freed => request.rank = freed?,
+            }
+        }
+        Ok(true)
+    }
+
+    fn check_space(&self, request: &Request, own_bytes: u64) -> Result<()> {
         let health = self.local.health();
         health.check()?;
-        self.check_own_limit(bytes)?;
-        health.space().check(bytes)?;
+        self.check_own_limit(own_bytes)?;
+        health.space().check(request)?;
         if health.is_full() {
-            health.space().probe_disk(bytes)?;
+            health.space().probe_disk(request.bytes)?;
         }
         Ok(())
     }

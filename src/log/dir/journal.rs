@@ -70,9 +70,14 @@ impl DirHealth {
 }
 
 impl Journal<'_> {
-    /// By how much the file must grow at least, to take an entry of `bytes`.
-    pub(crate) fn growth_for(&self, bytes: u64) -> u64 {
-        (ENTRIES_AT + bytes).saturating_sub(self.open.as_ref().map_or(0, |open| open.len))
+    /// By how much the file must grow at least to take an entry of `bytes`, and how much of that [`Self::trim`] returns.
+    pub(crate) fn growth_for(&self, bytes: u64) -> (u64, u64) {
+        let growth =
+            (ENTRIES_AT + bytes).saturating_sub(self.open.as_ref().map_or(0, |open| open.len));
+        (
+            growth,
+            growth.min(bytes.saturating_sub(self.health.space().journal_bytes())),
+        )
     }
 
     /// Makes an entry durable. The caller writes its parts to the `targets` before it releases the lock. After a failure the
@@ -259,18 +264,15 @@ impl JournalFile {
         let wanted = (needed + needed.min(GROWTH_BYTES_MAX))
             .min(self.capacity())
             .max(needed);
-        match health
-            .space()
-            .check(wanted - self.len)
-            .and_then(|()| self.grow(wanted))
-        {
-            Err(e) if !e.is_disk_failure() => {
-                // Without more space, a shorter file is recycled more often.
-                self.checkpoint()?;
-                self.grow(ENTRIES_AT + bytes)
+        if health.space().has_spare(wanted - self.len) {
+            match self.grow(wanted) {
+                Err(e) if !e.is_disk_failure() => {}
+                grown => return grown,
             }
-            grown => grown,
         }
+        // Without more space, a shorter file is recycled more often.
+        self.checkpoint()?;
+        self.grow(ENTRIES_AT + bytes)
     }
 
     /// Zeros make later syncs overwrites, which need no metadata.

@@ -11,6 +11,7 @@ use super::{RollInput, RollStep, WriterGuard, should_roll};
 use crate::config::LogConfig;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::batch::{self, BatchHeader};
+use crate::io::Rank;
 use crate::log::append_options::{AppendOptions, AppendResult, LeaderEpochRule, WriteDurability};
 use crate::log::local::LocalLog;
 use crate::log::writer_history::add_writer;
@@ -32,10 +33,11 @@ pub(crate) enum Incoming<'b> {
 }
 
 impl Incoming<'_> {
-    pub(crate) fn size_bytes(&self) -> u64 {
+    /// The encoded batches, and their number.
+    pub(crate) fn batches(&self) -> (&[u8], usize) {
         match self {
-            Self::Assigned { bytes, .. } => bytes.len() as u64,
-            Self::Kept { bytes, .. } => bytes.len() as u64,
+            Self::Assigned { bytes, .. } => (bytes, 1),
+            Self::Kept { bytes, batches } => (bytes, batches.len()),
         }
     }
 }
@@ -95,6 +97,7 @@ impl WriterGuard<'_> {
         version: Option<TxnVersion>,
         config: &LogConfig,
         options: &AppendOptions,
+        rank: Rank,
     ) -> Result<Attempt> {
         self.check_writable()?;
         let end = self.state.end;
@@ -141,9 +144,9 @@ impl WriterGuard<'_> {
                 }
             };
         let bytes = stamped.bytes.len() as u64;
-        self.claim_space(bytes, config)?;
+        let claimed = self.claim_space(bytes, stamped.headers.len(), config, rank)?;
         let attempt = self.roll_and_write(&stamped, changes, config, options);
-        self.release_space(bytes);
+        self.release_space(claimed);
         attempt
     }
 
@@ -222,7 +225,10 @@ impl WriterGuard<'_> {
         let reason = should_roll(&RollInput {
             base_offset: active.base_offset(),
             size_bytes: active.size_bytes(),
-            max_size_bytes: u64::from(config.roll_bytes()).max(stamped.bytes.len() as u64),
+            max_size_bytes: state
+                .limits
+                .roll_bytes(config)
+                .max(stamped.bytes.len() as u64),
             incoming_bytes: stamped.bytes.len() as u64,
             incoming_last_offset: stamped.last_offset(),
             incoming_max_timestamp: stamped.max_timestamp(),
@@ -267,7 +273,7 @@ impl WriterGuard<'_> {
             segment.file().keep_open()
         };
         let _open = opened.map_err(|e| self.local.record_error(e))?;
-        let written = state.store(stamped, config);
+        let written = state.store(stamped, config, self.local.clock());
         // Over zeros, a short write is complete if the rest of the batch is zero.
         let was_written = written.is_ok() || state.active.has_zeros_for(stamped.bytes.len() as u64);
         let stored = written

@@ -18,6 +18,20 @@ impl Writer {
 }
 
 impl WriterGuard<'_> {
+    /// Fails unless the log takes the batches, apart from the space in its directory.
+    pub(crate) fn check_atomic(
+        &mut self,
+        bytes: &[u8],
+        headers: &[BatchHeader],
+        config: &LogConfig,
+    ) -> Result<()> {
+        let stamped = Stamped { bytes, headers };
+        self.check_writable()?;
+        check_append_size(&stamped, config)?;
+        check_range(&stamped, self.state.end)?;
+        self.check_own_limit(bytes.len() as u64, config)
+    }
+
     /// Rolls for the batches if necessary. Returns the step that must come first, if there is one.
     pub(crate) fn prepare_atomic(
         &mut self,
@@ -25,19 +39,12 @@ impl WriterGuard<'_> {
         headers: &[BatchHeader],
         config: &LogConfig,
     ) -> Result<Option<Attempt>> {
-        let stamped = Stamped { bytes, headers };
-        self.check_writable()?;
         if self.state.sync.has_stray_snapshot() {
             // A replay would take a snapshot between two entries for the trace of another program.
             self.local.leave_journal(Offset::MAX)?;
             self.state.sync.set_stray_snapshot(false);
         }
-        check_append_size(&stamped, config)?;
-        check_range(&stamped, self.state.end)?;
-        self.claim_space(bytes.len() as u64, config)?;
-        let step = self.prepare_write(&stamped, config, true);
-        self.release_space(bytes.len() as u64);
-        step
+        self.prepare_write(&Stamped { bytes, headers }, config, true)
     }
 
     /// Makes the earlier records and the leader epoch durable, and takes the descriptor and the space for the batches.
@@ -45,7 +52,7 @@ impl WriterGuard<'_> {
         // Deleting records raises the recovery point to the log start offset without a sync.
         let flushed = Some(self.published.recovery_point())
             .filter(|point| *point > self.published.start_offset());
-        let has_limit = self.local.health().space().limit().is_some();
+        let (config, clock) = (self.local.config(), self.local.clock());
         let state = &mut *self.state;
         let mut secure = || {
             if !state.has_epochs_of(headers) {
@@ -58,7 +65,7 @@ impl WriterGuard<'_> {
                 segment.file().sync()?;
                 state.sync.journaled(state.end);
             }
-            state.active.reserve(bytes, !has_limit).map(|()| open)
+            state.reserve(bytes, &config, clock).map(|()| open)
         };
         secure().map_err(|e| self.local.record_failure("append to", e))
     }

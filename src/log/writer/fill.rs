@@ -5,15 +5,19 @@ use super::append::Stamped;
 use super::{State, WriterGuard};
 use crate::config::LogConfig;
 use crate::error::Result;
-use crate::io::{Pages, is_essential};
+use crate::io::{Clock, Pages};
+use crate::types::TimestampMs;
 
 /// The syncs that earn a log its next step of zeros.
 const SYNCS_PER_STEP: u32 = 8;
-/// A step grows with the segment between these bounds, because most of many logs stay small.
-const STEP_BYTES_MIN: u64 = 64 << 10;
+/// The step doubles if the log has used up the last one within this time, and halves for each such time that it took.
+const STEP_MS: i64 = 10_000;
+const STEP_BYTES_MIN: u64 = 4 << 10;
 const STEP_BYTES_MAX: u64 = 256 << 10;
 /// Under `klog.dir.max.bytes`, a step takes at most one part in this many.
 const LIMIT_PARTS: u64 = 256;
+/// In a smaller segment, an atomic write takes only the space that it needs.
+const BUSY_BYTES: u64 = 16 << 10;
 /// A larger append gains nothing.
 const APPEND_BYTES_MAX: u64 = 32 << 10;
 
@@ -22,20 +26,43 @@ pub(super) struct Syncs {
     since_fill: u32,
     /// Whether there was one since the last append that could be mapped.
     is_recent: bool,
+    /// The size of the last step, and its time on the monotonic clock.
+    last_step: Option<(u64, TimestampMs)>,
+}
+
+impl Syncs {
+    fn next_step(&mut self, now: TimestampMs) -> u64 {
+        let step = self.last_step.map_or(0, |(bytes, at)| {
+            (2 * bytes) >> (now.0.saturating_sub(at.0) / STEP_MS).clamp(0, 32)
+        });
+        self.last_step
+            .insert((step.clamp(STEP_BYTES_MIN, STEP_BYTES_MAX), now))
+            .0
+    }
 }
 
 impl State {
     /// Writes batches after the end of the active segment.
     #[inline]
-    pub(super) fn store(&mut self, stamped: &Stamped<'_>, config: &LogConfig) -> Result<()> {
+    pub(super) fn store(
+        &mut self,
+        stamped: &Stamped<'_>,
+        config: &LogConfig,
+        clock: &dyn Clock,
+    ) -> Result<()> {
         if config.maps_appends || self.syncs.since_fill >= SYNCS_PER_STEP {
-            return self.fill_and_store(stamped, config);
+            return self.fill_and_store(stamped, config, clock);
         }
         self.active.store(stamped.bytes)
     }
 
     #[inline(never)]
-    fn fill_and_store(&mut self, stamped: &Stamped<'_>, config: &LogConfig) -> Result<()> {
+    fn fill_and_store(
+        &mut self,
+        stamped: &Stamped<'_>,
+        config: &LogConfig,
+        clock: &dyn Clock,
+    ) -> Result<()> {
         let bytes = stamped.bytes.len() as u64;
         // After a sync, the first store to a page faults, which costs more than a write.
         let follows_sync = std::mem::take(&mut self.syncs.is_recent);
@@ -43,9 +70,9 @@ impl State {
         let maps = config.maps_appends && is_small && !follows_sync && stamped.headers.len() == 1;
         if is_small && !self.active.has_zeros_for(bytes) {
             if maps {
-                self.fill(bytes, config, Pages::Large)?;
+                self.fill(bytes, config, clock, Pages::Large)?;
             } else if self.syncs.since_fill >= SYNCS_PER_STEP && config.fills_for_syncs {
-                self.fill(bytes, config, Pages::Small)?;
+                self.fill(bytes, config, clock, Pages::Small)?;
             }
         }
         if maps && self.active.has_zeros_for(bytes) {
@@ -55,28 +82,55 @@ impl State {
     }
 
     #[cold]
-    fn fill(&mut self, bytes: u64, config: &LogConfig, pages: Pages) -> Result<()> {
+    fn fill(
+        &mut self,
+        bytes: u64,
+        config: &LogConfig,
+        clock: &dyn Clock,
+        pages: Pages,
+    ) -> Result<()> {
         self.syncs.since_fill = 0;
         let space = self.limits.space();
         let end = self.active.segment().size_bytes() + bytes;
-        let step = end
-            .next_power_of_two()
-            .clamp(STEP_BYTES_MIN, STEP_BYTES_MAX);
+        let step = self.syncs.next_step(clock.monotonic());
         let step = space.limit().map_or(step, |limit| {
             step.min(1 << (limit / LIMIT_PARTS).max(1).ilog2())
         });
         let upto = end.next_multiple_of(step).min(config.roll_bytes().into());
-        // Zeros must not take the space that is kept for commits and deletions.
-        if upto < end || is_essential() || space.claim(upto - end).is_err() {
+        if upto < end || !space.has_spare(upto - end) {
             return Ok(());
         }
-        let filled = self.active.try_fill(upto, pages);
-        space.release(upto - end);
-        filled
+        self.active.try_fill(upto, pages)
+    }
+
+    /// Takes the space for the batches of an atomic write. Without a limit, a busy log takes more, for the writes that follow.
+    pub(super) fn reserve(
+        &mut self,
+        bytes: u64,
+        config: &LogConfig,
+        clock: &dyn Clock,
+    ) -> Result<()> {
+        if !self.active.has_zeros_for(bytes)
+            && self.active.segment().size_bytes() >= BUSY_BYTES
+            && self.limits.space().limit().is_none()
+        {
+            self.fill(bytes, config, clock, Pages::Small)?;
+        }
+        self.active.reserve(bytes)
     }
 }
 
 impl WriterGuard<'_> {
+    /// Frees the zeros for the records of other logs.
+    pub(crate) fn trim_zeros(&mut self) -> Result<()> {
+        self.check_writable()?;
+        self.state.syncs = Syncs::default();
+        self.state
+            .active
+            .cut_back()
+            .map_err(|e| self.local.record_error(e))
+    }
+
     pub(crate) fn count_sync(&mut self) {
         self.state.syncs.since_fill = self.state.syncs.since_fill.saturating_add(1);
         self.state.syncs.is_recent = true;

@@ -1,25 +1,58 @@
 //! Whether an append fits: under the log's own limit, under that of its directory, and beside the reserve.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::WriterGuard;
 use crate::config::LogConfig;
 use crate::error::{ErrorKind, Result};
-use crate::io::{Space, is_essential};
+use crate::format::snapshot;
+use crate::io::{Budget, Demand, Rank, Request, Space, is_essential};
 use crate::log::local::LocalLog;
+use crate::types::Offset;
 
 #[derive(Debug)]
 pub(super) struct Limits {
     space: Arc<Space>,
     /// At least the bytes of all segments but the active one. They are counted again only if an append seems not to fit.
     closed_bytes: u64,
+    /// The headroom that the directory keeps for this log, under the number `id`.
+    demand: Demand,
+    id: u64,
+}
+
+/// What a log can free without losing a record.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Slack {
+    pub(crate) zeros: u64,
+    /// The producer snapshots of older segments, which only shorten a truncation.
+    pub(crate) snapshots: u64,
+}
+
+/// What `batches` of `bytes` in all need in a log.
+#[inline]
+pub(crate) fn request_for(bytes: u64, batches: usize, config: &LogConfig, rank: Rank) -> Request {
+    let is_compacted = config.cleanup_policy.compact;
+    let rewrite = if is_compacted || batches > 1 {
+        Budget::rewrite_bytes(bytes, is_compacted)
+    } else {
+        0
+    };
+    Request {
+        rewrite,
+        rank,
+        ..Request::of(bytes)
+    }
 }
 
 impl Limits {
     pub(super) fn new(local: &LocalLog) -> Self {
+        static NEXT_ID: AtomicU64 = AtomicU64::new(0);
         Self {
             space: Arc::clone(local.health().space()),
             closed_bytes: u64::MAX,
+            demand: Demand::default(),
+            id: NEXT_ID.fetch_add(1, Ordering::Relaxed),
         }
     }
 
@@ -30,15 +63,127 @@ impl Limits {
     pub(super) fn segment_closed(&mut self) {
         self.closed_bytes = u64::MAX;
     }
+
+    /// The size at which the active segment is full.
+    #[inline]
+    pub(super) fn roll_bytes(&self, config: &LogConfig) -> u64 {
+        let configured = u64::from(config.roll_bytes());
+        if self.space.budget().is_none() || config.cleanup_policy.compact {
+            return configured;
+        }
+        configured.min(self.space.roll_bytes(config.deletes_when_full()))
+    }
+
+    fn set_demand(&mut self, demand: Demand) {
+        if std::mem::replace(&mut self.demand, demand) != demand {
+            self.space.set_demand(self.id, demand);
+        }
+    }
+}
+
+impl Drop for Limits {
+    fn drop(&mut self) {
+        self.set_demand(Demand::default());
+    }
 }
 
 impl WriterGuard<'_> {
-    /// Sets `bytes` aside until [`Self::release_space`]. Fails with LOG_FULL at a limit, and with NO_SPACE on a full disk.
+    /// Sets space aside, and returns the bytes for [`Self::release_space`]. Fails with LOG_FULL at a limit, and with NO_SPACE on a
+    /// full disk.
     #[inline]
-    pub(super) fn claim_space(&mut self, bytes: u64, config: &LogConfig) -> Result<()> {
+    pub(super) fn claim_space(
+        &mut self,
+        bytes: u64,
+        batches: usize,
+        config: &LogConfig,
+        rank: Rank,
+    ) -> Result<u64> {
         self.check_own_limit(bytes, config)?;
-        let claimed = self.state.limits.space.claim(bytes);
-        claimed.map_err(|e| self.local.record_failure("append to", e))
+        let request = request_for(bytes, batches, config, rank);
+        let claimed = self
+            .state
+            .limits
+            .space
+            .claim(&request)
+            .map_err(|e| self.local.record_failure("append to", e))?;
+        self.raise_demand(request.rewrite);
+        Ok(claimed)
+    }
+
+    /// Keeps headroom for one more segment, whose rewrite takes this much.
+    #[inline]
+    pub(crate) fn raise_demand(&mut self, rewrite: u64) {
+        if let Some(budget) = self.state.limits.space.budget() {
+            self.set_demand(budget, rewrite.max(self.state.limits.demand.rewrite));
+        }
+    }
+
+    fn set_demand(&mut self, budget: Budget, rewrite: u64) {
+        // The first block of the snapshot is part of each partition's fixed cost.
+        let snapshots = snapshot::size_bytes(self.producers().len()) / budget.block * budget.block;
+        let rewrite = Some(rewrite.max(snapshots))
+            .filter(|bytes| *bytes > budget.segment_bytes())
+            .unwrap_or(0);
+        self.state.limits.set_demand(Demand { rewrite, snapshots });
+    }
+
+    /// Derives the headroom from the present segments, producers and cleanup policy.
+    pub(crate) fn update_demand(&mut self) {
+        let Some(budget) = self.state.limits.space.budget() else {
+            return;
+        };
+        if self.local.is_deleted() {
+            return self.state.limits.set_demand(Demand::default());
+        }
+        let (is_compacted, mut largest) = (
+            self.local.config().cleanup_policy.compact,
+            budget.segment_bytes(),
+        );
+        for segment in self.published.segments().iter() {
+            let bytes = Budget::rewrite_bytes(segment.size_bytes(), is_compacted);
+            if bytes > largest
+                && budget.covers(bytes)
+                && (is_compacted || segment.has_several_batches())
+            {
+                largest = bytes;
+            }
+        }
+        self.set_demand(budget, largest);
+    }
+
+    pub(crate) fn slack(&self) -> Slack {
+        let block = self
+            .state
+            .limits
+            .space
+            .budget()
+            .map_or(1, |budget| budget.block);
+        let each = snapshot::size_bytes(self.producers().len()).next_multiple_of(block);
+        let count = self
+            .state
+            .producers
+            .snapshots_upto(self.active().base_offset())
+            .skip(1)
+            .count();
+        Slack {
+            zeros: self.state.active.zero_bytes() / block * block,
+            snapshots: count as u64 * each,
+        }
+    }
+
+    /// Removes the producer snapshots before the one from which a recovery at `base` would start.
+    pub(crate) fn remove_snapshots_before(&mut self, base: Offset) -> Result<()> {
+        self.check_writable()?;
+        let needed = self
+            .state
+            .producers
+            .snapshots_upto(base)
+            .next_back()
+            .unwrap_or(Offset::ZERO);
+        self.state
+            .producers
+            .remove_below(needed)
+            .map_err(|e| self.local.record_error(e))
     }
 
     #[inline]
@@ -76,9 +221,7 @@ impl WriterGuard<'_> {
             );
             Err(self.local.error(ErrorKind::RecordListTooLarge, text))
         } else {
-            let text = format!(
-                "the log {partition} has reached retention.bytes={limit}; consume or delete records, and try again"
-            );
+            let text = format!("the log {partition} has reached retention.bytes={limit}");
             Err(self.local.error(ErrorKind::LogFull, text))
         }
     }

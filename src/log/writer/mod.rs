@@ -36,6 +36,8 @@ use crate::types::Offset;
 
 pub(super) use append::{Attempt, Incoming, check_expected_end};
 use limits::Limits;
+pub(crate) use limits::Slack;
+pub(super) use limits::request_for;
 pub(super) use roll::RollStep;
 pub use roll::{RollInput, RollReason, should_roll};
 use sync_state::{EntrySync, Snapshot};
@@ -159,7 +161,10 @@ impl Writer {
             thawed: Condvar::new(),
             is_suspended: AtomicBool::new(false),
         };
-        writer.lock_frozen().publish();
+        let mut guard = writer.lock_frozen();
+        guard.publish();
+        guard.update_demand();
+        drop(guard);
         writer
     }
 

@@ -2,6 +2,7 @@
 //! cleaner.md 2.1, 2.6, 2.8, 3.2-3.6, klog.h.
 
 mod choice;
+mod for_space;
 mod gauges;
 
 use std::collections::BTreeSet;
@@ -28,7 +29,7 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::format::offset_commit::OFFSETS_TOPIC;
 use crate::io::Stopwatch;
 use crate::log::{EventKind, Log};
-use crate::types::{MAX_RELATIVE_OFFSET, Offset, TimestampMs, TopicPartition};
+use crate::types::{MAX_RELATIVE_OFFSET, Offset, TopicPartition};
 
 use choice::Ranking;
 use gauges::LastRuns;
@@ -214,10 +215,11 @@ impl Compaction {
             return Err(self.registry.unknown(partition, message));
         };
         // A close, a move and a truncation wait for the end of this work.
-        let Some(_work) = self.cleaning.begin(partition)? else {
+        let Some(work) = self.cleaning.begin(partition)? else {
             return Err(self.cleaning.not_free(partition));
         };
         log.check_open()?;
+        Self::take_headroom(log, &work, None)?;
         dir.health().journal().erase(self.context.fs())?;
         eraser.erase().map_err(|e| dir.record_error(e))
     }
@@ -281,6 +283,9 @@ impl Compaction {
         options: &CleanOptions<'_>,
         store: Store,
     ) -> Result<Cleaned> {
+        if !options.is_dry() {
+            Self::take_headroom(log, &work, options.cancel)?;
+        }
         let (config, clock) = (self.topics.config(), self.context.clock());
         let cleaner = &config.broker.cleaner;
         let map_bytes = options
@@ -293,7 +298,11 @@ impl Compaction {
             now: clock.now(),
             map_bytes,
             load_factor: cleaner.io_buffer_load_factor,
-            segment_bytes_max: u64::from(MAX_RELATIVE_OFFSET),
+            // Under a limit, a segment that is older than the limit is split.
+            segment_bytes_max: log
+                .budget()
+                .map_or(MAX_RELATIVE_OFFSET, |_| log.config().roll_bytes())
+                .into(),
             read_bytes: READ_BYTES_MIN.max(cleaner.io_buffer_bytes_per_thread() as usize),
             held_bytes_max: options.held_bytes_max,
             purpose: if options.is_dry() {
@@ -409,27 +418,6 @@ impl Compaction {
                 self.cleaning.begin(log.partition())
             });
         retained.map(drop)
-    }
-
-    /// Compacts a whole log for a caller that waits for the space: a commit, or an append at the limit. A failure is an
-    /// event. Returns false if the log was busy.
-    pub(super) fn compact_now(&self, log: &Arc<Log>) -> bool {
-        let compact = || {
-            log.roll_for_upkeep()?;
-            log.flush()?;
-            // The caller waits, so a rate that no disk reaches replaces the cleaner's throttle.
-            let options = CleanOptions {
-                io_bytes_per_second: Some(1e14),
-                ..CleanOptions::default()
-            };
-            self.clean(log, &options, Store::Now)?;
-            log.remove_due(TimestampMs(i64::MAX))
-        };
-        let Err(error) = compact() else { return true };
-        if !matches!(error.kind(), ErrorKind::Busy | ErrorKind::Closed) {
-            self.context.emit_task_failed(Task::Cleaner, &error);
-        }
-        !matches!(error.kind(), ErrorKind::Busy | ErrorKind::CleanPaused)
     }
 }
 

@@ -14,6 +14,7 @@ use crate::io::{
     DirEntry, EntryKind, FileLock, FileSystem, OpenMode, SMALL_FILE_BYTES_MAX, create_dir_all,
     read_parsed, sync_name,
 };
+use crate::log::FindingKind;
 use crate::manager::context::Context;
 use crate::manager::report::Report;
 use crate::manager::{Access, ManagerOptions};
@@ -100,6 +101,19 @@ pub(in crate::manager) fn open_dirs(
         .filter(|dir| dir.is_online() && options.access == Access::Own)
     {
         let limit = options.config.broker.dir_max_bytes;
+        if let Some(limit) = limit
+            && let Some(volume) = context
+                .disk()
+                .volume(&dir.path)
+                .filter(|volume| volume.bytes < limit)
+        {
+            let text = format!(
+                "klog.dir.max.bytes={limit} exceeds the volume, which has {} bytes; the disk fills first, and then nothing is \
+                 compacted and no unread record is deleted; lower the limit",
+                volume.bytes
+            );
+            report.add(FindingKind::Config, (&dir.path, None), text);
+        }
         match dir
             .health
             .space()

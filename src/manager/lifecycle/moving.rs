@@ -5,6 +5,7 @@
 //! complete at every moment, and startup after a crash finds exactly one: see [`MoveIntent`]. An interrupted move resumes
 //! after the records that it has copied.
 
+use std::cell::Cell;
 use std::path::Path;
 use std::sync::{Arc, Weak};
 
@@ -15,8 +16,8 @@ use crate::format::group_file::MOVE_LOCK;
 use crate::format::names::{MAX_NAME_BYTES, QUARANTINE_DIR, marked_dir_name};
 use crate::format::uuid::Uuid;
 use crate::log::{
-    EventKind, LoadOptions, Log, LogPlace, PropertiesFile, Shutdown, Stored, Urgency,
-    copy_quarantine, copy_writer_history, group_files,
+    EventKind, LoadOptions, Log, LogListener, LogPlace, Need, PropertiesFile, Shutdown, Stored,
+    Urgency, copy_quarantine, copy_writer_history, group_files,
 };
 use crate::manager::dirs::{LogDir, MoveIntent, load_options};
 use crate::manager::{HighWatermarks, Role};
@@ -39,19 +40,36 @@ impl Lifecycle {
         to.health()
             .space()
             .forget_missing(self.context.fs(), QUARANTINE_DIR);
-        let Some(future) = self.future_in(log, to)? else {
+        self.free_space_to_move(log, to)?;
+        let Some(future) = self
+            .on_roll
+            .retrying_if_full(None, || self.future_in(log, to))?
+        else {
             return Ok(());
         };
-        let mut was_interrupted = false;
-        let mut proceed = || proceed().inspect_err(|_| was_interrupted = true);
+        let was_interrupted = Cell::new(false);
+        let mut proceed = || proceed().inspect_err(|_| was_interrupted.set(true));
         // Cleaning only one of the two logs would make them differ.
         let moved = self.cleaning.hold(partition).and_then(|_paused| {
             copy_quarantine(self.context.fs(), &log.dir(), &future.dir())?;
             let mut moving = Move::new(log, &future);
-            self.catch_up(&mut moving, &mut proceed)?;
-            self.swap(&mut moving, to)
+            loop {
+                let caught_up = self.catch_up(&mut moving, &mut proceed);
+                match caught_up.and_then(|()| self.swap(&mut moving, to)) {
+                    // The log has grown, or other writers have taken the space.
+                    Err(e)
+                        if e.lacks_space()
+                            && !was_interrupted.get()
+                            && future.check_open().is_ok() =>
+                    {
+                        self.on_roll
+                            .free_space(e, Need::of(&future, future.last_refusal().request))?;
+                    }
+                    moved => return moved,
+                }
+            }
         });
-        if moved.is_err() && !was_interrupted {
+        if moved.is_err() && !was_interrupted.get() {
             // A change of the configuration writes to the future log too.
             let _no_change = self.topics.block_changes();
             let _no_swap = self.registry.block_swaps();
@@ -70,6 +88,36 @@ impl Lifecycle {
             e.context(format_args!("move {partition} to {}", to.path().display()))
                 .in_partition(partition.partition)
         })
+    }
+
+    /// Frees the space for the whole copy at once, so that no record is deleted for a move that cannot fit.
+    fn free_space_to_move(&self, log: &Log, to: &LogDir) -> Result<()> {
+        let space = to.health().space();
+        let Some(usage) = space.usage().filter(|_| !to.holds(log)) else {
+            return Ok(());
+        };
+        let future = self
+            .registry
+            .future(log.partition())
+            .filter(|future| to.holds(future));
+        let mut request = log.request_to_copy();
+        request.bytes = match future {
+            Some(future) => request.bytes.saturating_sub(future.size_bytes()),
+            None => request.bytes + space.new_log().bytes,
+        };
+        if request.bytes > 0 && usage.shortfall(&request) > 0 {
+            let freed = self
+                .on_roll
+                .free_space(space.full(), Need::of(log, request));
+            freed.map_err(|e| {
+                e.context(format_args!(
+                    "move {} to {}",
+                    log.partition(),
+                    to.path().display()
+                ))
+            })?;
+        }
+        Ok(())
     }
 
     /// Returns the future log in `to`, creating it if necessary, or `None` if the log is already there. Deletes a future

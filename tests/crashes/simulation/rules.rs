@@ -93,5 +93,4 @@ const fn known(name: &'static str, rule: Rule, words: &'static [&'static str]) -
 
 #[rustfmt::skip]
 const KNOWN: &[Known] = &[
-    known("the size limit lacks its guarantees", Rule::SizeLimit, &[]),
 ];

@@ -1,11 +1,17 @@
 package io.klog;
 
+import java.util.Set;
+import java.util.concurrent.ConcurrentHashMap;
+
 /**
  * Cancels calls from another thread. After {@link #cancel()}, running and later calls that use the token throw {@link
  * io.klog.errors.KlogCancelledException}. Completed work is kept.
  */
 public final class CancelToken implements AutoCloseable {
     private final Handle handle;
+    /** The waits that park in Java, where the library cannot end them. */
+    private final Set<Wait> parked = ConcurrentHashMap.newKeySet();
+    private volatile boolean cancelled;
 
     /** Creates a token. */
     public CancelToken() {
@@ -21,6 +27,19 @@ public final class CancelToken implements AutoCloseable {
     /** Cancels current and future calls that use the token. Thread-safe. */
     public void cancel() {
         Frame.checkPlain(Library.calls().cancelFire(handle.id));
+        cancelled = true;
+        parked.forEach(wait -> wait.end(Status.CANCELLED.code(), -1));
+    }
+
+    void enlist(Wait wait) {
+        parked.add(wait);
+        if (cancelled) {
+            wait.end(Status.CANCELLED.code(), -1);
+        }
+    }
+
+    void leave(Wait wait) {
+        parked.remove(wait);
     }
 
     /** Releases the token. Calls that use it continue. */

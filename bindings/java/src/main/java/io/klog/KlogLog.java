@@ -294,14 +294,26 @@ public final class KlogLog implements AutoCloseable {
 
     /**
      * Waits until the log has space for an append. Another writer may take the space first, so append in a loop.
+     * The wait does not pin a virtual thread.
      *
-     * @param bytes the stored size of the append; 0 for the last one that found the log or the disk full
+     * @param bytes the stored size of the append; 0 for the last append or atomic write that found the log or the disk full
      * @param timeoutMs the time limit, or -1 for none
      * @param cancel ends the wait; null for none
      * @throws io.klog.errors.KlogTimeoutException on timeout
+     * @throws io.klog.errors.KlogCancelledException if the token is cancelled, or the thread is interrupted; the interrupt
+     *     status stays set
      */
     public void awaitSpace(long bytes, long timeoutMs, CancelToken cancel) {
-        Call.run((calls, frame) -> calls.waitForSpace(id(frame), bytes, timeoutMs, CancelToken.id(cancel), frame.error()));
+        boolean waits = timeoutMs == -1 || timeoutMs > 0;
+        try {
+            Call.run((calls, frame) ->
+                    calls.waitForSpace(id(frame), bytes, waits ? 0 : timeoutMs, CancelToken.id(cancel), frame.error()));
+        } catch (KlogException full) {
+            if (!waits || full.status() != Status.TIMED_OUT || !manager.waits.awaitOrCancel(
+                    new Wait(this, bytes, Deadline.in(timeoutMs < 0 ? null : Duration.ofMillis(timeoutMs))), cancel)) {
+                throw full;
+            }
+        }
     }
 
     /**

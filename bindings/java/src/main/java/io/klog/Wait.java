@@ -5,8 +5,11 @@ import java.util.concurrent.ExecutionException;
 
 /** One who waits for an end of a log to come somewhere. The waiter's thread, or a close, ends it, once. */
 final class Wait {
+    /** KLOG_WAIT_SPACE, which is no offset of the log. */
+    private static final int SPACE = 4;
+
     final KlogLog log;
-    final OffsetKind kind;
+    private final int kind;
     final long offset;
     final long minBytes;
     final Deadline deadline;
@@ -14,6 +17,15 @@ final class Wait {
     final CompletableFuture<Long> future = new CompletableFuture<>();
 
     Wait(KlogLog log, OffsetKind kind, long offset, long minBytes, Deadline deadline) {
+        this(log, kind.code(), offset, minBytes, deadline);
+    }
+
+    /** A wait for the space of an append. */
+    Wait(KlogLog log, long bytes, Deadline deadline) {
+        this(log, SPACE, 0, bytes, deadline);
+    }
+
+    private Wait(KlogLog log, int kind, long offset, long minBytes, Deadline deadline) {
         this.log = log;
         this.kind = kind;
         this.offset = offset;
@@ -24,7 +36,7 @@ final class Wait {
     /** Lays the options out in a frame. */
     long in(Frame frame, long timeoutMs) {
         long address = frame.in(Layout.WAIT_OPTIONS_SIZE);
-        frame.inInt(Layout.WAIT_OPTIONS_KIND, kind.code());
+        frame.inInt(Layout.WAIT_OPTIONS_KIND, kind);
         frame.inLong(Layout.WAIT_OPTIONS_OFFSET, offset);
         frame.inLong(Layout.WAIT_OPTIONS_MIN_BYTES, minBytes);
         frame.inLong(Layout.WAIT_OPTIONS_TIMEOUT_MS, timeoutMs);
@@ -65,7 +77,7 @@ final class Wait {
             if (why.status() == Status.TIMED_OUT) {
                 return false;
             }
-            if (why.status() != Status.CLOSED && look()) {
+            if (why.status() != Status.CLOSED && why.status() != Status.CANCELLED && look()) {
                 return true;
             }
             // Made here, so that it tells where the waiting was.

@@ -56,6 +56,26 @@ final class Waits {
         }
     }
 
+    /** As {@link #await(Wait)}, for a wait that was just checked. The token, which may be null, or an interrupt cancels it. */
+    boolean awaitOrCancel(Wait wait, CancelToken cancel) {
+        refuseOwnThread();
+        long key = begin(wait);
+        try {
+            if (cancel != null) {
+                cancel.enlist(wait);
+            }
+            return wait.park();
+        } catch (InterruptedException interrupted) {
+            Thread.currentThread().interrupt();
+            throw Failure.of(Status.CANCELLED.code());
+        } finally {
+            waiting.remove(key);
+            if (cancel != null) {
+                cancel.leave(wait);
+            }
+        }
+    }
+
     /** Has the wait ended by the thread. */
     void tell(Wait wait) {
         if (!wait.look()) {

@@ -22,6 +22,8 @@ import java.util.UUID;
 import java.util.concurrent.CompletionException;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
+import java.util.concurrent.FutureTask;
+import java.util.function.Consumer;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Test;
@@ -131,6 +133,37 @@ class OperationsTest {
         log.deleteRecords(1);
         log.awaitSpace(0, -1, null);
         assertEquals(1, log.append(null, value));
+    }
+
+    @Test
+    void aWaitForSpaceParksUntilAnInterruptATokenOrADeletion() throws Exception {
+        KlogLog log = manager.logOrCreate("outbox", 0);
+        log.alterConfig(KlogConfig.topic().set("retention.bytes", "5000").set("klog.on.full", "refuse"));
+        log.append(null, new byte[3000]);
+        try (CancelToken token = new CancelToken()) {
+            assertEquals("CANCELLED true", endWaitForSpace(log, token, Thread::interrupt));
+            assertEquals("CANCELLED false", endWaitForSpace(log, token, thread -> token.cancel()));
+            assertEquals("space", endWaitForSpace(log, null, thread -> log.deleteRecords(1)));
+        }
+    }
+
+    private static String endWaitForSpace(KlogLog log, CancelToken token, Consumer<Thread> end) throws Exception {
+        FutureTask<String> outcome = new FutureTask<>(() -> {
+            try {
+                log.awaitSpace(3000, -1, token);
+                return "space";
+            } catch (KlogException ended) {
+                return ended.status() + " " + Thread.interrupted();
+            }
+        });
+        Thread thread = new Thread(outcome);
+        thread.start();
+        // A thread that waits in the library is RUNNABLE, and would pin its carrier.
+        while (thread.isAlive() && thread.getState() != Thread.State.WAITING) {
+            Thread.sleep(1);
+        }
+        end.accept(thread);
+        return outcome.get();
     }
 
     @Test

@@ -1,0 +1,96 @@
+//! Rewrites for a caller that waits for their space: a commit, or a write at the limit.
+
+use std::sync::Arc;
+
+use super::{CleanOptions, Compaction, Roll, Store};
+use crate::cleaner::split::split;
+use crate::cleaner::stats::Cleaned;
+use crate::cleaner::watch::CancelCheck;
+use crate::error::{ErrorKind, Result};
+use crate::format::offset_commit::OFFSETS_TOPIC;
+use crate::log::Log;
+use crate::manager::cleaning::Work;
+use crate::manager::{Pass, Task};
+use crate::types::{Offset, TimestampMs};
+
+fn unthrottled() -> CleanOptions<'static> {
+    CleanOptions {
+        io_bytes_per_second: Some(1e14),
+        ..CleanOptions::default()
+    }
+}
+
+impl Compaction {
+    /// Under a size limit, waits until no other rewrite uses the headroom. The offsets log has headroom of its own.
+    pub(super) fn take_headroom(
+        log: &Log,
+        work: &Work<'_>,
+        cancel: Option<CancelCheck<'_>>,
+    ) -> Result<()> {
+        if log.budget().is_none() || &*log.partition().topic == OFFSETS_TOPIC {
+            return Ok(());
+        }
+        work.take_headroom(log.dir_health().path(), || {
+            cancel.map_or(Ok(()), |check| check())
+        })
+    }
+
+    /// Compacts a whole offsets log. A failure is an event.
+    pub(in crate::manager) fn compact_now(&self, log: &Arc<Log>) {
+        if let Err(error) = self.compact(log, Roll::First, None)
+            && !matches!(error.kind(), ErrorKind::Busy | ErrorKind::Closed)
+        {
+            self.context.emit_task_failed(Task::Cleaner, &error);
+        }
+    }
+
+    /// Runs one pass at full speed, and removes the replaced files.
+    pub(in crate::manager) fn compact(
+        &self,
+        log: &Arc<Log>,
+        roll: Roll,
+        first_dirty: Option<Offset>,
+    ) -> Result<Option<Cleaned>> {
+        if roll == Roll::First {
+            log.roll_for_upkeep()?;
+        }
+        log.flush()?;
+        let cleaned = self.clean(
+            log,
+            &CleanOptions {
+                first_dirty,
+                ..unthrottled()
+            },
+            Store::Now,
+        )?;
+        log.remove_due(TimestampMs(i64::MAX)).map(|_| cleaned)
+    }
+
+    /// What a pass after a roll would do.
+    pub(in crate::manager) fn preview(&self, log: &Arc<Log>) -> Result<Option<Cleaned>> {
+        self.clean(
+            log,
+            &CleanOptions {
+                roll: Roll::First,
+                pass: Some(Pass::DryRun),
+                ..unthrottled()
+            },
+            Store::Now,
+        )
+    }
+
+    /// Splits the segment at `base` near `position`.
+    pub(in crate::manager) fn split(
+        &self,
+        log: &Log,
+        work: &Work<'_>,
+        base: Offset,
+        position: u64,
+    ) -> Result<()> {
+        Self::take_headroom(log, work, None)?;
+        if work.watch().is_aborted() {
+            return Err(self.cleaning.not_free(log.partition()));
+        }
+        split(log, base, position).map_err(|e| log.dir_health().judge(e))
+    }
+}

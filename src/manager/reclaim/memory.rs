@@ -1,0 +1,124 @@
+//! What earlier plans have learned about each log, so that no step is repeated in vain.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Weak};
+
+use crate::error::Result;
+use crate::log::Log;
+use crate::segment::BatchScan;
+use crate::types::{Offset, TimestampMs, TopicPartition};
+
+/// Producers expire, and their empty batches with them, so even an unchanged log is compacted again after this time.
+const SETTLED_MS_MAX: i64 = 3_600_000;
+
+#[derive(Default)]
+pub(super) struct Memory {
+    logs: BTreeMap<TopicPartition, LogMemory>,
+    /// The bytes that were appended to all logs.
+    appended: u64,
+    /// Whether spent records had to be split off. Until then queues keep large segments, which have the fewest index files.
+    pub(super) has_split_spent: bool,
+}
+
+#[derive(Default)]
+pub(super) struct LogMemory {
+    log: Weak<Log>,
+    truncations: u64,
+    /// Its own appended bytes, and those of all logs when that number last changed.
+    appended: (u64, u64),
+    /// The segments that cannot be split.
+    corrupt: BTreeSet<Offset>,
+    /// Its cleanable bytes after the last pass.
+    clean_bytes: u64,
+    has_shrunk: bool,
+    /// Until this time, a pass up to this offset frees nothing.
+    settled: Option<(TimestampMs, Offset)>,
+    tombstone_bytes: u64,
+}
+
+impl Memory {
+    pub(super) fn of(&mut self, log: &Arc<Log>) -> &mut LogMemory {
+        let known = self.logs.entry(log.partition().clone()).or_default();
+        if (known.log.as_ptr(), known.truncations) != (Arc::as_ptr(log), log.cut_count()) {
+            *known = LogMemory {
+                log: Arc::downgrade(log),
+                truncations: log.cut_count(),
+                ..LogMemory::default()
+            };
+        }
+        known
+    }
+
+    pub(super) fn forget_deleted(&mut self) {
+        self.logs.retain(|_, known| known.log.strong_count() > 0);
+    }
+
+    /// Whether the log has had a share of the last `bytes` that were appended.
+    pub(super) fn is_active(&mut self, log: &Arc<Log>, bytes: u64) -> bool {
+        let (own, (before, mut at)) = (log.counts().bytes_in, self.of(log).appended);
+        if own > before {
+            self.appended += own - before;
+            at = self.appended;
+            self.of(log).appended = (own, at);
+        }
+        own > 0 && self.appended - at <= bytes
+    }
+}
+
+impl LogMemory {
+    pub(super) fn is_corrupt(&self, base: Offset) -> bool {
+        self.corrupt.contains(&base)
+    }
+
+    pub(super) fn note_corrupt(&mut self, base: Offset) {
+        self.corrupt.insert(base);
+    }
+
+    pub(super) fn clean_bytes(&self) -> u64 {
+        self.clean_bytes
+    }
+
+    /// Whether the last pass freed more than a roll takes.
+    pub(super) fn has_shrunk(&self) -> bool {
+        self.has_shrunk
+    }
+
+    /// The size of the batches with tombstones or markers that await their delete horizon.
+    pub(super) fn tombstone_bytes(&self) -> u64 {
+        self.tombstone_bytes
+    }
+
+    pub(super) fn is_settled(&self, log: &Log, end: Offset) -> bool {
+        self.settled
+            .is_some_and(|(until, upto)| upto == end && log.now() < until)
+    }
+
+    pub(super) fn note_pass(&mut self, clean_bytes: u64, has_shrunk: bool) {
+        (self.clean_bytes, self.has_shrunk, self.settled) = (clean_bytes, has_shrunk, None);
+    }
+
+    /// Notes that a pass up to `end`, which started at `time`, has changed nothing. The next one is due when a tombstone expires.
+    pub(super) fn settle(&mut self, log: &Log, end: Offset, time: TimestampMs) -> Result<()> {
+        let mut until = TimestampMs(time.0.saturating_add(SETTLED_MS_MAX));
+        self.tombstone_bytes = 0;
+        for segment in log
+            .segments()
+            .iter()
+            .take_while(|segment| segment.base_offset() < end)
+        {
+            let mut scan = BatchScan::headers(Arc::clone(segment.file()), 0..segment.size_bytes());
+            while let Some(batch) = scan.next_batch()? {
+                if let Some(horizon) = batch
+                    .header
+                    .delete_horizon()
+                    .filter(|horizon| *horizon > time)
+                {
+                    until = until.min(horizon);
+                    self.tombstone_bytes += u64::from(batch.header.size_bytes);
+                }
+            }
+        }
+        self.settled = Some((until, end));
+        Ok(())
+    }
+}

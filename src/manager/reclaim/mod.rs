@@ -1,0 +1,452 @@
+//! Frees space for a change that has met a size limit or a full disk: an append, an atomic write, a move, a new log or a roll.
+//!
+//! A call repeats three stages until the change fits or is refused: [`survey`] reads the state of the logs, [`plan`] decides, and
+//! [`steps`] acts.
+
+mod memory;
+mod plan;
+mod state;
+mod steps;
+mod survey;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+
+use super::LowerParts;
+use super::cleaning::{Availability, Cleaning};
+use super::compaction::Compaction;
+use super::context::Context;
+use super::dirs::{Dirs, LogDir};
+use super::on_roll::{FreeSpace, OnRoll};
+use super::registry::Registry;
+use super::topics::Topics;
+use crate::error::{Error, ErrorKind, Result};
+use crate::format::names::QUARANTINE_DIR;
+use crate::format::offset_commit::OFFSETS_TOPIC;
+use crate::io::{Budget, Rank, Request, Usage, Waiters};
+use crate::log::{Log, Need};
+use crate::types::TopicPartition;
+
+use memory::Memory;
+use plan::{Plan, Step, Steps};
+use state::{Keeper, LogState, State};
+use survey::Survey;
+
+/// A step changes nothing if its log has changed since the survey. After this many, a call leaves the log alone.
+const IDLE_STEPS_MAX: u32 = 3;
+
+/// What a change has met.
+#[derive(Clone, Copy)]
+enum Shortage<'a> {
+    /// `klog.dir.max.bytes`, before it wrote anything.
+    Limit(&'a LogDir),
+    /// `klog.dir.max.bytes`, with a file whose size was not known beforehand.
+    Headroom(&'a LogDir),
+    /// A `retention.bytes` that refuses appends.
+    OwnLimit(&'a Log),
+    /// Log directories may share a disk, so all of them give up space.
+    Disk,
+}
+
+/// The progress of one call.
+struct Call<'a> {
+    shortage: Shortage<'a>,
+    need: Need<'a>,
+    has_acted: bool,
+    has_tried_futures: bool,
+    idle_steps: BTreeMap<TopicPartition, u32>,
+    failures: BTreeMap<TopicPartition, Error>,
+}
+
+impl<'a> Call<'a> {
+    /// The directory at its limit.
+    fn dir(&self) -> Option<&'a LogDir> {
+        match self.shortage {
+            Shortage::Limit(dir) | Shortage::Headroom(dir) => Some(dir),
+            Shortage::OwnLimit(_) | Shortage::Disk => None,
+        }
+    }
+
+    fn covers(&self, log: &Log) -> bool {
+        match self.shortage {
+            Shortage::OwnLimit(own) => std::ptr::eq(own, log),
+            _ => log.is_online() && self.dir().is_none_or(|dir| dir.holds(log)),
+        }
+    }
+
+    /// The usage without the bytes that this call withholds from other writers.
+    fn usage(&self) -> Option<Usage> {
+        let usage = self.dir()?.health().space().usage()?;
+        Some(Usage {
+            taken: usage.taken - self.need.request.bytes,
+            ..usage
+        })
+    }
+
+    fn is_met(&self) -> bool {
+        match self.shortage {
+            Shortage::Limit(_) => self
+                .usage()
+                .is_none_or(|usage| usage.shortfall(&self.need.request) == 0),
+            Shortage::OwnLimit(log) => log.check_own_limit(self.need.request.bytes).is_ok(),
+            // Only the next attempt can tell.
+            Shortage::Headroom(_) | Shortage::Disk => self.has_acted,
+        }
+    }
+}
+
+enum Verdict {
+    Retry(Rank),
+    /// Other threads are working on these logs.
+    Wait(Vec<TopicPartition>),
+    Refuse(String),
+}
+
+pub(super) struct Reclaim {
+    /// Held while a call plans and acts, so that concurrent writers do not each delete a segment.
+    memory: Mutex<Memory>,
+    context: Arc<Context>,
+    registry: Arc<Registry>,
+    dirs: Arc<Dirs>,
+    cleaning: Arc<Cleaning>,
+    on_roll: Arc<OnRoll>,
+    topics: Arc<Topics>,
+    compaction: Arc<Compaction>,
+}
+
+impl Reclaim {
+    pub(super) fn new(
+        lower: &LowerParts,
+        topics: &Arc<Topics>,
+        compaction: &Arc<Compaction>,
+    ) -> Arc<Self> {
+        let reclaim = Arc::new(Self {
+            memory: Mutex::default(),
+            context: Arc::clone(&lower.context),
+            registry: Arc::clone(&lower.registry),
+            dirs: Arc::clone(&lower.dirs),
+            cleaning: Arc::clone(&lower.cleaning),
+            on_roll: Arc::clone(&lower.on_roll),
+            topics: Arc::clone(topics),
+            compaction: Arc::clone(compaction),
+        });
+        lower.on_roll.link_reclaim(Arc::downgrade(&reclaim) as _);
+        reclaim
+    }
+
+    pub(super) fn on_roll(&self) -> &OnRoll {
+        &self.on_roll
+    }
+
+    /// Regains the headroom for the producer snapshots of the close, if rolls have taken it since the last append.
+    pub(super) fn before_close(&self) {
+        let is_short =
+            |usage: Usage| usage.demand.snapshots > 0 && usage.shortfall(&Request::default()) > 0;
+        for dir in self
+            .dirs
+            .online()
+            .filter(|dir| dir.health().space().usage().is_some_and(is_short))
+        {
+            for log in self
+                .registry
+                .logs()
+                .iter()
+                .filter(|log| dir.holds(log) && log.slack().snapshots > 0)
+            {
+                // The close reports a lasting failure.
+                let _ = self.drop_snapshots(log);
+            }
+        }
+    }
+
+    fn shortage<'a>(&'a self, error: &Error, need: &Need<'a>) -> Shortage<'a> {
+        let dir = error
+            .path()
+            .and_then(|path| self.dirs.online().find(|dir| path.starts_with(dir.path())));
+        match (error.kind(), dir, need.log) {
+            (ErrorKind::LogFull, Some(dir), _) => Shortage::Limit(dir),
+            (ErrorKind::LogFull, None, Some(log)) if error.path().is_none() => {
+                Shortage::OwnLimit(log)
+            }
+            (_, Some(dir), _) if !error.is_io() => Shortage::Headroom(dir),
+            _ => Shortage::Disk,
+        }
+    }
+
+    /// Removes the files that only wait for `file.delete.delay.ms`. Returns whether the directory has shrunk.
+    fn remove_waiting(&self, dir: &LogDir) -> bool {
+        let space = dir.health().space();
+        let before = space.removals();
+        self.dirs.remove_waiting_files(dir);
+        space.removals() > before || space.forget_missing(self.context.fs(), QUARANTINE_DIR)
+    }
+
+    fn decide(&self, call: &mut Call<'_>, memory: &mut Memory) -> Result<Verdict> {
+        memory.forget_deleted();
+        self.context.check_writable()?;
+        // Another thread may have freed space meanwhile.
+        if !call.is_met() {
+            call.has_acted |= match call.shortage {
+                Shortage::Disk => self.dirs.online().any(|dir| self.remove_waiting(dir)),
+                _ => call.dir().is_some_and(|dir| self.remove_waiting(dir)),
+            };
+        }
+        while !call.is_met() {
+            self.context.check_writable()?;
+            call.dir().map_or(Ok(()), |dir| dir.health().check())?;
+            let (mut logs, mut futures) = (self.registry.logs(), self.registry.futures());
+            logs.retain(|log| call.covers(log));
+            futures.retain(|future| !call.has_tried_futures && call.covers(future));
+            let states = logs
+                .iter()
+                .map(|log| self.survey(log, call, memory))
+                .collect();
+            let (usage, rewrite) = (
+                call.usage(),
+                call.dir()
+                    .and_then(|dir| self.cleaning.rewrite_in(dir.path())),
+            );
+            if call.is_met() {
+                break;
+            }
+            let state = State {
+                logs: states,
+                has_future: !futures.is_empty(),
+                is_rewriting: rewrite.is_some(),
+            };
+            let plan = match call.dir().zip(usage) {
+                Some((dir, usage)) => {
+                    set_segment_sizes(dir, usage.budget, &logs, memory);
+                    plan::at_limit(&state, usage, &call.need.request)
+                }
+                None => plan::without_headroom(&state),
+            };
+            match plan {
+                Plan::Run(steps) => self.take_steps(steps, &logs, &state, call, memory)?,
+                Plan::DropFuture => {
+                    call.has_tried_futures =
+                        !futures.iter().any(|future| self.remove_future(future));
+                    call.has_acted |= !call.has_tried_futures;
+                }
+                Plan::Wait => {
+                    rewrite.inspect(|watch| watch.hurry());
+                    let is_busy = |log: &TopicPartition| {
+                        self.cleaning.availability(log) == Availability::Busy
+                    };
+                    return Ok(Verdict::Wait(
+                        state
+                            .logs
+                            .into_iter()
+                            .map(|log| log.partition)
+                            .filter(is_busy)
+                            .collect(),
+                    ));
+                }
+                Plan::Lend(loan) => return Ok(Verdict::Retry(Rank::Relief { loan })),
+                Plan::Refuse(reason) => return Ok(Verdict::Refuse(reason)),
+            }
+        }
+        Ok(Verdict::Retry(call.need.request.rank))
+    }
+
+    fn survey(&self, log: &Arc<Log>, call: &mut Call<'_>, memory: &mut Memory) -> LogState {
+        let partition = log.partition();
+        let mut survey = Survey::new(log, self.cleaning.availability(partition));
+        if !call.failures.contains_key(partition)
+            && let Err(error) = self.inspect(log, &mut survey, call, memory)
+        {
+            self.note_failure(log, error, call);
+        }
+        let mut state = survey.state;
+        let failure = call
+            .failures
+            .get(partition)
+            .inspect(|error| state.keeper = Keeper::Failure(error.to_string()));
+        // On a full disk a write fails at once, and two moves must not wait for each other.
+        let cannot_wait =
+            || matches!(call.shortage, Shortage::Disk) || self.cleaning.is_held_by_caller();
+        if failure.is_some()
+            || call
+                .idle_steps
+                .get(partition)
+                .is_some_and(|count| *count >= IDLE_STEPS_MAX)
+            || state.availability == Availability::Busy && cannot_wait()
+        {
+            state.availability = Availability::Paused;
+        }
+        state
+    }
+
+    /// Finds what the log may give up for this kind of shortage.
+    fn inspect(
+        &self,
+        log: &Arc<Log>,
+        survey: &mut Survey<'_>,
+        call: &Call<'_>,
+        memory: &mut Memory,
+    ) -> Result<()> {
+        let (config, broker, partition) =
+            (log.config(), &self.topics.config().broker, log.partition());
+        let is_own = matches!(call.shortage, Shortage::OwnLimit(_));
+        if !is_own {
+            survey.state.slack = log.slack();
+        }
+        if let Some(why) = config.forbids_deletion() {
+            survey.state.keeper = Keeper::Failure(why.to_string());
+            return Ok(());
+        }
+        if call.need.spared == Some(&partition.topic) {
+            return Ok(());
+        }
+        let has_limit = is_own || log.budget().is_some();
+        if has_limit || broker.retention_on_roll {
+            survey.find_expired()?;
+        }
+        if has_limit {
+            survey.find_spent();
+        }
+        let Some(budget) = call.dir().and(log.budget()) else {
+            return Ok(());
+        };
+        let memory = memory.of(log);
+        survey.find_parts(budget, memory)?;
+        if &*partition.topic == OFFSETS_TOPIC {
+            // Commits compact their own log, unless that has failed.
+            let is_overdue = matches!(call.shortage, Shortage::Headroom(_))
+                || survey.state.bytes()
+                    > 2 * (memory.clean_bytes() + budget.obsolete_commit_bytes());
+            if is_overdue && !self.cleaning.is_uncleanable(partition) {
+                survey.find_table(memory)?;
+            }
+            survey.state.keeper = Keeper::Commits;
+        } else if config.cleanup_policy.compact && config.rules.is_managed {
+            match self.cleaning.why_uncleanable(partition) {
+                Some(error) => survey.state.keeper = Keeper::Failure(error.to_string()),
+                None if broker.cleaner.enable => survey.find_table(memory)?,
+                None => survey.state.keeper = Keeper::CleanerDisabled,
+            }
+        }
+        Ok(())
+    }
+
+    fn take_steps(
+        &self,
+        steps: Steps,
+        logs: &[Arc<Log>],
+        state: &State,
+        call: &mut Call<'_>,
+        memory: &mut Memory,
+    ) -> Result<()> {
+        for (at, step) in steps {
+            let log = &logs[at];
+            if matches!(step, Step::DeleteOldest(_)) && call.is_met() {
+                break;
+            }
+            match self.take_step(log, &state.logs[at], step, memory) {
+                Ok(true) => call.has_acted = true,
+                Ok(false) => *call.idle_steps.entry(log.partition().clone()).or_default() += 1,
+                // The next plan waits for the other thread.
+                Err(e)
+                    if matches!(
+                        e.kind(),
+                        ErrorKind::Busy | ErrorKind::CleanPaused | ErrorKind::CleanAborted
+                    ) =>
+                {
+                    break;
+                }
+                // Other logs must not lose records in its place.
+                Err(e) if matches!(step, Step::Split(..)) && e.is_io() => {
+                    return Err(e.context(format_args!(
+                        "cannot split a segment of {} to keep to klog.dir.max.bytes",
+                        log.partition()
+                    )));
+                }
+                // The cleaner has reported it, and the log can still lose whole segments.
+                Err(_)
+                    if step == Step::Compact && self.cleaning.is_uncleanable(log.partition()) => {}
+                Err(e) => {
+                    self.note_failure(log, e, call);
+                    break;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn note_failure(&self, log: &Log, error: Error, call: &mut Call<'_>) {
+        self.on_roll.report_failure(log, &error);
+        call.failures.insert(log.partition().clone(), error);
+    }
+}
+
+fn set_segment_sizes(dir: &LogDir, budget: Budget, logs: &[Arc<Log>], memory: &mut Memory) {
+    let active = logs
+        .iter()
+        .filter(|log| memory.is_active(log, budget.limit) && !log.config().cleanup_policy.compact)
+        .count();
+    for deletes in [false, true]
+        .into_iter()
+        .filter(|deletes| *deletes || memory.has_split_spent)
+    {
+        dir.health()
+            .space()
+            .set_roll_bytes(deletes, plan::segment_bytes(budget, active as u64, deletes));
+    }
+}
+
+impl FreeSpace for Reclaim {
+    fn free_space(&self, error: Error, mut need: Need<'_>) -> Result<Rank> {
+        let (shortage, spaces) = (self.shortage(&error, &need), self.context.shared().spaces());
+        if let Shortage::Limit(dir) = shortage
+            && need.log.is_none()
+            && need.request == Request::default()
+        {
+            need.request = dir.health().space().new_log();
+        }
+        let mut call = Call {
+            shortage,
+            need,
+            has_acted: false,
+            has_tried_futures: false,
+            idle_steps: BTreeMap::new(),
+            failures: BTreeMap::new(),
+        };
+        loop {
+            let verdict = {
+                let (memory, _muted) = (&mut *self.memory.lock(), Waiters::mute());
+                match call.dir() {
+                    Some(dir) => dir
+                        .health()
+                        .space()
+                        .withholding(need.request.bytes, || self.decide(&mut call, memory)),
+                    None => self.decide(&mut call, memory),
+                }
+            };
+            spaces.refill();
+            match verdict? {
+                Verdict::Retry(rank) => {
+                    if call.has_acted {
+                        spaces.waiters().wake();
+                    }
+                    return Ok(rank);
+                }
+                Verdict::Wait(_) if need.is_impatient => return Err(error),
+                Verdict::Wait(logs) => {
+                    self.cleaning.wait_for_any(&logs);
+                    call.has_acted = true;
+                }
+                Verdict::Refuse(_) if matches!(shortage, Shortage::Disk) => return Err(error),
+                // A lack of descriptors or of disk space is the cause then, and the limit is not.
+                Verdict::Refuse(reason) => {
+                    let cause = call
+                        .failures
+                        .into_values()
+                        .find(|e| e.is_io() && e.kind().is_retriable());
+                    return Err(cause.unwrap_or_else(|| error.because(reason)));
+                }
+            }
+        }
+    }
+}

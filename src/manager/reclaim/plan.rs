@@ -1,0 +1,411 @@
+//! The rules for freeing space: from the state of the logs and a request to the next steps, or to the reason for refusing. No I/O.
+//!
+//! Steps that lose nothing come first, the cheapest first. Unread records are deleted only if that makes the write fit. What a
+//! compaction frees is unknown beforehand, so the caller plans again after each list of steps.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BinaryHeap};
+
+use super::state::{LogState, SegmentState, State};
+use crate::io::{Budget, Rank, Request, Usage};
+use crate::manager::cleaning::Availability;
+use crate::types::Offset;
+
+/// What to do with one log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Step {
+    /// Delete the segments that retention would delete.
+    Expire,
+    /// Delete the segments below this offset, whose records are consumed or deleted.
+    DeleteSpent(Offset),
+    /// Delete the segments below this offset, read or not.
+    DeleteOldest(Offset),
+    /// Split the segment with this base offset near a position.
+    Split(Offset, u64),
+    Compact,
+    TrimZeros,
+    DropSnapshots,
+}
+
+/// Each step has the index of its log.
+pub(super) type Steps = Vec<(usize, Step)>;
+
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Plan {
+    Run(Steps),
+    /// Delete the copy of an interrupted move.
+    DropFuture,
+    /// Another thread's compaction, retention or move may free space.
+    Wait,
+    /// The write may take this much of the headroom, which no rewrite needs.
+    Lend(u64),
+    /// What holds the space, and the remedy.
+    Refuse(String),
+}
+
+fn run(steps: impl IntoIterator<Item = (usize, Step)>) -> Option<Plan> {
+    let steps = Steps::from_iter(steps);
+    (!steps.is_empty()).then_some(Plan::Run(steps))
+}
+
+/// Plans for a full disk, or for a log at its own limit. Nothing is rewritten and no unread record is deleted: a full disk has no
+/// space for a rewrite, and another process may take whatever is freed.
+pub(super) fn without_headroom(state: &State) -> Plan {
+    free_of_charge(state, 1)
+        .or_else(|| state.has_busy_log().then_some(Plan::Wait))
+        .unwrap_or_else(|| Plan::Refuse(state.explain(0)))
+}
+
+/// Plans for a write that does not fit under `klog.dir.max.bytes`.
+pub(super) fn at_limit(state: &State, usage: Usage, request: &Request) -> Plan {
+    let (budget, gap) = (usage.budget, usage.shortfall(request));
+    let planner = Planner {
+        state,
+        usage,
+        budget,
+        request,
+        gap,
+    };
+    // A little more than the gap saves a plan for each small segment.
+    free_of_charge(state, gap.max(budget.segment_bytes() / 4))
+        // The files of a running rewrite inflate the gap.
+        .or_else(|| state.is_rewriting.then_some(Plan::Wait))
+        .or_else(|| planner.drop_snapshots(budget.segment_bytes() / 2))
+        .or_else(|| planner.compact_grown())
+        .or_else(|| planner.split_spent(false))
+        .or_else(|| planner.delete_oldest())
+        .or_else(|| planner.split_spent(request.rank != Rank::Plain))
+        .or_else(|| planner.compact_changed())
+        .or_else(|| planner.split_held())
+        .or_else(|| planner.drop_snapshots(gap.min(budget.segment_bytes() / 8)))
+        .or_else(|| state.has_busy_log().then_some(Plan::Wait))
+        .or_else(|| planner.lend())
+        .unwrap_or_else(|| Plan::Refuse(state.explain(usage.taken)))
+}
+
+/// The segment size for `active` logs that are not compacted. The partly consumed segments of all queues then take at most a quarter
+/// of the limit, and a deleting topic loses an eighth of a partition at a time. The minimum bounds the share of the index files.
+pub(super) fn segment_bytes(budget: Budget, active: u64, deletes: bool) -> u64 {
+    let parts = if deletes { 8 } else { 4 };
+    (budget.limit / (parts * active.max(1))).max(128 / parts * budget.block)
+}
+
+/// The steps that need no space and lose nothing that a reader may still want.
+fn free_of_charge(state: &State, wanted: u64) -> Option<Plan> {
+    let each = |step, applies: fn(&LogState) -> bool| {
+        run(state
+            .free()
+            .filter(|(_, log)| applies(log))
+            .map(|(at, _)| (at, step)))
+    };
+    each(Step::Expire, |log| log.has_expired)
+        .or_else(|| delete_spent(state, wanted))
+        .or_else(|| each(Step::TrimZeros, |log| log.slack.zeros > 0))
+        .or_else(|| state.has_future.then_some(Plan::DropFuture))
+}
+
+fn delete_spent(state: &State, wanted: u64) -> Option<Plan> {
+    let (mut ends, mut freed) = (BTreeMap::new(), 0);
+    let mut all: Vec<_> = state
+        .free()
+        .flat_map(|(at, log)| {
+            log.below(log.spent_below)
+                .iter()
+                .enumerate()
+                .map(move |(nth, segment)| (nth, at, segment))
+        })
+        .collect();
+    // An active segment frees the least, because its log needs another.
+    all.sort_by_key(|(nth, _, segment)| (segment.is_active, *nth, Reverse(segment.bytes)));
+    for (_, at, segment) in all {
+        if freed >= wanted {
+            break;
+        }
+        freed += segment.bytes;
+        ends.insert(at, Step::DeleteSpent(segment.end));
+    }
+    run(ends)
+}
+
+struct Planner<'a> {
+    state: &'a State,
+    usage: Usage,
+    budget: Budget,
+    request: &'a Request,
+    /// The bytes that must be freed.
+    gap: u64,
+}
+
+impl Planner<'_> {
+    fn drop_snapshots(&self, least: u64) -> Option<Plan> {
+        let logs = self.state.free().filter(|(_, log)| log.slack.snapshots > 0);
+        let total: u64 = logs.clone().map(|(_, log)| log.slack.snapshots).sum();
+        run(logs
+            .filter(|_| total >= least)
+            .map(|(at, _)| (at, Step::DropSnapshots)))
+    }
+
+    /// The compacted logs that have changed since their last pass, with their new and their clean bytes.
+    fn changed(&self) -> impl Iterator<Item = (usize, u64, u64)> + Clone {
+        self.state.free().filter_map(|(at, log)| {
+            let table = log.table.filter(|table| table.has_changed)?;
+            Some((at, table.dirty_bytes, table.clean_bytes))
+        })
+    }
+
+    /// Compacts before a deleting topic loses records, if the gain is likely to be worth the rewrite.
+    fn compact_grown(&self) -> Option<Plan> {
+        let deletable = self.deletable();
+        let grown = self.changed().filter(|&(_, dirty, clean)| {
+            dirty > self.budget.roll_bytes() && dirty >= (clean / 4).min(deletable)
+        });
+        let total: u64 = grown.clone().map(|(_, dirty, _)| dirty).sum();
+        let (at, ..) = grown
+            .max_by_key(|(_, dirty, _)| *dirty)
+            .filter(|_| total >= self.budget.segment_bytes())?;
+        run([(at, Step::Compact)])
+    }
+
+    fn compact_changed(&self) -> Option<Plan> {
+        let (at, ..) = self.changed().max_by_key(|(_, dirty, _)| *dirty)?;
+        run([(at, Step::Compact)])
+    }
+
+    /// What the files of the new segments take once the first part of a split segment is deleted.
+    fn split_cost(&self, segment: &SegmentState) -> u64 {
+        self.budget.block + u64::from(segment.is_active) * self.budget.roll_bytes()
+    }
+
+    fn has_room_to_split(&self, segment: &SegmentState) -> bool {
+        let needed = segment.bytes + self.budget.roll_bytes() + self.split_cost(segment);
+        self.usage.taken + needed <= self.budget.upkeep_ceiling() + self.usage.excess
+    }
+
+    /// Whether so much is stuck in partly used segments that refusing a write could break the guarantee for half of the limit.
+    fn is_sparse(&self) -> bool {
+        let held = |log: &LogState| {
+            log.table
+                .and_then(|table| table.held)
+                .map_or(0, |(_, bytes)| bytes)
+        };
+        let stuck: u64 = self
+            .state
+            .free()
+            .map(|(_, log)| log.spent_bytes.max(held(log)))
+            .sum();
+        self.usage.taken.saturating_sub(stuck) <= self.budget.limit / 4 * 3
+            || stuck >= self.budget.limit / 8
+    }
+
+    /// Splits off the spent records of a segment. A plain write rather waits for its consumers to finish a segment.
+    fn split_spent(&self, is_urgent: bool) -> Option<Plan> {
+        let is_sparse = self.is_sparse();
+        let gains = self.state.free().filter_map(|(at, log)| {
+            let first = log.segments.first().filter(|first| first.can_split)?;
+            let gain = log.spent_bytes.saturating_sub(self.split_cost(first));
+            let is_worthwhile = is_sparse && log.spent_bytes >= first.bytes / 16
+                || is_urgent && self.has_room_to_split(first);
+            (gain > 0 && is_worthwhile).then_some((
+                gain,
+                at,
+                Step::Split(first.base, log.spent_bytes),
+            ))
+        });
+        let total: u64 = gains.clone().map(|(gain, ..)| gain).sum();
+        let tables: u64 = self.changed().map(|(_, dirty, clean)| dirty + clean).sum();
+        let may_suffice = total + tables + self.deletable() + self.oversize() >= self.gap;
+        let (_, at, step) = gains
+            .max_by_key(|(gain, ..)| *gain)
+            .filter(|_| may_suffice)?;
+        run([(at, step)])
+    }
+
+    /// Splits off the records of a compacted segment that precede a group's position, a transaction or the compaction lag.
+    fn split_held(&self) -> Option<Plan> {
+        let parts = self
+            .state
+            .free()
+            .filter_map(|(at, log)| Some((at, log.table?.held?)));
+        let (at, (base, bytes)) = parts.max_by_key(|(_, (_, bytes))| *bytes)?;
+        let cost = 2 * self.budget.roll_bytes();
+        // The split may free nothing, so its files must stay out of the headroom.
+        let fits = self.usage.taken + cost
+            <= self
+                .budget
+                .ceiling(self.usage.demand, Rank::Relief { loan: 0 });
+        let is_needed = self.is_sparse() || self.request.rank != Rank::Plain;
+        run(
+            (is_needed && bytes > cost && (fits || bytes >= self.budget.segment_bytes() / 2))
+                .then_some((at, Step::Split(base, bytes))),
+        )
+    }
+
+    /// At least what deleting a segment frees.
+    fn gain(&self, segment: &SegmentState) -> u64 {
+        let blocks = segment.bytes.max(1).next_multiple_of(self.budget.block);
+        if segment.is_active {
+            blocks - self.budget.block
+        } else {
+            blocks + 2 * self.budget.block
+        }
+    }
+
+    /// What the deleting topics can free.
+    fn deletable(&self) -> u64 {
+        self.state
+            .free()
+            .flat_map(|(_, log)| log.below(log.deletable_below))
+            .map(|segment| self.gain(segment))
+            .sum()
+    }
+
+    /// The segments for which the directory keeps more than the ordinary headroom, with that headroom.
+    fn large(&self) -> impl Iterator<Item = (u64, usize, &SegmentState)> {
+        let all = self.state.logs.iter().enumerate().flat_map(|(at, log)| {
+            let rewritten = log
+                .segments
+                .iter()
+                .filter(|segment| log.is_compacted || segment.can_split);
+            rewritten.map(move |segment| {
+                (
+                    Budget::rewrite_bytes(segment.bytes, log.is_compacted),
+                    at,
+                    segment,
+                )
+            })
+        });
+        all.filter(|(bytes, ..)| *bytes > self.budget.segment_bytes() && self.budget.covers(*bytes))
+    }
+
+    fn may_split(&self, at: usize, segment: &SegmentState) -> bool {
+        segment.can_split && self.state.logs[at].availability == Availability::Free
+    }
+
+    /// The headroom that is no longer needed once the large segments are split.
+    fn oversize(&self) -> u64 {
+        let largest = |splits| {
+            let chosen = self
+                .large()
+                .filter(|(_, at, segment)| self.may_split(*at, segment) == splits);
+            chosen.map(|(bytes, ..)| bytes).max().unwrap_or(0)
+        };
+        largest(true).saturating_sub(
+            largest(false)
+                .max(self.budget.segment_bytes())
+                .max(self.request.rewrite),
+        )
+    }
+
+    /// Closes the gap with the oldest records of the deleting topics. Splits come first, so that their failure loses nothing.
+    fn delete_oldest(&self) -> Option<Plan> {
+        let is_busy = |log: &LogState| {
+            log.availability == Availability::Busy && !log.below(log.deletable_below).is_empty()
+        };
+        if self.state.logs.iter().any(is_busy) {
+            return Some(Plan::Wait);
+        }
+        let oversize = self.oversize();
+        // The write is checked again after its rolls, and must not be refused then.
+        let rolls = self.request.rolls * (self.budget.roll_bytes() + self.budget.block)
+            + self.usage.demand.snapshots;
+        let mut wanted = self.gap.saturating_sub(oversize);
+        if self.gap == 0 || wanted > 0 && self.deletable() < wanted + rolls {
+            return None;
+        }
+        let mut ends = BTreeMap::new();
+        for (at, segment, is_halved) in self.oldest_first() {
+            if wanted == 0 {
+                break;
+            }
+            if is_halved {
+                return run([(at, Step::Split(segment.base, segment.bytes / 2))]);
+            }
+            if wanted < segment.bytes && self.is_large(segment) {
+                return run([(at, Step::Split(segment.base, wanted))]);
+            }
+            wanted = wanted.saturating_sub(self.gain(segment));
+            ends.insert(at, segment.end);
+        }
+        let remains =
+            |at, segment: &SegmentState| ends.get(&at).is_none_or(|end| *end <= segment.base);
+        let large = self.large().filter(|(_, at, segment)| {
+            oversize > 0 && self.may_split(*at, segment) && remains(*at, segment)
+        });
+        match large.max_by_key(|(bytes, ..)| *bytes) {
+            Some((_, at, segment)) => run([(at, Step::Split(segment.base, segment.bytes))]),
+            None => run(ends
+                .into_iter()
+                .map(|(at, end)| (at, Step::DeleteOldest(end)))),
+        }
+    }
+
+    fn is_large(&self, segment: &SegmentState) -> bool {
+        segment.can_split && segment.bytes > self.budget.segment_bytes()
+    }
+
+    /// Whether a segment has most of the `left` bytes of its log, and so loses only its older half.
+    fn is_halved(&self, segment: &SegmentState, left: u64) -> bool {
+        segment.can_split
+            && segment.is_most_of(left)
+            && left - segment.bytes < self.budget.limit
+            && (self.is_large(segment)
+                || segment.bytes / 2 > self.split_cost(segment) && self.has_room_to_split(segment))
+    }
+
+    /// The deletable segments by age, and whether each is halved. Of equally old ones, that of the longer log comes first.
+    fn oldest_first(&self) -> impl Iterator<Item = (usize, &SegmentState, bool)> {
+        let entry = |at: usize, nth: usize, left: u64| {
+            let log = &self.state.logs[at];
+            let segment = log.below(log.deletable_below).get(nth)?;
+            let is_divided = self.is_halved(segment, left);
+            let (first, last) = segment.times;
+            Some((
+                Reverse(if is_divided {
+                    first.midpoint(last)
+                } else {
+                    last
+                }),
+                left,
+                at,
+                nth,
+            ))
+        };
+        let mut heads: BinaryHeap<_> = self
+            .state
+            .free()
+            .filter_map(|(at, log)| entry(at, 0, log.bytes()))
+            .collect();
+        std::iter::from_fn(move || {
+            let (_, left, at, nth) = heads.pop()?;
+            let segment = &self.state.logs[at].segments[nth];
+            heads.extend(entry(at, nth + 1, left - segment.bytes));
+            Some((at, segment, self.is_halved(segment, left)))
+        })
+    }
+
+    /// Lets a write that brings relief use the headroom that the present segments do not need.
+    fn lend(&self) -> Option<Plan> {
+        let Rank::Relief { loan: granted } = self.request.rank else {
+            return None;
+        };
+        let largest = |log: &LogState| {
+            log.segments
+                .iter()
+                .map(|segment| segment.bytes)
+                .max()
+                .unwrap_or(0)
+        };
+        // With few logs, whole segments free enough, and none needs a split.
+        let splits = self.state.logs.iter().map(largest).sum::<u64>() > self.budget.limit / 4;
+        let needed = self.state.logs.iter().map(|log| match log.table {
+            Some(_) => Budget::rewrite_bytes(log.bytes(), true),
+            None => u64::from(splits) * largest(log),
+        });
+        let needed = needed.max().unwrap_or(0) + self.request.rewrite + self.usage.demand.snapshots;
+        let loan = self
+            .budget
+            .rewrite_headroom(self.usage.demand)
+            .saturating_sub(needed);
+        (self.gap > 0 && loan >= granted + self.gap).then_some(Plan::Lend(loan))
+    }
+}

@@ -1,0 +1,168 @@
+//! What the planner knows about the logs, and how it explains a refusal.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::fmt;
+
+use crate::format::names::QUARANTINE_DIR;
+use crate::log::Slack;
+use crate::manager::cleaning::Availability;
+use crate::types::{Offset, TopicPartition};
+
+#[derive(Debug)]
+pub(super) struct State {
+    pub(super) logs: Vec<LogState>,
+    /// Whether there may be the copy of an interrupted move.
+    pub(super) has_future: bool,
+    /// Whether another thread uses the headroom.
+    pub(super) is_rewriting: bool,
+}
+
+#[derive(Debug)]
+pub(super) struct LogState {
+    pub(super) partition: TopicPartition,
+    pub(super) availability: Availability,
+    /// The truncation counter. No step is taken once it has changed.
+    pub(super) truncations: u64,
+    /// Without an empty active segment.
+    pub(super) segments: Vec<SegmentState>,
+    pub(super) slack: Slack,
+    pub(super) has_expired: bool,
+    /// The records below this offset are deleted, or consumed by all groups in `klog.retention.groups`.
+    pub(super) spent_below: Offset,
+    /// The spent or expired bytes at the start of a first segment that has other records too.
+    pub(super) spent_bytes: u64,
+    /// How far `klog.on.full=delete` lets unread records go.
+    pub(super) deletable_below: Offset,
+    pub(super) is_compacted: bool,
+    /// Present if the planner may compact the log.
+    pub(super) table: Option<Table>,
+    pub(super) keeper: Keeper,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct SegmentState {
+    pub(super) base: Offset,
+    pub(super) end: Offset,
+    pub(super) bytes: u64,
+    pub(super) is_active: bool,
+    /// Known only for the segments that the planner might split.
+    pub(super) can_split: bool,
+    /// In a deleting topic, the timestamp of the first batch and the largest one.
+    pub(super) times: (i64, i64),
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Table {
+    /// Whether a pass may free anything.
+    pub(super) has_changed: bool,
+    pub(super) clean_bytes: u64,
+    pub(super) dirty_bytes: u64,
+    /// A segment of which only the first bytes could be compacted: its base offset, and their number.
+    pub(super) held: Option<(Offset, u64)>,
+}
+
+/// Why a log's records stay.
+#[derive(Clone, Debug)]
+pub(super) enum Keeper {
+    Group(String, Offset),
+    NoGroups,
+    LatestValues,
+    /// With `delete.retention.ms`.
+    Tombstones(i64),
+    /// With `min.compaction.lag.ms`.
+    Lag(i64),
+    Transaction(Offset),
+    HighWatermark,
+    Commits,
+    Paused,
+    CleanerDisabled,
+    /// A deleting topic that has too little to make the write fit.
+    TooLittle,
+    Failure(String),
+}
+
+impl fmt::Display for Keeper {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Group(group, position) => write!(f, "klog.retention.groups keeps the records from offset {position} for group {group}; consume and commit them, or remove \
+                 the group from that key"),
+            Self::NoGroups => f.write_str("commits free nothing without klog.retention.groups; set that key or klog.on.full=delete, or delete records"),
+            Self::LatestValues => f.write_str("compaction keeps the latest value of each key; delete keys, a few at a time, or raise the limit"),
+            Self::Tombstones(ms) => write!(f, "tombstones stay for delete.retention.ms={ms} after their first compaction; wait or raise the limit, and lower that key \
+                 for later tombstones"),
+            Self::Lag(ms) => write!(f, "min.compaction.lag.ms={ms} delays compaction; wait, or lower that key"),
+            Self::Transaction(first) => write!(f, "the open transaction at offset {first} delays compaction; commit or abort it"),
+            Self::HighWatermark => f.write_str("records from the high watermark on cannot be removed; raise it"),
+            Self::Commits => f.write_str("committed offsets do not expire; delete those of unused groups"),
+            Self::Paused => f.write_str("cleaning is paused; resume it"),
+            Self::CleanerDisabled => f.write_str("log.cleaner.enable=false prevents compaction; enable it"),
+            Self::TooLittle => f.write_str("deleting all records would not free enough; write less at once, or raise the limit"),
+            Self::Failure(why) => write!(f, "no space can be freed ({why}); run `klog verify`, or raise the limit"),
+        }
+    }
+}
+
+impl SegmentState {
+    pub(super) fn is_most_of(&self, bytes: u64) -> bool {
+        self.bytes > bytes / 3 * 2
+    }
+}
+
+impl LogState {
+    pub(super) fn bytes(&self) -> u64 {
+        self.segments.iter().map(|segment| segment.bytes).sum()
+    }
+
+    /// The segments that end at or below `offset`.
+    pub(super) fn below(&self, offset: Offset) -> &[SegmentState] {
+        &self.segments[..self
+            .segments
+            .partition_point(|segment| segment.end <= offset)]
+    }
+}
+
+impl State {
+    /// The logs on which a step can run now, with their indexes.
+    pub(super) fn free(&self) -> impl Iterator<Item = (usize, &LogState)> + Clone {
+        self.logs
+            .iter()
+            .enumerate()
+            .filter(|(_, log)| log.availability == Availability::Free)
+    }
+
+    pub(super) fn has_busy_log(&self) -> bool {
+        self.logs
+            .iter()
+            .any(|log| log.availability == Availability::Busy)
+    }
+
+    /// Names the largest holders of the `taken` bytes, each with its remedy.
+    pub(super) fn explain(&self, taken: u64) -> String {
+        let mut topics = BTreeMap::new();
+        for log in &self.logs {
+            let (bytes, largest) = topics.entry(&log.partition.topic).or_insert((0, log));
+            *bytes += log.bytes();
+            if log.bytes() > largest.bytes() {
+                *largest = log;
+            }
+        }
+        let rest = taken.saturating_sub(topics.values().map(|(bytes, _)| bytes).sum());
+        let mut holders: Vec<_> = topics
+            .into_values()
+            .map(|(bytes, log)| (bytes, Some(log)))
+            .chain([(rest, None)])
+            .collect();
+        holders.sort_by_key(|(bytes, _)| Reverse(*bytes));
+        let named = holders
+            .iter()
+            .take(2)
+            .filter(|(bytes, _)| *bytes >= holders[0].0 / 2);
+        let texts = named.map(|(bytes, log)| match log {
+            Some(LogState { partition, keeper, .. }) => format!("topic {} holds {bytes} bytes, and in {partition} {keeper}", partition.topic),
+            None => format!("the other files of {} partitions hold {bytes} bytes; remove any {QUARANTINE_DIR} folder or failed log, delete \
+                 partitions, or raise the limit", self.logs.len()),
+        });
+        texts.collect::<Vec<_>>().join(". Also, ")
+    }
+}

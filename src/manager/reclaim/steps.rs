@@ -1,0 +1,199 @@
+//! Carries out the planner's steps. Each checks again, with the log held, that it may delete what it deletes.
+
+use std::sync::Arc;
+
+use super::Reclaim;
+use super::memory::{LogMemory, Memory};
+use super::plan::Step;
+use super::state::LogState;
+use super::survey::Survey;
+use crate::cleaner::filter::Fate;
+use crate::error::Result;
+use crate::format::offset_commit::OFFSETS_TOPIC;
+use crate::io::Budget;
+use crate::log::{Log, Urgency};
+use crate::manager::cleaning::Availability;
+use crate::manager::compaction::Roll;
+use crate::manager::dirs::{LogDir, remove_oldest};
+use crate::manager::on_roll::remove_expired;
+use crate::types::Offset;
+
+impl Reclaim {
+    /// Returns whether the step changed anything. Fails with BUSY or CLEAN_PAUSED if another thread has taken the log.
+    pub(super) fn take_step(
+        &self,
+        log: &Arc<Log>,
+        seen: &LogState,
+        step: Step,
+        memory: &mut Memory,
+    ) -> Result<bool> {
+        let Some(work) = self.cleaning.begin(log.partition())? else {
+            return Err(self.cleaning.not_free(log.partition()));
+        };
+        log.check_open()?;
+        log.resume()?;
+        if log.cut_count() != seen.truncations {
+            return Ok(false);
+        }
+        match step {
+            Step::Expire => remove_expired(log, &work),
+            Step::DeleteSpent(end) => {
+                let is_spent = log.start_offset() >= end
+                    || log.config().cleanup_policy.delete && log.is_consumed_below(end);
+                Ok(is_spent && remove_below(log, end)?)
+            }
+            Step::DeleteOldest(end) if log.config().deletes_when_full() => {
+                log.warn_of_unconsumed(end, "klog.dir.max.bytes");
+                remove_below(log, end)
+            }
+            Step::DeleteOldest(_) => Ok(false),
+            Step::Split(base, position) => {
+                let bytes = || {
+                    log.segments()
+                        .floor(base)
+                        .map_or(0, |segment| segment.size_bytes())
+                };
+                let (before, health) = (bytes(), log.dir_health());
+                if log
+                    .budget()
+                    .is_some_and(|budget| before > budget.segment_bytes())
+                {
+                    // Each refused write would otherwise copy until the disk is full.
+                    health.space().probe_disk(before)?;
+                }
+                memory.has_split_spent |= position == seen.spent_bytes;
+                match self.compaction.split(log, &work, base, position) {
+                    Err(e) if e.is_corrupt_data() => {
+                        memory.of(log).note_corrupt(base);
+                        Ok(true)
+                    }
+                    split => split.map(|()| bytes() < before),
+                }
+            }
+            Step::Compact => {
+                drop(work);
+                let mut compact = || self.compact(log, memory.of(log)).map(|()| true);
+                if &*log.partition().topic == OFFSETS_TOPIC {
+                    log.essential(compact)
+                } else {
+                    compact()
+                }
+            }
+            Step::TrimZeros => log.spilling(|| log.trim_zeros()).map(|()| true),
+            Step::DropSnapshots => self
+                .drop_snapshots(log)
+                .map(|()| log.slack().snapshots < seen.slack.snapshots),
+        }
+    }
+
+    pub(super) fn drop_snapshots(&self, log: &Log) -> Result<()> {
+        log.spilling(|| {
+            let base = log.sync_closed_segments()?;
+            // A recovery from an older checkpoint would forget the producers whose batches are deleted.
+            if let Some(dir) = self
+                .dirs
+                .of(log)
+                .filter(|_| !log.producers_after(None, 1).is_empty())
+            {
+                let _no_swap = self.registry.block_swaps();
+                self.context.check_open()?;
+                self.context
+                    .essential(|| self.dirs.checkpoint(dir, Urgency::Now))?;
+                // A program without ticks expires them nowhere else.
+                log.expire_producers()?;
+            }
+            log.remove_snapshots_before(base)
+        })
+    }
+
+    fn compact(&self, log: &Arc<Log>, memory: &mut LogMemory) -> Result<()> {
+        let (time, roll_bytes) = (log.now(), log.budget().map_or(0, Budget::roll_bytes));
+        let (_, end) = Survey::new(log, Availability::Free).cleanable_end()?;
+        let rolls = end > log.ends().0.segment_base
+            && (memory.has_shrunk() || self.is_worth_rolling(log, roll_bytes)?);
+        let (count, first_dirty) = (log.segments().len(), self.dirs.cleaner_offset(log)?);
+        let mut cleaned =
+            self.compaction
+                .compact(log, if rolls { Roll::First } else { Roll::Leave }, None)?;
+        let closed = end.min(log.ends().0.segment_base);
+        let segments = log.segments();
+        if cleaned.is_none()
+            && let Some(last) = segments
+                .iter()
+                .rfind(|segment| segment.base_offset() < closed && segment.size_bytes() > 0)
+        {
+            // The cleaner skips a log without new records, although its tombstones may have expired.
+            cleaned = self.compaction.compact(
+                log,
+                Roll::Leave,
+                Some(last.base_offset().max(log.start_offset())),
+            )?;
+        }
+        let (read, written) = cleaned.as_ref().map_or((0, 0), |done| {
+            (done.stats.read_bytes, done.stats.written_bytes)
+        });
+        let segments = log.segments();
+        let clean = segments
+            .iter()
+            .filter(|segment| segment.base_offset() < end);
+        memory.note_pass(
+            clean.map(|segment| segment.size_bytes()).sum(),
+            read > written + 4 * roll_bytes,
+        );
+        // The offset map was full, or tombstones have just got a delete horizon, which may have passed already.
+        let is_unfinished = cleaned.is_some_and(|done| {
+            Some(done.end) > first_dirty
+                && (done.end < closed || done.stats.records(Fate::KeepTombstone) > 0)
+        });
+        if read == written && segments.len() >= count && !is_unfinished {
+            memory.settle(log, end, time)?;
+        }
+        Ok(())
+    }
+
+    /// Whether compacting the active segment too is likely to free what the roll takes. Rolls of many logs that have only live
+    /// records would use up the headroom.
+    fn is_worth_rolling(&self, log: &Arc<Log>, roll_bytes: u64) -> Result<bool> {
+        if let [.., previous, active] = log.segments().as_slice()
+            && previous.size_bytes() + active.size_bytes() <= log.config().roll_bytes().into()
+        {
+            // The pass merges the two.
+            return Ok(true);
+        }
+        Ok(self.compaction.preview(log)?.is_some_and(|pass| {
+            let stats = pass.stats;
+            let tombstones = stats.written_bytes / stats.kept_records().max(1)
+                * stats.records(Fate::KeepTombstone);
+            stats.read_bytes + tombstones >= stats.written_bytes + roll_bytes
+                || pass.end < log.ends().0.segment_base
+        }))
+    }
+
+    /// Deletes a future log whose move is not running, and whose original is healthy. Another move starts from the beginning.
+    pub(super) fn remove_future(&self, future: &Log) -> bool {
+        let partition = future.partition();
+        let Ok(_no_move) = self.registry.begin_move(partition) else {
+            return false;
+        };
+        let _no_change = self.topics.block_changes();
+        let _no_swap = self.registry.block_swaps();
+        let is_online = |log: Arc<Log>| self.dirs.of(&log).is_some_and(LogDir::is_online);
+        self.registry.log(partition).is_ok_and(is_online)
+            && (self.registry.future(partition))
+                .is_some_and(|now| self.dirs.delete_future(&now).is_ok())
+    }
+}
+
+/// Returns whether there was a segment below `end`.
+fn remove_below(log: &Log, end: Offset) -> Result<bool> {
+    let mut has_removed = false;
+    while log
+        .segments()
+        .first()
+        .is_some_and(|first| first.base_offset() < end)
+        && log.spilling(|| remove_oldest(log, end))?.is_some()
+    {
+        has_removed = true;
+    }
+    Ok(has_removed)
+}

@@ -1,0 +1,255 @@
+//! Reads the state of a log for the planner.
+
+use std::sync::Arc;
+
+use super::memory::LogMemory;
+use super::state::{Keeper, LogState, SegmentState, Table};
+use crate::config::{LogConfig, OnFull};
+use crate::error::Result;
+use crate::io::Budget;
+use crate::log::{Log, SegmentList, Slack, TimeTarget, with_limits};
+use crate::manager::cleaning::Availability;
+use crate::types::{Offset, TimestampMs};
+
+/// One log at one moment.
+pub(super) struct Survey<'a> {
+    log: &'a Log,
+    config: Arc<LogConfig>,
+    segments: Arc<SegmentList>,
+    /// The position of the slowest group in `klog.retention.groups`.
+    hold: Option<Offset>,
+    pub(super) state: LogState,
+}
+
+impl<'a> Survey<'a> {
+    /// Starts with a log that can free nothing.
+    pub(super) fn new(log: &'a Log, availability: Availability) -> Self {
+        let (truncations, config, group) = (log.cut_count(), log.config(), log.holding_group());
+        let (segments, end) = (log.segments(), log.end_offset());
+        let states =
+            with_limits(segments.as_slice(), Offset::MAX).map(|(segment, next)| SegmentState {
+                base: segment.base_offset(),
+                end: next.min(end),
+                bytes: segment.size_bytes(),
+                is_active: next == Offset::MAX,
+                can_split: false,
+                times: (i64::MIN, i64::MIN),
+            });
+        let keeper = match &group {
+            _ if availability == Availability::Paused => Keeper::Paused,
+            _ if log.high_watermark() < end => Keeper::HighWatermark,
+            _ if config.deletes_when_full() => Keeper::TooLittle,
+            Some((position, group)) if *position < end => Keeper::Group(group.clone(), *position),
+            _ if config.cleanup_policy.compact => Keeper::LatestValues,
+            Some(_) => Keeper::TooLittle,
+            None => Keeper::NoGroups,
+        };
+        let state = LogState {
+            partition: log.partition().clone(),
+            availability,
+            truncations,
+            segments: states
+                .filter(|segment| segment.bytes > 0 || !segment.is_active)
+                .collect(),
+            slack: Slack::default(),
+            has_expired: false,
+            spent_below: Offset::NONE,
+            spent_bytes: 0,
+            deletable_below: Offset::NONE,
+            is_compacted: config.cleanup_policy.compact,
+            table: None,
+            keeper,
+        };
+        Self {
+            log,
+            config,
+            segments,
+            hold: group.map(|(position, _)| position),
+            state,
+        }
+    }
+
+    fn deletes(&self) -> bool {
+        self.config.rules.is_managed && self.config.cleanup_policy.delete
+    }
+
+    pub(super) fn find_expired(&mut self) -> Result<()> {
+        self.state.has_expired = self.config.rules.is_managed
+            && self
+                .log
+                .expired_under(&self.config.in_background())?
+                .segments
+                > 0;
+        Ok(())
+    }
+
+    pub(super) fn find_spent(&mut self) {
+        let consumed = self
+            .hold
+            .filter(|_| self.deletes())
+            .unwrap_or(self.log.start_offset());
+        self.state.spent_below = consumed.min(self.log.high_watermark());
+    }
+
+    /// Finds what the steps under `klog.dir.max.bytes` depend on, except for compaction.
+    pub(super) fn find_parts(&mut self, budget: Budget, memory: &LogMemory) -> Result<()> {
+        let is_ring = self.deletes() && self.config.deletes_when_full();
+        if is_ring {
+            self.state.deletable_below = self.log.high_watermark();
+        }
+        self.state.spent_bytes = self.spent_bytes()?;
+        let mut left = self.state.bytes();
+        for (nth, (state, segment)) in self
+            .state
+            .segments
+            .iter_mut()
+            .zip(self.segments.iter())
+            .enumerate()
+        {
+            let is_large = Budget::rewrite_bytes(state.bytes, self.state.is_compacted)
+                > budget.segment_bytes();
+            let is_candidate = is_large
+                || nth == 0 && self.state.spent_bytes > 0
+                || is_ring && state.is_most_of(left);
+            left -= state.bytes;
+            state.can_split =
+                is_candidate && !memory.is_corrupt(state.base) && segment.has_several_batches();
+            if is_ring && state.bytes > 0 {
+                let last = unless_corrupt(segment.largest_timestamp().map(Some))?
+                    .unwrap_or(TimestampMs::NONE);
+                let first = if state.can_split {
+                    segment.first_batch_timestamp()?
+                } else {
+                    None
+                };
+                state.times = (
+                    first.filter(|first| first.is_some()).unwrap_or(last).0,
+                    last.0,
+                );
+            }
+        }
+        Ok(())
+    }
+
+    /// The first offset with a timestamp of the last `ms`.
+    fn first_younger(&self, ms: i64) -> Result<Option<Offset>> {
+        let since = TimestampMs(self.log.now().0.saturating_sub(ms).max(0));
+        Ok(
+            unless_corrupt(self.log.offset_for_timestamp(TimeTarget::At(since)))?
+                .map(|found| found.offset),
+        )
+    }
+
+    /// The position of `offset` in the segment at `base`, or 0 if it is not inside.
+    fn position(&self, base: Offset, offset: Offset) -> Result<u64> {
+        match self
+            .segments
+            .floor(offset)
+            .filter(|found| found.base_offset() == base && base < offset)
+        {
+            Some(segment) => {
+                Ok(unless_corrupt(segment.position_of(offset, segment.size_bytes()))?.unwrap_or(0))
+            }
+            None => Ok(0),
+        }
+    }
+
+    fn spent_bytes(&self) -> Result<u64> {
+        let Some(first) = self
+            .state
+            .segments
+            .first()
+            .filter(|first| first.end > self.state.spent_below)
+        else {
+            return Ok(0);
+        };
+        let (mut below, mut surplus) = (self.state.spent_below, 0);
+        if self.deletes() && first.end <= self.log.high_watermark() {
+            let rules = &self.config.rules;
+            if let Some(ms) = self
+                .config
+                .retention_ms
+                .filter(|_| rules.age.is_none() && self.hold.is_none())
+            {
+                below = below.max(
+                    self.first_younger(ms)?
+                        .filter(|young| *young < first.end)
+                        .unwrap_or(below),
+                );
+            }
+            let kept = self
+                .config
+                .retention_bytes
+                .filter(|_| rules.size.is_none() && self.config.on_full != Some(OnFull::Refuse));
+            surplus = kept.map_or(0, |kept| self.state.bytes().saturating_sub(kept));
+        }
+        Ok(self
+            .position(first.base, below)?
+            .max(if surplus < first.bytes { surplus } else { 0 }))
+    }
+
+    /// The offset from which compaction must leave the records alone, and the same at a segment boundary or the log end.
+    pub(super) fn cleanable_end(&mut self) -> Result<(Offset, Offset)> {
+        let (end, watermarks) = self.log.ends();
+        let (stable, lag_ms) = (
+            watermarks.last_stable_offset(),
+            self.config.min_compaction_lag_ms,
+        );
+        let mut bound = self
+            .hold
+            .unwrap_or(end.offset)
+            .min(watermarks.high_watermark);
+        if stable < bound {
+            (bound, self.state.keeper) = (stable, Keeper::Transaction(stable));
+        }
+        if lag_ms > 0
+            && let Some(young) = self
+                .first_younger(lag_ms - 1)?
+                .filter(|young| *young < bound)
+        {
+            (bound, self.state.keeper) = (young, Keeper::Lag(lag_ms));
+        }
+        let inside = self.segments.floor(bound).filter(|_| bound < end.offset);
+        Ok((bound, inside.map_or(bound, |segment| segment.base_offset())))
+    }
+
+    pub(super) fn find_table(&mut self, memory: &LogMemory) -> Result<()> {
+        let (bound, end) = self.cleanable_end()?;
+        let cleanable: u64 = self
+            .state
+            .below(end)
+            .iter()
+            .map(|segment| segment.bytes)
+            .sum();
+        let held = self.position(end, bound)?;
+        if cleanable > self.state.bytes() / 2
+            && !self.config.cleanup_policy.delete
+            && self.state.availability != Availability::Paused
+        {
+            self.state.keeper = Keeper::LatestValues;
+        }
+        if matches!(self.state.keeper, Keeper::LatestValues)
+            && memory.tombstone_bytes() > cleanable / 4
+        {
+            self.state.keeper = Keeper::Tombstones(self.config.delete_retention_ms);
+        }
+        self.state.table = Some(Table {
+            has_changed: cleanable > 0 && !memory.is_settled(self.log, end),
+            clean_bytes: memory.clean_bytes(),
+            dirty_bytes: cleanable.saturating_sub(memory.clean_bytes()),
+            held: (held > 0 && !memory.is_corrupt(end)).then_some((end, held)),
+        });
+        Ok(())
+    }
+}
+
+/// Corruption only rules out a split. The segment can still be deleted.
+fn unless_corrupt<T>(found: Result<Option<T>>) -> Result<Option<T>> {
+    found.or_else(|e| {
+        if e.is_corrupt_data() {
+            Ok(None)
+        } else {
+            Err(e)
+        }
+    })
+}
