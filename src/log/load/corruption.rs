@@ -68,7 +68,7 @@ impl Loader<'_> {
             }
             _ => {}
         }
-        self.is_blocked |= is_flushed && matches!(self.rules.custody, Custody::ReadOnly);
+        self.is_blocked |= is_corruption && matches!(self.rules.custody, Custody::ReadOnly);
         let removed = lost.bytes.start..segment.size_bytes();
         let bytes = removed.end - removed.start;
         let is_unused = !is_corruption

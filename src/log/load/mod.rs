@@ -279,7 +279,7 @@ struct Loader<'a> {
     retired: Vec<Offset>,
     /// Whether any segment was found that holds what the checkpointed log start leaves.
     had_segments: bool,
-    /// Whether a read-only log ends at corrupt flushed data. Its refresh reports or passes that, also below the log start offset.
+    /// Whether a read-only log ends at corruption. Its refresh reports or passes that, also below the log start offset.
     is_blocked: bool,
     /// See [`Loaded::recovered_below`].
     recovered_below: Offset,

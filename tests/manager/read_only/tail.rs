@@ -1,11 +1,11 @@
 //! Ends of files that are not, or not yet, whole batches.
 
 use klog::format::batch::BatchHeader;
-use klog::log::Isolation;
+use klog::log::{AppendOptions, CursorOptions, Isolation, ProducerStamp};
 use klog::types::Offset;
 
 use super::pair::{all, ensure_same, followed};
-use crate::support::engine::{Home, fill, scan, t0, v2};
+use crate::support::engine::{Home, NOW, builder, fill, rec, scan, t0, v2};
 
 /// A directory without an owner, whose files the test writes as one would.
 fn in_order(home: Home, records: i64) -> Home {
@@ -133,4 +133,52 @@ fn a_directory_is_followed_from_its_first_file_on() {
     assert_eq!(seen.end_offset(), Offset(2));
     assert!(seen.topic_id().is_some());
     assert_eq!(seen.segments().len(), 1);
+}
+
+#[test]
+fn corruption_among_deleted_records_hides_no_transaction() {
+    for policy in ["truncate", "salvage"] {
+        let home = Home::new().set_broker("klog.on.corruption", policy);
+        let owner = home.open();
+        let owned = t0(&owner);
+        fill(&owned, 3);
+        owner.delete_records(&owned, Offset(3)).unwrap();
+        home.flip("0.log", 140);
+        let producer = Some(ProducerStamp {
+            id: klog::ProducerId(1),
+            epoch: 0,
+            base_sequence: 0,
+            is_transactional: true,
+        });
+        owned
+            .append(
+                &mut builder(&[rec(NOW, "open", "")]),
+                &AppendOptions {
+                    producer,
+                    ..AppendOptions::default()
+                },
+            )
+            .unwrap();
+        owned.roll().unwrap();
+        let (reader, isolation) = (home.follow(), Isolation::TxnCommitted);
+        let mut cursor = t0(&reader).cursor(
+            t0(&reader).start_offset(),
+            CursorOptions {
+                isolation,
+                ..CursorOptions::default()
+            },
+        );
+        let read = cursor
+            .next_records(9)
+            .map(|records| records.len())
+            .map_err(|e| e.kind());
+        assert_eq!(
+            read,
+            if policy == "salvage" {
+                Ok(0)
+            } else {
+                Err(klog::ErrorKind::CorruptMessage)
+            }
+        );
+    }
 }
