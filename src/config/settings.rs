@@ -7,6 +7,7 @@ use super::choices::CleanupPolicy;
 use super::key::{Key, Scope};
 use super::log_config::TopicOverrides;
 use super::topic_keys::{CLEANUP_POLICY, RETENTION_BYTES, RETENTION_GROUPS, RETENTION_MS};
+use super::value::Value;
 use super::value::parse_recorded;
 use super::values::{Values, find};
 use super::{ConfigSet, TopicDefaults};
@@ -54,13 +55,16 @@ impl TopicSettings {
             let was_longer = before.has(key) && (old < 0 || (0..old).contains(&default));
             !after.has(key) && (was_longer || !is_restated && (was_protected || omits_policy))
         };
-        // Omitting the groups must not release the records that they have not consumed.
+        // Omitting a group must not release the records that it has not consumed. Only an empty list does that.
         let mut overrides = new.clone();
-        if let Some(groups) = before
-            .get(RETENTION_GROUPS.def.name)
-            .filter(|_| !after.has(&RETENTION_GROUPS))
+        let passed = after.read(&RETENTION_GROUPS);
+        if let Some(mut kept) = before.read(&RETENTION_GROUPS)
+            && passed.as_ref().is_none_or(|groups| !groups.is_empty())
         {
-            overrides.0.set(&RETENTION_GROUPS.def, groups.clone());
+            let mut groups = passed.unwrap_or_default();
+            kept.retain(|group| !groups.contains(group));
+            groups.append(&mut kept);
+            overrides.0.set(&RETENTION_GROUPS.def, Value::List(groups));
         }
         Self {
             overrides,
@@ -98,6 +102,11 @@ impl TopicSettings {
 }
 
 impl TopicOverrides {
+    /// The value of `klog.retention.groups`, if it is stated.
+    pub(crate) fn retention_groups(&self) -> Option<Vec<String>> {
+        self.0.read(&RETENTION_GROUPS)
+    }
+
     /// Sets a key that was read from a file. Returns whether klog knows the key.
     pub(crate) fn set_recorded(&mut self, key: &str, value: &str) -> Result<bool> {
         let Some(row) = find(Scope::Topic, key) else {

@@ -34,7 +34,8 @@ pub(super) fn advice(scope: Scope, key: &str) -> String {
         },
         (Scope::Broker, None) if key.starts_with(topic_name::PREFIX) => {
             match nearest_topic_line(key) {
-                Some(line) => format!("the nearest known one is {line}"),
+                Some(line) if line == key => "topic.<name>.<key> is valid only in properties text; pass the key in the topic's own configuration".to_string(),
+Some(line) => format!("the nearest known one is {line}"),
                 None => "after topic. it needs the name of a topic and a topic key".to_string(),
             }
         }

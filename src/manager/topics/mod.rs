@@ -178,11 +178,34 @@ impl Topics {
     }
 
     fn warn_about_limits(&self, log: &Log) {
+        self.warn_about_kept_groups(log);
         let config = log.config();
         if config.rules.age.is_none() {
             self.warn_about_built_in_age(log);
         }
         if let Some(text) = config.size_limit_warning() {
+            self.warn_once(log.partition(), &text);
+        }
+    }
+
+    fn warn_about_kept_groups(&self, log: &Log) {
+        let passed = self
+            .config()
+            .overrides_for(&log.partition().topic)
+            .and_then(TopicOverrides::retention_groups);
+        let (Some(passed), Access::Own) = (passed, self.context.access()) else {
+            return;
+        };
+        for group in log
+            .config()
+            .retention_groups
+            .iter()
+            .filter(|group| !passed.contains(group))
+        {
+            let text = format!(
+                "group {group} stays in klog.retention.groups, although the passed list omits it; add it to that list, \
+                 or release its records by altering the topic's configuration (`klog config --set`)"
+            );
             self.warn_once(log.partition(), &text);
         }
     }

@@ -54,6 +54,9 @@ impl Topics {
             }
             self.config.store(Arc::new(after));
             self.apply_config(topics, partitions_of(logs, topic));
+            if let Some(log) = partitions_of(logs, topic).next() {
+                self.warn_about_kept_groups(log);
+            }
             Ok(())
         })
     }

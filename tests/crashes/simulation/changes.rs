@@ -247,7 +247,16 @@ impl World {
     /// States a topic's configuration again, as a program does that cannot rely on the stored one.
     pub(super) fn restate_config(&mut self, topic: usize) -> Checked {
         let (manager, overrides) = (self.manager(), self.overrides(topic));
-        let state = || manager.set_topic_config(TOPICS[topic], &overrides);
+        let key = "klog.retention.groups";
+        let groups = overrides_of([(key, self.configs[topic].last().unwrap().0[key])]);
+        let state = || {
+            manager.set_topic_config(TOPICS[topic], &overrides)?;
+            // A passed list removes no group.
+            match manager.alter_topic_config(TOPICS[topic], &groups, &[]) {
+                Err(e) if e.kind() == klog::ErrorKind::UnknownTopicOrPartition => Ok(()),
+                altered => altered,
+            }
+        };
         let stated = self.with_descriptors(|world| world.machine.with_space(state));
         stated.or_else(|e| Rule::Progress.broken(format!("stating the configuration: {e:?}")))
     }

@@ -101,3 +101,38 @@ fn compaction_waits_too() {
     manager.clean(&t, &CleanOptions::default()).unwrap();
     assert_eq!(offsets(&t, 0), [3, 4, 5, 6, 7]);
 }
+
+#[test]
+fn a_restart_keeps_a_group_that_its_list_omits() {
+    let home = Home::new().set(KEY, "workers,uplink");
+    let manager = home.open();
+    t0(&manager);
+    manager.close().unwrap();
+    for (passed, expected) in [("workers", "workers,uplink"), ("", "")] {
+        let manager = Home::at(&home.dir).set(KEY, passed).open();
+        let t = t0(&manager);
+        let stored = String::from_utf8(home.read("klog.properties")).unwrap();
+        assert!(stored.contains(&format!("{KEY}={expected}\n")), "{stored}");
+        let events = EventStream::open(&manager, EventOptions::default()).unwrap();
+        fill(&t);
+        let events = events.poll(100, Some(Duration::ZERO)).unwrap();
+        assert_eq!(
+            events
+                .iter()
+                .any(|event| event.text.contains("group uplink stays")),
+            !passed.is_empty()
+        );
+        manager.close().unwrap();
+    }
+}
+
+#[test]
+fn a_key_for_properties_text_does_not_suggest_itself() {
+    let error = klog::ConfigSet::broker()
+        .set(&format!("topic.t.{KEY}"), "g")
+        .unwrap_err();
+    assert!(
+        error.message().contains("only in properties text"),
+        "{error}"
+    );
+}
