@@ -145,6 +145,30 @@ private:
     klog_error raw_;
 };
 
+class TableRecord;
+
+namespace detail {
+
+/** An optional that, as a temporary, returns its content by value. A reference to that content therefore stays valid. */
+template <class T>
+struct OwningOptional : std::optional<T> {
+    using Base = std::optional<T>;
+    using Base::operator=;
+    explicit OwningOptional(Base &&from) noexcept : Base(std::move(from)) {}
+    T &operator*() & noexcept { return Base::operator*(); }
+    const T &operator*() const & noexcept { return Base::operator*(); }
+    T operator*() && noexcept { return std::move(Base::operator*()); }
+    T &value() & { return Base::value(); }
+    const T &value() const & { return Base::value(); }
+    T value() && { return std::move(Base::value()); }
+};
+
+/** What a temporary Result<T> returns. */
+template <class T>
+using Taken = std::conditional_t<std::is_same_v<T, std::optional<TableRecord>>, OwningOptional<TableRecord>, T>;
+
+} // namespace detail
+
 /**
  * A value or an Error, like C++23's std::expected. A temporary Result returns its value or error by value, so that a
  * range-based for loop or a reference keeps it alive.
@@ -159,7 +183,9 @@ public:
     explicit operator bool() const noexcept { return has_value(); }
     T &operator*() & noexcept { return *get(); }
     const T &operator*() const & noexcept { return *get(); }
-    T operator*() && noexcept(std::is_nothrow_move_constructible_v<T>) { return std::move(*get()); }
+    detail::Taken<T> operator*() && noexcept(std::is_nothrow_move_constructible_v<T>) {
+        return detail::Taken<T>(std::move(*get()));
+    }
     T *operator->() noexcept { return get(); }
     const T *operator->() const noexcept { return get(); }
     const Error &error() const & noexcept {
@@ -182,9 +208,9 @@ public:
         if (!has_value()) throw error();
         return *get();
     }
-    T value() && {
+    detail::Taken<T> value() && {
         if (!has_value()) throw error();
-        return std::move(*get());
+        return *std::move(*this);
     }
 #endif
 

@@ -33,3 +33,16 @@ func TestAConsumerCommitsBesideTheOwner(t *testing.T) {
 	expectError(t, errors.Join(cursor.Close(), log.Close(), manager.Close()), nil)
 	expectError(t, owned.CommitOffset("mail", 0, 0), nil)
 }
+
+func TestAConsumerLogsThatItsOffsetWasLowered(t *testing.T) {
+	dir, output := t.TempDir(), captureLog(t)
+	owned := appendValues(t, openedAt(t, dir, false), "a", "b", "c")
+	manager := must[*klog.Manager](t)(klog.Open(ctx, []string{dir}, &klog.Options{Consumer: true}))
+	log := must[*klog.Log](t)(manager.Log("orders", 0, nil))
+	expectError(t, log.CommitOffset("mail", 3, 0), nil)
+	must[bool](t)(owned.TruncateTo(1))
+	appendValues(t, owned, "x", "y")
+	expectEqual(t, must[int64](t)(log.CommittedOffset("mail")), 1)
+	expectError(t, errors.Join(log.Close(), manager.Close()), nil)
+	output.expect(t, "lowered from 3 to 1", 1)
+}

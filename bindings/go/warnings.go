@@ -29,8 +29,9 @@ func SetLogWarnings(on bool) { warningsOff.Store(!on) }
 // warnings is the goroutine that logs a manager's warnings. It has no reference to the Manager, and ends when that is
 // closed or garbage collected.
 type warnings struct {
-	stop context.CancelFunc
-	done chan struct{}
+	stop     context.CancelFunc
+	done     chan struct{}
+	readOnly bool
 }
 
 // startWarnings returns nil if logging is off or cannot start.
@@ -41,7 +42,7 @@ func startWarnings(m *Manager, readOnly bool) *warnings {
 	kinds := warningKinds
 	if readOnly {
 		// It recovers in memory only, which is normal beside a running owner. Its reads report corruption.
-		kinds &^= EventRecovered | EventRepaired
+		kinds &^= EventRecovered
 	}
 	stream, err := openEvents(m.c, kinds, 0)
 	if err != nil {
@@ -50,7 +51,7 @@ func startWarnings(m *Manager, readOnly bool) *warnings {
 	}
 	warningStreams.Add(1)
 	ctx, stop := context.WithCancel(context.Background())
-	w := &warnings{stop: stop, done: make(chan struct{})}
+	w := &warnings{stop: stop, done: make(chan struct{}), readOnly: readOnly}
 	runtime.AddCleanup(m, func(stop context.CancelFunc) { stop() }, stop)
 	go w.run(ctx, stream)
 	return w
@@ -59,19 +60,23 @@ func startWarnings(m *Manager, readOnly bool) *warnings {
 func (w *warnings) run(ctx context.Context, stream *Events) {
 	defer close(w.done)
 	for events, err := stream.Poll(ctx); err == nil; events, err = stream.Poll(ctx) {
-		logWarnings(events)
+		w.log(events)
 	}
 	// A cancelled Poll leaves events in the stream.
 	for events, _ := stream.take(); len(events) > 0; events, _ = stream.take() {
-		logWarnings(events)
+		w.log(events)
 	}
 	warningStreams.Add(-1)
 	C.klog_events_close(stream.c)
 	stream.ready.Close()
 }
 
-func logWarnings(events []Event) {
+func (w *warnings) log(events []Event) {
 	for _, event := range events {
+		// Of a reader's repairs, only that of a committed offset has an effect outside its memory.
+		if w.readOnly && event.Kind == "repaired" && event.Offset < 0 {
+			continue
+		}
 		event.logTo(context.Background(), slog.Default())
 	}
 }

@@ -55,6 +55,12 @@ void tables(const std::filesystem::path &dir) {
     MUST(table.append_if(log, "a", KLOG_KEY_ABSENT, batch));
     CHECK(table.append_if(log, "a", KLOG_KEY_ABSENT, batch).status() == KLOG_ERR_KEY_MISMATCH);
     const klog::TableRecord found = *MUST(table.get("a"));
+    static_assert(std::is_same_v<decltype(**table.get("a")), klog::TableRecord>);
+#if KLOG_EXCEPTIONS
+    const auto &bound = *table.get("a").value();
+    std::optional<klog::TableRecord> plain = table.get("a").value();
+    CHECK(bound.key_text() == "a" && plain->key_text() == "a" && table.get("b").value() == std::nullopt);
+#endif
     CHECK(found.partition() == 3 && found.value_text() == large && found.headers()[0].key() == "h");
     MUST(table.append_if(log, "a", found.offset(), {&found.raw(), 1}));
     CHECK(!MUST(table.get("b")) && MUST(table.count()) == 1);

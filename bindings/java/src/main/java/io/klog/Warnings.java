@@ -26,18 +26,20 @@ final class Warnings {
 
     private final Thread thread = new Thread(this::run, "klog-warnings");
     private final CountDownLatch done = new CountDownLatch(1);
+    private final boolean readOnly;
     private long stream;
     private long cancel;
     private volatile boolean stopped;
 
-    private Warnings() {
+    private Warnings(boolean readOnly) {
+        this.readOnly = readOnly;
     }
 
     /** Starts logging. Returns null if the process is out of handles or threads; the manager works without it. */
     static Warnings start(long manager, boolean readOnly) {
         // A read-only manager recovers in memory only, which is normal beside a running owner. Its reads report corruption.
-        int mask = readOnly ? MASK & ~(EventType.RECOVERED.code() | EventType.REPAIRED.code()) : MASK;
-        Warnings warnings = new Warnings();
+        int mask = readOnly ? MASK & ~EventType.RECOVERED.code() : MASK;
+        Warnings warnings = new Warnings(readOnly);
         HANDLES.addAndGet(2);
         try {
             warnings.cancel = Call.number((calls, frame) -> calls.cancelCreate(frame.number(), frame.error()));
@@ -110,6 +112,10 @@ final class Warnings {
     }
 
     private void log(KlogEvent event) {
+        // Of a reader's repairs, only that of a committed offset has an effect outside its memory.
+        if (readOnly && event.type() == EventType.REPAIRED && event.offset() < 0) {
+            return;
+        }
         try {
             LOGGER.logp(FAILURES.contains(event.type()) ? Level.SEVERE : Level.WARNING, null, null, message(event));
         } catch (RuntimeException failure) {

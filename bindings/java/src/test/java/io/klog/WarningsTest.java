@@ -80,6 +80,21 @@ class WarningsTest {
     }
 
     @Test
+    void aConsumerLogsThatItsOffsetWasLowered() {
+        try (KlogManager owner = KlogManager.open(dir); KlogLog owned = owner.logOrCreate("t", 0)) {
+            owned.append(null, new byte[1]);
+            try (KlogManager consumer = KlogManager.open(new KlogManagerOptions(dir).consumer(true));
+                    KlogLog log = consumer.log(owned.topicPartition())) {
+                log.group("mail").commit(1, Durability.PAGE_CACHE);
+                owned.truncateTo(0);
+                owned.append(null, new byte[1]);
+                assertEquals(0, log.group("mail").committed().getAsLong());
+            }
+            assertEquals(1, count("WARNING repaired", "lowered from 1 to 0"));
+        }
+    }
+
+    @Test
     void warningsAreLoggedWhenCloseReturns() {
         for (int round = 1; round <= 20; round++) {
             try (KlogManager manager = KlogManager.open(withUnknownKey(dir.resolve("d" + round)));
