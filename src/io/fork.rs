@@ -117,6 +117,11 @@ pub(super) struct ParentOnlyFile {
 }
 
 impl ParentOnlyFile {
+    /// False in a forked child.
+    pub(super) fn is_open(&self) -> bool {
+        self.forks == forks()
+    }
+
     /// Runs `open` while no thread can fork.
     pub(super) fn open(open: impl FnOnce() -> std::io::Result<fs::File>) -> std::io::Result<Self> {
         watch_forks();
@@ -140,7 +145,7 @@ impl Deref for ParentOnlyFile {
 
 impl Drop for ParentOnlyFile {
     fn drop(&mut self) {
-        if self.forks == forks() {
+        if self.is_open() {
             let mut descriptors = parent_only();
             descriptors.retain(|fd| *fd != self.file.as_raw_fd());
             // SAFETY: the file is not used after this.

@@ -20,6 +20,7 @@ mod deadline;
 mod descriptor;
 mod eventfd;
 pub(crate) mod fork;
+mod lock;
 mod mapping;
 mod overlay;
 mod owner;
@@ -228,7 +229,13 @@ pub trait File: Send + Sync + Debug {
 }
 
 /// An exclusive lock on a file, held until this is dropped. That of [`FileSystem::lock`] removes the file first.
-pub trait FileLock: Send + Sync + Debug {}
+pub trait FileLock: Send + Sync + Debug {
+    /// For the lock of a log directory: fails if the file `written` in it was removed, or if another owner has bypassed the lock.
+    #[doc(hidden)]
+    fn check_covers(&self, _written: &Path) -> Result<()> {
+        Ok(())
+    }
+}
 
 /// A file system. All calls may run at the same time from any thread.
 pub trait FileSystem: Send + Sync + Debug {

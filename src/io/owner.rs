@@ -1,17 +1,21 @@
 //! Gives what root creates in another user's directory to that user, so that a broker running as that user can open it.
+//! In a directory of root that a group may write, such as a container's volume, the group gets access instead.
 //!
 //! That user controls the names in the directory. Ownership is therefore changed only through a descriptor, and root writes
 //! through a symbolic link only to a file that the user owns.
 
 use std::fs::{self, File};
 use std::io;
-use std::os::unix::fs::{MetadataExt, fchown};
+use std::os::unix::fs::{MetadataExt, PermissionsExt, fchown};
 use std::path::Path;
 
 use libc::{O_CREAT, O_DIRECTORY, O_EXCL, O_NOFOLLOW, O_RDWR, O_TRUNC};
 
 use super::descriptor;
 use super::platform::O_PATH;
+
+const STICKY: u32 = 0o1000;
+const GROUP_WRITE: u32 = 0o020;
 
 /// Opens a file for reading and writing. `flags` may contain `O_CREAT` and `O_TRUNC`.
 pub(super) fn open_writable(path: &Path, flags: libc::c_int) -> io::Result<File> {
@@ -60,6 +64,28 @@ pub(super) fn create_dir(path: &Path) -> io::Result<()> {
         .inspect_err(|_| drop(fs::remove_dir(path)))
 }
 
+/// Gives the users of a directory the same access to its `file`, whatever the umask is.
+pub(super) fn share_like_directory(file: &File, path: &Path) -> io::Result<()> {
+    let dir = fs::metadata(super::parent_of(path).unwrap_or(path))?;
+    let (named, found) = (fs::symlink_metadata(path)?, file.metadata()?);
+    // A link may lead to any file of this user.
+    if (named.dev(), named.ino(), 1) != (found.dev(), found.ino(), found.nlink()) {
+        return Ok(());
+    }
+    share(file, dir.gid(), dir.mode() & 0o066)
+}
+
+/// Sets the group and adds the permission bits `access`. If the group cannot be set, it gains nothing.
+fn share(file: &File, gid: u32, access: u32) -> io::Result<()> {
+    let found = file.metadata()?;
+    let has_group = found.gid() == gid || fchown(file, None, Some(gid)).is_ok();
+    let mode = found.mode() | if has_group { access } else { access & 0o007 };
+    if mode == found.mode() {
+        return Ok(());
+    }
+    file.set_permissions(fs::Permissions::from_mode(mode & 0o7777))
+}
+
 /// A name in a directory of another user, as seen by root.
 struct ForeignEntry<'p> {
     dir: File,
@@ -69,7 +95,7 @@ struct ForeignEntry<'p> {
 }
 
 impl<'p> ForeignEntry<'p> {
-    /// Returns `None` if this process is not root, or if root owns the directory.
+    /// Returns `None` if this process is not root, or if root owns the directory and does not share it.
     fn of(path: &'p Path) -> io::Result<Option<Self>> {
         // SAFETY: the call has no arguments and cannot fail.
         let is_root = unsafe { libc::geteuid() } == 0;
@@ -77,7 +103,8 @@ impl<'p> ForeignEntry<'p> {
             return Ok(None);
         };
         let parent = Path::new(".").join(parent);
-        if fs::metadata(&parent)?.uid() == 0 {
+        let found = fs::metadata(&parent)?;
+        if found.uid() == 0 && found.mode() & (STICKY | GROUP_WRITE) != GROUP_WRITE {
             return Ok(None);
         }
         let dir = descriptor::open(None, &parent, O_PATH | O_DIRECTORY)?;
@@ -110,6 +137,16 @@ impl<'p> ForeignEntry<'p> {
     }
 
     fn give(&self, file: &File) -> io::Result<()> {
+        if self.uid == 0 {
+            let access = if file.metadata()?.is_dir() {
+                0o070
+            } else {
+                0o060
+            };
+            // A file system without owners rejects this, and needs none.
+            let _ = share(file, self.gid, access);
+            return Ok(());
+        }
         match fchown(file, Some(self.uid), Some(self.gid)) {
             // Some file systems reject the call and assign the right owner themselves.
             Err(_) if file.metadata()?.uid() == self.uid => Ok(()),

@@ -145,6 +145,11 @@ impl PooledFs {
         self.pool.state.lock().open
     }
 
+    /// Closes files until the process may open one more.
+    pub(crate) fn free_descriptor(&self) {
+        self.pool.make_room_in_process();
+    }
+
     /// Calls `warn` the first time that a file has to be synced to free its descriptor.
     pub(crate) fn warn_of_limit(&self, warn: impl FnOnce() + Send + 'static) {
         self.pool.state.lock().warning = Some(evict::Warning(Box::new(warn)));

@@ -12,13 +12,12 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use parking_lot::Mutex;
 
-use super::fork::{ParentOnlyFile, PerProcess};
 use super::mapping::Permit;
 use super::pin::{self, Pin, PinMemory, PinnedBytes};
 use super::window::Window;
 use super::{
     DirEntry, EntryKind, File, FileIdentity, FileLock, FileSystem, Mapping, OpenMode, Permissions,
-    Stat, Volume, allocate_by_writing, descriptor, owner, platform,
+    Stat, Volume, allocate_by_writing, descriptor, lock, owner, platform,
 };
 use crate::error::{Error, Result};
 use crate::types::{TimestampMs, to_usize};
@@ -56,9 +55,8 @@ fn modified_ms(metadata: &fs::Metadata) -> TimestampMs {
     )
 }
 
-fn identity_of(metadata: &fs::Metadata) -> FileIdentity {
-    // Not every file system tells when a file was made.
-    let born = metadata.created().ok();
+pub(super) fn identity_of(metadata: &fs::Metadata) -> FileIdentity {
+    let born = platform::birth_time(metadata);
     let since = born.and_then(|born| born.duration_since(UNIX_EPOCH).ok());
     FileIdentity {
         device: metadata.dev(),
@@ -113,21 +111,8 @@ impl File for RealFile {
     }
 
     fn written_from(&self, position: u64) -> Result<Option<u64>> {
-        let Ok(from) = libc::off_t::try_from(position) else {
-            return Ok(None);
-        };
-        // SAFETY: the descriptor is open as long as `file`. Nothing here reads or writes at the position of the descriptor.
-        let at = unsafe { libc::lseek(self.file.as_raw_fd(), from, libc::SEEK_DATA) };
-        if let Ok(at) = u64::try_from(at) {
-            return Ok(Some(at));
-        }
-        let error = std::io::Error::last_os_error();
-        match error.raw_os_error() {
-            Some(libc::ENXIO) => Ok(None),
-            // This file system does not tell.
-            Some(libc::EINVAL | libc::ENOTSUP | libc::ENOTTY) => Ok(Some(position)),
-            _ => Err(Error::from_io("seek in", &self.path, &error).at_position(position)),
-        }
+        platform::next_data(&self.file, position)
+            .map_err(|e| Error::from_io("seek in", &self.path, &e).at_position(position))
     }
 
     fn identity(&self) -> Result<FileIdentity> {
@@ -388,14 +373,11 @@ impl FileSystem for RealFs {
     }
 
     fn lock_existing(&self, path: &Path) -> Result<Option<Box<dyn FileLock>>> {
-        let fail = |e| Error::from_io("lock", path, &e);
-        let file = ParentOnlyFile::open(|| owner::open_writable(path, 0)).map_err(fail)?;
-        let is_taken = try_lock_whole_file(&file).map_err(fail)?;
-        Ok(is_taken.then(|| Box::new(file) as _))
+        lock::existing(path).map_err(|e| Error::from_io("lock", path, &e))
     }
 
     fn is_locked(&self, path: &Path) -> Result<bool> {
-        match test_lock(path) {
+        match lock::is_held(path) {
             Err(e) if e.kind() == std::io::ErrorKind::NotFound => Ok(false),
             // An owner removes the file when it stops.
             Err(e) if e.kind() == std::io::ErrorKind::PermissionDenied => Ok(true),
@@ -423,101 +405,8 @@ impl FileSystem for RealFs {
     }
 
     fn lock(&self, path: &Path) -> Result<Option<Box<dyn FileLock>>> {
-        loop {
-            let file = ParentOnlyFile::open(|| owner::open_writable(path, libc::O_CREAT))
-                .map_err(|e| Error::from_io("open lock file", path, &e))?;
-            if !try_lock_whole_file(&file).map_err(|e| Error::from_io("lock", path, &e))? {
-                return Ok(None);
-            }
-            // The owner before us may have removed the file between our open and our lock; a lock on a file without a
-            // name protects nothing (manager.md 1.5).
-            let held = file
-                .metadata()
-                .map_err(|e| Error::from_io("stat", path, &e))?;
-            match fs::metadata(path) {
-                Ok(named) if (named.dev(), named.ino()) == (held.dev(), held.ino()) => {
-                    let owner = std::process::id();
-                    return Ok(Some(Box::new(OfdLock {
-                        _file: file,
-                        path: path.to_path_buf(),
-                        owner,
-                    })));
-                }
-                Ok(_) => {}
-                Err(e) if e.kind() == std::io::ErrorKind::NotFound => {}
-                Err(e) => return Err(Error::from_io("stat", path, &e)),
-            }
-        }
+        lock::named(path)
     }
-}
-
-/// An open-file-description lock: it conflicts with a JVM's lock on the same file, in this process and in others, and
-/// does not vanish when something else in this process closes the file.
-#[derive(Debug)]
-struct OfdLock {
-    _file: ParentOnlyFile,
-    path: PathBuf,
-    /// The process that took it: a forked child must not remove the file.
-    owner: u32,
-}
-
-impl FileLock for OfdLock {}
-
-impl FileLock for ParentOnlyFile {}
-
-impl Drop for OfdLock {
-    fn drop(&mut self) {
-        // Kafka removes the file too; that it is gone already is fine. Closing the descriptor unlocks.
-        if std::process::id() == self.owner {
-            let _ = fs::remove_file(&self.path);
-        }
-    }
-}
-
-#[allow(clippy::cast_possible_truncation)] // constants of libc, all small
-fn try_lock_whole_file(file: &fs::File) -> std::io::Result<bool> {
-    // SAFETY: all fields of flock are integers, for which zero is a value.
-    let mut range: libc::flock = unsafe { std::mem::zeroed() };
-    range.l_type = libc::F_WRLCK as libc::c_short;
-    range.l_whence = libc::SEEK_SET as libc::c_short;
-    // Start 0 and length 0: to the end of the file however it grows, the range that Java locks.
-    // SAFETY: the descriptor is open for the duration of the call, and `range` outlives it.
-    let answer = unsafe { libc::fcntl(file.as_raw_fd(), libc::F_OFD_SETLK, &raw const range) };
-    if answer == 0 {
-        return Ok(true);
-    }
-    let error = std::io::Error::last_os_error();
-    match error.raw_os_error() {
-        Some(libc::EAGAIN | libc::EACCES) => Ok(false),
-        _ => Err(error),
-    }
-}
-
-/// Whether a lock conflicts with that of [`try_lock_whole_file`].
-#[allow(clippy::cast_possible_truncation)] // constants of libc, all small
-fn test_lock(path: &Path) -> std::io::Result<bool> {
-    /// Files on which a JVM in this process has had its lock, which closing any descriptor of the file would release.
-    static KEPT: PerProcess<Mutex<Vec<(FileIdentity, fs::File)>>> = PerProcess::new();
-    let identity = identity_of(&fs::metadata(path)?);
-    let mut kept = KEPT.lock();
-    let file = match kept.iter().position(|(known, _)| *known == identity) {
-        Some(at) => kept.swap_remove(at).1,
-        None => descriptor::open(None, path, libc::O_RDONLY)?,
-    };
-    // SAFETY: all fields of flock are integers, for which zero is a value.
-    let mut range: libc::flock = unsafe { std::mem::zeroed() };
-    range.l_type = libc::F_WRLCK as libc::c_short;
-    range.l_whence = libc::SEEK_SET as libc::c_short;
-    // SAFETY: the descriptor is open for the duration of the call, and `range` outlives it.
-    if unsafe { libc::fcntl(file.as_raw_fd(), libc::F_OFD_GETLK, &raw mut range) } != 0 {
-        // This file system has no locks, so no owner can run on it.
-        return Ok(false);
-    }
-    let is_locked = range.l_type != libc::F_UNLCK as libc::c_short;
-    if is_locked && range.l_pid.cast_unsigned() == std::process::id() {
-        kept.push((identity, file));
-    }
-    Ok(is_locked)
 }
 
 /// How many descriptors this process may have.

@@ -47,6 +47,10 @@ pub(crate) fn read_open(file: &dyn File, path: &Path) -> Result<Content> {
 pub(crate) fn read(fs: &dyn FileSystem, path: &Path) -> Result<Option<Content>> {
     match fs.stat(path).and_then(|_| fs.open(path, OpenMode::Read)) {
         Err(e) if e.is_not_found() => Ok(None),
+        // Its consumer sets the permissions before the first write.
+        Err(e) if e.os_errno() == Some(libc::EACCES) && fs.stat(path)?.len == 0 => {
+            Ok(Some(Content::default()))
+        }
         file => read_open(&*file?, path).map(Some),
     }
 }

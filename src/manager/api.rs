@@ -208,8 +208,7 @@ impl Manager {
         self.context.check_writable()?;
         let logs = self.logs();
         Log::start_flushes(logs.iter());
-        let outcomes = logs.iter().map(|log| log.flush());
-        outcomes.fold(Ok(()), Result::and)
+        super::registry::for_each(logs, |log| log.flush())
     }
 
     /// Writes the checkpoints of every directory now, and copies the offsets of consumers in other processes into

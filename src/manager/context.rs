@@ -90,6 +90,11 @@ impl Context {
         }
     }
 
+    /// Keeps the process within its budget of descriptors, before a file is opened outside the pool.
+    pub(super) fn free_descriptor(&self) {
+        self.pool.free_descriptor();
+    }
+
     /// Closes the descriptors of all files below `dir`, even if the program still holds a handle.
     pub(super) fn revoke_files_below(&self, dir: &Path) {
         self.pool.revoke_below(dir);

@@ -108,6 +108,76 @@ root_does_not_follow_links() {
     [ "$(cat outside) $(stat -c %u outside)" = "unchanged 0" ] && [ ! -e missing ]
 }
 
+# Runs the command as another user, who is also in group 4243.
+as() { setpriv --reuid "$1" --regid "$1" --groups 4243 /mnt/klog "${@:2}"; }
+# Changes to a directory that other users can reach, and creates the log directory d for group 4243.
+group_volume() { # group_volume OWNER
+    exec 3<"$KLOG"
+    mounted -t tmpfs -o mode=755 none /mnt
+    cd /mnt && umask 022 && cat <&3 >klog && chmod 755 klog && mkdir d
+    chown "$1:4243" d || skip root
+    chmod 2775 d
+}
+
+root_on_a_group_volume() {
+    group_volume 0
+    echo x | as 4242 append d t-0 --create --template %v
+    (umask 077 && as 0 config d t --set retention.ms=-1 && echo x | as 0 append d u-0 --create --template %v)
+    for name in t-0 u-0; do echo y | as 4242 append d $name --template %v; done
+}
+
+consumer_with_a_strict_umask() {
+    group_volume 4242
+    install -d -o 4242 backup
+    (umask 002 && seq 3 | as 4242 append d t-0 --create --template %v)
+    chmod g-s d/t-0
+    (umask 077 && as 4244 cat d t --group g)
+    as 4242 copy d backup
+    as 4242 groups d --group g --reset-offsets --topic t --to-offset 2 --apply
+    [ "$(as 4244 cat d t --group g --template %v)" = 3 ]
+}
+
+consumer_of_many_partitions() {
+    seq 1000 | "$KLOG" append d t --create --partitions 90 --template %k
+    [ "$(ulimit -n 128 && "$KLOG" cat d t --group g | wc -l)" = 1000 ]
+    [ "$(ulimit -n 180 && "$KLOG" cat d t --group h | wc -l)" = 1000 ]
+}
+
+consumer_on_full_xfs() {
+    truncate -s 300M image
+    mkfs.xfs -q image || skip mkfs.xfs
+    mounted -o loop image m
+    log m/d 10
+    fallocate -l "$(($(df --output=avail m | tail -n 1) - 2000))K" m/filler
+    fill_blocks
+    dd if=/dev/zero bs=4096 >>m/filler || true
+    "$KLOG" cat m/d t --group g --count 9
+    [ "$("$KLOG" cat m/d t --group g --template %v)" = 10 ]
+    [ "$(stat -c %s m/d/klog.reserve)" -ge 65536 ]
+}
+
+group_file_in_a_lower_layer() {
+    mounted -t tmpfs none layers
+    log layers/lower/d 10
+    "$KLOG" cat layers/lower/d t --group g
+    mkdir layers/upper layers/work
+    mounted -t overlay -o lowerdir=layers/lower,upperdir=layers/upper,workdir=layers/work none m
+    "$KLOG" groups m/d --group g --reset-offsets --topic t --to-offset 9 --apply
+    [ "$("$KLOG" cat m/d t --group g --template %v)" = 10 ]
+}
+
+like_macos() {
+    cc -shared -fPIC "$(dirname "$0")/../c/like_macos.c" -o like_macos.so
+    export LD_PRELOAD=$PWD/like_macos.so
+    for _ in 1 2 3; do seq 100000; done |
+        "$KLOG" append d t-0 --create --template %k --config segment.bytes=1048576 --config cleanup.policy=compact
+    "$KLOG" copy d backup
+    [ "$("$KLOG" cat backup t | wc -l)" = 300000 ]
+    touch -d yesterday d/t-0/*.log
+    "$KLOG" compact d --config klog.max.open.files=16
+    "$KLOG" verify d
+}
+
 soak() { # soak COMMAND...
     ext4 64M || mounted -t tmpfs -o size=64m none m
     findmnt -no FSTYPE m

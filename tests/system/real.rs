@@ -52,7 +52,15 @@ cases! {
     mapped_on_full_ext4 mapped_on_full_xfs reopen_after_failed_sync flush_beside_eviction
     retention_beside_offline_dir data_below_squashfs delete_on_overlay delete_on_fuse leased_segment cleaner_after_no_files
     clock_set_back
-    root_keeps_the_owner root_does_not_follow_links
+    root_keeps_the_owner
+    root_on_a_group_volume
+    consumer_with_a_strict_umask
+    consumer_of_many_partitions
+    consumer_on_full_xfs
+    group_file_in_a_lower_layer root_does_not_follow_links
     delete_with_held_handle mappings_of_retention closed_standard_descriptors syncs_of_plain_appends follower_expires_producers
     close_in_forked_child open_in_forked_child manager_in_forked_child lock_after_owner_died
 }
+
+#[cfg(feature = "portable")]
+cases! { like_macos }

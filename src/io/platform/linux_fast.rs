@@ -1,10 +1,10 @@
 //! Waiting and descriptors on Linux: futex, eventfd, epoll and timerfd.
 
-use std::fs::File;
-use std::io::{Read, Write};
+use std::fs::{File, Metadata};
+use std::io::{self, Read, Write};
 use std::os::fd::{AsRawFd, FromRawFd, OwnedFd, RawFd};
 use std::sync::atomic::AtomicU32;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use super::{checked, creation_error};
 use crate::error::Result;
@@ -26,6 +26,27 @@ pub(crate) fn is_standard_closed() -> bool {
         || streams
             .iter()
             .any(|stream| stream.revents & libc::POLLNVAL != 0)
+}
+
+/// When a file was created, if that is known and never changes.
+pub(crate) fn birth_time(metadata: &Metadata) -> Option<SystemTime> {
+    metadata.created().ok()
+}
+
+/// The first position from `position` on that is not known to be in a hole.
+pub(crate) fn next_data(file: &File, position: u64) -> io::Result<Option<u64>> {
+    let Ok(from) = libc::off_t::try_from(position) else {
+        return Ok(None);
+    };
+    // SAFETY: the descriptor is open. No read or write uses its position.
+    match checked(unsafe { libc::lseek(file.as_raw_fd(), from, libc::SEEK_DATA) }) {
+        Ok(at) => Ok(Some(at.cast_unsigned())),
+        Err(e) => match e.raw_os_error() {
+            Some(libc::ENXIO) => Ok(None),
+            Some(libc::EINVAL | libc::ENOTSUP | libc::ENOTTY) => Ok(Some(position)),
+            _ => Err(e),
+        },
+    }
 }
 
 /// A value that threads can sleep on.

@@ -3,7 +3,7 @@
 //! | Job | Linux | macOS |
 //! |---|---|---|
 //! | Files and memory, where the systems share no call | `linux` | `macos` |
-//! | Waiting and descriptors | `linux_fast`, or `posix` with the feature `portable` | `posix` |
+//! | Waiting, descriptors, holes and birth times | `linux_fast`, or `posix` with the feature `portable` | `posix` |
 
 #[cfg_attr(target_os = "macos", path = "macos.rs")]
 #[cfg_attr(not(target_os = "macos"), path = "linux.rs")]
@@ -19,7 +19,9 @@ mod posix;
 #[cfg(any(target_os = "macos", feature = "portable"))]
 use posix as chosen;
 
-pub(super) use chosen::{Event, Futex, O_PATH, TimedEvent, is_standard_closed};
+pub(super) use chosen::{
+    Event, Futex, O_PATH, TimedEvent, birth_time, is_standard_closed, next_data,
+};
 pub(super) use os::{
     O_LARGEFILE, ResidentMemory, allocate, drop_pages, exchange, stack_overhead, start_write_back,
     sync_all, sync_data,

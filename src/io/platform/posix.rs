@@ -1,12 +1,13 @@
 //! Waiting and descriptors with POSIX calls only. Each item has the contract of its namesake in `linux_fast.rs`.
 
+use std::fs::{File, Metadata};
 use std::io::{self, Read, Write};
 use std::os::fd::{AsRawFd, IntoRawFd, RawFd};
 use std::os::unix::net::UnixStream;
 use std::sync::atomic::{AtomicI32, AtomicU32, Ordering::SeqCst};
 use std::sync::{Arc, Weak};
 use std::thread::JoinHandle;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use parking_lot::{Condvar, Mutex};
 
@@ -30,6 +31,16 @@ pub(crate) fn is_standard_closed() -> bool {
         let mut stat: libc::stat = std::mem::zeroed();
         libc::fstat(fd, &raw mut stat) != 0 || stat.st_mode & libc::S_IFMT == libc::S_IFDIR
     })
+}
+
+/// macOS lowers the birth time with the modification time, which compaction sets for files.
+pub(crate) fn birth_time(metadata: &Metadata) -> Option<SystemTime> {
+    metadata.created().ok().filter(|_| metadata.is_dir())
+}
+
+/// Holes are read like data, because `SEEK_DATA` on macOS may skip the rest of a data region.
+pub(crate) fn next_data(file: &File, position: u64) -> io::Result<Option<u64>> {
+    Ok((position < file.metadata()?.len()).then_some(position))
 }
 
 fn socket_pair() -> io::Result<(UnixStream, UnixStream)> {

@@ -42,25 +42,36 @@ pub(super) fn is_disk_full(error: &Error) -> bool {
 }
 
 /// Runs a write of `bytes` in a log directory that another process may own. On a full disk it shrinks the reserve until the write
-/// fits, but leaves the owner half of the smallest reserve.
+/// fits, and returns what is left. It does not touch a reserve that is down to half of the smallest size.
 pub(crate) fn borrowing_reserve(
     fs: &Arc<dyn FileSystem>,
     dir: &Path,
     bytes: u64,
     write: impl Fn() -> Result<()>,
 ) -> Result<()> {
-    let draw = |volume: Volume| {
-        let reserve = Reserve::new(fs, dir, volume, Some(0));
-        reserve.len() >= reserve.bytes / 2 + bytes && reserve.draw(bytes)
+    let mut outcome = write();
+    let is_full = |outcome: &Result<()>| outcome.as_ref().is_err_and(is_disk_full);
+    let Some(volume) = is_full(&outcome).then(|| fs.volume(dir)).flatten() else {
+        return outcome;
     };
-    // The owner may take the freed space back first.
-    for _ in 0..BLOCKS_MIN {
-        match write() {
-            Err(e) if is_disk_full(&e) && fs.volume(dir).is_some_and(draw) => {}
-            outcome => return outcome,
-        }
+    let reserve = Reserve::new(fs, dir, volume, Some(0));
+    let held = reserve.len();
+    if held < reserve.bytes / 2 + bytes {
+        return outcome;
     }
-    write()
+    // To create a file, XFS wants far more free blocks than it then uses. The owner may also take the freed space back first.
+    for doublings in 0..BLOCKS_MIN {
+        if !is_full(&outcome) || !reserve.draw(bytes << doublings) {
+            break;
+        }
+        outcome = write();
+    }
+    while reserve.len() < held
+        && fs
+            .allocate(&reserve.path, reserve.len() + volume.block_bytes)
+            .is_ok()
+    {}
+    outcome
 }
 
 impl Reserve {

@@ -100,6 +100,9 @@ impl Journal<'_> {
         let bytes = entry.len().next_multiple_of(ALIGNMENT) as u64;
         open.make_room(bytes, health).map_err(judge)?;
         let is_older_obsolete = open.recycle_step(bytes).map_err(judge)?;
+        health
+            .check_still_owns(&health.path().join(journal::FILE))
+            .map_err(|e| health.fail(e))?;
         journal::seal(entry, open.salt, open.next);
         if let Err(error) = open
             .file

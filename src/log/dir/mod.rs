@@ -13,7 +13,7 @@ mod sync_requests;
 use std::fmt::Debug;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 
 use once_cell::race::OnceBox;
 use parking_lot::Mutex;
@@ -21,7 +21,7 @@ use parking_lot::Mutex;
 use super::corruption_rules::{CorruptionRules, Custody};
 use crate::config::BrokerConfig;
 use crate::error::{Error, ErrorKind, Result};
-use crate::io::{Bell, Clock, FileSystem, Space, Spaces, SystemClock};
+use crate::io::{Bell, Clock, FileLock, FileSystem, Space, Spaces, SystemClock};
 use crate::types::TimestampMs;
 
 use checkpoint_files::CheckpointFiles;
@@ -103,6 +103,7 @@ impl Shared {
 pub struct DirHealth {
     path: PathBuf,
     failure: OnceBox<Error>,
+    lock: OnceLock<Weak<dyn FileLock>>,
     shared: Arc<Shared>,
     /// Woken when the directory goes offline.
     waits: Mutex<Vec<Weak<dyn Wake>>>,
@@ -149,6 +150,7 @@ impl DirHealth {
             space: shared.spaces.add(&path),
             path,
             failure: OnceBox::new(),
+            lock: OnceLock::new(),
             shared,
             waits: Mutex::default(),
             names: NewNames::default(),
@@ -156,6 +158,19 @@ impl DirHealth {
             checkpoints: CheckpointFiles::default(),
             journal: Mutex::default(),
         }
+    }
+
+    /// Records the directory's lock, which the caller keeps.
+    pub(crate) fn locked_by(&self, lock: Box<dyn FileLock>) -> Arc<dyn FileLock> {
+        let lock = Arc::from(lock);
+        self.lock.get_or_init(|| Arc::downgrade(&lock));
+        lock
+    }
+
+    /// Fails if a restart would not find what was just synced in `file`: it was removed, or the directory has another owner.
+    pub(super) fn check_still_owns(&self, file: &Path) -> Result<()> {
+        let lock = self.lock.get().and_then(Weak::upgrade);
+        lock.map_or(Ok(()), |lock| lock.check_covers(file))
     }
 
     /// Records a new partition directory. [`Self::sync_name`] makes its entry durable.

@@ -21,6 +21,7 @@ use super::properties::PropertiesFile;
 use super::published::Published;
 use super::writer::Writer;
 use crate::error::{Error, Result};
+use crate::format::names::SegmentFileKind;
 use crate::segment::Segment;
 use crate::types::{Offset, TimestampMs};
 
@@ -304,7 +305,15 @@ impl FlushGuard<'_> {
             (writer.end(), Arc::clone(writer.active()))
         };
         let synced = self.local.shared().monitor().time_flush(|| sync(&active));
-        synced.map(|()| end).map_err(|e| self.record_failure(e))
+        synced.map_err(|e| self.record_failure(e))?;
+        let health = self.local.health();
+        match health.check_still_owns(&active.path(SegmentFileKind::Log)) {
+            // A deletion, or a truncation that has failed halfway, renames the file too.
+            Err(e) if !self.local.is_deleted() && self.writer.lock().check_writable().is_ok() => {
+                Err(health.fail(e))
+            }
+            _ => Ok(end),
+        }
     }
 
     /// Syncs the directory entries if the log has never been flushed.

@@ -1,8 +1,9 @@
 //! The recovery point, log start offset and high watermark checkpoints of a log directory. Implements manager.md 2.5,
 //! 7.1-7.4, 7.7, records.md 10, hard-cases.md HC20.
 
+use std::collections::BTreeMap;
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use super::{Dirs, LogDir};
 use crate::config::Resolved;
@@ -30,6 +31,39 @@ pub(in crate::manager) enum Limit {
     NoneAbove(Offset),
     /// The records below this offset are being deleted.
     StartAtLeast(Offset),
+}
+
+/// The logs that the checkpoints of a directory have covered. A thread lists the logs before it waits for the checkpoint lock, so
+/// its list may lack one whose entries were written meanwhile.
+#[derive(Debug, Default)]
+pub(super) struct Listed {
+    logs: BTreeMap<TopicPartition, Weak<Log>>,
+    is_closed: bool,
+}
+
+impl Listed {
+    /// Adds `logs`, and returns all that are still in `dir`. The entry of any other would cover the next log of its name.
+    fn merge<'l>(
+        &mut self,
+        dir: &LogDir,
+        logs: impl IntoIterator<Item = &'l Arc<Log>>,
+    ) -> Vec<Arc<Log>> {
+        let is_here = |log: &Arc<Log>| dir.holds(log) && !log.is_deleted();
+        let added = logs.into_iter().filter(|log| is_here(log));
+        self.logs
+            .extend(added.map(|log| (log.partition().clone(), Arc::downgrade(log))));
+        self.logs.retain(|_, log| log.strong_count() > 0);
+        self.logs
+            .values()
+            .filter_map(Weak::upgrade)
+            .filter(is_here)
+            .collect()
+    }
+
+    /// Rejects further checkpoints, because the directory may get another owner.
+    pub(super) fn close(&mut self) {
+        self.is_closed = true;
+    }
 }
 
 impl Checkpoints {
@@ -97,6 +131,11 @@ impl Checkpoints {
 }
 
 impl LogDir {
+    /// Includes a log that is about to be registered in all later checkpoints.
+    pub(crate) fn keep_checkpointing(&self, log: &Arc<Log>) {
+        self.checkpointing.lock().merge(self, [log]);
+    }
+
     pub(crate) fn checkpoints(&self) -> &Checkpoints {
         &self.checkpoints
     }
@@ -117,6 +156,7 @@ impl LogDir {
     /// which are rewritten unchanged.
     pub(super) fn prune_checkpoints(&mut self, registry: &Registry) {
         let (logs, futures) = (registry.read(), registry.read_futures());
+        self.checkpointing.lock().merge(self, logs.values());
         let failed = self.failed_partitions(registry);
         let source = self.context.high_watermarks();
         let is_overstated =
@@ -163,16 +203,8 @@ impl Dirs {
         logs: &[Arc<Log>],
         urgency: Urgency,
     ) -> Result<()> {
-        let _checkpointing = dir.checkpointing.lock();
-        let mut offsets = Checkpoints::default();
-        // Filtered under the lock: the entry of a log that was deleted or moved since would cover another log's records.
-        for log in logs
-            .iter()
-            .filter(|log| dir.holds(log) && !log.is_deleted())
-        {
-            offsets.add(log, Limit::None);
-        }
-        self.add_futures(dir, &mut offsets);
+        let mut listed = dir.checkpointing.lock();
+        let offsets = self.collect(dir, &mut listed, logs)?;
         self.write(dir, offsets, |_| urgency)
     }
 
@@ -196,17 +228,10 @@ impl Dirs {
     ) -> Result<T> {
         let logs = self.registry.logs();
         // Held until the logs have changed, so that no other thread checkpoints their old offsets.
-        let _checkpointing = dir.checkpointing.lock();
+        let mut listed = dir.checkpointing.lock();
         let is_truncation = (limits.iter()).any(|(_, limit)| matches!(limit, Limit::NoneAbove(_)));
-        let write = |limits: &[(&Arc<Log>, Limit)]| {
-            let mut offsets = Checkpoints::default();
-            self.add_futures(dir, &mut offsets);
-            for other in logs
-                .iter()
-                .filter(|other| dir.holds(other) && !other.is_deleted())
-            {
-                offsets.add(other, Limit::None);
-            }
+        let mut write = |limits: &[(&Arc<Log>, Limit)]| {
+            let mut offsets = self.collect(dir, &mut listed, &logs)?;
             for (log, limit) in limits {
                 offsets.add(log, *limit);
             }
@@ -232,12 +257,25 @@ impl Dirs {
         outcome
     }
 
-    /// Adds the future logs in a directory. A partition's current and future log are never in the same one.
-    fn add_futures(&self, dir: &LogDir, offsets: &mut Checkpoints) {
-        let futures = self.registry.read_futures();
-        for future in futures.values().filter(|log| dir.holds(log)) {
+    /// The present offsets of the current and future logs in a directory.
+    fn collect(&self, dir: &LogDir, listed: &mut Listed, logs: &[Arc<Log>]) -> Result<Checkpoints> {
+        if listed.is_closed {
+            dir.context.check_open()?;
+        }
+        let mut offsets = Checkpoints::default();
+        // The future logs first: a move unregisters one only after its log has arrived.
+        for future in self
+            .registry
+            .read_futures()
+            .values()
+            .filter(|log| dir.holds(log))
+        {
             offsets.add(future, Limit::None);
         }
+        for log in listed.merge(dir, logs) {
+            offsets.add(&log, Limit::None);
+        }
+        Ok(offsets)
     }
 
     /// Writes all three files: `offsets`, and the entries that are kept for the logs that failed to load.

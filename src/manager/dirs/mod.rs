@@ -138,13 +138,13 @@ pub(super) struct LogDir {
     meta: RwLock<MetaProperties>,
     was_clean: bool,
     /// Held from startup to the close.
-    lock: Mutex<Option<Box<dyn FileLock>>>,
+    lock: Mutex<Option<Arc<dyn FileLock>>>,
     /// The checkpoints read at startup. Afterwards only the entries of the logs that failed to load remain.
     checkpoints: Checkpoints,
     /// Whether those files claimed more than startup found.
     had_stale_checkpoints: bool,
     /// Held from collecting the offsets until they are written, so that older offsets never overwrite newer ones.
-    checkpointing: Mutex<()>,
+    checkpointing: Mutex<checkpoints::Listed>,
     /// The cleaner checkpoint, for a read-only manager.
     owners_cleaner_offsets: Mutex<ForeignCheckpoint>,
     writes: WriteQueue,
@@ -163,7 +163,7 @@ impl LogDir {
             lock: Mutex::new(None),
             checkpoints: Checkpoints::default(),
             had_stale_checkpoints: false,
-            checkpointing: Mutex::new(()),
+            checkpointing: Mutex::default(),
             writes: WriteQueue::default(),
         }
     }
@@ -289,6 +289,7 @@ impl LogDir {
 
     /// Releases the directory to other managers and processes.
     pub(super) fn unlock(&self) {
+        self.checkpointing.lock().close();
         self.health.journal().abandon();
         *self.lock.lock() = None;
     }

@@ -6,7 +6,7 @@
 //! offline, the note stays and the log is not served.
 
 use std::ffi::OsStr;
-use std::os::unix::ffi::{OsStrExt, OsStringExt};
+use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 use std::sync::Weak;
 
@@ -89,11 +89,10 @@ impl MoveIntent {
         let content = content.strip_suffix(b"\n")?;
         let line_end = content.iter().position(|&byte| byte == b'\n')?;
         let (name, to) = content.split_at(line_end);
-        Some(Self {
-            from: dir.join(OsStr::from_bytes(name)),
-            to: PathBuf::from(std::ffi::OsString::from_vec(to.get(1..)?.to_vec())),
-            note,
-        })
+        let from = dir.join(OsStr::from_bytes(name));
+        let to = PathBuf::from(OsStr::from_bytes(to.get(1..)?));
+        // A corrupt note may name the original itself, or another partition, as the copy.
+        (from != to && from.file_name() == to.file_name()).then_some(Self { from, to, note })
     }
 
     /// Marks the old directory for deletion, and returns its new name. The caller syncs that before it clears the note.

@@ -74,7 +74,7 @@ pub(in crate::manager) fn open_dirs(
     ensure_any_online(&dirs)?;
     for dir in dirs.iter().filter(|dir| dir.is_online()) {
         match lock_dir(fs, &dir.path) {
-            Ok(Some(lock)) => *dir.lock.lock() = Some(lock),
+            Ok(Some(lock)) => *dir.lock.lock() = Some(dir.health.locked_by(lock)),
             Ok(None) => {
                 return Err(Error::new(
                     ErrorKind::DirLocked,
@@ -127,7 +127,18 @@ pub(in crate::manager) fn open_dirs(
     for dir in dirs.iter().filter(|dir| dir.is_online()) {
         let created = [RECOVERY_POINT_FILE, LOG_START_FILE]
             .iter()
-            .try_for_each(|name| fs.open(&dir.path.join(name), OpenMode::Create).map(|_| ()));
+            .try_for_each(
+                |name| match fs.open(&dir.path.join(name), OpenMode::Create) {
+                    // Another user has written it. It is only ever replaced.
+                    Err(e)
+                        if e.os_errno() == Some(libc::EACCES)
+                            && fs.stat(&dir.path.join(name)).is_ok() =>
+                    {
+                        Ok(())
+                    }
+                    opened => opened.map(drop),
+                },
+            );
         // A missing checkpoint file is read as an empty one.
         if let Err(e) = created
             && !e.is_no_space()

@@ -200,6 +200,7 @@ impl Groups {
                 _ => e,
             })
         };
+        self.context.free_descriptor();
         self.await_arrival(consumer, log, &dir)?;
         with_space(&|| fs.open(&path, OpenMode::Create).map(drop))?;
         let file = self.poll(LOCK_WAIT_MS, || LockedFile::lock(fs, &path))?;

@@ -20,6 +20,8 @@ pub(super) struct LockedFile {
 impl LockedFile {
     /// Locks an existing file. Returns `None` if another consumer has it.
     pub(super) fn lock(fs: &Arc<dyn FileSystem>, path: &Path) -> Result<Option<Self>> {
+        // overlayfs gives a file of its lower layer a new identity when it is first opened for writing.
+        drop(fs.open(path, OpenMode::ReadWrite)?);
         // Before the lock, so that a file that replaces this one is never taken for locked.
         let identity = fs.stat(path)?.identity;
         Ok(fs.lock_existing(path)?.map(|lock| Self {

@@ -12,6 +12,7 @@ use crate::format::partition_metadata;
 use crate::format::uuid::Uuid;
 use crate::io::replace_file;
 use crate::log::{DirHealth, LoadOptions, Log, LogPlace, Shutdown, Stored, Urgency};
+use crate::manager::Role;
 use crate::manager::dirs::{LogDir, delete_path, load_options, remove_tree};
 use crate::types::{LeaderEpoch, Offset, TopicPartition};
 
@@ -30,6 +31,7 @@ pub struct Adopted {
 
 impl Lifecycle {
     pub(crate) fn adopt(&self, from: &Self, partition: &TopicPartition) -> Result<Adopted> {
+        let _no_swap = self.registry.block_swaps();
         self.context.check_writable()?;
         from.context.check_owned()?;
         let old = self.registry.log(partition).map_err(|e| match e.kind() {
@@ -99,6 +101,12 @@ impl Lifecycle {
         // Held until the new log is registered, so that no other thread creates the partition.
         let mut update = self.registry.update();
         let frozen = old.freeze()?;
+        if old.end_offset() > Offset::ZERO {
+            let _ = remove_tree(fs, copy);
+            return Err(Error::invalid_argument(format!(
+                "cannot replace the log {partition}: records were appended to it meanwhile"
+            )));
+        }
         let failed = |e| {
             dir.record_error(e)
                 .context(format_args!("adopt {partition}"))
@@ -122,11 +130,19 @@ impl Lifecycle {
         frozen.mark_deleted();
         drop(frozen);
         update.remove(old);
-        dir.sync().map_err(failed)?;
-        // The old log was empty. If this fails, the next startup removes it.
-        let _ = remove_tree(fs, &removed);
-        let log = Arc::new(self.load_adopted(dir.place(partition, &place), start)?);
-        self.topics.read_config(partition, &log.dir())?;
+        let loaded = dir.sync().map_err(failed).and_then(|()| {
+            // The old log was empty. If this fails, the next startup removes it.
+            let _ = remove_tree(fs, &removed);
+            let log = self.load_adopted(dir.place(partition, &place), start)?;
+            self.topics
+                .read_config(partition, &place)
+                .map(|_| Arc::new(log))
+        });
+        // An unlisted partition would be created again, empty.
+        let log = loaded.inspect_err(|e| {
+            self.registry
+                .add_failed(partition, Role::Current, &place, e.clone());
+        })?;
         self.admit(&log);
         update.add(&log);
         Ok(log)

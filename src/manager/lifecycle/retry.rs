@@ -144,11 +144,27 @@ impl Lifecycle {
         future.close()?;
         self.dirs.checkpoint(home, Urgency::Now)?;
         let (place, failed) = (home.partition_path(partition), |e| home.record_error(e));
-        home.rename(&future.dir(), &place).map_err(failed)?;
-        let mut update = self.registry.update();
+        let (fs, mut update) = (self.context.fs(), self.registry.update());
+        fs.rename(&future.dir(), &place).map_err(failed)?;
+        let loaded = home
+            .sync()
+            .and_then(|()| self.load_moved(&future, home, &place))
+            .and_then(|log| {
+                self.topics
+                    .read_config(partition, &place)
+                    .map(|_| Arc::new(log))
+            });
+        let log = loaded.map_err(failed).inspect_err(|e| {
+            // It becomes a future log again, so that the call can be repeated.
+            if let Err(stuck) = fs.rename(&place, &future.dir()) {
+                self.registry
+                    .add_failed(partition, Role::Current, &place, e.clone());
+                drop(home.health().fail(stuck));
+            }
+            home.health().name_removed();
+        })?;
+        home.keep_checkpointing(&log);
         self.registry.remove_future(partition);
-        let log = Arc::new(self.load_moved(&future, home, &place).map_err(failed)?);
-        self.topics.read_config(partition, &log.dir())?;
         self.admit(&log);
         update.add(&log);
         Ok(log)

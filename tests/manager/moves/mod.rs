@@ -13,6 +13,7 @@ use crate::support;
 mod crashes;
 mod finishing;
 mod meanwhile;
+mod replacing;
 mod whole;
 
 use std::path::{Path, PathBuf};

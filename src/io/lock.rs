@@ -1,0 +1,190 @@
+//! File locks. They belong to the open file description, so they conflict with a JVM's lock even in the same process, and
+//! survive when other code closes the file.
+//!
+//! A `.lock` file can be removed while it is locked. Its holder therefore also has a *guard*: a shared lock on the directory.
+
+use std::fs::{self, File};
+use std::io;
+use std::os::fd::AsRawFd;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+use parking_lot::Mutex;
+
+use super::descriptor::{self, Counted};
+use super::fork::{ParentOnlyFile, PerProcess};
+use super::real::identity_of;
+use super::{FileIdentity, FileLock, owner, parent_of};
+use crate::error::{Error, ErrorKind, Result};
+
+/// The lock file of a log directory.
+const GUARDED: &str = ".lock";
+/// An owner that ignores the guard, such as a broker, has one of these files while it runs and after it has stopped.
+const TRACES: [&str; 2] = [GUARDED, ".kafka_cleanshutdown"];
+
+/// A descriptor that may hold a lock.
+#[derive(Debug)]
+struct Held {
+    file: ParentOnlyFile,
+    _counted: Counted,
+}
+
+impl Held {
+    fn open(open: impl FnOnce() -> io::Result<File>) -> io::Result<Self> {
+        Ok(Self {
+            file: ParentOnlyFile::open(open)?,
+            _counted: Counted::new(),
+        })
+    }
+
+    fn try_lock(&self) -> io::Result<bool> {
+        match request(&self.file, libc::F_OFD_SETLK, libc::F_WRLCK) {
+            Err(e) if matches!(e.raw_os_error(), Some(libc::EAGAIN | libc::EACCES)) => Ok(false),
+            outcome => outcome.map(|_| true),
+        }
+    }
+
+    fn has_name(&self, path: &Path) -> io::Result<bool> {
+        let held = self.file.metadata()?;
+        match fs::metadata(path) {
+            Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(false),
+            named => named.map(|named| (named.dev(), named.ino()) == (held.dev(), held.ino())),
+        }
+    }
+}
+
+impl FileLock for Held {}
+
+impl Drop for Held {
+    fn drop(&mut self) {
+        // Closing is not enough: a process that is being spawned shares the descriptor until its exec.
+        if self.file.is_open() {
+            let _ = request(&self.file, libc::F_OFD_SETLK, libc::F_UNLCK);
+        }
+    }
+}
+
+/// A lock whose file is removed with it.
+#[derive(Debug)]
+struct Named {
+    held: Held,
+    guard: Option<Held>,
+    path: PathBuf,
+}
+
+impl FileLock for Named {
+    fn check_covers(&self, written: &Path) -> Result<()> {
+        let text = if matches!(written.try_exists(), Ok(false)) {
+            format!(
+                "{} was removed or renamed by another process while it was in use",
+                written.display()
+            )
+        } else if matches!(self.held.has_name(&self.path), Ok(false))
+            && TRACES
+                .iter()
+                .any(|name| self.path.with_file_name(name).exists())
+        {
+            format!(
+                "{} was removed, and another owner has opened the directory; stop that owner",
+                self.path.display()
+            )
+        } else {
+            return Ok(());
+        };
+        Err(Error::new(ErrorKind::KafkaStorage, text).in_file(written))
+    }
+}
+
+impl Drop for Named {
+    fn drop(&mut self) {
+        self.guard = None;
+        if self.held.file.is_open() && self.held.has_name(&self.path).unwrap_or(false) {
+            let _ = fs::remove_file(&self.path);
+        }
+    }
+}
+
+/// See [`super::FileSystem::lock`].
+pub(super) fn named(path: &Path) -> Result<Option<Box<dyn FileLock>>> {
+    let cannot_open = |e| Error::from_io("open lock file", path, &e);
+    let cannot_lock = |e| Error::from_io("lock", path, &e);
+    let guard = open_guard(path).map_err(cannot_open)?;
+    while guard.as_ref().is_none_or(|dir| holder(&dir.file).is_none()) {
+        let held = Held::open(|| owner::open_writable(path, libc::O_CREAT)).map_err(cannot_open)?;
+        if !held.try_lock().map_err(cannot_lock)? {
+            break;
+        }
+        // The previous owner may have removed the file since it was opened.
+        if held.has_name(path).map_err(cannot_lock)? {
+            // Some file systems cannot lock a directory.
+            let guard =
+                guard.filter(|dir| request(&dir.file, libc::F_OFD_SETLK, libc::F_RDLCK).is_ok());
+            return Ok(Some(Box::new(Named {
+                held,
+                guard,
+                path: path.to_owned(),
+            })));
+        }
+    }
+    Ok(None)
+}
+
+/// See [`super::FileSystem::lock_existing`].
+pub(super) fn existing(path: &Path) -> io::Result<Option<Box<dyn FileLock>>> {
+    let held = Held::open(|| owner::open_writable(path, 0))?;
+    // This fails for a file of another user, who has done the same.
+    let _ = owner::share_like_directory(&held.file, path);
+    Ok(held.try_lock()?.then(|| Box::new(held) as _))
+}
+
+/// Whether `path` is locked, or was removed while it was.
+pub(super) fn is_held(path: &Path) -> io::Result<bool> {
+    /// Files on which a JVM in this process has had its lock, which closing any descriptor of the file would release.
+    static KEPT: PerProcess<Mutex<Vec<(FileIdentity, File)>>> = PerProcess::new();
+    let identity = match fs::metadata(path) {
+        Err(e) if e.kind() == io::ErrorKind::NotFound => {
+            return Ok(open_guard(path)?.is_some_and(|dir| holder(&dir.file).is_some()));
+        }
+        found => identity_of(&found?),
+    };
+    let mut kept = KEPT.lock();
+    let file = match kept.iter().position(|(known, _)| *known == identity) {
+        Some(at) => kept.swap_remove(at).1,
+        None => descriptor::open(None, path, libc::O_RDONLY)?,
+    };
+    let holder = holder(&file);
+    if holder == Some(std::process::id().cast_signed()) {
+        kept.push((identity, file));
+    }
+    Ok(holder.is_some())
+}
+
+fn open_guard(path: &Path) -> io::Result<Option<Held>> {
+    let Some(dir) = parent_of(path).filter(|_| path.ends_with(GUARDED)) else {
+        return Ok(None);
+    };
+    match Held::open(|| descriptor::open(None, dir, libc::O_RDONLY)) {
+        Err(e) if e.kind() == io::ErrorKind::PermissionDenied => Ok(None),
+        opened => opened.map(Some),
+    }
+}
+
+/// The process that locks `file` through another descriptor; -1 for klog's locks.
+fn holder(file: &File) -> Option<libc::pid_t> {
+    let found = request(file, libc::F_OFD_GETLK, libc::F_WRLCK).ok()?;
+    (i64::from(found.l_type) != i64::from(libc::F_UNLCK)).then_some(found.l_pid)
+}
+
+/// Runs a lock command on the whole file, which is the range that Java locks.
+#[allow(clippy::cast_possible_truncation, reason = "the constants are small")]
+fn request(file: &File, command: libc::c_int, kind: impl Into<i32>) -> io::Result<libc::flock> {
+    // SAFETY: all fields are integers, for which zero is valid.
+    let mut range: libc::flock = unsafe { std::mem::zeroed() };
+    range.l_type = kind.into() as libc::c_short;
+    range.l_whence = libc::SEEK_SET as libc::c_short;
+    // SAFETY: the descriptor is open, and `range` outlives the call.
+    match unsafe { libc::fcntl(file.as_raw_fd(), command, &raw mut range) } {
+        0 => Ok(range),
+        _ => Err(io::Error::last_os_error()),
+    }
+}
