@@ -9,8 +9,8 @@ use std::marker::PhantomData;
 use std::mem::ManuallyDrop;
 use std::ops::Deref;
 use std::os::fd::{AsRawFd, RawFd};
-use std::sync::atomic::{AtomicPtr, AtomicU64, Ordering::SeqCst};
-use std::sync::{Mutex, MutexGuard, Once, PoisonError};
+use std::sync::atomic::{AtomicBool, AtomicPtr, AtomicU64, Ordering::SeqCst};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 static FORKS: AtomicU64 = AtomicU64::new(0);
 
@@ -27,7 +27,9 @@ fn parent_only() -> MutexGuard<'static, Vec<RawFd>> {
 }
 
 extern "C" fn before_fork() {
-    let _ = FORKING.try_with(|guard| guard.replace(Some(parent_only())));
+    let _ = FORKING.try_with(|guard| {
+        _ = guard.borrow_mut().get_or_insert_with(parent_only);
+    });
 }
 
 extern "C" fn in_parent() {
@@ -49,13 +51,14 @@ pub(crate) fn forks() -> u64 {
     FORKS.load(SeqCst)
 }
 
-/// Installs the fork handlers, once.
+/// Installs the fork handlers. They tolerate being installed twice: a `Once` would stay locked in a child that is forked meanwhile.
 pub(crate) fn watch_forks() {
-    static ONCE: Once = Once::new();
-    ONCE.call_once(|| {
+    static IS_INSTALLED: AtomicBool = AtomicBool::new(false);
+    if !IS_INSTALLED.load(SeqCst) {
         // SAFETY: the child's handler uses only atomics, a futex and close. The library is linked never to be unloaded.
         unsafe { libc::pthread_atfork(Some(before_fork), Some(in_parent), Some(in_child)) };
-    });
+        IS_INSTALLED.store(true, SeqCst);
+    }
 }
 
 /// A static whose value starts from its default in every forked child. The inherited value is never dropped.
