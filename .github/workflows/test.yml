@@ -40,4 +40,4 @@ jobs:
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
       - run: >-
           cargo test --locked --no-fail-fast --features sim,test-hooks
-          --lib --test log --test cleaner --test recovery --test manager
+          --lib --bins --test cleaner --test recovery
