@@ -125,29 +125,25 @@ pub(in crate::manager) fn open_dirs(
         }
     }
     for dir in dirs.iter().filter(|dir| dir.is_online()) {
-        let created = [RECOVERY_POINT_FILE, LOG_START_FILE]
-            .iter()
-            .try_for_each(
-                |name| match fs.open(&dir.path.join(name), OpenMode::Create) {
-                    // Another user has written it. It is only ever replaced.
-                    Err(e)
-                        if e.os_errno() == Some(libc::EACCES)
-                            && fs.stat(&dir.path.join(name)).is_ok() =>
-                    {
-                        Ok(())
-                    }
-                    opened => opened.map(drop),
-                },
-            );
-        // A missing checkpoint file is read as an empty one.
-        if let Err(e) = created
-            && !e.is_no_space()
-        {
+        if let Err(e) = create_checkpoints(fs, &dir.path) {
             dir.fail(e, report);
         }
     }
     ensure_any_online(&dirs)?;
     Ok(dirs)
+}
+
+fn create_checkpoints(fs: &dyn FileSystem, dir: &Path) -> Result<()> {
+    for path in [RECOVERY_POINT_FILE, LOG_START_FILE].map(|name| dir.join(name)) {
+        match fs.open(&path, OpenMode::Create) {
+            // A missing checkpoint file is read as an empty one.
+            Err(e) if e.is_no_space() => break,
+            // Another user has written it. It is only ever replaced.
+            Err(e) if e.os_errno() == Some(libc::EACCES) && fs.stat(&path).is_ok() => {}
+            opened => drop(opened?),
+        }
+    }
+    Ok(())
 }
 
 /// What an unfinished copy into `dir` may have left out. Empty if there is none.
