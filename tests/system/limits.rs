@@ -494,3 +494,15 @@ fn the_reserve_may_have_any_content_and_length() {
         manager.close().unwrap();
     }
 }
+
+#[test]
+fn the_first_commit_and_a_change_of_the_configuration_need_no_free_inode() {
+    let disk = disk();
+    let manager = open(&unlimited(), &disk);
+    let t = t0(&manager);
+    put(&t).unwrap();
+    disk.set_free_inodes(0);
+    alter(&manager, GROUPS, "g").unwrap();
+    commit(&manager, &t, "g", Offset(1));
+    put(&t).unwrap();
+}

@@ -118,7 +118,7 @@ fn run_program(dir: &Path, on_full: &str) {
 }
 
 /// What `du` shows.
-fn du(path: &Path) -> u64 {
+pub(crate) fn du(path: &Path) -> u64 {
     let entries: Vec<_> = fs::read_dir(path).into_iter().flatten().flatten().collect();
     let own = fs::metadata(path).map_or(0, |found| found.blocks() * 512);
     own + entries.iter().map(|entry| du(&entry.path())).sum::<u64>()

@@ -221,6 +221,7 @@ pub(super) fn journal(fs: &dyn FileSystem, dir: &Path, report: &mut Report) {
 pub(super) fn name_in_dir(path: &Path, entry: &DirEntry, report: &mut Report) {
     let is_known = entry.name.to_str().is_some_and(|name| {
         NAMES.contains(&name)
+            || name.starts_with(crate::io::RESERVE_INODE_PREFIX)
             || [
                 crate::io::RESERVE_FILE,
                 journal::FILE,

@@ -10,6 +10,7 @@
 
 mod budget;
 mod fs;
+mod inodes;
 mod ledger;
 mod reserve;
 mod waiters;
@@ -24,6 +25,8 @@ use crate::error::{Error, ErrorKind, Result};
 
 pub(crate) use budget::{Budget, Demand, Rank, Request, Usage};
 pub(crate) use fs::SpaceFs;
+use inodes::Inodes;
+pub(crate) use inodes::PREFIX as RESERVE_INODE_PREFIX;
 use ledger::Ledger;
 use reserve::Reserve;
 pub(crate) use reserve::{FILE as RESERVE_FILE, borrowing_reserve};
@@ -101,6 +104,11 @@ impl Spaces {
 
     /// Lets the reserves that were used take back what is free, before another process does.
     pub(crate) fn refill(&self) {
+        let inodes = self.all.iter().filter_map(|(_, space)| space.inodes.get());
+        inodes
+            .filter(|inodes| inodes.is_short())
+            .for_each(Inodes::refill);
+
         let reserves = self.all.iter().filter_map(|(_, space)| space.reserve.get());
         for reserve in reserves.filter(|reserve| reserve.is_short()) {
             let _ = reserve.refill();
@@ -114,6 +122,7 @@ pub(crate) struct Space {
     dir: PathBuf,
     ledger: OnceLock<Arc<Ledger>>,
     reserve: OnceLock<Reserve>,
+    inodes: OnceLock<Inodes>,
     removals: AtomicU64,
     journal_bytes: AtomicU64,
     /// The size at which logs that are not compacted roll: refusing ones, and deleting ones.
@@ -126,6 +135,7 @@ impl Space {
             dir: dir.to_path_buf(),
             ledger: OnceLock::new(),
             reserve: OnceLock::new(),
+            inodes: OnceLock::new(),
             removals: AtomicU64::new(0),
             journal_bytes: AtomicU64::new(JOURNAL_BYTES),
             roll_bytes: [u64::MAX; 2].map(AtomicU64::new),
@@ -168,8 +178,15 @@ impl Space {
         }
         if let Some(reserve) = reserve {
             let _ = self.reserve.set(reserve);
+            let _ = self.inodes.set(Inodes::new(fs, &self.dir));
         }
         Ok(())
+    }
+
+    /// Whether essential writes have drawn blocks or inodes that the disk could not return yet.
+    pub(crate) fn uses_reserve(&self) -> bool {
+        self.reserve.get().is_some_and(Reserve::is_short)
+            || self.inodes.get().is_some_and(Inodes::is_short)
     }
 
     /// How much the journal of atomic writes may take.
@@ -241,6 +258,10 @@ impl Space {
             && !reserve.is_whole()
         {
             refill_before_append(reserve)?;
+            self.inodes
+                .get()
+                .filter(|_| !is_essential())
+                .inspect(|inodes| inodes.refill());
         }
         match self.ledger.get() {
             Some(ledger) => ledger
@@ -358,6 +379,21 @@ impl Space {
                 outcome => return outcome,
             }
         }
+    }
+
+    /// As [`Self::writing`], for a call that may create a file or a directory.
+    fn creating<T>(&self, create: impl Fn() -> Result<T>) -> Result<T> {
+        // The error does not tell whether blocks or inodes are lacking.
+        self.writing(0, || match create() {
+            Err(e)
+                if is_essential()
+                    && reserve::is_disk_full(&e)
+                    && self.inodes.get().is_some_and(Inodes::draw) =>
+            {
+                create()
+            }
+            outcome => outcome,
+        })
     }
 
     #[cold]

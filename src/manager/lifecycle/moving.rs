@@ -255,8 +255,9 @@ impl Lifecycle {
         to: &LogDir,
     ) -> Result<impl Sized> {
         let (fs, old, new) = (self.context.fs(), log.dir(), future.dir());
-        let lock = fs
-            .lock(&old.join(MOVE_LOCK))
+        let lock = self
+            .context
+            .essential(|| fs.lock(&old.join(MOVE_LOCK)))
             .map_err(|e| from.record_error(e))?;
         let commits = group_files::read_all(fs, &old)?;
         fs.list(&new)
@@ -280,7 +281,7 @@ impl Lifecycle {
         if !from.is_online() {
             return cleared;
         }
-        if from.health().is_full() {
+        if from.health().is_full() || from.health().space().uses_reserve() {
             self.dirs.remove_waiting_files(from);
         }
         let stored = self.dirs.checkpoint(from, Urgency::BeforeAppend);
