@@ -273,10 +273,6 @@ impl LogConfig {
             self.segment_bytes_max = segment_bytes_within(limit);
         }
         if dir_max_bytes.is_some() {
-            if self.cleanup_policy.compact {
-                // Compaction can enlarge a segment by a third.
-                self.segment_bytes_max = (self.segment_bytes_max / 4 * 3).max(1);
-            }
             // Both would hold space that no record uses.
             (self.preallocate, self.file_delete_delay_ms) = (false, 0);
         }

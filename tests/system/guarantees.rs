@@ -418,3 +418,62 @@ fn every_log_of_a_refused_write_waits_for_its_space() {
     }
     manager.write(&mut batch).unwrap();
 }
+
+/// The counts are those of klog 0.3.0.
+#[test]
+fn what_fitted_under_a_limit_still_fits() {
+    for (kind, count, bytes, fitted) in [
+        (QUEUE, 1, 10_000, 835),
+        (QUEUE, 64, 10_000, 659),
+        (QUEUE, 1, 900_000, 9),
+        (TABLE, 1, 10_000, 835),
+        (TABLE, 16, 10_000, 808),
+        (TABLE, 1, 600_000, 14),
+    ] {
+        let manager = open(
+            &unlimited()
+                .set(kind.0, kind.1)
+                .set_broker("klog.dir.max.bytes", 10_000_000),
+            &{
+                let disk = SimFs::new();
+                disk.set_volume(klog::io::Volume {
+                    bytes: 1 << 30,
+                    block_bytes: 4096,
+                });
+                disk
+            },
+        );
+        let logs = partitions(&manager, count);
+        for n in 0..fitted {
+            logs[n % count]
+                .append_one(Some(n.to_string().as_bytes()), Some(&vec![7; bytes]))
+                .unwrap();
+        }
+    }
+}
+
+#[test]
+fn a_table_whose_tombstones_grow_in_compaction_recovers() {
+    let home = unlimited()
+        .set(TABLE.0, TABLE.1)
+        .set_broker("klog.dir.max.bytes", 2 << 20);
+    let manager = open(&home, &disk());
+    let t = t0(&manager);
+    fill(|n| {
+        let mut batch = BatchBuilder::new();
+        for key in n * 500..(n + 1) * 500 {
+            batch.push(
+                t.now(),
+                Some(&key.to_be_bytes()[4..]),
+                None,
+                std::iter::empty(),
+            )?;
+        }
+        t.append(&mut batch, &AppendOptions::default())
+    });
+    // Only some could get a delete horizon. Their expiry frees the space to compact the others.
+    home.clock.advance(24 * HOUR);
+    fill(|key| put(&t, key, 1000));
+    home.clock.advance(24 * HOUR);
+    put(&t, 0, 100_000).unwrap();
+}

@@ -36,7 +36,7 @@ pub(crate) struct Request {
     pub(crate) bytes: u64,
     /// The part of `bytes` that is free again after the write.
     pub(crate) transient: u64,
-    /// The headroom that rewriting its segments may take later.
+    /// The largest segment that it adds, if that may be rewritten later.
     pub(crate) rewrite: u64,
     /// How many segments it may start.
     pub(crate) rolls: u64,
@@ -101,22 +101,18 @@ impl Budget {
         (self.limit / 128).min(8 << 20)
     }
 
-    /// What compacting or splitting a segment takes. Compaction stores timestamps relative to the tombstones' delete horizon, which
-    /// makes the smallest records a third larger.
-    pub(crate) fn rewrite_bytes(segment_bytes: u64, is_compacted: bool) -> u64 {
-        segment_bytes + u64::from(is_compacted) * (segment_bytes / 3)
-    }
-
-    /// Whether headroom is kept for such a rewrite. A larger segment is older than the limit.
+    /// Whether headroom is kept to rewrite a segment of this size. A larger one is older than the limit.
     pub(crate) fn covers(self, rewrite: u64) -> bool {
-        rewrite <= self.limit / 16 * 9
+        rewrite <= self.limit / 20 * 9
     }
 
-    pub(crate) fn rewrite_headroom(self, demand: Demand) -> u64 {
-        demand.rewrite.max(self.segment_bytes())
+    /// The headroom to rewrite segments of up to `bytes`. Compaction stores timestamps relative to the tombstones' delete horizon, which
+    /// makes the smallest records a third larger. For an ordinary segment, the rest of the headroom covers that.
+    pub(crate) fn rewrite_headroom(self, bytes: u64) -> u64 {
+        self.segment_bytes() + bytes.saturating_sub(self.segment_bytes()) / 3 * 4
     }
 
-    /// How far rolls, checkpoints and rewrites may fill the directory.
+    /// How far rolls and checkpoints may fill the directory.
     pub(crate) fn upkeep_ceiling(self) -> u64 {
         self.limit - 2 * self.obsolete_commit_bytes() - COMMIT_BLOCKS / 2 * self.block
     }
@@ -124,7 +120,7 @@ impl Budget {
     /// How far writes of a rank may fill the directory.
     pub(crate) fn ceiling(self, demand: Demand, rank: Rank) -> u64 {
         let small = self.obsolete_commit_bytes() + (CHECKPOINT_BLOCKS + ROLL_BLOCKS) * self.block;
-        let headroom = self.rewrite_headroom(demand) + demand.snapshots + small;
+        let headroom = self.rewrite_headroom(demand.rewrite) + demand.snapshots + small;
         let relief = self.upkeep_ceiling().saturating_sub(headroom);
         match rank {
             // The relief reserve is as large as the small items of upkeep.
@@ -136,10 +132,8 @@ impl Budget {
 
     /// What a write takes, including the headroom that it adds.
     pub(crate) fn cost(self, demand: Demand, request: &Request) -> u64 {
-        request.bytes
-            + request
-                .rewrite
-                .saturating_sub(self.rewrite_headroom(demand) + request.transient)
+        let needed = self.rewrite_headroom(request.rewrite.saturating_sub(request.transient));
+        request.bytes + needed.saturating_sub(self.rewrite_headroom(demand.rewrite))
     }
 }
 

@@ -70,7 +70,8 @@ struct State {
     excess: u64,
     /// Whether the directory has lacked the headroom for a rewrite since it was opened.
     is_crowded: bool,
-    /// What running rewrites may take beyond the limit.
+    /// The running rewrites, which may reach the limit, and what they may take beyond it.
+    rewrites: u32,
     overdraft: u64,
 }
 
@@ -155,9 +156,10 @@ impl Ledger {
             .store(self.budget.ceiling(state.demand, Rank::Plain), SeqCst);
     }
 
-    /// Lets a rewrite exceed the limit if its segments may be older than the limit. Returns by how much.
-    pub(super) fn begin_overdraft(&self, rewrite: u64) -> u64 {
+    /// Returns the overdraft of a rewrite. It has one only if its segments may be older than the limit.
+    pub(super) fn begin_rewrite(&self, rewrite: u64) -> u64 {
         let mut state = self.state.lock();
+        state.rewrites += 1;
         if !state.is_crowded && rewrite <= self.budget.segment_bytes() {
             return 0;
         }
@@ -167,10 +169,11 @@ impl Ledger {
         bytes
     }
 
-    pub(super) fn end_overdraft(&self, bytes: u64) {
-        if bytes > 0 {
-            let mut state = self.state.lock();
-            state.overdraft -= bytes;
+    pub(super) fn end_rewrite(&self, overdraft: u64) {
+        let mut state = self.state.lock();
+        state.rewrites -= 1;
+        state.overdraft -= overdraft;
+        if overdraft > 0 {
             self.accept_excess(&mut state);
         }
     }
@@ -257,7 +260,7 @@ impl Ledger {
     }
 
     fn check_fits(&self, state: &State, bytes: u64, path: &Path) -> Result<()> {
-        let ceiling = if is_essential() {
+        let ceiling = if is_essential() || state.rewrites > 0 {
             self.budget.limit
         } else {
             self.budget.upkeep_ceiling()

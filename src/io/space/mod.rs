@@ -234,9 +234,9 @@ impl Space {
         let Some(ledger) = self.ledger.get() else {
             return rewrite();
         };
-        let overdraft = ledger.begin_overdraft(bytes);
+        let overdraft = ledger.begin_rewrite(bytes);
         let outcome = rewrite();
-        ledger.end_overdraft(overdraft);
+        ledger.end_rewrite(overdraft);
         outcome
     }
 

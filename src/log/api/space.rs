@@ -116,7 +116,6 @@ impl Log {
 
     /// Runs the compaction or the split of segments that have `bytes` in all.
     pub(crate) fn rewriting<T>(&self, bytes: u64, rewrite: impl FnOnce() -> T) -> T {
-        let bytes = Budget::rewrite_bytes(bytes, self.config().cleanup_policy.compact);
         self.local.health().space().rewriting(bytes, rewrite)
     }
 

@@ -32,9 +32,8 @@ pub(crate) struct Slack {
 /// What `batches` of `bytes` in all need in a log.
 #[inline]
 pub(crate) fn request_for(bytes: u64, batches: usize, config: &LogConfig, rank: Rank) -> Request {
-    let is_compacted = config.cleanup_policy.compact;
-    let rewrite = if is_compacted || batches > 1 {
-        Budget::rewrite_bytes(bytes, is_compacted)
+    let rewrite = if config.cleanup_policy.compact || batches > 1 {
+        bytes
     } else {
         0
     };
@@ -140,7 +139,7 @@ impl WriterGuard<'_> {
             budget.segment_bytes(),
         );
         for segment in self.published.segments().iter() {
-            let bytes = Budget::rewrite_bytes(segment.size_bytes(), is_compacted);
+            let bytes = segment.size_bytes();
             if bytes > largest
                 && budget.covers(bytes)
                 && (is_compacted || segment.has_several_batches())

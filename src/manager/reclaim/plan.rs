@@ -259,20 +259,14 @@ impl Planner<'_> {
             .sum()
     }
 
-    /// The segments for which the directory keeps more than the ordinary headroom, with that headroom.
+    /// The segments for which the directory keeps more than the ordinary headroom, with their sizes and logs.
     fn large(&self) -> impl Iterator<Item = (u64, usize, &SegmentState)> {
         let all = self.state.logs.iter().enumerate().flat_map(|(at, log)| {
             let rewritten = log
                 .segments
                 .iter()
                 .filter(|segment| log.is_compacted || segment.can_split);
-            rewritten.map(move |segment| {
-                (
-                    Budget::rewrite_bytes(segment.bytes, log.is_compacted),
-                    at,
-                    segment,
-                )
-            })
+            rewritten.map(move |segment| (segment.bytes, at, segment))
         });
         all.filter(|(bytes, ..)| *bytes > self.budget.segment_bytes() && self.budget.covers(*bytes))
     }
@@ -287,13 +281,13 @@ impl Planner<'_> {
             let chosen = self
                 .large()
                 .filter(|(_, at, segment)| self.may_split(*at, segment) == splits);
-            chosen.map(|(bytes, ..)| bytes).max().unwrap_or(0)
+            self.budget.rewrite_headroom(
+                chosen
+                    .map(|(bytes, ..)| bytes)
+                    .fold(self.request.rewrite, u64::max),
+            )
         };
-        largest(true).saturating_sub(
-            largest(false)
-                .max(self.budget.segment_bytes())
-                .max(self.request.rewrite),
-        )
+        largest(true).saturating_sub(largest(false))
     }
 
     /// Closes the gap with the oldest records of the deleting topics. Splits come first, so that their failure loses nothing.
@@ -398,13 +392,13 @@ impl Planner<'_> {
         // With few logs, whole segments free enough, and none needs a split.
         let splits = self.state.logs.iter().map(largest).sum::<u64>() > self.budget.limit / 4;
         let needed = self.state.logs.iter().map(|log| match log.table {
-            Some(_) => Budget::rewrite_bytes(log.bytes(), true),
+            Some(_) => log.bytes(),
             None => u64::from(splits) * largest(log),
         });
         let needed = needed.max().unwrap_or(0) + self.request.rewrite + self.usage.demand.snapshots;
         let loan = self
             .budget
-            .rewrite_headroom(self.usage.demand)
+            .rewrite_headroom(self.usage.demand.rewrite)
             .saturating_sub(needed);
         (self.gap > 0 && loan >= granted + self.gap).then_some(Plan::Lend(loan))
     }

@@ -106,8 +106,7 @@ impl<'a> Survey<'a> {
             .zip(self.segments.iter())
             .enumerate()
         {
-            let is_large = Budget::rewrite_bytes(state.bytes, self.state.is_compacted)
-                > budget.segment_bytes();
+            let is_large = state.bytes > budget.segment_bytes();
             let is_candidate = is_large
                 || nth == 0 && self.state.spent_bytes > 0
                 || is_ring && state.is_most_of(left);
