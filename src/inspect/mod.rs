@@ -15,6 +15,7 @@ mod list;
 mod preview;
 mod released;
 mod selection;
+mod space;
 pub mod stat;
 mod state_lines;
 mod transactions;
@@ -30,6 +31,7 @@ pub use list::{LogLine, list_logs};
 pub use preview::{explain_retention, preview};
 pub use released::{Job, JobProgress, copy, repair};
 pub use selection::Selection;
+pub use space::{LimitUse, explain_limit, limit_use};
 pub use state_lines::{
     print_aborted, print_open, print_producers, producer_lines, stable_line, time_line,
 };
@@ -325,8 +327,9 @@ pub(crate) fn lock(fs: &dyn FileSystem, dir: &Path) -> Result<Box<dyn FileLock>>
         Error::new(
             ErrorKind::DirLocked,
             format!(
-                "{} is in use by another process: stop the broker first",
-                dir.display()
+                "{} is in use by another process: stop the broker first{}",
+                dir.display(),
+                crate::io::Holder::clause(&dir.join(".lock"))
             ),
         )
         .in_file(dir)

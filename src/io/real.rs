@@ -222,17 +222,13 @@ impl FileSystem for RealFs {
     }
 
     fn volume(&self, dir: &Path) -> Option<Volume> {
-        let name = CString::new(dir.as_os_str().as_bytes()).ok()?;
-        // SAFETY: integers, for which zero is a value.
-        let mut found: libc::statvfs = unsafe { std::mem::zeroed() };
-        // SAFETY: the name is NUL-terminated, and the kernel writes into a struct of its own type.
-        let status = unsafe { libc::statvfs(name.as_ptr(), &raw mut found) };
+        let found = super::host::statvfs(dir)?;
         #[allow(
             clippy::useless_conversion,
             reason = "the types differ between systems"
         )]
         let (blocks, unit) = (u64::from(found.f_blocks), u64::from(found.f_frsize));
-        (status == 0).then(|| Volume {
+        Some(Volume {
             // A file system without a size reports no blocks.
             bytes: Some(blocks.saturating_mul(unit))
                 .filter(|bytes| *bytes > 0)

@@ -60,7 +60,7 @@ use context::Context;
 use dirs::Dirs;
 pub use dirs::MissingDir;
 pub(crate) use dirs::{
-    ForeignCheckpoint, check_topic_case, has_moved, read_incomplete, remove_tree,
+    ForeignCheckpoint, check_topic_case, has_moved, is_stored_by_klog, read_incomplete, remove_tree,
 };
 use groups::Groups;
 pub use groups::{GroupOffset, OffsetReset};
@@ -69,6 +69,7 @@ pub use lifecycle::{Adopted, CreateOptions};
 use on_roll::OnRoll;
 pub use opening::{DirOpening, LogOpening, OpenProgress};
 use reclaim::Reclaim;
+pub(crate) use reclaim::keeper_of;
 use registry::Registry;
 use report::Report;
 use retention::Retention;

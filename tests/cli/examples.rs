@@ -87,7 +87,9 @@ fn each_runbook_procedure_solves_its_problem() {
             "Replay or skip records for a group" => (GROUP, "orders-0", 27),
             "Delete old or bad records" => ("", "orders-0", 12),
             "Erase a key" => ("", "users-0", 14),
-            "Delete a topic" | "Back up and restore" => ("", "orders-0", 27),
+            "The application is stuck" | "Delete a topic" | "Back up and restore" => {
+                ("", "orders-0", 27)
+            }
             other => panic!("no scenario for the section {other:?}"),
         };
         let shell = Shell::new();

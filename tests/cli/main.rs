@@ -34,6 +34,7 @@ mod report;
 mod scope;
 mod signals;
 mod stat;
+mod status;
 mod topic_config;
 mod topics;
 mod verify;

@@ -183,13 +183,13 @@ impl Ledger {
         let stat = match fs.stat(path) {
             Ok(stat) => stat,
             // A log that cannot be read fails by itself.
-            Err(e) if !e.kind().is_retriable() => return Ok(()),
+            Err(e) if !e.kind().is_retriable() || e.is_not_found() => return Ok(()),
             Err(e) => return Err(e),
         };
         let is_dir = stat.kind == EntryKind::Dir;
         self.insert(&mut self.state.lock(), path, stat.len, is_dir);
         let entries = match is_dir.then(|| fs.list(path)) {
-            Some(Err(e)) if e.kind().is_retriable() => return Err(e),
+            Some(Err(e)) if e.kind().is_retriable() && !e.is_not_found() => return Err(e),
             Some(Ok(entries)) => entries,
             _ => return Ok(()),
         };

@@ -79,9 +79,10 @@ pub(in crate::manager) fn open_dirs(
                 return Err(Error::new(
                     ErrorKind::DirLocked,
                     format!(
-                        "cannot lock {} in {}: another process or manager is using this directory; close it first",
+                        "cannot lock {} in {}: another process or manager is using this directory; close it first{}",
                         LOCK_FILE,
-                        dir.path.display()
+                        dir.path.display(),
+                        crate::io::Holder::clause(&dir.path.join(LOCK_FILE))
                     ),
                 )
                 .in_file(&dir.path));
@@ -158,7 +159,7 @@ pub(crate) fn read_incomplete(fs: &dyn FileSystem, dir: &Path) -> Result<Incompl
 }
 
 /// Whether `klog.dir.max.bytes` counts an entry of a log directory. The files of other programs may vanish unnoticed.
-fn is_stored_by_klog(entry: &DirEntry) -> bool {
+pub(crate) fn is_stored_by_klog(entry: &DirEntry) -> bool {
     if entry.kind == EntryKind::Dir {
         return classify_dir(&entry.name) != DirKind::Unknown;
     }

@@ -33,6 +33,7 @@ use memory::Memory;
 use plan::{Plan, Step, Steps};
 use state::{Keeper, LogState, State};
 use survey::Survey;
+pub(crate) use survey::keeper_of;
 
 /// A step changes nothing if its log has changed since the survey. After this many, a call leaves the log alone.
 const IDLE_STEPS_MAX: u32 = 3;

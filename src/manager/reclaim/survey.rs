@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::memory::LogMemory;
 use super::state::{Keeper, LogState, SegmentState, Table};
-use crate::config::{LogConfig, OnFull};
+use crate::config::{BrokerConfig, LogConfig, OnFull};
 use crate::error::Result;
 use crate::io::Budget;
 use crate::log::{Log, SegmentList, Slack, TimeTarget, with_limits};
@@ -240,6 +240,29 @@ impl<'a> Survey<'a> {
         });
         Ok(())
     }
+}
+
+/// Why a log's records would stay at the limit, as far as its files show that.
+pub(crate) fn keeper_of(log: &Log, broker: &BrokerConfig) -> Result<String> {
+    let mut survey = Survey::new(log, Availability::Free);
+    if let Some(why) = survey.config.forbids_deletion() {
+        survey.state.keeper = Keeper::Failure(why.to_string());
+    } else if &*log.partition().topic == crate::format::offset_commit::OFFSETS_TOPIC {
+        survey.state.keeper = Keeper::Commits;
+    } else if survey.state.is_compacted && !broker.cleaner.enable {
+        survey.state.keeper = Keeper::CleanerDisabled;
+    } else if survey.state.is_compacted {
+        survey.cleanable_end()?;
+    }
+    Ok(match survey.state.keeper {
+        Keeper::TooLittle if survey.config.deletes_when_full() => {
+            "klog.on.full=delete deletes the oldest records".to_owned()
+        }
+        Keeper::TooLittle => {
+            "all records are consumed, and are deleted when space is needed".to_owned()
+        }
+        keeper => keeper.to_string(),
+    })
 }
 
 /// Corruption only rules out a split. The segment can still be deleted.

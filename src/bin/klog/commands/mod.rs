@@ -28,6 +28,7 @@ mod repair;
 mod report;
 mod retain;
 mod stat;
+mod status;
 mod transactions;
 mod truncate;
 mod verify;
@@ -84,6 +85,7 @@ verbs! {
     Push(push::args::PushArgs),
     #[cfg(feature = "cluster")]
     Pull(pull::args::PullArgs),
+    Status(status::StatusArgs),
     Stat(stat::StatArgs),
     Report(report::ReportArgs),
     Completions(completions::CompletionsArgs),
@@ -99,6 +101,7 @@ pub(crate) const TASKS: [(&str, &[&str]); 8] = [
     (
         "Inspect logs",
         &[
+            "status",
             "ls",
             "du",
             "stat",

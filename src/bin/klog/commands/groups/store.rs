@@ -7,7 +7,7 @@ use std::sync::Arc;
 use klog::error::{Error, ErrorKind, Result};
 use klog::format::meta_properties;
 use klog::inspect::group_file;
-use klog::io::{FileSystem, RealFs};
+use klog::io::{FileSystem, Holder, RealFs};
 use klog::{CursorOptions, Log, Manager, Offset, OffsetReset, TopicPartition, WriteDurability};
 
 use crate::select;
@@ -89,7 +89,12 @@ impl Route {
             .collect();
         for step in steps {
             if klog::inspect::has_consumer(&RealFs, &step.log, &step.group)? {
-                let text = format!("{} has a running consumer; stop it first", step.place());
+                let holder = group_file(&step.log, &step.group).map(|path| Holder::clause(&path));
+                let text = format!(
+                    "{} has a running consumer; stop it first{}",
+                    step.place(),
+                    holder.unwrap_or_default()
+                );
                 return Err(Error::new(ErrorKind::Busy, text));
             }
             if self == Self::BesideOwner
@@ -98,8 +103,9 @@ impl Route {
             {
                 let text = format!(
                     "the directory's owner is running and may commit for {}; stop it first. Only the group of a consumer \
-                     process can be changed beside it",
-                    step.place()
+                     process can be changed beside it{}",
+                    step.place(),
+                    Holder::clause(&step.log.dir().with_file_name(".lock"))
                 );
                 return Err(Error::new(ErrorKind::DirLocked, text));
             }

@@ -1,0 +1,76 @@
+//! Diagnostics that only the real file system has: the process that holds a lock, and the free space of a disk.
+
+use std::ffi::CString;
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+use std::{fmt, fs};
+
+/// The process that holds a lock.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Holder {
+    /// Its id.
+    pub pid: u32,
+    /// The name of its program.
+    pub name: String,
+}
+
+impl fmt::Display for Holder {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "process {} ({})", self.pid, self.name)
+    }
+}
+
+impl Holder {
+    /// Finds the holder of the lock on a file among the processes that this user may inspect in `/proc`. The kernel reports no
+    /// process id for the kind of lock that klog takes.
+    #[must_use]
+    pub fn of(path: &Path) -> Option<Self> {
+        let identity = |path: &Path| fs::metadata(path).ok().map(|file| (file.dev(), file.ino()));
+        let wanted = identity(path)?;
+        fs::read_dir("/proc").ok()?.flatten().find_map(|entry| {
+            let (pid, process) = (entry.file_name().to_str()?.parse().ok()?, entry.path());
+            // The name comes first, because another file may be on a mount that does not respond.
+            fs::read_dir(process.join("fd"))
+                .ok()?
+                .flatten()
+                .find(|fd| {
+                    fs::read_link(fd.path())
+                        .is_ok_and(|target| target.file_name() == path.file_name())
+                        && identity(&fd.path()) == Some(wanted)
+                        && fs::read_to_string(process.join("fdinfo").join(fd.file_name()))
+                            .is_ok_and(|info| info.contains("lock:"))
+                })?;
+            let name = fs::read(process.join("comm")).ok()?;
+            let name = String::from_utf8_lossy(name.trim_ascii_end()).into_owned();
+            Some(Self { pid, name })
+        })
+    }
+
+    /// The end of an error message about a locked file. Empty if the holder is unknown.
+    #[must_use]
+    pub fn clause(path: &Path) -> String {
+        Self::of(path).map_or_else(String::new, |holder| format!("; {holder} holds the lock"))
+    }
+}
+
+pub(super) fn statvfs(dir: &Path) -> Option<libc::statvfs> {
+    let name = CString::new(dir.as_os_str().as_bytes()).ok()?;
+    // SAFETY: integers, for which zero is a value.
+    let mut found: libc::statvfs = unsafe { std::mem::zeroed() };
+    // SAFETY: the name is NUL-terminated, and the kernel writes into a struct of its own type.
+    let status = unsafe { libc::statvfs(name.as_ptr(), &raw mut found) };
+    (status == 0).then_some(found)
+}
+
+/// The space that an unprivileged process can still use on the disk of `dir`, or `None` if the file system has no size.
+#[must_use]
+#[allow(
+    clippy::useless_conversion,
+    reason = "the types differ between systems"
+)]
+pub fn free_bytes(dir: &Path) -> Option<u64> {
+    let found = statvfs(dir).filter(|found| found.f_blocks > 0)?;
+    Some(u64::from(found.f_bavail).saturating_mul(found.f_frsize.into()))
+}
