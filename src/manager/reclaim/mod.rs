@@ -399,6 +399,10 @@ fn set_segment_sizes(dir: &LogDir, budget: Budget, logs: &[Arc<Log>], memory: &m
 
 impl FreeSpace for Reclaim {
     fn free_space(&self, error: Error, mut need: Need<'_>) -> Result<Rank> {
+        // A consumer in another process cannot free anything.
+        if self.context.check_owned().is_err() {
+            return Err(error);
+        }
         let (shortage, spaces) = (self.shortage(&error, &need), self.context.shared().spaces());
         if let Shortage::Limit(dir) = shortage
             && need.log.is_none()
