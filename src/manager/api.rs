@@ -452,9 +452,14 @@ impl Manager {
     #[must_use]
     pub fn first_dirty_offset(&self, log: &Log) -> Option<Offset> {
         match self.access() {
-            Access::Own => self.dirs.cleaner_offset(log).unwrap_or_default(),
+            Access::Own => self.cleaner_checkpoint(log),
             Access::ReadOnly => None,
         }
+    }
+
+    /// The log's entry in the cleaner checkpoint, also if another process owns it.
+    pub(crate) fn cleaner_checkpoint(&self, log: &Log) -> Option<Offset> {
+        self.dirs.cleaner_offset(log).unwrap_or_default()
     }
 
     /// Prevents passes over a log until [`Self::resume_cleaning`]. Aborts a running pass and waits for it. Pauses nest.

@@ -84,3 +84,18 @@ fn the_holder_of_a_directory_is_named() {
     owner.close().unwrap();
     assert_eq!(status(&home, "")["dirs"][0]["locked"], false);
 }
+
+#[test]
+fn compaction_is_explained_as_stat_explains_it() {
+    let shell = crate::examples::Shell::on("configured-broker");
+    let reason = shell.run("klog stat data users | sed -n 's/^clean saves=[^ ]* //p'");
+    let text = shell.run("klog status data");
+    assert!(
+        !reason.is_empty() && text.contains(&format!("compaction (users-0): {reason}")),
+        "{text}"
+    );
+    assert!(
+        text.contains("transaction (payments-0): open since offset 12;"),
+        "{text}"
+    );
+}

@@ -63,7 +63,7 @@ fn cleaning_state(
     if let Some(why) = config.forbids_deletion() {
         return Ok((Cleaning::Off, format!("not compacted: {why}"), None));
     }
-    let checkpoint = manager.first_dirty_offset(log);
+    let checkpoint = manager.cleaner_checkpoint(log);
     let cleanable = examine(log, checkpoint, Active::AsItIs, now)?.cleanable;
     let (dirty, bound) = (cleanable.first_dirty, cleanable.first_uncleanable);
     if cleanable.cleanable_bytes == 0 {
