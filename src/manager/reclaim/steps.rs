@@ -80,9 +80,12 @@ impl Reclaim {
                 }
             }
             Step::TrimZeros => log.spilling(|| log.trim_zeros()).map(|()| true),
-            Step::DropSnapshots => self
-                .drop_snapshots(log)
-                .map(|()| log.slack().snapshots < seen.slack.snapshots),
+            Step::DropSnapshots => {
+                // A deletion waits for this work while it holds the swap lock.
+                drop(work);
+                self.drop_snapshots(log)
+                    .map(|()| log.slack().snapshots < seen.slack.snapshots)
+            }
         }
     }
 
