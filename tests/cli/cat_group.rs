@@ -155,3 +155,31 @@ fn recover_hands_the_offsets_over_without_an_offsets_log() {
     std::fs::remove_file(home.dir.join("t-0/klog.g.group")).unwrap();
     assert_eq!(cat(&home, "t"), "2 ");
 }
+
+#[test]
+fn recovering_one_of_two_directories_stops_no_owner() {
+    let (first, second) = (Home::new(), Home::new());
+    let owner = first.open();
+    fill(&log(&owner, "u-0"), 3);
+    owner
+        .commit_offset(&log(&owner, "u-0"), "g", Offset(1), WriteDurability::Synced)
+        .unwrap();
+    owner.close().unwrap();
+    let owner = second.open();
+    fill(&t0(&owner), 3);
+    owner.close().unwrap();
+    assert_eq!(cat(&second, "t -n 2"), "0 1 ");
+    assert!(run(&second, "recover", "").stderr.contains("created"));
+
+    let dirs = vec![second.dir.clone(), first.dir.clone()];
+    let owner = klog::Manager::open(klog::ManagerOptions {
+        dirs,
+        ..first.options()
+    })
+    .unwrap();
+    fill(&t0(&owner), 1);
+    let offsets =
+        ["u-0", "t-0"].map(|name| owner.committed_offset(&log(&owner, name), "g").unwrap());
+    assert_eq!(offsets, [Some(Offset(1)), Some(Offset(2))]);
+    assert!(!second.dir.join("__consumer_offsets-0").exists());
+}

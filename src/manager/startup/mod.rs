@@ -2,6 +2,7 @@
 
 mod planning;
 mod progress;
+mod second_offsets;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -74,6 +75,7 @@ pub(super) fn load(
         // Only the owner uses future logs.
         jobs.retain(|job| job.role == Role::Current);
     }
+    plan.drop_second_offsets_logs(&dirs, &mut jobs, report)?;
     let (spare_threads, deletions) = (plan.spare_threads, plan.deletions);
     options.fs = context.shared_fs();
     let topics = read_topics(options, &dirs, &mut jobs, report)?;

@@ -68,11 +68,7 @@ fn create_offsets_log(manager: &Manager, args: &DirArgs) -> Result<()> {
     }
     manager.checkpoint()?;
     match manager.log(&offsets) {
-        Ok(log) => eprintln!(
-            "klog: created {} from the group files; if the owner has further log directories, remove it before the owner \
-             starts, and name them all",
-            log.dir().display()
-        ),
+        Ok(log) => eprintln!("klog: created {} from the group files", log.dir().display()),
         Err(_) => eprintln!(
             "klog: warning: the offsets in group files are not copied, because there is no {}; a broker creates it when a \
              consumer group first runs",
