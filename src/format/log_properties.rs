@@ -68,6 +68,23 @@ fn escape(value: &str) -> String {
     escaped.collect()
 }
 
+/// The log id of a corrupt file. The checksum locates one flipped bit; after worse corruption the id's line may still be intact.
+pub(crate) fn salvage_log_id(content: &[u8]) -> Option<Uuid> {
+    /// The id is in the third line.
+    const HEAD_BYTES: usize = 128;
+    let mut repaired = content.to_vec();
+    for bit in 0..8 * content.len().min(HEAD_BYTES) {
+        *repaired.get_mut(bit / 8)? ^= 1 << (bit % 8);
+        if let Ok(properties) = parse(&repaired) {
+            return properties.log_id;
+        }
+        *repaired.get_mut(bit / 8)? ^= 1 << (bit % 8);
+    }
+    let text = String::from_utf8_lossy(content);
+    let id = text.lines().find_map(|line| line.strip_prefix("log.id="))?;
+    Uuid::parse(id).ok()
+}
+
 /// Decodes the file. Fails with CORRUPT_STATE if it is corrupt, and with UNSUPPORTED if a later release wrote it.
 pub(crate) fn parse(content: &[u8]) -> Result<LogProperties> {
     let corrupt = |what: &str| Error::new(ErrorKind::CorruptState, what);

@@ -175,9 +175,9 @@ impl StoredTopics {
             log_id,
             topic: Some(placeholder()),
         };
-        let unreadable = |e: Error| {
+        let unreadable = |e: Error, log_id| {
             let error = e.context(format_args!("cannot use {}", dir.join(FILE).display()));
-            (lost(None), FileState::Unreadable(Box::new(error)))
+            (lost(log_id), FileState::Unreadable(Box::new(error)))
         };
         let (properties, file) = match PropertiesFile::read(fs, dir) {
             Ok(None) => (LogProperties::default(), FileState::Holds(None)),
@@ -191,9 +191,13 @@ impl StoredTopics {
                 Err(e) if file.is_new && e.kind() == ErrorKind::CorruptState => {
                     (lost(Uuid::random().ok()), FileState::Stale)
                 }
-                Err(e) => unreadable(e),
+                // Committed offsets name the id, so the file that replaces this one must keep it.
+                Err(e) if e.kind() == ErrorKind::CorruptState => {
+                    unreadable(e, log_properties::salvage_log_id(&file.content))
+                }
+                Err(e) => unreadable(e, None),
             },
-            Err(e) => unreadable(e),
+            Err(e) => unreadable(e, None),
         };
         let member = Member {
             log_id: properties.log_id,
