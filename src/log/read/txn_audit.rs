@@ -21,6 +21,10 @@ use crate::types::Offset;
 pub(super) struct TxnAudit {
     /// The count of truncations for which the following holds.
     truncations: u64,
+    /// Changes when a read-only log opens closed segments again.
+    replaced: u64,
+    /// The log end offset when either last changed. The indexes below it may have been read from their files again.
+    reloaded_below: Offset,
     checked: BTreeSet<Offset>,
     unindexed: Vec<AbortedTxn>,
 }
@@ -38,13 +42,20 @@ impl Reader {
         if audit.truncations != truncations {
             **audit = TxnAudit {
                 truncations,
+                reloaded_below: self.published.end_offset(),
                 ..TxnAudit::default()
             };
         }
-        if offsets.start >= self.loaded_below && audit.unindexed.is_empty() {
+        let replaced = self.published.rewrites().last_erasure;
+        if audit.replaced != replaced {
+            audit.checked.clear();
+            (audit.replaced, audit.reloaded_below) = (replaced, self.published.end_offset());
+        }
+        let loaded_below = self.loaded_below.max(audit.reloaded_below);
+        if offsets.start >= loaded_below && audit.unindexed.is_empty() {
             return Ok(Vec::new());
         }
-        for segment in segments.range(offsets.start, offsets.end.min(self.loaded_below)) {
+        for segment in segments.range(offsets.start, offsets.end.min(loaded_below)) {
             let base = segment.base_offset();
             if !audit.checked.contains(&base) {
                 self.audit_first(

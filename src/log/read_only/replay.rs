@@ -179,10 +179,20 @@ impl Refresher {
             now,
         )?;
         let before = Arc::clone(self.writer.lock().active());
+        let aborts = |segment: &Segment| {
+            let txns = segment.aborted_txns().ok()?;
+            Some(
+                txns.iter()
+                    .map(|txn| (txn.producer_id, txn.first_offset, txn.last_offset))
+                    .collect::<Vec<_>>(),
+            )
+        };
         let closed = self
             .open_closed(before.base_offset())
             .unwrap_or_default()
-            .filter(|closed| closed.size_bytes() == before.size_bytes());
+            .filter(|closed| closed.size_bytes() == before.size_bytes())
+            // The transaction index has no checksum, and must not replace what the replay has found.
+            .filter(|closed| aborts(closed) == aborts(&before));
         self.writer.lock().mirror_roll(closed, next);
         Ok(())
     }
