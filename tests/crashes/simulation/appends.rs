@@ -206,7 +206,6 @@ impl World {
         if !self.create(log)? {
             return Ok(());
         }
-        let base = self.model(log).end;
         let (transaction, producer_id) = match via {
             Via::Transaction(id) => (Some(id), Some(id)),
             _ => (
@@ -245,11 +244,12 @@ impl World {
             }),
             None => send(log, &entries, via, options),
         })?;
+        let base = self.sent[&entries[0].id].1;
         let model = self.model(log);
         match producer {
             Some((id, mut producer)) if is_stored => {
                 producer.next_sequence += i32::try_from(records.count).unwrap();
-                producer.last_batch = base..model.end;
+                producer.last_batch = base..base + i64::try_from(records.count).unwrap();
                 model.producers.insert(id, producer);
             }
             Some((id, _)) if self.owner.must_reopen => drop(self.model(log).producers.remove(&id)),
@@ -286,14 +286,17 @@ impl World {
         sync: bool,
         append: impl FnOnce(&Arc<Log>) -> klog::Result<AppendResult> + Send,
     ) -> Checked<bool> {
-        let (handle, base) = (self.log(log)?, self.model(log).end);
+        let handle = self.log(log)?;
         let is_expected = |world: &Self, e: &klog::Error| world.explains_corruption(Some(log), e);
         let inner_count = self.running.inner_count;
-        match self.owner_write(
+        let outcome = self.owner_write(
             self.request(&[(log, entries)]),
             |_| append(&handle),
             is_expected,
-        )? {
+        )?;
+        let base = self.model(log).end;
+        let entries = &self.place(entries.to_vec(), base);
+        match outcome {
             Outcome::Done(done) => {
                 let model = self.model(log);
                 model.append(entries);
@@ -321,14 +324,14 @@ impl World {
                 Ok(false)
             }
             Outcome::Unknown => {
-                self.doubts[log].appended = entries.to_vec();
+                self.doubts[log].appended = entries.clone();
                 Ok(false)
             }
         }
     }
 
     /// Another process may have read the batches of an append before its rollback, as a crash would have left them.
-    fn note_rollback(&mut self, log: usize, entries: &[Entry]) {
+    pub(super) fn note_rollback(&mut self, log: usize, entries: &[Entry]) {
         if self
             .running
             .ops

@@ -107,6 +107,8 @@ impl World {
             &self.log(log)?,
             Offset(self.model(log).end - i64::from(is_stale)),
         );
+        let end = self.model(log).end;
+        let is_overtaken = |world: &Self| world.logs[log].as_ref().unwrap().end > end;
         let is_key_deleted = self.expect_key(log, &appends, &mut batch)?;
         let offsets = self
             .manager()
@@ -125,8 +127,8 @@ impl World {
         }
         let is_claimed = commit.is_some_and(|(log, _)| self.consumers.has_claimed(log, 0));
         let is_expected = |world: &Self, e: &Error| match e.kind() {
-            ErrorKind::KeyMismatch => is_key_deleted(),
-            ErrorKind::LogEndMismatch => is_stale,
+            ErrorKind::KeyMismatch => is_key_deleted() || is_overtaken(world),
+            ErrorKind::LogEndMismatch => is_stale || is_overtaken(world),
             ErrorKind::Busy => is_claimed,
 
             ErrorKind::InvalidArgument => {
@@ -148,7 +150,7 @@ impl World {
         }
         let is_acknowledged =
             match self.owner_write(request, |manager| manager.write(&mut batch), is_expected)? {
-                Outcome::Done(()) if is_stale => {
+                Outcome::Done(()) if is_stale || is_overtaken(self) => {
                     return Rule::Atomicity.broken("a false condition is accepted");
                 }
                 Outcome::Done(()) => true,
@@ -171,6 +173,8 @@ impl World {
         let is_acknowledged = acknowledged.is_some();
         let mut parts = Vec::new();
         for (item, (log, entries)) in appends.into_iter().enumerate() {
+            let end = self.model(log).end;
+            let entries = self.place(entries, end);
             let id = entries.last().unwrap().id;
             parts.push((log, self.sent[&id].1, id));
             let Some(batch) = acknowledged else {
@@ -225,12 +229,16 @@ impl World {
     /// Checks the writes of this step in the owner, and in the backup if it was updated from the directories `copied`.
     pub(super) fn check_writes(&mut self, copied: &[usize]) -> Checked {
         let has_move = self.running.ops.iter().any(|op| matches!(op, Op::Move(..)));
-        for write in self
-            .running
-            .writes
-            .iter()
-            .filter(|_| !self.has_corruption(None))
-        {
+        let is_intact = |write: &&Written| {
+            let mut logs = write
+                .parts
+                .iter()
+                .map(|part| part.0)
+                .chain(write.commit.map(|commit| commit.0));
+            !(logs.any(|log| self.has_corruption(log))
+                || write.commit.is_some() && self.has_corrupt_offsets)
+        };
+        for write in self.running.writes.iter().filter(is_intact) {
             let mut found = write.presence(&self.logs);
             if copied.contains(&write.dir) && !has_move && !found.contains(&false) {
                 all_or_none("the backup", &write.presence(self.backups.logs()))?;

@@ -1,15 +1,17 @@
 //! Backups, restores and `verify`.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use klog::inspect::copy::{OnConflict, copy_with};
+use klog::inspect::Selection;
+use klog::inspect::copy::{BackupOptions, OnConflict, copy_with};
 use klog::{
     Access, Deadline, Error, ErrorKind, FileSystem, Finding, FindingKind, Isolation, Job, Log,
     Manager, Resolved, SimFs, TopicPartition,
 };
 
 use super::appends::resend;
+use super::corruption::{OFFSETS_LOG, describe};
 use super::machine::{BACKUP, Process, VOLUMES, clear};
 use super::model::{Ids, LogModel, Seen};
 use super::reads::{check_position, scan};
@@ -23,6 +25,7 @@ const INCOMPLETE: &str = "klog.incomplete";
 struct Run {
     dir: usize,
     overwrites: bool,
+    prunes: bool,
     /// What it reported, if it succeeded.
     findings: Option<Vec<Finding>>,
 }
@@ -94,7 +97,7 @@ impl Backups {
     }
 
     pub(super) fn note_versions(&mut self, ops: &[Op], logs: &[Option<LogModel>]) {
-        if ops.iter().any(|op| matches!(op, Op::Backup(..))) {
+        if ops.iter().any(|op| op.is_backup()) {
             for (versions, log) in self.versions.iter_mut().zip(logs) {
                 if let (Some(None), Some(created)) = (versions.last(), log) {
                     // An append creates its log before it writes to it.
@@ -118,16 +121,31 @@ fn copy(
 ) -> klog::Result<Vec<Finding>> {
     let (from, to) = (Path::new(VOLUMES[from]), Path::new(VOLUMES[to]));
     let (_, findings) = copy_with(fs, from, to, only, config, on_conflict)?;
-    match findings.iter().find(|f| f.kind == FindingKind::Failed) {
-        Some(f) => Err(Error::new(f.status.unwrap_or(ErrorKind::Bug), &f.text)),
+    unless_failed(findings)
+}
+
+/// Turns the failures into one error, with a line for each.
+fn unless_failed(findings: Vec<Finding>) -> klog::Result<Vec<Finding>> {
+    let failed = || findings.iter().filter(|f| f.kind == FindingKind::Failed);
+    let lines: Vec<_> = failed().map(describe).collect();
+    match failed().next() {
+        Some(first) => Err(Error::new(
+            first.status.unwrap_or(ErrorKind::Bug),
+            lines.join("\n"),
+        )),
         None => Ok(findings),
     }
 }
 
 fn finish(job: klog::Result<Job>) -> klog::Result<Vec<Finding>> {
     let job = job?;
-    job.wait(Deadline::NEVER)?;
-    Ok(job.findings().to_vec())
+    let waited = job.wait(Deadline::NEVER);
+    let findings = unless_failed(job.findings().to_vec());
+    assert!(
+        waited.is_err() || findings.is_ok(),
+        "the job succeeds despite {findings:?}"
+    );
+    findings.and_then(|findings| waited.map(|()| findings))
 }
 
 fn backup_job(fs: Arc<dyn FileSystem>, dir: usize) -> klog::Result<Vec<Finding>> {
@@ -157,6 +175,17 @@ fn model_of_copy(copy: &Arc<Log>, source: &LogModel) -> Checked<LogModel> {
         checked.or_else(|v| Rule::Backup.broken(v.text))?;
     }
     Ok(model)
+}
+
+/// Without `--force`, a backup loses records only to the retention and compaction of its source.
+fn check_nothing_is_overwritten(old: &LogModel, new: &LogModel) -> Checked {
+    let kept: Ids = new.ids_below(new.end).collect();
+    match old.first_missed(old.start.max(new.start)..old.end, Isolation::LogEnd, |e| {
+        kept.contains(&e.id)
+    }) {
+        Some(lost) => Rule::Backup.broken(format!("offset {lost} is overwritten without --force")),
+        None => Ok(()),
+    }
 }
 
 /// An update that keeps a log which was deleted before it must say so.
@@ -201,23 +230,14 @@ impl World {
     pub(super) fn back_up(&mut self, dir: usize, overwrites: bool) -> Checked {
         let ((process, fs), config) = (self.machine.spawn(), self.broker_config());
         // A job loads logs in several threads, whose calls have no fixed order.
-        let holds = |volume: usize, log| self.exists(volume, &partition(log).to_string());
-        let is_first = !(0..self.logs.len()).any(|log| holds(dir, log) && holds(BACKUP, log));
+        let is_first = self.is_first_backup(dir);
         let is_alone = self.running.ops.len() == 1;
         let result = self.call(&process, || match overwrites {
             true => copy(&fs, (dir, BACKUP), &[], &config, OnConflict::Overwrite),
             false if is_alone => backup_job(fs, dir),
             false => copy(&fs, (dir, BACKUP), &[], &config, OnConflict::Refuse),
         })?;
-        let is_expected = |world: &Self, e: &Error| {
-            // The source may be torn or shorter than its backup, which the model learns only after the restart.
-            let is_recovering = matches!(world.running.ops[0], Op::PowerCut(_));
-            !overwrites
-                && (world.backups.may_conflict || is_recovering)
-                && e.message().contains("--force")
-                || is_recovering && e.kind() == ErrorKind::CorruptMessage
-                || world.has_corruption(None)
-        };
+        let is_expected = |world: &Self, e: &Error| world.explains_failed_backup(overwrites, e);
         let result = result.map_err(|e| {
             if is_alone {
                 e
@@ -234,9 +254,78 @@ impl World {
         self.backups.runs.push(Run {
             dir,
             overwrites,
+            prunes: false,
             findings,
         });
         Ok(())
+    }
+
+    pub(super) fn prune(&mut self) -> Checked {
+        let ((process, fs), config) = (self.machine.spawn(), self.broker_config());
+        let mut options = BackupOptions::default();
+        options.prune = true;
+        let is_first = self.is_first_backup(0) && self.is_first_backup(1);
+        let all = Selection::new(
+            VOLUMES[..BACKUP].iter().map(PathBuf::from).collect(),
+            Vec::new(),
+        );
+        let result = self.call(&process, || {
+            unless_failed(
+                all.copy(&fs, &[VOLUMES[BACKUP].into()], &config, options)?
+                    .findings,
+            )
+        })?;
+        let is_expected = |world: &Self, e: &Error| {
+            world.explains_failed_backup(false, e)
+                || e.message().contains("at least one log")
+                    && world
+                        .running
+                        .ops
+                        .iter()
+                        .any(|op| matches!(op, Op::Delete(_)))
+        };
+        let findings = match self.judge(&process, result, is_expected)? {
+            Outcome::Done(findings) => Some(findings),
+            _ => None,
+        };
+        self.backups.may_be_incomplete |=
+            findings.is_none() && (is_first || self.has_written_atomically);
+        self.backups.runs.extend([0, 1].map(|dir| Run {
+            dir,
+            overwrites: false,
+            prunes: true,
+            findings: findings.clone(),
+        }));
+        Ok(())
+    }
+
+    fn is_first_backup(&self, dir: usize) -> bool {
+        let holds = |volume: usize, log| self.exists(volume, &partition(log).to_string());
+        !(0..self.logs.len()).any(|log| holds(dir, log) && holds(BACKUP, log))
+    }
+
+    /// Each log that has failed needs a reason of its own.
+    fn explains_failed_backup(&self, overwrites: bool, error: &Error) -> bool {
+        // The source may be torn or shorter than its backup, which the model learns only after the restart.
+        let is_recovering = matches!(self.running.ops[0], Op::PowerCut(_));
+        let faults = &self.running.faults;
+        let has_reason = |line: &str| {
+            let is_errno = |errno| line.contains(&format!("(os error {errno})"));
+            !overwrites && (self.backups.may_conflict || is_recovering) && line.contains("--force")
+                || self.names_corruption(None, line)
+                || is_errno(libc::ENOSPC) && self.machine.was_full()
+                || is_errno(libc::EMFILE) && faults.no_descriptors
+                || is_errno(libc::EIO) && faults.io_error
+        };
+        error.message().lines().all(has_reason)
+            || is_recovering && error.kind() == ErrorKind::CorruptMessage
+    }
+
+    fn is_all_corruption(&self, error: &Error) -> bool {
+        error
+            .message()
+            .lines()
+            .all(|line| self.names_corruption(None, line))
     }
 
     fn exists(&self, volume: usize, name: &str) -> bool {
@@ -339,7 +428,16 @@ impl World {
         } else if is_updated {
             unsynced.clear();
         }
+        let is_prunable = runs.iter().any(|run| run.prunes) && versions.iter().any(Option::is_none);
         let copy = match manager.log(&partition(log)) {
+            Ok(_)
+                if succeeded.clone().any(|run| run.prunes)
+                    && versions.iter().all(Option::is_none)
+                    && !self.doubts[log].is_created =>
+            {
+                return Rule::Backup.broken("it is not pruned");
+            }
+            Err(_) if is_prunable => return Ok(()),
             Ok(copy) => copy,
             Err(_) if old.iter().any(Option::is_none) && !is_updated => return Ok(()),
             Err(e) => return Rule::Backup.broken(format!("it is missing: {e:?}")),
@@ -381,35 +479,17 @@ impl World {
             .reduce(|first, next| first.or_else(|v| next.map_err(|_| v)))
             .unwrap()?;
         check_deleted_is_reported(&copy, versions, runs)?;
-        for (group, name) in GROUPS.iter().enumerate() {
-            if let Ok(Some(position)) = manager.committed_offset(&copy, name) {
-                // A corrected position starts after the records that the source has deleted since this copy.
-                let mut passed = self.consumed[group].clone();
-                passed.extend(self.logs[log].iter().flat_map(|source| {
-                    model
-                        .ids_below(source.start)
-                        .chain(source.ids_below(source.start))
-                }));
-                check_position(&model, group, position.0, &passed)?;
-            }
+        if let [Some(old)] = &old[..]
+            && !runs
+                .iter()
+                .any(|run| run.overwrites || run.prunes && is_prunable)
+        {
+            check_nothing_is_overwritten(old, &model)?;
         }
-        if is_updated && self.running.inner_count == 0 && stores_a_retry(&copy, &model) {
-            // As in Kafka, a load forgets a producer whose snapshots are at or below the log start offset.
-            let disk = self.machine.disk.after_kill();
-            for volume in VOLUMES {
-                disk.set_capacity_below(Path::new(volume), u64::MAX);
-            }
-            let mut options = self.options(Arc::new(disk), &VOLUMES[..BACKUP], Access::Own);
-            options.config = self.broker_config_with(None);
-            let crashed = Manager::open(options);
-            let source = crashed
-                .as_ref()
-                .ok()
-                .map(|manager| manager.log(&partition(log)));
-            if !matches!(&source, Some(Ok(source)) if stores_a_retry(source, &model)) {
-                return Rule::Backup
-                    .broken("it has forgotten a producer that its source keeps across a crash");
-            }
+        let is_exact = is_updated && self.running.inner_count == 0;
+        self.check_copied_offsets(manager, log, &model, is_exact)?;
+        if is_exact && stores_a_retry(&copy, &model) {
+            self.check_source_forgets_producer(log, &model)?;
         }
         let names_it = |finding: &Finding| finding.partition == Some(partition(log));
         let mut reports = succeeded.filter(|run| run.dir == model.dir);
@@ -420,6 +500,58 @@ impl World {
         }
         self.backups.logs[log] = Some(model);
         Ok(())
+    }
+
+    /// No group may skip a record of the copy. If it `is_exact`, it has the offsets that are stored in the log's directory.
+    fn check_copied_offsets(
+        &self,
+        backup: &Manager,
+        log: usize,
+        model: &LogModel,
+        is_exact: bool,
+    ) -> Checked {
+        let copy = backup.log(&partition(log)).unwrap();
+        let is_exact = is_exact
+            && !self.exists(1 - model.dir, OFFSETS_LOG)
+            && !self.has_corrupt_offsets
+            && !self.has_corruption(log);
+        for (group, name) in GROUPS.iter().enumerate() {
+            let position = backup
+                .committed_offset(&copy, name)
+                .ok()
+                .flatten()
+                .map_or(0, |at| at.0);
+            // A corrected position starts after the records that the source has deleted since this copy.
+            let mut passed = self.consumed[group].clone();
+            passed.extend(self.logs[log].iter().flat_map(|source| {
+                model
+                    .ids_below(source.start)
+                    .chain(source.ids_below(source.start))
+            }));
+            check_position(model, group, position, &passed)?;
+            let committed = model.commits[group].acknowledged.min(model.stored_end());
+            if is_exact && position.max(model.start) < committed {
+                return Rule::Backup
+                    .broken(format!("group {name} is at {position}, not {committed}"));
+            }
+        }
+        Ok(())
+    }
+
+    /// As in Kafka, a load forgets a producer whose snapshots are at or below the log start offset. Only then may a copy.
+    fn check_source_forgets_producer(&self, log: usize, model: &LogModel) -> Checked {
+        let mut options = self.options(
+            Arc::new(self.machine.disk.after_kill()),
+            &VOLUMES[..BACKUP],
+            Access::Own,
+        );
+        options.config = self.broker_config_with(None);
+        let crashed = Manager::open(options);
+        match crashed.as_ref().map(|manager| manager.log(&partition(log))) {
+            Ok(Ok(source)) if stores_a_retry(&source, model) => Ok(()),
+            _ => Rule::Backup
+                .broken("it has forgotten a producer that its source keeps across a crash"),
+        }
     }
 
     pub(super) fn restore(&mut self, only: Option<usize>) -> Checked {
@@ -450,7 +582,7 @@ impl World {
         let is_incomplete = self.exists(dir, INCOMPLETE);
         let says_so = |e: &Error| is_incomplete && e.message().contains("incomplete copy");
         match restored {
-            Err(e) if !says_so(&e) && !self.has_corruption(None) => {
+            Err(e) if !says_so(&e) && !self.is_all_corruption(&e) => {
                 return Rule::Backup.broken(format!("the restore fails: {e:?}"));
             }
             Ok(_) if is_incomplete || only.is_none() && self.exists(BACKUP, INCOMPLETE) => {
@@ -494,7 +626,7 @@ impl World {
         // A crashed directory is not healthy until it has been recovered.
         let is_excused = process.is_dead()
             || self.is_stopping()
-            || self.has_corruption(None)
+            || self.is_all_corruption(&e)
             || faults.io_error
             || faults.no_descriptors && e.message().contains("os error 24");
         if !is_excused {
@@ -512,7 +644,7 @@ impl World {
         clear(&disk, Path::new(VOLUMES[BACKUP]));
         for dir in 0..2 {
             if let Err(e) = backup_job(Arc::new(disk.clone()), dir) {
-                if !self.has_corruption(None) {
+                if !self.is_all_corruption(&e) {
                     self.tolerate(Rule::Backup.broken(format!("a new backup fails: {e:?}")))?;
                 }
                 return Ok(());
@@ -520,7 +652,7 @@ impl World {
         }
         let backup = self.open_backup(disk)?;
         for log in 0..self.logs.len() {
-            if self.logs[log].is_none() || self.has_corruption(Some(log)) {
+            if self.logs[log].is_none() || self.has_corruption(log) {
                 continue;
             }
             let own = self.log(log)?;

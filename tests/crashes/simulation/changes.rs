@@ -2,10 +2,15 @@
 
 use std::path::Path;
 
-use klog::{CleanOptions, ConfigSet, Error, ErrorKind, Offset, Pass, Roll, TopicOverrides};
+use klog::{
+    CleanOptions, ConfigSet, Error, ErrorKind, FileSystem, Isolation, Offset, Pass, Roll,
+    TopicOverrides,
+};
 
 use super::guarantees::Request;
-use super::machine::VOLUMES;
+use super::machine::{VOLUMES, clear};
+use super::model::{Entry, key_name};
+use super::reads::scan;
 use super::rules::{Checked, Rule};
 use super::script::{Mode, Op};
 use super::world::{Outcome, TOPICS, World, partition, topic_of};
@@ -116,6 +121,109 @@ impl World {
         Ok(())
     }
 
+    pub(super) fn has_future(&self, log: usize) -> bool {
+        self.manager()
+            .futures()
+            .iter()
+            .any(|(of, _)| *of == partition(log))
+    }
+
+    pub(super) fn promote(&mut self, log: usize) -> Checked {
+        // The faults are for the promotion itself.
+        let (faults, dir) = (
+            std::mem::take(&mut self.running.waiting),
+            self.log(log)?.dir(),
+        );
+        self.close()?;
+        self.stop();
+        self.machine.free();
+        let disk = &self.machine.disk;
+        clear(disk, &dir);
+        disk.remove_dir(&dir).unwrap();
+        disk.sync_dir(dir.parent().unwrap()).unwrap();
+        let is_prefix = self.readers.removal_count(log) == 0;
+        self.model(log)
+            .entries
+            .values_mut()
+            .for_each(|entry| entry.is_erased = false);
+        // The copy is an earlier state, without the group files and the last deletion.
+        self.note_removal(log, -1);
+        self.doubts[log].truncated_from = Some(0);
+        let model = self.model(log);
+        model.lower_commits(0);
+        model.producers.clear();
+        (model.lowest_start, model.awaits_config) = (0, true);
+        let mut loss = self.start()?;
+        self.running.waiting = faults;
+        while self.has_future(log) {
+            let outcome = self.owner_call(
+                |manager| manager.promote_future(&partition(log)),
+                |_, _| false,
+            )?;
+            self.owner.process.set_lacks_descriptors(false);
+            if matches!(outcome, Outcome::Refused(_)) {
+                self.machine.enlarge();
+            }
+            // A topic whose configuration could not be read is frozen until the next open.
+            if self.is_stopping() || self.running.faults.io_error {
+                loss = loss.max(self.start()?);
+            }
+        }
+        if self
+            .manager()
+            .failed_logs()
+            .iter()
+            .any(|failed| failed.partition == partition(log))
+        {
+            self.owner_call(|manager| manager.retry_log(&partition(log)), |_, _| false)?;
+        }
+        if !is_prefix {
+            // As a backup does, it may hold records that were truncated since. The model no longer has them.
+            self.check_sent(log, &scan(&self.log(log)?, Isolation::LogEnd)?.records)?;
+            self.running.waiting.clear();
+            self.delete(log)?;
+        }
+        self.observe(loss)
+    }
+
+    pub(super) fn erase(&mut self, log: usize, key: usize) -> Checked {
+        let has_key = |entry: &&mut Entry| entry.key == key && entry.marker.is_none();
+        for entry in self.model(log).entries.values_mut().filter(has_key) {
+            entry.removable_by = Some(-1);
+        }
+        self.backups.note_removal();
+        let handle = self.log(log)?;
+        let erase =
+            |manager: &klog::Manager| manager.erase_key(&handle, &key_name(key), Pass::Apply, None);
+        match self.owner_call(erase, |world, e| world.explains_upkeep(Some(log), e))? {
+            Outcome::Done(_) => {}
+            Outcome::Refused(e) => {
+                self.owner.may_be_halfway |= e.is_io();
+                return Ok(());
+            }
+            Outcome::Unknown => return Ok(()),
+        }
+        let mut files = self.machine.disk.files_below(&handle.dir());
+        files.retain(|(path, _)| !path.parent().unwrap().ends_with("klog-quarantine"));
+        files.extend(
+            self.machine
+                .disk
+                .files_below(&handle.dir().with_file_name("klog.journal")),
+        );
+        for entry in self.model(log).entries.values_mut().filter(has_key) {
+            entry.is_erased = true;
+            let header = [&b"\x04id\x10"[..], &entry.id.to_be_bytes()].concat();
+            if let Some((path, _)) = files
+                .iter()
+                .find(|(_, bytes)| bytes.windows(header.len()).any(|w| w == header))
+            {
+                return Rule::NoRemovedRecord
+                    .broken(format!("{} keeps an erased record", path.display()));
+            }
+        }
+        Ok(())
+    }
+
     pub(super) fn delete_records(&mut self, log: usize, percent: i64) -> Checked {
         let (handle, model) = (self.log(log)?, self.model(log));
         let before = model.start + (model.end - model.start) * percent / 100;
@@ -141,7 +249,7 @@ impl World {
         }
         let from = model.entries.get(&target).map_or(target, |e| e.batch);
         // The disk can only pin all files, so no other writer may be running.
-        let is_backup = |op: &Op| matches!(op, Op::Backup(..));
+        let is_backup = |op: &Op| op.is_backup();
         let ops = &self.running.ops;
         let is_alone = matches!(ops[0], Op::Truncate(..)) && !ops.iter().any(is_backup);
         let (pins, disk) = (

@@ -135,6 +135,8 @@ impl World {
                 && world.is_model_exact()
                 && !world.running.faults.io_error
         };
+        // A truncation around this call is counted already.
+        let removals = self.readers.removal_count(log).saturating_sub(1);
         let is_refreshed = self.refresh_consumer(group)?;
         let Some(consumer) = self.consumers.running[group]
             .as_mut()
@@ -155,16 +157,17 @@ impl World {
             )?;
             Ok((Scan::take(&mut cursor, most)?, cursor))
         };
-        // As under a follower, files may change or vanish during a read.
-        let Some((mut scan, cursor)) =
-            self.consumer_call(group, read, |world, _| !is_exact(world))?
+
+        let Some((mut scan, cursor)) = self.consumer_call(group, read, |world, e| {
+            !is_exact(world) && world.explains_stale_read(log, removals, e)
+        })?
         else {
             return Ok(());
         };
         self.check_sent(log, &scan.records)?;
         let model = self.logs[log]
             .as_ref()
-            .filter(|_| is_exact(self) && !self.has_corruption(Some(log)));
+            .filter(|_| is_exact(self) && !self.has_corruption(log));
         if let Some(model) = model {
             // A deletion that has failed in the owner may have reached the checkpoint, and retention on a roll removes the file first.
             let allowed = model.deletable_below.max(model.expired_below);
@@ -176,7 +179,7 @@ impl World {
             scan.check(model)?;
             // No file records a gap at the end of a log.
             let committed = model.commits[group].acknowledged.min(model.stored_end());
-            if scan.from < committed {
+            if scan.from < committed && !self.has_corrupt_offsets {
                 return Rule::StateIsKept.broken(format!(
                     "the consumer resumes at {}, not {committed}",
                     scan.from
@@ -204,8 +207,7 @@ impl World {
         };
         let (handle, position) = (read.cursor.log(), read.cursor.position());
         let is_stale = |world: &Self| {
-            read.removals != Some(world.readers.removal_count(log))
-                || world.has_corruption(Some(log))
+            read.removals != Some(world.readers.removal_count(log)) || world.has_corruption(log)
         };
         let commit = |manager: &Manager| {
             manager.commit_offset(handle, GROUPS[group], position, durability(sync))

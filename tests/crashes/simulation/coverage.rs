@@ -19,7 +19,7 @@ macro_rules! features {
 features! {
     Append, Atomic, Idempotence, Transaction, Cursor, Fetch, Follower, Group, Retention, OnRoll, Compaction, DeleteRecords, Configuration,
     Truncation, Move, Deletion, Backup, Restore, Verify, Restart, Kill, PowerCut, FullDisk, Descriptors, IoError, Corruption,
-    Tick, Overlap, SizeLimit, Table, Consumer,
+    Tick, Overlap, SizeLimit, Table, Consumer, Writers, Erase, Prune, Promote,
 }
 
 impl Feature {
@@ -59,7 +59,11 @@ impl Feature {
             Op::Flood(_) | Op::Fill(_) | Op::Free => Self::FullDisk,
             Op::Descriptors(_) => Self::Descriptors,
             Op::IoError => Self::IoError,
-            Op::Corrupt(..) => Self::Corruption,
+            Op::SecondWriter(..) => Self::Writers,
+            Op::Erase(..) => Self::Erase,
+            Op::Prune => Self::Prune,
+            Op::Promote(_) => Self::Promote,
+            Op::Flip(..) | Op::Corrupt(..) => Self::Corruption,
         }
     }
 }
@@ -93,13 +97,24 @@ impl Coverage {
         self.0.get(&pair).copied().unwrap_or_default()
     }
 
+    /// The runs in which one of these features ran inside the other.
+    pub(super) fn overlaps(&self, one: Feature, other: Feature) -> u64 {
+        self.counts(one, other).1
+    }
+
     /// The pair that met least often, and in how many runs.
     pub(super) fn rarest(&self) -> (u64, Feature, Feature) {
+        // A promotion needs a crash inside a move, which `aimed` arranges.
+        let common = || {
+            Feature::ALL
+                .iter()
+                .filter(|feature| **feature != Feature::Promote)
+        };
         let with_all = |&one| {
             let count = move |&other| (self.counts(one, other).0, one, other);
-            Feature::ALL.iter().map(count)
+            common().map(count)
         };
-        Feature::ALL.iter().flat_map(with_all).min().unwrap()
+        common().flat_map(with_all).min().unwrap()
     }
 }
 

@@ -58,7 +58,10 @@ fn decode(mut response: Response, from: i64, isolation: Isolation) -> Scan {
     let (mut decoder, mut aborting) = (RecordDecoder::new(), BTreeSet::new());
     let mut rest = &response.bytes[..];
     while !rest.is_empty() {
-        let header = BatchHeader::parse(rest).unwrap();
+        let Some(header) = BatchHeader::parse(rest) else {
+            scan.has_met_corruption = true;
+            break;
+        };
         let (bytes, later) = rest.split_at(header.size_bytes as usize);
         let batch = Batch::new(bytes).unwrap();
         rest = later;
@@ -69,7 +72,7 @@ fn decode(mut response: Response, from: i64, isolation: Isolation) -> Scan {
                 .extract_if(.., begun)
                 .map(|txn| txn.producer_id),
         );
-        if batch.ensure_valid().is_err() {
+        if batch.ensure_valid().is_err() || header.magic > 2 {
             scan.has_met_corruption = true;
         } else if header.attributes.is_control() {
             let control = read_control_batch(&batch, &mut decoder).unwrap();

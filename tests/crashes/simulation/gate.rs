@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use klog::io::FileOperation;
 use parking_lot::{Condvar, Mutex};
 
 use crate::support::asleep::sleeps;
@@ -25,6 +26,8 @@ pub(super) struct Gate {
     turn: Mutex<Turn>,
     changed: Condvar,
     driver: i32,
+    /// The file system calls that have come to the gate.
+    calls: Mutex<Vec<FileOperation>>,
 }
 
 fn thread_id() -> i32 {
@@ -39,14 +42,16 @@ impl Gate {
             turn: Mutex::new(Turn::Call(calls)),
             changed: Condvar::new(),
             driver: thread_id(),
+            calls: Mutex::default(),
         }
     }
 
     /// Called before each file system call of the process.
-    pub(super) fn pass(&self) {
+    pub(super) fn pass(&self, operation: FileOperation) {
         if thread_id() == self.driver {
             return;
         }
+        self.calls.lock().push(operation);
         let mut turn = self.turn.lock();
         loop {
             match *turn {
@@ -72,6 +77,10 @@ impl Gate {
                 }
             }
         }
+    }
+
+    pub(super) fn calls(&self) -> Vec<FileOperation> {
+        self.calls.lock().clone()
     }
 
     /// Waits until the call is paused. Returns false if it has ended instead.

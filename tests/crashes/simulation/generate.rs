@@ -5,11 +5,26 @@ use klog::Codec;
 use super::coverage::Feature;
 use super::script::{
     Act, CURSORS, Class, Fetch, GROUPS, KEYS, LOGS, Load, Lookup, Mode, NULL_KEY, Op, Query,
-    Records, Script, Step, Via,
+    Records, Script, Step, Target, Via,
 };
 use crate::crash::Random;
 
 const STEPS: usize = 70;
+const LOG_FILES: [&str; 8] = [
+    ".index",
+    ".timeindex",
+    ".txnindex",
+    ".snapshot",
+    ".group",
+    "leader-epoch-checkpoint",
+    "klog.writers",
+    "klog.properties",
+];
+const CHECKPOINTS: [&str; 3] = [
+    "recovery-point-offset-checkpoint",
+    "log-start-offset-checkpoint",
+    "cleaner-offset-checkpoint",
+];
 
 /// The values of each topic key, the first being its initial one.
 pub(super) const TOPIC_KEYS: [(&str, &[&str]); 10] = [
@@ -31,38 +46,20 @@ pub(super) const TOPIC_KEYS: [(&str, &[&str]); 10] = [
 /// The first keys, which [`Mode::Defaults`] also states.
 pub(super) const POLICY_KEYS: usize = 4;
 
-struct Generator {
-    logs: usize,
+pub(super) struct Generator {
+    pub(super) logs: usize,
     keys: usize,
     producers: usize,
     has_defaults: bool,
     has_null_keys: bool,
-    random: Random,
-    features: Vec<Feature>,
+    pub(super) random: Random,
+    pub(super) features: Vec<Feature>,
     /// Most operations go to the log of the previous one, so that features meet on one log.
-    log: usize,
+    pub(super) log: usize,
 }
 
 pub(super) fn generate(seed: u64) -> Script {
-    let mut random = Random::new(seed ^ 0x7369_6d75_6c61_7465);
-    let share = *random.pick(&[3, 5, 7, 9]);
-    let mut features = Feature::ALL.to_vec();
-    features.retain(|&feature| feature == Feature::Append || random.below(10) < share);
-    let mut generator = Generator {
-        logs: match random.below(40) {
-            0 => 9 + random.below(56),
-            1..5 => 4 + random.below(5),
-            5..16 => 1 + random.below(2),
-            _ => LOGS,
-        },
-        keys: *random.pick(&[2, KEYS, KEYS, KEYS, 40, 300]),
-        producers: *random.pick(&[2, 2, 2, 6]),
-        has_defaults: random.one_in(5),
-        has_null_keys: random.one_in(4),
-        random,
-        features,
-        log: 0,
-    };
+    let mut generator = Generator::new(seed);
     Script {
         modes: generator.modes(),
         steps: generator.steps(),
@@ -70,11 +67,33 @@ pub(super) fn generate(seed: u64) -> Script {
 }
 
 impl Generator {
+    pub(super) fn new(seed: u64) -> Self {
+        let mut random = Random::new(seed ^ 0x7369_6d75_6c61_7465);
+        let share = *random.pick(&[3, 5, 7, 9]);
+        let mut features = Feature::ALL.to_vec();
+        features.retain(|&feature| feature == Feature::Append || random.below(10) < share);
+        Self {
+            logs: match random.below(40) {
+                0 => 9 + random.below(56),
+                1..5 => 4 + random.below(5),
+                5..16 => 1 + random.below(2),
+                _ => LOGS,
+            },
+            keys: *random.pick(&[2, KEYS, KEYS, KEYS, 40, 300]),
+            producers: *random.pick(&[2, 2, 2, 6]),
+            has_defaults: random.one_in(5),
+            has_null_keys: random.one_in(4),
+            random,
+            features,
+            log: 0,
+        }
+    }
+
     fn has(&self, feature: Feature) -> bool {
         self.features.contains(&feature)
     }
 
-    fn modes(&mut self) -> Vec<Mode> {
+    pub(super) fn modes(&mut self) -> Vec<Mode> {
         let mut modes = vec![
             Mode::Salvage,
             Mode::Mmap,
@@ -100,7 +119,7 @@ impl Generator {
         modes
     }
 
-    fn steps(&mut self) -> Vec<Step> {
+    pub(super) fn configuration(&mut self) -> Vec<Step> {
         let mut steps = Vec::new();
         for log in [0, 2, 3] {
             for &(key, values) in self.topic_keys() {
@@ -116,6 +135,11 @@ impl Generator {
                 }
             }
         }
+        steps
+    }
+
+    fn steps(&mut self) -> Vec<Step> {
+        let mut steps = self.configuration();
         if self.logs > LOGS {
             let load = Load {
                 logs: self.logs,
@@ -139,7 +163,7 @@ impl Generator {
     /// Adds operations inside `outer`, spread over about as many calls as it makes.
     fn overlap(&mut self, outer: Op, steps: &mut Vec<Step>) {
         let (calls, odds) = match outer {
-            Op::Move(..) | Op::Backup(..) => (160, 1),
+            Op::Move(..) | Op::Prune | Op::Backup(..) => (160, 1),
             Op::Compact(..) | Op::Verify(_) | Op::Restart | Op::Kill | Op::PowerCut(_) => (90, 2),
             Op::Follow(..) | Op::FollowTable(..) | Op::Retain(_) | Op::Tick | Op::Truncate(..) => {
                 (40, 2)
@@ -147,7 +171,7 @@ impl Generator {
             Op::TruncateFully(..) | Op::DeleteRecords(..) | Op::Delete(_) | Op::Roll(_) => (25, 3),
             _ if outer.class() == Class::Fault => return,
             Op::LookUp(..) => (6, 2),
-            Op::Write(..) => (30, 2),
+            Op::Erase(..) | Op::Write(..) => (30, 2),
             Op::Consumer(_, _, Act::Commit(_)) => (8, 2),
             Op::Consumer(..) => (120, 3),
             Op::Fetch(..) => (4, 3),
@@ -160,6 +184,8 @@ impl Generator {
         for _ in 0..count {
             let inner = if self.has(Feature::IoError) && self.random.one_in(10) {
                 Op::IoError
+            } else if self.has(Feature::Writers) && outer.class() == Class::Change && self.flag() {
+                self.op_of(Feature::Writers)
             } else {
                 self.op()
             };
@@ -183,7 +209,7 @@ impl Generator {
         }
     }
 
-    fn flag(&mut self) -> bool {
+    pub(super) fn flag(&mut self) -> bool {
         self.random.one_in(2)
     }
 
@@ -214,7 +240,7 @@ impl Generator {
         Feature::Append
     }
 
-    fn records(&mut self) -> Records {
+    pub(super) fn records(&mut self) -> Records {
         Records {
             count: *self.random.pick(&[1, 1, 2, 3, 5]),
             key: if self.has_null_keys && self.random.one_in(4) {
@@ -271,15 +297,38 @@ impl Generator {
         }
     }
 
-    fn op(&mut self) -> Op {
+    pub(super) fn target(&mut self) -> Target {
+        match self.random.below(10) {
+            // No checksum covers the base offset and the leader epoch: see docs/corruption.md.
+            0 => Target::Batch(8 + self.random.below(4)),
+            1..4 => Target::Batch(16 + self.random.below(60)),
+            4 => Target::Checkpoint(CHECKPOINTS[self.random.below(CHECKPOINTS.len())]),
+            5 => Target::Journal(self.random.next() % 1000),
+            _ => Target::LogFile(LOG_FILES[self.random.below(LOG_FILES.len())]),
+        }
+    }
+
+    pub(super) fn op(&mut self) -> Op {
         if self.random.one_in(5) {
             self.log = self.random.below(self.logs);
         }
+        let feature = self.feature();
+        self.op_of(feature)
+    }
+
+    pub(super) fn op_of(&mut self, feature: Feature) -> Op {
         let (log, flag, rare) = (self.log, self.flag(), self.random.one_in(5));
         let (cursor, dir) = (self.random.below(CURSORS), self.random.below(2));
         let most = *self.random.pick(&[1, 3, 8, 1000]);
         let producer = 1 + i64::try_from(self.random.below(self.producers)).unwrap();
-        match self.feature() {
+        match feature {
+            Feature::Writers => Op::SecondWriter(log, self.records(), flag),
+            Feature::Erase => Op::Erase(log, self.random.below(self.keys)),
+            Feature::Prune => Op::Prune,
+            Feature::Promote => Op::Promote(log),
+            Feature::Corruption if !self.random.one_in(3) => {
+                Op::Flip(log, self.target(), self.random.below(101), flag)
+            }
             Feature::Idempotence if self.random.one_in(3) => Op::Retry(log),
             Feature::Idempotence if rare => self.append(Via::Producers),
             Feature::Idempotence => self.append(Via::Idempotent),

@@ -62,16 +62,13 @@ impl World {
     pub(super) fn may_free_space(&self) -> bool {
         let writes = |op: &Op| {
             use Op::{Append, Configure, Consume, EndTransaction, Flood, Retry};
-            matches!(op, Op::Write(..) | Op::Stream(..) | Op::CommitAll)
-                || matches!(
-                    op,
-                    Append(..)
-                        | Retry(_)
-                        | EndTransaction(..)
-                        | Flood(_)
-                        | Consume(..)
-                        | Configure(..)
-                )
+            matches!(
+                op,
+                Op::Write(..) | Op::SecondWriter(..) | Op::Stream(..) | Op::CommitAll
+            ) || matches!(
+                op,
+                Append(..) | Retry(_) | EndTransaction(..) | Flood(_) | Consume(..) | Configure(..)
+            )
         };
         self.limit.is_some() && self.running.ops.iter().any(writes)
     }
@@ -79,7 +76,7 @@ impl World {
     /// Whether a write of this step may reach the limit. An atomic one adds its records to each log, and again to the journal.
     fn is_near_limit(&self, dir: usize) -> bool {
         let atomic = self.running.ops.iter().map(|op| match op {
-            Op::Write(_, records, ..) => {
+            Op::Write(_, records, ..) | Op::SecondWriter(_, records, _) => {
                 (2 * self.logs.len() * records.count) as u64
                     * (records.size as u64 + OVERHEAD_BYTES)
             }

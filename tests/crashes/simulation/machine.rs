@@ -102,7 +102,7 @@ impl FileWatch for Process {
         use FileOperation::{List, Lock, Open, SyncDir};
         let gate = self.gate.lock().clone();
         if let Some(gate) = gate {
-            gate.pass();
+            gate.pass(operation);
         }
         let errno = if self.is_dead() || self.calls.fetch_add(1, SeqCst) > CALLS_MAX {
             libc::EIO
@@ -132,6 +132,8 @@ pub(super) struct Machine {
     /// The size that each volume must have, given what it has held. A missing part of its reserve counts as free.
     floors: [u64; 3],
     failed_syncs: usize,
+    /// The writes that the disk had refused when this step began.
+    refused_writes: u64,
     spawned: AtomicU64,
 }
 
@@ -150,6 +152,7 @@ impl Machine {
             capacities: [size; 3],
             floors: [0; 3],
             failed_syncs: 0,
+            refused_writes: 0,
             spawned: AtomicU64::new(0),
         };
         machine.apply_capacities();
@@ -178,7 +181,25 @@ impl Machine {
         }
         self.disk = disk;
         self.failed_syncs = 0;
+        self.refused_writes = 0;
         self.apply_capacities();
+    }
+
+    pub(super) fn begin_step(&mut self) {
+        self.refused_writes = self.disk.refused_writes();
+        self.apply_capacities();
+    }
+
+    /// Whether a write of this step has met a full volume.
+    pub(super) fn was_full(&self) -> bool {
+        self.disk.refused_writes() > self.refused_writes
+    }
+
+    /// Whether a volume has its whole reserve.
+    pub(super) fn has_reserve(&self, volume: usize) -> bool {
+        self.disk
+            .bytes_used_below(&Path::new(VOLUMES[volume]).join("klog.reserve"))
+            >= RESERVE_BYTES
     }
 
     /// Whether a sync has failed since this was last asked.

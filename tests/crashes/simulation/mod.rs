@@ -3,11 +3,13 @@
 //! `generate` draws a `script`, `world` runs it on a `machine`, and `observe` compares the logs with their `model`. `rules`
 //! lists what is checked. To add a feature, give it an `Op`, a `Feature`, and a method of `World`.
 
+mod aimed;
 mod appends;
 mod atomic;
 mod backups;
 mod changes;
 mod consumers;
+mod corruption;
 mod coverage;
 mod fetches;
 mod gate;
@@ -29,15 +31,18 @@ mod tables;
 mod trace;
 mod workloads;
 mod world;
+mod writers;
 
 use std::collections::BTreeMap;
 
 use parking_lot::Mutex;
 
 use crate::crash::run::Seeds;
-use coverage::Coverage;
+use coverage::{Coverage, Feature};
 
-const SEEDS: u64 = 600;
+const SEEDS: u64 = 300;
+const AIMED_SEEDS: u64 = 1785;
+const CORRUPTION_SEEDS: u64 = 400;
 const LIMIT_SEEDS: u64 = 40;
 
 /// Runs the script of each seed. Returns what they covered, unless the environment has chosen other seeds.
@@ -84,4 +89,34 @@ fn every_rule_holds_with_all_features_mixed() {
     let (runs, one, other) = coverage.rarest();
     println!("the rarest pair is {one:?} with {other:?}, in {runs} runs");
     assert!(runs >= 10, "too little is covered");
+}
+
+#[test]
+fn every_rule_holds_with_faults_inside_operations() {
+    let Some(coverage) = run_seeds("inside_operations", AIMED_SEEDS, aimed::generate) else {
+        return;
+    };
+    for operation in aimed::OPERATIONS {
+        let writers = aimed::SHARED
+            .contains(&operation)
+            .then_some(Feature::Writers);
+        let inner = aimed::FAULTS.into_iter().chain(writers);
+        let runs: BTreeMap<_, _> = inner
+            .map(|inner| (inner, coverage.overlaps(operation, inner)))
+            .collect();
+        println!("inside {operation:?}: {runs:?}");
+        assert!(
+            runs[&Feature::PowerCut] >= 15 && runs.values().all(|&runs| runs >= 4),
+            "too little is covered"
+        );
+    }
+}
+
+#[test]
+fn every_rule_holds_after_corruption() {
+    run_seeds(
+        "holds_after_corruption",
+        CORRUPTION_SEEDS,
+        aimed::generate_corruption,
+    );
 }

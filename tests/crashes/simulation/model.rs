@@ -56,6 +56,7 @@ pub(super) struct Entry {
     /// It may be missing from a log that has the offset stored here, such as that of a later record with its key.
     pub(super) removable_by: Option<i64>,
     pub(super) is_corrupt: bool,
+    pub(super) is_erased: bool,
 }
 
 /// A record as a reader got it.
@@ -207,6 +208,10 @@ pub(super) struct LogModel {
     pub(super) dir: usize,
     /// How many producers have written one batch each.
     pub(super) single_producers: u64,
+    /// Whether a bit has flipped in one of its files other than the segments.
+    pub(super) has_corrupt_file: bool,
+    /// Without its writer history, a group cannot notice that records were replaced.
+    pub(super) has_lost_writers: bool,
 }
 
 impl LogModel {

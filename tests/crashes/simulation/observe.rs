@@ -69,10 +69,21 @@ impl World {
 
     pub(super) fn observe(&mut self, loss: Loss) -> Checked {
         let mut stored_ends = vec![0; self.logs.len()];
-        for (log, model) in self.logs.iter_mut().enumerate() {
-            let Some(model) = model else { continue };
-            stored_ends[log] = model.end;
+        for (log, end) in stored_ends.iter_mut().enumerate() {
+            let Some(model) = &mut self.logs[log] else {
+                continue;
+            };
+            *end = model.end;
             model.append(&std::mem::take(&mut self.doubts[log].appended));
+            if self.add_later_appends(log) {
+                *end = self.model(log).end;
+            }
+        }
+        if let Some(((log, offset), _)) = self.running.later_appends.pop_first() {
+            return Rule::StoredOnce.broken(format!(
+                "the second writer got offset {offset} of {}",
+                partition(log)
+            ));
         }
         self.allow_deletions();
         for (log, end) in stored_ends.into_iter().enumerate() {
@@ -341,6 +352,7 @@ impl World {
             | Op::Kill
             | Op::PowerCut(_)
             | Op::Stream(..)
+            | Op::Erase(..)
             | Op::IoError => true,
             _ => op.class() == Class::Alone,
         };

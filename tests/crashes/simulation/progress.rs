@@ -42,6 +42,9 @@ impl World {
                 self.catch_up(log)?;
             }
         }
+        if self.has(Mode::ShortEnd) {
+            return Ok(());
+        }
         // The rest takes a hundred steps for three logs.
         let logs = self.logs.len().min(LOGS);
         self.delete_from(logs)?;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use klog::{
     Access, Cursor, CursorOptions, Error, ErrorKind, Isolation, Log, Manager, Offset, OffsetReset,
+    TopicPartition,
 };
 
 use super::appends::durability;
@@ -15,7 +16,7 @@ use super::observe::has_config;
 use super::rules::{Checked, Rule};
 use super::script::{GROUPS, Mode, Op};
 use super::tables::OpenTable;
-use super::world::{Outcome, World, partition, topic_of};
+use super::world::{Outcome, World, dir_of, partition, topic_of};
 
 /// The options of the cursor or group with this number.
 pub(super) fn options_of(number: usize) -> CursorOptions {
@@ -54,7 +55,7 @@ impl Scan {
                     scan.is_at_end = records.is_empty();
                     scan.records.extend(records.iter().map(Seen::of));
                 }
-                Err(e) if e.kind() == ErrorKind::CorruptMessage && errors < 10 => errors += 1,
+                Err(e) if e.is_corrupt_data() && errors < 10 => errors += 1,
                 Err(e) => return Err(e),
             }
         }
@@ -69,6 +70,11 @@ impl Scan {
         }
         for seen in &self.records {
             model.check_record(seen, self.isolation)?;
+            // An older cursor may have read it ahead.
+            if model.entries[&seen.offset].is_erased {
+                return Rule::NoRemovedRecord
+                    .broken(format!("got the erased offset {}", seen.offset));
+            }
         }
         if !self.records.is_sorted_by(|a, b| a.offset < b.offset) {
             return Rule::StoredOnce.broken("a read returns a record twice");
@@ -115,7 +121,7 @@ pub(super) fn check_position(
     consumed: &Ids,
 ) -> Checked {
     let isolation = options_of(group).isolation;
-    let is_excused = |e: &Entry| consumed.contains(&e.id);
+    let is_excused = |e: &Entry| consumed.contains(&e.id) || model.has_lost_writers;
     match model.first_missed(model.start..position, isolation, is_excused) {
         Some(missed) => Rule::NoSkippedRecord.broken(format!(
             "group {} resumes at {position} and never gets offset {missed}",
@@ -153,7 +159,7 @@ pub(super) struct Readers {
     /// For each log, the first offset of each truncation, or -1 where the whole log was replaced.
     removals: Vec<Vec<i64>>,
     /// How many of them the follower had to notice so far.
-    refreshed: Vec<usize>,
+    pub(super) refreshed: Vec<usize>,
     excused: Ids,
     /// The compacted records in the gap of a truncation. Cursors pass their offsets, and a restore may bring them back.
     pub(super) compacted: Ids,
@@ -265,7 +271,7 @@ impl World {
             self.readers.refreshed[log] = self.readers.removal_count(log);
             let config = self.configs[topic_of(log)].last().unwrap();
             let text = match (manager.log(&partition(log)), &self.logs[log]) {
-                _ if self.has_corruption(Some(log)) => continue,
+                _ if self.has_corruption(log) => continue,
                 (Ok(found), Some(_)) if has_config(&found, config) => continue,
                 (Ok(found), Some(_)) if self.awaits_config(&found) => continue,
                 (Ok(_), Some(_)) => "has another configuration".to_owned(),
@@ -284,6 +290,31 @@ impl World {
             self.tolerate(Rule::Agreement.broken(text))?;
         }
         Ok(true)
+    }
+
+    /// Whether a read-only manager may fail so because it has seen only the first `removals` of a log.
+    pub(super) fn explains_stale_read(&self, log: usize, removals: usize, error: &Error) -> bool {
+        // The model learns of a loss only at the end of the step.
+        let is_replaced = self.readers.removal_count(log) > removals || !self.is_model_exact();
+        match error.kind() {
+            ErrorKind::UnknownTopicOrPartition => {
+                is_replaced
+                    || self.logs[log].is_none()
+                    || self
+                        .readers
+                        .follower
+                        .as_ref()
+                        .is_some_and(|(_, manager)| manager.log(&partition(log)).is_err())
+            }
+            // A directory that failed at the open stays offline.
+            ErrorKind::DirOffline => {
+                error.message().contains("(os error 5)") && self.has_had_io_error
+            }
+            ErrorKind::OffsetOutOfRange => {
+                is_replaced || self.logs[log].as_ref().is_some_and(|model| model.start > 0)
+            }
+            _ => false,
+        }
     }
 
     fn open_reader(&self, (side, log, number): (Side, usize, usize), handle: &Arc<Log>) -> Reader {
@@ -337,9 +368,17 @@ impl World {
         );
         let is_expected = |world: &Self, e: &Error| match e.kind() {
             ErrorKind::KafkaStorage | ErrorKind::NoFiles if owes => true,
-            // Files may change or vanish under a follower that has not been refreshed.
-            _ if side == Side::Follower && !is_current => true,
-            _ if removed_from.is_some_and(|from| from < before) => true,
+            _ if side == Side::Follower
+                && !is_current
+                && world.explains_stale_read(log, reader.removals_seen, e) =>
+            {
+                true
+            }
+            ErrorKind::OffsetOutOfRange | ErrorKind::UnknownTopicOrPartition
+                if removed_from.is_some_and(|from| from < before) =>
+            {
+                true
+            }
             // Before a truncation inside this call, the cursor may have passed markers and aborted records.
             _ if e.is_log_truncation()
                 && removed_from.is_some()
@@ -347,7 +386,7 @@ impl World {
             {
                 true
             }
-            ErrorKind::OffsetOutOfRange => before < start.0 || world.has_corruption(Some(log)),
+            ErrorKind::OffsetOutOfRange => before < start.0 || world.has_corruption(log),
             _ => world.explains_corruption(Some(log), e),
         };
         match self.judge(process, result, is_expected)? {
@@ -362,7 +401,7 @@ impl World {
                 }
             }
             Outcome::Refused(e) if e.kind() == ErrorKind::UnknownTopicOrPartition => return Ok(()),
-            Outcome::Refused(e) if e.kind() == ErrorKind::CorruptMessage => {
+            Outcome::Refused(e) if e.is_corrupt_data() => {
                 let entries = self.logs[log]
                     .iter()
                     .flat_map(|model| model.entries.values());
@@ -493,7 +532,20 @@ impl World {
         let is_expected = |world: &Self, e: &Error| {
             world.explains_corruption(Some(log), e) || is_claimed && e.kind() == ErrorKind::Busy
         };
-        if let Outcome::Done(()) = self.owner_write(Request::commit(), commit, is_expected)? {
+        let offsets = self
+            .manager()
+            .log(&TopicPartition::new("__consumer_offsets", 0));
+        let has_reserve = offsets.is_ok_and(|offsets| self.machine.has_reserve(dir_of(&offsets)))
+            && self.machine.has_reserve(dir_of(&handle));
+        let outcome = self.owner_write(Request::commit(), commit, is_expected)?;
+        if let Outcome::Refused(e) = &outcome
+            && e.kind() == ErrorKind::NoSpace
+            && has_reserve
+            && self.running.inner_count == 0
+        {
+            return Rule::Progress.broken(format!("a commit does not use the reserve: {e}"));
+        }
+        if let Outcome::Done(()) = outcome {
             let model = self.model(log);
             model.commits[group].acknowledged = position;
             if sync && position > 0 {

@@ -1,19 +1,18 @@
-//! Stops and starts the owner, and corrupts its files in between.
+//! Stops and starts the owner.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 
-use klog::format::batch::Batch;
-use klog::io::OpenMode;
 use klog::{Access, ConfigSet, FileSystem, Manager, ManagerOptions, Resolved};
 
+use super::corruption::describe;
 use super::machine::VOLUMES;
 use super::model::TOMBSTONE_MS;
 use super::observe::Loss;
 use super::rules::{Checked, Rule};
 use super::script::Mode;
 use super::trace;
-use super::world::{Outcome, Program, World, partition};
+use super::world::{Outcome, Program, World};
 
 const MODE_KEYS: [(Mode, &str, &str); 8] = [
     (Mode::MappedAppends, "klog.append.mmap", "true"),
@@ -177,80 +176,26 @@ impl World {
 
     /// A crash can tear only the bytes that were not flushed.
     fn check_report(&self, manager: &Manager) -> Checked {
-        let mut texts = manager.report().iter().map(|finding| &finding.text);
-        match texts.find(|text| text.contains("flushed data is corrupt")) {
-            Some(text) if !self.has_corruption(None) => {
-                Rule::NoFalseAlarm.broken(format!("the load reports: {text}"))
-            }
-            _ => Ok(()),
+        let alarms = manager
+            .report()
+            .iter()
+            .filter(|finding| finding.text.contains("flushed data is corrupt"));
+        match alarms
+            .map(describe)
+            .find(|text| !self.names_corruption(None, text))
+        {
+            Some(text) => Rule::NoFalseAlarm.broken(format!("the load reports: {text}")),
+            None => Ok(()),
         }
     }
 
     /// Corrupt flushed bytes that cannot be saved fail their partition.
     fn explains_lack_of_space(&self, error: &klog::Error) -> bool {
-        error.kind() == klog::ErrorKind::NoSpace && self.has_corruption(None)
-    }
-
-    pub(super) fn corrupt(&mut self, log: usize, percent: usize, kill: bool) -> Checked {
-        let (name, start) = match self.logs.get(log) {
-            _ if self.has_corruption((log < self.logs.len()).then_some(log)) => return Ok(()),
-            Some(Some(model)) => (partition(log).to_string(), model.start),
-            Some(None) => return Ok(()),
-            None => ("__consumer_offsets-0".to_owned(), 0),
-        };
-        let is_clean = !kill && self.close()?;
-        self.owner.process.kill();
-        self.stop();
-        let disk = self.machine.disk.clone();
-        disk.sync_all();
-        let mut batches = Vec::new();
-        for (dir, volume) in VOLUMES[..2].iter().enumerate() {
-            let files = disk.files_below(&Path::new(volume).join(&name));
-            let is_segment = |path: &Path| path.extension().is_some_and(|suffix| suffix == "log");
-            for (path, bytes) in files.into_iter().filter(|(path, _)| is_segment(path)) {
-                let mut at = 0;
-                while let Ok(batch) = Batch::new(first_batch(&bytes[at..])) {
-                    let header = *batch.header();
-                    at += header.size_bytes as usize;
-                    if !header.attributes.is_control() && header.base_offset.0 >= start {
-                        batches.push((dir, path.clone(), at - 1, bytes[at - 1], header));
-                    }
-                }
-            }
-        }
-        let chosen = batches.len().saturating_sub(1) * percent / 100;
-        let Some((dir, path, at, byte, header)) = batches.get(chosen) else {
-            return Ok(());
-        };
-        let file = disk.open(path, OpenMode::ReadWrite).unwrap();
-        file.write_at(&[byte ^ 0x10], *at as u64).unwrap();
-        file.sync().unwrap();
-        if let Some(Some(model)) = self.logs.get_mut(log) {
-            let offsets = header.base_offset.0..=header.last_offset.0;
-            for (_, entry) in model.entries.range_mut(offsets) {
-                entry.is_corrupt = true;
-            }
-            model.producers.clear();
-        } else {
-            self.has_corrupt_offsets = true;
-        }
-        if is_clean && self.run_verify(*dir)?.1.is_ok() {
-            return Rule::Verify.broken(format!("it passes the corrupt {}", path.display()));
-        }
-        Ok(())
+        error.kind() == klog::ErrorKind::NoSpace && self.names_corruption(None, error.message())
     }
 }
 
 fn is_quarantine_at_limit(error: &klog::Error) -> bool {
     let words = ["klog-quarantine", "klog.dir.max.bytes"];
     words.iter().all(|word| error.message().contains(word))
-}
-
-/// The first batch in `bytes`, or nothing.
-fn first_batch(bytes: &[u8]) -> &[u8] {
-    let length = bytes
-        .get(8..12)
-        .map(|b| u32::from_be_bytes(b.try_into().unwrap()));
-    let batch = length.and_then(|length| bytes.get(..12 + length as usize));
-    batch.unwrap_or_default()
 }

@@ -50,6 +50,8 @@ pub(super) enum Mode {
     Defaults,
     /// Blocks have 4 KiB, so that the reserve and [`Op::Limit`] have their real sizes.
     FullSize,
+    /// The run ends once all readers have caught up, without the checks of progress and bounds.
+    ShortEnd,
 }
 
 /// How records are appended.
@@ -133,6 +135,19 @@ pub(super) enum Act {
     Exit,
 }
 
+/// Where a bit flips.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Target {
+    /// This byte of a batch, which may be a marker or lie below the log start offset.
+    Batch(usize),
+    /// A file of the log whose name ends so.
+    LogFile(&'static str),
+    /// A checkpoint of its directory.
+    Checkpoint(&'static str),
+    /// The journal of its directory, after a power cut with this seed.
+    Journal(u64),
+}
+
 /// One operation. The first number names a log, unless stated otherwise. An operation that makes no sense is skipped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Op {
@@ -208,6 +223,16 @@ pub(super) enum Op {
     /// Stops the owner and flips a bit in the batch at this percentage of a log, or of the offsets log if there is no such log.
     /// The flag kills the owner.
     Corrupt(usize, usize, bool),
+    /// The same anywhere else.
+    Flip(usize, Target, usize, bool),
+    /// Another thread appends and syncs, also inside an append or an atomic write. The flag makes it an atomic write.
+    SecondWriter(usize, Records, bool),
+    /// Erases a key.
+    Erase(usize, usize),
+    /// Backs up both directories, and removes the logs that they lack from the backup.
+    Prune,
+    /// The log is lost, and the copy of its interrupted move takes its place.
+    Promote(usize),
 }
 
 /// A line of a script.
@@ -283,6 +308,8 @@ impl Op {
             | Self::Retry(_)
             | Self::EndTransaction(..)
             | Self::Flood(_)
+            | Self::SecondWriter(..)
+            | Self::Erase(..)
             | Self::Stream(..)
             | Self::CommitAll
             | Self::Write(..)
@@ -306,7 +333,8 @@ impl Op {
             | Self::FollowTable(..)
             | Self::Consumer(..)
             | Self::Backup(..)
-            | Self::Verify(_) => Class::Outside,
+            | Self::Verify(_)
+            | Self::Prune => Class::Outside,
             Self::Kill
             | Self::PowerCut(_)
             | Self::Fill(_)
@@ -318,8 +346,14 @@ impl Op {
             | Self::Restore(_)
             | Self::Restart
             | Self::Limit(_)
+            | Self::Flip(..)
+            | Self::Promote(_)
             | Self::Corrupt(..) => Class::Alone,
         }
+    }
+
+    pub(super) fn is_backup(self) -> bool {
+        matches!(self, Self::Backup(..) | Self::Prune)
     }
 
     pub(super) fn is_in_follower(self) -> bool {
@@ -335,9 +369,10 @@ impl Op {
         }
     }
 
-    /// Whether `inner` can run inside this operation. Two changes do not overlap, so that the model knows their order.
+    /// Whether `inner` can run inside this operation. Two changes overlap only if their offsets tell the model their order.
     pub(super) fn admits(self, inner: Self) -> bool {
         let is_same = std::mem::discriminant(&self) == std::mem::discriminant(&inner)
+            || self.is_backup() && inner.is_backup()
             || self.is_in_follower() && inner.is_in_follower();
         let commits_anywhere = |one, other: Self| {
             matches!(one, Self::Stream(..) | Self::CommitAll) && other.group().is_some()
@@ -349,7 +384,20 @@ impl Op {
             return false;
         }
         match (self.class(), inner.class()) {
-            _ if matches!(self, Self::Compare | Self::Restore(_) | Self::Corrupt(..)) => false,
+            _ if matches!(
+                self,
+                Self::Compare | Self::Restore(_) | Self::Corrupt(..) | Self::Flip(..)
+            ) =>
+            {
+                false
+            }
+            (_, class) if matches!(self, Self::Promote(_)) => class == Class::Fault,
+            (Class::Change, _) if matches!(inner, Self::SecondWriter(..)) => match self {
+                Self::Append(_, _, via, _) => {
+                    !via.is_replication() && !matches!(via, Via::Conditional | Via::IfKey)
+                }
+                _ => matches!(self, Self::Write(..) | Self::EndTransaction(..)),
+            },
             (_, Class::Fault) => true,
             (_, Class::Alone) => false,
             (_, Class::Outside) => !is_same,

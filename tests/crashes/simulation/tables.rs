@@ -76,7 +76,7 @@ impl World {
     fn plain_map(&mut self, side: Side, manager: &Manager, logs: &[usize]) -> Checked<Option<Map>> {
         if !self.is_model_exact()
             || self.running.faults.io_error
-            || logs.iter().any(|&log| self.has_corruption(Some(log)))
+            || logs.iter().any(|&log| self.has_corruption(log))
         {
             return Ok(None);
         }
@@ -137,7 +137,10 @@ impl World {
 
     /// A query of each open table of a log, except where corruption would fail it.
     pub(super) fn table_queries(&self, log: usize) -> Vec<Op> {
-        let is_usable = self.logs[log].is_some() && !self.has_corruption(None);
+        let is_usable = self.logs[log].is_some()
+            && !logs_of(log, true, self.logs.len())
+                .into_iter()
+                .any(|log| self.has_corruption(log));
         let open = self
             .readers
             .tables
@@ -209,8 +212,13 @@ impl World {
         );
         let is_current = side == Side::Owner || is_current && is_quiet;
         let is_expected = |world: &Self, e: &Error| match e.kind() {
-            // Files may change or vanish under a follower that has not been refreshed.
-            _ if !is_current => true,
+            _ if !is_current
+                && logs.iter().any(|&log| {
+                    world.explains_stale_read(log, world.readers.refreshed[log], e)
+                }) =>
+            {
+                true
+            }
             ErrorKind::UnknownTopicOrPartition => {
                 has_removals || logs.iter().all(|&log| world.logs[log].is_none())
             }
@@ -283,7 +291,7 @@ impl World {
     /// Bits flip only while the owner is stopped, so a table of the owner cannot have indexed a corrupt batch.
     fn check_not_corrupt(&mut self, logs: &[usize]) -> Checked {
         for &log in logs {
-            if self.logs[log].is_some() && self.has_corruption(Some(log)) {
+            if self.logs[log].is_some() && self.has_corruption(log) {
                 let handle = self.log(log)?;
                 if self
                     .with_descriptors(|_| scan(&handle, Isolation::LogEnd))?

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
+use klog::io::FileOperation;
 use klog::io::sim::Fault;
 use klog::{
     Clock, Error, ErrorKind, Finding, Log, Manager, ManualClock, SimFs, TimestampMs, TopicPartition,
@@ -78,7 +79,7 @@ pub(super) struct Faults {
 pub(super) struct Running {
     pub(super) ops: Vec<Op>,
     /// The inner operations that have not run yet.
-    waiting: VecDeque<(u32, Op)>,
+    pub(super) waiting: VecDeque<(u32, Op)>,
     /// While an inner operation runs, the paused call and its process.
     paused: Option<(Arc<Gate>, Arc<Process>)>,
     /// How many inner operations have run.
@@ -87,6 +88,8 @@ pub(super) struct Running {
     /// What the running call writes.
     pub(super) request: Request,
     pub(super) writes: Vec<super::atomic::Written>,
+    /// The appends of a second writer that follow records which the model lacks so far, by log and offset.
+    pub(super) later_appends: BTreeMap<(usize, i64), Vec<Entry>>,
     /// The last error that was excused.
     pub(super) refusal: Option<Error>,
 }
@@ -96,6 +99,8 @@ pub(super) struct Running {
 pub(super) struct Summary {
     pub(super) used: Used,
     pub(super) known: BTreeSet<&'static str>,
+    /// The file system calls of the operations with others inside them, each with its number for [`Step::At`].
+    calls: Vec<(u32, FileOperation)>,
 }
 
 pub(super) struct World {
@@ -121,10 +126,13 @@ pub(super) struct World {
     /// What each group has passed.
     pub(super) consumed: [Ids; GROUPS.len()],
     pub(super) has_corrupt_offsets: bool,
+    /// The files other than segments in which a bit has flipped, as the end of their paths.
+    pub(super) corrupt_files: Vec<String>,
     pub(super) readers: Readers,
     pub(super) consumers: Consumers,
     pub(super) backups: Backups,
     pub(super) has_written_atomically: bool,
+    pub(super) has_had_io_error: bool,
     pub(super) running: Running,
     pub(super) summary: Summary,
 }
@@ -145,6 +153,20 @@ pub(super) fn simulate(script: &Script) -> Checked<Summary> {
         used,
         ..world.summary
     })
+}
+
+/// The file system calls of a script's last operation.
+pub(super) fn calls_of_last(script: &Script) -> Vec<(u32, FileOperation)> {
+    let (mut world, (last, before)) = (World::new(script), script.steps.split_last().unwrap());
+    // The real run reports a violation.
+    let _ = world
+        .restart()
+        .and_then(|()| world.run_steps(before))
+        .and_then(|()| {
+            world.summary.calls.clear();
+            world.run_steps(&[*last, Step::At(u32::MAX, Op::Wait(0))])
+        });
+    world.summary.calls
 }
 
 impl World {
@@ -184,10 +206,12 @@ impl World {
             sent: BTreeMap::new(),
             consumed: Default::default(),
             has_corrupt_offsets: false,
+            corrupt_files: Vec::new(),
             readers: Readers::new(logs),
             consumers: Consumers::default(),
             backups: Backups::new(logs),
             has_written_atomically: false,
+            has_had_io_error: false,
             running: Running::default(),
             summary,
         }
@@ -242,8 +266,16 @@ impl World {
     }
 
     fn step_with(&mut self, outer: Op, inner: VecDeque<(u32, Op)>) -> Checked {
+        // The model knows the order of two writers only once one of them has returned its offsets.
+        let is_race = outer.class() == Class::Change
+            && inner
+                .iter()
+                .any(|(_, op)| matches!(op, Op::SecondWriter(..)) && outer.admits(*op));
+        let admits = |op: Op| {
+            outer.admits(op) && !(is_race && (op == Op::IoError || op.class() == Class::Outside))
+        };
         let (waiting, later): (VecDeque<_>, VecDeque<_>) =
-            inner.into_iter().partition(|(_, op)| outer.admits(*op));
+            inner.into_iter().partition(|(_, op)| admits(*op));
         let ops = waiting.iter().map(|(_, op)| *op);
         self.running = Running {
             ops: std::iter::once(outer).chain(ops).collect(),
@@ -261,7 +293,7 @@ impl World {
     }
 
     fn run_outer(&mut self, op: Op) -> Checked {
-        self.machine.apply_capacities();
+        self.machine.begin_step();
         self.allow_deletions();
         self.run(op)?;
         self.check_online()?;
@@ -327,6 +359,7 @@ impl World {
                 checked.map(|()| thread.join().unwrap())
             });
             self.running.paused = None;
+            self.summary.calls.extend((0..).zip(gate.calls()));
             process.set_gate(None);
             self.machine.disk.clear_faults();
             if !Arc::ptr_eq(process, &self.owner.process) {
@@ -421,7 +454,7 @@ impl World {
                 && (faults.no_space || faults.no_descriptors)
                 && error.to_string().contains("until it is opened again");
         match error.kind() {
-            ErrorKind::NoSpace if faults.no_space => Ok(Outcome::Refused(error)),
+            ErrorKind::NoSpace if self.machine.was_full() => Ok(Outcome::Refused(error)),
             ErrorKind::NoFiles if faults.no_descriptors => Ok(Outcome::Refused(error)),
             ErrorKind::KafkaStorage | ErrorKind::DirOffline
                 if faults.io_error
@@ -436,21 +469,6 @@ impl World {
                 Ok(Outcome::Unknown)
             }
         }
-    }
-
-    /// Whether `error` comes from corruption in a log or in the offsets log.
-    pub(super) fn explains_corruption(&self, log: Option<usize>, error: &Error) -> bool {
-        error.kind() == ErrorKind::CorruptMessage && self.has_corruption(log)
-    }
-
-    /// Whether the offsets log is corrupt, or the given log, or any log for `None`.
-    pub(super) fn has_corruption(&self, log: Option<usize>) -> bool {
-        let is_corrupt = |i: usize| {
-            self.doubts[i].was_corrupt
-                || self.logs[i].as_ref().is_some_and(LogModel::has_corruption)
-        };
-        self.has_corrupt_offsets
-            || log.map_or_else(|| (0..self.logs.len()).any(is_corrupt), is_corrupt)
     }
 
     fn run(&mut self, op: Op) -> Checked {
@@ -469,12 +487,17 @@ impl World {
             | Op::Truncate(log, _)
             | Op::TruncateFully(log, _)
             | Op::Move(log, _)
+            | Op::SecondWriter(log, ..)
+            | Op::Erase(log, _)
+            | Op::Promote(log)
             | Op::Delete(log) => Some(log),
             _ => None,
         };
         let needs_owner = !matches!(op.class(), Class::Fault | Class::Outside);
         if needs_log.is_some_and(|log| self.logs[log].is_none())
             || needs_owner && self.is_stopping()
+            || matches!(op, Op::Promote(log) if !self.has_future(log))
+            || op == Op::Prune && self.logs.iter().all(Option::is_none)
             || op == Op::Tick && !self.has(Mode::Ticks)
             || op == Op::IoError && self.running.paused.is_none()
             || matches!(op, Op::Restore(log) if !self.backups.has(log))
@@ -530,8 +553,13 @@ impl World {
             Op::Backup(dir, overwrite) => self.back_up(dir, overwrite),
             Op::Restore(log) => self.restore(log),
             Op::Verify(dir) => self.verify(dir),
+            Op::Flip(log, target, percent, kill) => self.flip(log, target, percent, kill),
+            Op::SecondWriter(log, records, is_atomic) => self.write_beside(log, records, is_atomic),
+            Op::Erase(log, key) => self.erase(log, key),
+            Op::Prune => self.prune(),
+            Op::Promote(log) => self.promote(log),
             Op::Restart => self.close().map(drop),
-            Op::Corrupt(log, percent, kill) => self.corrupt(log, percent, kill),
+            Op::Corrupt(log, percent, kill) => self.corrupt(log, None, percent, kill),
             _ => {
                 self.inject(op);
                 Ok(())
@@ -539,7 +567,7 @@ impl World {
         }
     }
 
-    fn inject(&mut self, fault: Op) {
+    pub(super) fn inject(&mut self, fault: Op) {
         let paused = self.running.paused.as_ref().map(|(_, process)| process);
         let processes = || paused.into_iter().chain([&self.owner.process]);
         match fault {
@@ -579,6 +607,7 @@ impl World {
                     stored_bytes: 30,
                 });
                 self.running.faults.io_error = true;
+                self.has_had_io_error = true;
                 // It may hit the rollback of a change that reports another error.
                 self.owner.may_be_halfway |= self.running.faults.no_space;
             }

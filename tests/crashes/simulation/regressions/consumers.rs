@@ -170,3 +170,31 @@ fn a_consumer_that_saw_a_log_without_segments_notices_the_swap_of_the_first() {
         ],
     );
 }
+
+#[test]
+fn a_synced_position_survives_when_the_owner_takes_its_group_over() {
+    for seed in 0..12 {
+        check(
+            &[Mode::ShortEnd],
+            &[
+                Run(APPEND),
+                Run(Flush(0)),
+                Run(Consumer(0, 0, PollAndCommit(2, true))),
+                Run(Consumer(0, 0, Exit)),
+                Run(Consume(0, 0, 1, false)),
+                Run(PowerCut(seed)),
+            ],
+        );
+    }
+}
+
+#[test]
+fn offsets_survive_the_replacement_of_a_corrupt_properties_file() {
+    for percent in (0..=100).step_by(4) {
+        let flip = Op::Flip(0, Target::LogFile("klog.properties"), percent, false);
+        check(
+            &[Mode::ShortEnd],
+            &[Run(APPEND), Run(Consume(0, 0, 2, true)), Run(flip)],
+        );
+    }
+}

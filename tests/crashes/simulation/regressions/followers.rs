@@ -313,3 +313,24 @@ fn a_cursor_that_has_read_a_deleted_log_does_not_continue_in_its_restored_copy()
         check(&[], &script.map(Run));
     }
 }
+
+#[test]
+fn a_reader_checks_the_transaction_indexes_that_it_reads_again() {
+    for change in [Roll(0), Move(0, None), Op::Erase(0, 0)] {
+        for percent in (0..=100).step_by(8) {
+            check(
+                &[Mode::Defaults, Mode::ShortEnd],
+                &[
+                    Run(APPEND),
+                    Run(Compare),
+                    Run(Append(0, RECORDS, Transaction(1), false)),
+                    Run(EndTransaction(0, 1, false)),
+                    Run(Compare),
+                    Run(change),
+                    Run(Roll(0)),
+                    Run(Op::Flip(0, Target::LogFile(".txnindex"), percent, false)),
+                ],
+            );
+        }
+    }
+}
