@@ -40,9 +40,6 @@ impl World {
     }
 
     pub(super) fn maintain_all(&mut self, op: Op) -> Checked {
-        // One task of a tick may find that an earlier one has stopped the log.
-        self.owner.may_be_halfway |=
-            op == Op::Tick && self.running.ops.contains(&Op::Descriptors(false));
         self.owner_call(
             |manager| match op {
                 Op::Tick => manager.tick().map(drop),
@@ -50,10 +47,7 @@ impl World {
             },
             |world, e| world.explains_upkeep(None, e),
         )?;
-        // A tick does not fail with its cleaner.
-        let faults = &self.running.faults;
-        let is_faulty = faults.no_space || faults.no_descriptors || faults.io_error;
-        self.owner.may_be_halfway |= op == Op::Tick && is_faulty;
+
         Ok(())
     }
 
@@ -79,14 +73,10 @@ impl World {
                     || world.explains_upkeep(Some(log), e)
             },
         )?;
-        match (op, outcome) {
-            (Op::Flush(_), Outcome::Done(())) if self.readers.removal_count(log) == removals => {
-                self.model(log).set_durable_below(end);
-            }
-            (Op::Compact(..) | Op::Retain(_), Outcome::Refused(e)) => {
-                self.owner.may_be_halfway |= e.is_io();
-            }
-            _ => {}
+        if matches!((op, outcome), (Op::Flush(_), Outcome::Done(())))
+            && self.readers.removal_count(log) == removals
+        {
+            self.model(log).set_durable_below(end);
         }
         Ok(())
     }
@@ -197,11 +187,7 @@ impl World {
             |manager: &klog::Manager| manager.erase_key(&handle, &key_name(key), Pass::Apply, None);
         match self.owner_call(erase, |world, e| world.explains_upkeep(Some(log), e))? {
             Outcome::Done(_) => {}
-            Outcome::Refused(e) => {
-                self.owner.may_be_halfway |= e.is_io();
-                return Ok(());
-            }
-            Outcome::Unknown => return Ok(()),
+            Outcome::Refused(_) | Outcome::Unknown => return Ok(()),
         }
         let mut files = self.machine.disk.files_below(&handle.dir());
         files.retain(|(path, _)| !path.parent().unwrap().ends_with("klog-quarantine"));
@@ -304,7 +290,7 @@ impl World {
         &mut self,
         log: usize,
         from: i64,
-        call: impl FnOnce(&klog::Manager) -> klog::Result<T> + Send,
+        call: impl Fn(&klog::Manager) -> klog::Result<T> + Sync,
     ) -> Checked<bool> {
         self.note_removal(log, from);
         // The segments are removed one by one.
@@ -319,10 +305,27 @@ impl World {
         let model = self.model(log);
         model.lower_commits(from);
         model.producers.clear();
-        let outcome = self.owner_call(call, |world, e| world.explains_corruption(Some(log), e))?;
+        let outcome = self.owner_call(&call, |world, e| world.explains_corruption(Some(log), e))?;
         // A reader inside the call has not seen the end of it.
         self.note_removal(log, from);
-        let is_done = matches!(outcome, Outcome::Done(_));
+        let mut is_done = matches!(outcome, Outcome::Done(_));
+        let lacks_resources = matches!(&outcome, Outcome::Refused(e) if !e.is_corrupt_data());
+        if lacks_resources
+            && self.has(Mode::Repeats)
+            && !self.is_stopping()
+            && !self.running.faults.io_error
+        {
+            let manager = self.manager();
+            let repeated =
+                self.with_descriptors(|world| world.machine.with_space(|| call(&manager)));
+            is_done = repeated.is_ok();
+            if let Err(e) = repeated
+                && !self.explains_corruption(Some(log), &e)
+                && !self.has_failed_rollback(&e)
+            {
+                return Rule::Progress.broken(format!("it fails again: {e:?}"));
+            }
+        }
         if !is_done {
             self.doubts[log].truncated_from = Some(from);
             self.owner.must_reopen = true;

@@ -109,6 +109,7 @@ impl Generator {
         modes.extend(self.has(Feature::Tick).then_some(Mode::Ticks));
         modes.extend(self.has(Feature::OnRoll).then_some(Mode::OnRoll));
         modes.extend([Mode::Logs(self.logs), Mode::Keys(self.keys)]);
+        modes.extend(self.flag().then_some(Mode::Repeats));
         modes.extend(self.has_defaults.then_some(Mode::Defaults));
         if self.logs > LOGS {
             // They do not fit on the small disks. `workloads` puts them under a limit.

@@ -209,7 +209,8 @@ impl World {
             })
         });
         self.dirs[dir].older = older;
-        largest.unwrap_or(0)
+        // The new segments have indexes of their own.
+        largest.map_or(0, |bytes| bytes + bytes / 8)
     }
 
     fn live_bytes(&self, dir: usize) -> u64 {
@@ -313,6 +314,21 @@ impl World {
         }
         if !self.has(Mode::FullSize) {
             return Ok(());
+        }
+        let names_holder = || {
+            self.present().any(|(log, ..)| {
+                error
+                    .message()
+                    .contains(&format!("topic {} holds", partition(log).topic))
+            })
+        };
+        if error.kind() == ErrorKind::LogFull
+            && !names_holder()
+            && !error.message().contains("partitions")
+        {
+            return Rule::SizeLimit.broken(format!(
+                "a refusal does not say what holds the space: {error}"
+            ));
         }
         let since = dir.and_then(|dir| self.dirs[dir].since_append);
         if rank == Rank::Freeing && since.is_some_and(|since| since + 2 * bytes <= FREEING_BYTES) {

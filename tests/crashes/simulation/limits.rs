@@ -59,12 +59,19 @@ impl World {
     }
 
     /// Whether this step has a write that may free space in its own thread.
-    pub(super) fn may_free_space(&self) -> bool {
+    fn may_free_space(&self) -> bool {
         let writes = |op: &Op| {
             use Op::{Append, Configure, Consume, EndTransaction, Flood, Retry};
             matches!(
                 op,
-                Op::Write(..) | Op::SecondWriter(..) | Op::Stream(..) | Op::CommitAll
+                Op::Write(..)
+                    | Op::SecondWriter(..)
+                    | Op::Stream(..)
+                    | Op::CommitAll
+                    | Op::Move(..)
+                    | Op::Roll(_)
+                    | Op::Compact(..)
+                    | Op::Erase(..)
             ) || matches!(
                 op,
                 Append(..) | Retry(_) | EndTransaction(..) | Flood(_) | Consume(..) | Configure(..)
@@ -79,6 +86,11 @@ impl World {
             Op::Write(_, records, ..) | Op::SecondWriter(_, records, _) => {
                 (2 * self.logs.len() * records.count) as u64
                     * (records.size as u64 + OVERHEAD_BYTES)
+            }
+            Op::Move(log, _) => {
+                2 * self
+                    .log(*log)
+                    .map_or(0, |log| self.machine.disk.bytes_used_below(&log.dir()))
             }
             _ => 0,
         });

@@ -51,11 +51,12 @@ impl World {
         for (log, model) in self.logs.iter_mut().enumerate() {
             let Some(model) = model else { continue };
             // A move that this step interrupts may have changed the directory.
-            let limit = if self.running.ops.len() > 1 {
-                limits[0].max(limits[1])
-            } else {
-                limits[model.dir]
-            };
+            let limit =
+                if self.running.ops.len() > 1 || matches!(self.running.ops[..], [Op::Move(..)]) {
+                    limits[0].max(limits[1])
+                } else {
+                    limits[model.dir]
+                };
             self.doubts[log].was_corrupt |= model.has_corruption();
             for config in &self.configs[topic_of(log)] {
                 if compacts || limit == Limit::Near {

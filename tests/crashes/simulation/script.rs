@@ -50,6 +50,8 @@ pub(super) enum Mode {
     Defaults,
     /// Blocks have 4 KiB, so that the reserve and [`Op::Limit`] have their real sizes.
     FullSize,
+    /// A refused truncation is repeated once its cause is gone. Otherwise the owner restarts.
+    Repeats,
     /// The run ends once all readers have caught up, without the checks of progress and bounds.
     ShortEnd,
 }

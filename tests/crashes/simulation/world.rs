@@ -58,7 +58,7 @@ pub(super) struct Program {
     pub(super) manager: Option<Arc<Manager>>,
     /// It was told to reopen.
     pub(super) must_reopen: bool,
-    /// A call with several steps has failed, after which a log may have to be reopened.
+    /// The rollback of a move or an append may have failed, after which a log may have to be reopened.
     pub(super) may_be_halfway: bool,
     /// The most bytes that it may store in each log directory.
     pub(super) bytes_max: [u64; 2],
@@ -302,10 +302,7 @@ impl World {
         } else {
             self.observe(Loss::Nothing)?;
         }
-        let faults = &self.running.faults;
-        // An append does not fail with the compaction that it runs.
-        self.owner.may_be_halfway |=
-            self.may_free_space() && (faults.no_space || faults.no_descriptors || faults.io_error);
+
         self.check_limit()?;
         self.end_step()
     }
@@ -431,6 +428,14 @@ impl World {
         Ok(outcome)
     }
 
+    /// Whether a log may have to be reopened. Swaps and truncations resume by themselves.
+    pub(super) fn has_failed_rollback(&self, error: &Error) -> bool {
+        self.owner.may_be_halfway
+            && !["truncation of", "replacement of segments"]
+                .iter()
+                .any(|what| error.message().contains(what))
+    }
+
     /// Checks that an error has a cause.
     pub(super) fn judge<T>(
         &mut self,
@@ -447,18 +452,15 @@ impl World {
         self.running.refusal = Some(error.clone());
         let faults = &self.running.faults;
         let is_owner = std::ptr::eq(process, &raw const *self.owner.process);
-        // The compaction around this call may have just failed in its last renames.
-        let may_be_halfway = self.owner.may_be_halfway
-            || self.running.paused.is_some()
-                && matches!(self.running.ops[0], Op::Compact(..) | Op::Tick)
-                && (faults.no_space || faults.no_descriptors)
-                && error.to_string().contains("until it is opened again");
+
         match error.kind() {
             ErrorKind::NoSpace if self.machine.was_full() => Ok(Outcome::Refused(error)),
             ErrorKind::NoFiles if faults.no_descriptors => Ok(Outcome::Refused(error)),
             ErrorKind::KafkaStorage | ErrorKind::DirOffline
                 if faults.io_error
-                    || is_owner && (may_be_halfway || self.machine.is_earlier_sync(&error)) =>
+                    || is_owner
+                        && (self.has_failed_rollback(&error)
+                            || self.machine.is_earlier_sync(&error)) =>
             {
                 Ok(Outcome::Unknown)
             }
