@@ -96,6 +96,7 @@ impl Topics {
     ) -> Result<Arc<LogConfig>> {
         let (mut topics, config) = (self.stored.lock(), self.config());
         topics.read(self.context.fs(), partition, dir);
+        topics.check_descriptors(partition)?;
         if let Some(problem) = topics.problem(partition) {
             self.warn_once(partition, &problem);
         }

@@ -278,6 +278,15 @@ impl StoredTopics {
         self.by_name.remove(name);
     }
 
+    /// Fails if a lack of descriptors prevented reading the partition's file. The caller can try again, whereas a log that is
+    /// loaded without its configuration stays frozen.
+    pub(super) fn check_descriptors(&self, partition: &TopicPartition) -> Result<()> {
+        match self.member(partition).map(|(_, member)| &member.file) {
+            Some(FileState::Unreadable(e)) if e.kind() == ErrorKind::NoFiles => Err((**e).clone()),
+            _ => Ok(()),
+        }
+    }
+
     /// Whether an I/O error prevented reading the partition's file.
     pub(super) fn is_unread(&self, partition: &TopicPartition) -> bool {
         let member = self.member(partition);
