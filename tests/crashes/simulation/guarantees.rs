@@ -401,7 +401,8 @@ impl World {
             .map(older)
             .sum::<u64>()
         {
-            older if older > limit / 3 => broken(format!("while {older} bytes of older ones stay")),
+            // A partition with one segment loses its older half at once.
+            older if older > limit / 2 => broken(format!("while {older} bytes of older ones stay")),
             _ => Ok(()),
         }
     }

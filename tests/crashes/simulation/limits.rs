@@ -1,14 +1,16 @@
 //! The rules of `klog.dir.max.bytes` and `klog.on.full`.
 
+use std::path::Path;
+
 use klog::{Error, ErrorKind};
 
 use super::appends::OVERHEAD_BYTES;
 use super::guarantees::{Part, is_at_limit};
-use super::machine::DIR_LIMIT_BYTES;
+use super::machine::{DIR_LIMIT_BYTES, VOLUMES};
 use super::model::{Config, Limit};
 use super::rules::{Checked, Rule};
 use super::script::{Mode, Op};
-use super::world::{World, topic_of};
+use super::world::{World, partition, topic_of};
 
 /// Appends may use three quarters of this limit. Below this size, no append with its roll reaches that.
 const NEAR_LIMIT_BYTES: u64 = DIR_LIMIT_BYTES * 3 / 4 - 4000;
@@ -88,9 +90,9 @@ impl World {
                     * (records.size as u64 + OVERHEAD_BYTES)
             }
             Op::Move(log, _) => {
-                2 * self
-                    .log(*log)
-                    .map_or(0, |log| self.machine.disk.bytes_used_below(&log.dir()))
+                2 * self.machine.disk.bytes_used_below(
+                    &Path::new(VOLUMES[1 - dir]).join(partition(*log).to_string()),
+                )
             }
             _ => 0,
         });

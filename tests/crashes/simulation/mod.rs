@@ -54,6 +54,7 @@ fn run_seeds(test: &str, count: u64, generate: fn(u64) -> script::Script) -> Opt
         let script = generate(seed);
         let summary = shrink::run(&script).map_err(|violation| {
             if !shrinks {
+                trace::replay(&script);
                 return violation.to_string();
             }
             let (script, violation) = shrink::shrink(script, violation);

@@ -93,6 +93,4 @@ const fn known(name: &'static str, rule: Rule, words: &'static [&'static str]) -
 
 #[rustfmt::skip]
 const KNOWN: &[Known] = &[
-    known("a failed promotion loses the log", Rule::StoredOnce, &["Promote(", "the log is gone"]),
-    known("a failed promotion cannot be repeated", Rule::NoFalseAlarm, &["cannot rename", "-future: No such file"]),
 ];

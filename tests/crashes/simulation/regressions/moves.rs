@@ -227,3 +227,18 @@ fn a_failed_swap_and_a_deletion_remove_the_copy_once() {
         ],
     );
 }
+
+#[test]
+fn a_promotion_without_descriptors_can_be_repeated() {
+    for calls in 0..70 {
+        check(
+            &[Mode::ShortEnd],
+            &[
+                Run(APPEND),
+                Run(Move(0, Some(3))),
+                Run(Op::Promote(0)),
+                At(calls, Descriptors(false)),
+            ],
+        );
+    }
+}
