@@ -148,7 +148,7 @@ inline Struct klog_init() {
  * klog_manager_open: open read-only. No lock is taken and nothing is written, so another process, such as a running
  * broker, may own the directories. Recovery happens in memory. Calls that would modify a log return
  * KLOG_ERR_READ_ONLY, and background tasks change no files. Call klog_manager_refresh to see the owner's later
- * changes. A log is also refreshed, every 20 ms, while a call or a waiter waits for it.
+ * changes. A log is also refreshed while a call or a waiter waits for it.
  */
 #define KLOG_OPEN_READ_ONLY 16
 
@@ -162,6 +162,7 @@ inline Struct klog_init() {
  * klog_manager_open: like KLOG_OPEN_READ_ONLY, but the manager can commit offsets, whether or not the owner is
  * running. The first klog_cursor_resume or klog_group_commit for a group creates a small file in the partition
  * directory, and locks it until the manager is closed. It cannot be combined with KLOG_OPEN_READ_ONLY.
+ * A cursor at the log end refreshes its log, even without a timeout.
  */
 #define KLOG_OPEN_CONSUMER 64
 
@@ -4062,7 +4063,7 @@ klog_status klog_cancel_close(klog_cancel cancel);
  * writes its value to *offset.
  *
  * A reader passes the next offset that it wants to read; an offset beyond the log end is allowed too. By the time the
- * call returns, the log may have grown or been truncated. In a read-only manager the log is refreshed every 20 ms
+ * call returns, the log may have grown or been truncated. In a read-only manager the log is refreshed
  * during the wait.
  *
  * Errors: KLOG_ERR_TIMED_OUT; KLOG_ERR_CANCELLED; KLOG_ERR_CLOSED if the handle or manager is closed;

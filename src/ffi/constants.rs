@@ -21,7 +21,7 @@ pub const KLOG_OPEN_HW_FROM_CHECKPOINT: u32 = 8;
 /// klog_manager_open: open read-only. No lock is taken and nothing is written, so another process, such as a running
 /// broker, may own the directories. Recovery happens in memory. Calls that would modify a log return
 /// KLOG_ERR_READ_ONLY, and background tasks change no files. Call klog_manager_refresh to see the owner's later
-/// changes. A log is also refreshed, every 20 ms, while a call or a waiter waits for it.
+/// changes. A log is also refreshed while a call or a waiter waits for it.
 pub const KLOG_OPEN_READ_ONLY: u32 = 16;
 /// klog_manager_open: never memory-map files; views become copies. Use it on network file systems, or if another
 /// process may truncate the files: accessing a mapping beyond the end of its file raises SIGBUS.
@@ -29,6 +29,7 @@ pub const KLOG_OPEN_NO_MMAP: u32 = 32;
 /// klog_manager_open: like KLOG_OPEN_READ_ONLY, but the manager can commit offsets, whether or not the owner is
 /// running. The first klog_cursor_resume or klog_group_commit for a group creates a small file in the partition
 /// directory, and locks it until the manager is closed. It cannot be combined with KLOG_OPEN_READ_ONLY.
+/// A cursor at the log end refreshes its log, even without a timeout.
 pub const KLOG_OPEN_CONSUMER: u32 = 64;
 
 /// klog_manager_close: write nothing and drop the records queued in appenders, as a crash would; the next open

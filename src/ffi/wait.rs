@@ -23,7 +23,7 @@ use crate::types::Offset;
 /// writes its value to *offset.
 ///
 /// A reader passes the next offset that it wants to read; an offset beyond the log end is allowed too. By the time the
-/// call returns, the log may have grown or been truncated. In a read-only manager the log is refreshed every 20 ms
+/// call returns, the log may have grown or been truncated. In a read-only manager the log is refreshed
 /// during the wait.
 ///
 /// Errors: KLOG_ERR_TIMED_OUT; KLOG_ERR_CANCELLED; KLOG_ERR_CLOSED if the handle or manager is closed;

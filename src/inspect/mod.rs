@@ -117,7 +117,7 @@ impl Look {
         config: &Arc<Resolved>,
     ) -> Result<Self> {
         // What a load makes is as old as the clock says: at a stated time, a look at one directory always gives the same.
-        let fs = Arc::new(OverlayFs::with_clock(pooled(base), Arc::clone(clock)));
+        let fs = Arc::new(OverlayFs::with_clock(pooled(base), Arc::clone(clock)).showing_locks());
         for dir in dirs {
             // A running owner completes its own writes, and may still fail the last one.
             let journal = crate::io::absolute(dir)?.join(crate::format::journal::FILE);

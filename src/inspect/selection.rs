@@ -96,6 +96,7 @@ impl Selection {
     }
 
     /// As [`Self::open`], for a manager that commits: see [`Manager::open_consumer`]. It also loads the offsets logs.
+    /// Its cursors end where the last refresh did.
     pub fn open_consumer(&self, base: &Arc<dyn FileSystem>, config: &Resolved) -> Result<Manager> {
         let manager = if self.only.is_empty() {
             self.open(base, config)?

@@ -4,10 +4,13 @@
 //! behind the change. So no ring is lost: one that comes after the listening ends the sleep, or lets it not begin.
 //! Ringing takes no lock and allocates nothing: it may be done in a signal handler.
 
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::{AtomicI32, AtomicU32, Ordering};
 
 use super::Deadline;
-use super::platform::Futex;
+use super::platform::{Futex, Notifier};
+
+/// What a ring adds to the counter. A nudge adds 1.
+const RING: u32 = 16;
 
 /// A bell that any number of calls sleep on, and that wakes all of them. A call may be woken without reason: it looks
 /// again, and goes back to sleep.
@@ -17,6 +20,10 @@ pub struct Bell {
     rings: Futex,
     /// How many sleep, or are about to.
     sleepers: AtomicU32,
+    /// The descriptor that wakes a thread in [`Self::sleep_on`], or 0.
+    interrupt: AtomicI32,
+    /// How many threads may be writing to that descriptor.
+    interrupting: AtomicU32,
 }
 
 /// How often a bell had rung when a call listened.
@@ -26,10 +33,49 @@ pub struct Heard(u32);
 impl Bell {
     /// Wakes all that sleep.
     pub fn ring(&self) {
-        self.rings.value.fetch_add(1, Ordering::SeqCst);
+        self.advance(RING);
+    }
+
+    /// Ends [`Self::sleep`], but does not count for [`Self::has_rung_since`], except now and then.
+    pub(super) fn nudge(&self) {
+        self.advance(1);
+    }
+
+    pub(super) fn has_rung_since(&self, heard: Heard) -> bool {
+        self.listen().0.wrapping_sub(heard.0) >= RING
+    }
+
+    fn advance(&self, step: u32) {
+        self.rings.value.fetch_add(step, Ordering::SeqCst);
         // Pairs with `sleep`, which counts itself before the kernel looks at the rings: it is seen here, or sees this ring.
         if self.sleepers.load(Ordering::SeqCst) > 0 {
             self.rings.wake_all();
+        }
+        if self.interrupt.load(Ordering::SeqCst) != 0 {
+            self.interrupt();
+        }
+    }
+
+    #[cold]
+    fn interrupt(&self) {
+        self.interrupting.fetch_add(1, Ordering::SeqCst);
+        if let fd @ 1.. = self.interrupt.load(Ordering::SeqCst) {
+            // SAFETY: `sleep_on` keeps the descriptor open until the count has fallen.
+            unsafe { libc::write(fd, 1u64.to_ne_bytes().as_ptr().cast(), 8) };
+        }
+        self.interrupting.fetch_sub(1, Ordering::SeqCst);
+    }
+
+    /// As [`Self::sleep`], but also ends when `notifier` has a notice. Only one thread may call this at a time.
+    pub(super) fn sleep_on(&self, notifier: &Notifier, heard: Heard, deadline: Deadline) {
+        self.interrupt
+            .store(notifier.interrupt_fd(), Ordering::SeqCst);
+        if !self.has_rung_since(heard) {
+            notifier.wait(deadline.left());
+        }
+        self.interrupt.store(0, Ordering::SeqCst);
+        while self.interrupting.load(Ordering::SeqCst) > 0 {
+            std::thread::yield_now();
         }
     }
 

@@ -92,6 +92,12 @@ impl Clock for ManualClock {
 pub struct Stopwatch(Instant);
 
 impl Stopwatch {
+    /// The time since its start.
+    #[must_use]
+    pub fn elapsed(&self) -> std::time::Duration {
+        std::time::Duration::from_nanos(self.elapsed_ns())
+    }
+
     /// Starts to measure.
     #[must_use]
     pub fn start() -> Self {

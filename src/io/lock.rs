@@ -3,9 +3,11 @@
 //!
 //! A `.lock` file can be removed while it is locked. Its holder therefore also has a *guard*: a shared lock on the directory.
 
+use std::ffi::CString;
 use std::fs::{self, File};
 use std::io;
 use std::os::fd::AsRawFd;
+use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
@@ -74,12 +76,17 @@ struct Named {
 
 impl FileLock for Named {
     fn check_covers(&self, written: &Path) -> Result<()> {
-        let text = if matches!(written.try_exists(), Ok(false)) {
+        let text = if is_missing(written) {
             format!(
                 "{} was removed or renamed by another process while it was in use",
                 written.display()
             )
-        } else if matches!(self.held.has_name(&self.path), Ok(false))
+        } else if self
+            .held
+            .file
+            .metadata()
+            .is_ok_and(|held| held.nlink() == 0)
+            && matches!(self.held.has_name(&self.path), Ok(false))
             && TRACES
                 .iter()
                 .any(|name| self.path.with_file_name(name).exists())
@@ -157,6 +164,16 @@ pub(super) fn is_held(path: &Path) -> io::Result<bool> {
         kept.push((identity, file));
     }
     Ok(holder.is_some())
+}
+
+/// Avoids `stat`, after which Linux records the exact time of the next write, at the cost of a journal entry.
+fn is_missing(path: &Path) -> bool {
+    let Ok(name) = CString::new(path.as_os_str().as_bytes()) else {
+        return false;
+    };
+    // SAFETY: the name is NUL-terminated.
+    let status = unsafe { libc::access(name.as_ptr(), libc::F_OK) };
+    status != 0 && io::Error::last_os_error().kind() == io::ErrorKind::NotFound
 }
 
 fn open_guard(path: &Path) -> io::Result<Option<Held>> {

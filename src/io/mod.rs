@@ -14,6 +14,7 @@
 mod audience;
 mod bell;
 mod ceiling;
+pub(crate) mod changes;
 mod clock;
 mod copy;
 mod deadline;

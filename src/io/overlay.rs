@@ -29,6 +29,7 @@ pub struct OverlayFs {
     base: Arc<dyn FileSystem>,
     clock: Arc<dyn Clock>,
     names: Mutex<BTreeMap<PathBuf, Node>>,
+    shows_locks: bool,
 }
 
 /// What the overlay knows of a name, in place of what the base says.
@@ -56,6 +57,15 @@ impl OverlayFs {
             base,
             clock,
             names: Mutex::new(BTreeMap::new()),
+            shows_locks: false,
+        }
+    }
+
+    /// Lets a load see that the base has a running owner.
+    pub(crate) fn showing_locks(self) -> Self {
+        Self {
+            shows_locks: true,
+            ..self
         }
     }
 
@@ -328,6 +338,10 @@ impl FileSystem for OverlayFs {
         content.modified = time;
         content.changed = true;
         Ok(())
+    }
+
+    fn is_locked(&self, path: &Path) -> Result<bool> {
+        Ok(self.shows_locks && self.base.is_locked(path)?)
     }
 
     fn lock_existing(&self, path: &Path) -> Result<Option<Box<dyn FileLock>>> {

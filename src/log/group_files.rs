@@ -29,7 +29,7 @@ pub(crate) fn groups(entries: &[DirEntry]) -> Vec<String> {
 }
 
 /// Reads an open file. A slot counts as corrupt only if two reads agree.
-pub(crate) fn read_open(file: &dyn File, path: &Path) -> Result<Content> {
+fn read_open(file: &dyn File, path: &Path) -> Result<Content> {
     let (mut before, mut rereads) = ([0; FILE_BYTES], 0);
     loop {
         let mut bytes = [0; FILE_BYTES];

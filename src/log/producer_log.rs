@@ -432,6 +432,11 @@ impl ProducerLog {
         replay::apply(&mut self.producers, header, marker, notes)
     }
 
+    /// The offset of the newest snapshot that is not beyond `offset`.
+    pub(super) fn snapshot_until(&self, offset: Offset) -> Option<Offset> {
+        self.snapshots.range(..=offset).next_back().copied()
+    }
+
     /// Hides the snapshots above `offset`, which a rebuild would delete. The caller removes them.
     pub(super) fn set_aside_above(&mut self, offset: Offset) -> BTreeSet<Offset> {
         self.snapshots.split_off(&offset.saturating_next())

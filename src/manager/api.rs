@@ -216,6 +216,7 @@ impl Manager {
     pub fn checkpoint(&self) -> Result<()> {
         self.context.check_writable()?;
         self.sweep().after(());
+        self.logs().iter().for_each(|log| log.summarize());
         let written = self.dirs.checkpoint_all(Urgency::Now);
         self.fold_group_files();
         written

@@ -223,10 +223,12 @@ impl Manager {
 
     /// Opens directories that another process may own, as with [`Access::ReadOnly`] whatever `options.access` is, but can commit
     /// offsets. It writes one small file in the partition directory for each group that it resumes or commits, and locks that
-    /// until the close. Any other consumer of that group and partition gets BUSY.
+    /// until the close. Any other consumer of that group and partition gets BUSY. A cursor at the log end refreshes its log.
     pub fn open_consumer(options: ManagerOptions) -> Result<Self> {
         let (fs, access) = (Arc::clone(&options.fs), Access::ReadOnly);
-        Ok(Self::open(ManagerOptions { access, ..options })?.into_consumer(fs))
+        let manager = Self::open(ManagerOptions { access, ..options })?;
+        manager.lifecycle.refresh_for_cursors();
+        Ok(manager.into_consumer(fs))
     }
 
     /// As [`Self::open`], for a command that works on some `logs`. Recovery removes no record from another log: if that is

@@ -138,6 +138,9 @@ impl Manager {
             Task::Flusher => for_each(self.logs(), |log| log.flush_if_due()),
             Task::Checkpoint | Task::HighWatermarks => {
                 let written = for_each(self.logs(), |log| log.try_write_spilled());
+                if task == Task::Checkpoint {
+                    self.logs().iter().for_each(|log| log.summarize());
+                }
                 let open = self.context.check_open();
                 let stored = open.and_then(|()| self.dirs.checkpoint_all(Urgency::IfChanged));
                 if task == Task::Checkpoint {

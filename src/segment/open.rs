@@ -42,7 +42,7 @@ pub enum IndexFiles {
 
 /// How much of the offset index is at hand.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Extent {
+pub(super) enum Extent {
     Whole,
     /// The first and the last entry.
     Ends,
@@ -189,11 +189,11 @@ impl Segment {
         })
     }
 
-    fn are_offsets_sane(&self, entries: &[u8]) -> bool {
+    pub(super) fn are_offsets_sane(&self, entries: &[u8]) -> bool {
         offset_index::is_sane(entries, self.base_offset, self.size_bytes())
     }
 
-    fn are_times_sane(&self, entries: &[u8]) -> bool {
+    pub(super) fn are_times_sane(&self, entries: &[u8]) -> bool {
         let reach = i64::from(MAX_RELATIVE_OFFSET) + 1;
         let end = Offset(self.base_offset.0.saturating_add(reach));
         time_index::is_sane(entries, self.base_offset, end)
@@ -201,7 +201,7 @@ impl Segment {
 
     /// Whether indexes that are sane in themselves agree with the log: the last offset entry leads to its batch, and so does
     /// the last time entry, and an empty time index belongs to a log without timestamps.
-    fn agrees_with(&self, indexes: &ClosedIndexes, extent: Extent) -> Result<bool> {
+    pub(super) fn agrees_with(&self, indexes: &ClosedIndexes, extent: Extent) -> Result<bool> {
         let indexes = IndexView::Closed(indexes);
         if let Some(last) = indexes.last_offset()? {
             let from = match extent {
@@ -447,6 +447,15 @@ impl EntriesDue {
             interval,
             last_entry_end: 0,
             max,
+        }
+    }
+
+    /// Continues after the entries of the batch at `position`.
+    pub(super) fn after(self, position: u64, TimeEntry { timestamp, offset }: TimeEntry) -> Self {
+        Self {
+            last_entry_end: position,
+            max: MaxTimestamp { timestamp, offset },
+            ..self
         }
     }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use super::index::Indexes;
-use super::open::EntriesDue;
+use super::prefix::Prefix;
 use super::time::MaxTimestamp;
 use super::write::SegmentWriter;
 use super::{BatchReader, BatchScan, Consumer, Corruption, Segment, Step};
@@ -78,19 +78,30 @@ impl Segment {
         &self,
         limit: Offset,
         recovery_point: Offset,
+        tell: impl FnMut(&BatchHeader, Option<&Batch<'_>>) -> Result<()>,
+    ) -> Result<Verified> {
+        self.verify_after(self.empty_prefix(), limit, recovery_point, tell)
+    }
+
+    /// As [`Self::verify_within`], for the batches after `prefix`.
+    pub(crate) fn verify_after(
+        &self,
+        prefix: Prefix,
+        limit: Offset,
+        recovery_point: Offset,
         mut tell: impl FnMut(&BatchHeader, Option<&Batch<'_>>) -> Result<()>,
     ) -> Result<Verified> {
         // After a failed sync the page cache may hold batches that the disk lacks.
         self.file.drop_cache()?;
-        let indexes = self.empty_indexes();
-        let Indexes::Growing(growing) = &indexes else {
-            return Err(Error::new(ErrorKind::Bug, "new indexes do not grow"));
+        let (growing, mut entries) = (&prefix.indexes, prefix.entries);
+        let reader_of = |bytes, first: Offset| {
+            let scan = BatchScan::new(Arc::clone(&self.file), bytes);
+            BatchReader::new(scan, first..limit, Consumer::Recovery)
+                .with_index_of(self)
+                .with_recovery_point(recovery_point)
         };
-        let mut entries = EntriesDue::new(self.base_offset, self.options.index_interval_bytes);
-        let mut reader = self
-            .reader(limit, Consumer::Recovery)
-            .with_recovery_point(recovery_point);
-        let (mut valid_bytes, mut resumed) = (0, None);
+        let mut reader = reader_of(prefix.position..self.size_bytes(), prefix.offset);
+        let (mut valid_bytes, mut resumed) = (prefix.position, None);
         let corruption = loop {
             let next_offset = reader.next_offset();
             let step = reader.step();
@@ -100,10 +111,7 @@ impl Segment {
                 && resumed != Some(valid_bytes..self.size_bytes())
             {
                 let rest = resumed.insert(valid_bytes..self.size_bytes());
-                let scan = BatchScan::new(Arc::clone(&self.file), rest.clone());
-                reader = BatchReader::new(scan, next_offset..limit, Consumer::Recovery)
-                    .with_index_of(self)
-                    .with_recovery_point(recovery_point);
+                reader = reader_of(rest.clone(), next_offset);
                 continue;
             }
             let scanned = match step? {
@@ -133,7 +141,7 @@ impl Segment {
         };
         let max_timestamp = entries.finish(growing);
         Ok(Verified {
-            indexes,
+            indexes: Indexes::Growing(Box::new(prefix.indexes)),
             max_timestamp,
             valid_bytes,
             corruption,

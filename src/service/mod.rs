@@ -25,5 +25,5 @@ pub use events::{Descriptor, EventOptions, EventStream, Take};
 pub use patience::{Ending, Patience};
 pub use space::wait_for_space;
 pub use tables::TableOptions;
-pub use wait::{kind_of, next_records_waiting, read_waiting, view_waiting, wait};
+pub use wait::{kind_of, next_records_waiting, read_waiting, view_waiting, wait, wait_for_owner};
 pub use waiter::{Ready, Tag, Waiter};

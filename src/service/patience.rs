@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::cancel::CancelToken;
 use super::sleepers::Sleepers;
 use crate::error::{Error, ErrorKind, Result};
-use crate::io::{Bell, Deadline};
+use crate::io::{Bell, Deadline, changes};
 
 /// How long a call waits, and what ends it before: a token that is fired, CANCELLED; the close of what it was made for,
 /// CLOSED. Both end it also if what it waits for is there.
@@ -133,6 +133,8 @@ pub(super) enum Look<T> {
     NotYet,
     /// It is not, and then it is looked for again, whether the call is woken or not.
     NotBefore(Deadline),
+    /// As `NotBefore`, for a bell that rings when another process changes a file.
+    Watching(Deadline),
 }
 
 /// Sleeps until `look` finds something, or fails, or patience ends; then TIMED_OUT, where `what` says what was waited for.
@@ -161,9 +163,13 @@ pub(super) fn wait_for<T, E>(
         let _enlisted = enlist(&bell);
         patience.check()?;
         let again = match look()? {
+            Look::Watching(again) if !patience.deadline.has_passed() => {
+                changes::sleep(&bell, heard, patience.deadline.or_earlier(again));
+                continue;
+            }
             Look::There(found) => return Ok(found),
             Look::NotYet => Deadline::NEVER,
-            Look::NotBefore(deadline) => deadline,
+            Look::NotBefore(deadline) | Look::Watching(deadline) => deadline,
         };
         if patience.deadline.has_passed() {
             return Err(timed_out());

@@ -5,14 +5,23 @@ use std::time::Duration;
 
 use super::patience::{Look, Patience, wait_for};
 use crate::error::{Error, ErrorKind, Result};
-use crate::io::Deadline;
+use crate::io::changes::{self, AsOf};
+use crate::io::{Bell, Deadline};
 use crate::log::{
     Condition, Cursor, Isolation, Log, ReadOptions, ReadResult, RecordSlice, View, WaitKind, Watch,
 };
 use crate::types::Offset;
 
-/// How often a read-only log is refreshed while a caller waits for it.
-pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// Sleeps until the file system reports that the owner has changed one of these read-only logs since its last refresh. Some
+/// changes are not reported, so the caller refreshes the logs after the `timeout` too.
+#[doc(hidden)]
+pub fn wait_for_owner<'l>(logs: impl IntoIterator<Item = &'l Arc<Log>>, timeout: Duration) {
+    let bell = Arc::new(Bell::default());
+    let heard = bell.listen();
+    if !logs.into_iter().any(|log| log.ring_on_change(&bell)) {
+        changes::sleep(&bell, heard, Deadline::within(timeout));
+    }
+}
 
 /// Waits until a condition holds, and answers where the end is then that was waited for. A read-only log is refreshed
 /// meanwhile.
@@ -54,16 +63,21 @@ pub fn wait(log: &Log, condition: Condition, patience: &Patience<'_>) -> Result<
 }
 
 fn wait_until(log: &Log, mut watch: Watch, patience: &Patience<'_>) -> Result<Offset> {
-    let watched = watch.clone();
+    let (watched, mut as_of) = (watch.clone(), AsOf::Now);
     wait_for(
         patience,
         "the log did not reach the offset",
-        |bell| log.published().enlist(&watched, Arc::clone(bell) as _),
+        |bell| {
+            log.ring_on_change(bell);
+            log.published().enlist(&watched, Arc::clone(bell) as _)
+        },
         || {
             let found = log.published().look_for(&mut watch)?;
             if found.is_none() && log.is_followed() && !patience.is_none() {
-                log.poll_owner()?;
-                let again = Look::NotBefore(Deadline::within(POLL_INTERVAL));
+                if as_of == AsOf::Now || log.next_poll().has_passed() {
+                    log.poll_owner(std::mem::replace(&mut as_of, AsOf::LastCheck))?;
+                }
+                let again = Look::Watching(log.next_poll());
                 return Ok(log
                     .published()
                     .look_for(&mut watch)?

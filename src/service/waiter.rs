@@ -18,12 +18,15 @@ use parking_lot::Mutex;
 use super::patience::{Ending, Look, Patience, wait_for};
 use super::sleepers::Sleepers;
 use super::space::{NEVER, SpaceWait, SpaceWaits};
-use super::wait::POLL_INTERVAL;
 use crate::error::{Error, ErrorKind, Result};
+use crate::io::changes::{self, AsOf};
 use crate::io::{Bell, Deadline, Stopwatch, WaitFd, thread};
 use crate::log::{Condition, Enlisted, Event, EventListener, Log, Monitor, Wake, Watch};
 use crate::manager::Manager;
 use crate::types::Offset;
+
+/// Polls that are due within this time share a round.
+const POLL_SLACK: Duration = Duration::from_millis(10);
 
 /// Many logs that are waited for at once. `T` is what comes back with each.
 ///
@@ -81,6 +84,8 @@ pub struct Ready<T> {
 #[derive(Debug)]
 struct Shared<T: Tag> {
     state: Mutex<State<T>>,
+    /// Wakes the thread that refreshes read-only logs.
+    refresher: Arc<Bell>,
     fd: WaitFd,
     pollers: Sleepers,
     space: Arc<SpaceWaits>,
@@ -208,6 +213,7 @@ impl<T: Tag> Shared<T> {
             self.fd.set();
             std::mem::take(&mut state.armed)
         };
+        self.refresher.ring();
         // Not under the lock: each leaves its lists.
         drop(armed);
         self.space.wake();
@@ -262,8 +268,8 @@ impl<T: Tag> Shared<T> {
         Ok(taken)
     }
 
-    /// Refreshes the read-only logs that are armed. Returns the pause before the next round, if there were any.
-    fn refresh(&self) -> Option<Duration> {
+    /// Refreshes the read-only logs that are armed and due. Returns when the next one is due, if any is armed.
+    fn refresh(&self) -> Option<Deadline> {
         let mut state = self.state.lock();
         let mut followed: Vec<_> = state
             .armed
@@ -273,19 +279,44 @@ impl<T: Tag> Shared<T> {
             .collect();
         state.is_refreshing = !followed.is_empty();
         drop(state);
-        let stopwatch = Stopwatch::start();
+        changes::check();
+        let mut next = Deadline::NEVER;
         followed.sort_by_key(|armed| Arc::as_ptr(&armed.log));
         for entries in followed.chunk_by(|a, b| Arc::ptr_eq(&a.log, &b.log)) {
-            if let Err(error) = entries[0].log.poll_owner() {
+            let log = &entries[0].log;
+            log.ring_on_change(&self.refresher);
+            let is_due = log.next_poll().left().is_some_and(|left| left < POLL_SLACK);
+            let polled = if is_due {
+                log.poll_owner(AsOf::LastCheck)
+            } else {
+                Ok(())
+            };
+            if polled.is_ok() {
+                next = next.or_earlier(log.next_poll());
+            }
+            if let Err(error) = polled {
                 for armed in entries {
                     *armed.failure.lock() = Some(error.clone());
                     armed.wake();
                 }
             }
         }
-        // Thousands of logs must not keep a core busy.
-        let pause = Duration::from_nanos(stopwatch.elapsed_ns()) * 4;
-        (!followed.is_empty()).then(|| pause.clamp(POLL_INTERVAL, Duration::from_secs(1)))
+        (!followed.is_empty()).then_some(next)
+    }
+
+    /// The thread that refreshes read-only logs.
+    fn keep_refreshing(shared: &Weak<Self>, bell: &Arc<Bell>) {
+        loop {
+            let (heard, stopwatch) = (bell.listen(), Stopwatch::start());
+            let Some(next) = shared.upgrade().and_then(|shared| shared.refresh()) else {
+                return;
+            };
+            // Thousands of logs must not keep a core busy.
+            if stopwatch.elapsed() > Duration::from_millis(1) {
+                thread::sleep((stopwatch.elapsed() * 4).min(Duration::from_secs(1)));
+            }
+            changes::sleep(bell, heard, next);
+        }
     }
 
     /// Arms an entry, for the first time or again.
@@ -296,12 +327,9 @@ impl<T: Tag> Shared<T> {
                 return Err(closed());
             }
             if armed.log.is_followed() && !state.is_refreshing {
-                let shared = Weak::clone(&armed.shared);
+                let (shared, bell) = (Weak::clone(&armed.shared), Arc::clone(&self.refresher));
                 thread::spawn("klog-refresh", move || {
-                    while let Some(pause) = shared.upgrade().and_then(|shared| shared.refresh()) {
-                        let bell = Bell::default();
-                        bell.sleep(bell.listen(), Deadline::within(pause));
-                    }
+                    Self::keep_refreshing(&shared, &bell);
                 })?;
                 state.is_refreshing = true;
             }
@@ -311,6 +339,9 @@ impl<T: Tag> Shared<T> {
                 state.timeouts.insert((armed.deadline, armed.id));
                 self.set_timer(&mut state);
             }
+        }
+        if armed.log.is_followed() {
+            self.refresher.ring();
         }
         // One that sleeps is to know of the new timeout.
         if armed.deadline < Deadline::NEVER {
@@ -379,6 +410,7 @@ impl<T: Tag> Waiter<T> {
                 is_closed: false,
                 is_refreshing: false,
             }),
+            refresher: Arc::default(),
             fd: WaitFd::new()?,
             pollers: Sleepers::default(),
             space: Arc::default(),

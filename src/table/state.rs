@@ -165,7 +165,7 @@ impl Settings {
             batch_bytes_max: self.batch_bytes_max,
             ..CursorOptions::default()
         };
-        Box::new(log.cursor(offset, options))
+        Box::new(log.cursor(offset, options).without_refresh())
     }
 }
 

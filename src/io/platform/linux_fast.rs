@@ -11,6 +11,7 @@ use crate::error::Result;
 use crate::io::Deadline;
 use crate::io::descriptor::above_standard;
 
+pub(crate) use super::inotify::Notifier;
 pub(crate) use libc::O_PATH;
 
 /// Whether descriptor 0, 1 or 2 is closed or holds an [`O_PATH`] placeholder. Poll rejects both.
@@ -184,7 +185,7 @@ impl TimedEvent {
     }
 }
 
-fn timespec(time: Duration) -> libc::timespec {
+pub(super) fn timespec(time: Duration) -> libc::timespec {
     libc::timespec {
         tv_sec: time.as_secs().try_into().unwrap_or(i32::MAX.into()),
         tv_nsec: time.subsec_nanos().cast_signed().into(),
@@ -192,7 +193,7 @@ fn timespec(time: Duration) -> libc::timespec {
 }
 
 /// Takes ownership of the descriptor that a system call has just returned.
-fn owned(what: &str, fd: RawFd) -> Result<OwnedFd> {
+pub(super) fn owned(what: &str, fd: RawFd) -> Result<OwnedFd> {
     checked(fd)
         // SAFETY: the descriptor is new and has no other owner.
         .and_then(|fd| above_standard(unsafe { OwnedFd::from_raw_fd(fd) }))

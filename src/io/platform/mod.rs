@@ -10,6 +10,8 @@
 mod os;
 
 #[cfg(not(any(target_os = "macos", feature = "portable")))]
+mod inotify;
+#[cfg(not(any(target_os = "macos", feature = "portable")))]
 mod linux_fast;
 #[cfg(not(any(target_os = "macos", feature = "portable")))]
 use linux_fast as chosen;
@@ -20,7 +22,7 @@ mod posix;
 use posix as chosen;
 
 pub(super) use chosen::{
-    Event, Futex, O_PATH, TimedEvent, birth_time, is_standard_closed, next_data,
+    Event, Futex, Notifier, O_PATH, TimedEvent, birth_time, is_standard_closed, next_data,
 };
 pub(super) use os::{
     O_LARGEFILE, ResidentMemory, allocate, drop_pages, exchange, stack_overhead, start_write_back,
@@ -30,6 +32,25 @@ pub(super) use os::{
 use std::io;
 
 use crate::error::{Error, ErrorKind};
+
+/// What a [`Notifier`] reports.
+#[derive(Clone, Copy, Debug)]
+#[cfg_attr(
+    any(target_os = "macos", feature = "portable"),
+    expect(dead_code, reason = "there is no notifier")
+)]
+pub(super) enum Notice<'a> {
+    /// An entry of the directory was created, removed or renamed.
+    Entry(&'a std::ffi::OsStr),
+    /// A file in the directory was closed, and may have been rewritten in place.
+    Closed(&'a std::ffi::OsStr),
+    /// The file was written or truncated.
+    Written,
+    /// The directory was renamed, or the watch has ended.
+    Ended,
+    /// Notices of any watch were lost.
+    Overflow,
+}
 
 /// Turns a system call's negative result into `errno`.
 fn checked<T: Default + PartialOrd>(result: T) -> io::Result<T> {

@@ -43,6 +43,36 @@ pub(crate) fn next_data(file: &File, position: u64) -> io::Result<Option<u64>> {
     Ok((position < file.metadata()?.len()).then_some(position))
 }
 
+/// POSIX does not report changed files, so none can be created, and readers poll.
+#[derive(Debug)]
+pub(crate) enum Notifier {}
+
+impl Notifier {
+    pub(crate) fn new() -> Option<Self> {
+        None
+    }
+
+    pub(crate) fn add(&self, _path: &std::path::Path, _is_dir: bool) -> Option<i32> {
+        match *self {}
+    }
+
+    pub(crate) fn remove(&self, _number: i32) {
+        match *self {}
+    }
+
+    pub(crate) fn drain(&self, _receive: impl FnMut(i32, super::Notice<'_>)) {
+        match *self {}
+    }
+
+    pub(crate) fn interrupt_fd(&self) -> RawFd {
+        match *self {}
+    }
+
+    pub(crate) fn wait(&self, _timeout: Option<Duration>) {
+        match *self {}
+    }
+}
+
 fn socket_pair() -> io::Result<(UnixStream, UnixStream)> {
     let (reader, writer) = UnixStream::pair()?;
     Ok((

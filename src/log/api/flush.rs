@@ -52,6 +52,20 @@ impl Log {
         self.flusher.sync_deferred_rolls()
     }
 
+    /// Lets readers in other processes skip the synced part of the active segment, from the next checkpoint on. After a failure
+    /// they scan more; one that may have lost data takes the directory offline.
+    pub(crate) fn summarize(&self) {
+        if self.published.ends().0.position < crate::log::writer::SUMMARY_BYTES_MIN {
+            return;
+        }
+        let covered = self.writer.lock().summarize();
+        if let Err(error) =
+            covered.and_then(|end| end.map_or(Ok(()), |end| self.flush_appended(end)))
+        {
+            drop(self.local.record_error(error));
+        }
+    }
+
     pub(crate) fn sync_markers(&self) -> Result<()> {
         self.flusher.sync_txn_markers()
     }
@@ -111,6 +125,9 @@ impl Log {
     #[doc(hidden)]
     pub fn abandon(&self) {
         self.local.mark_closed();
+        if let Some(refresher) = &self.refresher {
+            refresher.stop_watching();
+        }
         self.published.wake_all();
     }
 }

@@ -29,6 +29,8 @@ pub(crate) trait Consumers: Debug + Send + Sync {
 pub(crate) trait OwnerDirs: Debug + Send + Sync {
     /// The log's entries in the checkpoint files of its directory.
     fn stored(&self, log: &Log) -> Result<Stored>;
+    /// Whether a cursor at the log end refreshes the log.
+    fn is_consumer(&self) -> bool;
 
     /// The log's place in each directory, with its entries in the checkpoint files there.
     fn places(&self, log: &Log) -> Result<Vec<(LogPlace, Stored)>>;

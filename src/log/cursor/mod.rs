@@ -90,6 +90,8 @@ pub struct Cursor {
     /// Its copy for the commits of a consumer that does not own the log.
     shared_truncations: Option<SharedTruncations>,
     skipped: u64,
+    /// Whether reaching the end of a consumer's log refreshes it.
+    refreshes: bool,
 }
 
 #[derive(Clone, Copy)]
@@ -228,6 +230,7 @@ impl Log {
             truncations: self.published.truncations(),
             shared_truncations: None,
             skipped: 0,
+            refreshes: self.refresher.is_some(),
         }
     }
 }
@@ -262,6 +265,12 @@ impl Cursor {
     /// Records that the cursor was meant to start at `position`.
     pub(crate) fn resumed_from(mut self, position: Offset) -> Self {
         self.skipped = u64::try_from(self.next - position).unwrap_or(0);
+        self
+    }
+
+    /// Makes the cursor stop at the known end of a consumer's log too.
+    pub(crate) fn without_refresh(mut self) -> Self {
+        self.refreshes = false;
         self
     }
 

@@ -63,7 +63,7 @@ impl Cursor {
     /// Fills the empty buffer with batches that continue the records returned so far. Returns whether there were any.
     #[inline]
     pub(super) fn fill(&mut self, max_records: usize) -> Result<bool> {
-        let mut failures = 0;
+        let (mut failures, mut may_refresh) = (0, self.refreshes);
         loop {
             let from = self.next;
             let mut filled = match self.read_one_batch(max_records) {
@@ -78,7 +78,15 @@ impl Cursor {
                 filled = Err(error);
             }
             if self.log.published.truncations() == self.truncations {
-                return filled;
+                if !matches!(filled, Ok(false))
+                    || !std::mem::take(&mut may_refresh)
+                    || !self.log.refresh_at_end()?
+                {
+                    return filled;
+                }
+                if self.log.published.truncations() == self.truncations {
+                    continue;
+                }
             }
             self.next = from;
             self.handle_truncation()?;

@@ -15,6 +15,7 @@ mod quarantine;
 mod recover;
 mod sink;
 mod split;
+mod synced;
 mod threads;
 
 use std::collections::BTreeSet;

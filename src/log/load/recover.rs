@@ -26,10 +26,29 @@ impl Loader<'_> {
         let base = segment.base_offset();
         let proven_end = self.proven_end(&segment, limit)?;
         let mut producers = self.producers()?;
-        self.outdated.extend(producers.set_aside_above(base));
+        let synced = match (&ahead, self.options.shutdown) {
+            (None, Shutdown::Unclean) => self.synced_part(&segment, limit, &producers)?,
+            _ => None,
+        };
+        let (known_below, log_start, prefix, mut aborted) = match synced {
+            // The snapshot counts even if the log start offset has passed it.
+            Some(synced) => (
+                synced.end,
+                self.options.log_start.min(synced.end + -1),
+                synced.prefix,
+                synced.aborted,
+            ),
+            None => (
+                base,
+                self.options.log_start,
+                segment.empty_prefix(),
+                Vec::new(),
+            ),
+        };
+        self.outdated.extend(producers.set_aside_above(known_below));
         let range = RebuildRange {
-            log_start: self.options.log_start,
-            end: base,
+            log_start,
+            end: known_below,
             now: self.now,
         };
         producers.rebuild(&self.segments, range, Shutdown::Unclean, &mut self.notes)?;
@@ -41,14 +60,16 @@ impl Loader<'_> {
             // Who looked ahead has told how much it read.
             progress: progress.filter(|_| ahead.is_none()),
         };
-        let mut aborted = Vec::new();
+
         let tell = |header: &BatchHeader, marker: Option<&Batch<'_>>| {
-            aborted.extend(sink.batch(header, marker)?);
+            if header.last_offset >= known_below {
+                aborted.extend(sink.batch(header, marker)?);
+            }
             Ok(())
         };
         let verified = match ahead {
             Some(ahead) => ahead.verify(&segment, tell),
-            None => segment.verify_within(limit, proven_end, tell),
+            None => segment.verify_after(prefix, limit, proven_end, tell),
         };
         let verified = verified.inspect_err(|e| {
             if e.kind() == ErrorKind::SegmentOverflow {

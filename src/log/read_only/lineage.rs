@@ -137,11 +137,14 @@ impl Refresher {
     }
 
     /// Whether the owner may have reused known offsets since the last refresh, so that a read may have returned the new records.
-    /// Usually takes three `stat` calls.
+    /// Usually takes one check of the watch, or else three `stat` calls.
     pub(crate) fn is_overwritten(
         &self,
         places: impl Fn() -> Result<Vec<(LogPlace, Stored)>>,
     ) -> Result<bool> {
+        if self.has_entries_of(self.settled()) {
+            return Ok(false);
+        }
         let (fs, dir) = (self.local.fs(), self.local.dir());
         let versions = [
             FileVersion::of(fs, &dir.join(writer_history::FILE))?,

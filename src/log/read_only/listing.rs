@@ -8,6 +8,7 @@ use std::path::Path;
 
 use crate::error::Result;
 use crate::format::names::{FileState, SegmentFile, SegmentFileKind};
+use crate::io::changes::DirWatch;
 use crate::io::{FileIdentity, FileSystem, exists};
 use crate::log::load::list_segment_files;
 use crate::log::segments::SegmentList;
@@ -38,30 +39,54 @@ pub(super) enum Below {
 
 impl Listing {
     /// Lists a directory once. Returns `None` if a file was deleted meanwhile.
-    fn take(fs: &dyn FileSystem, dir: &Path) -> Result<Option<Self>> {
+    fn take(
+        fs: &dyn FileSystem,
+        dir: &Path,
+        watch: Option<&DirWatch>,
+        known: &mut BTreeMap<Offset, FileIdentity>,
+    ) -> Result<Option<Self>> {
         let mut taken = Self::default();
-        for file in list_segment_files(fs, dir)? {
+        let files = list_segment_files(fs, dir)?;
+        match watch.and_then(DirWatch::take_names) {
+            Some(names) => {
+                for file in names.iter().filter_map(|name| SegmentFile::parse(name)) {
+                    known.remove(&file.offset);
+                }
+            }
+            None => known.clear(),
+        }
+        for file in files {
             let is_in_use = matches!(file.state, FileState::Live | FileState::Swap);
             if !is_in_use || file.kind == SegmentFileKind::Snapshot {
                 continue;
             }
             if file.kind == SegmentFileKind::Log && file.state == FileState::Live {
-                match fs.stat(&dir.join(file.name())) {
-                    Ok(stat) => taken.logs.insert(file.offset, stat.identity),
+                let stat = || fs.stat(&dir.join(file.name())).map(|stat| stat.identity);
+                match known.get(&file.offset).copied().map_or_else(stat, Ok) {
+                    Ok(identity) => taken.logs.insert(file.offset, identity),
                     Err(e) if e.is_not_found() => return Ok(None),
                     Err(e) => return Err(e),
                 };
             }
             taken.files.insert(file);
         }
+        if watch.is_some() {
+            known.clone_from(&taken.logs);
+        }
         Ok(Some(taken))
     }
 
     /// Lists a directory until its closed segments are stable. Returns `None` if they keep changing.
-    pub(super) fn settled(fs: &dyn FileSystem, dir: &Path) -> Result<Option<Self>> {
+    /// The `known` files need no `stat` unless `watch` has reported their names.
+    pub(super) fn settled(
+        fs: &dyn FileSystem,
+        dir: &Path,
+        watch: Option<&DirWatch>,
+        known: &mut BTreeMap<Offset, FileIdentity>,
+    ) -> Result<Option<Self>> {
         let mut before: Option<Self> = None;
         for _ in 0..LISTINGS_MAX {
-            let now = Self::take(fs, dir)?;
+            let now = Self::take(fs, dir, watch, known)?;
             if let (Some(before), Some(now)) = (&before, &now) {
                 let active = before.logs.keys().next_back().copied();
                 if before.agrees_below(now, active.unwrap_or(Offset::MAX)) {

@@ -14,7 +14,9 @@ mod listing;
 mod release;
 mod reload;
 mod replay;
+mod watch;
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -30,6 +32,7 @@ use super::writer::Writer;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::uuid::Uuid;
 use crate::format::{checkpoint, epoch_checkpoint, log_properties};
+use crate::io::changes::Versions;
 use crate::io::{
     Clock, FileIdentity, FileSystem, OverlayFs, SMALL_FILE_BYTES_MAX, Stat, SystemClock,
     read_parsed,
@@ -42,12 +45,15 @@ pub(crate) use lineage::FileVersion;
 use lineage::{Ids, Writers};
 use listing::{Below, Listing};
 use replay::Progress;
+use watch::Watching;
 
 /// How often one call starts again because files changed meanwhile.
 pub(super) const ATTEMPTS_MAX: usize = 20;
 /// A directory can change twice within one tick of the file system's clock. Its modification time is trusted only after a
 /// second listing this much later.
 const TICK_MS: i64 = 2000;
+/// The same for a file system that stores fractions of a second.
+const FINE_TICK_MS: i64 = 50;
 
 /// A log's entries in its owner's checkpoint files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -83,10 +89,12 @@ pub(super) struct Refresher {
     harmless: Mutex<Option<([FileVersion; 2], FileIdentity)>>,
     /// Whether `klog.properties` may have changed since the manager read it.
     has_new_properties: AtomicBool,
+    watching: Mutex<Watching>,
 }
 
 /// What the last refresh saw.
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(super) struct Seen {
     dir: FileIdentity,
     log_id: Option<Uuid>,
@@ -94,6 +102,10 @@ pub(super) struct Seen {
     writers: Writers,
     listed: Listed,
     listing: Listing,
+    /// The `.log` files for which the watch has reported no change since their last `stat`.
+    identities: BTreeMap<Offset, FileIdentity>,
+    /// Whether the active segment has bytes after its last batch, such as zeros.
+    has_tail: bool,
     /// The file system of the last load.
     overlay: Arc<OverlayFs>,
     /// The result of the last refresh; `None` if it has failed.
@@ -117,6 +129,8 @@ struct Listed {
     /// The first and the last listing with this modification time.
     first: TimestampMs,
     last: TimestampMs,
+    /// The wall time before the last one.
+    wall: TimestampMs,
 }
 
 impl Listed {
@@ -125,22 +139,35 @@ impl Listed {
         modified: TimestampMs::NONE,
         first: TimestampMs::NONE,
         last: TimestampMs::NONE,
+        wall: TimestampMs::NONE,
     };
 
-    /// Adds a listing at `now`.
-    fn again(before: Option<Self>, modified: TimestampMs, now: TimestampMs) -> Self {
+    /// Adds a listing that starts now.
+    fn again(before: Option<Self>, modified: TimestampMs) -> Self {
+        let now = SystemClock.monotonic();
         let before = before.filter(|before| before.modified == modified);
         Self {
             modified,
             first: before.map_or(now, |before| before.first),
             last: now,
+            wall: SystemClock.now(),
         }
     }
 
-    /// Whether the modification time proves that the listing is still valid.
-    fn is_current(&self, modified: TimestampMs) -> bool {
+    /// Whether the modification time proves that the listing is still valid. Only a local file system shares the wall clock.
+    fn is_current(&self, modified: TimestampMs, is_local: bool) -> bool {
         let apart = self.last.0.saturating_sub(self.first.0);
-        self.modified == modified && modified.0 > 0 && apart >= TICK_MS
+        let age = if is_local {
+            self.wall.0.saturating_sub(modified.0)
+        } else {
+            0
+        };
+        let tick = if modified.0 % 1000 == 0 {
+            TICK_MS
+        } else {
+            FINE_TICK_MS
+        };
+        self.modified == modified && modified.0 > 0 && apart.max(age) >= tick
     }
 }
 
@@ -165,6 +192,8 @@ pub(super) fn load(source: Source<'_>) -> Result<(Loaded, Seen)> {
         properties: FileVersion::MISSING,
         writers,
         listed: Listed::NEVER,
+        identities: BTreeMap::new(),
+        has_tail: false,
         listing,
         overlay,
         outcome: Some(Refreshed::UpToDate),
@@ -197,6 +226,7 @@ impl Refresher {
             published: Arc::clone(published),
             writer: Arc::clone(writer),
             producer_expiration_ms: options.producer_expiration_ms,
+            watching: Mutex::new(Watching::new(seen.dir)),
             seen: Mutex::new(seen),
             harmless: Mutex::default(),
             has_new_properties: AtomicBool::new(false),
@@ -205,9 +235,12 @@ impl Refresher {
 
     /// Applies the owner's changes since the last refresh, with its checkpoints if they were read again. If the log's
     /// directory has disappeared, the log is searched in `places`.
+    ///
+    /// `before` has the versions of the files. That of the parent directory is 0 unless `stored` was read afterwards.
     pub(super) fn refresh(
         &self,
         stored: Option<&Stored>,
+        mut before: Option<Versions>,
         places: impl Fn() -> Result<Vec<(LogPlace, Stored)>>,
     ) -> Result<Refreshed> {
         let _order = Held::enter(Level::Flush);
@@ -215,9 +248,56 @@ impl Refresher {
         if seen.outcome == Some(Refreshed::Gone) {
             return Ok(Refreshed::Gone);
         }
+        let (settled, end) = (self.settled(), self.published.end_offset());
+        if let Some(before) = before
+            .as_mut()
+            .filter(|before| before.parent == 0 || stored.is_none())
+        {
+            let kept = settled.filter(|_| stored.is_none_or(|stored| *stored == seen.stored));
+            before.parent = kept.map_or(0, |kept| kept.parent);
+        }
         seen.has_start_fallen |= stored.is_some_and(|now| now.log_start < seen.stored.log_start);
         seen.stored = stored.copied().unwrap_or(seen.stored);
         seen.outcome = None;
+        let is_complete = match before.zip(settled) {
+            Some((now, then)) if now.has_entries_of(&then) => match self.refresh_tail(seen, now) {
+                Ok(false) => self.refresh_all(seen, places),
+                Err(e) if e.is_changed_meanwhile() => self.refresh_all(seen, places),
+                outcome => outcome,
+            },
+            versions => {
+                if versions.is_some_and(|(now, then)| now.entries != then.entries) {
+                    seen.listed = Listed::NEVER;
+                }
+                self.refresh_all(seen, places)
+            }
+        };
+        self.settle(
+            seen,
+            before.filter(|_| matches!(is_complete, Ok(true))),
+            self.published.end_offset() > end,
+        );
+        is_complete.map(|_| *seen.outcome.get_or_insert(Refreshed::UpToDate))
+    }
+
+    /// Refreshes a log whose directory entries were unchanged at `before`. Returns whether that was enough.
+    fn refresh_tail(&self, seen: &mut Seen, before: Versions) -> Result<bool> {
+        let end = self.published.end_offset();
+        let is_complete = !seen.has_start_fallen && !self.was_truncated(seen.last.as_ref())? && self.replay(seen)? == Progress::AtEnd
+// The batches may be those of a writer that has just started.
+&& (self.published.end_offset() == end || self.has_entries_of(Some(before)));
+        if is_complete {
+            self.apply_checkpoints(seen);
+        }
+        Ok(is_complete)
+    }
+
+    /// Returns whether the log is up to date. Whatever keeps changing is left to the next refresh.
+    fn refresh_all(
+        &self,
+        seen: &mut Seen,
+        places: impl Fn() -> Result<Vec<(LogPlace, Stored)>>,
+    ) -> Result<bool> {
         // Counted apart, so that one failure after many rolls does not fail the refresh.
         let (mut steps, mut failures) = (0, 0);
         while steps < ATTEMPTS_MAX {
@@ -226,10 +306,10 @@ impl Refresher {
                 None => self.relocate(seen, &places),
             };
             let step = match step {
-                Ok(Attempt::Done) => break,
+                Ok(Attempt::Done) => return Ok(true),
                 Ok(Attempt::Gone) => {
                     self.release_all(seen);
-                    return Ok(Refreshed::Gone);
+                    return Ok(false);
                 }
                 Ok(Attempt::Reload(valid_below)) => self.reload(seen, valid_below, None),
                 other => other.map(drop),
@@ -243,9 +323,7 @@ impl Refresher {
                 Err(e) => return Err(e),
             }
         }
-        seen.outcome = Some(Refreshed::UpToDate);
-        // Whatever is still changing is left to the next refresh.
-        Ok(Refreshed::UpToDate)
+        Ok(false)
     }
 
     /// Waits for a running refresh, and returns whether the last one has failed.
@@ -274,13 +352,19 @@ impl Refresher {
 
     fn refresh_once(&self, seen: &mut Seen, dir: &Stat, is_first: bool) -> Result<Attempt> {
         let mut is_relisted = false;
-        let is_current = seen.listed.is_current(dir.modified);
-        if !is_current {
-            let now = SystemClock.monotonic();
+        let watch = self.watch();
+        if !seen.listed.is_current(dir.modified, watch.is_some()) {
+            let listed = Listed::again(Some(seen.listed), dir.modified);
             if !self.refresh_ids(seen)? {
                 return Ok(Attempt::Gone);
             }
-            let Some(listing) = Listing::settled(self.local.fs(), &self.local.dir())? else {
+            let Some(listing) = Listing::settled(
+                self.local.fs(),
+                &self.local.dir(),
+                watch.as_deref(),
+                &mut seen.identities,
+            )?
+            else {
                 return Ok(Attempt::Again);
             };
             // A load that finds the log start offset beyond the last batch rolls in memory, while the owner keeps its segment.
@@ -294,7 +378,7 @@ impl Refresher {
             if let Some(next) = self.compare(seen, &listing)? {
                 return Ok(next);
             }
-            seen.listed = Listed::again(Some(seen.listed), dir.modified, now);
+            seen.listed = listed;
             seen.listing = listing;
             is_relisted = true;
         }

@@ -24,6 +24,7 @@ impl Refresher {
     /// Closes all files of a log that is gone, whatever handles remain. Only once, because a new log may take its place.
     pub(super) fn release_all(&self, seen: &mut Seen) {
         if seen.outcome.replace(Refreshed::Gone) != Some(Refreshed::Gone) {
+            self.stop_watching();
             self.local.fs().release_below(&self.local.dir());
         }
     }

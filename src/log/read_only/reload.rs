@@ -1,5 +1,6 @@
 //! Loads a read-only log, at first and after each truncation or move.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::lineage::{Ids, Writers};
@@ -40,9 +41,10 @@ pub(super) fn load(source: Source<'_>) -> Result<Load> {
 
 fn load_once(source: Source<'_>) -> Result<Load> {
     // Before the load, so that the next refresh detects what is replaced during it.
-    let listing = Listing::settled(&**source.fs, source.dir)?.unwrap_or_default();
+    let listing =
+        Listing::settled(&**source.fs, source.dir, None, &mut BTreeMap::new())?.unwrap_or_default();
     let writers = Writers::read(&**source.fs, source.dir)?;
-    let overlay = Arc::new(OverlayFs::new(Arc::clone(source.fs)));
+    let overlay = Arc::new(OverlayFs::new(Arc::clone(source.fs)).showing_locks());
     let fs = &(overlay.clone() as Arc<dyn FileSystem>);
     let loaded = load::load(Source { fs, ..source })?;
     for segment in &loaded.segments {

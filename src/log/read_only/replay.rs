@@ -15,6 +15,8 @@ use crate::types::Offset;
 
 /// The most batches that are replayed under one hold of the append lock.
 const BATCHES_MAX: usize = 512;
+/// The most batch lengths that are read to avoid a scan of the zeros after them.
+const PROBES_MAX: usize = 32;
 
 /// The result of a replay.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,6 +53,7 @@ impl Refresher {
         loop {
             let active = Arc::clone(self.writer.lock().active());
             let tail = self.replay_segment(&active, seen)?;
+            seen.has_tail = tail != Tail::Nothing;
             if tail != Tail::Unfinished {
                 self.published.set_blocked(None);
             }
@@ -91,7 +94,8 @@ impl Refresher {
 
     fn replay_segment(&self, segment: &Arc<Segment>, seen: &mut Seen) -> Result<Tail> {
         let position = segment.size_bytes();
-        let len = segment.file().take_in_growth()?;
+        // As of the check for a truncation, or of opening the segment.
+        let len = segment.file().len()?;
         if len <= position {
             return Ok(Tail::Nothing);
         }
@@ -101,10 +105,18 @@ impl Refresher {
         let expected = self.published.end_offset();
         // A preallocated file is not searched to its end at every refresh.
         let is_settled = !seen.is_new && self.published.check_not_blocked().is_ok();
-        if is_settled && written <= expected && is_unwritten(segment, position)? {
+        let unwritten = if is_settled && written <= expected && seen.has_tail {
+            first_unwritten(segment, position..len)?
+        } else {
+            None
+        };
+        if unwritten == Some(position) {
             return Ok(Tail::Unfinished);
         }
-        let scan = BatchScan::new(Arc::clone(segment.file()), position..len);
+        let scan = BatchScan::new(
+            Arc::clone(segment.file()),
+            position..unwritten.unwrap_or(len),
+        );
         let offsets = expected..next_base.unwrap_or(Offset::MAX);
         // On the real files: loading has rebuilt the indexes in its overlay.
         let end = if written > expected {
@@ -150,6 +162,7 @@ impl Refresher {
                         return Ok(Tail::Unfinished);
                     }
                 }
+                Step::End if unwritten.is_some() => return Ok(Tail::Unfinished),
                 Step::End => return Ok(Tail::Nothing),
             }
         }
@@ -204,13 +217,22 @@ impl Refresher {
     }
 }
 
-/// Returns whether the length of the next batch is zero. A mapped append stores it last.
-fn is_unwritten(segment: &Segment, position: u64) -> Result<bool> {
-    let mut length = [0; 4];
-    segment
-        .file()
-        .read_at(&mut length, position + SIZE_AT as u64)?;
-    Ok(length == [0; 4])
+/// The position of the first batch whose length is zero, if that is near. A mapped append stores the length last.
+fn first_unwritten(segment: &Segment, mut bytes: std::ops::Range<u64>) -> Result<Option<u64>> {
+    for _ in 0..PROBES_MAX {
+        let mut length = [0; 4];
+        segment
+            .file()
+            .read_at(&mut length, bytes.start + SIZE_AT as u64)?;
+        if length == [0; 4] {
+            return Ok(Some(bytes.start));
+        }
+        bytes.start += (SIZE_AT + length.len()) as u64 + u64::from(u32::from_be_bytes(length));
+        if bytes.is_empty() {
+            break;
+        }
+    }
+    Ok(None)
 }
 
 /// Reads the header at the position of a known batch again.

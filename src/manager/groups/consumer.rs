@@ -16,6 +16,7 @@ use super::{Groups, is_offsets, out_of_range};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::group_file::{FILE_BYTES, MOVE_LOCK, NAME_BYTES_MAX};
 use crate::format::offset_commit::OFFSETS_TOPIC;
+use crate::io::changes::AsOf;
 use crate::io::{FileSystem, OpenMode, borrowing_reserve, exists};
 use crate::log::{Cursor, Log, SharedTruncations, WriteDurability, group_files};
 use crate::manager::dirs::has_moved;
@@ -41,6 +42,7 @@ pub(super) struct Consumer {
 #[derive(Default)]
 struct Claim {
     file: Option<LockedFile>,
+    has_committed: bool,
     /// The truncation counter of the cursor that was resumed last. Its position does not reflect later truncations.
     cursor: Option<SharedTruncations>,
 }
@@ -105,6 +107,7 @@ impl Groups {
         self.check_consumer(log, group)?;
         let claim = consumer.claim(log, group);
         let claim = &mut *claim.lock();
+        log.watch_files(AsOf::LastCheck);
         for _ in 0..ATTEMPTS_MAX {
             log.catch_up_with_owner()?;
             let opened = self.with_file(consumer, claim, log, group, |file| {
@@ -132,6 +135,7 @@ impl Groups {
     ) -> Result<()> {
         let claim = consumer.claim(log, group);
         let claim = &mut *claim.lock();
+        let is_repeated = std::mem::replace(&mut claim.has_committed, true);
         let (now, end) = (log.cut_count(), log.end_offset());
         let truncations = claim.cursor.as_ref().map_or(now, SharedTruncations::get);
         let Some((stored, identity)) =
@@ -147,7 +151,14 @@ impl Groups {
             let earliest = self.store.lock().foreign_commit_time(log, group);
             let time = earliest.map_or(log.now(), |earliest| earliest.max(log.now()));
             file.commit(stored, identity.clone(), time, durability)?;
+            let versions = log.watch_files(AsOf::Now);
+            if file.is_unchanged(versions) {
+                return Ok(());
+            }
             self.await_move(consumer, log, file)?;
+            if let Some(versions) = versions.filter(|_| is_repeated && *file.dir() == *log.dir()) {
+                file.keep_open(versions);
+            }
             file.check_named()
         })?;
         // Later offsets cannot come from a cursor that is closed.

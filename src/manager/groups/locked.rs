@@ -1,13 +1,16 @@
 //! A group file whose lock this process holds. Only the holder writes the file.
 
+use std::cell::RefCell;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::commit_identity::CommitIdentity;
-use crate::format::group_file::{FILE_BYTES, Slot};
-use crate::io::{File, FileIdentity, FileLock, FileSystem, OpenMode};
-use crate::log::{Log, WriteDurability, group_files};
+use crate::format::group_file::{self, FILE_BYTES, MOVE_LOCK, Slot};
+use crate::io::changes::Versions;
+use crate::io::{File, FileIdentity, FileLock, FileSystem, OpenMode, exists};
+use crate::log::{Log, WriteDurability};
 use crate::types::{Offset, TimestampMs, to_usize};
 
 pub(super) struct LockedFile {
@@ -15,6 +18,27 @@ pub(super) struct LockedFile {
     path: PathBuf,
     identity: FileIdentity,
     _lock: Box<dyn FileLock>,
+    /// Present after a commit, while the directory is watched.
+    recent: RefCell<Option<Box<Recent>>>,
+}
+
+/// The most group files that the process keeps open for writing, in addition to their locks.
+const RECENT_MAX: usize = 16;
+static RECENT: AtomicUsize = AtomicUsize::new(0);
+
+/// What spares a commit the calls that name a path.
+struct Recent {
+    file: Arc<dyn File>,
+    /// The bytes that the last commit left in the file, and its sequence number.
+    written: Option<([u8; FILE_BYTES], u64)>,
+    /// At these versions the file had its name, and no move was running.
+    versions: Versions,
+}
+
+impl Drop for Recent {
+    fn drop(&mut self) {
+        RECENT.fetch_sub(1, Ordering::SeqCst);
+    }
 }
 
 impl LockedFile {
@@ -29,6 +53,7 @@ impl LockedFile {
             path: path.to_owned(),
             identity,
             _lock: lock,
+            recent: RefCell::default(),
         }))
     }
 
@@ -69,27 +94,63 @@ impl LockedFile {
         time: TimestampMs,
         durability: WriteDurability,
     ) -> Result<()> {
-        let file = self.open()?;
-        let held = group_files::read_open(&*file, &self.path)?;
-        let sequence = held
-            .latest
-            .and_then(|slot| slot.sequence.checked_add(1))
-            .unwrap_or(0);
+        let mut recent = self.recent.take();
+        let file = recent
+            .as_ref()
+            .map_or_else(|| self.open(), |recent| Ok(Arc::clone(&recent.file)))?;
+        let mut bytes = [0; FILE_BYTES];
+        file.read_at(&mut bytes, 0)?;
+        let last = match recent.as_ref().and_then(|recent| recent.written.as_ref()) {
+            Some((written, sequence)) if *written == bytes => Some(*sequence),
+            _ => group_file::parse(&bytes)
+                .map_err(|e| e.context(self.path.display()).in_file(&self.path))?
+                .latest
+                .map(|slot| slot.sequence),
+        };
+        let sequence = last.map_or(0, |last| last.wrapping_add(1));
         let slot = Slot {
             sequence,
             offset,
             time,
             identity,
         };
-        if sequence > 0 {
-            file.write_at(&slot.write(), slot.position())?;
+        let content = if sequence > 0 {
+            slot.write()
         } else {
-            file.write_at(&slot.write_file(), 0)?;
-        }
+            slot.write_file()
+        };
+        file.write_at(&content, slot.position())?;
         if durability == WriteDurability::Synced {
             file.sync()?;
         }
+        if let Some(recent) = &mut recent {
+            bytes[to_usize(slot.position())..][..content.len()].copy_from_slice(&content);
+            recent.written = Some((bytes, sequence));
+        }
+        self.recent.replace(recent);
         Ok(())
+    }
+
+    /// Whether the directory is unchanged since [`Self::keep_open`], whose effect ends otherwise.
+    pub(super) fn is_unchanged(&self, now: Option<Versions>) -> bool {
+        let mut recent = self.recent.borrow_mut();
+        recent.take_if(|recent| now.is_none_or(|now| !now.has_entries_of(&recent.versions)));
+        recent.is_some()
+    }
+
+    /// Keeps the file open for the next commits, if it has its name and no move can start without changing these `versions`.
+    pub(super) fn keep_open(&self, versions: Versions) {
+        if RECENT.load(Ordering::SeqCst) < RECENT_MAX
+            && matches!(exists(&*self.fs, &self.dir().join(MOVE_LOCK)), Ok(false))
+            && let Ok(file) = self.open()
+        {
+            RECENT.fetch_add(1, Ordering::SeqCst);
+            self.recent.replace(Some(Box::new(Recent {
+                file,
+                written: None,
+                versions,
+            })));
+        }
     }
 
     /// Durably removes the commits, so that they stay removed if a power cut brings the file back.

@@ -169,7 +169,7 @@ impl Shard {
             control_records: ControlRecords::Show,
             ..CursorOptions::default()
         };
-        let mut cursor = log.cursor(Offset(self.next), options);
+        let mut cursor = log.cursor(Offset(self.next), options).without_refresh();
         loop {
             match cursor.next_records(1024) {
                 Ok(records) if records.is_empty() => break,

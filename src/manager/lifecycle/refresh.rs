@@ -3,28 +3,36 @@
 //! No lock is taken and nothing is written: the file system of a read-only manager rejects every change. The repairs that
 //! loading a log would make are held in memory ([`Log::follow`]).
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
 
 use super::Lifecycle;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::names::{DirKind, classify_dir};
-use crate::io::{Clock, EntryKind, FileSystem, exists};
+use crate::io::changes;
+use crate::io::{Clock, Deadline, EntryKind, FileSystem, exists};
 use crate::log::{DirHealth, FileVersion, Log, LogPlace, OwnerDirs, Refreshed, Stored};
 use crate::manager::Role;
 use crate::manager::context::Context;
 use crate::manager::dirs::{Checkpoints, Dirs, LogDir};
 use crate::manager::registry::contains;
+use crate::table::Catalog;
 use crate::types::{TimestampMs, TopicPartition};
+
+/// The version of a log directory, its expiry, and the version of the registry.
+type SearchState = (u64, Deadline, u64);
 
 /// What a read-only manager keeps between two refreshes.
 pub(super) struct Refresher {
-    dirs: Arc<Vec<OwnersDir>>,
+    dirs: Arc<OwnersDirs>,
     /// The wall time at which producers were last expired.
     expired_at: Mutex<TimestampMs>,
+    /// For each directory, the state in which its last listing found no new log.
+    searched: Mutex<BTreeMap<PathBuf, SearchState>>,
 }
 
 impl Refresher {
@@ -37,8 +45,12 @@ impl Refresher {
             cached: Mutex::default(),
         };
         Self {
-            dirs: Arc::new(dirs.all().iter().map(of).collect()),
+            dirs: Arc::new(OwnersDirs {
+                all: dirs.all().iter().map(of).collect(),
+                is_consumer: AtomicBool::new(false),
+            }),
             expired_at: Mutex::new(context.clock().now()),
+            searched: Mutex::default(),
         }
     }
 
@@ -48,9 +60,15 @@ impl Refresher {
     }
 
     fn checkpoints(&self, dir: &LogDir) -> Result<Arc<Checkpoints>> {
-        let found = self.dirs.iter().find(|other| other.path == dir.path());
+        let found = self.dirs.all.iter().find(|other| other.path == dir.path());
         found.map_or_else(|| Ok(Arc::default()), OwnersDir::checkpoints)
     }
+}
+
+#[derive(Debug)]
+struct OwnersDirs {
+    all: Vec<OwnersDir>,
+    is_consumer: AtomicBool,
 }
 
 /// A directory of a read-only manager, shared with its logs.
@@ -88,10 +106,14 @@ impl OwnersDir {
     }
 }
 
-impl OwnerDirs for Vec<OwnersDir> {
+impl OwnerDirs for OwnersDirs {
+    fn is_consumer(&self) -> bool {
+        self.is_consumer.load(Ordering::SeqCst)
+    }
+
     fn stored(&self, log: &Log) -> Result<Stored> {
         let path = log.dir();
-        let dir = self.iter().find(|dir| path.parent() == Some(&dir.path));
+        let dir = self.all.iter().find(|dir| path.parent() == Some(&dir.path));
         let checkpoints = dir.map_or_else(|| Ok(Arc::default()), OwnersDir::checkpoints)?;
         Ok(checkpoints.stored(log.partition()))
     }
@@ -108,7 +130,7 @@ impl OwnerDirs for Vec<OwnersDir> {
             };
             Ok((place, dir.checkpoints()?.stored(partition)))
         };
-        let online = self.iter().filter(|dir| dir.health.check().is_ok());
+        let online = self.all.iter().filter(|dir| dir.health.check().is_ok());
         online.map(place).collect()
     }
 }
@@ -122,6 +144,13 @@ struct Found<'d> {
 }
 
 impl Lifecycle {
+    /// Lets the cursors of a read-only manager refresh their log at its end.
+    pub(crate) fn refresh_for_cursors(&self) {
+        if let Some(refresher) = &self.refresher {
+            refresher.dirs.is_consumer.store(true, Ordering::SeqCst);
+        }
+    }
+
     pub(crate) fn refresh(&self) -> Result<()> {
         self.context.check_open()?;
         let Some(refresher) = &self.refresher else {
@@ -134,7 +163,10 @@ impl Lifecycle {
         let logs = self.registry.logs();
         for dir in self.dirs.online() {
             let refreshed = refresher.checkpoints(dir).map(|checkpoints| {
-                for log in logs.iter().filter(|log| dir.holds(log)) {
+                changes::check();
+                for log in logs.iter().filter(|log| {
+                    dir.holds(log) && !log.is_current(&checkpoints.stored(log.partition()))
+                }) {
                     let refreshed = self.refresh_one(log, &checkpoints.stored(log.partition()));
                     first = first.clone().and(refreshed);
                 }
@@ -145,8 +177,24 @@ impl Lifecycle {
         first = first.and(self.topics.reread_changed(&logs));
         // After all logs, because a deleted one may have been created again in any directory.
         for dir in self.dirs.online() {
+            let versions = logs
+                .iter()
+                .filter(|log| dir.holds(log))
+                .find_map(|log| log.known_versions());
+            let state = versions.map(|now| (now.parent, now.expires, self.registry.changes()));
+            if state.is_some() && refresher.searched.lock().get(dir.path()) == state.as_ref() {
+                continue;
+            }
             let checkpoints = refresher.checkpoints(dir);
             let listed = checkpoints.and_then(|checkpoints| self.find_new(dir, &checkpoints));
+            if let (Some(state), Ok([])) = (state, listed.as_deref())
+                && self.registry.read_failed().is_empty()
+            {
+                refresher
+                    .searched
+                    .lock()
+                    .insert(dir.path().to_owned(), state);
+            }
             first = first.and(listed.map(|new| found.extend(new)));
         }
         // A transient failure is recorded again below if it persists.

@@ -387,3 +387,15 @@ fn an_atomic_write_commits_for_a_group_only_after_its_consumer_has_closed() {
     drop(consumer);
     assert_eq!(write(), (Ok(()), Ok(Some(7))));
 }
+
+#[test]
+fn only_a_consumers_cursor_looks_for_new_records() {
+    let home = Home::new();
+    let owner = owner(&home);
+    for (manager, expected) in [(consumer(&home), 1), (home.follow(), 0)] {
+        let mut cursor = resume(&manager, "g").unwrap();
+        assert_eq!(cursor.next_records(99).unwrap().len(), 10);
+        fill(&t0(&owner), 1);
+        assert_eq!(cursor.next_records(99).unwrap().len(), expected);
+    }
+}

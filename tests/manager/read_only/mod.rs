@@ -15,6 +15,9 @@ mod followed;
 mod gone;
 mod keeps_up;
 mod missed;
+#[cfg(all(target_os = "linux", not(feature = "portable")))]
+mod notified;
+mod opening;
 mod pair;
 mod random_history;
 mod rolled;

@@ -6,6 +6,7 @@ use std::time::Duration;
 use klog::config::Resolved;
 use klog::error::{ErrorKind, Result};
 use klog::inspect::Selection;
+use klog::io::Stopwatch;
 use klog::log::Log;
 use klog::manager::Manager;
 
@@ -13,10 +14,12 @@ use crate::output::tell;
 use crate::output::warnings::{Topics, Warnings};
 use crate::{memory, select};
 
-/// The time between two refreshes.
-const PAUSE: Duration = Duration::from_millis(100);
-/// New partitions are searched once in this many refreshes, because that lists the log directories.
-const REFRESHES_PER_SEARCH: u64 = 5;
+/// The longest time between two refreshes.
+const PAUSE_MAX: Duration = Duration::from_millis(100);
+/// The shortest one, so that the records of a busy log are printed in groups.
+const PAUSE_MIN: Duration = Duration::from_millis(2);
+/// The time between two searches for new partitions, which list the log directories.
+const SEARCH_INTERVAL: Duration = Duration::from_millis(500);
 
 pub(crate) struct Followed<'a> {
     /// Names every partition that was opened, in order.
@@ -26,7 +29,9 @@ pub(crate) struct Followed<'a> {
     config: &'a Resolved,
     commits: bool,
     groups: Vec<Group>,
-    refreshes: u64,
+    since_refresh: Stopwatch,
+    since_search: Stopwatch,
+    pause_min: Duration,
 }
 
 /// Logs that were found together. Each group has its own manager, which loads no other log.
@@ -74,7 +79,9 @@ impl<'a> Followed<'a> {
             selection,
             topic,
             config,
-            refreshes: 0,
+            since_refresh: Stopwatch::start(),
+            since_search: Stopwatch::start(),
+            pause_min: PAUSE_MIN,
         })
     }
 
@@ -87,22 +94,31 @@ impl<'a> Followed<'a> {
         &self.groups[self.groups.len() - 1].manager
     }
 
+    /// Waits until the next refresh.
+    pub(crate) fn pause(&self) {
+        std::thread::park_timeout(self.pause_min.saturating_sub(self.since_refresh.elapsed()));
+        klog::service::wait_for_owner(self.logs(), PAUSE_MAX);
+    }
+
     pub(crate) fn refresh(&mut self) -> Result<()> {
         memory::lift();
-        self.refreshes += 1;
+        self.since_refresh = Stopwatch::start();
         self.groups.iter().try_for_each(|group| {
             group.warnings.print();
             let mut logs = group.logs.iter();
             logs.try_for_each(|log| group.manager.refresh_log(log))
-        })
+        })?;
+        self.pause_min = (self.since_refresh.elapsed() * 4).clamp(PAUSE_MIN, PAUSE_MAX);
+        Ok(())
     }
 
     /// Opens the topic's new partitions, if a search is due or this `is_last` chance.
     pub(crate) fn open_new(&mut self, is_last: bool) -> Result<Vec<Arc<Log>>> {
-        let is_due = is_last || self.refreshes.is_multiple_of(REFRESHES_PER_SEARCH);
+        let is_due = is_last || self.since_search.elapsed() >= SEARCH_INTERVAL;
         let Some(topic) = self.topic.filter(|_| is_due) else {
             return Ok(Vec::new());
         };
+        self.since_search = Stopwatch::start();
         let (dirs, known) = (&self.selection.dirs, &mut self.selection.only);
         let mut new = select::partitions(dirs)?;
         new.retain(|name| &*name.topic == topic && known.binary_search(name).is_err());
@@ -127,9 +143,4 @@ impl<'a> Followed<'a> {
         self.groups.push(group);
         Ok(logs)
     }
-}
-
-/// Waits until the next refresh.
-pub(crate) fn pause() {
-    std::thread::park_timeout(PAUSE);
 }

@@ -17,7 +17,7 @@ use klog::{Manager, WriteDurability};
 
 use crate::options::config_args;
 use crate::output::{Exit, Failure, output_error, until_pipe_closes};
-use crate::read::follow::{Followed, pause};
+use crate::read::follow::Followed;
 use crate::read::scan::RECORDS_AT_ONCE;
 use crate::records::{Format, unescaped_key};
 use crate::verb::{Loads, Verb};
@@ -252,7 +252,7 @@ impl<W: Write> Printer<W> {
                 return Ok(());
             }
             self.flush()?;
-            pause();
+            followed.pause();
             // Decided before the refresh, so that the last round has every record that arrived in time.
             is_waiting = is_following(args);
             followed.refresh()?;
@@ -335,7 +335,7 @@ impl<W: Write> Printer<W> {
             reader.cursor.seek(next);
             if std::mem::take(&mut is_at_end) {
                 self.flush()?;
-                pause();
+                followed.pause();
                 is_waiting = is_following(args);
                 followed.refresh()?;
             }

@@ -96,6 +96,7 @@ impl Pusher<'_> {
     /// Pushes until all is sent or, with `--follow`, until no log can continue.
     pub(super) fn session(&mut self, activity: &Activity) -> Outcome<End> {
         let (mut session, follows) = (self.open()?, self.args.connect.follow);
+        let mut was_woken = false;
         let (mut upkeep, mut reported, mut has_worked) = (Stopwatch::start(), Vec::new(), false);
         loop {
             let records = match self.round(&mut session) {
@@ -125,7 +126,18 @@ impl Pusher<'_> {
             }
             if unsent == 0 {
                 session.sender.poll();
-                std::thread::park_timeout(POLL);
+                // A busy log is sent in few transactions, and a record after a pause at once.
+                if records > 0 || was_woken {
+                    std::thread::park_timeout(POLL);
+                    was_woken = false;
+                } else {
+                    let waited = Stopwatch::start();
+                    klog::service::wait_for_owner(
+                        session.streams.iter().map(|stream| &stream.log),
+                        POLL,
+                    );
+                    was_woken = waited.elapsed() < POLL;
+                }
             }
             if follows
                 && (self.is_retry_due(&session, &mut reported)

@@ -1,0 +1,183 @@
+//! Decides which checks of a refresh the file system's notices make unnecessary, and when a waiting reader must poll.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::{Refresher, Seen, Stored};
+use crate::format::names::SegmentFileKind;
+use crate::io::changes::{AsOf, DirWatch, PERIOD, Versions};
+use crate::io::{Bell, Deadline, FileIdentity, Stopwatch};
+use crate::segment::path_of;
+
+/// How often a waiting reader refreshes a log whose appends are not reported.
+const POLL: Duration = Duration::from_millis(20);
+/// The same for an idle log that ends in zeros, where an unreported mapped append is possible.
+const IDLE_POLL: Duration = Duration::from_secs(1);
+/// A log is watched after this many checks, so that a short inspection takes no watches.
+const CHECKS_MIN: u32 = 4;
+/// After an unreported append, a log is polled until this many were reported.
+const REPORTED_MIN: u32 = 16;
+
+/// Under a leaf lock.
+#[derive(Debug)]
+pub(super) struct Watching {
+    dir: FileIdentity,
+    watch: Option<Arc<DirWatch>>,
+    checks: u32,
+    next_attempt: Deadline,
+    /// The versions from before the last refresh, if it was complete, and the checkpoints that it applied.
+    settled: Option<(Versions, Stored)>,
+    /// When the log must be refreshed without a notice.
+    next_poll: Deadline,
+    has_tail: bool,
+    since_growth: Stopwatch,
+    reports_due: u32,
+}
+
+impl Watching {
+    pub(super) fn new(dir: FileIdentity) -> Self {
+        Self {
+            dir,
+            watch: None,
+            checks: 0,
+            next_attempt: Deadline::AT_ONCE,
+            settled: None,
+            next_poll: Deadline::AT_ONCE,
+            has_tail: false,
+            since_growth: Stopwatch::start(),
+            reports_due: 0,
+        }
+    }
+
+    /// The state of the last refresh and the present versions, if no change of the log was reported in between.
+    fn quiet(&self) -> Option<(Versions, Stored, Versions)> {
+        let ((then, stored), now) = (
+            self.settled?,
+            self.watch.as_ref()?.versions(AsOf::LastCheck)?,
+        );
+        (now.has_entries_of(&then) && now.file == then.file).then_some((then, stored, now))
+    }
+}
+
+impl Refresher {
+    /// The present versions of the log's files, or `None` if they are not watched.
+    pub(crate) fn versions(&self, as_of: AsOf) -> Option<Versions> {
+        let mut watching = self.watching.lock();
+        let found = watching
+            .watch
+            .as_ref()
+            .and_then(|watch| watch.versions(as_of));
+        watching.checks = watching.checks.saturating_add(1);
+        if found.is_some() || watching.checks < CHECKS_MIN || !watching.next_attempt.has_passed() {
+            return found;
+        }
+        watching.watch = DirWatch::open(&self.local.dir(), watching.dir).map(Arc::new);
+        if watching.watch.is_none() {
+            (watching.next_attempt, watching.next_poll) =
+                (Deadline::within(PERIOD), Deadline::AT_ONCE);
+        }
+        watching.watch.as_ref()?.versions(AsOf::LastCheck)
+    }
+
+    pub(crate) fn watch(&self) -> Option<Arc<DirWatch>> {
+        self.watching.lock().watch.clone()
+    }
+
+    /// Makes the next check start the watch.
+    pub(crate) fn expect_refreshes(&self) {
+        self.watching.lock().checks = CHECKS_MIN;
+    }
+
+    pub(crate) fn stop_watching(&self) {
+        let mut watching = self.watching.lock();
+        (watching.watch, watching.next_attempt) = (None, Deadline::NEVER);
+    }
+
+    /// Rings `bell` at the next reported change. Returns false if the log is not watched.
+    pub(crate) fn ring_on_change(&self, bell: &Arc<Bell>) -> bool {
+        self.expect_refreshes();
+        let watch = self.versions(AsOf::LastCheck).and_then(|_| self.watch());
+        watch.map(|watch| watch.ring_on_change(bell)).is_some()
+    }
+
+    /// The versions that the log reflects.
+    pub(crate) fn settled(&self) -> Option<Versions> {
+        self.watching.lock().settled.map(|(versions, _)| versions)
+    }
+
+    /// Whether no entry of the directory has changed since `then`.
+    pub(super) fn has_entries_of(&self, then: Option<Versions>) -> bool {
+        self.versions(AsOf::Now)
+            .zip(then)
+            .is_some_and(|(now, then)| now.has_entries_of(&then))
+    }
+
+    /// Whether the last check has found a change that no refresh has applied.
+    pub(crate) fn has_notice(&self) -> bool {
+        let watching = self.watching.lock();
+        watching.settled.is_some() && watching.quiet().is_none()
+    }
+
+    /// Whether a refresh with these checkpoints would change nothing, as of the last check.
+    pub(crate) fn is_current(&self, stored: &Stored) -> bool {
+        let watching = self.watching.lock();
+        !watching.has_tail
+            && watching
+                .quiet()
+                .is_some_and(|(_, applied, now)| applied == *stored && now.file.is_some())
+    }
+
+    /// When a waiting reader must refresh the log, as of the last check.
+    pub(crate) fn next_poll(&self) -> Deadline {
+        let watching = self.watching.lock();
+        let is_quiet = || {
+            watching
+                .quiet()
+                .is_some_and(|(then, _, now)| then.parent == now.parent)
+        };
+        if watching.settled.is_none() || is_quiet() {
+            watching.next_poll
+        } else {
+            Deadline::AT_ONCE
+        }
+    }
+
+    /// Records a refresh. `before` has the versions from its start, unless it was incomplete.
+    pub(super) fn settle(&self, seen: &Seen, before: Option<Versions>, has_grown: bool) {
+        let watching = &mut *self.watching.lock();
+        let earlier = watching.settled.take().map(|(versions, _)| versions);
+        if std::mem::replace(&mut watching.dir, seen.dir) != seen.dir
+            && watching.next_attempt < Deadline::NEVER
+        {
+            (watching.watch, watching.next_attempt) = (None, Deadline::AT_ONCE);
+        }
+        let active = self.published.ends().0.segment_base;
+        let (Some(watch), Some(before), Some(_)) =
+            (&watching.watch, before, seen.listing.log(active))
+        else {
+            watching.next_poll = Deadline::within(POLL);
+            return;
+        };
+        if before.file.is_none() || earlier.is_none_or(|earlier| !earlier.has_entries_of(&before)) {
+            watch.follow(&path_of(&self.local.dir(), active, SegmentFileKind::Log));
+        }
+        if has_grown {
+            let is_unreported =
+                watching.has_tail && earlier.is_some_and(|earlier| earlier.file == before.file);
+            watching.reports_due = if is_unreported {
+                REPORTED_MIN
+            } else {
+                watching.reports_due.saturating_sub(1)
+            };
+            watching.since_growth = Stopwatch::start();
+        }
+        watching.next_poll = if before.file.is_none() || seen.has_tail && watching.reports_due > 0 {
+            Deadline::within(POLL)
+        } else if seen.has_tail {
+            Deadline::within((watching.since_growth.elapsed() / 4).clamp(POLL, IDLE_POLL))
+        } else {
+            before.expires
+        };
+        (watching.settled, watching.has_tail) = (Some((before, seen.stored)), seen.has_tail);
+    }
+}

@@ -1,0 +1,100 @@
+//! The part of an active segment that its index files describe, which a reader beside the owner need not scan.
+
+use super::index::{ClosedIndexes, GrowingIndexes, IndexView};
+use super::open::{EntriesDue, Extent};
+use super::{BatchScan, IndexCapacity, Segment};
+use crate::error::Result;
+use crate::format::names::SegmentFileKind;
+use crate::format::offset_index::{self, OffsetEntry};
+use crate::format::time_index::{self, TimeEntry};
+use crate::io::OpenMode;
+use crate::types::Offset;
+
+/// How many index entries are read at a time.
+const ENTRIES_AT_ONCE: usize = 2048;
+
+/// Where a scan of the segment starts, and its state there.
+pub(crate) struct Prefix {
+    pub(super) indexes: GrowingIndexes,
+    pub(super) entries: EntriesDue,
+    pub(super) position: u64,
+    pub(super) offset: Offset,
+}
+
+impl Segment {
+    pub(crate) fn empty_prefix(&self) -> Prefix {
+        Prefix {
+            indexes: GrowingIndexes::new(
+                self.base_offset,
+                IndexCapacity::of_bytes(self.options.index_bytes_max),
+            ),
+            entries: EntriesDue::new(self.base_offset, self.options.index_interval_bytes),
+            position: 0,
+            offset: self.base_offset,
+        }
+    }
+
+    /// The prefix up to the last index entry below `end`. Returns `None` if the index files contradict the segment.
+    pub(crate) fn indexed_prefix(&self, end: Offset) -> Result<Option<Prefix>> {
+        let base = self.base_offset;
+        let offsets = self.leading_entries(
+            SegmentFileKind::OffsetIndex,
+            offset_index::ENTRY_BYTES,
+            |stored| OffsetEntry::decode(stored, 0, base).is_some_and(|entry| entry.offset < end),
+        )?;
+        let last = offsets.last_chunk::<{ offset_index::ENTRY_BYTES }>();
+        let Some(last) = last.and_then(|stored| OffsetEntry::decode(stored, 0, base)) else {
+            return Ok(None);
+        };
+        let times = self.leading_entries(
+            SegmentFileKind::TimeIndex,
+            time_index::ENTRY_BYTES,
+            |stored| {
+                TimeEntry::decode(stored, 0, base).is_some_and(|entry| entry.offset <= last.offset)
+            },
+        )?;
+        let is_sane = self.are_offsets_sane(&offsets) && self.are_times_sane(&times);
+        let stored = ClosedIndexes::own(base, offsets, times);
+        if !is_sane || !self.agrees_with(&stored, Extent::Whole)? {
+            return Ok(None);
+        }
+        let capacity = IndexCapacity::of_bytes(self.options.index_bytes_max);
+        let indexes = GrowingIndexes::below(capacity, end, &IndexView::Closed(&stored))?;
+        let position = u64::from(last.position);
+        let batch = BatchScan::headers(self.file.clone(), position..self.size_bytes())
+            .intact_at(position)?;
+        // A later timestamp than the last entry's shows that the time index is incomplete.
+        let found = batch.zip(indexes.last_time()).filter(|(batch, time)| {
+            batch.header.is_v2() && batch.header.max_timestamp <= time.timestamp
+        });
+        Ok(found.map(|(batch, time)| Prefix {
+            indexes,
+            entries: self.empty_prefix().entries.after(position, time),
+            position,
+            offset: batch.header.base_offset,
+        }))
+    }
+
+    /// Reads an index file while `is_wanted` accepts its entries, and up to the zeros that a broker preallocates.
+    fn leading_entries(
+        &self,
+        kind: SegmentFileKind,
+        entry_bytes: usize,
+        is_wanted: impl Fn(&[u8]) -> bool,
+    ) -> Result<Vec<u8>> {
+        let file = self.fs.open(&self.path(kind), OpenMode::Read)?;
+        let (mut entries, mut chunk) = (Vec::new(), vec![0; ENTRIES_AT_ONCE * entry_bytes]);
+        while (entries.len() as u64) < self.size_bytes() {
+            let read = file.read_at(&mut chunk, entries.len() as u64)?;
+            let stored = chunk[..read].chunks_exact(entry_bytes);
+            let count = stored
+                .take_while(|entry| entry.iter().any(|byte| *byte != 0) && is_wanted(entry))
+                .count();
+            entries.extend_from_slice(&chunk[..count * entry_bytes]);
+            if count < ENTRIES_AT_ONCE {
+                break;
+            }
+        }
+        Ok(entries)
+    }
+}
