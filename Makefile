@@ -89,6 +89,7 @@ bench-long: interop ## The same with more rounds and larger logs; then other que
 	-benches/application/run table
 	-benches/application/run log
 	-benches/application/run atomic
+	-benches/application/run queue
 	$(BENCH) --bench groups
 	$(BENCH) --bench calls --features sim,test-hooks
 	$(CARGO) bench --bench dump_log

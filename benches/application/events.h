@@ -119,7 +119,7 @@ static inline void step(sqlite3_stmt *statement) {
     sqlite3_reset(statement);
 }
 
-/* Creates ROOT/NAME. `synchronous` is "off" or "full". */
+/* Creates ROOT/NAME. `synchronous` is "off", "normal" or "full". */
 static inline database create_database(const char *root, const char *name, const char *synchronous) {
     char text[4096];
     database db = {0};
@@ -161,6 +161,16 @@ static inline double clock_ns(clockid_t clock) {
 }
 
 static inline double wall_ns(void) { return clock_ns(CLOCK_MONOTONIC); }
+
+/* Runs the statements COUNT times, and stores the nanoseconds of one run. */
+#define MEASURE(result, count, ...) \
+    do { \
+        double start = wall_ns(); \
+        for (int i = 0; i < (count); i++) { \
+            __VA_ARGS__; \
+        } \
+        (result) = (wall_ns() - start) / (count); \
+    } while (0)
 
 /* For work that does not wait for the disk. Other processes disturb it less. */
 static inline double cpu_ns(void) { return clock_ns(CLOCK_THREAD_CPUTIME_ID); }

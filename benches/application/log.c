@@ -7,16 +7,6 @@
 
 enum { ROUNDS = 11, BATCH = 100, LOGS = 16 };
 
-/* Runs the statements COUNT times, and stores the nanoseconds of one run. */
-#define MEASURE(result, count, ...) \
-    do { \
-        double start = wall_ns(); \
-        for (int i = 0; i < (count); i++) { \
-            __VA_ARGS__; \
-        } \
-        (result) = (wall_ns() - start) / (count); \
-    } while (0)
-
 static const char *root;
 static klog_manager manager, mapped;
 static int serial;
