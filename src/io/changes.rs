@@ -76,6 +76,7 @@ struct State {
 
 #[derive(Debug, Default)]
 struct Watched {
+    name: OsString,
     /// By [`DIR`], [`PARENT`] and [`FILE`].
     numbers: [Option<i32>; 3],
     versions: [u64; 3],
@@ -110,6 +111,8 @@ impl Watched {
                 self.names
                     .take_if(|names| names.insert(name.to_owned()) && names.len() > NAMES_MAX);
             }
+            // The directory itself gets no notice if its name is a symbolic link.
+            Notice::Entry(name) if name == self.name => self.change(DIR),
             Notice::Written if is_leader && self.bells.is_empty() => self.unwanted_writes += 1,
             Notice::Ended => return false,
             _ => {}
@@ -208,7 +211,13 @@ impl DirWatch {
         if state.dirs.len() >= DIRS_MAX {
             return None;
         }
-        state.dirs.insert(watch.id, Watched::default());
+        state.dirs.insert(
+            watch.id,
+            Watched {
+                name: path.file_name()?.to_owned(),
+                ..Watched::default()
+            },
+        );
         for (target, path) in [(DIR, path), (PARENT, parent)] {
             let notifier = &watch.hub.notifier;
             state.assign(notifier, watch.id, target, Some(notifier.add(path, true)?));
