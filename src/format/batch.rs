@@ -459,6 +459,8 @@ pub fn seal(batch: &mut [u8]) {
 /// and the checksum of what follows.
 pub(super) fn write_header(batch: &mut [u8], header: &BatchHeader) {
     let size_field = u32::try_from(batch.len() - PREFIX_BYTES).unwrap_or(u32::MAX);
+    // One check instead of one for each field.
+    assert!(batch.len() >= HEADER_BYTES);
     stamp(batch, header.base_offset, header.leader_epoch);
     put(batch, SIZE_AT, size_field.to_be_bytes());
     put(batch, MAGIC_AT, [2]);

@@ -75,7 +75,11 @@ impl Transactions {
 
     /// The start of the oldest transaction that is not settled (state.md 5.2).
     #[must_use]
+    #[inline]
     pub fn first_unstable_offset(&self) -> Option<Offset> {
+        if self.is_empty() {
+            return None;
+        }
         let ongoing = self.ongoing.keys().next();
         let unreplicated = self.unreplicated.keys().next();
         [ongoing, unreplicated].into_iter().flatten().min().copied()

@@ -81,7 +81,11 @@ impl Stamped<'_> {
         self.headers.last().map_or(Offset::NONE, |h| h.last_offset)
     }
 
+    #[inline]
     fn max_timestamp(&self) -> TimestampMs {
+        if let [only] = self.headers {
+            return only.max_timestamp.max(TimestampMs::NONE);
+        }
         let all = self.headers.iter().map(|h| h.max_timestamp);
         all.max()
             .unwrap_or(TimestampMs::NONE)
@@ -130,9 +134,10 @@ impl WriterGuard<'_> {
         };
         check_append_size(&stamped, config)?;
         check_range(&stamped, end)?;
-        let changes =
+        let mut changes = None;
+        if stamped.headers.iter().any(BatchHeader::has_producer_id) {
             match producer_changes::check(self.producers(), &stamped, options.origin, version)? {
-                Outcome::Changes(changes) => changes,
+                Outcome::Changes(checked) => changes = Some(checked),
                 Outcome::Duplicate(repeated) => {
                     return Ok(Attempt::Appended(AppendResult {
                         first_offset: repeated.first_offset(),
@@ -142,7 +147,8 @@ impl WriterGuard<'_> {
                         ..self.result_of(&stamped)
                     }));
                 }
-            };
+            }
+        }
         let bytes = stamped.bytes.len() as u64;
         let claimed = self.claim_space(bytes, stamped.headers.len(), config, rank)?;
         let attempt = self.roll_and_write(&stamped, changes, config, options);
@@ -154,7 +160,7 @@ impl WriterGuard<'_> {
     fn roll_and_write(
         &mut self,
         stamped: &Stamped<'_>,
-        changes: Changes,
+        changes: Option<Changes>,
         config: &LogConfig,
         options: &AppendOptions,
     ) -> Result<Attempt> {
@@ -256,9 +262,16 @@ impl WriterGuard<'_> {
 
     /// Writes and publishes batches. After a failure the log is unchanged, or rejects appends until it is reopened, so that no
     /// append follows a partial batch.
-    fn write(&mut self, stamped: &Stamped<'_>, changes: Changes, config: &LogConfig) -> Result<()> {
+    fn write(
+        &mut self,
+        stamped: &Stamped<'_>,
+        changes: Option<Changes>,
+        config: &LogConfig,
+    ) -> Result<()> {
         let state = &mut *self.state;
-        let aborted = changes.aborted(state.producers.producers());
+        let aborted = changes.as_ref().map_or_else(Vec::new, |changes| {
+            changes.aborted(state.producers.producers())
+        });
         let segment = state.active.segment();
         let had_aborted = if aborted.is_empty() {
             0
@@ -317,7 +330,9 @@ impl WriterGuard<'_> {
         }
         let end = stamped.last_offset().next();
         state.active.commit(stamped.headers);
-        changes.merge_into(state.producers.producers_mut());
+        if let Some(changes) = changes {
+            changes.merge_into(state.producers.producers_mut());
+        }
         state.producers.set_map_end(end);
         self.publish_end(end);
         Ok(())

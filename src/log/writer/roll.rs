@@ -74,6 +74,7 @@ pub(crate) enum RollStep {
 
 /// Returns the first reason, in Kafka's order, to roll before the data is appended.
 #[must_use]
+#[inline]
 pub fn should_roll(input: &RollInput) -> Option<RollReason> {
     let since = match input.rolling_timestamp {
         Some(first) if first.is_some() => (input.incoming_max_timestamp, first),
