@@ -194,7 +194,7 @@ static void delivery(void) {
     close_queue(&q);
 }
 
-/* CPU time per second, from the first armed log on. SQLite cannot wait, so it is polled. */
+/* CPU time per second, once all logs are watched. SQLite cannot wait, so it is polled. */
 static void idle(void) {
     queue q = create_queue("");
     for (int n = 0; n < IDLE_LOGS; n++) {
@@ -207,12 +207,13 @@ static void idle(void) {
     options.offset = 1;
     options.timeout_ms = -1;
     OK(klog_waiter_open(consumer, &waiter, NULL, &err));
-    double start = clock_ns(CLOCK_PROCESS_CPUTIME_ID);
     for (int n = 0; n < IDLE_LOGS; n++) {
         klog_log log;
         OK(klog_log_open(consumer, "jobs", KLOG_NTS, n, NULL, &log, &err));
         OK(klog_waiter_arm(waiter, log, &options, n, &err));
     }
+    sleep(1);
+    double start = clock_ns(CLOCK_PROCESS_CPUTIME_ID);
     require(klog_waiter_poll(waiter, &ready, 1, NULL, IDLE_MS, &err) == KLOG_ERR_TIMED_OUT, "idle", "a log became ready");
     double klog = (clock_ns(CLOCK_PROCESS_CPUTIME_ID) - start) * 1000 / IDLE_MS;
     klog_waiter_close(waiter);

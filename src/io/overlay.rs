@@ -510,7 +510,7 @@ impl File for OverlayFile {
         if let Some(base) = &self.base
             && content.pages.is_empty()
         {
-            content.base_len = base.len()?;
+            content.base_len = base.take_in_growth()?;
             content.len = content.base_len;
         }
         Ok(content.len)

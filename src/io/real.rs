@@ -2,6 +2,7 @@
 
 use std::ffi::CString;
 use std::fs;
+use std::io::{Seek, SeekFrom};
 use std::ops::Range;
 use std::os::fd::{AsRawFd, OwnedFd, RawFd};
 use std::os::unix::ffi::OsStrExt;
@@ -108,6 +109,12 @@ impl File for RealFile {
                 .context("expected a regular file, found a pipe, a socket or a device"));
         }
         Ok(metadata.len())
+    }
+
+    /// Avoids `stat`, after which Linux records the exact time of the owner's next write, at the cost of a journal entry.
+    fn take_in_growth(&self) -> Result<u64> {
+        // No read or write uses the descriptor's position.
+        (&self.file).seek(SeekFrom::End(0)).or_else(|_| self.len())
     }
 
     fn written_from(&self, position: u64) -> Result<Option<u64>> {

@@ -24,6 +24,8 @@ pub(super) struct Watching {
     dir: FileIdentity,
     watch: Option<Arc<DirWatch>>,
     checks: u32,
+    /// The segment whose content is watched.
+    followed: Option<FileIdentity>,
     next_attempt: Deadline,
     /// The versions from before the last refresh, if it was complete, and the checkpoints that it applied.
     settled: Option<(Versions, Stored)>,
@@ -40,6 +42,7 @@ impl Watching {
             dir,
             watch: None,
             checks: 0,
+            followed: None,
             next_attempt: Deadline::AT_ONCE,
             settled: None,
             next_poll: Deadline::AT_ONCE,
@@ -152,13 +155,16 @@ impl Refresher {
             (watching.watch, watching.next_attempt) = (None, Deadline::AT_ONCE);
         }
         let active = self.published.ends().0.segment_base;
-        let (Some(watch), Some(before), Some(_)) =
+        let (Some(watch), Some(before), Some(file)) =
             (&watching.watch, before, seen.listing.log(active))
         else {
             watching.next_poll = Deadline::within(POLL);
             return;
         };
-        if before.file.is_none() || earlier.is_none_or(|earlier| !earlier.has_entries_of(&before)) {
+        if watching.followed.replace(file) != Some(file)
+            || before.file.is_none()
+            || earlier.is_none_or(|earlier| earlier.entries != before.entries)
+        {
             watch.follow(&path_of(&self.local.dir(), active, SegmentFileKind::Log));
         }
         if has_grown {

@@ -187,12 +187,11 @@ fn a_refresh_costs_the_same_with_ten_times_the_logs() {
             .unwrap();
         consumer.refresh().unwrap();
         let offsets = |manager: &Manager| {
-            Vec::from_iter(
-                manager
-                    .logs()
-                    .iter()
-                    .map(|log| log.start_offset()..log.end_offset()),
-            )
+            manager
+                .logs()
+                .iter()
+                .map(|log| log.start_offset()..log.end_offset())
+                .collect::<Vec<_>>()
         };
         assert_eq!(offsets(&consumer), offsets(&owner));
     }
