@@ -326,7 +326,7 @@ mod tests {
     fn version_1_is_read_and_written_and_later_versions_are_refused() {
         let (mut ledger, stored) = (
             Ledger::default(),
-            include_str!("../../../../tests/data/push-progress-v1.txt"),
+            include_str!("../../../../../tests/data/push-progress-v1.txt"),
         );
         for (key, value) in stored.lines().filter_map(|line| line.split_once('\t')) {
             ledger.apply(key, Some(value.as_bytes())).unwrap();
