@@ -169,12 +169,13 @@ group_file_in_a_lower_layer() {
 like_macos() {
     cc -shared -fPIC "$(dirname "$0")/../c/like_macos.c" -o like_macos.so
     export LD_PRELOAD=$PWD/like_macos.so
-    for _ in 1 2 3; do seq 100000; done |
-        "$KLOG" append d t-0 --create --template %k --config segment.bytes=1048576 --config cleanup.policy=compact
-    "$KLOG" copy d backup
+    for _ in 1 2 3; do
+        seq 100000 | "$KLOG" append d t-0 --create --template %k --config segment.bytes=1048576 --config cleanup.policy=compact
+        "$KLOG" copy d backup
+    done
     [ "$("$KLOG" cat backup t | wc -l)" = 300000 ]
     touch -d yesterday d/t-0/*.log
-    "$KLOG" compact d --config klog.max.open.files=16
+    "$KLOG" clean d --config klog.max.open.files=1
     "$KLOG" verify d
 }
 
