@@ -96,7 +96,7 @@ impl Budget {
         (CHECKPOINT_BLOCKS + COMMIT_BLOCKS) * self.block
     }
 
-    /// How many obsolete commits the offsets log may hold.
+    /// How many obsolete commits the headroom has space for.
     pub(crate) fn obsolete_commit_bytes(self) -> u64 {
         (self.limit / 128).min(8 << 20)
     }

@@ -117,10 +117,18 @@ impl Ledger {
     /// Sets space aside for a write if it fits, and returns how much.
     #[inline]
     pub(super) fn claim(&self, request: &Request) -> Option<u64> {
-        if request.rank == Rank::Plain && request.rewrite <= self.budget.segment_bytes() {
+        if request.rank == Rank::Plain
+            && (request.rewrite == 0 || request.rewrite <= self.budget.segment_bytes())
+        {
             let fits = |taken| taken + request.bytes <= self.plain_ceiling.load(SeqCst);
             return self.take_if(request.bytes, fits);
         }
+        self.claim_beyond(request)
+    }
+
+    /// As [`Self::claim`], for a write that adds headroom or may use a reserve.
+    #[cold]
+    fn claim_beyond(&self, request: &Request) -> Option<u64> {
         let usage = self.usage();
         let fits = |taken| Usage { taken, ..usage }.shortfall(request) == 0;
         self.take_if(self.budget.cost(usage.demand, request), fits)
@@ -138,6 +146,16 @@ impl Ledger {
     #[inline]
     pub(super) fn release(&self, bytes: u64) {
         self.taken.fetch_sub(bytes, SeqCst);
+    }
+
+    /// How many obsolete commits the offsets log may hold. It is compacted less often while appends free the space for them.
+    pub(super) fn obsolete_commit_bytes(&self) -> u64 {
+        let least = self.budget.obsolete_commit_bytes();
+        if self.taken.load(SeqCst) <= self.plain_ceiling.load(SeqCst) + least / 2 {
+            6 * least
+        } else {
+            least
+        }
     }
 
     pub(super) fn set_demand(&self, log: u64, demand: Demand) {

@@ -339,8 +339,9 @@ impl Space {
         let short = self.reserve.get().filter(|reserve| reserve.is_short());
         let on_disk = short.map_or(u64::MAX, |reserve| reserve.bytes() / 8);
         on_disk.min(
-            self.budget()
-                .map_or(u64::MAX, Budget::obsolete_commit_bytes),
+            self.ledger
+                .get()
+                .map_or(u64::MAX, |ledger| ledger.obsolete_commit_bytes()),
         )
     }
 

@@ -144,7 +144,10 @@ impl Listed {
 
     /// Adds a listing that starts now.
     fn again(before: Option<Self>, modified: TimestampMs) -> Self {
-        let now = SystemClock.monotonic();
+        Self::again_at(before, modified, SystemClock.monotonic())
+    }
+
+    fn again_at(before: Option<Self>, modified: TimestampMs, now: TimestampMs) -> Self {
         let before = before.filter(|before| before.modified == modified);
         Self {
             modified,
@@ -610,14 +613,14 @@ mod tests {
     #[test]
     fn a_directory_is_taken_for_unchanged_only_when_its_time_can_tell() {
         let at = |before, modified, now| {
-            Some(Listed::again(
+            Some(Listed::again_at(
                 before,
                 TimestampMs(modified),
                 TimestampMs(now),
             ))
         };
         let is_current = |listed: Option<Listed>, modified| {
-            listed.is_some_and(|listed| listed.is_current(TimestampMs(modified)))
+            listed.is_some_and(|listed| listed.is_current(TimestampMs(modified), false))
         };
         // Its clock is another one than ours.
         let once = at(None, 77_000, 1000);

@@ -67,7 +67,7 @@ impl Limits {
     #[inline]
     pub(super) fn roll_bytes(&self, config: &LogConfig) -> u64 {
         let configured = u64::from(config.roll_bytes());
-        if self.space.budget().is_none() || config.cleanup_policy.compact {
+        if config.cleanup_policy.compact {
             return configured;
         }
         configured.min(self.space.roll_bytes(config.deletes_when_full()))
@@ -105,7 +105,9 @@ impl WriterGuard<'_> {
             .space
             .claim(&request)
             .map_err(|e| self.local.record_failure("append to", e))?;
-        self.raise_demand(request.rewrite);
+        if claimed > 0 && (request.rewrite > 0 || !self.producers().is_empty()) {
+            self.raise_demand(request.rewrite);
+        }
         Ok(claimed)
     }
 

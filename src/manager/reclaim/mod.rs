@@ -314,10 +314,10 @@ impl Reclaim {
         let memory = memory.of(log);
         survey.find_parts(budget, memory)?;
         if &*partition.topic == OFFSETS_TOPIC {
-            // Commits compact their own log, unless that has failed.
+            // Commits compact their own log, but only once it reaches into the headroom.
             let is_overdue = matches!(call.shortage, Shortage::Headroom(_))
                 || survey.state.bytes()
-                    > 2 * (memory.clean_bytes() + budget.obsolete_commit_bytes());
+                    > memory.clean_bytes() * 3 / 2 + budget.obsolete_commit_bytes();
             if is_overdue && !self.cleaning.is_uncleanable(partition) {
                 survey.find_table(memory)?;
             }
