@@ -20,13 +20,13 @@ use klog::types::{Offset, TopicPartition};
 
 use support::engine::{Home, NOW, append, fill, offsets, rec, t0};
 
-/// Files of the directory that this process has open.
+/// Files of the directory that this process has open, apart from the two descriptors of its lock.
 fn open_files(dir: &Path) -> Vec<PathBuf> {
     let dir = dir.canonicalize().unwrap();
     let fds = std::fs::read_dir("/proc/self/fd").unwrap();
     let mut open: Vec<PathBuf> = fds
         .filter_map(|fd| std::fs::read_link(fd.ok()?.path()).ok())
-        .filter(|path| path.starts_with(&dir) && !path.ends_with(".lock"))
+        .filter(|path| path.starts_with(&dir) && *path != dir && !path.ends_with(".lock"))
         .collect();
     open.sort();
     open
