@@ -324,7 +324,7 @@ impl World {
                 Ok(false)
             }
             Outcome::Unknown => {
-                self.doubts[log].appended = entries.clone();
+                self.doubts[log].appended.clone_from(entries);
                 Ok(false)
             }
         }
