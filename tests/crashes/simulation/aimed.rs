@@ -10,7 +10,10 @@ use super::generate::Generator;
 use super::script::{Act, LOGS, Mode, Op, Records, Script, Step, Target, Via};
 use super::world::calls_of_last;
 
-pub(super) const OPERATIONS: [Feature; 17] = [
+/// A crash stands for the recovery after it.
+pub(super) const OPERATIONS: [Feature; 19] = [
+    Feature::PowerCut,
+    Feature::Kill,
     Feature::Append,
     Feature::Atomic,
     Feature::Transaction,
@@ -89,7 +92,9 @@ pub(super) fn generate(seed: u64) -> Script {
     if aim.generator.flag() {
         aim.run(&[op]);
     }
-    aim.history(2);
+    // Later operations may sync what this one has not.
+    let count = 2 * usize::from(aim.generator.flag());
+    aim.history(count);
     let last = *aim.generator.random.pick(&[
         Feature::PowerCut,
         Feature::PowerCut,
@@ -168,7 +173,11 @@ impl Aim {
     }
 
     /// Gives the first log a few segments with the same keys.
-    fn fill(&mut self) {
+    fn fill(&mut self) { if self.script.modes.contains(&Mode::DeferRolls) && self.generator.flag() {
+// Only a roll inside an append defers its sync.
+let records = Records { count: 1, size: 350, ..self.records() };
+return self.run(&[Op::Append(0, records, Via::Builder, false); 5]);
+}
         for rolls in [true, self.generator.flag(), false] {
             let append = Op::Append(
                 0,
@@ -196,6 +205,9 @@ impl Aim {
             Feature::Atomic | Feature::Restart if flag => {
                 self.run(&[Op::Write(0, records, Some(0), false)]);
             }
+            Feature::PowerCut | Feature::Kill | Feature::Truncation if self.generator.flag() => {
+                self.run(&[Op::Write(0, records, Some(0), false); 2])
+            }
             Feature::Group | Feature::Move | Feature::Truncation if flag => self.run(&consume),
             Feature::Consumer => {
                 self.run(&[consume[0], Op::Consumer(0, 0, Act::Poll(2))][..2 * usize::from(flag)]);
@@ -214,7 +226,18 @@ impl Aim {
             Feature::Compaction => {
                 self.run(&[no_groups, Op::Configure(0, "cleanup.policy", "compact")]);
                 if flag {
-                    self.run(&[Op::Compact(0, true), Op::Wait(1500)]);
+                    let tombstone = Records {
+                        count: 1,
+                        key: 5,
+                        size: 0,
+                        age_ms: 0,
+                    };
+                    let wait = Op::Wait(*self.generator.random.pick(&[10, 1500]));
+                    self.run(&[
+                        Op::Append(0, tombstone, Via::Builder, false),
+                        Op::Compact(0, true),
+                        wait,
+                    ]);
                     self.fill();
                 }
             }

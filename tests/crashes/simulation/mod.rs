@@ -41,7 +41,7 @@ use crate::crash::run::Seeds;
 use coverage::{Coverage, Feature};
 
 const SEEDS: u64 = 300;
-const AIMED_SEEDS: u64 = 1785;
+const AIMED_SEEDS: u64 = 1729;
 const CORRUPTION_SEEDS: u64 = 400;
 const LIMIT_SEEDS: u64 = 40;
 
