@@ -233,7 +233,13 @@ impl Prefix {
     }
 
     /// Accounts for each intact batch that an update would remove from the copy.
-    pub(super) fn compare(&self, held: &[Arc<Segment>], is_compacted: bool) -> Result<Existing> {
+    /// `is_reused` says whether another writer has used an offset since the copy.
+    pub(super) fn compare(
+        &self,
+        held: &[Arc<Segment>],
+        is_compacted: bool,
+        is_reused: impl Fn(Offset) -> bool,
+    ) -> Result<Existing> {
         let mut existing = Existing::default();
         let mut source = Headers {
             parts: &self.parts,
@@ -262,8 +268,13 @@ impl Prefix {
                     _ if old.last_offset < self.start || old.record_count == 0 => continue,
                     _ if old.last_offset >= self.end => "are beyond the end of the source",
                     Some(new) if is_filler(&new) => "were lost to corruption in the source",
-                    Some(new) if is_compaction_of(&new, &old) => continue,
+                    Some(new) if is_compaction_of(&new, &old) && !is_reused(old.last_offset) => {
+                        continue;
+                    }
                     Some(_) => "differ from those of the source",
+                    None if is_compacted && is_reused(old.last_offset) => {
+                        "were truncated in the source"
+                    }
                     None if is_compacted => continue,
                     None => "are missing from the source, which is not compacted",
                 };

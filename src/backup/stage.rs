@@ -13,7 +13,7 @@ use crate::format::commit_identity::CommitIdentity;
 use crate::format::epoch_checkpoint::EpochEntry;
 use crate::format::names::{CLUSTER_METADATA_TOPIC, SegmentFileKind};
 use crate::format::uuid::Uuid;
-use crate::format::writer_history::WriterHistory;
+use crate::format::writer_history::{WriterHistory, WrittenBy};
 use crate::format::{epoch_checkpoint, partition_metadata, snapshot};
 use crate::inspect::view::View;
 use crate::io::{
@@ -360,7 +360,13 @@ impl<'a> Stager<'a> {
             return Ok(false);
         }
         let is_compacted = view.facts.first_dirty.is_some() || log.config().cleanup_policy.compact;
-        let existing = prefix.compare(&self.held, is_compacted)?;
+        let then = read_writer_history(&*self.held_fs, &self.dir)?;
+        let now = read_writer_history(&*view.files, &view.dir)?;
+        let is_reused = |offset| match (then.writer_of(offset), now.writer_of(offset)) {
+            (WrittenBy::Unknown, _) | (_, WrittenBy::Unknown | WrittenBy::Creator) => false,
+            (then, now) => then != now,
+        };
+        let existing = prefix.compare(&self.held, is_compacted, is_reused)?;
         let start = self.target.checkpoints.starts.get(self.partition);
         let starts_later = start.filter(|start| existing.has_batches && *start > prefix.start);
         let conflict = self

@@ -211,3 +211,19 @@ fn an_update_reports_a_log_that_was_created_again_too_late() {
         check(&[], &[&before.map(Run)[..], &[At(at, APPEND)]].concat());
     }
 }
+
+#[test]
+fn compaction_does_not_hide_a_truncation_from_a_backup() {
+    let others = Append(0, keyed(3, 3, 10), Builder, false);
+    let ops = [
+        Configure(0, "cleanup.policy", "compact"),
+        APPEND,
+        Backup(0, false),
+        Truncate(0, 0),
+        others,
+        others,
+        Compact(0, true),
+        Backup(0, false),
+    ];
+    check(&[Mode::ShortEnd], &ops.map(Run));
+}
