@@ -269,7 +269,8 @@ fn first_of_other_epoch(known: &EpochCache, now: &EpochCache) -> Option<Offset> 
 /// Whether `found` has offsets of the batch `known`, and is neither that batch nor what compaction or salvage left of it.
 fn replaces(found: &BatchHeader, known: &BatchHeader) -> bool {
     let is_cleaned = found.record_count == 0
-        || (found.last_offset, found.leader_epoch) == (known.last_offset, known.leader_epoch)
+        || (found.base_offset, found.last_offset, found.leader_epoch)
+            == (known.base_offset, known.last_offset, known.leader_epoch)
             && (found.record_count < known.record_count
                 || found.attributes.has_delete_horizon() && !known.attributes.has_delete_horizon());
     known.is_v2() && found.last_offset >= known.base_offset && found != known && !is_cleaned

@@ -334,3 +334,22 @@ fn a_reader_checks_the_transaction_indexes_that_it_reads_again() {
         }
     }
 }
+
+#[test]
+fn a_reader_without_the_writer_history_tells_a_new_batch_from_a_compacted_one() {
+    let one = Append(0, keyed(1, 0, 10), Builder, false);
+    let flip = Op::Flip(0, Target::LogFile("klog.writers"), 50, false);
+    check(
+        &[Mode::ShortEnd],
+        &[
+            APPEND,
+            Follow(0, 0, 1, true),
+            Truncate(0, 0),
+            one,
+            one,
+            one,
+            flip,
+        ]
+        .map(Run),
+    );
+}
