@@ -173,11 +173,16 @@ impl Aim {
     }
 
     /// Gives the first log a few segments with the same keys.
-    fn fill(&mut self) { if self.script.modes.contains(&Mode::DeferRolls) && self.generator.flag() {
-// Only a roll inside an append defers its sync.
-let records = Records { count: 1, size: 350, ..self.records() };
-return self.run(&[Op::Append(0, records, Via::Builder, false); 5]);
-}
+    fn fill(&mut self) {
+        if self.script.modes.contains(&Mode::DeferRolls) && self.generator.flag() {
+            // Only a roll inside an append defers its sync.
+            let records = Records {
+                count: 1,
+                size: 350,
+                ..self.records()
+            };
+            return self.run(&[Op::Append(0, records, Via::Builder, false); 5]);
+        }
         for rolls in [true, self.generator.flag(), false] {
             let append = Op::Append(
                 0,

@@ -181,7 +181,7 @@ fn model_of_copy(copy: &Arc<Log>, source: &LogModel) -> Checked<LogModel> {
 fn check_nothing_is_overwritten(old: &LogModel, new: &LogModel) -> Checked {
     let kept: Ids = new.ids_below(new.end).collect();
     match old.first_missed(old.start.max(new.start)..old.end, Isolation::LogEnd, |e| {
-        kept.contains(&e.id)
+        kept.contains(&e.id) || old.has_lost_writers || new.has_lost_writers
     }) {
         Some(lost) => Rule::Backup.broken(format!("offset {lost} is overwritten without --force")),
         None => Ok(()),

@@ -70,7 +70,7 @@ impl Request {
 pub(super) struct DirState {
     /// The bytes written since the last plain append. `None` if the present limit has not taken one yet.
     since_append: Option<u64>,
-    /// The log, the base offset and the size of each large segment that is older than the limit.
+    /// The log, the base offset and the size of each segment that is older than the limit, and too large for the headroom.
     older: Vec<(usize, i64, u64)>,
 }
 
@@ -182,6 +182,8 @@ impl World {
     }
 
     pub(super) fn set_limit(&mut self, limit: u64) -> Checked {
+        // Such a directory may lack the headroom even for a small segment.
+        let is_crowded = [0, 1].map(|dir| self.machine.du(dir) > limit * 3 / 4);
         let mut dirs: [DirState; 2] = Default::default();
         for (log, model, handle) in self.present() {
             let segments = handle.segments();
@@ -190,7 +192,7 @@ impl World {
                 .map(|s| (log, s.base_offset().0, s.size_bytes()));
             dirs[model.dir]
                 .older
-                .extend(sizes.filter(|(.., bytes)| *bytes > limit / 16));
+                .extend(sizes.filter(|(.., bytes)| *bytes > limit / 16 || is_crowded[model.dir]));
         }
         self.close()?;
         (self.limit, self.dirs) = (Some(limit), dirs);

@@ -210,7 +210,7 @@ pub(super) struct LogModel {
     pub(super) single_producers: u64,
     /// Whether a bit has flipped in one of its files other than the segments.
     pub(super) has_corrupt_file: bool,
-    /// Without its writer history, a group cannot notice that records were replaced.
+    /// Without its writer history, a group, a backup or another process cannot always notice that records were replaced.
     pub(super) has_lost_writers: bool,
 }
 

@@ -306,9 +306,17 @@ impl World {
                         .as_ref()
                         .is_some_and(|(_, manager)| manager.log(&partition(log)).is_err())
             }
-            // A directory that failed at the open stays offline.
-            ErrorKind::DirOffline => {
-                error.message().contains("(os error 5)") && self.has_had_io_error
+            // A log that failed to load stays failed until the next refresh, and a directory until the next open.
+            ErrorKind::DirOffline | ErrorKind::KafkaStorage | ErrorKind::NoFiles => {
+                self.readers.follower.as_ref().is_some_and(|(_, manager)| {
+                    let logs = manager.failed_logs().into_iter().map(|failed| failed.error);
+                    let mut failures =
+                        logs.chain(manager.dirs().into_iter().filter_map(|dir| dir.failure));
+                    failures.any(|e| {
+                        matches!(e.os_errno(), Some(libc::EIO | libc::EMFILE))
+                            && error.message().contains(e.message())
+                    })
+                })
             }
             ErrorKind::OffsetOutOfRange => {
                 is_replaced || self.logs[log].as_ref().is_some_and(|model| model.start > 0)
@@ -470,13 +478,19 @@ impl World {
         let start = reader.cursor.log().start_offset().0;
         let may_stop = may_stop
             || isolation == Isolation::TxnCommitted && model.has_open_between_starts(start);
+        // Without the writer history, batches that are gone or smaller look like the work of retention or compaction.
+        let may_miss_truncation = side == Side::Follower
+            && model.has_lost_writers
+            && (model.start > 0 || model.entries.values().any(|e| e.removable_by.is_some()));
         for seen in records {
             model.check_record(seen, isolation)?;
         }
         let offsets =
             reader.from..reach(model, isolation, position, records.is_empty() && !may_stop);
         let is_excused = |e: &Entry| {
-            reader.passed.contains(&e.id) || e.was_aborted && isolation == Isolation::TxnCommitted
+            reader.passed.contains(&e.id)
+                || may_miss_truncation
+                || e.was_aborted && isolation == Isolation::TxnCommitted
         };
         if let Some(missed) = model.first_missed(offsets, isolation, is_excused) {
             let text = format!("the cursor is at {position} and has not returned offset {missed}");

@@ -132,7 +132,7 @@ pub(super) struct World {
     pub(super) consumers: Consumers,
     pub(super) backups: Backups,
     pub(super) has_written_atomically: bool,
-    pub(super) has_had_io_error: bool,
+
     pub(super) running: Running,
     pub(super) summary: Summary,
 }
@@ -211,7 +211,7 @@ impl World {
             consumers: Consumers::default(),
             backups: Backups::new(logs),
             has_written_atomically: false,
-            has_had_io_error: false,
+
             running: Running::default(),
             summary,
         }
@@ -609,7 +609,7 @@ impl World {
                     stored_bytes: 30,
                 });
                 self.running.faults.io_error = true;
-                self.has_had_io_error = true;
+
                 // It may hit the rollback of a change that reports another error.
                 self.owner.may_be_halfway |= self.running.faults.no_space;
             }
