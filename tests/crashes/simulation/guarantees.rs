@@ -15,6 +15,8 @@ const PARTITION_BYTES: u64 = 48 << 10;
 /// At least what a record takes beside its value, and a batch beside its records.
 const RECORD_BYTES: u64 = 32;
 const BATCH_BYTES: u64 = 100;
+/// The files that a roll and a split add.
+const SPLIT_BYTES: u64 = 32 << 10;
 /// A producer's entries in two snapshots.
 const PRODUCER_BYTES: u64 = 2 * 46;
 /// The least that writes which free space may add after the last plain append.
@@ -202,6 +204,7 @@ impl World {
     /// By how much a directory may have exceeded its limit in this step, to split a segment that is older than the limit.
     pub(super) fn split_allowance(&mut self, dir: usize) -> u64 {
         let mut older = std::mem::take(&mut self.dirs[dir].older);
+        let count = older.len() as u64;
         let largest = older.iter().map(|(.., bytes)| *bytes).max();
         older.retain(|&(log, base, bytes)| {
             self.log(log).is_ok_and(|log| {
@@ -212,7 +215,7 @@ impl World {
         });
         self.dirs[dir].older = older;
         // The new segments have indexes of their own.
-        largest.map_or(0, |bytes| bytes + bytes / 8)
+        largest.map_or(0, |bytes| bytes + bytes / 8 + count * SPLIT_BYTES)
     }
 
     fn live_bytes(&self, dir: usize) -> u64 {

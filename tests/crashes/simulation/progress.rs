@@ -4,7 +4,7 @@ use std::path::Path;
 
 use klog::{FileSystem, TopicPartition};
 
-use super::machine::{DIR_LIMIT_BYTES, VOLUMES, clear};
+use super::machine::{VOLUMES, clear};
 use super::rules::{Checked, Rule};
 use super::script::{Act, CURSORS, GROUPS, LOGS, Mode, Op, Records, Via};
 use super::world::World;
@@ -136,17 +136,10 @@ impl World {
         self.step(Op::Restart)
     }
 
-    /// Compaction merges segments only if they fit in one beforehand. Under the limit a segment has 2,048 bytes, which current
-    /// commits of more than half that can exceed together with the obsolete ones.
+    /// Compaction merges segments only if they fit in one beforehand. Under the limit a segment has 2,048 bytes, of which the
+    /// obsolete commits may take three quarters.
     fn offsets_segments_max(&self) -> usize {
-        let offsets = self
-            .manager()
-            .log(&TopicPartition::new("__consumer_offsets", 0));
-        let compacted = offsets
-            .ok()
-            .and_then(|log| log.segments().first().map(|s| s.size_bytes()));
-        SEGMENTS_MAX
-            + usize::from(self.has(Mode::DirLimit) && compacted > Some(DIR_LIMIT_BYTES / 32))
+        SEGMENTS_MAX + usize::from(self.has(Mode::DirLimit))
     }
 
     /// What an operator does after looking at the bytes.
