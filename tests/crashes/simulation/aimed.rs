@@ -211,7 +211,7 @@ impl Aim {
                 self.run(&[Op::Write(0, records, Some(0), false)]);
             }
             Feature::PowerCut | Feature::Kill | Feature::Truncation if self.generator.flag() => {
-                self.run(&[Op::Write(0, records, Some(0), false); 2])
+                self.run(&[Op::Write(0, records, Some(0), false); 2]);
             }
             Feature::Group | Feature::Move | Feature::Truncation if flag => self.run(&consume),
             Feature::Consumer => {

@@ -89,7 +89,7 @@ fn every_rule_holds_with_all_features_mixed() {
     println!("{coverage}");
     let (runs, one, other) = coverage.rarest();
     println!("the rarest pair is {one:?} with {other:?}, in {runs} runs");
-    assert!(runs >= 10, "too little is covered");
+    assert!(runs >= SEEDS / 60, "too little is covered");
 }
 
 #[test]

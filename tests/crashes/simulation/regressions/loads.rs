@@ -264,3 +264,19 @@ fn salvage_aborts_no_transaction_for_the_zeros_after_a_corrupt_batch() {
         ],
     );
 }
+
+#[test]
+fn a_replay_over_a_corrupt_marker_exposes_no_aborted_record() {
+    let flip = Op::Flip(0, Target::Batch(34), 25, false);
+    let ops = [
+        Append(0, RECORDS, Transaction(1), false),
+        EndTransaction(0, 1, false),
+        APPEND,
+        APPEND,
+        Roll(0),
+        APPEND,
+        flip,
+        Truncate(0, 60),
+    ];
+    check(&[Mode::Defaults, Mode::ShortEnd], &ops.map(Run));
+}
