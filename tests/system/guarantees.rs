@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use klog::format::builder::BatchBuilder;
-use klog::io::{Deadline, SimFs};
+use klog::io::{Deadline, FileSystem, SimFs};
 use klog::manager::{CleanOptions, Roll};
 use klog::service::{Waiter, wait_for_space};
 use klog::{
@@ -338,8 +338,9 @@ fn producer_snapshots_get_their_space() {
 
 #[test]
 fn a_move_frees_space_in_its_target() {
+    let disk = SimFs::new();
     let options = ManagerOptions {
-        fs: Arc::new(SimFs::new()),
+        fs: Arc::new(disk.clone()),
         dirs: vec!["/d".into(), "/e".into()],
         missing_dir: MissingDir::Create,
         ..limited(QUEUE).options()
@@ -354,7 +355,10 @@ fn a_move_frees_space_in_its_target() {
             .get_or_create_log(&TopicPartition::new(topic, 0), &options)
             .unwrap()
     });
-    (0..200).for_each(|_| _ = put(&moved, 0, 10_000).unwrap());
+    (0..20).for_each(|_| _ = put(&moved, 0, 10_000).unwrap());
+    let quarantine = moved.dir().join("klog-quarantine");
+    disk.create_dir(&quarantine).unwrap();
+    disk.allocate(&quarantine.join("saved"), 2_000_000).unwrap();
     fill(|_| put(&t, 0, 10_000));
     let error = manager
         .move_log(&moved, Path::new("/e"), || Ok(()))

@@ -101,8 +101,21 @@ impl Lifecycle {
             .future(log.partition())
             .filter(|future| to.holds(future));
         let mut request = log.request_to_copy();
+        // The copy reports a file that cannot be read.
+        let quarantined = |log: &Log| -> u64 {
+            let (fs, dir) = (self.context.fs(), log.dir().join(QUARANTINE_DIR));
+            let files = fs
+                .list(&dir)
+                .into_iter()
+                .flatten()
+                .flat_map(|entry| fs.stat(&dir.join(entry.name)));
+            files.map(|file| file.len + usage.budget.block).sum()
+        };
+        request.bytes += quarantined(log);
         request.bytes = match future {
-            Some(future) => request.bytes.saturating_sub(future.size_bytes()),
+            Some(future) => request
+                .bytes
+                .saturating_sub(future.size_bytes() + quarantined(&future)),
             None => request.bytes + space.new_log().bytes,
         };
         if request.bytes > 0 && usage.shortfall(&request) > 0 {

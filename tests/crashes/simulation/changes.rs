@@ -94,7 +94,14 @@ impl World {
             Ok(())
         };
         let outcome = self.owner_write(
-            Request::new_log(to, handle.size_bytes()),
+            Request::new_log(
+                to,
+                handle.size_bytes()
+                    + self
+                        .machine
+                        .disk
+                        .bytes_used_below(&handle.dir().join("klog-quarantine")),
+            ),
             |manager| manager.move_log(&handle, Path::new(VOLUMES[to]), count_step),
             |world, e| e.kind() == ErrorKind::Cancelled || world.explains_upkeep(Some(log), e),
         )?;
