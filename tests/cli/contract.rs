@@ -619,7 +619,7 @@ fn the_zeros_of_a_synced_log_fail_no_command() {
     let home = Home::new().set("flush.messages", 1);
     let manager = home.open();
     fill(&t0(&manager), 12);
-    assert_eq!(home.read("0.log").len(), 65_536);
+    assert_eq!(home.read("0.log").len(), 4096);
     for _while_running_and_after_a_crash in 0..2 {
         let segment = home.path("0.log");
         let dumped = klog(["dump-log", "--files", segment.to_str().unwrap()]);
