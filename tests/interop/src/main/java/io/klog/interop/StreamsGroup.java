@@ -58,7 +58,8 @@ final class StreamsGroup {
             out.writeInt(bytes.length);
             out.write(bytes);
             var in = new DataInputStream(socket.getInputStream());
-            var response = (StreamsGroupHeartbeatResponse) AbstractResponse.parseResponse(ByteBuffer.wrap(in.readNBytes(in.readInt())), header);
+            var response = (StreamsGroupHeartbeatResponse) AbstractResponse.parseResponse(
+                    ByteBuffer.wrap(in.readNBytes(in.readInt())), header);
             if (response.data().errorCode() != 0) {
                 throw new IOException(response.toString());
             }
