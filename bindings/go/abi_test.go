@@ -10,6 +10,8 @@ import (
 
 // Functions of the library that this package does not call, each with the reason.
 var notCalled = map[string]string{
+	"klog_wait_for_space": "it would hold a thread: the waiter takes KLOG_WAIT_SPACE",
+
 	"klog_append":       "records cross packed: klog_append_packed",
 	"klog_append_many":  "records cross packed: klog_append_many_packed",
 	"klog_appender_add": "records cross packed: klog_appender_add_packed",

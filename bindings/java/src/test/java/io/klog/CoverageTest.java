@@ -71,7 +71,9 @@ class CoverageTest {
         assertEquals(new TreeSet<>(found(header, "#define KLOG_ERR_([A-Z_]+) ")), Stream.of(Status.values())
                 .filter(s -> s != Status.OK && s != Status.UNKNOWN).map(Enum::name).collect(Collectors.toCollection(TreeSet::new)));
         assertEquals(found(header, "#define KLOG_EVENT_([A-Z_]+) ").size(), EventType.values().length);
-        assertEquals(found(header, "#define KLOG_WAIT_([A-Z_]+) "), Stream.of(OffsetKind.values()).map(Enum::name).toList());
+        // KLOG_WAIT_SPACE is no offset; awaitSpace uses it.
+        assertEquals(found(header, "#define KLOG_WAIT_([A-Z_]+) "),
+                Stream.concat(Stream.of(OffsetKind.values()).map(Enum::name), Stream.of("SPACE")).toList());
     }
 
     @Test
