@@ -167,15 +167,19 @@ impl SegmentFile {
     pub fn name(&self) -> String {
         let (extension, suffix) = (self.kind.extension(), self.state.suffix());
         // Opening a log builds a dozen names, and `format!` pads one character at a time.
-        let digits = self.offset.0.unsigned_abs().to_string();
-        let padding = if self.offset.0 < 0 {
-            "-0000000000000000000"
-        } else {
-            "00000000000000000000"
-        };
+        let (mut digits, mut rest) = ([b'0'; OFFSET_DIGITS], self.offset.0.unsigned_abs());
+        for digit in digits.iter_mut().rev() {
+            if rest == 0 {
+                break;
+            }
+            *digit += (rest % 10) as u8;
+            rest /= 10;
+        }
+        if self.offset.0 < 0 {
+            digits[0] = b'-';
+        }
         [
-            padding.split_at(OFFSET_DIGITS - digits.len()).0,
-            &digits,
+            str::from_utf8(&digits).unwrap_or_default(),
             extension,
             suffix,
         ]
