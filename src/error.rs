@@ -186,6 +186,10 @@ error_kinds! {
     CleanAborted = 70, "CLEAN_ABORTED", kafka -1;
     /// Cleaning of the log is paused.
     CleanPaused = 71, "CLEAN_PAUSED", kafka -1;
+    /// A write of a store was submitted, and may or may not be stored.
+    OutcomeUnknown = 72, "OUTCOME_UNKNOWN", kafka 0;
+    /// The record is finished, or its subscription no longer holds it.
+    NotHeld = 73, "NOT_HELD", kafka 0;
     /// Memory could not be reserved.
     NoMemory = 80, "NO_MEMORY", kafka -1;
     /// A limit on pins, handles or queues was reached.
@@ -471,6 +475,11 @@ impl Error {
     /// Puts ": why" after the message.
     pub(crate) fn because(mut self, why: impl fmt::Display) -> Self {
         self.0.message = format!("{}: {why}", self.0.message);
+        self
+    }
+
+    pub(crate) fn with_os_errno(mut self, errno: Option<i32>) -> Self {
+        self.0.os_errno = errno;
         self
     }
 

@@ -22,6 +22,7 @@
 //!
 //! | Task | API |
 //! |---|---|
+//! | A queue, event history or table with safe defaults | [`Store`], in [`store`] |
 //! | Configure | [`ConfigSet`], [`ManagerOptions`], [`Manager::open`] |
 //! | Append with high throughput | [`BatchBuilder`] and [`Log::append`]; [`Appender`] for many threads |
 //! | Read | [`Cursor`] for records, [`Log::read`] for batches, [`Log::view`] for zero-copy access |
@@ -99,6 +100,7 @@ pub mod segment;
 pub mod service;
 #[doc(hidden)]
 pub mod state;
+pub mod store;
 mod table;
 #[doc(hidden)]
 pub mod types;
@@ -108,7 +110,8 @@ pub use {
     backup::BackupOptions,
     cleaner::stats::{Cleaned, Stats as CleanStats},
     config::{
-        ConfigEntry, ConfigSet, ConfigSource, ConfigWarning, LogConfig, Resolved, TopicOverrides,
+        ConfigEntry, ConfigSet, ConfigSource, ConfigWarning, LogConfig, Resolved, TopicKind,
+        TopicOverrides,
     },
     error::{Error, ErrorKind, RecordError, Result},
     format::{
@@ -136,6 +139,7 @@ pub use {
         EventOptions, EventStream, Leftover, Patience, Ready, TableOptions, Tag, Take, Ticket,
         Waiter, metrics, next_records_waiting, read_waiting, view_waiting, wait,
     },
+    store::Store,
     table::{Table, TableCursor, TableRecord},
     types::{LeaderEpoch, Offset, ProducerId, TimestampMs, TopicPartition},
 };

@@ -67,6 +67,11 @@ pub struct BrokerConfig {
     pub retention_on_roll: bool,
     /// `klog.dir.max.bytes`; `None` is no limit.
     pub dir_max_bytes: Option<u64>,
+    /// Whether the limit in a directory's `klog.store` applies, because `klog.dir.max.bytes` is not stated.
+    #[doc(hidden)]
+    pub uses_stored_limit: bool,
+    /// Whether a store runs the manager. Only declared topics are managed then, and only synced bytes count as corrupt.
+    pub(crate) is_for_store: bool,
     /// `klog.roll.max.unsynced.segments`.
     pub roll_max_unsynced_segments: u32,
     /// `klog.roll.defer.min.bytes`.
@@ -155,6 +160,8 @@ impl BrokerConfig {
             verify_on_open: values.read(&keys::VERIFY_ON_OPEN),
             retention_on_roll: values.read(&keys::RETENTION_ON_ROLL),
             dir_max_bytes: u64::try_from(values.read(&keys::DIR_MAX_BYTES)).ok(),
+            uses_stored_limit: !values.has(&keys::DIR_MAX_BYTES),
+            is_for_store: false,
             roll_max_unsynced_segments: values
                 .read(&keys::ROLL_MAX_UNSYNCED_SEGMENTS)
                 .unsigned_abs(),

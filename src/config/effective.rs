@@ -67,6 +67,8 @@ impl Resolved {
             && self.purpose() != Purpose::Program
         {
             stated.extend(given.0.stated_by(ConfigSource::CommandTopic));
+            // The kind of a store's topic may have overruled some.
+            stated.retain(|(key, value, _)| settings.overrides.0.get(key) == Some(value));
         }
         stated.extend(settings.overrides.0.stated_by(ConfigSource::Topic));
         stated.extend(inherited);
@@ -96,6 +98,9 @@ impl Resolved {
         // A store to a mapped page needs blocks for every hole in that page.
         config.preallocate &= !config.maps_appends;
         config.fit_limits(self.broker.dir_max_bytes);
+        if let Some(declared) = settings.declared {
+            config.fit_kind(declared);
+        }
         config
     }
 
@@ -218,6 +223,12 @@ impl Resolved {
 
     /// Whether passes over all logs include this one.
     fn manages(&self, facts: &LogFacts<'_>) -> bool {
+        if self.broker.is_for_store
+            && facts.topic != OFFSETS
+            && facts.stored.is_none_or(|stored| stored.declared.is_none())
+        {
+            return false;
+        }
         if self.requests(facts.topic) {
             return true;
         }

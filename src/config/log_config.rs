@@ -6,6 +6,7 @@
 
 use super::choices::{CleanupPolicy, Compression, OnFull, TimestampType};
 use super::entry::{ConfigEntry, ConfigSource, DeletionRules, Stated, Suspension};
+use super::kind::Declared;
 use super::topic_keys as keys;
 use super::value::Value;
 use super::values::Values;
@@ -97,6 +98,7 @@ pub struct LogConfig {
     pub(crate) fills_for_syncs: bool,
     /// `klog.append.mmap`.
     pub(crate) maps_appends: bool,
+    pub(crate) declared: Option<Declared>,
     pub(crate) stated: Stated,
     /// See [`Self::policy_warning`].
     pub(crate) contradicted_policy: Option<Box<ConfigEntry>>,
@@ -227,6 +229,7 @@ impl LogConfig {
             segment_bytes_max: u32::MAX,
             fills_for_syncs: values.read(&keys::PREALLOCATE) || !values.has(&keys::PREALLOCATE),
             maps_appends: false,
+            declared: None,
             contradicted_policy: None,
             stated: [
                 overrides.0.stated_by(ConfigSource::Topic),

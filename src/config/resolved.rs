@@ -66,7 +66,10 @@ impl Resolved {
     /// # Errors
     /// As [`ConfigSet::with_changes`] and [`ConfigSet::resolve`].
     pub fn with_changes(&self, changes: &ConfigSet) -> Result<Self> {
-        self.source.with_changes(changes)?.resolve()
+        let mut changed = self.source.with_changes(changes)?.resolve()?;
+        // The limit cannot change while logs are open, and may have come from a directory.
+        changed.broker.dir_max_bytes = self.broker.dir_max_bytes;
+        Ok(changed)
     }
 
     /// This configuration with these overrides for a topic, instead of those that it had (manager.md 12.3).

@@ -5,6 +5,7 @@
 
 use super::choices::CleanupPolicy;
 use super::key::{Key, Scope};
+use super::kind::Declared;
 use super::log_config::TopicOverrides;
 use super::topic_keys::{CLEANUP_POLICY, RETENTION_BYTES, RETENTION_GROUPS, RETENTION_MS};
 use super::value::Value;
@@ -21,6 +22,8 @@ pub(crate) struct TopicSettings {
     pub(crate) protects_age: bool,
     /// Whether an inherited `retention.bytes` is suspended.
     pub(crate) protects_size: bool,
+    /// Present for the topic of a store. No change of the overrides can contradict it.
+    pub(crate) declared: Option<Declared>,
 }
 
 impl TopicSettings {
@@ -38,6 +41,7 @@ impl TopicSettings {
             overrides: overrides.clone(),
             protects_age: !overrides.0.has(&RETENTION_MS),
             protects_size: !overrides.0.has(&RETENTION_BYTES),
+            declared: None,
         }
     }
 
@@ -66,8 +70,13 @@ impl TopicSettings {
             groups.append(&mut kept);
             overrides.0.set(&RETENTION_GROUPS.def, Value::List(groups));
         }
+        // The limits of a store's topic stay unless they are stated.
+        if self.declared.is_some() {
+            return self.with(&overrides);
+        }
         Self {
             overrides,
+            declared: None,
             protects_age: protects(&RETENTION_MS, self.protects_age),
             protects_size: protects(&RETENTION_BYTES, self.protects_size),
         }
@@ -80,6 +89,9 @@ impl TopicSettings {
         let is_restated = set.0.has(&CLEANUP_POLICY) || set.0.has(&RETENTION_MS);
         changed.protects_age &= !is_restated;
         changed.protects_size &= !is_restated && !set.0.has(&RETENTION_BYTES);
+        if let Some(declared) = self.declared {
+            declared.kind.impose(&mut changed.overrides);
+        }
         changed
     }
 
@@ -96,6 +108,10 @@ impl TopicSettings {
                 ));
             }
             changed.overrides.0.remove(key);
+        }
+        if let Some(Declared { kind, .. }) = self.declared {
+            kind.impose(&mut changed.overrides);
+            kind.check_change(set, delete, &changed.overrides)?;
         }
         Ok(changed)
     }

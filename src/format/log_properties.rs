@@ -5,7 +5,7 @@
 
 use super::checksum_line;
 use super::uuid::Uuid;
-use crate::config::{TopicSettings, parse_properties};
+use crate::config::{Declared, TopicKind, TopicSettings, parse_properties};
 use crate::error::{Error, ErrorKind, Result};
 
 /// The name of the file.
@@ -52,6 +52,10 @@ pub(crate) fn write(properties: &LogProperties) -> Vec<u8> {
         lines.push(format!("config.revision={revision}"));
         lines.push(format!("protected.age={}", settings.protects_age));
         lines.push(format!("protected.size={}", settings.protects_size));
+        if let Some(Declared { kind, partitions }) = settings.declared {
+            lines.push(format!("store.kind={kind}"));
+            lines.push(format!("store.partitions={partitions}"));
+        }
         let overrides = &settings.overrides;
         let line = |key| Some(format!("{OVERRIDE}{key}={}", escape(&overrides.get(key)?)));
         lines.extend(overrides.keys().filter_map(line));
@@ -122,6 +126,14 @@ pub(crate) fn parse(content: &[u8]) -> Result<LogProperties> {
         protects_size: get("protected.size") != Some("false"),
         ..TopicSettings::default()
     };
+    if let Some(name) = get("store.kind") {
+        let kind = TopicKind::from_name(name)
+            .ok_or_else(|| later(format!("unknown store.kind {name:?}")))?;
+        let partitions = get("store.partitions")
+            .and_then(|count| count.parse().ok())
+            .ok_or_else(|| corrupt("store.partitions is missing or invalid"))?;
+        settings.declared = Some(Declared { kind, partitions });
+    }
     for line in &lines {
         if let Some(key) = line.key.strip_prefix(OVERRIDE)
             && !matches!(settings.overrides.set_recorded(key, &line.value), Ok(true))

@@ -13,6 +13,8 @@ pub(crate) const OFFSETS_TOPIC: &str = "__consumer_offsets";
 
 /// The type of a commit's key. Type 0 is an older name for the same fields.
 const KEY_TYPE: i16 = 1;
+/// The type of a note's key: "kl", far from the types that Kafka assigns.
+const NOTE_KEY_TYPE: i16 = 0x6b6c;
 /// The last version without a topic id, which a broker would compare with its own.
 const VALUE_VERSION: i16 = 3;
 const TOPIC_ID_TAG: i32 = 0;
@@ -57,7 +59,34 @@ pub(crate) fn check_group(group: &str) -> Result<()> {
 }
 
 pub(crate) fn write_key(out: &mut Vec<u8>, group: &str, partition: &TopicPartition) {
-    out.extend(KEY_TYPE.to_be_bytes());
+    write_typed_key(out, KEY_TYPE, group, partition);
+}
+
+/// Replaces `out` with the key of a note.
+pub(crate) fn write_note_key(
+    out: &mut Vec<u8>,
+    group: &str,
+    partition: &TopicPartition,
+    number: u16,
+) {
+    out.clear();
+    write_typed_key(out, NOTE_KEY_TYPE, group, partition);
+    out.extend(number.to_be_bytes());
+}
+
+/// Returns the group, the partition and the number of a note, or `None` for any other key.
+pub(crate) fn parse_note_key(key: &[u8]) -> Option<(String, TopicPartition, u16)> {
+    let bytes = &mut Bytes::new(key.strip_prefix(&NOTE_KEY_TYPE.to_be_bytes())?);
+    let (group, topic) = (text(bytes, false).ok()?, text(bytes, false).ok()?);
+    Some((
+        group,
+        TopicPartition::new(topic, bytes.int32().ok()?),
+        bytes.int16().ok()?.cast_unsigned(),
+    ))
+}
+
+fn write_typed_key(out: &mut Vec<u8>, key_type: i16, group: &str, partition: &TopicPartition) {
+    out.extend(key_type.to_be_bytes());
     for text in [group, &partition.topic] {
         out.extend(i16::try_from(text.len()).unwrap_or(i16::MAX).to_be_bytes());
         out.extend(text.as_bytes());

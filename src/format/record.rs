@@ -33,6 +33,45 @@ pub struct Record<'a> {
     pub is_transactional: bool,
 }
 
+impl<'a> Record<'a> {
+    /// A record that belongs to no batch. Its headers are encoded in `scratch`.
+    pub(crate) fn compose<'h>(
+        offset: Offset,
+        timestamp: TimestampMs,
+        [key, value]: [Option<&'a [u8]>; 2],
+        headers: impl Iterator<Item = Header<'h>>,
+        scratch: &'a mut Vec<u8>,
+    ) -> Self {
+        scratch.clear();
+        let mut count = 0;
+        for header in headers {
+            for part in [Some(header.key), header.value] {
+                super::varint::write_varint(
+                    scratch,
+                    part.map_or(-1, |part| part.len().try_into().unwrap_or(i32::MAX)),
+                );
+                scratch.extend_from_slice(part.unwrap_or_default());
+            }
+            count += 1;
+        }
+        Self {
+            offset,
+            timestamp,
+            timestamp_type: TimestampType::CreateTime,
+            key,
+            value,
+            headers: Headers {
+                bytes: scratch,
+                count,
+            },
+            leader_epoch: LeaderEpoch(-1),
+            sequence: -1,
+            is_control: false,
+            is_transactional: false,
+        }
+    }
+}
+
 impl Record<'_> {
     /// The size of the key, the value and the encoded headers.
     pub(crate) fn payload_bytes(&self) -> usize {

@@ -198,6 +198,7 @@ pub(crate) fn load_options(dirs: Vec<PathBuf>, config: &Resolved) -> ManagerOpti
     let mut config = config.clone();
     config.broker.retention_on_roll = false;
     config.broker.dir_max_bytes = None;
+    config.broker.uses_stored_limit = false;
     ManagerOptions::new(dirs, Arc::new(config))
 }
 

@@ -34,6 +34,7 @@ mod read_only;
 mod real;
 #[cfg(any(test, feature = "sim"))]
 pub mod sim;
+pub(crate) mod socket;
 mod space;
 mod stream;
 pub mod thread;
@@ -76,7 +77,7 @@ pub use sim::SimFs;
 pub use space::Volume;
 pub(crate) use space::{
     Budget, Demand, RESERVE_FILE, RESERVE_INODE_PREFIX, Rank, Request, Space, SpaceFs, Spaces,
-    Usage, Waiters, borrowing_reserve, is_essential,
+    Usage, Waiters, borrowing_reserve, check_limit, is_essential,
 };
 pub use stream::read_stream;
 pub use unmapped::UnmappedFs;

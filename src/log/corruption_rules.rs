@@ -15,6 +15,8 @@ use crate::types::TopicPartition;
 pub(crate) struct CorruptionRules {
     pub(crate) policy: OnCorruption,
     pub(crate) verifies: bool,
+    /// Whether the policy `fail` still truncates bytes that are not known to have been synced.
+    pub(crate) truncates_unsynced: bool,
     pub(crate) custody: Custody,
     /// Whether corruption fails the load with CANCELLED, whatever the policy is.
     pub(crate) is_spared: bool,
@@ -25,6 +27,7 @@ impl CorruptionRules {
         Self {
             policy: broker.on_corruption,
             verifies: broker.verify_on_open,
+            truncates_unsynced: broker.is_for_store,
             custody,
             is_spared: false,
         }

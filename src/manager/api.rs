@@ -298,7 +298,7 @@ impl Manager {
         set: &TopicOverrides,
         delete: &[&str],
     ) -> Result<()> {
-        self.topics.alter_topic_config(topic, set, delete)
+        self.topics.alter_topic_config(topic, None, set, delete)
     }
 
     /// Whether passes of retention and cleaning over all logs include this one: klog created it, its topic has stored

@@ -22,6 +22,7 @@ mod cleaning;
 mod compaction;
 mod context;
 mod dirs;
+mod for_store;
 mod groups;
 mod lifecycle;
 mod on_roll;
@@ -60,9 +61,11 @@ use context::Context;
 use dirs::Dirs;
 pub use dirs::MissingDir;
 pub(crate) use dirs::{
-    ForeignCheckpoint, check_topic_case, has_moved, is_stored_by_klog, read_incomplete, remove_tree,
+    ForeignCheckpoint, check_topic_case, has_moved, is_stored_by_klog, read_incomplete,
+    read_stored_limit, remove_tree,
 };
 use groups::Groups;
+pub(crate) use groups::Noted;
 pub use groups::{GroupOffset, OffsetReset};
 use lifecycle::Lifecycle;
 pub use lifecycle::{Adopted, CreateOptions};

@@ -4,6 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use crate::format::builder::BatchBuilder;
+use crate::format::group_notes::Note;
 use crate::log::{AppendResult, Log, WriteItem};
 use crate::table::{KeyCondition, Table};
 use crate::types::Offset;
@@ -45,6 +46,7 @@ pub(super) struct Position {
     pub(super) log: Arc<Log>,
     pub(super) group: String,
     pub(super) offset: Offset,
+    pub(super) notes: Vec<Note>,
     /// The offsets log, if the writing thread should compact it.
     pub(super) due: Option<Arc<Log>>,
 }
@@ -63,10 +65,22 @@ impl WriteBatch {
 
     /// Adds a commit of the next offset that `group` will read from `log`, which may be in any directory of the manager.
     pub fn commit_offset(&mut self, log: &Arc<Log>, group: &str, offset: Offset) {
+        self.commit_noted(log, group, offset, Vec::new());
+    }
+
+    /// As [`Self::commit_offset`], with the notes of a store.
+    pub(crate) fn commit_noted(
+        &mut self,
+        log: &Arc<Log>,
+        group: &str,
+        offset: Offset,
+        notes: Vec<Note>,
+    ) {
         self.push(log).commit = Some(Position {
             log: Arc::clone(log),
             group: group.to_owned(),
             offset,
+            notes,
             due: None,
         });
     }

@@ -23,6 +23,8 @@ pub use background::Background;
 pub use cancel::CancelToken;
 pub use events::{Descriptor, EventOptions, EventStream, Take};
 pub use patience::{Ending, Patience};
+pub(crate) use patience::{Look, wait_for};
+pub(crate) use sleepers::Sleepers;
 pub use space::wait_for_space;
 pub use tables::TableOptions;
 pub use wait::{kind_of, next_records_waiting, read_waiting, view_waiting, wait, wait_for_owner};

@@ -26,6 +26,8 @@ pub struct Patience<'t> {
     deadline: Deadline,
     token: Option<&'t CancelToken>,
     ending: Option<&'t Ending>,
+    /// Whether a call of a store returns WOULD_BLOCK and emits an event, instead of sleeping.
+    notifies: bool,
 }
 
 impl Patience<'static> {
@@ -47,6 +49,7 @@ impl Patience<'static> {
             deadline,
             token: None,
             ending: None,
+            notifies: false,
         }
     }
 }
@@ -74,6 +77,18 @@ impl<'t> Patience<'t> {
             ending: Some(ending),
             ..self
         }
+    }
+
+    pub(crate) fn notifying(self, notifies: bool) -> Self {
+        Self { notifies, ..self }
+    }
+
+    pub(crate) fn notifies(&self) -> bool {
+        self.notifies
+    }
+
+    pub(crate) fn deadline(&self) -> Deadline {
+        self.deadline
     }
 
     /// Whether it waits for nothing.
@@ -126,7 +141,7 @@ impl Ending {
 }
 
 /// What a look at what is waited for says.
-pub(super) enum Look<T> {
+pub(crate) enum Look<T> {
     /// It is there.
     There(T),
     /// It is not. It is looked for again when the call is woken.
@@ -139,7 +154,7 @@ pub(super) enum Look<T> {
 
 /// Sleeps until `look` finds something, or fails, or patience ends; then TIMED_OUT, where `what` says what was waited for.
 /// `enlist` sees to it that the bell rings whenever a look may find something, until its answer is dropped.
-pub(super) fn wait_for<T, E>(
+pub(crate) fn wait_for<T, E>(
     patience: &Patience<'_>,
     what: &'static str,
     mut enlist: impl FnMut(&Arc<Bell>) -> E,

@@ -10,7 +10,7 @@ use crate::log::Wake;
 
 /// Who sleeps. Whoever enlists looks after that; whoever changes something wakes after that: so one sees the other.
 #[derive(Debug, Default)]
-pub(super) struct Sleepers {
+pub(crate) struct Sleepers {
     /// How many are enlisted: nobody pays for a lock when it is 0. SeqCst, as what is looked at behind it.
     count: AtomicUsize,
     enlisted: Mutex<Enlisted>,
@@ -24,13 +24,13 @@ struct Enlisted {
 
 /// A place among the sleepers; dropping it leaves it.
 #[derive(Debug)]
-pub(super) struct Sleeping<'s> {
+pub(crate) struct Sleeping<'s> {
     sleepers: &'s Sleepers,
     id: u64,
 }
 
 impl Sleepers {
-    pub(super) fn enlist(&self, wake: Arc<dyn Wake>) -> Sleeping<'_> {
+    pub(crate) fn enlist(&self, wake: Arc<dyn Wake>) -> Sleeping<'_> {
         Sleeping {
             id: self.add(wake),
             sleepers: self,
@@ -38,7 +38,7 @@ impl Sleepers {
     }
 
     /// As [`Self::enlist`], for who leaves by [`Self::remove`].
-    pub(super) fn add(&self, wake: Arc<dyn Wake>) -> u64 {
+    pub(crate) fn add(&self, wake: Arc<dyn Wake>) -> u64 {
         let mut enlisted = self.enlisted.lock();
         let id = enlisted.next_id;
         enlisted.next_id += 1;
@@ -47,7 +47,7 @@ impl Sleepers {
         id
     }
 
-    pub(super) fn remove(&self, id: u64) {
+    pub(crate) fn remove(&self, id: u64) {
         let left = {
             let mut enlisted = self.enlisted.lock();
             let left = enlisted.all.remove(&id);
@@ -58,7 +58,7 @@ impl Sleepers {
     }
 
     /// Wakes all of them. They stay enlisted.
-    pub(super) fn wake_all(&self) {
+    pub(crate) fn wake_all(&self) {
         if self.count.load(Ordering::SeqCst) == 0 {
             return;
         }

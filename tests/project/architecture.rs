@@ -6,8 +6,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 /// The layers, the highest first. Those in one row do not see each other.
-const LAYERS: [&[&str]; 13] = [
+const LAYERS: [&[&str]; 14] = [
     &["ffi", "bin"],
+    &["store"],
     &["job"],
     &["backup", "repair"],
     &["inspect", "service"],

@@ -39,7 +39,7 @@ const OWNERS: [Owner; 2] = [
     },
     Owner {
         name: "Manager",
-        front: "mod api atomic tasks",
+        front: "mod api atomic for_store tasks",
         helpers_call: "",
         parts: &[
             ("context", "Context", ""),

@@ -53,7 +53,7 @@ pub(super) enum Notice<'a> {
 }
 
 /// Turns a system call's negative result into `errno`.
-fn checked<T: Default + PartialOrd>(result: T) -> io::Result<T> {
+pub(super) fn checked<T: Default + PartialOrd>(result: T) -> io::Result<T> {
     if result < T::default() {
         return Err(io::Error::last_os_error());
     }

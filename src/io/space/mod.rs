@@ -155,17 +155,8 @@ impl Space {
         }
         let reserve = volume.map(|volume| Reserve::new(fs, &self.dir, volume, limit));
         if let Some(limit) = limit {
-            let block = volume.map_or(BLOCK_BYTES, |volume| volume.block_bytes);
-            let least = LIMIT_BLOCKS_MIN * block;
-            if limit < least {
-                let dir = self.dir.display();
-                let text = format!(
-                    "klog.dir.max.bytes={limit} is too small for {dir}; use at least {least}"
-                );
-                return Err(Error::new(ErrorKind::InvalidConfig, text).in_file(&self.dir));
-            }
             let ledger = Ledger::new(
-                Budget { limit, block },
+                check_limit(&self.dir, volume, limit)?,
                 reserve.as_ref().map_or(0, Reserve::bytes),
             );
             for entry in fs.list(&self.dir)? {
@@ -406,6 +397,23 @@ impl Space {
                 .get()
                 .is_some_and(|reserve| reserve.draw(bytes))
     }
+}
+
+/// Fails with INVALID_CONFIG unless `dir` can have this limit.
+pub(crate) fn check_limit(dir: &Path, volume: Option<Volume>, limit: u64) -> Result<Budget> {
+    let block = volume.map_or(BLOCK_BYTES, |volume| volume.block_bytes);
+    let (least, name) = (LIMIT_BLOCKS_MIN * block, dir.display());
+    let text = match i64::try_from(limit) {
+        Ok(_) if limit >= least => return Ok(Budget { limit, block }),
+        Ok(_) => {
+            format!("klog.dir.max.bytes={limit} is too small for {name}; use at least {least}")
+        }
+        Err(_) => format!(
+            "klog.dir.max.bytes={limit} is too large; use at most {}",
+            i64::MAX
+        ),
+    };
+    Err(Error::new(ErrorKind::InvalidConfig, text).in_file(dir))
 }
 
 #[cold]

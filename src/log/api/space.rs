@@ -243,6 +243,15 @@ impl Log {
         Ok(true)
     }
 
+    /// Frees space until a plain write of `bytes` fits in the directory, and fails as that write would.
+    pub(crate) fn free_dir_space(&self, bytes: u64) -> Result<()> {
+        let (health, request) = (self.local.health(), Request::of(bytes));
+        while let Err(error) = health.space().check(&request) {
+            self.ask_for_space(error, Need::of(self, request))?;
+        }
+        Ok(())
+    }
+
     fn check_space(&self, request: &Request, own_bytes: u64) -> Result<()> {
         let health = self.local.health();
         health.check()?;

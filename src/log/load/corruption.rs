@@ -58,6 +58,11 @@ impl Loader<'_> {
                 );
                 return Err(Error::new(ErrorKind::Cancelled, text).in_file(&path));
             }
+            (OnCorruption::Fail, _) if self.rules.truncates_unsynced && !is_flushed => {}
+            (OnCorruption::Fail, _) if self.rules.truncates_unsynced => {
+                let advice = "the topic is unchanged; restore a backup, run `klog repair`, or open the store with the option salvage";
+                return Err(lost.error(&path).context(advice));
+            }
             (OnCorruption::Fail, _) if is_corruption => {
                 let advice = "the log is unchanged because klog.on.corruption=fail; run `klog repair` to see the choices";
                 return Err(lost.error(&path).context(advice));

@@ -6,10 +6,13 @@
 use std::sync::Arc;
 
 use super::{Remover, WriterGuard};
-use crate::config::{LogConfig, OnFull};
+use crate::config::{LogConfig, OnFull, TopicKind};
 use crate::error::{ErrorKind, Result};
 use crate::segment::Segment;
 use crate::types::{Offset, TimestampMs};
+
+/// A smaller active segment of a queue is not worth a roll when it is consumed.
+const CONSUMED_ACTIVE_BYTES_MIN: u64 = 1 << 20;
 
 /// The facts about a segment that retention needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -129,6 +132,7 @@ pub struct Deleted {
 impl Remover {
     /// Finds the segments that have expired under `config`. By age, none expires from `first_unconsumed()` on, nor by
     /// size if the topic refuses appends instead.
+    /// In a store, age deletes unread records too, and a queue's consumed segments expire.
     pub(crate) fn expired(
         &self,
         config: &LogConfig,
@@ -175,6 +179,16 @@ impl Remover {
             ..input
         };
         let mut count = expired_segments(&ages, &by_size);
+        if config.kind() == Some(TopicKind::Queue) && !config.retention_groups.is_empty() {
+            let is_small = ages
+                .last()
+                .is_some_and(|active| active.size_bytes < CONSUMED_ACTIVE_BYTES_MIN);
+            let candidates = &ages[..ages.len() - usize::from(is_small)];
+            if candidates.len() > count {
+                let unconsumed = first_unconsumed().min(input.high_watermark);
+                count = count.max(candidates.partition_point(|age| age.upper <= unconsumed));
+            }
+        }
         if config.forbids_deletion().is_some() {
             count = 0;
         } else if let Some(age_max_ms) = input.age_max_ms {
@@ -185,7 +199,9 @@ impl Remover {
                 }
             }
             let by_age = expired_segments(&ages, &input);
-            if by_age > count {
+            if config.declared.is_some() {
+                count = count.max(by_age);
+            } else if by_age > count {
                 let unconsumed = first_unconsumed();
                 count = ages
                     .partition_point(|age| age.upper <= unconsumed)

@@ -9,7 +9,7 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::format::checkpoint::{LOG_START_FILE, RECOVERY_POINT_FILE};
 use crate::format::incomplete::{self, Incomplete};
 use crate::format::names::{DirKind, SegmentFile, SegmentFileKind, classify_dir};
-use crate::format::{marker, meta_properties};
+use crate::format::{marker, meta_properties, store_file};
 use crate::io::{
     DirEntry, EntryKind, FileLock, FileSystem, OpenMode, SMALL_FILE_BYTES_MAX, create_dir_all,
     read_parsed, sync_name,
@@ -32,11 +32,11 @@ pub enum MissingDir {
 /// Validates and locks the directories, and reads their `meta.properties`. A directory that fails is offline. The whole call
 /// fails if a directory is named twice or locked by another owner, or if none is left online.
 pub(in crate::manager) fn open_dirs(
-    options: &ManagerOptions,
+    options: &mut ManagerOptions,
     context: &Arc<Context>,
     report: &mut Report,
 ) -> Result<Vec<LogDir>> {
-    let fs = &*options.fs;
+    let fs = &*Arc::clone(&options.fs);
     if options.dirs.is_empty() {
         return Err(Error::invalid_argument("no log directory was given"));
     }
@@ -97,11 +97,51 @@ pub(in crate::manager) fn open_dirs(
         }
     }
     check_ensemble(&dirs, report);
+    open_spaces(&dirs, options, context, report)?;
+    for dir in dirs.iter().filter(|dir| dir.is_online()) {
+        if let Err(e) = create_checkpoints(fs, &dir.path) {
+            dir.fail(e, report);
+        }
+    }
+    ensure_any_online(&dirs)?;
+    Ok(dirs)
+}
+
+/// Gives each directory its size limit: the stated one, or else that of its store.
+fn open_spaces(
+    dirs: &[LogDir],
+    options: &mut ManagerOptions,
+    context: &Context,
+    report: &mut Report,
+) -> Result<()> {
+    let given = options.config.broker.dir_max_bytes;
     for dir in dirs
         .iter()
         .filter(|dir| dir.is_online() && options.access == Access::Own)
     {
-        let limit = options.config.broker.dir_max_bytes;
+        let mut limit = given;
+        if given.is_none() && options.config.broker.uses_stored_limit {
+            match read_stored_limit(&*options.fs, &dir.path) {
+                Ok(stored) => limit = stored,
+                Err(e) if e.is_io() => {
+                    dir.fail(e, report);
+                    continue;
+                }
+                Err(e) => report.add(
+                    FindingKind::Config,
+                    (&dir.path, None),
+                    format!("{e}; no size limit applies until it is set again"),
+                ),
+            }
+            if let Some(stored) = limit {
+                // The smallest limit decides the size of all segments.
+                let least = Arc::make_mut(&mut options.config)
+                    .broker
+                    .dir_max_bytes
+                    .get_or_insert(stored);
+                *least = stored.min(*least);
+            }
+        }
         if let Some(limit) = limit
             && let Some(volume) = context
                 .disk()
@@ -125,13 +165,18 @@ pub(in crate::manager) fn open_dirs(
             Ok(()) => {}
         }
     }
-    for dir in dirs.iter().filter(|dir| dir.is_online()) {
-        if let Err(e) = create_checkpoints(fs, &dir.path) {
-            dir.fail(e, report);
-        }
-    }
-    ensure_any_online(&dirs)?;
-    Ok(dirs)
+    Ok(())
+}
+
+/// The size limit in the directory's `klog.store`, if it has both.
+pub(crate) fn read_stored_limit(fs: &dyn FileSystem, dir: &Path) -> Result<Option<u64>> {
+    let path = dir.join(store_file::FILE);
+    let parsed =
+        read_parsed(fs, &path, SMALL_FILE_BYTES_MAX, store_file::parse)?.unwrap_or(Ok(None));
+    parsed.map_err(|e| {
+        e.context(format_args!("cannot use {}", path.display()))
+            .in_file(&path)
+    })
 }
 
 fn create_checkpoints(fs: &dyn FileSystem, dir: &Path) -> Result<()> {
@@ -165,7 +210,8 @@ pub(crate) fn is_stored_by_klog(entry: &DirEntry) -> bool {
     }
     let name = entry.name.to_string_lossy();
     let name = name.strip_suffix(".tmp").unwrap_or(&name);
-    name.ends_with("-checkpoint") || [meta_properties::FILE, marker::FILE].contains(&name)
+    name.ends_with("-checkpoint")
+        || [meta_properties::FILE, marker::FILE, store_file::FILE].contains(&name)
 }
 
 /// Returns the failure of the first directory if all are offline.

@@ -99,5 +99,12 @@ fn encode(position: &Position, builder: &mut BatchBuilder) -> Result<()> {
     offset_commit::write_key(&mut key, &position.group, position.log.partition());
     offset_commit::write_value(&mut value, &commit);
     builder.clear();
-    builder.push(commit.time, Some(&key), Some(&value), [LOCAL].into_iter())
+    builder.push(commit.time, Some(&key), Some(&value), [LOCAL].into_iter())?;
+    super::notes::encode(
+        builder,
+        (&position.group, position.log.partition()),
+        &position.notes,
+        commit.time,
+        &mut key,
+    )
 }

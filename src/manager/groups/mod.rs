@@ -15,6 +15,7 @@ mod consumer;
 mod files;
 mod fold;
 mod locked;
+mod notes;
 mod position;
 mod shard;
 mod store;
@@ -28,12 +29,15 @@ use super::topics::{Topics, stored_log_id};
 use super::{LowerParts, Role, Task};
 use crate::config::TopicOverrides;
 use crate::error::{Error, ErrorKind, Result};
+use crate::format::group_notes::Note;
 use crate::format::offset_commit::{OFFSETS_TOPIC, check_group};
 use crate::log::{Cursor, CursorOptions, Log, WriteDurability};
 use crate::types::{Offset, TimestampMs, TopicPartition};
 
 use consumer::Consumer;
+pub(crate) use notes::Noted;
 use position::Consumed;
+use shard::Change;
 use store::{State, Store};
 
 /// A commit compacts its offsets log once this many bytes, and a third of the log, are obsolete.
@@ -254,6 +258,55 @@ impl Groups {
             offsets.flush_appended(offsets.end_offset())?;
         }
         Ok(due)
+    }
+
+    pub(super) fn noted(&self, log: &Log, group: &str) -> Result<Noted> {
+        self.check_consumer(log, group)?;
+        let mut state = self.store.lock();
+        let position = state.position(log, group)?;
+        if state.is_empty() {
+            return Ok(Noted {
+                position,
+                ..Noted::default()
+            });
+        }
+        let is_in_file = state.file_position(log, group)?.is_some();
+        let (_, shard) = state.home(group)?;
+        let commit = shard
+            .get(log.partition(), group)
+            .filter(|entry| !is_in_file && Some(entry.commit.offset) == position);
+        Ok(Noted {
+            position,
+            notes: shard
+                .notes()
+                .read(log.partition(), group, commit.map(|entry| entry.at)),
+        })
+    }
+
+    /// Appends notes, after a commit if there is an offset. Returns the offsets log, and whether the caller should compact it.
+    pub(super) fn commit_noted(
+        &self,
+        log: &Log,
+        group: &str,
+        offset: Option<Offset>,
+        notes: &[Note],
+        create: &impl CreateOffsets,
+    ) -> Result<(Arc<Log>, bool)> {
+        self.check_consumer(log, group)?;
+        if let Some(offset) = offset {
+            if !(Offset::ZERO..=log.end_offset()).contains(&offset) {
+                return Err(out_of_range(log, group, offset));
+            }
+            self.take_over(log, group, create)?;
+        }
+        self.ensure_offsets_log(log, create)?;
+        let mut state = self.store.lock();
+        let (offsets, shard) = state.home(group)?;
+        let change = offset.map_or(Ok(Change::Keep), |offset| {
+            shard.change_to(&mut Consumed::new(log), offset, log)
+        })?;
+        shard.append(&offsets, log.partition(), group, change, notes)?;
+        Ok((offsets, Self::take_due(&mut state, group).is_some()))
     }
 
     fn ensure_offsets_log(&self, consumed: &Log, create: &impl CreateOffsets) -> Result<()> {

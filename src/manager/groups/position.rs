@@ -26,6 +26,10 @@ impl<'l> Consumed<'l> {
         }
     }
 
+    pub(super) fn end_offset(&self) -> Offset {
+        self.log.end_offset()
+    }
+
     fn identity(&mut self) -> Result<Option<&LogIdentity>> {
         if self.identity.is_none() {
             self.identity = self.log.identity()?;

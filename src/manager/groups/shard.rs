@@ -4,11 +4,13 @@ use std::cell::Cell;
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::{Arc, Weak};
 
+use super::notes::{self, Notes};
 use super::position::Consumed;
 use crate::error::{Error, Result};
 use crate::format::builder::BatchBuilder;
 use crate::format::commit_identity::CommitIdentity;
 use crate::format::control;
+use crate::format::group_notes::{ACTIVE, Note};
 use crate::format::offset_commit::{self, Commit, Metadata};
 use crate::format::record::{Header, Record};
 use crate::log::{AppendOptions, ControlRecords, CursorOptions, Log};
@@ -23,6 +25,8 @@ pub(super) const LOCAL: Header<'static> = Header {
 
 /// The bytes of a stored commit, apart from its key and value.
 const COMMIT_BYTES: usize = 76;
+/// The same for a note, which usually shares its batch.
+const NOTE_BYTES: usize = 32;
 
 /// A log with more segments, of this size on average at most, was rolled by time. Compaction merges them.
 const SMALL_SEGMENTS_MAX: usize = 8;
@@ -47,6 +51,13 @@ impl Entry {
     }
 }
 
+/// What a batch does to a committed offset.
+pub(super) enum Change {
+    Keep,
+    Set(Commit),
+    Delete,
+}
+
 /// Entries by partition and group.
 pub(super) type Table = BTreeMap<TopicPartition, BTreeMap<String, Entry>>;
 
@@ -57,6 +68,7 @@ pub(super) struct Shard {
     /// Where the replay continues.
     next: i64,
     table: Table,
+    notes: Notes,
     /// The identities in the table. Most groups of a partition have the same one.
     identities: HashSet<Arc<CommitIdentity>>,
     /// The commits of open transactions.
@@ -80,6 +92,10 @@ pub(super) struct Shard {
 impl Shard {
     pub(super) fn get(&self, partition: &TopicPartition, group: &str) -> Option<&Entry> {
         self.table.get(partition)?.get(group)
+    }
+
+    pub(super) fn notes(&self) -> &Notes {
+        &self.notes
     }
 
     pub(super) fn table(&self) -> &Table {
@@ -141,6 +157,29 @@ impl Shard {
         for (group, offset) in changes {
             let consumed = limit.as_mut().map(|(consumed, _)| consumed);
             self.write(log, partition, &group, consumed.zip(offset))?;
+        }
+        // The active member of a store's group may have read beyond a truncation, so it must start again from its commits.
+        if limit.is_some_and(|(consumed, limit)| limit < consumed.end_offset()) {
+            let (groups, note) = (
+                self.table
+                    .get(partition)
+                    .into_iter()
+                    .flat_map(BTreeMap::keys),
+                (ACTIVE, None),
+            );
+            let active: Vec<_> = groups
+                .filter(|group| self.notes.tombstones(partition, group).contains(&note))
+                .cloned()
+                .collect();
+            for group in active {
+                self.append(
+                    log,
+                    partition,
+                    &group,
+                    Change::Keep,
+                    std::slice::from_ref(&note),
+                )?;
+            }
         }
         self.catch_up(log)?;
         // This covers earlier rewinds too: if a power cut undid one, the higher position would return.
@@ -205,6 +244,14 @@ impl Shard {
         }
         let key = record.key.unwrap_or_default();
         let Some((group, partition)) = offset_commit::parse_key(key)? else {
+            if let Some((group, partition, number)) = offset_commit::parse_note_key(key) {
+                self.set_note(
+                    &partition,
+                    &group,
+                    (number, record.value.map(<[u8]>::to_vec)),
+                    record.offset,
+                );
+            }
             return Ok(());
         };
         let at = record.offset;
@@ -303,7 +350,7 @@ impl Shard {
         }
     }
 
-    /// Appends a commit, or a tombstone for `None`, without syncing it.
+    /// Appends a commit, or a tombstone for `None`, without syncing it. Deletes the group's notes.
     pub(super) fn write(
         &mut self,
         log: &Log,
@@ -311,41 +358,95 @@ impl Shard {
         group: &str,
         position: Option<(&mut Consumed<'_>, Offset)>,
     ) -> Result<()> {
-        let time = log.now();
-        let mut commit = None;
-        if let Some((consumed, offset)) = position {
-            let identity = consumed.identify(offset)?;
-            commit = Some(Commit {
-                offset,
-                metadata: identity.map_or_else(|| Metadata::Text("".into()), |id| self.share(id)),
-                time,
-                topic_id: None,
-            });
-        }
-        self.scratch.clear();
-        offset_commit::write_key(&mut self.scratch, group, partition);
-        let key_bytes = self.scratch.len();
-        if let Some(commit) = &commit {
-            offset_commit::write_value(&mut self.scratch, commit);
-        }
-        let (key, value) = self.scratch.split_at(key_bytes);
+        let change = position.map_or(Ok(Change::Delete), |(consumed, offset)| {
+            self.change_to(consumed, offset, log)
+        })?;
+        self.append(
+            log,
+            partition,
+            group,
+            change,
+            &self.notes.tombstones(partition, group),
+        )
+    }
+
+    pub(super) fn change_to(
+        &mut self,
+        consumed: &mut Consumed<'_>,
+        offset: Offset,
+        log: &Log,
+    ) -> Result<Change> {
+        let metadata = consumed
+            .identify(offset)?
+            .map_or_else(|| Metadata::Text("".into()), |id| self.share(id));
+        Ok(Change::Set(Commit {
+            offset,
+            metadata,
+            time: log.now(),
+            topic_id: None,
+        }))
+    }
+
+    /// Appends a change and notes as one batch, without syncing it.
+    pub(super) fn append(
+        &mut self,
+        log: &Log,
+        partition: &TopicPartition,
+        group: &str,
+        change: Change,
+        notes: &[Note],
+    ) -> Result<()> {
+        let (commits, time, commit) = match change {
+            Change::Set(commit) => (true, commit.time, Some(commit)),
+            Change::Delete => (true, log.now(), None),
+            Change::Keep => (false, log.now(), None),
+        };
         self.builder.clear();
-        self.builder.push(
-            time,
-            Some(key),
-            commit.as_ref().map(|_| value),
-            [LOCAL].into_iter(),
-        )?;
-        let at = log
-            .append(&mut self.builder, &AppendOptions::default())?
-            .last_offset;
-        // Otherwise the program has appended to the log itself, and the next replay finds both.
-        if at.0 == self.next {
-            self.next += 1;
-            let has_replaced = self.set(partition, group, commit, at);
-            self.count_local(self.scratch.len(), has_replaced);
+        self.scratch.clear();
+        if commits {
+            offset_commit::write_key(&mut self.scratch, group, partition);
+            let key_bytes = self.scratch.len();
+            if let Some(commit) = &commit {
+                offset_commit::write_value(&mut self.scratch, commit);
+            }
+            let (key, value) = self.scratch.split_at(key_bytes);
+            self.builder.push(
+                time,
+                Some(key),
+                commit.as_ref().map(|_| value),
+                [LOCAL].into_iter(),
+            )?;
         }
-        self.note_written(log, at)
+        let commit_bytes = self.scratch.len();
+        notes::encode(
+            &mut self.builder,
+            (group, partition),
+            notes,
+            time,
+            &mut self.scratch,
+        )?;
+        let done = log.append_at(&mut self.builder, &AppendOptions::default(), time)?;
+        // Otherwise the program has appended to the log itself, and the next replay finds both.
+        if done.first_offset.0 == self.next {
+            if commits {
+                let has_replaced = self.set(partition, group, commit, done.first_offset);
+                self.count_local(commit_bytes, has_replaced);
+                self.next += 1;
+            }
+            for note in notes {
+                self.set_note(partition, group, note.clone(), Offset(self.next));
+                self.next += 1;
+            }
+        }
+        self.note_written(log, done.last_offset)
+    }
+
+    /// Nearly every note replaces another, so all count as obsolete.
+    fn set_note(&mut self, partition: &TopicPartition, group: &str, note: Note, at: Offset) {
+        let key_bytes = 12 + group.len() + partition.topic.len();
+        self.obsolete_bytes +=
+            (NOTE_BYTES + key_bytes + note.1.as_ref().map_or(0, Vec::len)) as u64;
+        self.notes.set(partition, group, note, at);
     }
 
     /// Must follow the append of a commit at the offset `at`.

@@ -32,6 +32,7 @@ use crate::types::TopicPartition;
 use memory::Memory;
 use plan::{Plan, Step, Steps};
 use state::{Keeper, LogState, State};
+pub(super) use steps::remove_below;
 use survey::Survey;
 pub(crate) use survey::keeper_of;
 

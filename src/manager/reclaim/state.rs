@@ -67,6 +67,9 @@ pub(super) struct Table {
 pub(super) enum Keeper {
     Group(String, Offset),
     NoGroups,
+    /// A store's queue, with its slowest group.
+    Queue(Option<(Offset, String)>),
+    History,
     LatestValues,
     /// With `delete.retention.ms`.
     Tombstones(i64),
@@ -88,6 +91,9 @@ impl fmt::Display for Keeper {
             Self::Group(group, position) => write!(f, "klog.retention.groups keeps the records from offset {position} for group {group}; consume and commit them, or remove \
                  the group from that key"),
             Self::NoGroups => f.write_str("commits free nothing without klog.retention.groups; set that key or klog.on.full=delete, or delete records"),
+            Self::Queue(Some((position, group))) => write!(f, "group {group} has not acknowledged the records from offset {position}; consume them, or delete the group"),
+            Self::Queue(None) => f.write_str("a queue without a group keeps all records; subscribe with a group and consume them"),
+            Self::History => f.write_str("a history keeps all records; raise the limit, or declare a maximum age"),
             Self::LatestValues => f.write_str("compaction keeps the latest value of each key; delete keys, a few at a time, or raise the limit"),
             Self::Tombstones(ms) => write!(f, "tombstones stay for delete.retention.ms={ms} after their first compaction; wait or raise the limit, and lower that key \
                  for later tombstones"),

@@ -188,7 +188,7 @@ impl Reclaim {
 }
 
 /// Returns whether there was a segment below `end`.
-fn remove_below(log: &Log, end: Offset) -> Result<bool> {
+pub(in crate::manager) fn remove_below(log: &Log, end: Offset) -> Result<bool> {
     let mut has_removed = false;
     while log
         .segments()

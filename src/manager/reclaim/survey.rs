@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::memory::LogMemory;
 use super::state::{Keeper, LogState, SegmentState, Table};
-use crate::config::{BrokerConfig, LogConfig, OnFull};
+use crate::config::{BrokerConfig, LogConfig, OnFull, TopicKind};
 use crate::error::Result;
 use crate::io::Budget;
 use crate::log::{Log, SegmentList, Slack, TimeTarget, with_limits};
@@ -39,6 +39,12 @@ impl<'a> Survey<'a> {
             _ if availability == Availability::Paused => Keeper::Paused,
             _ if log.high_watermark() < end => Keeper::HighWatermark,
             _ if config.deletes_when_full() => Keeper::TooLittle,
+            _ if config.kind() == Some(TopicKind::History) => Keeper::History,
+            _ if config.kind() == Some(TopicKind::Queue)
+                && group.as_ref().is_none_or(|(position, _)| *position < end) =>
+            {
+                Keeper::Queue(group.clone())
+            }
             Some((position, group)) if *position < end => Keeper::Group(group.clone(), *position),
             _ if config.cleanup_policy.compact => Keeper::LatestValues,
             Some(_) => Keeper::TooLittle,
@@ -165,11 +171,9 @@ impl<'a> Survey<'a> {
         let (mut below, mut surplus) = (self.state.spent_below, 0);
         if self.deletes() && first.end <= self.log.high_watermark() {
             let rules = &self.config.rules;
-            if let Some(ms) = self
-                .config
-                .retention_ms
-                .filter(|_| rules.age.is_none() && self.hold.is_none())
-            {
+            if let Some(ms) = self.config.retention_ms.filter(|_| {
+                rules.age.is_none() && (self.hold.is_none() || self.config.declared.is_some())
+            }) {
                 below = below.max(
                     self.first_younger(ms)?
                         .filter(|young| *young < first.end)

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::{StoredTopics, Topics};
-use crate::config::{ConfigSet, Provenance, Purpose, TopicOverrides, TopicSettings};
+use crate::config::{ConfigSet, Declared, Provenance, Purpose, TopicOverrides, TopicSettings};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::log_properties::FILE;
 use crate::log::Log;
@@ -64,6 +64,7 @@ impl Topics {
     pub(crate) fn alter_topic_config(
         &self,
         topic: &str,
+        declared: Option<Declared>,
         set: &TopicOverrides,
         delete: &[&str],
     ) -> Result<()> {
@@ -85,7 +86,9 @@ impl Topics {
             let (Some(known), Some(_)) = (topics.get_mut(topic), partitions_of(logs, topic).next()) else {
                 return Err(Error::new(ErrorKind::UnknownTopicOrPartition, format!("topic {topic} has no open log")));
             };
-            let settings = known.settings().altered(set, delete)?;
+            let mut settings = known.settings();
+            settings.declared = declared.or(settings.declared);
+            let settings = settings.altered(set, delete)?;
             let after = config.with_topic(topic, &settings.overrides)?;
             self.restate(topics, logs, topic, settings)?;
             // A topic that was passed no configuration stays so, and the built-in retention does not reach it.

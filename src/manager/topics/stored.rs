@@ -246,6 +246,19 @@ impl StoredTopics {
     ) -> Result<Vec<u8>> {
         let log_id = Some(Uuid::random()?);
         let topic = self.by_name.entry(partition.topic.to_string()).or_default();
+        let declared = topic
+            .stored
+            .as_ref()
+            .and_then(|stored| stored.settings.declared);
+        if let Some(count) = declared.map(|declared| declared.partitions)
+            && partition.partition.unsigned_abs() >= count
+        {
+            let text = format!(
+                "a store has declared topic {} with {count} partitions; use one of those, or another topic",
+                partition.topic
+            );
+            return Err(Error::new(ErrorKind::InvalidPartitions, text));
+        }
         if let Some(overrides) = initial.filter(|_| topic.members.is_empty()) {
             topic.restate(TopicSettings::of(overrides))?;
         }

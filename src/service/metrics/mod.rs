@@ -19,6 +19,7 @@ use crate::types::TopicPartition;
 
 pub use samples::Sample;
 pub use table::METRICS;
+pub(crate) use text::escaped;
 
 /// What kind of value it is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -100,7 +100,7 @@ impl Samples<'_> {
 }
 
 /// Text between quotes, and in a HELP line.
-fn escaped(text: &str) -> String {
+pub(crate) fn escaped(text: &str) -> String {
     text.replace('\\', "\\\\")
         .replace('\n', "\\n")
         .replace('"', "\\\"")

@@ -89,6 +89,7 @@ impl<'a> Invocation<'a> {
         let broker = &mut Arc::make_mut(&mut config).broker;
         // At the size limit, its writes would delete records that are in no plan.
         (broker.on_corruption, broker.dir_max_bytes) = (OnCorruption::Fail, None);
+        broker.uses_stored_limit = false;
         Ok(Self {
             args,
             name: None,

@@ -1,0 +1,243 @@
+//! *Notes*: what a store keeps about a group in one partition, beside its committed offset. They are records of klog's own type in
+//! `__consumer_offsets`, which a broker ignores. docs/format.md describes them.
+
+use super::commit_identity::CommitIdentity;
+use super::varint::{read_varlong, write_varlong};
+use crate::types::Offset;
+
+const VERSION: u8 = 1;
+
+/// The number of the [`Head`]. It is valid only directly after the group's latest commit.
+pub(crate) const HEAD: u16 = 0;
+/// The number of the [`Active`] member.
+pub(crate) const ACTIVE: u16 = 1;
+/// The number of the first page of [`Job`]s.
+pub(crate) const FIRST_PAGE: u16 = 2;
+
+/// The number of a note and its new value. `None` deletes it.
+pub(crate) type Note = (u16, Option<Vec<u8>>);
+
+/// A subscription.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(crate) struct MemberId {
+    /// The random id of its store handle.
+    pub(crate) session: u64,
+    pub(crate) number: u32,
+}
+
+/// The member that receives the records of an ordered group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Active {
+    pub(crate) member: MemberId,
+    /// Random. It changes with each activation, and so voids earlier deliveries.
+    pub(crate) epoch: u64,
+}
+
+/// How far a parallel group has read.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Head {
+    /// The records below this offset are finished, unless a page lists them.
+    pub(crate) next: Offset,
+    /// In a dead-letter queue, the end of the records that were put back.
+    pub(crate) requeued: Offset,
+    /// The sum of [`digest`] over the listed offsets. It reveals a lost page.
+    pub(crate) digest: u64,
+    /// Names the records below `next`.
+    pub(crate) identity: Option<CommitIdentity>,
+}
+
+/// An unfinished record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Job {
+    pub(crate) offset: Offset,
+    pub(crate) attempts: u32,
+    /// Whether its last holder died.
+    pub(crate) is_suspect: bool,
+    pub(crate) phase: Phase,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Phase {
+    Waiting,
+    Delayed(Timer),
+    /// `serial` is the member's request that received it.
+    Held {
+        member: MemberId,
+        serial: u64,
+        limit: Option<Timer>,
+    },
+    /// It becomes a dead letter as soon as that can be stored.
+    Failed,
+}
+
+/// A wall time, and how far ahead it was set. The length bounds the wait if the clock is set back.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Timer {
+    pub(crate) due_ms: i64,
+    pub(crate) length_ms: i64,
+}
+
+pub(crate) fn digest(offset: Offset) -> u64 {
+    let mixed = offset
+        .0
+        .cast_unsigned()
+        .wrapping_add(1)
+        .wrapping_mul(0x9e37_79b9_7f4a_7c15);
+    (mixed ^ (mixed >> 29)).wrapping_mul(0xbf58_476d_1ce4_e5b9)
+}
+
+fn begin(fields: &[i64]) -> Vec<u8> {
+    let mut out = Vec::with_capacity(192);
+    out.push(VERSION);
+    put(&mut out, fields);
+    out
+}
+
+fn put(out: &mut Vec<u8>, fields: &[i64]) {
+    for field in fields {
+        write_varlong(out, *field);
+    }
+}
+
+struct Reader<'a>(&'a [u8]);
+
+impl<'a> Reader<'a> {
+    fn new(value: &'a [u8]) -> Option<Self> {
+        value.strip_prefix(&[VERSION]).map(Self)
+    }
+
+    fn long(&mut self) -> Option<i64> {
+        let (value, len) = read_varlong(self.0).ok()?;
+        self.0.split_off(..len).map(|_| value)
+    }
+
+    fn member(&mut self) -> Option<MemberId> {
+        Some(MemberId {
+            session: self.long()?.cast_unsigned(),
+            number: self.long()?.try_into().ok()?,
+        })
+    }
+
+    fn timer(&mut self) -> Option<Timer> {
+        Some(Timer {
+            due_ms: self.long()?,
+            length_ms: self.long()?,
+        })
+    }
+}
+
+impl Active {
+    pub(crate) fn write(self) -> Vec<u8> {
+        begin(&[
+            self.member.session.cast_signed(),
+            self.member.number.into(),
+            self.epoch.cast_signed(),
+        ])
+    }
+
+    pub(crate) fn parse(value: &[u8]) -> Option<Self> {
+        let mut fields = Reader::new(value)?;
+        Some(Self {
+            member: fields.member()?,
+            epoch: fields.long()?.cast_unsigned(),
+        })
+        .filter(|_| fields.0.is_empty())
+    }
+}
+
+impl Head {
+    pub(crate) fn write(&self) -> Vec<u8> {
+        let mut out = begin(&[self.next.0, self.requeued.0, self.digest.cast_signed()]);
+        if let Some(identity) = &self.identity {
+            // Writing to a vector cannot fail.
+            let _ = std::io::Write::write_fmt(&mut out, format_args!("{identity}"));
+        }
+        out
+    }
+
+    pub(crate) fn parse(value: &[u8]) -> Option<Self> {
+        let mut fields = Reader::new(value)?;
+        let (next, requeued, digest) = (
+            Offset(fields.long()?),
+            Offset(fields.long()?),
+            fields.long()?.cast_unsigned(),
+        );
+        let identity = match fields.0 {
+            [] => None,
+            text => Some(CommitIdentity::parse(str::from_utf8(text).ok()?)?),
+        };
+        (next.min(requeued) >= Offset::ZERO).then_some(Self {
+            next,
+            requeued,
+            digest,
+            identity,
+        })
+    }
+}
+
+/// Returns `None` for an empty page.
+pub(crate) fn write_page<'j>(jobs: impl Iterator<Item = &'j Job>) -> Option<Vec<u8>> {
+    let (mut out, mut previous) = (begin(&[]), Offset::ZERO);
+    for job in jobs {
+        let (tag, timer) = match job.phase {
+            Phase::Waiting => (0, None),
+            Phase::Delayed(timer) => (1, Some(timer)),
+            Phase::Held { limit, .. } => (2 + i64::from(limit.is_some()), limit),
+            Phase::Failed => (4, None),
+        };
+        put(
+            &mut out,
+            &[
+                job.offset - previous,
+                i64::from(job.attempts) << 4 | i64::from(job.is_suspect) << 3 | tag,
+            ],
+        );
+        if let Phase::Held { member, serial, .. } = job.phase {
+            put(
+                &mut out,
+                &[
+                    member.session.cast_signed(),
+                    member.number.into(),
+                    serial.cast_signed(),
+                ],
+            );
+        }
+        if let Some(timer) = timer {
+            put(&mut out, &[timer.due_ms, timer.length_ms]);
+        }
+        previous = job.offset;
+    }
+    (out.len() > 1).then_some(out)
+}
+
+pub(crate) fn parse_page(value: &[u8]) -> Option<Vec<Job>> {
+    let (mut fields, mut jobs, mut offset) = (Reader::new(value)?, Vec::new(), 0_i64);
+    while !fields.0.is_empty() {
+        offset = offset
+            .checked_add(fields.long()?)
+            .filter(|offset| *offset >= 0)?;
+        let bits = fields.long()?;
+        let phase = match bits & 7 {
+            0 => Phase::Waiting,
+            1 => Phase::Delayed(fields.timer()?),
+            tag @ (2 | 3) => Phase::Held {
+                member: fields.member()?,
+                serial: fields.long()?.cast_unsigned(),
+                limit: if tag == 3 {
+                    Some(fields.timer()?)
+                } else {
+                    None
+                },
+            },
+            4 => Phase::Failed,
+            _ => return None,
+        };
+        jobs.push(Job {
+            offset: Offset(offset),
+            attempts: (bits >> 4).try_into().ok()?,
+            is_suspect: bits & 8 != 0,
+            phase,
+        });
+    }
+    Some(jobs)
+}

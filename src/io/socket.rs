@@ -1,0 +1,253 @@
+//! Unix stream sockets in a directory. They never block or raise a signal, and a forked child does not inherit them.
+
+use std::ffi::CString;
+use std::fs::{self, File};
+use std::io::{self, Read};
+use std::os::fd::{AsRawFd, FromRawFd, OwnedFd, RawFd};
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::{MetadataExt, PermissionsExt, lchown, symlink};
+use std::path::Path;
+
+use super::descriptor::{self, Counted};
+use super::fork::ParentOnlyFile;
+use super::platform::checked;
+use super::{Deadline, parent_of};
+use crate::error::{Error, Result};
+
+/// The longest path that the address of a socket holds on every platform.
+const PATH_BYTES_MAX: usize = 103;
+
+type AddressCall =
+    unsafe extern "C" fn(libc::c_int, *const libc::sockaddr, libc::socklen_t) -> libc::c_int;
+
+#[derive(Debug)]
+pub(crate) struct Socket {
+    file: ParentOnlyFile,
+    _counted: Counted,
+}
+
+impl Socket {
+    /// Creates a socket, or accepts one from `listener`.
+    fn open(listener: Option<RawFd>) -> io::Result<Self> {
+        let file = ParentOnlyFile::open(|| {
+            // SAFETY: the descriptor is new and has no other owner.
+            let fd = unsafe { OwnedFd::from_raw_fd(checked(new_descriptor(listener))?) };
+            for (command, flag) in [
+                (libc::F_SETFD, libc::FD_CLOEXEC),
+                (libc::F_SETFL, libc::O_NONBLOCK),
+            ] {
+                // SAFETY: the descriptor is open, and the commands take an integer.
+                checked(unsafe { libc::fcntl(fd.as_raw_fd(), command, flag) })?;
+            }
+            descriptor::above_standard(fd).map(File::from)
+        })?;
+        Ok(Self {
+            file,
+            _counted: Counted::new(),
+        })
+    }
+
+    /// Listens at `path`. Only users who may write both its directory and the file `like` can connect.
+    pub(crate) fn listen(path: &Path, like: &Path) -> Result<Self> {
+        let listen = || {
+            let (socket, like, dir) = (
+                Self::open(None)?,
+                fs::metadata(like)?,
+                fs::metadata(parent_of(path).unwrap_or(path))?,
+            );
+            let in_dir = if like.gid() == dir.gid() || dir.mode() & 0o002 != 0 {
+                dir.mode()
+            } else {
+                0
+            };
+            let mut mode = 0o600 | like.mode() & in_dir & 0o022;
+            // Linux creates the file with this mode.
+            let _ = socket
+                .file
+                .set_permissions(fs::Permissions::from_mode(mode));
+            socket.call_at(path, libc::bind)?;
+            let _ = lchown(path, Some(like.uid()), Some(like.gid()))
+                .or_else(|_| lchown(path, None, Some(like.gid())));
+            let created = fs::symlink_metadata(path)?;
+            if created.gid() != like.gid() {
+                mode &= !0o020;
+            }
+            if created.mode() & 0o022 != mode & 0o022 {
+                set_mode(path, mode).or_else(|e| {
+                    if created.mode() & 0o022 & !mode == 0 {
+                        Ok(())
+                    } else {
+                        Err(e)
+                    }
+                })?;
+            }
+            // SAFETY: the descriptor is open.
+            checked(unsafe { libc::listen(socket.raw_fd(), libc::SOMAXCONN) }).map(|_| socket)
+        };
+        listen().map_err(|e| Error::from_io("listen at", path, &e))
+    }
+
+    pub(crate) fn connect(path: &Path) -> Result<Self> {
+        let connected = Self::open(None)
+            .and_then(|socket| socket.call_at(path, libc::connect).map(|()| socket));
+        connected.map_err(|e| Error::from_io("connect to", path, &e))
+    }
+
+    pub(crate) fn accept(&self) -> io::Result<Self> {
+        Self::open(Some(self.raw_fd()))
+    }
+
+    /// Binds or connects. A long path is reached through `/proc`, or else through a temporary link.
+    fn call_at(&self, path: &Path, call: AddressCall) -> io::Result<()> {
+        let (true, Some(dir), Some(name)) = (
+            path.as_os_str().len() > PATH_BYTES_MAX,
+            path.parent(),
+            path.file_name(),
+        ) else {
+            return self.call_at_short(path, call);
+        };
+        let opened = descriptor::open(None, dir, libc::O_RDONLY)?;
+        let alias = Path::new("/proc/self/fd").join(opened.as_raw_fd().to_string());
+        if alias.is_dir() {
+            return self.call_at_short(&alias.join(name), call);
+        }
+        let random = getrandom::u64().map_err(|e| io::Error::other(e.to_string()))?;
+        let alias = std::env::temp_dir().join(format!("klog-{random:x}"));
+        symlink(dir, &alias)?;
+        let outcome = self.call_at_short(&alias.join(name), call);
+        fs::remove_file(alias).and(outcome)
+    }
+
+    #[allow(clippy::cast_possible_truncation, reason = "the constants are small")]
+    fn call_at_short(&self, path: &Path, call: AddressCall) -> io::Result<()> {
+        if path.as_os_str().len() > PATH_BYTES_MAX {
+            return Err(io::Error::from_raw_os_error(libc::ENAMETOOLONG));
+        }
+        // SAFETY: all fields are integers, for which zero is valid.
+        let mut address: libc::sockaddr_un = unsafe { std::mem::zeroed() };
+        address.sun_family = libc::AF_UNIX as libc::sa_family_t;
+        for (place, byte) in address.sun_path.iter_mut().zip(path.as_os_str().as_bytes()) {
+            *place = libc::c_char::from_ne_bytes([*byte]);
+        }
+        // SAFETY: the descriptor is open, and the address has the given size and a final NUL.
+        checked(unsafe {
+            call(
+                self.raw_fd(),
+                (&raw const address).cast(),
+                size_of_val(&address) as libc::socklen_t,
+            )
+        })
+        .map(drop)
+    }
+
+    /// Returns how many bytes were read, which may be 0, or `None` once the connection has ended.
+    pub(crate) fn read(&self, buffer: &mut [u8]) -> Option<usize> {
+        match (&*self.file).read(buffer) {
+            Ok(0) => None,
+            outcome => transferred(outcome),
+        }
+    }
+
+    /// As [`Self::read`], for writing.
+    pub(crate) fn write(&self, bytes: &[u8]) -> Option<usize> {
+        // SAFETY: the descriptor is open, and the bytes outlive the call.
+        let sent = unsafe {
+            libc::send(
+                self.raw_fd(),
+                bytes.as_ptr().cast(),
+                bytes.len(),
+                libc::MSG_NOSIGNAL,
+            )
+        };
+        transferred(checked(sent).map(isize::unsigned_abs))
+    }
+
+    /// Ends the connection, also for threads that poll it.
+    pub(crate) fn shut_down(&self) {
+        // SAFETY: the descriptor is open.
+        unsafe { libc::shutdown(self.raw_fd(), libc::SHUT_RDWR) };
+    }
+
+    pub(crate) fn raw_fd(&self) -> RawFd {
+        self.file.as_raw_fd()
+    }
+}
+
+fn new_descriptor(listener: Option<RawFd>) -> RawFd {
+    let (address, len) = (std::ptr::null_mut(), std::ptr::null_mut());
+    // SAFETY: the listener is open, and no address is requested.
+    unsafe {
+        match listener {
+            #[cfg(target_os = "macos")]
+            Some(listener) => libc::accept(listener, address, len),
+            #[cfg(target_os = "macos")]
+            None => libc::socket(libc::AF_UNIX, libc::SOCK_STREAM, 0),
+            #[cfg(not(target_os = "macos"))]
+            Some(listener) => libc::accept4(listener, address, len, libc::SOCK_CLOEXEC),
+            #[cfg(not(target_os = "macos"))]
+            None => libc::socket(libc::AF_UNIX, libc::SOCK_STREAM | libc::SOCK_CLOEXEC, 0),
+        }
+    }
+}
+
+/// Does not follow a link, with which the directory's user may have replaced the name.
+#[allow(clippy::cast_possible_truncation, reason = "a mode has 12 bits")]
+fn set_mode(path: &Path, mode: u32) -> io::Result<()> {
+    let name = CString::new(path.as_os_str().as_bytes())?;
+    // SAFETY: the name is NUL-terminated.
+    checked(unsafe {
+        libc::fchmodat(
+            libc::AT_FDCWD,
+            name.as_ptr(),
+            mode as libc::mode_t,
+            libc::AT_SYMLINK_NOFOLLOW,
+        )
+    })
+    .map(drop)
+}
+
+fn transferred(outcome: io::Result<usize>) -> Option<usize> {
+    match outcome {
+        Err(e)
+            if matches!(
+                e.kind(),
+                io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted
+            ) =>
+        {
+            Some(0)
+        }
+        outcome => outcome.ok(),
+    }
+}
+
+/// One descriptor of a [`poll`].
+#[repr(transparent)]
+pub(crate) struct Interest(libc::pollfd);
+
+impl Interest {
+    pub(crate) fn new(fd: RawFd, reads: bool, writes: bool) -> Self {
+        let events = if reads { libc::POLLIN } else { 0 } | if writes { libc::POLLOUT } else { 0 };
+        Self(libc::pollfd {
+            fd: if events == 0 { -1 } else { fd },
+            events,
+            revents: 0,
+        })
+    }
+
+    pub(crate) fn is_ready(&self) -> bool {
+        self.0.revents != 0
+    }
+}
+
+/// Waits until a descriptor is ready or has failed. It may return early.
+#[allow(clippy::cast_possible_truncation, reason = "connections are limited")]
+pub(crate) fn poll(all: &mut [Interest], deadline: Deadline) {
+    let ms = deadline.left().map_or(-1, |left| {
+        left.as_micros()
+            .div_ceil(1000)
+            .try_into()
+            .unwrap_or(libc::c_int::MAX)
+    });
+    // SAFETY: the entries have the layout of `pollfd`, and outlive the call.
+    unsafe { libc::poll(all.as_mut_ptr().cast(), all.len() as libc::nfds_t, ms) };
+}

@@ -1,0 +1,123 @@
+//! The methods of [`Manager`] that only a store calls.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use super::cleaning::Work;
+use super::compaction::Roll;
+use super::groups::Noted;
+use super::{CreateOptions, Manager};
+use crate::config::{Declared, TopicOverrides};
+use crate::error::Result;
+use crate::format::group_notes::Note;
+use crate::format::store_file;
+use crate::io::{Usage, replace_file};
+use crate::log::Log;
+use crate::types::{Offset, TopicPartition};
+
+impl Manager {
+    /// As [`Self::alter_topic_config`], and stores the topic's kind and partition count.
+    pub(crate) fn declare_topic(
+        &self,
+        topic: &str,
+        declared: Declared,
+        set: &TopicOverrides,
+    ) -> Result<()> {
+        self.topics
+            .alter_topic_config(topic, Some(declared), set, &[])
+    }
+
+    pub(crate) fn store_limit(&self, dir: &Path, max_bytes: Option<u64>) -> Result<()> {
+        self.essential(|| {
+            replace_file(
+                self.context.fs(),
+                &dir.join(store_file::FILE),
+                &store_file::write(max_bytes),
+            )
+        })
+    }
+
+    /// Runs a small change that may use the reserve and the headroom.
+    pub(crate) fn essential<T>(&self, change: impl FnOnce() -> T) -> T {
+        self.context.essential(change)
+    }
+
+    /// The usage of the first directory, if it has a limit.
+    pub(crate) fn usage(&self) -> Option<Usage> {
+        self.dirs.all().first()?.health().space().usage()
+    }
+
+    pub(crate) fn noted(&self, log: &Log, group: &str) -> Result<Noted> {
+        self.groups.noted(log, group)
+    }
+
+    /// Appends a commit and notes as one batch, and keeps the group's other notes. Returns the log that the caller must sync.
+    pub(crate) fn commit_noted(
+        &self,
+        log: &Log,
+        group: &str,
+        offset: Option<Offset>,
+        notes: &[Note],
+    ) -> Result<Arc<Log>> {
+        let create = |partition: &TopicPartition, overrides: &TopicOverrides| {
+            self.get_or_create_with(partition, &CreateOptions::default(), Some(overrides))
+        };
+        let store = || {
+            let (offsets, is_due) = self
+                .groups
+                .commit_noted(log, group, offset, notes, &create)?;
+            if is_due {
+                self.compaction.compact_now(&offsets);
+            }
+            Ok(offsets)
+        };
+        self.reclaim
+            .on_roll()
+            .retrying_if_full(None, || self.essential(store))
+    }
+
+    /// Compacts all records of a log at full speed.
+    pub(crate) fn compact_fully(&self, log: &Arc<Log>) -> Result<()> {
+        self.compaction.compact(log, Roll::First, None).map(drop)
+    }
+
+    /// Deletes the segments below `end` at once. Fails with BUSY if another thread works on the log.
+    pub(crate) fn remove_segments_below(&self, log: &Log, end: Offset) -> Result<bool> {
+        let _work = self.begin_upkeep(log)?;
+        super::reclaim::remove_below(log, end)
+    }
+
+    /// Splits the first segment near `position` if it is older than the log's limit and too large for it. Returns whether it has shrunk.
+    pub(crate) fn split_large_first(&self, log: &Arc<Log>, position: u64) -> Result<bool> {
+        let work = self.begin_upkeep(log)?;
+        let first = || {
+            log.segments()
+                .first()
+                .filter(|first| first.has_several_batches())
+                .map(|first| (first.base_offset(), first.size_bytes()))
+        };
+        let Some((base, bytes)) = first()
+            .filter(|(_, bytes)| *bytes > position + 2 * u64::from(log.config().roll_bytes()))
+        else {
+            return Ok(false);
+        };
+        match self.compaction.split(log, &work, base, position) {
+            Err(e) if e.is_corrupt_data() => Ok(false),
+            split => split.map(|()| first().is_none_or(|(_, now)| now < bytes)),
+        }
+    }
+
+    fn begin_upkeep<'a>(&'a self, log: &'a Log) -> Result<Work<'a>> {
+        let work = self
+            .cleaning
+            .begin(log.partition())?
+            .ok_or_else(|| self.cleaning.not_free(log.partition()))?;
+        log.resume().map(|()| work)
+    }
+
+    /// Waits for the compaction or retention that is running on a log.
+    pub(crate) fn await_upkeep(&self, log: &Log) {
+        self.cleaning
+            .wait_for_any(std::slice::from_ref(log.partition()));
+    }
+}

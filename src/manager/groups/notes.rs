@@ -1,0 +1,105 @@
+//! The [notes](crate::format::group_notes) in one partition of `__consumer_offsets`. The manager stores them without reading their values.
+
+use std::collections::BTreeMap;
+
+use crate::error::Result;
+use crate::format::builder::BatchBuilder;
+use crate::format::group_notes::{HEAD, Note};
+use crate::format::offset_commit::write_note_key;
+use crate::types::{Offset, TimestampMs, TopicPartition};
+
+/// A group's position in a log, and its notes.
+#[derive(Debug, Default)]
+pub(crate) struct Noted {
+    pub(crate) position: Option<Offset>,
+    /// Without the head if the latest commit was not written together with it.
+    pub(crate) notes: BTreeMap<u16, Vec<u8>>,
+}
+
+/// Each note has the offset of its record.
+type OfGroup = BTreeMap<u16, (Offset, Vec<u8>)>;
+
+#[derive(Default)]
+pub(super) struct Notes(BTreeMap<TopicPartition, BTreeMap<String, OfGroup>>);
+
+impl Notes {
+    fn of(
+        &self,
+        partition: &TopicPartition,
+        group: &str,
+    ) -> impl Iterator<Item = (&u16, &(Offset, Vec<u8>))> {
+        self.0
+            .get(partition)
+            .and_then(|groups| groups.get(group))
+            .into_iter()
+            .flatten()
+    }
+
+    /// The notes of a group whose commit is the record at `commit`.
+    pub(super) fn read(
+        &self,
+        partition: &TopicPartition,
+        group: &str,
+        commit: Option<Offset>,
+    ) -> BTreeMap<u16, Vec<u8>> {
+        let valid = self
+            .of(partition, group)
+            .filter(|(number, (at, _))| **number != HEAD || commit == Some(*at + -1));
+        valid
+            .map(|(number, (_, value))| (*number, value.clone()))
+            .collect()
+    }
+
+    /// What deletes all notes of a group.
+    pub(super) fn tombstones(&self, partition: &TopicPartition, group: &str) -> Vec<Note> {
+        self.of(partition, group)
+            .map(|(number, _)| (*number, None))
+            .collect()
+    }
+
+    pub(super) fn set(
+        &mut self,
+        partition: &TopicPartition,
+        group: &str,
+        (number, value): Note,
+        at: Offset,
+    ) {
+        match (
+            self.0
+                .get_mut(partition)
+                .and_then(|groups| groups.get_mut(group)),
+            value,
+        ) {
+            (Some(notes), Some(value)) => _ = notes.insert(number, (at, value)),
+            (None, Some(value)) => {
+                _ = self
+                    .0
+                    .entry(partition.clone())
+                    .or_default()
+                    .insert(group.to_owned(), [(number, (at, value))].into())
+            }
+            (Some(notes), None) => {
+                notes.remove(&number);
+                if notes.is_empty() {
+                    self.0.get_mut(partition).map(|groups| groups.remove(group));
+                }
+            }
+            (None, None) => {}
+        }
+    }
+}
+
+/// Adds the records of `notes` to a batch.
+pub(super) fn encode(
+    builder: &mut BatchBuilder,
+    (group, partition): (&str, &TopicPartition),
+    notes: &[Note],
+    time: TimestampMs,
+    key: &mut Vec<u8>,
+) -> Result<()> {
+    for (number, value) in notes {
+        write_note_key(key, group, partition, *number);
+        builder.push(time, Some(key), value.as_deref(), std::iter::empty())?;
+    }
+    Ok(())
+}

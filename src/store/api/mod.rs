@@ -1,0 +1,14 @@
+//! The handles of the Rust API. They turn calls into requests, and wait.
+
+pub mod admin;
+mod store;
+mod subscription;
+mod topic;
+mod transaction;
+mod work;
+
+pub use store::Store;
+pub(super) use subscription::Member;
+pub use subscription::Subscription;
+pub use topic::Topic;
+pub use transaction::Transaction;

@@ -1,0 +1,234 @@
+//! The handle of a store.
+
+use std::fmt;
+use std::os::fd::RawFd;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::Topic;
+use crate::backup::BackupOptions;
+use crate::config::TopicKind;
+use crate::error::{ErrorKind, Result};
+use crate::io::{Deadline, RealFs, SystemClock, absolute};
+use crate::job::Job;
+use crate::service::Patience;
+use crate::store::engine::Host;
+use crate::store::node::{Attempt, Node, Sockets};
+use crate::store::protocol::{Reply, Request, SPACE, unexpected_reply};
+use crate::store::{Nack, Position, Status, StoreOptions, Token, TopicOptions};
+
+/// An open store: the topics of one directory. It is thread-safe, and several processes may have the directory open.
+///
+/// Its clones, topics and subscriptions share it, and dropping the last of them closes it.
+#[derive(Clone)]
+pub struct Store(Arc<Handle>);
+
+struct Handle(Arc<Node>);
+
+impl Handle {
+    fn close(&self) -> Result<()> {
+        if self.0.is_inherited() {
+            // Its locks and threads are the parent's.
+            std::mem::forget(Arc::clone(&self.0));
+            return Ok(());
+        }
+        self.0
+            .members()
+            .iter()
+            .for_each(|member| member.leave(&self.0));
+        self.0.close(true)
+    }
+}
+
+impl Drop for Handle {
+    fn drop(&mut self) {
+        // The next open recovers what a failed close has left.
+        let _ = self.close();
+    }
+}
+
+impl Store {
+    /// Opens the store in `dir` with the defaults. It is created and recovered as necessary.
+    pub fn open(dir: impl AsRef<Path>) -> Result<Self> {
+        Self::open_with(dir, &StoreOptions::default(), &Patience::ENDLESS)
+    }
+
+    /// As [`Self::open`]. Waits while the command has the directory, and fails with DIR_LOCKED if a [`Manager`](crate::Manager) or
+    /// an exclusive store has it. A broker's directory opens read-only.
+    pub fn open_with(
+        dir: impl AsRef<Path>,
+        options: &StoreOptions,
+        patience: &Patience<'_>,
+    ) -> Result<Self> {
+        let host = Host {
+            dir: absolute(dir.as_ref())?,
+            fs: Arc::new(RealFs),
+            clock: Arc::new(SystemClock),
+            has_threads: true,
+            bell: Arc::default(),
+        };
+        Node::open(host, Box::new(Sockets), options, patience).map(Self::of)
+    }
+
+    pub(in crate::store) fn of(node: Arc<Node>) -> Self {
+        Self(Arc::new(Handle(node)))
+    }
+
+    pub(in crate::store) fn node(&self) -> &Node {
+        &self.0.0
+    }
+
+    pub(super) fn call(&self, request: &Request, patience: &Patience<'_>) -> Result<Reply> {
+        patience.check()?;
+        self.node().call(request, patience)
+    }
+
+    /// Executes a write, and waits for space.
+    pub(super) fn write(
+        &self,
+        request: &Request,
+        patience: &Patience<'_>,
+    ) -> Result<Vec<Position>> {
+        if let Request::Write(write) = request {
+            write.check_size()?;
+        }
+        let inbox = &self.node().inbox;
+        inbox.wait(SPACE, patience, || {
+            match self.node().call(request, patience)? {
+                Reply::Stored(positions) => {
+                    inbox.note_write(None);
+                    Ok(Attempt::Done(positions))
+                }
+                Reply::Full(refusal) => {
+                    inbox.note_write(Some(&refusal));
+                    Ok(Attempt::Wait(Some(refusal)))
+                }
+                _ => Err(unexpected_reply()),
+            }
+        })
+    }
+
+    /// Declares a topic with the default options.
+    pub fn topic(&self, name: &str, kind: TopicKind) -> Result<Topic> {
+        self.declare(
+            name,
+            Some(kind),
+            &TopicOptions::default(),
+            &Patience::ENDLESS,
+        )
+    }
+
+    /// Creates a topic, or changes what `options` states. Another kind or partition count than the stored one is INVALID_CONFIG.
+    /// Without a kind the topic must exist.
+    pub fn declare(
+        &self,
+        name: &str,
+        kind: Option<TopicKind>,
+        options: &TopicOptions,
+        patience: &Patience<'_>,
+    ) -> Result<Topic> {
+        self.call(
+            &Request::Declare(name.to_owned(), kind, options.clone()),
+            patience,
+        )
+        .map(|_| self.named(name))
+    }
+
+    /// Deletes a topic with its records, groups and dead letters. For the dead-letter queue of an existing group, only the records.
+    pub fn delete_topic(&self, name: &str, patience: &Patience<'_>) -> Result<()> {
+        self.call(&Request::DeleteTopic(name.to_owned()), patience)
+            .map(drop)
+    }
+
+    /// Acknowledges a record, and in a subscription in order the earlier ones of its partition. It survives a crash, is synced
+    /// within 100 ms, and can be repeated. Fails with NOT_HELD if the record will be delivered again.
+    pub fn ack(&self, token: Token, patience: &Patience<'_>) -> Result<()> {
+        self.node()
+            .member(token.member)?
+            .answer(self.node(), token, None, patience)
+    }
+
+    /// Ends a worker's attempt without acknowledging the record. Fails with NOT_HELD if it has already ended.
+    pub fn nack(&self, token: Token, nack: Nack, patience: &Patience<'_>) -> Result<()> {
+        self.node()
+            .member(token.member)?
+            .answer(self.node(), token, Some(nack), patience)
+    }
+
+    /// Lists the topics and their groups.
+    pub fn status(&self, patience: &Patience<'_>) -> Result<Status> {
+        match self.call(&Request::Status, patience)? {
+            Reply::Status(status) => Ok(status),
+            _ => Err(unexpected_reply()),
+        }
+    }
+
+    /// The metrics of the store and its logs, as OpenMetrics text.
+    pub fn metrics(&self, patience: &Patience<'_>) -> Result<String> {
+        match self.call(&Request::Metrics, patience)? {
+            Reply::Text(text) => Ok(text),
+            _ => Err(unexpected_reply()),
+        }
+    }
+
+    /// Copies the store while it is in use, or brings an earlier backup up to date. The backup is a store that can be opened.
+    pub fn backup(
+        &self,
+        target: impl AsRef<Path>,
+        options: BackupOptions,
+        patience: &Patience<'_>,
+    ) -> Result<()> {
+        self.run(patience, |host| {
+            Job::backup_with(Arc::clone(&host.fs), &host.dir, target.as_ref(), options)
+        })
+    }
+
+    /// Checks every file. Fails with CORRUPT_MESSAGE for the first corruption.
+    pub fn verify(&self, patience: &Patience<'_>) -> Result<()> {
+        self.run(patience, |host| {
+            Job::verify(Arc::clone(&host.fs), &host.dir)
+        })
+    }
+
+    fn run(&self, patience: &Patience<'_>, start: impl FnOnce(&Host) -> Result<Job>) -> Result<()> {
+        let check = || self.node().check_open().and_then(|()| patience.check());
+        let job = check().and_then(|()| start(&self.node().host))?;
+        loop {
+            match job.wait(
+                patience
+                    .deadline()
+                    .or_earlier(Deadline::within(Duration::from_millis(50))),
+            ) {
+                Err(e) if e.kind() == ErrorKind::TimedOut && !patience.deadline().has_passed() => {
+                    check()?
+                }
+                outcome => return outcome,
+            }
+        }
+    }
+
+    /// Closes it for all its clones. Its subscriptions leave their groups, and waiting calls fail with CLOSED.
+    pub fn close(&self) -> Result<()> {
+        self.0.close()
+    }
+
+    pub(crate) fn events_fd(&self) -> Result<RawFd> {
+        self.node().inbox.events_fd()
+    }
+
+    pub(crate) fn take_events(
+        &self,
+        bytes: usize,
+        patience: &Patience<'_>,
+        give: &dyn Fn(&str) -> Result<()>,
+    ) -> Result<()> {
+        self.node().inbox.take_events(bytes, patience, give)
+    }
+}
+
+impl fmt::Debug for Store {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Store({})", self.node().host.dir.display())
+    }
+}

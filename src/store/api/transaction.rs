@@ -1,0 +1,186 @@
+//! Transactions. They are gathered in the caller, and reach the owner as one write.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use super::{Store, Topic};
+use crate::error::{Error, ErrorKind, Result};
+use crate::service::Patience;
+use crate::store::protocol::{Condition, Request, Write};
+use crate::store::{Delivery, Message, Token};
+
+/// Gets, sends and acknowledgements that are stored as one atomic write. It holds no lock. See [`Store::update`].
+#[derive(Debug)]
+pub struct Transaction {
+    store: Store,
+    write: Write,
+    /// What a get returns, by topic.
+    views: HashMap<String, View>,
+}
+
+#[derive(Debug, Default)]
+struct View {
+    keys: HashMap<Vec<u8>, Option<Delivery>>,
+    /// How many of the topic's sends the keys reflect.
+    sends: usize,
+}
+
+impl Store {
+    /// Runs `body`, and commits what it has done. If a key that it got has changed by then, it runs again, even if it failed.
+    pub fn update<T, E: From<Error>>(
+        &self,
+        patience: &Patience<'_>,
+        mut body: impl FnMut(&mut Transaction) -> std::result::Result<T, E>,
+    ) -> std::result::Result<T, E> {
+        let mut transaction = self.begin();
+        loop {
+            let outcome = body(&mut transaction);
+            match if outcome.is_ok() {
+                transaction.commit(patience)
+            } else {
+                transaction.discard(patience)
+            } {
+                Err(e)
+                    if e.kind() == ErrorKind::KeyMismatch
+                        && (patience.is_none() || !patience.deadline().has_passed()) => {}
+                Err(e) if outcome.is_ok() || e.kind() == ErrorKind::KeyMismatch => {
+                    return Err(e.into());
+                }
+                _ => return outcome,
+            }
+        }
+    }
+
+    pub(crate) fn begin(&self) -> Transaction {
+        Transaction {
+            store: self.clone(),
+            write: Write::default(),
+            views: HashMap::new(),
+        }
+    }
+}
+
+impl Transaction {
+    pub(crate) fn topic(&self, name: &str) -> Topic {
+        self.store.named(name)
+    }
+
+    fn check_own(&self, topic: &Topic) -> Result<()> {
+        if std::ptr::eq(self.store.node(), topic.store.node()) {
+            return self.store.node().check_open();
+        }
+        Err(Error::invalid_argument(format!(
+            "topic {} belongs to another store handle than the transaction",
+            topic.name
+        )))
+    }
+
+    /// As [`Topic::get`]. It sees the transaction's own sends, with the offset -1.
+    pub fn get(
+        &mut self,
+        topic: &Topic,
+        key: impl Into<Vec<u8>>,
+        patience: &Patience<'_>,
+    ) -> Result<Option<Delivery>> {
+        self.check_own(topic)?;
+        let (key, view) = (
+            key.into(),
+            self.views.entry(topic.name.clone()).or_default(),
+        );
+        if let Some((_, sent)) = self
+            .write
+            .sends
+            .iter()
+            .find(|(name, _)| *name == topic.name)
+        {
+            for record in &sent[std::mem::replace(&mut view.sends, sent.len())..] {
+                view.keys.extend(record.key.clone().map(|key| {
+                    (
+                        key,
+                        record
+                            .value
+                            .is_some()
+                            .then(|| Delivery::unstored(record.clone())),
+                    )
+                }));
+            }
+        }
+        if let Some(known) = view.keys.get(&key) {
+            return Ok(known.clone());
+        }
+        let found = topic.get(key.clone(), patience)?;
+        self.write.conditions.push(Condition {
+            topic: topic.name.clone(),
+            key: key.clone(),
+            offset: found.as_ref().map(|found| found.offset),
+        });
+        view.keys.insert(key, found.clone());
+        Ok(found)
+    }
+
+    /// Adds one record.
+    pub fn send(
+        &mut self,
+        topic: &Topic,
+        key: impl Into<Vec<u8>>,
+        value: impl Into<Vec<u8>>,
+    ) -> Result<()> {
+        self.send_all(topic, vec![Message::new(key, value)])
+    }
+
+    /// Adds records. The commit checks them.
+    pub fn send_all(&mut self, topic: &Topic, records: Vec<Message>) -> Result<()> {
+        self.check_own(topic)?;
+        match self
+            .write
+            .sends
+            .iter_mut()
+            .find(|(name, _)| *name == topic.name)
+        {
+            Some((_, sent)) => sent.extend(records),
+            None => self.write.sends.push((topic.name.clone(), records)),
+        }
+        Ok(())
+    }
+
+    /// Adds an acknowledgement. The whole transaction fails with NOT_HELD if the record is finished or no longer held at the commit.
+    pub fn ack(&mut self, token: Token) -> Result<()> {
+        self.write.acks.push((
+            Arc::clone(&self.store.node().member(token.member)?.reader),
+            token,
+        ));
+        Ok(())
+    }
+
+    /// Empties the transaction, unless the error is WOULD_BLOCK.
+    pub(crate) fn commit(&mut self, patience: &Patience<'_>) -> Result<()> {
+        let request = Request::Write(std::mem::take(&mut self.write));
+        let (outcome, views) = (
+            self.store.write(&request, patience),
+            std::mem::take(&mut self.views),
+        );
+        match (outcome.as_ref().map_err(Error::kind), request) {
+            (Err(ErrorKind::WouldBlock), Request::Write(write)) => {
+                (self.write, self.views) = (write, views)
+            }
+            (Err(ErrorKind::NotHeld), Request::Write(write)) => {
+                for (_, token) in write.acks {
+                    let _ = self
+                        .store
+                        .node()
+                        .member(token.member)
+                        .inspect(|member| member.drop_read_ahead(token));
+                }
+            }
+            _ => {}
+        }
+        outcome.map(drop)
+    }
+
+    /// Checks only the gets.
+    pub(crate) fn discard(&mut self, patience: &Patience<'_>) -> Result<()> {
+        self.write.sends.clear();
+        self.write.acks.clear();
+        self.commit(patience)
+    }
+}

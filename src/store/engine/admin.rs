@@ -1,0 +1,244 @@
+//! Deletions, the size limit, and the changes of the command.
+
+use super::Parts;
+use super::catalog::{is_internal, source_of};
+use super::declare::set_holding;
+use super::group::{Group, Mode, Scope};
+use super::quota::{self, Share};
+use super::read::distance;
+use crate::config::{ConfigSet, TopicKind};
+use crate::error::{Error, ErrorKind, Result};
+use crate::log::{AppendOptions, WriteDurability};
+use crate::manager::Pass;
+use crate::store::protocol::{Admin, Reply};
+use crate::store::{Position, Retries};
+use crate::types::{Offset, TopicPartition};
+
+pub(super) fn store_limit(parts: &Parts, limit: Option<u64>) -> Result<()> {
+    if let Some(limit) = limit {
+        crate::io::check_limit(&parts.dir, parts.fs.volume(&parts.dir), limit)?;
+    } else if let Some(ring) = parts.manager.logs().iter().find(|log| {
+        log.config().kind() == Some(TopicKind::Ring) && log.config().retention_bytes.is_none()
+    }) {
+        return Err(Error::new(
+            ErrorKind::InvalidConfig,
+            format!(
+                "the ring {} needs the store's size limit; give it one of its own first",
+                ring.partition().topic
+            ),
+        ));
+    }
+    parts.manager.store_limit(&parts.dir, limit)
+}
+
+fn has_group(parts: &Parts, topic: &str, group: &str) -> Result<bool> {
+    for log in parts.catalog.logs_of(topic)? {
+        if log
+            .config()
+            .retention_groups
+            .iter()
+            .any(|held| held == group)
+            || parts.manager.committed_offset(&log, group)?.is_some()
+        {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+fn check_group_exists(parts: &Parts, topic: &str, group: &str) -> Result<()> {
+    has_group(parts, topic, group)?
+        .then_some(())
+        .ok_or_else(|| {
+            Error::invalid_argument(format!(
+                "topic {topic} has no group {group}; the status lists its groups"
+            ))
+        })
+}
+
+pub(super) fn delete_topic(parts: &Parts, name: &str) -> Result<()> {
+    let (catalog, _no_change) = (&parts.catalog, parts.catalog.block_changes());
+    let logs = catalog.logs_of(name)?;
+    let Some(first) = logs.first().filter(|_| !is_internal(name)) else {
+        return Err(Error::new(
+            ErrorKind::UnknownTopicOrPartition,
+            format!("there is no topic {name} to delete"),
+        ));
+    };
+    if source_of(name).map_or(Ok(false), |(topic, group)| has_group(parts, topic, group))? {
+        let end = first.end_offset();
+        parts.manager.delete_records(first, end)?;
+        // Otherwise retention frees the space.
+        let _ = parts.manager.remove_segments_below(first, end);
+    } else {
+        // These come first, so that a later topic of this name cannot inherit them.
+        for dead in catalog
+            .names()
+            .iter()
+            .filter(|other| source_of(other).is_some_and(|(topic, _)| topic == name))
+        {
+            if catalog
+                .find(dead)?
+                .is_some_and(|dead| dead.kind().is_some())
+            {
+                catalog.delete(dead)?;
+            }
+        }
+        catalog.delete(name)?;
+    }
+    parts.cursors.clear();
+    parts.upkeep.space_changed();
+    Ok(())
+}
+
+pub(super) fn delete_group(parts: &Parts, name: &str, group: &str) -> Result<()> {
+    let topic = parts.catalog.topic(name)?;
+    check_group_exists(parts, name, group)?;
+    let offsets: Vec<_> = topic
+        .logs
+        .iter()
+        .map(|log| (log.partition().partition, None))
+        .collect();
+    reset(
+        Scope {
+            parts,
+            topic: &topic,
+            group,
+        },
+        &offsets,
+    )
+}
+
+/// Sets or deletes committed offsets, which drops the group's notes in those partitions. A group without any offset is deleted.
+fn reset(
+    scope @ Scope {
+        parts,
+        topic,
+        group,
+    }: Scope<'_>,
+    offsets: &[(i32, Option<Offset>)],
+) -> Result<()> {
+    let (manager, slot) = (&parts.manager, topic.groups.slot(group));
+    let (mut slot, _no_change) = (slot.lock(), parts.catalog.block_changes());
+    *slot = None;
+    topic.signal.wake();
+    for (partition, offset) in offsets {
+        let log = manager.log(&TopicPartition::new(&*topic.name, *partition))?;
+        match offset {
+            Some(offset) => manager.commit_offset(&log, group, *offset, WriteDurability::Synced)?,
+            None => manager.delete_offset(&log, group)?,
+        }
+    }
+    if topic
+        .logs
+        .iter()
+        .all(|log| matches!(manager.committed_offset(log, group), Ok(None)))
+        && source_of(&topic.name).is_none_or(|(_, own)| own != group)
+    {
+        set_holding(parts, topic, group, false)?;
+        if let Some(dead) = scope
+            .dead_letters()?
+            .filter(|dead| dead.logs[0].first_unconsumed() == dead.logs[0].end_offset())
+        {
+            parts.catalog.delete(&dead.name)?;
+        }
+    }
+    parts.upkeep.space_changed();
+    Ok(())
+}
+
+pub(super) fn requeue(parts: &Parts, name: &str, group: &str) -> Result<u64> {
+    let topic = parts.catalog.topic(name)?;
+    check_group_exists(parts, name, group)?;
+    let (scope, slot) = (
+        Scope {
+            parts,
+            topic: &topic,
+            group,
+        },
+        topic.groups.slot(group),
+    );
+    let mut slot = slot.lock();
+    if scope.dead_letters()?.is_none() {
+        return Ok(0);
+    }
+    // Only workers know their policy, so a parallel group is left as it is.
+    if slot.is_none() {
+        *slot = Some(Group::load(scope, true)?);
+    }
+    if matches!(
+        *slot,
+        Some(Group {
+            mode: Mode::Ordered(_),
+            ..
+        })
+    ) {
+        Group::open(&mut slot, scope, Some(&Retries::default()))?;
+    }
+    let Some(Group {
+        mode: Mode::Parallel(work),
+        ..
+    }) = &mut *slot
+    else {
+        return Ok(0);
+    };
+    let letters = work.dead_letters();
+    work.requeue(scope)
+        .map(|()| distance(letters.start, letters.end))
+}
+
+pub(super) fn change(parts: &Parts, name: &str, change: &Admin) -> Result<Reply> {
+    let (manager, topic) = (&parts.manager, parts.catalog.topic(name)?);
+    let log = |partition| manager.log(&TopicPartition::new(name, partition));
+    let mut positions = Vec::new();
+    match change {
+        &Admin::Append(partition, ref batch) => {
+            let _space = quota::claim(manager, &topic, batch.len() as u64, Share::Plain)?;
+            let done = log(partition)?.append_batches(
+                batch,
+                &AppendOptions {
+                    durability: WriteDurability::Synced,
+                    ..AppendOptions::default()
+                },
+            )?;
+            positions.push(Position {
+                partition,
+                offset: done.first_offset,
+            });
+        }
+        Admin::Configure(keys) => {
+            let (mut set, mut delete, _no_change) = (
+                ConfigSet::topic(),
+                Vec::new(),
+                parts.catalog.block_changes(),
+            );
+            for (key, value) in keys {
+                match value {
+                    Some(value) => set.set(key, value)?,
+                    None => delete.push(key.as_str()),
+                }
+            }
+            manager.alter_topic_config(name, &set.topic_overrides()?, &delete)?;
+        }
+        Admin::Reset(group, offsets) => reset(
+            Scope {
+                parts,
+                topic: &topic,
+                group,
+            },
+            offsets,
+        )?,
+        Admin::DeleteRecords(below) => {
+            for &Position { partition, offset } in below {
+                positions.push(Position {
+                    partition,
+                    offset: manager.delete_records(&log(partition)?, offset)?,
+                });
+            }
+            manager.retain_all(Pass::Apply)?;
+        }
+    }
+    topic.signal.wake();
+    parts.upkeep.space_changed();
+    Ok(Reply::Stored(positions))
+}

@@ -1,0 +1,198 @@
+//! Reads records for subscriptions and gets. The owner keeps nothing for a reader, apart from a few cursors that all share.
+
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+
+use super::Session;
+use super::catalog::Topic;
+use crate::error::{ErrorKind, Result};
+use crate::log::{Cursor, CursorOptions, Isolation, Log, TimeTarget};
+use crate::store::protocol::Place;
+use crate::store::{Delivery, Start};
+use crate::types::Offset;
+
+const CURSORS_MAX: usize = 32;
+
+/// The cursors that were used last, each with what it has read ahead.
+#[derive(Default)]
+#[expect(clippy::vec_box, reason = "they move in and out")]
+pub(super) struct Cursors(Mutex<Vec<Box<Cursor>>>);
+
+/// What a read may return.
+#[derive(Clone, Copy)]
+pub(super) struct Bounds {
+    pub(super) end: Offset,
+    pub(super) records: usize,
+    pub(super) skips_corrupt: bool,
+}
+
+pub(super) fn distance(from: Offset, to: Offset) -> u64 {
+    u64::try_from(to.0.saturating_sub(from.0)).unwrap_or(0)
+}
+
+impl Cursors {
+    /// Adds the next records at `place` to `out`, and advances it. Adds none only at the end.
+    pub(super) fn read(
+        &self,
+        log: &Arc<Log>,
+        place: &mut Place,
+        bounds: Bounds,
+        out: &mut Vec<Delivery>,
+    ) -> Result<()> {
+        log.check_open()?;
+        let (end, before) = (bounds.end.min(place.end), out.len());
+        while place.offset < end && out.len() == before {
+            let start = log.start_offset();
+            if place.offset < start {
+                // Compaction raises the start too, and loses nothing.
+                let is_lost = log.config().cleanup_policy.delete;
+                place.missed = place.missed.saturating_add(if is_lost {
+                    distance(place.offset, start)
+                } else {
+                    0
+                });
+                place.offset = start;
+                continue;
+            }
+            let mut cursor = self.take(log, place.offset);
+            match cursor.next_records(
+                bounds
+                    .records
+                    .min(crate::types::to_usize(distance(place.offset, end))),
+            ) {
+                Ok(records) => {
+                    let visible = records.iter().take_while(|record| record.offset < end);
+                    out.reserve(records.len());
+                    out.extend(
+                        visible.map(|record| Delivery::of(log.partition().partition, &record)),
+                    );
+                    place.offset = if out.len() == before {
+                        end
+                    } else {
+                        cursor.position().min(end)
+                    };
+                    self.put(cursor);
+                }
+                Err(e) => match e.resume_offset().map(Offset) {
+                    Some(resume) if e.is_log_truncation() => {
+                        place.offset = resume.min(place.offset);
+                        break;
+                    }
+                    Some(resume) if bounds.skips_corrupt && resume > place.offset => {
+                        place.missed = place.missed.saturating_add(distance(place.offset, resume));
+                        place.offset = resume;
+                    }
+                    _ if e.kind() == ErrorKind::OffsetOutOfRange
+                        && place.offset < log.start_offset() => {}
+                    _ => return Err(e),
+                },
+            }
+        }
+        if let Some(first) = out.get_mut(before) {
+            first.missed = std::mem::take(&mut place.missed);
+        }
+        Ok(())
+    }
+
+    /// Returns `None` if the record was deleted or compacted.
+    pub(super) fn read_one(
+        &self,
+        log: &Arc<Log>,
+        offset: Offset,
+        skips_corrupt: bool,
+    ) -> Result<Option<Delivery>> {
+        let (end, mut found) = (offset.saturating_next().min(log.end_offset()), Vec::new());
+        self.read(
+            log,
+            &mut Place {
+                lane: 0,
+                offset,
+                end,
+                missed: 0,
+            },
+            Bounds {
+                end,
+                records: 1,
+                skips_corrupt,
+            },
+            &mut found,
+        )?;
+        Ok(found.pop())
+    }
+
+    fn take(&self, log: &Arc<Log>, offset: Offset) -> Box<Cursor> {
+        let mut all = self.0.lock();
+        if let Some(at) = all
+            .iter()
+            .rposition(|cursor| Arc::ptr_eq(cursor.log(), log) && cursor.position() == offset)
+        {
+            return all.remove(at);
+        }
+        Box::new(log.cursor(
+            offset,
+            CursorOptions {
+                isolation: Isolation::TxnCommitted,
+                ..CursorOptions::default()
+            },
+        ))
+    }
+
+    fn put(&self, cursor: Box<Cursor>) {
+        let mut all = self.0.lock();
+        if all.len() == CURSORS_MAX {
+            all.remove(0);
+        }
+        all.push(cursor);
+    }
+
+    /// Lets go of deleted logs.
+    pub(super) fn clear(&self) {
+        self.0.lock().clear();
+    }
+}
+
+/// The offset below which a session may see records.
+pub(super) fn visible_end(log: &Log, session: &Session) -> Offset {
+    let end = log.readable_end(Isolation::TxnCommitted);
+    if session.defers_sync || log.is_followed() {
+        end
+    } else {
+        end.min(log.published().durable_offset())
+    }
+}
+
+pub(super) fn start_of(log: &Log, start: Start) -> Result<Offset> {
+    let end = log.readable_end(Isolation::TxnCommitted);
+    Ok(match start {
+        Start::Earliest => log.start_offset(),
+        Start::Latest => end,
+        Start::Offset(offset) => offset.min(end),
+        Start::Time(time) => log
+            .offset_for_timestamp(TimeTarget::At(time))?
+            .map_or(end, |found| found.offset.min(end)),
+    })
+}
+
+pub(super) fn get(topic: &Topic, session: &Session, key: &[u8]) -> Result<Option<Delivery>> {
+    topic.logs.iter().try_for_each(|log| topic.refresh(log))?;
+    let found = topic
+        .table()?
+        .get(key)?
+        .map(|found| Delivery::of(found.partition(), &found.record()));
+    // The table also has records that another thread is still syncing. A key may be absent because of one.
+    let holder = found.as_ref().and_then(|found| {
+        topic
+            .logs
+            .iter()
+            .find(|log| log.partition().partition == found.partition)
+    });
+    let log = holder.unwrap_or_else(|| &topic.logs[topic.lane_of(key)]);
+    let needed = found
+        .as_ref()
+        .map_or_else(|| log.end_offset(), |found| found.offset.next());
+    if !session.defers_sync && !log.is_followed() && log.published().durable_offset() < needed {
+        log.flush_appended(needed)?;
+    }
+    Ok(found)
+}

@@ -1,0 +1,206 @@
+//! Gathers the status and the metrics.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use super::Parts;
+use super::catalog::source_of;
+use super::group::{Group, Mode, Scope};
+use super::read::distance;
+use super::sessions::Liveness;
+use super::work::Work;
+use crate::error::Result;
+use crate::format::group_notes::{MemberId, Phase};
+use crate::io::Request;
+use crate::log::Log;
+use crate::manager::{GroupOffset, read_stored_limit};
+use crate::store::{GroupStatus, Status, TopicStatus};
+use crate::types::Offset;
+
+pub(super) fn metrics(parts: &Parts) -> Result<String> {
+    let mut text = String::new();
+    // Writing to a string cannot fail.
+    let _ = status(parts)?.write_metrics(&mut text);
+    Ok(text + &crate::service::metrics::text(&parts.manager)?)
+}
+
+pub(super) fn status(parts: &Parts) -> Result<Status> {
+    parts.catalog.refresh()?;
+    let (offsets, mut topics) = (parts.manager.group_offsets(None), Vec::new());
+    for name in parts.catalog.names() {
+        let mut topic = TopicStatus {
+            name,
+            ..TopicStatus::default()
+        };
+        topic.error = describe_topic(parts, &offsets, &mut topic)
+            .err()
+            .map(|error| error.to_string());
+        if topic.partitions > 0 || topic.error.is_some() {
+            topics.push(topic);
+        }
+    }
+    Ok(Status {
+        bytes: parts.manager.usage().map_or_else(
+            || topics.iter().map(|topic| topic.bytes).sum(),
+            |usage| usage.taken,
+        ),
+        max_bytes: parts
+            .limit()
+            .or_else(|| read_stored_limit(&*parts.fs, &parts.dir).ok()?),
+        owner: (!parts.is_read_only()).then(std::process::id),
+        topics,
+    })
+}
+
+fn describe_topic(
+    parts: &Parts,
+    offsets: &Result<Vec<GroupOffset>>,
+    status: &mut TopicStatus,
+) -> Result<()> {
+    let Some(topic) = parts.catalog.find(&status.name)? else {
+        return Ok(());
+    };
+    let config = topic.config();
+    (status.kind, status.bytes) = (config.kind(), topic.bytes());
+    status.partitions = topic.logs.len().try_into().unwrap_or(u32::MAX);
+    status.records = topic
+        .logs
+        .iter()
+        .map(|log| distance(log.start_offset(), log.end_offset()))
+        .sum();
+    if status.kind.is_some() {
+        (status.max_bytes, status.max_age_ms) = (
+            config.retention_bytes,
+            config.retention_ms.map(i64::unsigned_abs),
+        );
+    }
+    topic.logs[0].dir_health().check()?;
+    let committed = offsets
+        .as_ref()
+        .map_err(Clone::clone)?
+        .iter()
+        .filter(|at| *at.partition.topic == *topic.name);
+    let names: BTreeSet<_> = committed
+        .map(|at| &at.group)
+        .chain(&config.retention_groups)
+        .collect();
+    for group in names
+        .into_iter()
+        .filter(|group| source_of(&topic.name).is_none_or(|(_, own)| own != *group))
+    {
+        let scope = Scope {
+            parts,
+            topic: &topic,
+            group,
+        };
+        let loaded = topic
+            .groups
+            .slot(group)
+            .lock()
+            .as_ref()
+            .map(|group| describe_group(scope, group));
+        status.groups.push(loaded.map_or_else(
+            || Group::load(scope, false).map(|group| describe_group(scope, &group)),
+            Ok,
+        )?);
+    }
+    Ok(())
+}
+
+fn describe_group(scope: Scope<'_>, group: &Group) -> GroupStatus {
+    let lives = |member: &MemberId| {
+        matches!(
+            scope.parts.sessions.liveness(*member),
+            Liveness::Attached | Liveness::Detached
+        )
+    };
+    let members: BTreeSet<_> = group.members().filter(lives).collect();
+    let mut status = GroupStatus {
+        name: scope.group.to_owned(),
+        members: members.len() as u64,
+        ..GroupStatus::default()
+    };
+    match &group.mode {
+        Mode::Ordered(turn) => {
+            for (log, committed) in scope.topic.logs.iter().zip(turn.committed()) {
+                add_lag(scope, &mut status, log, *committed, log.end_offset());
+            }
+            status.waiting = status.lag;
+        }
+        Mode::Parallel(work) => {
+            for (lane, log, end) in work.lanes() {
+                add_lag(scope, &mut status, log, lane.first_unfinished(), end);
+                status.waiting += distance(lane.next().max(log.start_offset()), end);
+                let now = log.now().0;
+                for job in lane.jobs() {
+                    match job.phase {
+                        Phase::Held { member, .. } if members.contains(&member) => {
+                            status.running += 1
+                        }
+                        Phase::Delayed(timer) if timer.due_ms > now => status.delayed += 1,
+                        _ => status.waiting += 1,
+                    }
+                }
+            }
+            status.dead = distance(work.dead_letters().start, work.dead_letters().end);
+            status.blocked = blocker(scope, work);
+        }
+    }
+    status
+}
+
+fn add_lag(scope: Scope<'_>, status: &mut GroupStatus, log: &Arc<Log>, first: Offset, end: Offset) {
+    let first = first.max(log.start_offset());
+    status.lag += distance(first, end);
+    if first < end
+        && let Ok(Some(record)) = scope.parts.cursors.read_one(log, first, true)
+    {
+        let age = record
+            .timestamp
+            .map(|time| log.now().0.saturating_sub(time).max(0).unsigned_abs());
+        status.oldest_age_ms = status.oldest_age_ms.max(age);
+    }
+}
+
+fn blocker(scope: Scope<'_>, work: &Work) -> Option<String> {
+    if let Some((lane, offset)) = work.jobs.failed().keys().next() {
+        let why = work
+            .refusal()
+            .map_or("it waits for space and a worker", |error| error.message());
+        return Some(format!(
+            "offset {offset} of {} cannot become a dead letter yet: {why}",
+            work.lanes().nth(*lane)?.1.partition()
+        ));
+    }
+    let (lane, log, _) = work
+        .lanes()
+        .max_by_key(|(lane, ..)| lane.next() - lane.first_unfinished())?;
+    let first = lane
+        .jobs()
+        .next()
+        .filter(|_| work.jobs.next_ready().is_none())?;
+    let is_full =
+        scope.parts.manager.usage().is_some_and(|usage| {
+            usage.shortfall(&Request::of(2 * usage.budget.segment_bytes())) > 0
+        }) || scope
+            .topic
+            .config()
+            .retention_bytes
+            .is_some_and(|limit| scope.topic.bytes() > limit / 8 * 7);
+    let why = if work.window(scope) == 0 {
+        format!("{} records are unfinished", work.jobs.unfinished())
+    } else if is_full
+        && scope.topic.kind() == Some(crate::config::TopicKind::Queue)
+        && work.lanes().all(|(lane, _, end)| lane.next() >= end)
+    {
+        "the queue is full".to_owned()
+    } else {
+        return None;
+    };
+    Some(format!(
+        "{why}, and the first unfinished record is offset {} of {}, after {} attempts",
+        first.offset,
+        log.partition(),
+        first.attempts
+    ))
+}

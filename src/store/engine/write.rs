@@ -1,0 +1,435 @@
+//! Sends and transactions: checks them, divides them into batches, and stores all or nothing.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use super::catalog::{Topic, source_of};
+use super::group::{Finishing, Group, Mode, Scope, not_held};
+use super::quota::{self, Share};
+use super::subscribe::{scope_of, topic_of};
+use super::{Parts, Session};
+use crate::config::TopicKind;
+use crate::error::{Error, ErrorKind, Result};
+use crate::format::builder::BatchBuilder;
+use crate::io::{Request, Stopwatch};
+use crate::log::{AppendOptions, Log, WriteDurability};
+use crate::manager::WriteBatch;
+use crate::store::protocol::{Reply, Write, outcome_unknown};
+use crate::store::state::Standing;
+use crate::store::{Message, Nack, Position, Retries};
+use crate::types::{Offset, TimestampMs};
+
+const BATCH_HEADER_BYTES: usize = 61;
+/// A get verifies the whole batch of its record.
+const TABLE_BATCH_BYTES: usize = 1024;
+const KEPT_BUILDER_BYTES: usize = 256 << 10;
+
+thread_local! {
+    static BUILDER: RefCell<BatchBuilder> = RefCell::default();
+}
+
+/// The records of one batch, each with its index in the write.
+struct Chunk<'w> {
+    lane: usize,
+    records: Vec<(usize, &'w Message)>,
+    bytes: usize,
+}
+
+/// What a write sends to one topic.
+struct Target<'w> {
+    topic: Arc<Topic>,
+    chunks: Vec<Chunk<'w>>,
+    only_deletes: bool,
+}
+
+impl Chunk<'_> {
+    fn fill(&self, builder: &mut BatchBuilder, now: TimestampMs) -> Result<()> {
+        self.records.iter().try_for_each(|(_, one)| {
+            builder.push(
+                one.timestamp.map_or(now, TimestampMs),
+                one.key.as_deref(),
+                one.value.as_deref(),
+                one.header_refs(),
+            )
+        })
+    }
+}
+
+impl<'w> Target<'w> {
+    fn new(topic: Arc<Topic>, records: impl Iterator<Item = (usize, &'w Message)>) -> Result<Self> {
+        let (config, name) = (topic.config(), &topic.name);
+        let Some(kind) = config.kind() else {
+            return Err(Error::new(
+                ErrorKind::InvalidConfig,
+                format!("topic {name} has no kind; declare it with one before sending"),
+            ));
+        };
+        let (is_table, limit) = (kind == TopicKind::Table, config.max_message_bytes as usize);
+        // Compression can make a batch a little larger.
+        let batch_bytes = (limit / 8 * 7).min(if is_table {
+            TABLE_BATCH_BYTES
+        } else {
+            usize::MAX
+        });
+        let (mut chunks, mut unkeyed, mut only_deletes) = (Vec::<Chunk<'_>>::new(), None, is_table);
+        let mut open = vec![usize::MAX; topic.logs.len()];
+        for (index, record) in records {
+            let bytes = record.bytes();
+            if bytes + BATCH_HEADER_BYTES > limit {
+                let text = format!(
+                    "record {index} takes {} bytes with its batch, and topic {name} allows {limit}; send less, or raise max.message.bytes",
+                    bytes + BATCH_HEADER_BYTES
+                );
+                return Err(Error::new(ErrorKind::MessageTooLarge, text).at_record(index));
+            }
+            let lane = match &record.key {
+                Some(key) => topic.lane_of(key),
+                None if is_table => {
+                    return Err(Error::invalid_record(format!(
+                        "record {index} has no key, but topic {name} is a table; give it one"
+                    ))
+                    .at_record(index));
+                }
+                None => *unkeyed.get_or_insert_with(|| topic.next_lane()),
+            };
+            only_deletes &= record.value.is_none();
+            if chunks
+                .get(open[lane])
+                .is_none_or(|chunk| chunk.bytes + bytes > batch_bytes)
+            {
+                open[lane] = chunks.len();
+                chunks.push(Chunk {
+                    lane,
+                    records: Vec::new(),
+                    bytes: BATCH_HEADER_BYTES,
+                });
+            }
+            chunks[open[lane]].records.push((index, record));
+            chunks[open[lane]].bytes += bytes;
+        }
+        Ok(Self {
+            topic,
+            chunks,
+            only_deletes,
+        })
+    }
+
+    fn bytes(&self) -> u64 {
+        self.chunks.iter().map(|chunk| chunk.bytes as u64).sum()
+    }
+}
+
+/// The acknowledgements of a write in one group, which is locked.
+struct Acks<'a> {
+    scope: Scope<'a>,
+    group: &'a mut Group,
+    finishing: Finishing,
+}
+
+pub(super) fn write(parts: &Parts, session: &Arc<Session>, write: &Write) -> Result<Reply> {
+    let (mut targets, mut count) = (Vec::new(), 0);
+    for (name, records) in &write.sends {
+        targets.push(Target::new(
+            parts.catalog.topic(name)?,
+            (count..).zip(records),
+        )?);
+        count += records.len();
+    }
+    let mut groups = BTreeMap::new();
+    for (reader, token) in &write.acks {
+        let topic = topic_of(parts, reader)?;
+        let slot = topic
+            .groups
+            .slot(scope_of(parts, session, &topic, reader)?.group);
+        groups
+            .entry((&reader.topic, &reader.group))
+            .or_insert((topic, slot, reader, Vec::new()))
+            .3
+            .push(*token);
+    }
+    let (mut locked, mut acks): (Vec<_>, _) = (
+        groups.values().map(|(_, slot, ..)| slot.lock()).collect(),
+        Vec::new(),
+    );
+    for ((topic, _, reader, tokens), slot) in groups.values().zip(&mut locked) {
+        let scope = scope_of(parts, session, topic, reader)?;
+        let (group, mut finishing) = (Group::enter(slot, scope, reader)?, Finishing::new());
+        for &token in tokens {
+            let offsets = match group.standing(token) {
+                Standing::Held => finishing.entry(token.lane as usize).or_default(),
+                standing => return Err(not_held(scope, token, standing)),
+            };
+            if let Err(at) = offsets.binary_search(&Offset(token.offset)) {
+                offsets.insert(at, Offset(token.offset));
+            }
+        }
+        acks.push(Acks {
+            scope,
+            group,
+            finishing,
+        });
+    }
+    let (version, stopwatch) = (parts.upkeep.space_version(), Stopwatch::start());
+    let mut positions = vec![
+        Position {
+            partition: 0,
+            offset: Offset::NONE
+        };
+        count
+    ];
+    match store(parts, session, write, &targets, &acks, &mut positions) {
+        Ok(()) => {}
+        Err(e)
+            if e.lacks_space() && can_free_space(parts, &e, &targets) && !give_way(&mut acks)? =>
+        {
+            parts
+                .upkeep
+                .await_space(session, version, stopwatch.elapsed_ns());
+            return Ok(Reply::Full(e));
+        }
+        Err(e) => return Err(e),
+    }
+    for Acks {
+        scope,
+        group,
+        finishing,
+    } in &mut acks
+    {
+        group.complete(*scope, finishing);
+    }
+    for target in &targets {
+        target.topic.signal.wake();
+    }
+    if !acks.is_empty() || targets.iter().any(|target| target.only_deletes) {
+        parts.upkeep.space_changed();
+    }
+    Ok(Reply::Stored(positions))
+}
+
+fn store(
+    parts: &Parts,
+    session: &Session,
+    write: &Write,
+    targets: &[Target<'_>],
+    acks: &[Acks<'_>],
+    positions: &mut [Position],
+) -> Result<()> {
+    let mut claims = Vec::new();
+    for target in targets {
+        let share = match acks {
+            _ if target.only_deletes => Share::Unlimited,
+            [] => leave_space_for_workers(target).map(|()| Share::Plain)?,
+            _ => Share::Consumer,
+        };
+        claims.push(quota::claim(
+            &parts.manager,
+            &target.topic,
+            target.bytes(),
+            share,
+        )?);
+    }
+    let mut place = |log: &Log, chunk: &Chunk<'_>, first: Offset| {
+        for (delta, (index, _)) in (0..).zip(&chunk.records) {
+            positions[*index] = Position {
+                partition: log.partition().partition,
+                offset: first + delta,
+            };
+        }
+    };
+    if let ([Target { topic, chunks, .. }], [], []) = (targets, acks, &write.conditions[..])
+        && let [chunk] = &chunks[..]
+    {
+        place(
+            &topic.logs[chunk.lane],
+            chunk,
+            append(parts, session, topic, chunk)?,
+        );
+        return Ok(());
+    }
+    let chunks = || {
+        targets.iter().flat_map(|target| {
+            target
+                .chunks
+                .iter()
+                .map(|chunk| (&target.topic.logs[chunk.lane], chunk))
+        })
+    };
+    let (mut batch, now) = (WriteBatch::new(), parts.manager.clock().now());
+    for (log, chunk) in chunks() {
+        chunk.fill(batch.append(log), now)?;
+    }
+    for condition in &write.conditions {
+        let topic = parts.catalog.topic(&condition.topic)?;
+        batch.expect_key(
+            topic.table()?,
+            &topic.logs[topic.lane_of(&condition.key)],
+            &condition.key,
+            condition.offset,
+        );
+    }
+    for Acks {
+        scope,
+        group,
+        finishing,
+    } in acks
+    {
+        group.prepare(*scope, finishing, &mut batch)?;
+    }
+    parts.manager.write(&mut batch).map_err(unless_stored)?;
+    for (item, (log, chunk)) in chunks().enumerate() {
+        place(
+            log,
+            chunk,
+            batch
+                .result(item)
+                .map_or(Offset::NONE, |done| done.first_offset),
+        );
+    }
+    Ok(())
+}
+
+/// One batch needs no journal.
+fn append(parts: &Parts, session: &Session, topic: &Topic, chunk: &Chunk<'_>) -> Result<Offset> {
+    let (log, mut builder) = (
+        &topic.logs[chunk.lane],
+        BUILDER.try_with(RefCell::take).unwrap_or_default(),
+    );
+    let durability = if session.defers_sync {
+        WriteDurability::PageCache
+    } else {
+        WriteDurability::Synced
+    };
+    builder.clear();
+    chunk.fill(&mut builder, log.now())?;
+    let done = log
+        .append_before_sync(
+            &mut builder,
+            &AppendOptions {
+                durability,
+                ..AppendOptions::default()
+            },
+        )
+        .map_err(unless_stored)?;
+    if builder.capacity_bytes() <= KEPT_BUILDER_BYTES {
+        let _ = BUILDER.try_with(|kept| kept.replace(builder));
+    }
+    let synced = (!session.defers_sync).then(|| log.flush_appended(done.last_offset.next()));
+    if !matches!(synced, Some(Ok(()))) {
+        parts.upkeep.sync_soon(log, Some(&topic.signal));
+    }
+    synced
+        .transpose()
+        .map(|_| done.first_offset)
+        .map_err(outcome_unknown)
+}
+
+/// Only after an I/O error may the records of a failed write remain.
+fn unless_stored(error: Error) -> Error {
+    if error.kind() == ErrorKind::KafkaStorage {
+        outcome_unknown(error)
+    } else {
+        error
+    }
+}
+
+/// Workers finish records out of order, and only the first unfinished one may use the reserve. So their producers stop earlier.
+fn leave_space_for_workers(target: &Target<'_>) -> Result<()> {
+    let log = &target.topic.logs[0];
+    let Some(budget) = target
+        .topic
+        .has_workers
+        .load(Relaxed)
+        .then(|| log.budget())
+        .flatten()
+    else {
+        return Ok(());
+    };
+    match log.free_dir_space(target.bytes() + budget.segment_bytes()) {
+        Err(e)
+            if e.kind() == ErrorKind::LogFull
+                && target.topic.logs.iter().any(|log| is_temporary(log)) =>
+        {
+            Err(e)
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Whether consumers or expiry will remove records of a log that must stay now.
+fn is_temporary(log: &Log) -> bool {
+    let config = log.config();
+    let is_queue =
+        config.kind() == Some(TopicKind::Queue) && source_of(&log.partition().topic).is_none();
+    let first = if is_queue {
+        log.holding_group().map(|(position, _)| position)
+    } else {
+        None
+    };
+    (is_queue || config.kind().is_some() && config.retention_ms.is_some())
+        && first.unwrap_or(log.start_offset()) < log.end_offset()
+}
+
+/// Whether waiting can help a refused write.
+fn can_free_space(parts: &Parts, refusal: &Error, targets: &[Target<'_>]) -> bool {
+    // The refusals of a directory name it.
+    if refusal.path() != Some(&parts.dir) && refusal.kind() == ErrorKind::LogFull {
+        let mut full = targets.iter().filter(|target| {
+            target
+                .topic
+                .config()
+                .retention_bytes
+                .is_some_and(|limit| target.topic.bytes() + target.bytes() > limit - limit / 16)
+        });
+        return full.all(|Target { topic, .. }| {
+            topic.kind() != Some(TopicKind::History) && topic.kind() != Some(TopicKind::Table)
+                || topic.config().retention_ms.is_some()
+        });
+    }
+    let request = Request::of(targets.iter().map(Target::bytes).sum());
+    let gap = parts
+        .manager
+        .usage()
+        .map_or(0, |usage| usage.shortfall(&request));
+    let temporary: u64 = parts
+        .manager
+        .logs()
+        .iter()
+        .filter(|log| is_temporary(log))
+        .map(|log| log.size_bytes())
+        .sum();
+    temporary >= gap.max(1)
+}
+
+/// If all workers waited for space, none would take the record that holds it. So a worker gives up its own when that one is ready.
+fn give_way(acks: &mut [Acks<'_>]) -> Result<bool> {
+    for Acks {
+        scope,
+        group,
+        finishing,
+    } in acks
+    {
+        let Mode::Parallel(work) = &mut group.mode else {
+            continue;
+        };
+        work.bury(*scope)?;
+        let own = || {
+            finishing
+                .iter()
+                .flat_map(|(lane, offsets)| offsets.iter().map(|offset| (*lane, *offset)))
+        };
+        let jobs = &mut work.jobs;
+        if jobs
+            .next_ready()
+            .is_some_and(|(id, is_suspect)| is_suspect || jobs.is_first_of_lane(id))
+            && !own().any(|id| jobs.is_first_of_lane(id))
+        {
+            own()
+                .for_each(|id| jobs.nack(id, &Nack::Postpone(Duration::ZERO), &Retries::default()));
+            return work.store(*scope).map(|()| true);
+        }
+    }
+    Ok(false)
+}

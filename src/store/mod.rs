@@ -1,0 +1,38 @@
+//! The store: topics, subscriptions, transactions and work queues for applications, with safe defaults.
+//!
+//! ```
+//! use klog::{Patience, Store, TopicKind};
+//!
+//! # let temporary = tempfile::tempdir().unwrap();
+//! # let dir = temporary.path().join("data");
+//! let store = Store::open(dir)?;
+//! let jobs = store.topic("jobs", TopicKind::Queue)?;
+//! jobs.send("ada", "welcome")?;
+//!
+//! let mail = jobs.subscribe("mail")?;
+//! let job = mail.receive(&Patience::ENDLESS)?;
+//! assert_eq!(job.value.as_deref(), Some(&b"welcome"[..]));
+//! store.ack(job.token, &Patience::ENDLESS)?;
+//! store.close()?;
+//! # Ok::<(), klog::Error>(())
+//! ```
+//!
+//! A call's [`Patience`](crate::Patience) limits its wait for records or space. The short forms without one wait without a limit.
+
+mod api;
+mod engine;
+mod node;
+mod options;
+mod protocol;
+mod state;
+mod status;
+mod values;
+
+#[doc(hidden)]
+pub use api::admin;
+pub use api::{Store, Subscription, Topic, Transaction};
+#[cfg(feature = "sim")]
+pub use node::sim::{SimMachine, SimProcess};
+pub use options::{Retries, Setting, Start, StoreOptions, SubscribeOptions, TopicOptions};
+pub use status::{GroupStatus, Status, TopicStatus};
+pub use values::{Delivery, Message, Nack, Position, Token};

@@ -1,0 +1,266 @@
+//! What reaches a handle unasked: wake-ups for its waiting calls, and warnings.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::io::Write;
+use std::os::fd::RawFd;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+
+use crate::error::{Error, ErrorKind, Result};
+use crate::io::{Bell, Deadline, EventFd};
+use crate::log::escape;
+use crate::service::{Ending, Look, Patience, Sleepers, wait_for};
+use crate::store::StoreOptions;
+use crate::store::engine::Peer;
+use crate::store::protocol::SPACE;
+
+/// Further warnings are dropped while this many events wait.
+const EVENTS_MAX: usize = 1000;
+/// How long all writes of a handle are refused before it warns.
+const STALL: Duration = Duration::from_secs(10);
+
+/// One try of a call that may have to wait.
+pub(in crate::store) enum Attempt<T> {
+    Done(T),
+    /// With the error for a timeout, if that is not TIMED_OUT.
+    Wait(Option<Error>),
+}
+
+pub(in crate::store) struct Inbox {
+    /// Comes when the handle is closed.
+    pub(super) ending: Ending,
+    /// Wakes the handle's thread.
+    bell: Arc<Bell>,
+    on_warning: Option<fn(&str)>,
+    /// Counts all wake-ups, so that a call notices one that came during its attempt.
+    wakes: Bell,
+    channels: Mutex<BTreeMap<String, Arc<Channel>>>,
+    events: Option<Events>,
+    stalled_at: Mutex<Option<Deadline>>,
+}
+
+/// The calls that wait for one topic, or for space.
+#[derive(Default)]
+struct Channel {
+    sleepers: Sleepers,
+    /// Whether a call has returned WOULD_BLOCK since the last event.
+    owes_event: AtomicBool,
+}
+
+struct Events {
+    lines: Mutex<VecDeque<String>>,
+    readers: Sleepers,
+    fd: EventFd,
+}
+
+impl Events {
+    fn push(&self, line: String, is_droppable: bool) {
+        let mut lines = self.lines.lock();
+        if if is_droppable {
+            lines.len() < EVENTS_MAX
+        } else {
+            !lines.contains(&line)
+        } {
+            lines.push_back(line);
+            self.fd.set();
+            self.readers.wake_all();
+        }
+    }
+}
+
+impl Peer for Inbox {
+    fn wake(&self, name: &str) {
+        self.wakes.ring();
+        let Some(channel) = self.channels.lock().get(name).cloned() else {
+            return;
+        };
+        channel.sleepers.wake_all();
+        if let Some(events) = self
+            .events
+            .as_ref()
+            .filter(|_| channel.owes_event.swap(false, SeqCst))
+        {
+            events.push(
+                if name == SPACE {
+                    "space\n".to_owned()
+                } else {
+                    format!("records\t{name}\n")
+                },
+                false,
+            );
+        }
+    }
+}
+
+impl Inbox {
+    pub(super) fn new(options: &StoreOptions, bell: &Arc<Bell>) -> Result<Arc<Self>> {
+        let events = options
+            .has_events
+            .then(EventFd::new)
+            .transpose()?
+            .map(|fd| Events {
+                lines: Mutex::default(),
+                readers: Sleepers::default(),
+                fd,
+            });
+        Ok(Arc::new(Self {
+            ending: Ending::default(),
+            bell: Arc::clone(bell),
+            on_warning: options.on_warning,
+            wakes: Bell::default(),
+            channels: Mutex::default(),
+            events,
+            stalled_at: Mutex::default(),
+        }))
+    }
+
+    pub(super) fn warn(&self, text: &str) {
+        match (&self.events, self.on_warning) {
+            (Some(events), _) => events.push(format!("warning\t{}\n", escape(text)), true),
+            (None, Some(receive)) => receive(text),
+            // A program may have closed standard error.
+            (None, None) => _ = std::io::stderr().write_all(format!("klog: {text}\n").as_bytes()),
+        }
+    }
+
+    /// Records whether a write had to wait, and warns once if all have for long.
+    pub(in crate::store) fn note_write(&self, refusal: Option<&Error>) {
+        let mut at = self.stalled_at.lock();
+        *at = refusal.map(|error| match *at {
+            Some(at) if at.has_passed() => {
+                self.warn(&format!(
+                    "sends have been waiting for space for {} seconds: {error}",
+                    STALL.as_secs()
+                ));
+                Deadline::NEVER
+            }
+            at => at.unwrap_or_else(|| Deadline::within(STALL)),
+        });
+    }
+
+    /// The owner has gone, and with it all promises to wake this handle.
+    pub(super) fn wake_all(&self) {
+        self.wakes.ring();
+        let names: Vec<_> = self.channels.lock().keys().cloned().collect();
+        for name in names {
+            self.wake(&name);
+        }
+        self.bell.ring();
+    }
+
+    pub(super) fn close(&self) {
+        self.ending.come();
+        self.wake_all();
+        if let Some(events) = &self.events {
+            let _no_reader = events.lines.lock();
+            events.fd.set();
+            events.readers.wake_all();
+        }
+    }
+
+    /// Repeats `attempt` each time that the channel is woken, until it is done.
+    pub(in crate::store) fn wait<T>(
+        &self,
+        name: &str,
+        patience: &Patience<'_>,
+        mut attempt: impl FnMut() -> Result<Attempt<T>>,
+    ) -> Result<T> {
+        loop {
+            patience.check()?;
+            let heard = self.wakes.listen();
+            let refusal = match attempt()? {
+                Attempt::Done(value) => return Ok(value),
+                Attempt::Wait(refusal) => refusal,
+            };
+            let give_up = || {
+                refusal.clone().unwrap_or_else(|| {
+                    Error::new(
+                        ErrorKind::TimedOut,
+                        format!("topic {name} had no record for this subscription in time"),
+                    )
+                })
+            };
+            if patience.deadline().has_passed() {
+                return Err(give_up());
+            }
+            let channel = Arc::clone(self.channels.lock().entry(name.to_owned()).or_default());
+            if patience.notifies() {
+                self.events()?;
+                channel.owes_event.store(true, SeqCst);
+                if self.wakes.listen() != heard {
+                    continue;
+                }
+                let error = give_up();
+                return Err(Error::new(ErrorKind::WouldBlock, error.message())
+                    .with_os_errno(error.os_errno()));
+            }
+            let look = || {
+                Ok(if self.wakes.listen() == heard {
+                    Look::NotYet
+                } else {
+                    Look::There(())
+                })
+            };
+            let woken = wait_for(
+                patience,
+                "",
+                |bell| channel.sleepers.enlist(Arc::clone(bell) as _),
+                look,
+            );
+            woken.map_err(|e| {
+                if e.kind() == ErrorKind::TimedOut {
+                    give_up()
+                } else {
+                    e
+                }
+            })?;
+        }
+    }
+
+    fn events(&self) -> Result<&Events> {
+        self.events.as_ref().ok_or_else(|| {
+            Error::invalid_argument("the store has no events; open it with KLOG_STORE_EVENTS")
+        })
+    }
+
+    pub(in crate::store) fn events_fd(&self) -> Result<RawFd> {
+        Ok(self.events()?.fd.raw_fd())
+    }
+
+    /// Passes the lines that fit in `bytes` with a NUL to `give`, at least one. They stay if it fails.
+    pub(in crate::store) fn take_events(
+        &self,
+        bytes: usize,
+        patience: &Patience<'_>,
+        give: &dyn Fn(&str) -> Result<()>,
+    ) -> Result<()> {
+        let events = self.events()?;
+        wait_for(
+            patience,
+            "the store had no event",
+            |bell| events.readers.enlist(Arc::clone(bell) as _),
+            || {
+                let (mut lines, mut text, mut count) = (events.lines.lock(), String::new(), 0);
+                while let Some(line) = lines
+                    .get(count)
+                    .filter(|line| count == 0 || text.len() + line.len() < bytes)
+                {
+                    text.push_str(line);
+                    count += 1;
+                }
+                if count == 0 {
+                    return self.ending.check().map(|()| Look::NotYet);
+                }
+                give(&text)?;
+                lines.drain(..count);
+                if lines.is_empty() && self.ending.check().is_ok() {
+                    events.fd.clear();
+                }
+                Ok(Look::There(()))
+            },
+        )
+    }
+}

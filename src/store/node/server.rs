@@ -1,0 +1,430 @@
+//! Serves other processes. One thread polls all sockets and never waits for a client; a bounded pool executes the requests.
+
+use std::collections::VecDeque;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
+use std::thread::JoinHandle;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+
+use super::connection::{CHUNK_BYTES, Incoming, Outgoing};
+use crate::error::{Error, ErrorKind, Result};
+use crate::format::store_file::{OWNER_LOCK, SOCKET};
+use crate::io::socket::{Interest, Socket, poll};
+use crate::io::{Bell, Deadline, EventFd, FileSystem, default_max_open, thread};
+use crate::store::engine::{Engine, Host, Peer, Session};
+use crate::store::protocol::wire::{Wire, decode, first_number};
+use crate::store::protocol::{Greeting, Hello, REQUEST_BYTES_MAX, Request, Response, VERSION};
+
+const CONNECTIONS_MAX: usize = 1024;
+const THREADS_MAX: usize = 32;
+/// Further requests of a connection stay in its socket, so that one client cannot take all threads.
+const RUNNING_MAX: usize = 16;
+/// A connection is not read while it has more unsent replies.
+const UNSENT_BYTES_MAX: usize = 1 << 20;
+/// The memory of all connections. Beyond it, the largest one is ended.
+const BYTES_MAX: usize = 4 * REQUEST_BYTES_MAX;
+/// The time for a hello, and for taking the last replies.
+const PATIENCE: Duration = Duration::from_secs(5);
+
+/// Dropping it replies to the running requests, and tells each client that the others were not executed.
+pub(super) struct Server {
+    shared: Arc<Shared>,
+    thread: Option<JoinHandle<()>>,
+    fs: Arc<dyn FileSystem>,
+    path: PathBuf,
+}
+
+struct Shared {
+    engine: Arc<Engine>,
+    /// Wakes the polling thread.
+    event: Arc<EventFd>,
+    is_stopping: AtomicBool,
+    pool: Mutex<Pool>,
+}
+
+#[derive(Default)]
+struct Pool {
+    tasks: VecDeque<Task>,
+    idle: Vec<Arc<Bell>>,
+    threads: Vec<JoinHandle<()>>,
+    is_closed: bool,
+}
+
+struct Task {
+    line: Arc<Line>,
+    session: Arc<Session>,
+    number: u64,
+    request: Request,
+    bytes: usize,
+}
+
+/// The side of a connection that any thread may use.
+struct Line {
+    socket: Socket,
+    outgoing: Mutex<Outgoing>,
+    event: Arc<EventFd>,
+    running: AtomicUsize,
+    running_bytes: AtomicUsize,
+    /// Whether it takes no more requests.
+    is_ending: AtomicBool,
+}
+
+/// The polling thread's side.
+struct Connection {
+    line: Arc<Line>,
+    incoming: Incoming,
+    session: Option<Arc<Session>>,
+    deadline: Deadline,
+    has_said_goodbye: bool,
+}
+
+impl Line {
+    fn send(&self, value: &impl Wire) {
+        let mut outgoing = self.outgoing.lock();
+        outgoing.send(&self.socket, value);
+        if outgoing.bytes() > 0 {
+            self.event.set();
+        }
+    }
+
+    fn unsent(&self) -> usize {
+        self.outgoing.lock().bytes()
+    }
+
+    fn takes_requests(&self) -> bool {
+        !self.is_ending.load(SeqCst)
+            && self.running.load(SeqCst) < RUNNING_MAX
+            && self.unsent() <= UNSENT_BYTES_MAX
+    }
+}
+
+impl Peer for Line {
+    fn wake(&self, channel: &str) {
+        self.send(&Response::Wake(channel.to_owned()));
+    }
+}
+
+impl Connection {
+    fn bytes(&self) -> usize {
+        self.incoming.bytes() + self.line.running_bytes.load(SeqCst) + self.line.unsent()
+    }
+
+    fn end(&mut self) {
+        self.line.is_ending.store(true, SeqCst);
+        self.incoming = Incoming::default();
+    }
+
+    fn refuse(&self, number: Option<u64>, kind: ErrorKind, what: &str) {
+        let text = format!(
+            "the store's owner refuses {what}; it speaks protocol {VERSION}, and takes requests of up to {REQUEST_BYTES_MAX} bytes"
+        );
+        self.line.send(&Response::Reply(
+            number.unwrap_or(0),
+            Err(Error::new(kind, text)),
+        ));
+    }
+
+    /// Starts the requests that have arrived.
+    fn dispatch(&mut self, shared: &Arc<Shared>) {
+        while self.line.takes_requests() {
+            if self.incoming.announced()
+                > if self.session.is_some() {
+                    REQUEST_BYTES_MAX
+                } else {
+                    CHUNK_BYTES
+                }
+            {
+                self.refuse(
+                    self.incoming.first_number(),
+                    ErrorKind::TooLarge,
+                    "an oversized request",
+                );
+                return self.end();
+            }
+            let Some(session) = self.session.clone() else {
+                match self
+                    .incoming
+                    .take(|frame| decode::<Hello>(frame, CHUNK_BYTES))
+                {
+                    None => return,
+                    Some(Some((hello, _))) if hello.version == VERSION => {
+                        (self.session, self.deadline) = (
+                            Some(shared.engine.attach(&hello, Arc::clone(&self.line) as _)),
+                            Deadline::NEVER,
+                        )
+                    }
+                    Some(_) => {
+                        self.refuse(None, ErrorKind::Unsupported, "an unknown hello");
+                        self.end();
+                    }
+                }
+                continue;
+            };
+            match self
+                .incoming
+                .take(|frame| decode(frame, REQUEST_BYTES_MAX).ok_or_else(|| first_number(frame)))
+            {
+                None => return,
+                Some(Ok(((number, request), bytes))) => shared.submit(Task {
+                    line: Arc::clone(&self.line),
+                    session,
+                    number,
+                    request,
+                    bytes,
+                }),
+                Some(Err(number)) => self.refuse(
+                    number,
+                    ErrorKind::InvalidArgument,
+                    "a malformed or unknown request",
+                ),
+            }
+        }
+    }
+
+    /// Says goodbye once an ending connection has no running request. Returns whether the connection is still needed.
+    fn is_alive(&mut self, engine: &Engine) -> bool {
+        if self.deadline.has_passed() {
+            self.end();
+        }
+        if !self.has_said_goodbye
+            && self.line.is_ending.load(SeqCst)
+            && self.line.running.load(SeqCst) == 0
+        {
+            self.session
+                .take()
+                .inspect(|session| engine.detach(session));
+            self.line.send(&Response::Goodbye);
+            (self.has_said_goodbye, self.deadline) = (true, Deadline::within(PATIENCE));
+        }
+        !self.has_said_goodbye || self.line.unsent() > 0 && !self.deadline.has_passed()
+    }
+}
+
+impl Shared {
+    fn submit(self: &Arc<Self>, task: Task) {
+        task.line.running.fetch_add(1, SeqCst);
+        task.line.running_bytes.fetch_add(task.bytes, SeqCst);
+        let mut pool = self.pool.lock();
+        let idle = pool.idle.pop();
+        if idle.is_none() && pool.threads.len() < THREADS_MAX {
+            let shared = Arc::clone(self);
+            pool.threads
+                .extend(thread::spawn("klog-request", move || shared.work()));
+        }
+        if pool.threads.is_empty() {
+            drop(pool);
+            return self.execute(&task);
+        }
+        pool.tasks.push_back(task);
+        drop(pool);
+        idle.inspect(|bell| bell.ring());
+    }
+
+    fn work(&self) {
+        let bell = Arc::new(Bell::default());
+        loop {
+            let (heard, mut pool) = (bell.listen(), self.pool.lock());
+            if let Some(task) = pool.tasks.pop_front() {
+                drop(pool);
+                self.execute(&task);
+            } else if pool.is_closed {
+                return;
+            } else {
+                pool.idle.push(Arc::clone(&bell));
+                drop(pool);
+                while bell.listen() == heard {
+                    bell.sleep(heard, Deadline::NEVER);
+                }
+            }
+        }
+    }
+
+    fn execute(
+        &self,
+        Task {
+            line,
+            session,
+            number,
+            request,
+            bytes,
+        }: &Task,
+    ) {
+        match (!line.is_ending.load(SeqCst))
+            .then(|| self.engine.execute(session, request))
+            .flatten()
+        {
+            Some(reply) => line.send(&Response::Reply(*number, reply)),
+            None => line.is_ending.store(true, SeqCst),
+        }
+        line.running_bytes.fetch_sub(*bytes, SeqCst);
+        if line.running.fetch_sub(1, SeqCst) == RUNNING_MAX || line.is_ending.load(SeqCst) {
+            self.event.set();
+        }
+    }
+
+    fn greet(&self, socket: Socket, directory: u64, is_full: bool) -> Option<Connection> {
+        let line = Arc::new(Line {
+            socket,
+            outgoing: Mutex::default(),
+            event: Arc::clone(&self.event),
+            running: 0.into(),
+            running_bytes: 0.into(),
+            is_ending: false.into(),
+        });
+        line.send(&Greeting {
+            version: VERSION,
+            process: std::process::id(),
+            directory,
+            is_full,
+        });
+        (!is_full).then(|| Connection {
+            line,
+            incoming: Incoming::default(),
+            session: None,
+            deadline: Deadline::within(PATIENCE),
+            has_said_goodbye: false,
+        })
+    }
+
+    fn serve(self: &Arc<Self>, listener: &Socket, directory: u64) {
+        let (mut all, mut interests, mut chunk) =
+            (Vec::<Connection>::new(), Vec::new(), vec![0; CHUNK_BYTES]);
+        let (capacity, mut rest_until) = (
+            (default_max_open() / 3).min(CONNECTIONS_MAX),
+            None::<Deadline>,
+        );
+        loop {
+            let is_stopping = self.is_stopping.load(SeqCst);
+            for connection in &mut all {
+                if is_stopping {
+                    connection.end();
+                } else {
+                    connection.dispatch(self);
+                }
+            }
+            shed(&mut all);
+            all.retain_mut(|connection| connection.is_alive(&self.engine));
+            if is_stopping && all.is_empty() {
+                return;
+            }
+            rest_until.take_if(|until| until.has_passed());
+            interests.clear();
+            interests.extend([
+                Interest::new(self.event.raw_fd(), true, false),
+                Interest::new(
+                    listener.raw_fd(),
+                    !is_stopping && rest_until.is_none(),
+                    false,
+                ),
+            ]);
+            interests.extend(all.iter().map(|Connection { line, .. }| {
+                Interest::new(
+                    line.socket.raw_fd(),
+                    line.takes_requests(),
+                    line.unsent() > 0,
+                )
+            }));
+            poll(
+                &mut interests,
+                all.iter()
+                    .map(|connection| connection.deadline)
+                    .chain(rest_until)
+                    .min()
+                    .unwrap_or(Deadline::NEVER),
+            );
+            if interests[0].is_ready() {
+                self.event.clear();
+            }
+            for (connection, _) in all
+                .iter_mut()
+                .zip(&interests[2..])
+                .filter(|(_, interest)| interest.is_ready())
+            {
+                let line = &connection.line;
+                line.outgoing.lock().flush(&line.socket);
+                if line.takes_requests()
+                    && !connection.incoming.has_frame()
+                    && !connection.incoming.fill(&line.socket, &mut chunk)
+                {
+                    connection.end();
+                }
+            }
+            match interests[1].is_ready().then(|| listener.accept()) {
+                Some(Ok(socket)) => {
+                    all.extend(self.greet(socket, directory, all.len() >= capacity))
+                }
+                // The application may have used up its descriptors.
+                Some(Err(_)) => rest_until = Some(Deadline::within(Duration::from_millis(20))),
+                None => {}
+            }
+        }
+    }
+}
+
+/// Keeps the connections within their memory. A client that loses its connection makes another, and repeats what was not executed.
+fn shed(all: &mut [Connection]) {
+    while all.iter().map(Connection::bytes).sum::<usize>() > BYTES_MAX {
+        let freeable =
+            |connection: &&mut Connection| connection.incoming.bytes() + connection.line.unsent();
+        let Some(largest) = all
+            .iter_mut()
+            .max_by_key(freeable)
+            .filter(|largest| freeable(largest) > CHUNK_BYTES)
+        else {
+            return;
+        };
+        if largest.line.unsent() > largest.incoming.bytes() {
+            largest.line.outgoing.lock().abort();
+        }
+        largest.end();
+    }
+}
+
+impl Server {
+    pub(super) fn start(host: &Host, engine: &Arc<Engine>) -> Result<Self> {
+        let shared = Arc::new(Shared {
+            engine: Arc::clone(engine),
+            event: Arc::new(EventFd::new()?),
+            is_stopping: false.into(),
+            pool: Mutex::default(),
+        });
+        let mut server = Self {
+            shared: Arc::clone(&shared),
+            thread: None,
+            fs: Arc::clone(&host.fs),
+            path: host.dir.join(SOCKET),
+        };
+        let (listener, directory) = (
+            Socket::listen(&server.path, &host.dir.join(OWNER_LOCK))?,
+            host.fs.stat(&host.dir)?.identity.inode,
+        );
+        server.thread = Some(thread::spawn("klog-server", move || {
+            shared.serve(&listener, directory)
+        })?);
+        Ok(server)
+    }
+}
+
+impl Drop for Server {
+    fn drop(&mut self) {
+        // The next owner removes a socket that remains.
+        let _ = self.fs.remove_file(&self.path);
+        self.shared.is_stopping.store(true, SeqCst);
+        self.shared.event.set();
+        drop(self.thread.take().map(JoinHandle::join));
+        let pool = std::mem::replace(
+            &mut *self.shared.pool.lock(),
+            Pool {
+                is_closed: true,
+                ..Pool::default()
+            },
+        );
+        pool.idle.iter().for_each(|bell| bell.ring());
+        for thread in pool.threads {
+            let _ = thread.join();
+        }
+    }
+}

@@ -1,0 +1,219 @@
+//! The operations of a store as plain values. The owner's own calls pass them directly, and other processes through [`wire`].
+//!
+//! No operation waits for records or space. It replies [`Reply::Empty`] or [`Reply::Full`], and the owner later wakes the session,
+//! which then repeats it. A timeout or a cancellation therefore never leaves an operation behind.
+
+pub(super) mod wire;
+
+use std::sync::Arc;
+
+use super::{Delivery, Message, Nack, Position, Status, SubscribeOptions, Token, TopicOptions};
+use crate::config::TopicKind;
+use crate::error::{Error, ErrorKind, Result};
+use crate::format::group_notes::MemberId;
+use crate::types::Offset;
+
+/// Raise it with any change of the encoding.
+pub(super) const VERSION: u32 = 1;
+/// The most memory that one request may take.
+pub(super) const REQUEST_BYTES_MAX: usize = 32 << 20;
+/// What a session is woken with when space may be free. Otherwise it is woken with the name of a topic.
+pub(super) const SPACE: &str = "";
+
+/// The owner's first frame. `version` stays its first field.
+#[derive(Debug)]
+pub(super) struct Greeting {
+    pub(super) version: u32,
+    pub(super) process: u32,
+    /// The inode of the directory. A copy made of hard links has the same socket.
+    pub(super) directory: u64,
+    pub(super) is_full: bool,
+}
+
+/// A client's first frame. Each later one is a number and a [`Request`].
+#[derive(Debug)]
+pub(super) struct Hello {
+    pub(super) version: u32,
+    pub(super) session: u64,
+    pub(super) defers_sync: bool,
+    /// The subscriptions that it had under an earlier owner.
+    pub(super) members: Vec<u32>,
+}
+
+/// The owner's later frames.
+#[derive(Debug)]
+pub(super) enum Response {
+    Reply(u64, Result<Reply>),
+    Wake(String),
+    /// The last frame. The requests without a reply were not executed.
+    Goodbye,
+}
+
+/// A subscription. Each of its requests carries all of it, so that any owner can serve them.
+#[derive(Clone, Debug)]
+pub(super) struct Reader {
+    pub(super) id: MemberId,
+    pub(super) topic: String,
+    /// Tells the topic from a later one of its name.
+    pub(super) instance: u64,
+    pub(super) group: Option<String>,
+    pub(super) options: SubscribeOptions,
+}
+
+/// How far a subscription in order has read a partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Place {
+    pub(super) lane: u32,
+    pub(super) offset: Offset,
+    /// Where it stops.
+    pub(super) end: Offset,
+    /// What the next record reports.
+    pub(super) missed: u64,
+}
+
+/// All places of such a subscription, in the order of their turns.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Progress {
+    /// With another epoch than its group's, it starts again from the committed offsets.
+    pub(super) epoch: u64,
+    pub(super) places: Vec<Place>,
+}
+
+/// A worker's request for records.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Take {
+    pub(super) serial: u64,
+    /// The last request whose reply it has seen. It does not hold the records of later ones.
+    pub(super) confirmed: u64,
+    pub(super) max: u32,
+}
+
+/// The latest offset of a key, or its absence.
+#[derive(Clone, Debug)]
+pub(super) struct Condition {
+    pub(super) topic: String,
+    pub(super) key: Vec<u8>,
+    pub(super) offset: Option<Offset>,
+}
+
+/// A send or a transaction.
+#[derive(Debug, Default)]
+pub(super) struct Write {
+    pub(super) sends: Vec<(String, Vec<Message>)>,
+    pub(super) conditions: Vec<Condition>,
+    pub(super) acks: Vec<(Arc<Reader>, Token)>,
+}
+
+/// A change by the command to one topic.
+#[derive(Debug)]
+pub(super) enum Admin {
+    /// An encoded batch for a partition.
+    Append(i32, Vec<u8>),
+    /// Keys with their values; `None` deletes one.
+    Configure(Vec<(String, Option<String>)>),
+    /// A group and its new offsets; `None` deletes one.
+    Reset(String, Vec<(i32, Option<Offset>)>),
+    DeleteRecords(Vec<Position>),
+}
+
+/// A leading string names a topic, and a second one a group.
+#[derive(Debug)]
+pub(super) enum Request {
+    Declare(String, Option<TopicKind>, TopicOptions),
+    Write(Write),
+    Get(String, Vec<u8>),
+    Join(Arc<Reader>),
+    Fetch(Arc<Reader>, Progress),
+    Take(Arc<Reader>, Take),
+    /// `None` acknowledges.
+    Answer(Arc<Reader>, Token, Option<Nack>),
+    Leave(Arc<Reader>),
+    Status,
+    Metrics,
+    DeleteTopic(String),
+    DeleteGroup(String, String),
+    Requeue(String, String),
+    SetLimit(Option<u64>),
+    Admin(String, Admin),
+}
+
+#[derive(Debug)]
+pub(super) enum Reply {
+    Done,
+    /// There is no record yet.
+    Empty,
+    /// There is no space yet.
+    Full(Error),
+    /// The record is finished, and what its subscription has read ahead is void.
+    Reset,
+    Stored(Vec<Position>),
+    Found(Option<Delivery>),
+    /// With the instance of the topic.
+    Joined(u64, Progress),
+    Records(Vec<Delivery>, Progress),
+    Status(Status),
+    Text(String),
+    Count(u64),
+}
+
+impl Request {
+    /// Whether executing it twice has the effect of executing it once.
+    pub(super) fn is_repeatable(&self) -> bool {
+        match self {
+            Self::Write(write) => write.sends.is_empty() && write.acks.is_empty(),
+            Self::DeleteTopic(_) | Self::DeleteGroup(..) | Self::Requeue(..) | Self::Admin(..) => {
+                false
+            }
+            _ => true,
+        }
+    }
+
+    pub(super) fn only_reads(&self) -> bool {
+        match self {
+            Self::Declare(_, _, options) => {
+                *options
+                    == TopicOptions {
+                        partitions: options.partitions,
+                        ..TopicOptions::default()
+                    }
+            }
+            Self::Join(reader) | Self::Fetch(reader, _) => reader.group.is_none(),
+            Self::Get(..) | Self::Status | Self::Metrics => true,
+            _ => false,
+        }
+    }
+}
+
+impl Write {
+    /// Fails if the write could not cross a socket, so that it does not matter which process is the owner.
+    pub(super) fn check_size(&self) -> Result<()> {
+        let records = self
+            .sends
+            .iter()
+            .flat_map(|(_, all)| all)
+            .map(|one| one.bytes() + size_of::<Message>() * (1 + one.headers.len()));
+        let keys = self.conditions.iter().map(|condition| condition.key.len());
+        let bytes = records.chain(keys).sum::<usize>()
+            + 512 * (self.sends.len() + self.conditions.len() + 2 * self.acks.len());
+        if bytes <= REQUEST_BYTES_MAX {
+            return Ok(());
+        }
+        Err(Error::new(
+            ErrorKind::RecordListTooLarge,
+            format!(
+                "the write takes {bytes} bytes, and at most {REQUEST_BYTES_MAX} are allowed; send fewer records at once"
+            ),
+        ))
+    }
+}
+
+pub(super) fn unexpected_reply() -> Error {
+    Error::new(ErrorKind::Bug, "the owner's reply does not fit the request")
+}
+
+pub(super) fn outcome_unknown(cause: impl std::fmt::Display) -> Error {
+    Error::new(
+        ErrorKind::OutcomeUnknown,
+        format!("the write may or may not be stored: {cause}"),
+    )
+}

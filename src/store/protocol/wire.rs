@@ -1,0 +1,287 @@
+//! The encoding of the protocol. A frame is a 32-bit little-endian length and one value. Integers, lengths and the tags of variants
+//! are varlongs, and fields follow each other.
+
+use std::ffi::OsStr;
+use std::os::unix::ffi::OsStrExt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::{
+    Admin, Condition, Greeting, Hello, Place, Progress, Reader, Reply, Request, Response, Take,
+    Write,
+};
+use crate::config::TopicKind;
+use crate::error::{Error, ErrorKind, Result};
+use crate::format::group_notes::MemberId;
+use crate::format::varint::{read_varlong, write_varlong};
+use crate::store::{
+    Delivery, GroupStatus, Message, Nack, Position, Retries, Setting, Start, Status,
+    SubscribeOptions, Token, TopicOptions, TopicStatus,
+};
+use crate::types::{Offset, TimestampMs};
+
+pub(crate) const HEADER_BYTES: usize = 4;
+
+pub(crate) struct Input<'a> {
+    bytes: &'a [u8],
+    /// The memory that the value may still take. A few bytes can stand for a large element.
+    budget: usize,
+}
+
+impl Input<'_> {
+    fn charge(&mut self, bytes: usize) -> Option<()> {
+        self.budget = self.budget.checked_sub(bytes)?;
+        Some(())
+    }
+
+    fn count(&mut self, element_bytes: usize) -> Option<usize> {
+        let count = usize::get(self).filter(|count| *count <= self.bytes.len())?;
+        self.charge(count.checked_mul(element_bytes)?)
+            .map(|()| count)
+    }
+}
+
+pub(crate) trait Wire: Sized {
+    fn put(&self, out: &mut Vec<u8>);
+    fn get(input: &mut Input<'_>) -> Option<Self>;
+}
+
+/// Appends a frame with what `put` writes.
+pub(crate) fn frame(out: &mut Vec<u8>, put: impl FnOnce(&mut Vec<u8>)) {
+    let start = out.len() + HEADER_BYTES;
+    out.resize(start, 0);
+    put(out);
+    let len = u32::try_from(out.len() - start).unwrap_or(u32::MAX);
+    out[start - HEADER_BYTES..start].copy_from_slice(&len.to_le_bytes());
+}
+
+/// The size of the first frame with its header, once the header has arrived.
+pub(crate) fn frame_bytes(bytes: &[u8]) -> Option<usize> {
+    Some(HEADER_BYTES + u32::from_le_bytes(*bytes.first_chunk()?) as usize)
+}
+
+/// The value of a frame and the memory that it takes. `None` if it is malformed or exceeds the `budget`.
+pub(crate) fn decode<T: Wire>(frame: &[u8], budget: usize) -> Option<(T, usize)> {
+    let mut input = Input {
+        bytes: frame.get(HEADER_BYTES..)?,
+        budget,
+    };
+    let value = T::get(&mut input).filter(|_| input.bytes.is_empty())?;
+    Some((value, budget - input.budget))
+}
+
+/// The first field of a frame, which is a version or the number of a request.
+pub(crate) fn first_number(frame: &[u8]) -> Option<u64> {
+    u64::get(&mut Input {
+        bytes: frame.get(HEADER_BYTES..)?,
+        budget: 0,
+    })
+}
+
+impl Wire for i64 {
+    fn put(&self, out: &mut Vec<u8>) {
+        write_varlong(out, *self);
+    }
+
+    fn get(input: &mut Input<'_>) -> Option<Self> {
+        let (value, len) = read_varlong(input.bytes).ok()?;
+        input.bytes.split_off(..len).map(|_| value)
+    }
+}
+
+impl Wire for Vec<u8> {
+    fn put(&self, out: &mut Vec<u8>) {
+        self.len().put(out);
+        out.extend_from_slice(self);
+    }
+
+    fn get(input: &mut Input<'_>) -> Option<Self> {
+        let len = input.count(1)?;
+        input.bytes.split_off(..len).map(Self::from)
+    }
+}
+
+impl<T: Wire> Wire for Vec<T> {
+    fn put(&self, out: &mut Vec<u8>) {
+        self.len().put(out);
+        for element in self {
+            element.put(out);
+        }
+    }
+
+    fn get(input: &mut Input<'_>) -> Option<Self> {
+        let count = input.count(size_of::<T>())?;
+        let mut all = Self::with_capacity(count);
+        for _ in 0..count {
+            all.push(T::get(input)?);
+        }
+        Some(all)
+    }
+}
+
+impl<A: Wire, B: Wire> Wire for (A, B) {
+    fn put(&self, out: &mut Vec<u8>) {
+        self.0.put(out);
+        self.1.put(out);
+    }
+
+    fn get(input: &mut Input<'_>) -> Option<Self> {
+        Some((A::get(input)?, B::get(input)?))
+    }
+}
+
+impl<T: Wire> Wire for Arc<T> {
+    fn put(&self, out: &mut Vec<u8>) {
+        (**self).put(out);
+    }
+
+    fn get(input: &mut Input<'_>) -> Option<Self> {
+        input.charge(size_of::<T>())?;
+        T::get(input).map(Self::new)
+    }
+}
+
+impl Wire for Error {
+    fn put(&self, out: &mut Vec<u8>) {
+        (self.kind().status(), self.message().to_owned()).put(out);
+        self.os_errno().put(out);
+        self.path()
+            .map(|path| path.as_os_str().as_bytes().to_vec())
+            .put(out);
+        (
+            (self.partition(), self.offset()),
+            (self.position(), self.record_index()),
+        )
+            .put(out);
+    }
+
+    fn get(input: &mut Input<'_>) -> Option<Self> {
+        let mut error = Self::new(
+            ErrorKind::from_status(Wire::get(input)?)?,
+            <String as Wire>::get(input)?,
+        )
+        .with_os_errno(Wire::get(input)?);
+        if let Some(path) = Option::<Vec<u8>>::get(input)? {
+            error = error.in_file(OsStr::from_bytes(&path).as_ref());
+        }
+        error = Option::get(input)?
+            .into_iter()
+            .fold(error, Self::in_partition);
+        error = Option::<i64>::get(input)?
+            .into_iter()
+            .fold(error, Self::at_offset);
+        error = Option::get(input)?
+            .into_iter()
+            .fold(error, Self::at_position);
+        Some(Option::get(input)?.into_iter().fold(error, Self::at_record))
+    }
+}
+
+/// Types that are encoded as another.
+macro_rules! converted {
+    ($($name:ty as $other:ty: $value:ident => $to:expr, $from:expr;)*) => {$(
+        impl Wire for $name {
+            fn put(&self, out: &mut Vec<u8>) {
+                let $value = self;
+                <$other as Wire>::put(&$to, out);
+            }
+
+            fn get(input: &mut Input<'_>) -> Option<Self> {
+                let $value = <$other as Wire>::get(input)?;
+                $from
+            }
+        }
+    )*};
+}
+
+macro_rules! structs {
+    ($($name:ident { $($field:ident),* })*) => {$(
+        impl Wire for $name {
+            fn put(&self, out: &mut Vec<u8>) {
+                $(self.$field.put(out);)*
+            }
+
+            fn get(input: &mut Input<'_>) -> Option<Self> {
+                Some(Self { $($field: Wire::get(input)?),* })
+            }
+        }
+    )*};
+}
+
+macro_rules! enums {
+    ($($name:ident $(<$of:ident>)? { $($tag:literal $variant:ident $(($($field:ident),*))?),* $(,)? })*) => {$(
+        impl$(<$of: Wire>)? Wire for $name$(<$of>)? {
+            fn put(&self, out: &mut Vec<u8>) {
+                match self {
+                    $(Self::$variant $(($($field),*))? => {
+                        write_varlong(out, $tag);
+                        $($($field.put(out);)*)?
+                    })*
+                }
+            }
+
+            fn get(input: &mut Input<'_>) -> Option<Self> {
+                match i64::get(input)? {
+                    $($tag => {
+                        $($(let $field = Wire::get(input)?;)*)?
+                        Some(Self::$variant $(($($field),*))?)
+                    })*
+                    _ => None,
+                }
+            }
+        }
+    )*};
+}
+
+converted! {
+    u64 as i64: n => n.cast_signed(), Some(n.cast_unsigned());
+    usize as u64: n => *n as u64, n.try_into().ok();
+    u32 as i64: n => (*n).into(), n.try_into().ok();
+    i32 as i64: n => (*n).into(), n.try_into().ok();
+    bool as i64: n => (*n).into(), Some(n != 0);
+    Offset as i64: n => n.0, Some(Self(n));
+    TimestampMs as i64: n => n.0, Some(Self(n));
+    Duration as u64: n => n.as_millis().try_into().unwrap_or(u64::MAX), Some(Self::from_millis(n));
+    String as Vec<u8>: text => text.as_bytes().to_vec(), Self::from_utf8(text).ok();
+}
+
+structs! {
+    Greeting { version, process, directory, is_full }
+    Hello { version, session, defers_sync, members }
+    MemberId { session, number }
+    Reader { id, topic, instance, group, options }
+    Place { lane, offset, end, missed }
+    Progress { epoch, places }
+    Take { serial, confirmed, max }
+    Condition { topic, key, offset }
+    Write { sends, conditions, acks }
+    Message { key, value, headers, timestamp }
+    Delivery { message, partition, offset, attempt, missed, token }
+    Token { member, lane, offset, serial }
+    Position { partition, offset }
+    TopicOptions { partitions, max_bytes, max_age_ms, groups, config }
+    SubscribeOptions { start, work, stop_at_end, skip_corrupt }
+    Retries { attempts, delays, time_limit }
+    Status { bytes, max_bytes, owner, topics }
+    TopicStatus { name, kind, partitions, bytes, records, max_bytes, max_age_ms, error, groups }
+    GroupStatus { name, members, lag, waiting, running, delayed, dead, oldest_age_ms, blocked }
+}
+
+enums! {
+    Option<T> { 0 None, 1 Some(a) }
+    Result<T> { 0 Ok(a), 1 Err(a) }
+    TopicKind { 1 Queue, 2 Ring, 3 History, 4 Table }
+    Setting { 0 Keep, 1 Unlimited, 2 Limit(a) }
+    Start { 0 Earliest, 1 Latest, 2 Offset(a), 3 Time(a) }
+    Nack { 0 Retry(a), 1 Reject(a), 2 Postpone(a) }
+    Admin { 0 Append(a, b), 1 Configure(a), 2 Reset(a, b), 3 DeleteRecords(a) }
+    Request {
+        0 Declare(a, b, c), 1 Write(a), 2 Get(a, b), 3 Join(a), 4 Fetch(a, b), 5 Take(a, b), 6 Answer(a, b, c), 7 Leave(a),
+        8 Status, 9 Metrics, 10 DeleteTopic(a), 11 DeleteGroup(a, b), 12 Requeue(a, b), 13 SetLimit(a), 14 Admin(a, b),
+    }
+    Reply {
+        0 Done, 1 Empty, 2 Full(a), 3 Reset, 4 Stored(a), 5 Found(a), 6 Joined(a, b), 7 Records(a, b), 8 Status(a), 9 Text(a),
+        10 Count(a),
+    }
+    Response { 0 Reply(a, b), 1 Wake(a), 2 Goodbye }
+}
