@@ -470,6 +470,117 @@ inline Struct klog_init() {
 #define KLOG_WAIT_SPACE 4
 
 /**
+ * Store: only read. It never becomes the owner, has no groups, and also sees records that are not synced yet.
+ */
+#define KLOG_STORE_READ_ONLY 1
+
+/**
+ * Store: this handle's sends return before they are synced, which follows within 100 ms, and it receives such records.
+ */
+#define KLOG_STORE_DEFER_SYNC 2
+
+/**
+ * Store: other processes cannot open it, and get KLOG_ERR_DIR_LOCKED.
+ */
+#define KLOG_STORE_EXCLUSIVE 4
+
+/**
+ * Store: whenever this handle recovers the files, it drops corrupt ranges instead of failing their topic.
+ */
+#define KLOG_STORE_SALVAGE 8
+
+/**
+ * Store: enable klog_store_events, which then gets the warnings in place of standard error.
+ */
+#define KLOG_STORE_EVENTS 16
+
+/**
+ * Call: instead of waiting for records or space, return KLOG_ERR_WOULD_BLOCK, and emit an event when the call should be repeated.
+ * It needs KLOG_STORE_EVENTS, and has no effect with a timeout of 0.
+ */
+#define KLOG_CALL_NOTIFY 1
+
+/**
+ * Topic: whatever kind it has.
+ */
+#define KLOG_TOPIC_EXISTING 0
+
+/**
+ * Topic: keeps a record until every group has acknowledged it.
+ */
+#define KLOG_TOPIC_QUEUE 1
+
+/**
+ * Topic: deletes its oldest records when space is needed. It or the store needs a size limit.
+ */
+#define KLOG_TOPIC_RING 2
+
+/**
+ * Topic: keeps every record.
+ */
+#define KLOG_TOPIC_HISTORY 3
+
+/**
+ * Topic: keeps the latest record of each key.
+ */
+#define KLOG_TOPIC_TABLE 4
+
+/**
+ * Subscription: share the group with other workers, and answer each record. Records with one key run one at a time, in order.
+ */
+#define KLOG_SUBSCRIBE_WORK 1
+
+/**
+ * Subscription: return KLOG_ERR_END after the records that the topic has now. For work, once no record is unfinished.
+ */
+#define KLOG_SUBSCRIBE_STOP_AT_END 2
+
+/**
+ * Subscription: count corrupt records as missed, instead of failing at them.
+ */
+#define KLOG_SUBSCRIBE_SKIP_CORRUPT 4
+
+/**
+ * Start: at the oldest record.
+ */
+#define KLOG_START_EARLIEST 0
+
+/**
+ * Start: after the newest record.
+ */
+#define KLOG_START_LATEST 1
+
+/**
+ * Start: at an offset, in each partition.
+ */
+#define KLOG_START_OFFSET 2
+
+/**
+ * Start: at the first record with at least this timestamp.
+ */
+#define KLOG_START_TIME 3
+
+/**
+ * Nack: the attempt has failed. The record is delivered again after its delay, or becomes a dead letter after the last attempt.
+ */
+#define KLOG_NACK_RETRY 0
+
+/**
+ * Nack: the record becomes a dead letter now.
+ */
+#define KLOG_NACK_REJECT 1
+
+/**
+ * Nack: the record is delivered again after delay_ms, and the attempt does not count.
+ */
+#define KLOG_NACK_POSTPONE 2
+
+/**
+ * Commit: store nothing, and only check the gets. Use it before reporting a failure that may rest on outdated values.
+ */
+#define KLOG_TXN_DISCARD 1
+
+/**
  * klog_checkpoint: recovery points.
  */
 #define KLOG_CHECKPOINT_RECOVERY_POINT 1
@@ -952,6 +1063,16 @@ inline Struct klog_init() {
 #define KLOG_ERR_CLEAN_PAUSED 71
 
 /**
+ * A write of a store was submitted, and may or may not be stored.
+ */
+#define KLOG_ERR_OUTCOME_UNKNOWN 72
+
+/**
+ * The record is finished, or its subscription no longer holds it.
+ */
+#define KLOG_ERR_NOT_HELD 73
+
+/**
  * Out of memory.
  */
 #define KLOG_ERR_NO_MEMORY 80
@@ -979,7 +1100,7 @@ inline Struct klog_init() {
 /**
  * Identifies the struct layouts and constants of this header, for klog_abi_check.
  */
-#define KLOG_LAYOUT_HASH 325861964894400924
+#define KLOG_LAYOUT_HASH 7453489397865203361
 
 /**
  * The result of a call: KLOG_OK or a KLOG_ERR_ constant.
@@ -1052,6 +1173,300 @@ typedef struct {
      */
     char path[512];
 } klog_error;
+
+/**
+ * Options of a store. Every field except struct_size defaults to zero.
+ */
+typedef struct {
+    /**
+     * sizeof(klog_store_options).
+     */
+    uint32_t struct_size;
+    /**
+     * KLOG_STORE_ bits.
+     */
+    uint32_t flags;
+    /**
+     * The size limit, at least 1 MiB. It is stored: 0 keeps the stored one, and -1 removes it.
+     */
+    int64_t max_bytes;
+    /**
+     * Reserved; must be 0.
+     */
+    uint64_t reserved[4];
+} klog_store_options;
+
+/**
+ * Handle of a cancellation token (klog_cancel_create).
+ */
+typedef struct {
+    /**
+     * Opaque.
+     */
+    uint64_t id;
+} klog_cancel;
+
+/**
+ * How long a call of a store waits for records or space. A null pointer means no limit.
+ *
+ * If another process owns the store, a call waits for its answer up to 2 seconds beyond a positive timeout or a cancellation, and
+ * at most 30 seconds. It then fails with KLOG_ERR_TIMED_OUT or KLOG_ERR_CANCELLED, and a write with KLOG_ERR_OUTCOME_UNKNOWN.
+ */
+typedef struct {
+    /**
+     * 0: do not wait. -1: no limit.
+     */
+    int64_t timeout_ms;
+    /**
+     * A token that ends the call, or the null handle.
+     */
+    klog_cancel cancel;
+    /**
+     * KLOG_CALL_ bits.
+     */
+    uint32_t flags;
+    /**
+     * Reserved; must be 0.
+     */
+    uint32_t reserved;
+} klog_call;
+
+/**
+ * Handle of a store.
+ */
+typedef struct {
+    /**
+     * Opaque.
+     */
+    uint64_t id;
+} klog_store;
+
+/**
+ * What a declaration states about a topic. A zero field keeps what is stored.
+ */
+typedef struct {
+    /**
+     * sizeof(klog_topic_options).
+     */
+    uint32_t struct_size;
+    /**
+     * The number of partitions, which cannot change. A new topic has 1 by default.
+     */
+    uint32_t partitions;
+    /**
+     * The size limit of all its partitions together, or -1 for none.
+     */
+    int64_t max_bytes;
+    /**
+     * The age at which records are deleted, read or not, or -1 for none.
+     */
+    int64_t max_age_ms;
+    /**
+     * Groups that will subscribe later, separated by commas. NUL-terminated; may be null.
+     */
+    const char *groups;
+    /**
+     * Lines of KEY=VALUE with the Kafka keys compression.type, compression.*.level, max.message.bytes and delete.retention.ms.
+     * NUL-terminated; may be null.
+     */
+    const char *config;
+    /**
+     * Reserved; must be 0.
+     */
+    uint64_t reserved[4];
+} klog_topic_options;
+
+/**
+ * One header of a record.
+ */
+typedef struct {
+    /**
+     * The header's name, in UTF-8. May be null only if key_len is 0.
+     */
+    const char *key;
+    /**
+     * Length of key in bytes.
+     */
+    uint64_t key_len;
+    /**
+     * The header's value; may be null.
+     */
+    const void *value;
+    /**
+     * Length of value in bytes.
+     */
+    uint64_t value_len;
+} klog_header;
+
+/**
+ * A record. A null key means no key, and a null value is a tombstone. A non-null pointer with length 0 is empty.
+ */
+typedef struct {
+    /**
+     * The key.
+     */
+    const void *key;
+    /**
+     * Bytes of the key.
+     */
+    uint64_t key_len;
+    /**
+     * The value.
+     */
+    const void *value;
+    /**
+     * Bytes of the value.
+     */
+    uint64_t value_len;
+    /**
+     * The headers, in order.
+     */
+    const klog_header *headers;
+    /**
+     * Number of headers.
+     */
+    uint64_t header_count;
+    /**
+     * The record's offset. Set by reads, ignored by appends.
+     */
+    int64_t offset;
+    /**
+     * The timestamp, used with KLOG_RECORD_HAS_TIMESTAMP. Otherwise it must be 0 or KLOG_TIMESTAMP_NOW.
+     */
+    int64_t timestamp_ms;
+    /**
+     * Leader epoch of its batch, -1 for none. Set by reads, ignored by appends.
+     */
+    int32_t leader_epoch;
+    /**
+     * Its sequence number, -1 for none. Set by reads, ignored by appends.
+     */
+    int32_t sequence;
+    /**
+     * KLOG_RECORD_ bits.
+     */
+    uint32_t flags;
+    /**
+     * Reserved; must be 0.
+     */
+    uint32_t reserved;
+} klog_record;
+
+/**
+ * Where a record is stored.
+ */
+typedef struct {
+    /**
+     * Its offset.
+     */
+    int64_t offset;
+    /**
+     * Its partition.
+     */
+    int32_t partition;
+    /**
+     * Reserved; 0.
+     */
+    uint32_t reserved;
+} klog_position;
+
+/**
+ * One delivery of a record. It has no pointers, and can be copied and kept.
+ */
+typedef struct {
+    /**
+     * Opaque. It identifies the delivery to klog_store_ack.
+     */
+    uint64_t token[4];
+    /**
+     * How many records before this one were deleted unread, or skipped as corrupt.
+     */
+    uint64_t missed;
+    /**
+     * The record's partition.
+     */
+    int32_t partition;
+    /**
+     * The number of this attempt in a work queue, from 1. Otherwise 1.
+     */
+    uint32_t attempt;
+} klog_delivery;
+
+/**
+ * A record that a store returns.
+ */
+typedef struct {
+    /**
+     * Its key, value, headers, offset and timestamp.
+     */
+    klog_record record;
+    /**
+     * Its partition, and what acknowledges it.
+     */
+    klog_delivery delivery;
+} klog_message;
+
+/**
+ * Options of a subscription. Every field except struct_size defaults to zero.
+ */
+typedef struct {
+    /**
+     * sizeof(klog_subscribe_options).
+     */
+    uint32_t struct_size;
+    /**
+     * KLOG_SUBSCRIBE_ bits.
+     */
+    uint32_t flags;
+    /**
+     * Where a plain reader or a new group starts: a KLOG_START_ constant.
+     */
+    uint32_t start;
+    /**
+     * With KLOG_SUBSCRIBE_WORK, the attempts before a record becomes a dead letter. Default: 5.
+     */
+    uint32_t attempts;
+    /**
+     * The offset or the time for start.
+     */
+    int64_t start_at;
+    /**
+     * With KLOG_SUBSCRIBE_WORK, how long a worker may hold a record before the attempt counts as failed. Default: no limit.
+     */
+    int64_t time_limit_ms;
+    /**
+     * With KLOG_SUBSCRIBE_WORK, the delays after the first, second and later failed attempts. The last one repeats.
+     */
+    const int64_t *delays_ms;
+    /**
+     * The number of delays. With 0 they are 1 s, 10 s, 2 min and 15 min.
+     */
+    uint64_t delay_count;
+    /**
+     * Reserved; must be 0.
+     */
+    uint64_t reserved[4];
+} klog_subscribe_options;
+
+/**
+ * Handle of a subscription to a topic of a store.
+ */
+typedef struct {
+    /**
+     * Opaque.
+     */
+    uint64_t id;
+} klog_subscription;
+
+/**
+ * Handle of a transaction of a store.
+ */
+typedef struct {
+    /**
+     * Opaque.
+     */
+    uint64_t id;
+} klog_txn;
 
 /**
  * Handle of a configuration. Handles can be copied freely; id 0 is the null handle.
@@ -1310,82 +1725,6 @@ typedef struct {
      */
     uint32_t reserved0;
 } klog_timestamp_offset;
-
-/**
- * One header of a record.
- */
-typedef struct {
-    /**
-     * The header's name, in UTF-8. May be null only if key_len is 0.
-     */
-    const char *key;
-    /**
-     * Length of key in bytes.
-     */
-    uint64_t key_len;
-    /**
-     * The header's value; may be null.
-     */
-    const void *value;
-    /**
-     * Length of value in bytes.
-     */
-    uint64_t value_len;
-} klog_header;
-
-/**
- * A record. A null key means no key, and a null value is a tombstone. A non-null pointer with length 0 is empty.
- */
-typedef struct {
-    /**
-     * The key.
-     */
-    const void *key;
-    /**
-     * Bytes of the key.
-     */
-    uint64_t key_len;
-    /**
-     * The value.
-     */
-    const void *value;
-    /**
-     * Bytes of the value.
-     */
-    uint64_t value_len;
-    /**
-     * The headers, in order.
-     */
-    const klog_header *headers;
-    /**
-     * Number of headers.
-     */
-    uint64_t header_count;
-    /**
-     * The record's offset. Set by reads, ignored by appends.
-     */
-    int64_t offset;
-    /**
-     * The timestamp, used with KLOG_RECORD_HAS_TIMESTAMP. Otherwise it must be 0 or KLOG_TIMESTAMP_NOW.
-     */
-    int64_t timestamp_ms;
-    /**
-     * Leader epoch of its batch, -1 for none. Set by reads, ignored by appends.
-     */
-    int32_t leader_epoch;
-    /**
-     * Its sequence number, -1 for none. Set by reads, ignored by appends.
-     */
-    int32_t sequence;
-    /**
-     * KLOG_RECORD_ bits.
-     */
-    uint32_t flags;
-    /**
-     * Reserved; must be 0.
-     */
-    uint32_t reserved;
-} klog_record;
 
 /**
  * The error for one rejected record of an append.
@@ -1673,16 +2012,6 @@ typedef struct {
      */
     uint64_t id;
 } klog_appender;
-
-/**
- * Handle of a cancellation token (klog_cancel_create).
- */
-typedef struct {
-    /**
-     * Opaque.
-     */
-    uint64_t id;
-} klog_cancel;
 
 /**
  * Read options. Every field except struct_size defaults to zero.
@@ -2442,6 +2771,448 @@ const char *klog_status_name(klog_status status);
  * Thread class T3 (async-signal-safe), cost class C0 (lock-free).
  */
 const char *klog_kafka_error_name(int32_t kafka_code);
+
+/**
+ * Opens the store in dir, which is created and recovered as necessary. Several processes may open it at once. The call
+ * waits while the command has the directory, and returns KLOG_ERR_DIR_LOCKED if a manager or an exclusive store has it.
+ * A broker's directory opens read-only.
+ *
+ * Thread class T0 (thread-safe), cost class C4 (may wait). dir and out are required; opts, call and err are nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_store_open(const char *dir,
+                            size_t dir_len,
+                            const klog_store_options *opts,
+                            const klog_call *call,
+                            klog_store *out,
+                            klog_error *err);
+
+/**
+ * Closes a store. Its subscriptions leave their groups, and waiting calls return KLOG_ERR_CLOSED. If other processes
+ * have the store open, one of them takes over. The handle is closed even if the call fails. Handles of subscriptions and
+ * transactions must still be closed.
+ *
+ * Thread class T0 (thread-safe), cost class C3 (may block on disk I/O). err is nullable.
+ */
+klog_status klog_store_close(klog_store store,
+                             klog_error *err);
+
+/**
+ * Takes the events of a store that was opened with KLOG_STORE_EVENTS, and waits for the first one. Returns as many lines
+ * as fit, or KLOG_ERR_BUFFER_TOO_SMALL if none does. A tab separates the fields, in which a backslash, tab or newline is
+ * escaped. Ignore unknown lines.
+ *
+ * - "warning", text: something to log.
+ * - "records", topic: repeat the receives from that topic that returned KLOG_ERR_WOULD_BLOCK.
+ * - "space": repeat the sends and commits that returned KLOG_ERR_WOULD_BLOCK.
+ *
+ * The event may come before such a call has returned. Returns KLOG_ERR_TIMED_OUT without events, and KLOG_ERR_CLOSED
+ * after a close.
+ *
+ * Thread class T0 (thread-safe), cost class C4 (may wait). buf may be null with cap 0; call, needed and err are
+ * nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_store_events(klog_store store,
+                              const klog_call *call,
+                              char *buf,
+                              size_t cap,
+                              size_t *needed,
+                              klog_error *err);
+
+/**
+ * Returns a descriptor that is readable while klog_store_events has an event. Only poll it; the store closes it.
+ *
+ * Thread class T0 (thread-safe), cost class C1 (no I/O). out is required; err is nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_store_fd(klog_store store,
+                          int32_t *out,
+                          klog_error *err);
+
+/**
+ * Describes the store, its topics and their groups, as lines in the form of klog_store_events. -1 means none. Later
+ * releases may add lines and trailing fields. The text can grow between two calls.
+ *
+ * - "store", bytes, max bytes, the owner's process id.
+ * - "topic", name, kind (empty if undeclared), partitions, bytes, records, max bytes, max age in ms, error (or empty).
+ * - "group", topic, name, members, lag, waiting, running, delayed, dead, age of the oldest unfinished record in ms,
+ *   what blocks it (or empty).
+ *
+ * Thread class T0 (thread-safe), cost class C4 (may wait). buf may be null with cap 0; call, needed and err are
+ * nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_store_status(klog_store store,
+                              const klog_call *call,
+                              char *buf,
+                              size_t cap,
+                              size_t *needed,
+                              klog_error *err);
+
+/**
+ * Returns the metrics of the store and its logs as OpenMetrics text. The text can grow between two calls.
+ *
+ * Thread class T0 (thread-safe), cost class C4 (may wait). buf may be null with cap 0; call, needed and err are
+ * nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_store_metrics(klog_store store,
+                               const klog_call *call,
+                               char *buf,
+                               size_t cap,
+                               size_t *needed,
+                               klog_error *err);
+
+/**
+ * Copies the store to the directory target while it is in use, or brings an earlier backup up to date. The backup is a
+ * store that can be opened. flags are KLOG_BACKUP_ bits. The next backup completes one that timed out or was cancelled.
+ *
+ * Thread class T0 (thread-safe), cost class C4 (may wait). target is required; call and err are nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_store_backup(klog_store store,
+                              const char *target,
+                              size_t target_len,
+                              uint32_t flags,
+                              const klog_call *call,
+                              klog_error *err);
+
+/**
+ * Checks every file of the store. Returns KLOG_ERR_CORRUPT_MESSAGE with the first corruption.
+ *
+ * Thread class T0 (thread-safe), cost class C4 (may wait). call and err are nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_store_verify(klog_store store,
+                              const klog_call *call,
+                              klog_error *err);
+
+/**
+ * Creates a topic of a KLOG_TOPIC_ kind, or changes what opts states. Call it at each start. Another kind or partition
+ * count than the stored one is KLOG_ERR_INVALID_CONFIG. With KLOG_TOPIC_EXISTING the topic must exist, and may have any
+ * kind or none.
+ *
+ * Thread class T0 (thread-safe), cost class C4 (may wait). topic is required; opts, call and err are nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_store_declare(klog_store store,
+                               const char *topic,
+                               size_t topic_len,
+                               uint32_t kind,
+                               const klog_topic_options *opts,
+                               const klog_call *call,
+                               klog_error *err);
+
+/**
+ * Stores all records or none, durably. Keys choose the partitions. In a table a null value deletes its key. positions
+ * receives one entry for each record.
+ *
+ * The call waits while the store is full. It returns KLOG_ERR_LOG_FULL, or KLOG_ERR_NO_SPACE for a full disk, at the
+ * timeout, and at once if no consumer or expiry can free space. After KLOG_ERR_OUTCOME_UNKNOWN the records may be
+ * stored; after any other error they are not.
+ *
+ * Thread class T0 (thread-safe), cost class C4 (may wait). topic and records are required; call, positions and err are
+ * nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_store_send(klog_store store,
+                            const char *topic,
+                            size_t topic_len,
+                            const klog_record *records,
+                            size_t count,
+                            const klog_call *call,
+                            klog_position *positions,
+                            klog_error *err);
+
+/**
+ * As klog_store_send, for a packed buffer.
+ *
+ * Thread class T0 (thread-safe), cost class C4 (may wait). topic and buf are required; call, positions and err are
+ * nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_store_send_packed(klog_store store,
+                                   const char *topic,
+                                   size_t topic_len,
+                                   const void *buf,
+                                   size_t len,
+                                   const klog_call *call,
+                                   klog_position *positions,
+                                   klog_error *err);
+
+/**
+ * Returns the latest record of a key in a table or a history. If the key is absent, out->record.value is null. The
+ * pointers are valid until this thread's next klog_store_get or klog_txn_get returns. The first get reads the whole
+ * topic.
+ *
+ * Thread class T0 (thread-safe), cost class C4 (may wait). topic, key and out are required; call and err are nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_store_get(klog_store store,
+                           const char *topic,
+                           size_t topic_len,
+                           const void *key,
+                           size_t key_len,
+                           const klog_call *call,
+                           klog_message *out,
+                           klog_error *err);
+
+/**
+ * As klog_store_get, but writes a packed buffer with one record, whose value is null if the key is absent. With
+ * KLOG_ERR_BUFFER_TOO_SMALL, err->position is the size needed.
+ *
+ * Thread class T0 (thread-safe), cost class C4 (may wait). topic, key, out and buf are required; call and err are
+ * nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_store_get_packed(klog_store store,
+                                  const char *topic,
+                                  size_t topic_len,
+                                  const void *key,
+                                  size_t key_len,
+                                  const klog_call *call,
+                                  klog_delivery *out,
+                                  void *buf,
+                                  size_t cap,
+                                  klog_error *err);
+
+/**
+ * Deletes a topic with its records, groups and dead letters. For the dead-letter queue of an existing group,
+ * TOPIC.dead.GROUP, it deletes only the records.
+ *
+ * Thread class T0 (thread-safe), cost class C4 (may wait). topic is required; call and err are nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_store_delete_topic(klog_store store,
+                                    const char *topic,
+                                    size_t topic_len,
+                                    const klog_call *call,
+                                    klog_error *err);
+
+/**
+ * Deletes a group of a topic, so that a queue no longer keeps records for it. Its dead letters stay. Its subscriptions
+ * fail with KLOG_ERR_CLOSED.
+ *
+ * Thread class T0 (thread-safe), cost class C4 (may wait). topic and group are required; call and err are nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_store_delete_group(klog_store store,
+                                    const char *topic,
+                                    size_t topic_len,
+                                    const char *group,
+                                    size_t group_len,
+                                    const klog_call *call,
+                                    klog_error *err);
+
+/**
+ * Puts the dead letters of a group back for its workers, with new attempts. count receives their number.
+ *
+ * Thread class T0 (thread-safe), cost class C4 (may wait). topic and group are required; call, count and err are
+ * nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_store_requeue(klog_store store,
+                               const char *topic,
+                               size_t topic_len,
+                               const char *group,
+                               size_t group_len,
+                               const klog_call *call,
+                               uint64_t *count,
+                               klog_error *err);
+
+/**
+ * Subscribes to a whole topic from the position of group, which is created if necessary. A group has one active member,
+ * which receives each partition in order; the others wait until it leaves. With KLOG_SUBSCRIBE_WORK all members receive
+ * records, and a group cannot be used both ways at once (KLOG_ERR_BUSY). An empty group gives a plain reader, which
+ * acknowledges nothing.
+ *
+ * Thread class T0 (thread-safe), cost class C4 (may wait). topic, group and out are required; opts, call and err are
+ * nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_store_subscribe(klog_store store,
+                                 const char *topic,
+                                 size_t topic_len,
+                                 const char *group,
+                                 size_t group_len,
+                                 const klog_subscribe_options *opts,
+                                 const klog_call *call,
+                                 klog_subscription *out,
+                                 klog_error *err);
+
+/**
+ * Waits for a record, and returns 1 to max of them. Their pointers are valid until this thread's next
+ * klog_subscription_receive returns. A subscription in order reads ahead, so max can be 1. Each record that a worker
+ * receives starts an attempt.
+ *
+ * Returns KLOG_ERR_TIMED_OUT without a record, and KLOG_ERR_END with KLOG_SUBSCRIBE_STOP_AT_END. count may be omitted if
+ * max is 1.
+ *
+ * Thread class T0 (thread-safe), cost class C4 (may wait). out is required; call, count and err are nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_subscription_receive(klog_subscription subscription,
+                                      const klog_call *call,
+                                      klog_message *out,
+                                      size_t max,
+                                      size_t *count,
+                                      klog_error *err);
+
+/**
+ * As klog_subscription_receive, but writes a packed buffer, and for each of its records an entry of out. Records that do
+ * not fit stay for the next call. With KLOG_ERR_BUFFER_TOO_SMALL, err->position is the size needed.
+ *
+ * Thread class T0 (thread-safe), cost class C4 (may wait). out and buf are required; call and err are nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_subscription_receive_packed(klog_subscription subscription,
+                                             const klog_call *call,
+                                             klog_delivery *out,
+                                             size_t max,
+                                             void *buf,
+                                             size_t cap,
+                                             klog_error *err);
+
+/**
+ * Leaves the group. Records that are not acknowledged are delivered again, at no cost of an attempt. Waiting calls
+ * return KLOG_ERR_CLOSED.
+ *
+ * Thread class T0 (thread-safe), cost class C3 (may block on disk I/O).
+ */
+klog_status klog_subscription_close(klog_subscription subscription);
+
+/**
+ * Acknowledges a record. In a subscription in order this covers the earlier records of its partition. It survives a
+ * crash, is synced within 100 ms, and can be repeated. Returns KLOG_ERR_NOT_HELD if the record will be delivered again,
+ * because its time limit has passed or its group was reset, and KLOG_ERR_CLOSED if its subscription is closed.
+ *
+ * Thread class T0 (thread-safe), cost class C4 (may wait). delivery is required; call and err are nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_store_ack(klog_store store,
+                           const klog_delivery *delivery,
+                           const klog_call *call,
+                           klog_error *err);
+
+/**
+ * Ends a worker's attempt without acknowledging the record. how is a KLOG_NACK_ constant. reason goes into the dead
+ * letter, and may be empty. delay_ms is for KLOG_NACK_POSTPONE, and otherwise 0. Returns KLOG_ERR_NOT_HELD if the
+ * attempt has already ended.
+ *
+ * Thread class T0 (thread-safe), cost class C4 (may wait). delivery and reason are required; call and err are nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_store_nack(klog_store store,
+                            const klog_delivery *delivery,
+                            uint32_t how,
+                            int64_t delay_ms,
+                            const char *reason,
+                            size_t reason_len,
+                            const klog_call *call,
+                            klog_error *err);
+
+/**
+ * Begins a transaction: gets, sends and acknowledgements that klog_txn_commit stores as one atomic write. It holds no
+ * lock.
+ *
+ * Thread class T0 (thread-safe), cost class C1 (no I/O). out is required; err is nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_txn_begin(klog_store store,
+                           klog_txn *out,
+                           klog_error *err);
+
+/**
+ * As klog_store_get. It sees the transaction's own sends, with the offset -1. The commit fails if the key has changed by
+ * then.
+ *
+ * Thread class T1 (one thread at a time), cost class C4 (may wait). topic, key and out are required; call and err are
+ * nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_txn_get(klog_txn txn,
+                         const char *topic,
+                         size_t topic_len,
+                         const void *key,
+                         size_t key_len,
+                         const klog_call *call,
+                         klog_message *out,
+                         klog_error *err);
+
+/**
+ * As klog_txn_get, with the result of klog_store_get_packed.
+ *
+ * Thread class T1 (one thread at a time), cost class C4 (may wait). topic, key, out and buf are required; call and err are
+ * nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_txn_get_packed(klog_txn txn,
+                                const char *topic,
+                                size_t topic_len,
+                                const void *key,
+                                size_t key_len,
+                                const klog_call *call,
+                                klog_delivery *out,
+                                void *buf,
+                                size_t cap,
+                                klog_error *err);
+
+/**
+ * Copies records into the transaction. The commit checks them.
+ *
+ * Thread class T1 (one thread at a time), cost class C1 (no I/O). topic and records are required; err is nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_txn_send(klog_txn txn,
+                          const char *topic,
+                          size_t topic_len,
+                          const klog_record *records,
+                          size_t count,
+                          klog_error *err);
+
+/**
+ * As klog_txn_send, for a packed buffer.
+ *
+ * Thread class T1 (one thread at a time), cost class C1 (no I/O). topic and buf are required; err is nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_txn_send_packed(klog_txn txn,
+                                 const char *topic,
+                                 size_t topic_len,
+                                 const void *buf,
+                                 size_t len,
+                                 klog_error *err);
+
+/**
+ * Adds an acknowledgement. The commit fails with KLOG_ERR_NOT_HELD if the record is finished or no longer held by then.
+ *
+ * Thread class T1 (one thread at a time), cost class C1 (no I/O). delivery is required; err is nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_txn_ack(klog_txn txn,
+                         const klog_delivery *delivery,
+                         klog_error *err);
+
+/**
+ * Stores the transaction, and waits and fails as klog_store_send does. Returns KLOG_ERR_KEY_MISMATCH if a key that it
+ * got has changed: run the transaction again. The transaction is empty afterwards and can be reused, except after
+ * KLOG_ERR_WOULD_BLOCK, which keeps it for another commit. flags are KLOG_TXN_ bits.
+ *
+ * Thread class T1 (one thread at a time), cost class C4 (may wait). call and err are nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_txn_commit(klog_txn txn,
+                            uint32_t flags,
+                            const klog_call *call,
+                            klog_error *err);
+
+/**
+ * Closes a transaction, and drops what it has not committed.
+ *
+ * Thread class T0 (thread-safe), cost class C1 (no I/O).
+ */
+klog_status klog_txn_close(klog_txn txn);
 
 /**
  * Creates an empty configuration: KLOG_CONFIG_BROKER for klog_manager_open, KLOG_CONFIG_TOPIC for klog_log_open.

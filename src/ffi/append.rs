@@ -393,21 +393,39 @@ fn push_record(
     index: usize,
     now: TimestampMs,
 ) -> Result<()> {
+    let (timestamp, [key, value], headers) = checked_record(record, index, now)?;
+    if headers.len() == 0 {
+        return builder.push(timestamp, key, value, std::iter::empty());
+    }
+    builder.push(timestamp, key, value, headers)
+}
+
+type KeyAndValue<'a> = [Option<&'a [u8]>; 2];
+
+/// The timestamp, key, value and headers of a caller's record.
+#[inline(always)]
+#[expect(clippy::inline_always, reason = "it is on the path of every append")]
+pub(super) fn checked_record(
+    record: &klog_record,
+    index: usize,
+    now: TimestampMs,
+) -> Result<(
+    TimestampMs,
+    KeyAndValue<'_>,
+    impl ExactSizeIterator<Item = Header<'_>> + Clone,
+)> {
     let Some(timestamp) = timestamp_of(record, now) else {
         return Err(not_to_be_appended(record, index));
     };
     let key = nullable(record.key, record.key_len, "key", index)?;
     let value = nullable(record.value, record.value_len, "value", index)?;
     let count = check_int_len(record.header_count, "header_count", index)?;
-    if count == 0 {
-        return builder.push(timestamp, key, value, std::iter::empty());
-    }
     let headers = array(record.headers, count, "headers").map_err(|e| e.at_record(index))?;
     for header in headers {
         nullable(header.key.cast(), header.key_len, "header key", index)?;
         nullable(header.value, header.value_len, "header value", index)?;
     }
-    builder.push(timestamp, key, value, headers.iter().map(header))
+    Ok((timestamp, [key, value], headers.iter().map(header)))
 }
 
 /// Adds a caller's records.

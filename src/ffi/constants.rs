@@ -175,6 +175,52 @@ pub const KLOG_WAIT_DURABLE: u32 = 3;
 /// A waiter runs one thread while it has such entries.
 pub const KLOG_WAIT_SPACE: u32 = 4;
 
+/// Store: only read. It never becomes the owner, has no groups, and also sees records that are not synced yet.
+pub const KLOG_STORE_READ_ONLY: u32 = 1;
+/// Store: this handle's sends return before they are synced, which follows within 100 ms, and it receives such records.
+pub const KLOG_STORE_DEFER_SYNC: u32 = 2;
+/// Store: other processes cannot open it, and get KLOG_ERR_DIR_LOCKED.
+pub const KLOG_STORE_EXCLUSIVE: u32 = 4;
+/// Store: whenever this handle recovers the files, it drops corrupt ranges instead of failing their topic.
+pub const KLOG_STORE_SALVAGE: u32 = 8;
+/// Store: enable klog_store_events, which then gets the warnings in place of standard error.
+pub const KLOG_STORE_EVENTS: u32 = 16;
+/// Call: instead of waiting for records or space, return KLOG_ERR_WOULD_BLOCK, and emit an event when the call should be repeated.
+/// It needs KLOG_STORE_EVENTS, and has no effect with a timeout of 0.
+pub const KLOG_CALL_NOTIFY: u32 = 1;
+/// Topic: whatever kind it has.
+pub const KLOG_TOPIC_EXISTING: u32 = 0;
+/// Topic: keeps a record until every group has acknowledged it.
+pub const KLOG_TOPIC_QUEUE: u32 = 1;
+/// Topic: deletes its oldest records when space is needed. It or the store needs a size limit.
+pub const KLOG_TOPIC_RING: u32 = 2;
+/// Topic: keeps every record.
+pub const KLOG_TOPIC_HISTORY: u32 = 3;
+/// Topic: keeps the latest record of each key.
+pub const KLOG_TOPIC_TABLE: u32 = 4;
+/// Subscription: share the group with other workers, and answer each record. Records with one key run one at a time, in order.
+pub const KLOG_SUBSCRIBE_WORK: u32 = 1;
+/// Subscription: return KLOG_ERR_END after the records that the topic has now. For work, once no record is unfinished.
+pub const KLOG_SUBSCRIBE_STOP_AT_END: u32 = 2;
+/// Subscription: count corrupt records as missed, instead of failing at them.
+pub const KLOG_SUBSCRIBE_SKIP_CORRUPT: u32 = 4;
+/// Start: at the oldest record.
+pub const KLOG_START_EARLIEST: u32 = 0;
+/// Start: after the newest record.
+pub const KLOG_START_LATEST: u32 = 1;
+/// Start: at an offset, in each partition.
+pub const KLOG_START_OFFSET: u32 = 2;
+/// Start: at the first record with at least this timestamp.
+pub const KLOG_START_TIME: u32 = 3;
+/// Nack: the attempt has failed. The record is delivered again after its delay, or becomes a dead letter after the last attempt.
+pub const KLOG_NACK_RETRY: u32 = 0;
+/// Nack: the record becomes a dead letter now.
+pub const KLOG_NACK_REJECT: u32 = 1;
+/// Nack: the record is delivered again after delay_ms, and the attempt does not count.
+pub const KLOG_NACK_POSTPONE: u32 = 2;
+/// Commit: store nothing, and only check the gets. Use it before reporting a failure that may rest on outdated values.
+pub const KLOG_TXN_DISCARD: u32 = 1;
+
 /// klog_checkpoint: recovery points.
 pub const KLOG_CHECKPOINT_RECOVERY_POINT: u32 = 1;
 /// klog_checkpoint: log start offsets.
@@ -376,6 +422,10 @@ pub const KLOG_ERR_KEY_MISMATCH: i32 = 69;
 pub const KLOG_ERR_CLEAN_ABORTED: i32 = 70;
 /// Cleaning of the log is paused.
 pub const KLOG_ERR_CLEAN_PAUSED: i32 = 71;
+/// A write of a store was submitted, and may or may not be stored.
+pub const KLOG_ERR_OUTCOME_UNKNOWN: i32 = 72;
+/// The record is finished, or its subscription no longer holds it.
+pub const KLOG_ERR_NOT_HELD: i32 = 73;
 /// Out of memory.
 pub const KLOG_ERR_NO_MEMORY: i32 = 80;
 /// A limit on pins, handles or queues was reached.

@@ -27,6 +27,7 @@ use crate::job::Job;
 use crate::log::{Cursor, Log, View};
 use crate::manager::{Manager, WriteBatch};
 use crate::service::{Appender, Ending, EventStream, Waiter};
+use crate::store::{Store, Subscription, Transaction};
 use crate::table::Table;
 
 /// Slots of one block; blocks are made as they are needed and stay.
@@ -52,6 +53,9 @@ pub(crate) enum Kind {
     Job = 10,
     Table = 12,
     TableCursor = 13,
+    Store = 14,
+    Subscription = 15,
+    Transaction = 16,
 }
 
 /// An object behind a handle.
@@ -69,6 +73,9 @@ pub(crate) enum Object {
     TableCursor(Box<Mutex<OpenTableCursor>>, Arc<AtomicBool>),
     Waiter(OpenWaiter, Arc<AtomicBool>),
     Appender(Appender, Arc<AtomicBool>),
+    Store(Store),
+    Subscription(Subscription),
+    Transaction(Box<Mutex<Transaction>>),
 }
 
 /// What is armed comes back with its log's handle and the caller's own number.
@@ -161,7 +168,7 @@ pub(crate) fn open_count() -> u64 {
     ALLOCATION.lock().open + super::tokens::open_count()
 }
 
-fn add(kind: Kind, object: Object) -> Result<u64> {
+pub(crate) fn add(kind: Kind, object: Object) -> Result<u64> {
     let mut allocation = ALLOCATION.lock();
     let (index, generation) = if let Some((index, generation)) = allocation.free.pop() {
         (index, generation + 1)
@@ -287,6 +294,15 @@ impl Taken {
             _ => Err(wrong_object()),
         }
     }
+}
+
+/// Runs `work` on an object that has no manager to poison.
+pub(crate) fn with_object<T>(
+    kind: Kind,
+    id: u64,
+    work: impl FnOnce(&Object) -> Result<T>,
+) -> Result<T> {
+    work(&find(kind, id)?.object)
 }
 
 /// Holds the object of an open handle.
@@ -528,7 +544,7 @@ pub(crate) fn with_write_batch<T>(
 }
 
 /// BUSY for a second call at the same time on a handle that takes one.
-fn busy(kind: Kind) -> Error {
+pub(crate) fn busy(kind: Kind) -> Error {
     Error::new(
         ErrorKind::Busy,
         format!("another call is using this {kind:?} handle, which is not thread-safe"),

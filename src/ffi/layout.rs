@@ -124,6 +124,16 @@ layout! {
     klog_table_cursor { id }
     klog_table_options { struct_size, flags, max_bytes, cancel, reserved }
     klog_table_result { struct_size, partition, bytes_needed, reserved }
+    klog_store { id }
+    klog_subscription { id }
+    klog_txn { id }
+    klog_call { timeout_ms, cancel, flags, reserved }
+    klog_store_options { struct_size, flags, max_bytes, reserved }
+    klog_topic_options { struct_size, partitions, max_bytes, max_age_ms, groups, config, reserved }
+    klog_subscribe_options { struct_size, flags, start, attempts, start_at, time_limit_ms, delays_ms, delay_count, reserved }
+    klog_position { offset, partition, reserved }
+    klog_delivery { token, missed, partition, attempt }
+    klog_message { record, delivery }
 }
 
 /// FNV-1a over all names and numbers, cut to 63 bits so that it is a plain constant in C.

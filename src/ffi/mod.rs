@@ -38,6 +38,7 @@ pub mod metrics;
 pub mod moving;
 pub mod offsets;
 pub mod read;
+pub mod store;
 pub mod table;
 #[cfg(feature = "test-hooks")]
 pub mod testing;

@@ -5,6 +5,7 @@ mod append;
 mod basics;
 mod manager;
 mod read;
+mod store;
 mod table;
 mod upkeep;
 
@@ -12,5 +13,6 @@ pub use append::*;
 pub use basics::*;
 pub use manager::*;
 pub use read::*;
+pub use store::*;
 pub use table::*;
 pub use upkeep::*;

@@ -1,0 +1,49 @@
+//! The store in the C ABI.
+
+pub mod lifecycle;
+mod records;
+pub mod subscription;
+pub mod topic;
+pub mod transaction;
+
+use super::args::{array, check_flags, check_reserved};
+use super::constants::KLOG_CALL_NOTIFY;
+use super::handles::{self, Kind, Object};
+use super::types::{klog_call, klog_store};
+use crate::error::{Error, Result};
+use crate::io::Deadline;
+use crate::service::Patience;
+use crate::store::{Setting, Store};
+
+fn waiting<T>(call: *const klog_call, work: impl FnOnce(&Patience<'_>) -> Result<T>) -> Result<T> {
+    let [call] = array(call, usize::from(!call.is_null()), "call")? else {
+        return work(&Patience::ENDLESS);
+    };
+    check_flags(call.flags, KLOG_CALL_NOTIFY, "call.flags")?;
+    check_reserved(&[call.reserved.into()], "call")?;
+    let token = super::cancel::token(call.cancel)?;
+    let patience = super::cancel::patience(Deadline::after(call.timeout_ms)?, token.as_ref());
+    work(&patience.notifying(call.flags & KLOG_CALL_NOTIFY != 0))
+}
+
+fn with_store<T>(
+    store: klog_store,
+    call: *const klog_call,
+    work: impl FnOnce(&Store, &Patience<'_>) -> Result<T>,
+) -> Result<T> {
+    handles::with_object(Kind::Store, store.id, |object| match object {
+        Object::Store(store) => waiting(call, |patience| work(store, patience)),
+        _ => Err(handles::wrong_object()),
+    })
+}
+
+fn setting(value: i64, name: &str) -> Result<Setting> {
+    match value {
+        0 => Ok(Setting::Keep),
+        -1 => Ok(Setting::Unlimited),
+        1.. => Ok(Setting::Limit(value.unsigned_abs())),
+        _ => Err(Error::invalid_argument(format!(
+            "{name} is {value}; use a positive limit, 0 to keep the stored one, or -1 for none"
+        ))),
+    }
+}

@@ -1,0 +1,167 @@
+//! Converts the records of a store from and to their C and packed forms.
+
+use std::cell::RefCell;
+use std::ffi::c_void;
+use std::thread::LocalKey;
+
+use crate::error::{Error, ErrorKind, Result};
+use crate::ffi::append::checked_record;
+use crate::ffi::args::{array, array_mut, buffer, bytes};
+use crate::ffi::cursor::{lend, lend_header};
+use crate::ffi::types::*;
+use crate::format::packed::{HEAD_BYTES, PackedReader, PackedWriter};
+use crate::format::record::Record;
+use crate::store::{Delivery, Message, Token};
+use crate::types::TimestampMs;
+
+/// KLOG_TIMESTAMP_NOW.
+const NOW: TimestampMs = TimestampMs(i64::MIN);
+
+/// What the pointers of a thread's last messages refer to.
+type Lent = RefCell<(Vec<Delivery>, Vec<klog_header>)>;
+
+thread_local! {
+    pub(super) static RECEIVED: Lent = Lent::default();
+    static FOUND: Lent = Lent::default();
+}
+
+pub(super) fn from_array(records: *const klog_record, count: usize) -> Result<Vec<Message>> {
+    let convert = |(index, record)| {
+        let (time, [key, value], headers) = checked_record(record, index, NOW)?;
+        Ok(Message::copy_of(
+            key,
+            value,
+            headers,
+            (time != NOW).then_some(time.0),
+        ))
+    };
+    array(records, count, "records")?
+        .iter()
+        .enumerate()
+        .map(convert)
+        .collect()
+}
+
+pub(super) fn from_packed(buf: *const c_void, len: usize) -> Result<Vec<Message>> {
+    let (mut reader, mut all) = (PackedReader::new(bytes(buf, len, "buf")?)?, Vec::new());
+    while let Some(record) = reader.next_record()? {
+        let time = (record.timestamp != NOW).then_some(record.timestamp.0);
+        all.push(Message::copy_of(
+            record.key,
+            record.value,
+            record.headers,
+            time,
+        ));
+    }
+    Ok(all)
+}
+
+pub(super) fn token(delivery: *const klog_delivery) -> Result<Token> {
+    Ok(Token::from_words(
+        array(delivery, 1, "delivery")?
+            .first()
+            .map_or([0; 4], |delivery| delivery.token),
+    ))
+}
+
+fn describe(delivery: &Delivery) -> klog_delivery {
+    klog_delivery {
+        token: delivery.token.to_words(),
+        missed: delivery.missed,
+        partition: delivery.partition,
+        attempt: delivery.attempt,
+    }
+}
+
+fn as_record<'a>(delivery: &'a Delivery, scratch: &'a mut Vec<u8>) -> Record<'a> {
+    let time = TimestampMs(delivery.timestamp.unwrap_or(-1));
+    Record::compose(
+        delivery.offset,
+        time,
+        [delivery.key.as_deref(), delivery.value.as_deref()],
+        delivery.header_refs(),
+        scratch,
+    )
+}
+
+/// Keeps `all` in a thread-local slot, and writes pointers to them.
+pub(super) fn lend_all(
+    slot: &'static LocalKey<Lent>,
+    all: Vec<Delivery>,
+    out: &mut [klog_message],
+) {
+    slot.with_borrow_mut(|(kept, headers)| {
+        *kept = all;
+        headers.clear();
+        headers.extend(
+            kept.iter()
+                .flat_map(|delivery| delivery.header_refs())
+                .map(lend_header),
+        );
+        let (mut rest, mut scratch) = (headers.as_slice(), Vec::new());
+        for (place, delivery) in out.iter_mut().zip(&*kept) {
+            let own = rest.split_off(..delivery.headers.len()).unwrap_or_default();
+            *place = klog_message {
+                record: lend(&as_record(delivery, &mut scratch), own),
+                delivery: describe(delivery),
+            };
+        }
+    });
+}
+
+/// Packs as many as fit, and returns their number. Fails with BUFFER_TOO_SMALL if not even the first does.
+pub(super) fn pack(
+    all: &[Delivery],
+    out: &mut [klog_delivery],
+    buffer: &mut [u8],
+) -> Result<usize> {
+    let (mut count, mut scratch) = (0, Vec::new());
+    if let Some(mut writer) = PackedWriter::new(buffer, -1) {
+        for (place, delivery) in out.iter_mut().zip(all) {
+            if !writer.push(&as_record(delivery, &mut scratch)) {
+                break;
+            }
+            (*place, count) = (describe(delivery), count + 1);
+        }
+        let _ = writer.finish();
+    }
+    match all.first().filter(|_| count == 0) {
+        Some(first) => {
+            let needed = HEAD_BYTES + PackedWriter::entry_bytes(&as_record(first, &mut scratch));
+            Err(Error::new(
+                ErrorKind::BufferTooSmall,
+                format!("the record needs {needed} bytes"),
+            )
+            .at_position(needed as u64))
+        }
+        None => Ok(count),
+    }
+}
+
+pub(super) fn give_found(
+    out: *mut klog_message,
+    get: impl FnOnce() -> Result<Option<Delivery>>,
+) -> Result<()> {
+    let out = array_mut(out, 1, "out")?;
+    lend_all(
+        &FOUND,
+        vec![get()?.unwrap_or_else(|| Delivery::unstored(Message::default()))],
+        out,
+    );
+    Ok(())
+}
+
+pub(super) fn pack_found(
+    out: *mut klog_delivery,
+    buf: *mut c_void,
+    cap: usize,
+    get: impl FnOnce() -> Result<Option<Delivery>>,
+) -> Result<()> {
+    let (out, buffer) = (array_mut(out, 1, "out")?, buffer(buf, cap, "buf")?);
+    pack(
+        &[get()?.unwrap_or_else(|| Delivery::unstored(Message::default()))],
+        out,
+        buffer,
+    )
+    .map(drop)
+}

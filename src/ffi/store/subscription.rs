@@ -1,0 +1,255 @@
+//! Receiving and acknowledging the records of a store.
+
+use std::ffi::{c_char, c_void};
+use std::time::Duration;
+
+use super::{records, waiting, with_store};
+use crate::error::{Error, Result};
+use crate::ffi::args;
+use crate::ffi::config::put_handle;
+use crate::ffi::constants::*;
+use crate::ffi::guard::guard;
+use crate::ffi::handles::{self, Kind, Object, Removed};
+use crate::ffi::types::*;
+use crate::store::{Nack, Retries, Start, SubscribeOptions, Subscription};
+use crate::types::{Offset, TimestampMs};
+
+/// Subscribes to a whole topic from the position of group, which is created if necessary. A group has one active member,
+/// which receives each partition in order; the others wait until it leaves. With KLOG_SUBSCRIBE_WORK all members receive
+/// records, and a group cannot be used both ways at once (KLOG_ERR_BUSY). An empty group gives a plain reader, which
+/// acknowledges nothing.
+///
+/// Thread class T0 (thread-safe), cost class C4 (may wait). topic, group and out are required; opts, call and err are
+/// nullable.
+#[unsafe(no_mangle)]
+#[must_use]
+pub extern "C" fn klog_store_subscribe(
+    store: klog_store,
+    topic: *const c_char,
+    topic_len: usize,
+    group: *const c_char,
+    group_len: usize,
+    opts: *const klog_subscribe_options,
+    call: *const klog_call,
+    out: *mut klog_subscription,
+    err: *mut klog_error,
+) -> klog_status {
+    guard("klog_store_subscribe", err, |_| {
+        args::check_required(out, "out")?;
+        let opened = with_store(store, call, |store, patience| {
+            let group =
+                Some(args::text(group, group_len, "group")?).filter(|group| !group.is_empty());
+            let opened = store.named(args::topic(topic, topic_len)?).subscribe_with(
+                group,
+                &subscribe_options(&args::read_input(opts)?)?,
+                patience,
+            )?;
+            handles::add(Kind::Subscription, Object::Subscription(opened))
+                .map(|id| klog_subscription { id })
+        });
+        put_handle(out, opened, klog_subscription { id: 0 })
+    })
+}
+
+fn duration(ms: i64, name: &str) -> Result<Duration> {
+    u64::try_from(ms)
+        .map(Duration::from_millis)
+        .map_err(|_| Error::invalid_argument(format!("{name} is {ms} ms; it must not be negative")))
+}
+
+fn subscribe_options(given: &klog_subscribe_options) -> Result<SubscribeOptions> {
+    args::check_flags(
+        given.flags,
+        KLOG_SUBSCRIBE_WORK | KLOG_SUBSCRIBE_STOP_AT_END | KLOG_SUBSCRIBE_SKIP_CORRUPT,
+        "opts.flags",
+    )?;
+    args::check_reserved(&given.reserved, "opts")?;
+    let time_limit =
+        Some(duration(given.time_limit_ms, "the time limit")?).filter(|limit| !limit.is_zero());
+    let mut retries = Retries {
+        time_limit,
+        ..Retries::default()
+    };
+    if given.attempts > 0 {
+        retries.attempts = given.attempts;
+    }
+    if given.delay_count > 0 {
+        let delays = args::array(
+            given.delays_ms,
+            args::size(given.delay_count, "opts.delay_count")?,
+            "opts.delays_ms",
+        )?;
+        retries.delays = delays
+            .iter()
+            .map(|ms| duration(*ms, "a delay"))
+            .collect::<Result<_>>()?;
+    }
+    let has = |flag| given.flags & flag != 0;
+    if !has(KLOG_SUBSCRIBE_WORK) && retries != Retries::default() {
+        return Err(Error::invalid_argument(
+            "attempts, delays and a time limit apply only to work, not to a subscription in order",
+        ));
+    }
+    let start = match (given.start, given.start_at) {
+        (KLOG_START_EARLIEST, 0) => Start::Earliest,
+        (KLOG_START_LATEST, 0) => Start::Latest,
+        (KLOG_START_OFFSET, at) => Start::Offset(Offset(at)),
+        (KLOG_START_TIME, at) => Start::Time(TimestampMs(at)),
+        (start, at) => {
+            return Err(Error::invalid_argument(format!(
+                "start {start} is not a KLOG_START_ constant that takes start_at={at}"
+            )));
+        }
+    };
+    Ok(SubscribeOptions {
+        start,
+        work: has(KLOG_SUBSCRIBE_WORK).then_some(retries),
+        stop_at_end: has(KLOG_SUBSCRIBE_STOP_AT_END),
+        skip_corrupt: has(KLOG_SUBSCRIBE_SKIP_CORRUPT),
+    })
+}
+
+fn with_subscription<T>(
+    handle: klog_subscription,
+    work: impl FnOnce(&Subscription) -> Result<T>,
+) -> Result<T> {
+    handles::with_object(Kind::Subscription, handle.id, |object| match object {
+        Object::Subscription(open) => work(open),
+        _ => Err(handles::wrong_object()),
+    })
+}
+
+/// Waits for a record, and returns 1 to max of them. Their pointers are valid until this thread's next
+/// klog_subscription_receive returns. A subscription in order reads ahead, so max can be 1. Each record that a worker
+/// receives starts an attempt.
+///
+/// Returns KLOG_ERR_TIMED_OUT without a record, and KLOG_ERR_END with KLOG_SUBSCRIBE_STOP_AT_END. count may be omitted if
+/// max is 1.
+///
+/// Thread class T0 (thread-safe), cost class C4 (may wait). out is required; call, count and err are nullable.
+#[unsafe(no_mangle)]
+#[must_use]
+pub extern "C" fn klog_subscription_receive(
+    subscription: klog_subscription,
+    call: *const klog_call,
+    out: *mut klog_message,
+    max: usize,
+    count: *mut usize,
+    err: *mut klog_error,
+) -> klog_status {
+    guard("klog_subscription_receive", err, |_| {
+        let count = args::array_mut(count, usize::from(max > 1 || !count.is_null()), "count")?;
+        count.fill(0);
+        let out = args::array_mut(out, max, "out")?;
+        let all = with_subscription(subscription, |open| {
+            waiting(call, |patience| open.receive_many(max, patience))
+        })?;
+        count.fill(all.len());
+        records::lend_all(&records::RECEIVED, all, out);
+        Ok(())
+    })
+}
+
+/// As klog_subscription_receive, but writes a packed buffer, and for each of its records an entry of out. Records that do
+/// not fit stay for the next call. With KLOG_ERR_BUFFER_TOO_SMALL, err->position is the size needed.
+///
+/// Thread class T0 (thread-safe), cost class C4 (may wait). out and buf are required; call and err are nullable.
+#[unsafe(no_mangle)]
+#[must_use]
+pub extern "C" fn klog_subscription_receive_packed(
+    subscription: klog_subscription,
+    call: *const klog_call,
+    out: *mut klog_delivery,
+    max: usize,
+    buf: *mut c_void,
+    cap: usize,
+    err: *mut klog_error,
+) -> klog_status {
+    guard("klog_subscription_receive_packed", err, |_| {
+        let (out, buffer) = (
+            args::array_mut(out, max, "out")?,
+            args::buffer(buf, cap, "buf")?,
+        );
+        with_subscription(subscription, |open| {
+            waiting(call, |patience| {
+                open.receive_with(max, patience, &mut |ready| {
+                    let count = records::pack(ready.make_contiguous(), out, buffer)?;
+                    ready.drain(..count);
+                    Ok(())
+                })
+            })
+        })
+    })
+}
+
+/// Leaves the group. Records that are not acknowledged are delivered again, at no cost of an attempt. Waiting calls
+/// return KLOG_ERR_CLOSED.
+///
+/// Thread class T0 (thread-safe), cost class C3 (may block on disk I/O).
+#[unsafe(no_mangle)]
+pub extern "C" fn klog_subscription_close(subscription: klog_subscription) -> klog_status {
+    guard("klog_subscription_close", std::ptr::null_mut(), |_| {
+        if let Removed::Own(taken) = handles::remove(Kind::Subscription, subscription.id)?
+            && let Object::Subscription(open) = taken.object()
+        {
+            open.close();
+        }
+        Ok(())
+    })
+}
+
+/// Acknowledges a record. In a subscription in order this covers the earlier records of its partition. It survives a
+/// crash, is synced within 100 ms, and can be repeated. Returns KLOG_ERR_NOT_HELD if the record will be delivered again,
+/// because its time limit has passed or its group was reset, and KLOG_ERR_CLOSED if its subscription is closed.
+///
+/// Thread class T0 (thread-safe), cost class C4 (may wait). delivery is required; call and err are nullable.
+#[unsafe(no_mangle)]
+#[must_use]
+pub extern "C" fn klog_store_ack(
+    store: klog_store,
+    delivery: *const klog_delivery,
+    call: *const klog_call,
+    err: *mut klog_error,
+) -> klog_status {
+    guard("klog_store_ack", err, |_| {
+        with_store(store, call, |store, patience| {
+            store.ack(records::token(delivery)?, patience)
+        })
+    })
+}
+
+/// Ends a worker's attempt without acknowledging the record. how is a KLOG_NACK_ constant. reason goes into the dead
+/// letter, and may be empty. delay_ms is for KLOG_NACK_POSTPONE, and otherwise 0. Returns KLOG_ERR_NOT_HELD if the
+/// attempt has already ended.
+///
+/// Thread class T0 (thread-safe), cost class C4 (may wait). delivery and reason are required; call and err are nullable.
+#[unsafe(no_mangle)]
+#[must_use]
+pub extern "C" fn klog_store_nack(
+    store: klog_store,
+    delivery: *const klog_delivery,
+    how: u32,
+    delay_ms: i64,
+    reason: *const c_char,
+    reason_len: usize,
+    call: *const klog_call,
+    err: *mut klog_error,
+) -> klog_status {
+    guard("klog_store_nack", err, |_| {
+        with_store(store, call, |store, patience| {
+            let reason = String::from_utf8_lossy(args::text_bytes(reason, reason_len, "reason")?)
+                .into_owned();
+            let nack = match (how, delay_ms) {
+                (KLOG_NACK_RETRY, 0) => Nack::Retry(reason),
+                (KLOG_NACK_REJECT, 0) => Nack::Reject(reason),
+                (KLOG_NACK_POSTPONE, _) => Nack::Postpone(duration(delay_ms, "the delay")?),
+                _ => {
+                    return Err(Error::invalid_argument(format!(
+                        "how {how} is not a KLOG_NACK_ constant that takes delay_ms={delay_ms}"
+                    )));
+                }
+            };
+            store.nack(records::token(delivery)?, nack, patience)
+        })
+    })
+}

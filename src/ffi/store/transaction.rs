@@ -1,0 +1,212 @@
+//! The transactions of a store.
+
+use std::ffi::{c_char, c_void};
+
+use parking_lot::Mutex;
+
+use super::{records, waiting, with_store};
+use crate::error::Result;
+use crate::ffi::args;
+use crate::ffi::config::put_handle;
+use crate::ffi::constants::*;
+use crate::ffi::guard::guard;
+use crate::ffi::handles::{self, Kind, Object};
+use crate::ffi::types::*;
+use crate::store::Transaction;
+
+fn with_txn(txn: klog_txn, work: impl FnOnce(&mut Transaction) -> Result<()>) -> Result<()> {
+    handles::with_object(Kind::Transaction, txn.id, |object| match object {
+        Object::Transaction(open) => work(
+            &mut *open
+                .try_lock()
+                .ok_or_else(|| handles::busy(Kind::Transaction))?,
+        ),
+        _ => Err(handles::wrong_object()),
+    })
+}
+
+/// Begins a transaction: gets, sends and acknowledgements that klog_txn_commit stores as one atomic write. It holds no
+/// lock.
+///
+/// Thread class T0 (thread-safe), cost class C1 (no I/O). out is required; err is nullable.
+#[unsafe(no_mangle)]
+#[must_use]
+pub extern "C" fn klog_txn_begin(
+    store: klog_store,
+    out: *mut klog_txn,
+    err: *mut klog_error,
+) -> klog_status {
+    guard("klog_txn_begin", err, |_| {
+        args::check_required(out, "out")?;
+        let begun = with_store(store, std::ptr::null(), |store, _| {
+            handles::add(
+                Kind::Transaction,
+                Object::Transaction(Box::new(Mutex::new(store.begin()))),
+            )
+        });
+        put_handle(out, begun.map(|id| klog_txn { id }), klog_txn { id: 0 })
+    })
+}
+
+/// As klog_store_get. It sees the transaction's own sends, with the offset -1. The commit fails if the key has changed by
+/// then.
+///
+/// Thread class T1 (one thread at a time), cost class C4 (may wait). topic, key and out are required; call and err are
+/// nullable.
+#[unsafe(no_mangle)]
+#[must_use]
+pub extern "C" fn klog_txn_get(
+    txn: klog_txn,
+    topic: *const c_char,
+    topic_len: usize,
+    key: *const c_void,
+    key_len: usize,
+    call: *const klog_call,
+    out: *mut klog_message,
+    err: *mut klog_error,
+) -> klog_status {
+    guard("klog_txn_get", err, |_| {
+        with_txn(txn, |txn| {
+            records::give_found(out, || {
+                waiting(call, |patience| {
+                    txn.get(
+                        &txn.topic(args::topic(topic, topic_len)?),
+                        args::bytes(key, key_len, "key")?,
+                        patience,
+                    )
+                })
+            })
+        })
+    })
+}
+
+/// As klog_txn_get, with the result of klog_store_get_packed.
+///
+/// Thread class T1 (one thread at a time), cost class C4 (may wait). topic, key, out and buf are required; call and err are
+/// nullable.
+#[unsafe(no_mangle)]
+#[must_use]
+pub extern "C" fn klog_txn_get_packed(
+    txn: klog_txn,
+    topic: *const c_char,
+    topic_len: usize,
+    key: *const c_void,
+    key_len: usize,
+    call: *const klog_call,
+    out: *mut klog_delivery,
+    buf: *mut c_void,
+    cap: usize,
+    err: *mut klog_error,
+) -> klog_status {
+    guard("klog_txn_get_packed", err, |_| {
+        with_txn(txn, |txn| {
+            records::pack_found(out, buf, cap, || {
+                waiting(call, |patience| {
+                    txn.get(
+                        &txn.topic(args::topic(topic, topic_len)?),
+                        args::bytes(key, key_len, "key")?,
+                        patience,
+                    )
+                })
+            })
+        })
+    })
+}
+
+/// Copies records into the transaction. The commit checks them.
+///
+/// Thread class T1 (one thread at a time), cost class C1 (no I/O). topic and records are required; err is nullable.
+#[unsafe(no_mangle)]
+#[must_use]
+pub extern "C" fn klog_txn_send(
+    txn: klog_txn,
+    topic: *const c_char,
+    topic_len: usize,
+    records: *const klog_record,
+    count: usize,
+    err: *mut klog_error,
+) -> klog_status {
+    guard("klog_txn_send", err, |_| {
+        with_txn(txn, |txn| {
+            txn.send_all(
+                &txn.topic(args::topic(topic, topic_len)?),
+                records::from_array(records, count)?,
+            )
+        })
+    })
+}
+
+/// As klog_txn_send, for a packed buffer.
+///
+/// Thread class T1 (one thread at a time), cost class C1 (no I/O). topic and buf are required; err is nullable.
+#[unsafe(no_mangle)]
+#[must_use]
+pub extern "C" fn klog_txn_send_packed(
+    txn: klog_txn,
+    topic: *const c_char,
+    topic_len: usize,
+    buf: *const c_void,
+    len: usize,
+    err: *mut klog_error,
+) -> klog_status {
+    guard("klog_txn_send_packed", err, |_| {
+        with_txn(txn, |txn| {
+            txn.send_all(
+                &txn.topic(args::topic(topic, topic_len)?),
+                records::from_packed(buf, len)?,
+            )
+        })
+    })
+}
+
+/// Adds an acknowledgement. The commit fails with KLOG_ERR_NOT_HELD if the record is finished or no longer held by then.
+///
+/// Thread class T1 (one thread at a time), cost class C1 (no I/O). delivery is required; err is nullable.
+#[unsafe(no_mangle)]
+#[must_use]
+pub extern "C" fn klog_txn_ack(
+    txn: klog_txn,
+    delivery: *const klog_delivery,
+    err: *mut klog_error,
+) -> klog_status {
+    guard("klog_txn_ack", err, |_| {
+        with_txn(txn, |txn| txn.ack(records::token(delivery)?))
+    })
+}
+
+/// Stores the transaction, and waits and fails as klog_store_send does. Returns KLOG_ERR_KEY_MISMATCH if a key that it
+/// got has changed: run the transaction again. The transaction is empty afterwards and can be reused, except after
+/// KLOG_ERR_WOULD_BLOCK, which keeps it for another commit. flags are KLOG_TXN_ bits.
+///
+/// Thread class T1 (one thread at a time), cost class C4 (may wait). call and err are nullable.
+#[unsafe(no_mangle)]
+#[must_use]
+pub extern "C" fn klog_txn_commit(
+    txn: klog_txn,
+    flags: u32,
+    call: *const klog_call,
+    err: *mut klog_error,
+) -> klog_status {
+    guard("klog_txn_commit", err, |_| {
+        args::check_flags(flags, KLOG_TXN_DISCARD, "flags")?;
+        with_txn(txn, |txn| {
+            waiting(call, |patience| {
+                if flags == 0 {
+                    txn.commit(patience)
+                } else {
+                    txn.discard(patience)
+                }
+            })
+        })
+    })
+}
+
+/// Closes a transaction, and drops what it has not committed.
+///
+/// Thread class T0 (thread-safe), cost class C1 (no I/O).
+#[unsafe(no_mangle)]
+pub extern "C" fn klog_txn_close(txn: klog_txn) -> klog_status {
+    guard("klog_txn_close", std::ptr::null_mut(), |_| {
+        handles::remove(Kind::Transaction, txn.id).map(drop)
+    })
+}
