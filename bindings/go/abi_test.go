@@ -22,6 +22,13 @@ var notCalled = map[string]string{
 
 	"klog_table_append_if":    "records cross packed: klog_table_append_if_packed",
 	"klog_write_batch_append": "records cross packed: klog_write_batch_append_packed",
+
+	"klog_store_send":           "records cross packed: klog_store_send_packed",
+	"klog_store_get":            "records cross packed: klog_store_get_packed",
+	"klog_subscription_receive": "records cross packed: klog_subscription_receive_packed",
+	"klog_txn_send":             "records cross packed: klog_txn_send_packed",
+	"klog_txn_get":              "records cross packed: klog_txn_get_packed",
+	"klog_store_fd":             "one goroutine per store waits in klog_store_events",
 }
 
 // Constants of the header that this package does not use, each with the reason.
@@ -43,7 +50,7 @@ var notUsed = map[string]string{
 	"KLOG_ERRF_MESSAGE_CUT":              "the text that there is says as much",
 	"KLOG_ERRF_PATH_CUT":                 "the text that there is says as much",
 	"KLOG_ERR_REENTRANT":                 "there are no callbacks",
-	"KLOG_ERR_WOULD_BLOCK":               "never answered",
+	"KLOG_START_EARLIEST":                "the zero Start, by its value",
 	"KLOG_ERR_DUPLICATE_SEQUENCE_NUMBER": "reserved, never answered",
 	"KLOG_ERR_PRODUCER_FENCED":           "reserved, never answered",
 	"KLOG_ERR_UNKNOWN_PRODUCER_ID":       "reserved, never answered",

@@ -1,6 +1,22 @@
 // Package klog is Apache Kafka's log as a library, called through cgo. It opens Kafka log directories in process,
 // without a JVM or a broker, to append, read, compact and recover. A stock Kafka broker can load what it writes.
 //
+// # Store
+//
+// Applications start with [OpenStore]: durable queues, rings, histories and tables that several processes can share.
+//
+//	store, err := klog.OpenStore(ctx, "data", nil)
+//	defer store.Close()
+//	jobs, err := store.Topic(ctx, "jobs", klog.KindQueue, nil)
+//	_, err = jobs.Send(ctx, key, value)
+//	err = jobs.Work(ctx, "mail", 8, deliver, nil)
+//
+// [Topic.Subscribe] reads in order, [Topic.Work] runs jobs in parallel, and [Store.Update] is a transaction.
+//
+// # Manager
+//
+// [Manager] and [Log] are a broker's view of the same files, with Kafka's defaults. The next three sections describe them.
+//
 //	manager, err := klog.Open(ctx, []string{"data"}, &klog.Options{CreateDirs: true})
 //	log, err := manager.Log("orders", 0, &klog.LogOptions{Create: true})
 //	result, err := log.Append([]klog.Record{{Key: []byte("order-7"), Value: []byte("paid")}}, nil)

@@ -43,20 +43,17 @@ type BackupOptions struct {
 	Prune bool
 }
 
+func (o BackupOptions) flags() C.uint32_t {
+	return flagIf(o.Overwrite, C.KLOG_BACKUP_OVERWRITE) | flagIf(o.Prune, C.KLOG_BACKUP_PRUNE)
+}
+
 // BackupWith is Backup with options. The findings name each log that only target has: as "ignored", or as "repaired" if
 // it was pruned.
 func BackupWith(ctx context.Context, dir, target string, options BackupOptions, progress func(JobProgress)) ([]Finding, error) {
-	var flags C.uint32_t
-	if options.Overwrite {
-		flags |= C.KLOG_BACKUP_OVERWRITE
-	}
-	if options.Prune {
-		flags |= C.KLOG_BACKUP_PRUNE
-	}
 	at, size := chars(dir)
 	targetAt, targetSize := chars(target)
 	return runJob(ctx, progress, func(job *C.klog_job, err *C.klog_error) C.klog_status {
-		return C.klog_backup_start_with(at, size, targetAt, targetSize, flags, job, err)
+		return C.klog_backup_start_with(at, size, targetAt, targetSize, options.flags(), job, err)
 	})
 }
 

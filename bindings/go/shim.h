@@ -90,4 +90,27 @@ static inline klog_status klog_go_partition_for_key(const char *key, size_t len,
     return klog_partition_for_key(key, len, partitions, out, err);
 }
 
+static inline klog_status klog_go_declare(klog_store store, const char *topic, size_t topic_len, uint32_t kind,
+                                          klog_topic_options opts, const char *groups, const char *config,
+                                          const klog_call *call, klog_error *err) {
+    opts.groups = groups;
+    opts.config = config;
+    return klog_store_declare(store, topic, topic_len, kind, &opts, call, err);
+}
+
+static inline klog_status klog_go_subscribe(klog_store store, const char *topic, size_t topic_len, const char *group,
+                                            size_t group_len, klog_subscribe_options opts, const int64_t *delays_ms,
+                                            const klog_call *call, klog_subscription *out, klog_error *err) {
+    opts.delays_ms = delays_ms;
+    return klog_store_subscribe(store, topic, topic_len, group, group_len, &opts, call, out, err);
+}
+
+/* Gets in txn, unless that is the null handle. */
+static inline klog_status klog_go_get(klog_store store, klog_txn txn, const char *topic, size_t topic_len, const char *key,
+                                      size_t key_len, const klog_call *call, klog_delivery *out, char *buf, size_t cap,
+                                      klog_error *err) {
+    return txn.id != 0 ? klog_txn_get_packed(txn, topic, topic_len, key, key_len, call, out, buf, cap, err)
+                       : klog_store_get_packed(store, topic, topic_len, key, key_len, call, out, buf, cap, err);
+}
+
 #endif

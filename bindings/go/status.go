@@ -60,8 +60,10 @@ const (
 	ErrNoFiles                      Status = C.KLOG_ERR_NO_FILES
 	ErrCorruptIndex                 Status = C.KLOG_ERR_CORRUPT_INDEX
 	ErrCorruptState                 Status = C.KLOG_ERR_CORRUPT_STATE
-	ErrLogFull                      Status = C.KLOG_ERR_LOG_FULL     // see Log.WaitForSpace
-	ErrKeyMismatch                  Status = C.KLOG_ERR_KEY_MISMATCH // see Table.AppendIf
+	ErrLogFull                      Status = C.KLOG_ERR_LOG_FULL        // see Log.WaitForSpace
+	ErrKeyMismatch                  Status = C.KLOG_ERR_KEY_MISMATCH    // see Table.AppendIf
+	ErrOutcomeUnknown               Status = C.KLOG_ERR_OUTCOME_UNKNOWN // a write of a Store may or may not be stored
+	ErrNotHeld                      Status = C.KLOG_ERR_NOT_HELD        // a Message is finished, or will be delivered again
 	ErrCleanAborted                 Status = C.KLOG_ERR_CLEAN_ABORTED
 	ErrCleanPaused                  Status = C.KLOG_ERR_CLEAN_PAUSED
 	ErrNoMemory                     Status = C.KLOG_ERR_NO_MEMORY

@@ -18,7 +18,7 @@ var (
 	warningStreams atomic.Int64 // the number that are open
 )
 
-// SetLogWarnings sets whether managers that are opened afterwards log their warnings to slog.Default. The default is
+// SetLogWarnings sets whether stores and managers that are opened afterwards log their warnings to slog.Default. The default is
 // true. It is safe for concurrent use.
 //
 // Warnings are the events whose Level is slog.LevelWarn or higher. One goroutine per manager logs them, and

@@ -69,6 +69,18 @@ func TestExamplesPrintWhatTheyPromiseAndWhatCPrints(t *testing.T) {
 	}
 }
 
+func TestStoreExamplesPrintTheExpectedOutput(t *testing.T) {
+	for _, name := range []string{"outbox", "accounts", "telemetry", "jobs"} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			expected, err := os.ReadFile("../../c/store/" + name + ".out")
+			if output := run(t, ".", "go", "run", "./store/"+name, t.TempDir()); err != nil || output != string(expected) {
+				t.Errorf("it printed %q, expected %q (%v)", output, expected, err)
+			}
+		})
+	}
+}
+
 func TestFetchFollowsWhatAnotherProgramAppends(t *testing.T) {
 	append, fetch, dir := built(t, "append"), built(t, "fetch"), t.TempDir()
 	run(t, ".", append, dir)
@@ -99,6 +111,11 @@ func TestFetchFollowsWhatAnotherProgramAppends(t *testing.T) {
 
 // The program of the README, in a module of its own as a newcomer makes it, by the README's words.
 func TestTheReadmesProgramDoesWhatItSays(t *testing.T) {
+	runReadmeProgram(t, "## Store", "0 paid\n", "1 paid\n")
+	runReadmeProgram(t, "## Manager", "0 paid\n", "0 paid\n1 paid\n")
+}
+
+func runReadmeProgram(t *testing.T, heading string, outputs ...string) {
 	root, err := filepath.Abs("../../..")
 	if err != nil {
 		t.Fatal(err)
@@ -107,7 +124,8 @@ func TestTheReadmesProgramDoesWhatItSays(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, program, found := strings.Cut(string(readme), "```go\n")
+	_, section, _ := strings.Cut(string(readme), heading)
+	_, program, found := strings.Cut(section, "```go\n")
 	program, _, _ = strings.Cut(program, "```")
 	_, commands, told := strings.Cut(string(readme), "    go mod init ")
 	commands, _, _ = strings.Cut("go mod init "+commands, "\n\n")
@@ -123,7 +141,7 @@ func TestTheReadmesProgramDoesWhatItSays(t *testing.T) {
 	for _, line := range lines[:len(lines)-1] {
 		run(t, dir, "sh", "-c", line)
 	}
-	for _, expected := range []string{"0 paid\n", "0 paid\n1 paid\n"} {
+	for _, expected := range outputs {
 		if told := run(t, dir, "sh", "-c", lines[len(lines)-1]); told != expected {
 			t.Errorf("%q, expected %q", told, expected)
 		}

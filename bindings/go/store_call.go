@@ -1,0 +1,69 @@
+package klog
+
+// #include "shim.h"
+import "C"
+
+import (
+	"context"
+	"time"
+)
+
+// storeCall is a call of a function that takes a klog_call.
+type storeCall func(*C.klog_call, *C.klog_error) C.klog_status
+
+// callStore makes a call that ctx can cancel.
+func callStore(ctx context.Context, call storeCall) error {
+	return cancellable(ctx, func(token C.klog_cancel, err *C.klog_error) C.klog_status {
+		return call(&C.klog_call{timeout_ms: -1, cancel: token}, err)
+	})
+}
+
+// storeText is callStore for a call that returns a text.
+func storeText(ctx context.Context, ask func(*C.klog_call, *C.char, C.size_t, *C.size_t, *C.klog_error) C.klog_status) (result string, failed error) {
+	failed = callStore(ctx, func(call *C.klog_call, err *C.klog_error) (status C.klog_status) {
+		// callStore reports the error, with the cause of a cancellation.
+		result, _ = text(func(buf *C.char, size C.size_t, needed *C.size_t, _ *C.klog_error) C.klog_status {
+			status = ask(call, buf, size, needed, err)
+			return status
+		})
+		return status
+	})
+	return result, failed
+}
+
+// requiredChars is chars for an argument that must not be null.
+func requiredChars(s string) (*C.char, C.size_t) {
+	if s == "" {
+		return first([]byte{}), 0
+	}
+	return chars(s)
+}
+
+// millis rounds a positive duration up, so that it does not become "unset". Any negative duration is -1.
+func millis(d time.Duration) C.int64_t {
+	if d > 0 {
+		return C.int64_t((d-1)/time.Millisecond + 1)
+	}
+	return C.int64_t(max(d, -1))
+}
+
+func flagIf(on bool, bit C.uint32_t) C.uint32_t {
+	if on {
+		return bit
+	}
+	return 0
+}
+
+func orZero[T any](opts *T) (value T) {
+	if opts != nil {
+		value = *opts
+	}
+	return value
+}
+
+// invalidArgument is the error for a value that cannot be passed to the library.
+func invalidArgument(msg string) error {
+	e := statusError(C.KLOG_ERR_INVALID_ARGUMENT).(*Error)
+	e.Msg, e.Misuse = msg, true
+	return e
+}

@@ -1,0 +1,143 @@
+package klog
+
+// #include "shim.h"
+import "C"
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"sync"
+	"syscall"
+)
+
+// Each call in the library holds a thread, so an event must not release all its waiters at once. Writes get more, because
+// concurrent ones share a sync.
+const (
+	maxReceives = 16
+	maxWrites   = 128
+)
+
+// spaceSignal is the key of the signal for space. The other keys are topic names.
+const spaceSignal = ""
+
+// storeEvents is the goroutine that logs a store's warnings and wakes its waiting calls.
+type storeEvents struct {
+	c           C.klog_store
+	logWarnings bool
+	receives    chan struct{}
+	writes      chan struct{}
+	done        chan struct{}
+	ended       error // set before done is closed
+
+	mu      sync.Mutex
+	signals map[string]chan struct{}
+}
+
+func startStoreEvents(c C.klog_store) *storeEvents {
+	e := &storeEvents{
+		c: c, logWarnings: !warningsOff.Load(), done: make(chan struct{}), signals: map[string]chan struct{}{},
+		receives: make(chan struct{}, maxReceives), writes: make(chan struct{}, maxWrites),
+	}
+	go func() {
+		defer close(e.done)
+		for e.ended == nil {
+			e.ended = e.dispatch(-1)
+		}
+	}()
+	return e
+}
+
+func (e *storeEvents) dispatch(timeoutMS C.int64_t) error {
+	events, err := text(func(buf *C.char, size C.size_t, needed *C.size_t, err *C.klog_error) C.klog_status {
+		return C.klog_store_events(e.c, &C.klog_call{timeout_ms: timeoutMS}, buf, size, needed, err)
+	})
+	for _, line := range lines(events) {
+		switch event := storeLine(fields(line)); event[0] {
+		case "records":
+			e.wake(event.name(1))
+		case "space":
+			e.wake(spaceSignal)
+		case "warning":
+			if e.logWarnings {
+				slog.Warn("klog: " + event[1])
+			}
+		}
+	}
+	return err
+}
+
+// signal returns a channel that the next event for key closes.
+func (e *storeEvents) signal(key string) <-chan struct{} {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if e.signals[key] == nil {
+		e.signals[key] = make(chan struct{})
+	}
+	return e.signals[key]
+}
+
+func (e *storeEvents) wake(key string) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if signal := e.signals[key]; signal != nil {
+		close(signal)
+		delete(e.signals, key)
+	}
+}
+
+// await repeats a call after each event for key, until it does not block. It also returns why the call last blocked.
+func (e *storeEvents) await(ctx context.Context, key string, slots chan struct{}, call storeCall) (blocked *Error, failed error) {
+	for {
+		if err := acquire(ctx, slots); err != nil {
+			return blocked, err
+		}
+		// The event may come before the call returns.
+		signal := e.signal(key)
+		failed := callStore(ctx, func(with *C.klog_call, err *C.klog_error) C.klog_status {
+			with.flags = C.KLOG_CALL_NOTIFY
+			return call(with, err)
+		})
+		<-slots
+		if !errors.Is(failed, Status(C.KLOG_ERR_WOULD_BLOCK)) {
+			return blocked, failed
+		}
+		blocked = failed.(*Error)
+		work, _ := ctx.Value(workContext{}).(context.Context)
+		if work == nil || key != spaceSignal {
+			work = ctx
+		}
+		select {
+		case <-signal:
+		case <-e.done:
+			return blocked, e.ended
+		case <-ctx.Done():
+			return blocked, cancelled(ctx)
+		case <-work.Done():
+			return blocked, cancelled(work)
+		}
+	}
+}
+
+// write makes a call that waits for space. If it gives up, the error matches both ErrLogFull and the context's error.
+func (e *storeEvents) write(ctx context.Context, call storeCall) error {
+	full, err := e.await(ctx, spaceSignal, e.writes, call)
+	if full == nil || !errors.Is(err, ErrCancelled) {
+		return err
+	}
+	full.Status, full.cause = ErrLogFull, err
+	if full.Errno == syscall.ENOSPC || full.Errno == syscall.EDQUOT {
+		full.Status = ErrNoSpace
+	}
+	return full
+}
+
+// acquire takes a slot of a semaphore.
+func acquire(ctx context.Context, slots chan struct{}) error {
+	select {
+	case slots <- struct{}{}:
+		return nil
+	case <-ctx.Done():
+		return cancelled(ctx)
+	}
+}

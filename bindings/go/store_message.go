@@ -1,0 +1,88 @@
+package klog
+
+/*
+#include "shim.h"
+
+#cgo noescape klog_store_ack
+#cgo nocallback klog_store_ack
+*/
+import "C"
+
+import (
+	"bytes"
+	"sync"
+	"time"
+)
+
+// An answer takes no context, so that a shutdown does not lose finished work. This limits its duration instead.
+const answerTimeoutMS = 30_000
+
+// Message is a record that a Store returns. The caller may keep it.
+type Message struct {
+	Record
+	Partition int32
+	// Missed counts the records before this one that were deleted unread, or skipped as corrupt.
+	Missed uint64
+	// Attempt is the number of this attempt in a work queue, from 1.
+	Attempt int
+
+	store    C.klog_store
+	delivery C.klog_delivery
+}
+
+// Ack acknowledges the record and, in a subscription in order, the earlier ones of its partition. It survives a crash,
+// is synced within 100 ms, and can be repeated. It returns ErrNotHeld if the record will be delivered again, and
+// ErrClosed if its subscription is closed.
+func (m *Message) Ack() error {
+	err := cError()
+	return newError(C.klog_store_ack(m.store, &m.delivery, &C.klog_call{timeout_ms: answerTimeoutMS}, &err), &err)
+}
+
+// Retry ends a worker's attempt as failed. The record is delivered again after its delay, or becomes a dead letter with
+// this reason after the last attempt.
+func (m *Message) Retry(reason string) error { return m.nack(C.KLOG_NACK_RETRY, 0, reason) }
+
+// Reject makes a worker's record a dead letter now.
+func (m *Message) Reject(reason string) error { return m.nack(C.KLOG_NACK_REJECT, 0, reason) }
+
+// Postpone has a worker's record delivered again after a delay. The attempt does not count.
+func (m *Message) Postpone(delay time.Duration) error {
+	return m.nack(C.KLOG_NACK_POSTPONE, max(delay, 0), "")
+}
+
+func (m *Message) nack(how C.uint32_t, delay time.Duration, reason string) error {
+	call, err := C.klog_call{timeout_ms: answerTimeoutMS}, cError()
+	at, size := requiredChars(reason)
+	return newError(C.klog_store_nack(m.store, &m.delivery, how, millis(delay), at, size, &call, &err), &err)
+}
+
+// messageReader is the memory of a call that returns one packed record.
+type messageReader struct {
+	buf      []byte
+	delivery C.klog_delivery
+	decoder  decoder
+}
+
+var messageReaders = sync.Pool{New: func() any { return &messageReader{buf: make([]byte, 4096)} }}
+
+// fitting makes a call repeat until its record fits.
+func (r *messageReader) fitting(read storeCall) storeCall {
+	return func(call *C.klog_call, err *C.klog_error) C.klog_status {
+		status := read(call, err)
+		for ; status == C.KLOG_ERR_BUFFER_TOO_SMALL; status = read(call, err) {
+			r.buf = make([]byte, err.position)
+		}
+		return status
+	}
+}
+
+// message copies the record that was read.
+func (r *messageReader) message(store *Store) (*Message, error) {
+	if err := r.decoder.begin(r.buf); err != nil {
+		return nil, err
+	}
+	r.decoder.buf = bytes.Clone(r.decoder.buf)
+	d := r.delivery
+	m := &Message{Partition: int32(d.partition), Missed: uint64(d.missed), Attempt: int(d.attempt), store: store.c, delivery: d}
+	return m, r.decoder.next(&m.Record)
+}
