@@ -183,6 +183,8 @@ impl Lifecycle {
         let (fs, config) = (self.context.fs(), self.topics.config());
         let stored = Checkpoints::default().stored(partition);
         let mut load = load_options(&config, stored, partition, HighWatermarks::FollowEnd);
+        // An earlier attempt that lacked space may have left files, and taken the directory offline for that.
+        dir.health().check()?;
         // Otherwise a power cut could bring back an earlier attempt in another directory.
         let mut others = self.dirs.online();
         others.try_for_each(|other| other.health().sync_removed_names(fs))?;

@@ -40,7 +40,7 @@ use parking_lot::Mutex;
 use crate::crash::run::Seeds;
 use coverage::{Coverage, Feature};
 
-const SEEDS: u64 = 300;
+const SEEDS: u64 = 600;
 const AIMED_SEEDS: u64 = 1729;
 const CORRUPTION_SEEDS: u64 = 400;
 const LIMIT_SEEDS: u64 = 40;

@@ -242,3 +242,18 @@ fn a_promotion_without_descriptors_can_be_repeated() {
         );
     }
 }
+
+#[test]
+fn a_future_log_that_cannot_be_removed_is_not_created_again() {
+    for calls in 0..16 {
+        check(
+            &[Mode::MappedAppends],
+            &[
+                Run(Fill(1)),
+                Run(Append(0, keyed(1, 5, 10), Replica, true)),
+                Run(Move(0, None)),
+                At(calls, Op::IoError),
+            ],
+        );
+    }
+}
