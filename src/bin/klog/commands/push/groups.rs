@@ -146,12 +146,7 @@ fn translate(
     config: &TopicConfig,
     position: Offset,
 ) -> Outcome<Option<i64>> {
-    let Stream {
-        log,
-        target,
-        progress,
-        ..
-    } = stream;
+    let (log, target, progress) = (&stream.log, &stream.target, &stream.progress);
     let Some(wanted) = in_range(log, position..progress.next)
         .next()
         .transpose()?
@@ -193,12 +188,7 @@ fn find(
     config: &TopicConfig,
     wanted: Fingerprint,
 ) -> Outcome<Option<i64>> {
-    let Stream {
-        log,
-        target,
-        progress,
-        ..
-    } = stream;
+    let (log, target) = (&stream.log, &stream.target);
     let has_time = wanted.timestamp > 0
         && config
             .get("message.timestamp.type")
@@ -239,7 +229,7 @@ fn find(
             }
             seen += 1;
         }
-        Ok(seen <= earlier && record.offset.0 + 1 < progress.target_next)
+        Ok(seen <= earlier && record.offset.0 + 1 < stream.progress.target_next)
     })?;
     Ok(found)
 }
