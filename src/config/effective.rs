@@ -97,6 +97,11 @@ impl Resolved {
         config.maps_appends = self.broker.append_mmap;
         // A store to a mapped page needs blocks for every hole in that page.
         config.preallocate &= !config.maps_appends;
+        // klog states `preallocate=false` for its offsets topic only to keep the files small.
+        if facts.topic == OFFSETS {
+            let (defaults, key) = (&self.topic_defaults.0, &super::topic_keys::PREALLOCATE);
+            config.fills_for_syncs = defaults.read(key) || !defaults.has(key);
+        }
         config.fit_limits(self.broker.dir_max_bytes);
         if let Some(declared) = settings.declared {
             config.fit_kind(declared);

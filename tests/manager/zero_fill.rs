@@ -231,3 +231,34 @@ fn zeros_give_way_to_the_records_of_other_logs() {
     assert!(idle.size_bytes() + busy.size_bytes() > 595_000);
     assert_eq!(checked_end(&idle, 0), 400);
 }
+
+#[test]
+fn synced_commits_get_zeros_only_from_spare_space() {
+    let limited = || Home::new().set_broker("klog.dir.max.bytes", 4 << 20);
+    for (home, is_full, has_zeros) in [
+        (Home::new(), false, true),
+        (limited(), false, true),
+        (limited(), true, false),
+        (
+            Home::new().set_broker("log.preallocate", false),
+            false,
+            false,
+        ),
+    ] {
+        let manager = open_on(&SimFs::new(), &home);
+        let jobs = t0(&manager);
+        append(&jobs, PageCache, 20);
+        while is_full && try_append(&jobs, PageCache).is_ok() {}
+        for offset in (0..20).map(Offset) {
+            manager.commit_offset(&jobs, "g", offset, Synced).unwrap();
+        }
+        let active = log(&manager, "__consumer_offsets-0")
+            .segment_list()
+            .pop()
+            .unwrap();
+        assert_eq!(
+            active.file().len().unwrap() > active.size_bytes(),
+            has_zeros
+        );
+    }
+}

@@ -48,6 +48,17 @@ pub(crate) fn is_essential() -> bool {
     IS_ESSENTIAL.get()
 }
 
+fn with_essential<T>(is_essential: bool, work: impl FnOnce() -> T) -> T {
+    struct Restore(bool);
+    impl Drop for Restore {
+        fn drop(&mut self) {
+            IS_ESSENTIAL.set(self.0);
+        }
+    }
+    let _restore = Restore(IS_ESSENTIAL.replace(is_essential));
+    work()
+}
+
 /// The file system that holds a directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Volume {
@@ -84,19 +95,10 @@ impl Spaces {
     /// Runs a small change that may free space, or lets a consumer go on. Afterwards the reserves take back what is free, and
     /// the waiters are woken.
     pub(crate) fn essential<T>(&self, work: impl FnOnce() -> T) -> T {
-        struct End;
-        impl Drop for End {
-            fn drop(&mut self) {
-                IS_ESSENTIAL.set(false);
-            }
-        }
-        if IS_ESSENTIAL.replace(true) {
+        if is_essential() {
             return work();
         }
-        let outcome = {
-            let _end = End;
-            work()
-        };
+        let outcome = with_essential(true, work);
         self.refill();
         self.waiters.wake();
         outcome
@@ -301,9 +303,16 @@ impl Space {
         self.claim(request).map(|bytes| self.release(bytes))
     }
 
-    /// Whether `bytes` of zeros, which only add speed, leave all reserves alone.
-    pub(crate) fn has_spare(&self, bytes: u64) -> bool {
-        !is_essential() && self.check(&Request::of(bytes)).is_ok()
+    /// Writes `bytes` of zeros, which only add speed, if they leave all reserves alone. They rank as an append, even inside an
+    /// essential write.
+    pub(crate) fn if_spare<T>(&self, bytes: u64, write: impl FnOnce() -> T) -> Option<T> {
+        // The check would refill the reserve with what the essential write has drawn.
+        if is_essential() && self.uses_reserve() {
+            return None;
+        }
+        with_essential(false, || {
+            self.check(&Request::of(bytes)).is_ok().then(write)
+        })
     }
 
     /// Fails with LOG_FULL if the limit leaves no space for another log, and with NO_SPACE if the reserve is in use.

@@ -267,11 +267,13 @@ impl JournalFile {
         let wanted = (needed + needed.min(GROWTH_BYTES_MAX))
             .min(self.capacity())
             .max(needed);
-        if health.space().has_spare(wanted - self.len) {
-            match self.grow(wanted) {
-                Err(e) if !e.is_disk_failure() => {}
-                grown => return grown,
-            }
+        match health
+            .space()
+            .if_spare(wanted - self.len, || self.grow(wanted))
+        {
+            Some(Err(e)) if !e.is_disk_failure() => {}
+            Some(grown) => return grown,
+            None => {}
         }
         // Without more space, a shorter file is recycled more often.
         self.checkpoint()?;

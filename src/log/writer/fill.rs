@@ -97,10 +97,11 @@ impl State {
             step.min(1 << (limit / LIMIT_PARTS).max(1).ilog2())
         });
         let upto = end.next_multiple_of(step).min(config.roll_bytes().into());
-        if upto < end || !space.has_spare(upto - end) {
+        if upto < end {
             return Ok(());
         }
-        self.active.try_fill(upto, pages)
+        let filled = space.if_spare(upto - end, || self.active.try_fill(upto, pages));
+        filled.unwrap_or(Ok(()))
     }
 
     /// Takes the space for the batches of an atomic write. Without a limit, a busy log takes more, for the writes that follow.
