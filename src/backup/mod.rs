@@ -23,14 +23,14 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::format::checkpoint::RECOVERY_POINT_FILE;
 use crate::format::crc::crc32c;
 use crate::format::incomplete::{self, Incomplete};
-use crate::format::meta_properties;
 use crate::format::names::{DirKind, classify_dir, parse_topic_partition};
 use crate::format::offset_commit::OFFSETS_TOPIC;
+use crate::format::{meta_properties, store_file};
 use crate::inspect::view::{Base, LiveDir, holders, partitions};
 use crate::inspect::{Selection, ensure_is_dir, is_within};
 use crate::io::{EntryKind, FileSystem, absolute, exists};
 use crate::log::{Finding, FindingKind, check_link};
-use crate::manager::{BrokerView, StoredTopics, read_incomplete};
+use crate::manager::{BrokerView, StoredTopics, read_incomplete, read_stored_limit};
 use crate::types::{Offset, TopicPartition};
 
 use instant::{Bounds, Owner};
@@ -400,7 +400,10 @@ impl<'a> Run<'a> {
         let is_atomic = self.copy_logs()?;
         if self.selection.only.is_empty() {
             for from in 0..self.sources.len() {
-                if let Err(e) = self.copy_metadata(from) {
+                if let Err(e) = self
+                    .copy_metadata(from)
+                    .and_then(|()| self.copy_store_file(from))
+                {
                     self.fail(from % self.targets.len(), None, &e);
                 }
             }
@@ -416,6 +419,24 @@ impl<'a> Run<'a> {
             .copied
             .sort_by(|a, b| a.partition.cmp(&b.partition));
         Ok(is_atomic)
+    }
+
+    /// Makes the copy of a store a store with the same size limit. After a failure the target may be another store, and keeps its own.
+    fn copy_store_file(&self, from: usize) -> Result<()> {
+        let source = &self.selection.dirs[from];
+        if !self.sources[from].is_mirrored || !exists(&*self.fs, &source.join(store_file::FILE))? {
+            return Ok(());
+        }
+        let target = &self.targets[from];
+        let (fs, path) = (&*target.fs, target.path.join(store_file::FILE));
+        if self.has_failed && exists(fs, &path)? {
+            return Ok(());
+        }
+        install::store(
+            fs,
+            &path,
+            &store_file::write(read_stored_limit(&*self.fs, source)?),
+        )
     }
 
     /// Whether the logs that were staged so far split no atomic write.

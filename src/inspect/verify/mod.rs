@@ -338,6 +338,7 @@ impl<'a> Run<'a> {
         report.is_brokers = has_metadata || exists(fs, &dir.join(meta_properties::FILE))?;
         let listed = small_files::checkpoints(fs, dir, report)?;
         small_files::meta(fs, dir, has_metadata, report)?;
+        small_files::store(fs, dir, report)?;
         if !self.dirs[index].is_live()? {
             small_files::journal(fs, dir, report);
         }

@@ -5,15 +5,15 @@ use std::sync::Arc;
 
 use super::Report;
 use super::words::{
-    EPOCHS, GROUP, IGNORED, PROPERTIES, SMALL, STARTUP, STATE, UNREADABLE, WRITERS,
+    EPOCHS, GROUP, IGNORED, PROPERTIES, SMALL, STARTUP, STATE, STORE, UNREADABLE, WRITERS,
 };
 use crate::error::{ErrorKind, Result};
 use crate::format::checkpoint::{
     self, CLEANER_FILE, HIGH_WATERMARK_FILE, LOG_START_FILE, Offsets, RECOVERY_POINT_FILE,
 };
 use crate::format::epoch_checkpoint::{self, EpochEntry};
-use crate::format::journal;
 use crate::format::writer_history::{self, WriterHistory};
+use crate::format::{journal, store_file};
 use crate::format::{log_properties, marker, meta_properties, partition_metadata, snapshot};
 use crate::io::{DirEntry, File, FileSystem, OpenMode, SMALL_FILE_BYTES_MAX};
 use crate::log::{check_link, group_files};
@@ -143,6 +143,20 @@ pub(super) fn properties(fs: &dyn FileSystem, dir: &Path, report: &mut Report) -
     Ok(())
 }
 
+/// Checks `klog.store`.
+pub(super) fn store(fs: &dyn FileSystem, dir: &Path, report: &mut Report) -> Result<()> {
+    let path = dir.join(store_file::FILE);
+    if let Some(Err(e)) = read_small(fs, &path, report)?.map(|bytes| store_file::parse(&bytes)) {
+        report.damage_unless(
+            e.kind() == ErrorKind::Unsupported,
+            &path,
+            &e.to_string(),
+            STORE,
+        );
+    }
+    Ok(())
+}
+
 /// Checks the writer history of a partition.
 pub(super) fn writers(fs: &dyn FileSystem, dir: &Path, report: &mut Report) -> Result<()> {
     let path = dir.join(writer_history::FILE);
@@ -221,12 +235,16 @@ pub(super) fn journal(fs: &dyn FileSystem, dir: &Path, report: &mut Report) {
 pub(super) fn name_in_dir(path: &Path, entry: &DirEntry, report: &mut Report) {
     let is_known = entry.name.to_str().is_some_and(|name| {
         NAMES.contains(&name)
+            || store_file::is_session_lock(name)
             || name.starts_with(crate::io::RESERVE_INODE_PREFIX)
             || [
                 crate::io::RESERVE_FILE,
                 journal::FILE,
                 journal::LOCK_FILE,
                 journal::USED_FILE,
+                store_file::FILE,
+                store_file::OWNER_LOCK,
+                store_file::SOCKET,
             ]
             .contains(&name)
             || Path::new(name).extension().is_some_and(|e| e == "tmp")

@@ -70,6 +70,10 @@ pub(super) const METADATA: Words = Words {
     cost: "the node does not start, or forgets topics and renames their partitions to -stray",
     mend: "restoring the metadata log from another node or a backup; `klog repair` does not change it",
 };
+pub(super) const STORE: Words = Words {
+    cost: "the store's size limit is unknown, so none applies",
+    mend: "`klog config DIR --max-bytes SIZE`, or opening the store with a limit",
+};
 pub(super) const PROPERTIES: Words = Words {
     cost: "the topic's stored configuration is unknown, so klog deletes none of its records",
     mend: "restoring the file from a backup, or setting the topic's configuration again",
