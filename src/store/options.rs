@@ -45,6 +45,8 @@ pub struct StoreOptions {
     pub on_warning: Option<fn(&str)>,
     /// Whether warnings and wake-ups are queued for the C ABI.
     pub(crate) has_events: bool,
+    /// Whether the command holds the owner lock for this handle, which then deletes only what it is asked to.
+    pub(crate) is_for_command: bool,
 }
 
 /// What a declaration states about a topic. The defaults keep what is stored.

@@ -35,6 +35,7 @@ mod scope;
 mod signals;
 mod stat;
 mod status;
+mod store;
 mod topic_config;
 mod topics;
 mod verify;

@@ -23,6 +23,7 @@ pub(crate) mod cleaned;
 pub(crate) mod command;
 pub(crate) mod engine;
 pub(crate) mod fixture;
+pub(crate) mod jobs;
 pub(crate) mod jvm;
 pub(crate) mod model;
 pub(crate) mod producing;

@@ -18,6 +18,7 @@ mod plan;
 mod read;
 mod records;
 mod select;
+mod store;
 mod verb;
 
 use std::process::ExitCode;

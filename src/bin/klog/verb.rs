@@ -53,5 +53,7 @@ pub(crate) fn run(verb: &dyn Verb) -> Exit {
     }
     dirs.iter()
         .try_for_each(|dir| klog::inspect::check_level(&klog::RealFs, dir))?;
-    verb.run()
+    let exit = verb.run();
+    crate::store::unlock();
+    exit
 }

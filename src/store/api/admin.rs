@@ -1,16 +1,18 @@
 //! How the command reaches a store. Not part of the supported API.
 
 use std::path::Path;
+use std::sync::Arc;
 
 use super::{Store, Topic};
 use crate::error::Result;
-use crate::format::store_file::{FILE, SOCKET};
+use crate::format::store_file::{FILE, OWNER_LOCK, SOCKET};
 use crate::io::socket::Socket;
-use crate::io::{FileLock, FileSystem, RealFs, Stopwatch, exists, thread};
+use crate::io::{FileLock, FileSystem, Holder, RealFs, Stopwatch, SystemClock, absolute, thread};
 use crate::service::Patience;
-use crate::store::Position;
-use crate::store::node::{Election, Vote, pause};
+use crate::store::engine::{Host, is_brokers, source_of};
+use crate::store::node::{Election, Node, Sockets, Vote, pause};
 use crate::store::protocol::{Admin, Request};
+use crate::store::{Position, StoreOptions};
 use crate::types::Offset;
 
 /// What a command that wants to change a directory finds there.
@@ -22,10 +24,40 @@ pub enum Found {
     Running,
 }
 
-/// Waits while the store in `dir` is changing its owner, or another command has it.
-pub fn find(dir: &Path) -> Result<Found> {
+/// Whether `dir` is the directory of a store, and no broker has taken it over.
+#[must_use]
+pub fn is_store(dir: &Path) -> bool {
+    RealFs.stat(&dir.join(FILE)).is_ok() && !is_brokers(&RealFs, dir)
+}
+
+/// Opens a store without threads, retention or a socket. Unless it is `read_only`, the caller holds the lock from [`find`].
+pub fn open_alone(fs: Arc<dyn FileSystem>, dir: &Path, options: StoreOptions) -> Result<Store> {
+    let host = Host {
+        dir: absolute(dir)?,
+        fs,
+        clock: Arc::new(SystemClock),
+        has_threads: false,
+        bell: Arc::default(),
+    };
+    let options = StoreOptions {
+        is_for_command: true,
+        ..options
+    };
+    Node::open(host, Box::new(Sockets), &options, &Patience::ENDLESS).map(Store::of)
+}
+
+/// Waits while the store in `dir` is changing its owner, or another command has it. After a second it passes `on_wait` a description.
+pub fn find(dir: &Path, on_wait: impl FnOnce(&str)) -> Result<Found> {
+    let mut on_wait = Some(on_wait);
     let (mut election, waited) = (Election::default(), Stopwatch::start());
-    while exists(&RealFs, &dir.join(FILE))? {
+    while is_store(dir) {
+        if let Some(on_wait) = on_wait.take_if(|_| waited.elapsed().as_secs() > 0) {
+            let holder = Holder::clause(&dir.join(OWNER_LOCK));
+            on_wait(&format!(
+                "waiting for another process to release {}{holder}",
+                dir.display()
+            ));
+        }
         match election.vote(&RealFs, dir, Socket::connect(&dir.join(SOCKET)).map(Some))? {
             Vote::Connected(_) => return Ok(Found::Running),
             Vote::Won(lock) => return Ok(Found::Stopped(lock)),
@@ -55,10 +87,12 @@ fn change(topic: &Topic, change: Admin) -> Result<Vec<Position>> {
 }
 
 /// Durably appends one encoded batch, without waiting for space. Returns its first offset.
-pub fn append(topic: &Topic, partition: i32, batch: Vec<u8>) -> Result<Offset> {
-    Ok(change(topic, Admin::Append(partition, batch))?
-        .first()
-        .map_or(Offset::NONE, |first| first.offset))
+pub fn append(topic: &Topic, partition: i32, batch: Vec<u8>, only_deletes: bool) -> Result<Offset> {
+    Ok(
+        change(topic, Admin::Append(partition, batch, only_deletes))?
+            .first()
+            .map_or(Offset::NONE, |first| first.offset),
+    )
 }
 
 /// Sets topic keys, and deletes those without a value.
@@ -74,4 +108,15 @@ pub fn reset(topic: &Topic, group: &str, offsets: Vec<(i32, Option<Offset>)>) ->
 /// Deletes the records below these positions, and returns the new log start offsets.
 pub fn delete_records(topic: &Topic, below: Vec<Position>) -> Result<Vec<Position>> {
     change(topic, Admin::DeleteRecords(below))
+}
+
+/// Creates a partition of a topic that has no kind.
+pub fn create(topic: &Topic, partition: i32) -> Result<()> {
+    change(topic, Admin::Create(partition)).map(drop)
+}
+
+/// The topic and the group whose dead letters a queue of this name holds.
+#[must_use]
+pub fn dead_letter_source(name: &str) -> Option<(&str, &str)> {
+    source_of(name)
 }

@@ -2,14 +2,14 @@
 
 use super::Parts;
 use super::catalog::{is_internal, source_of};
-use super::declare::set_holding;
+use super::declare::{check_group, set_holding};
 use super::group::{Group, Mode, Scope};
 use super::quota::{self, Share};
 use super::read::distance;
 use crate::config::{ConfigSet, TopicKind};
 use crate::error::{Error, ErrorKind, Result};
 use crate::log::{AppendOptions, WriteDurability};
-use crate::manager::Pass;
+use crate::manager::CreateOptions;
 use crate::store::protocol::{Admin, Reply};
 use crate::store::{Position, Retries};
 use crate::types::{Offset, TopicPartition};
@@ -87,6 +87,8 @@ pub(super) fn delete_topic(parts: &Parts, name: &str) -> Result<()> {
         catalog.delete(name)?;
     }
     parts.cursors.clear();
+    // Otherwise the background work or the next start removes the files.
+    let _ = parts.manager.remove_deleted();
     parts.upkeep.space_changed();
     Ok(())
 }
@@ -122,6 +124,10 @@ fn reset(
     let (mut slot, _no_change) = (slot.lock(), parts.catalog.block_changes());
     *slot = None;
     topic.signal.wake();
+    if offsets.iter().any(|(_, offset)| offset.is_some()) && topic.kind().is_some() {
+        check_group(&topic.name, group)?;
+        set_holding(parts, topic, group, true)?;
+    }
     for (partition, offset) in offsets {
         let log = manager.log(&TopicPartition::new(&*topic.name, *partition))?;
         match offset {
@@ -187,13 +193,37 @@ pub(super) fn requeue(parts: &Parts, name: &str, group: &str) -> Result<u64> {
         .map(|()| distance(letters.start, letters.end))
 }
 
+fn create_partition(parts: &Parts, partition: &TopicPartition) -> Result<()> {
+    let (manager, _no_change) = (&parts.manager, parts.catalog.block_changes());
+    if manager.log(partition).is_err() {
+        manager
+            .get_or_create_log(partition, &CreateOptions::default())?
+            .flush()?;
+        parts.catalog.forget(&partition.topic);
+    }
+    Ok(())
+}
+
 pub(super) fn change(parts: &Parts, name: &str, change: &Admin) -> Result<Reply> {
+    if is_internal(name) {
+        let text =
+            format!("{name} is internal to the store; change a group's offsets with `klog groups`");
+        return Err(Error::new(ErrorKind::InvalidTopic, text));
+    }
+    if let &Admin::Create(partition) = change {
+        create_partition(parts, &TopicPartition::new(name, partition))?;
+    }
     let (manager, topic) = (&parts.manager, parts.catalog.topic(name)?);
     let log = |partition| manager.log(&TopicPartition::new(name, partition));
     let mut positions = Vec::new();
     match change {
-        &Admin::Append(partition, ref batch) => {
-            let _space = quota::claim(manager, &topic, batch.len() as u64, Share::Plain)?;
+        Admin::Create(_) => {}
+        &Admin::Append(partition, ref batch, only_deletes) => {
+            let share = match topic.kind() {
+                Some(TopicKind::Table) if only_deletes => Share::Unlimited,
+                _ => Share::Plain,
+            };
+            let _space = quota::claim(manager, &topic, batch.len() as u64, share)?;
             let done = log(partition)?.append_batches(
                 batch,
                 &AppendOptions {
@@ -230,12 +260,21 @@ pub(super) fn change(parts: &Parts, name: &str, change: &Admin) -> Result<Reply>
         )?,
         Admin::DeleteRecords(below) => {
             for &Position { partition, offset } in below {
-                positions.push(Position {
-                    partition,
-                    offset: manager.delete_records(&log(partition)?, offset)?,
-                });
+                let log = log(partition)?;
+                let offset = manager.delete_records(&log, offset)?;
+                let bases: Vec<_> = log
+                    .segments()
+                    .iter()
+                    .map(|segment| segment.base_offset())
+                    .collect();
+                let whole = bases
+                    .into_iter()
+                    .chain([log.end_offset()])
+                    .rfind(|base| *base <= offset);
+                // If retention or compaction is working on the log, the next pass frees the space.
+                let _ = manager.remove_segments_below(&log, whole.unwrap_or_default());
+                positions.push(Position { partition, offset });
             }
-            manager.retain_all(Pass::Apply)?;
         }
     }
     topic.signal.wake();

@@ -27,7 +27,7 @@ pub(in crate::store) fn dead_letters_of(topic: &str, group: &str) -> String {
 }
 
 /// The topic and the group, if this is the name of a dead-letter queue.
-pub(super) fn source_of(name: &str) -> Option<(&str, &str)> {
+pub(in crate::store) fn source_of(name: &str) -> Option<(&str, &str)> {
     name.split_once(DEAD)
 }
 

@@ -30,7 +30,7 @@ use crate::manager::{Access, Manager, Pass};
 use crate::service::Background;
 
 use catalog::Catalog;
-pub(super) use catalog::dead_letters_of;
+pub(super) use catalog::{dead_letters_of, source_of};
 pub(super) use open::{Host, Warnings, is_brokers};
 use read::Cursors;
 use sessions::Sessions;
@@ -56,6 +56,7 @@ pub(super) struct Engine {
     /// Whether it takes no more requests, because it is closing or must be opened again.
     is_retired: AtomicBool,
     has_panicked: Arc<AtomicBool>,
+    is_for_command: bool,
     background: Mutex<Option<Background>>,
 }
 
@@ -146,7 +147,9 @@ impl Engine {
             Request::Admin(topic, change) => admin::change(parts, topic, change),
             Request::SetLimit(limit) => {
                 // A manager's limit is fixed, so the next owner applies it.
-                if *limit != parts.limit() {
+                if *limit != parts.limit()
+                    || crate::manager::read_stored_limit(&*parts.fs, &parts.dir).is_err()
+                {
                     admin::store_limit(parts, *limit)?;
                     self.retire();
                 }
@@ -181,7 +184,7 @@ impl Engine {
             manager.abandon();
             return Ok(());
         }
-        if !self.parts.is_read_only() {
+        if !self.parts.is_read_only() && !self.is_for_command {
             // A short program ends before the first background pass. The next pass reports a lasting failure.
             let _ = manager.retain_all(Pass::Apply);
         }

@@ -18,7 +18,8 @@ use crate::manager::{Access, Manager, ManagerOptions, read_stored_limit};
 use crate::service::Background;
 use crate::store::{Setting, StoreOptions};
 
-const CONFIG: [(&str, &str); 3] = [
+const CONFIG: [(&str, &str); 4] = [
+    ("log.segment.delete.delay.ms", "0"),
     ("log.initial.task.delay.ms", "1000"),
     ("log.retention.check.interval.ms", "1000"),
     ("log.flush.offset.checkpoint.interval.ms", "10000"),
@@ -132,6 +133,7 @@ impl Engine {
             gate: RwLock::default(),
             is_retired: AtomicBool::new(false),
             has_panicked: Arc::default(),
+            is_for_command: options.is_for_command,
             background: Mutex::default(),
         };
         if !options.read_only {

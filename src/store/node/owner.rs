@@ -101,7 +101,7 @@ pub(super) fn find(
     limit: &mut Limit<'_>,
 ) -> Result<Option<Arc<dyn Link>>> {
     let (host, options) = (&node.host, &node.options);
-    let vote = if options.read_only {
+    let vote = if options.read_only || options.is_for_command {
         Vote::Won(None)
     } else {
         election.vote(

@@ -107,8 +107,9 @@ pub(super) struct Write {
 /// A change by the command to one topic.
 #[derive(Debug)]
 pub(super) enum Admin {
-    /// An encoded batch for a partition.
-    Append(i32, Vec<u8>),
+    /// An encoded batch for a partition, and whether all its records are tombstones.
+    Append(i32, Vec<u8>, bool),
+    Create(i32),
     /// Keys with their values; `None` deletes one.
     Configure(Vec<(String, Option<String>)>),
     /// A group and its new offsets; `None` deletes one.

@@ -86,6 +86,7 @@ fn apply(
         &broker.config,
         partition,
     );
+    crate::store::lock(&[&*broker.dirs, &*source.dirs].concat())?;
     // First, as it is the one that may be in use.
     let broker = Manager::open_for(broker, std::slice::from_ref(partition))?;
     let _warnings = Warnings::of(&broker, Topics::None)?;

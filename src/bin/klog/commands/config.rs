@@ -10,6 +10,7 @@ use klog::inspect::Selection;
 use klog::io::{Clock, SystemClock};
 use klog::log::Finding;
 use klog::manager::Manager;
+use klog::store::{Setting, admin};
 use klog::types::TopicPartition;
 use serde_json::{Value, json};
 
@@ -18,11 +19,12 @@ use crate::options::{config_args, values};
 use crate::output::warnings::{Topics, Warnings};
 use crate::output::{Exit, Failure, output_error, tell};
 use crate::verb::{Loads, Verb};
-use crate::{memory, select};
+use crate::{memory, select, store};
 
 const MANUAL: &str = "\
 Output:
   [TOPIC] KEY=VALUE SOURCE [(not applied: REASON)]
+  The topics of a store also have store.kind, store.partitions and store.max.bytes.
 
 Examples:
   klog config /var/lib/kafka/data orders --properties server.properties
@@ -45,6 +47,9 @@ pub(crate) struct TopicConfigArgs {
     /// Delete a stored override, so that the key takes its inherited value. May be repeated.
     #[arg(long, value_name = "KEY", requires = "topic")]
     delete: Vec<String>,
+    /// Set the size limit of a store, e.g. 100M, or remove it with `none`. Rings then delete what does not fit.
+    #[arg(long, value_name = "SIZE", conflicts_with = "topic", value_parser = parse_limit, allow_negative_numbers = true)]
+    max_bytes: Option<Setting>,
     /// Print one JSON object.
     #[arg(long)]
     json: bool,
@@ -56,11 +61,45 @@ impl Verb for TopicConfigArgs {
     }
 
     fn run(&self) -> Exit {
-        config(self)
+        match self.max_bytes {
+            Some(Setting::Limit(bytes)) => set_limit(self, Some(bytes)),
+            Some(_) => set_limit(self, None),
+            None => config(self),
+        }
     }
 }
 
-type Described = BTreeMap<String, Vec<ConfigEntry>>;
+type Described = BTreeMap<String, TopicConfig>;
+
+struct TopicConfig {
+    entries: Vec<ConfigEntry>,
+    /// The kind and the partition count, in a store.
+    declared: Option<(klog::TopicKind, u32)>,
+}
+
+fn parse_limit(text: &str) -> std::result::Result<Setting, String> {
+    match text {
+        "none" | "-1" => Ok(Setting::Unlimited),
+        _ => values::size(text).map(Setting::Limit),
+    }
+}
+
+fn limit_line(limit: Option<u64>) -> String {
+    format!("store.max.bytes={} STORE", limit.map_or(-1, i128::from))
+}
+
+fn set_limit(args: &TopicConfigArgs, limit: Option<u64>) -> Exit {
+    store::change(store::required(&args.dir.dirs(), "--max-bytes")?, |store| {
+        admin::set_limit(store, limit)
+    })?;
+    let line = if args.json {
+        json!({ "max_bytes": limit }).to_string()
+    } else {
+        limit_line(limit)
+    };
+    writeln!(crate::output::terminal::stdout(), "{line}").map_err(|e| output_error(&e))?;
+    Ok(std::process::ExitCode::SUCCESS)
+}
 
 /// Applies `--set` and `--delete`, then prints the effective configuration.
 fn config(args: &TopicConfigArgs) -> Exit {
@@ -74,7 +113,7 @@ fn config(args: &TopicConfigArgs) -> Exit {
             Ok(describe(args, manager))
         })?,
     };
-    print(args, &described).map_err(|e| output_error(&e))?;
+    print(args, &described, store::limit(&args.dir.dirs())).map_err(|e| output_error(&e))?;
     config_args::warn(&findings);
     let tell = if alters {
         crate::output::tell_done
@@ -146,6 +185,19 @@ fn alter(
     let change = |manager: &Manager| manager.alter_topic_config(topic, set, &delete);
     // Tried in memory first, so that a refusal leaves a broker's directory untouched.
     look(args, &config, partitions, change)?;
+    let dirs = args.dir.dirs();
+    if let Some(dir) = store::dir_of(&dirs) {
+        let keys = set.keys().map(|key| (key.to_owned(), set.get(key)));
+        let keys = keys.chain(args.delete.iter().map(|key| (key.clone(), None)));
+        store::change(dir, |store| {
+            admin::configure(&store.named(topic), keys.collect())
+        })?;
+        let (described, _) = look(args, &config, partitions, |manager| {
+            Ok(describe(args, manager))
+        })?;
+        return Ok((described, Vec::new()));
+    }
+    store::lock(&dirs)?;
     let manager = Manager::open_for(memory::manager_options(&args.dir.dir, config), partitions)?;
     let _warnings = Warnings::of(&manager, Topics::None)?;
     let described = change(&manager).map(|()| describe(args, &manager));
@@ -169,7 +221,7 @@ fn describe(args: &TopicConfigArgs, manager: &Manager) -> Described {
             for entry in config
                 .entries()
                 .iter()
-                .filter(|entry| !first.contains(entry))
+                .filter(|entry| !first.entries.contains(entry))
             {
                 eprintln!("klog: warning: {partition} differs from its topic: {entry}");
             }
@@ -178,30 +230,44 @@ fn describe(args: &TopicConfigArgs, manager: &Manager) -> Described {
         if let Some(warning) = config.size_limit_warning() {
             eprintln!("klog: warning: {}: {warning}", partition.topic);
         }
-        described.insert(partition.topic.to_string(), config.entries());
+        described.insert(
+            partition.topic.to_string(),
+            TopicConfig {
+                entries: config.entries(),
+                declared: config.kind().zip(config.declared_partitions()),
+            },
+        );
     }
     described
 }
 
-fn print(args: &TopicConfigArgs, described: &Described) -> std::io::Result<()> {
+fn print(args: &TopicConfigArgs, described: &Described, limit: Option<u64>) -> std::io::Result<()> {
     let mut out = std::io::BufWriter::new(crate::output::terminal::stdout());
     if args.json {
         // One topic at a time, so that thousands of them need little memory.
         write!(out, "{{\"topics\":[")?;
-        for (index, (topic, entries)) in described.iter().enumerate() {
+        for (index, (topic, TopicConfig { entries, declared })) in described.iter().enumerate() {
             let configs: Vec<Value> = entries.iter().map(to_json).collect();
             let comma = if index == 0 { "" } else { "," };
-            write!(
-                out,
-                "{comma}{}",
-                json!({ "topic": topic, "configs": configs })
-            )?;
+            let mut object = json!({ "topic": topic, "configs": configs });
+            if let Some((kind, partitions)) = declared {
+                object["store"] =
+                    json!({ "kind": kind.name(), "partitions": partitions, "max_bytes": limit });
+            }
+            write!(out, "{comma}{object}")?;
         }
         writeln!(out, "]}}")?;
         return out.flush();
     }
-    for (topic, entries) in described {
-        for entry in entries {
+    for (topic, TopicConfig { entries, declared }) in described {
+        let of_store = declared.iter().flat_map(|(kind, partitions)| {
+            [
+                format!("store.kind={kind} STORE"),
+                format!("store.partitions={partitions} STORE"),
+                limit_line(limit),
+            ]
+        });
+        for entry in entries.iter().map(ToString::to_string).chain(of_store) {
             match args.topic {
                 Some(_) => writeln!(out, "{entry}")?,
                 None => writeln!(out, "{topic} {entry}")?,

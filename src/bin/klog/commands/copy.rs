@@ -70,6 +70,7 @@ fn copy(args: &CopyArgs) -> Exit {
     select::check_not_elsewhere(&targets, &partitions, &config)?;
     let mut options = BackupOptions::default();
     (options.overwrite, options.prune) = (args.force, args.prune);
+    crate::store::lock(&targets)?;
     let done = progress::show("copying", || {
         selection.copy(&memory::files(), &targets, &config, options)
     })?;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use klog::error::{Error, ErrorKind, Result};
 use klog::log::{CursorOptions, Log};
+use klog::store::{Position, Store, admin};
 use klog::types::{Offset, TimestampMs};
 
 use crate::memory;
@@ -36,7 +37,7 @@ pub(crate) struct DeleteRecordsArgs {
     /// time stands for the first record at or after it, so no newer record is deleted.
     #[arg(long, value_name = "PLACE", value_parser = parse_place, allow_hyphen_values = true)]
     before: Place,
-    /// Carry out the plan. The directory's broker must be stopped.
+    /// Carry out the plan. The directory's broker must be stopped; a store may stay open.
     #[arg(long)]
     apply: bool,
 }
@@ -53,7 +54,8 @@ impl Verb for DeleteRecordsArgs {
 
 /// Raises the log start offsets, and removes the segments below them.
 fn delete_records(args: &DeleteRecordsArgs) -> Exit {
-    let run = invocation(&args.log, args.apply)?;
+    let mut run = invocation(&args.log, args.apply)?;
+    let store_dir = run.through_store()?;
     if let Some(replicas) = other_replicas(&run, &run.scope) {
         eprintln!(
             "klog: warning: {replicas}; the records return if one of them leads, so run this on each"
@@ -77,6 +79,9 @@ fn delete_records(args: &DeleteRecordsArgs) -> Exit {
         {
             notes.push("warning: cleanup.policy has no delete, so this may remove the only record of a key".to_owned());
         }
+        if let Some(dir) = &store_dir {
+            crate::store::change(dir, |store| delete_in(store, &targets))?;
+        }
         let sizes: Vec<_> = targets.iter().map(|(log, _)| segment_sizes(log)).collect();
         let outcomes = manager.delete_records_of(&targets);
         let all = targets.iter().zip(outcomes).zip(old_starts).zip(sizes);
@@ -85,6 +90,19 @@ fn delete_records(args: &DeleteRecordsArgs) -> Exit {
             line.map_err(|e| e.context(log.partition()))
         });
         Ok(lines.collect())
+    })
+}
+
+fn delete_in(store: &Store, targets: &[(Arc<Log>, Offset)]) -> Result<()> {
+    targets.iter().try_for_each(|(log, offset)| {
+        let name = log.partition();
+        let below = Position {
+            partition: name.partition,
+            offset: *offset,
+        };
+        admin::delete_records(&store.named(&name.topic), vec![below])
+            .map(drop)
+            .map_err(|e| e.context(name))
     })
 }
 

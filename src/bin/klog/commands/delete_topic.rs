@@ -2,14 +2,15 @@
 
 use klog::error::{Error, ErrorKind, Result};
 use klog::manager::{BrokerTopic, stored_log_id};
+use klog::store::admin::dead_letter_source;
 
-use crate::memory;
 use crate::options::args::DirArgs;
 use crate::output::Exit;
 use crate::plan::upkeep::Invocation;
 use crate::plan::{broker_topic, carry_out, note_deleted, remove_deleted};
 use crate::select::{self, Name};
 use crate::verb::{Loads, Verb};
+use crate::{memory, store};
 
 const MANUAL: &str = "\
 Output:
@@ -31,7 +32,7 @@ pub(crate) struct DeleteTopicArgs {
     /// The topic, e.g. orders.
     #[arg(value_name = "TOPIC", value_parser = Name::topic)]
     topic: Name,
-    /// Carry out the plan. No program may be using the directory.
+    /// Carry out the plan. No program may be using the directory, except as a store.
     #[arg(long)]
     apply: bool,
 }
@@ -48,10 +49,23 @@ impl Verb for DeleteTopicArgs {
 
 /// Deletes all logs of a topic, with its configuration and committed offsets.
 fn delete_topic(args: &DeleteTopicArgs) -> Exit {
-    let run = Invocation::new(&args.dir, Some(&args.topic), None, !args.apply)?;
+    let mut run = Invocation::new(&args.dir, Some(&args.topic), None, !args.apply)?;
     check_no_broker(&run, &args.topic.text)?;
+    let (topic, store_dir) = (&*args.topic.text, run.through_store()?);
+    let is_store = store::dir_of(&run.selection.dirs).is_some();
+    if is_store {
+        let mut dead = select::partitions(&run.selection.dirs)?;
+        dead.retain(|log| dead_letter_source(&log.topic).is_some_and(|(of, _)| of == topic));
+        run.selection.only.extend(dead);
+    }
     carry_out(&run, |manager, notes| {
-        let logs = run.logs(manager)?;
+        let mut logs = run.logs(manager)?;
+        logs.retain(|log| *log.partition().topic == *topic || log.config().kind().is_some());
+        if let Some((_, group)) = dead_letter_source(topic).filter(|_| is_store) {
+            notes.push(format!(
+                "while group {group} exists, its dead-letter queue is only emptied"
+            ));
+        }
         let line = |info: klog::log::LogInfo, partition| {
             Ok(format!(
                 "delete-topic {partition} start={} end={} segments={} bytes={}",
@@ -64,7 +78,11 @@ fn delete_topic(args: &DeleteTopicArgs) -> Exit {
             .collect();
         note_deleted(&run, notes);
         manager.delete_logs(&run.selection.only)?;
-        if args.apply {
+        if let Some(dir) = &store_dir {
+            store::change(dir, |store| {
+                store.delete_topic(topic, &klog::Patience::ENDLESS)
+            })?;
+        } else if args.apply {
             remove_deleted(manager)?;
         }
         Ok(lines)

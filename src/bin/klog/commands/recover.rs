@@ -40,6 +40,7 @@ impl Verb for RecoverArgs {
 fn recover(args: &DirArgs) -> Exit {
     let config = config_args::resolve(&args.config, None)?;
     let options = memory::manager_options(&args.dir, config);
+    crate::store::lock(&options.dirs)?;
     let findings = progress::show("recovering", || -> Result<Vec<Finding>> {
         let manager = Manager::open(options)?;
         let _warnings = Warnings::of(&manager, Topics::None)?;

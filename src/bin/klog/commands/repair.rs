@@ -131,6 +131,7 @@ fn repair_dir(
         }
         return Ok(ExitCode::SUCCESS);
     }
+    crate::store::lock(&[dir.to_owned()])?;
     let (done, costs) = progress::show("repairing", || {
         repair::apply_logs(&fs, dir, only, config, &quarantine, method)
     })?;

@@ -10,16 +10,17 @@ use klog::inspect::stat::explain_cleaning;
 use klog::inspect::{self, Selection};
 use klog::io::{FileSystem, Holder, RealFs, free_bytes};
 use klog::log::escape;
+use klog::store::{GroupStatus, TopicStatus};
 use klog::{FindingKind, Log, Manager, Result};
 use serde_json::{Value, json};
 
-use crate::memory;
 use crate::options::args::DirArgs;
 use crate::options::config_args;
 use crate::output::{Exit, output_error, progress, tell, terminal, units};
 use crate::read::disk::{DEPTH_MAX, allocated};
 use crate::read::positions::{Position, positions};
 use crate::verb::{Loads, Verb};
+use crate::{memory, store};
 
 const MANUAL: &str = "\
 Examples:
@@ -28,7 +29,7 @@ Examples:
 
 /// Show who holds a directory, its space, what keeps its records, and each group's lag (read-only).
 ///
-/// The size limit is not stored in the directory. Pass it with --config or --properties, like the owner's other manager keys.
+/// Only a store keeps its size limit in the directory. Pass any other with --config or --properties, like the owner's other manager keys.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = MANUAL)]
 pub(crate) struct StatusArgs {
@@ -45,6 +46,18 @@ struct Section {
     json: Value,
 }
 
+impl Section {
+    fn add_jobs(&mut self, group: &GroupStatus) {
+        self.lines.push(format!(
+            "  {} waiting, {} running, {} delayed, {} dead",
+            group.waiting, group.running, group.delayed, group.dead
+        ));
+        self.lines
+            .extend(group.blocked.iter().map(|why| format!("  blocked: {why}")));
+        self.json["jobs"] = store::jobs_json(group);
+    }
+}
+
 impl Verb for StatusArgs {
     fn loads(&self) -> Loads<'_> {
         Loads::dirs(&[&self.dir.dir]).groups(true)
@@ -52,10 +65,13 @@ impl Verb for StatusArgs {
 
     fn run(&self) -> Exit {
         let config = config_args::resolve_for_report(&self.dir, None)?;
-        let (selection, limit) = (
-            Selection::new(self.dir.dirs(), Vec::new()),
-            config.broker.dir_max_bytes,
-        );
+        let selection = Selection::new(self.dir.dirs(), Vec::new());
+        let limit = if config.broker.uses_stored_limit {
+            store::limit(&selection.dirs)
+        } else {
+            config.broker.dir_max_bytes
+        };
+        let of_store = store::dir_of(&selection.dirs).map(store::status);
         let manager = progress::show("reading", || selection.open(&memory::files(), &config))?;
         let mut findings = manager.report().to_vec();
         config_args::warn(&findings);
@@ -66,6 +82,9 @@ impl Verb for StatusArgs {
             eprintln!("klog: {}: {e}", e.kind());
             code = ExitCode::FAILURE;
         };
+        let of_store = of_store
+            .and_then(|status| status.map_err(&mut report).ok())
+            .unwrap_or_default();
         let logs = manager.logs();
         let positions = positions(&manager, &logs)
             .map_err(&mut report)
@@ -86,7 +105,11 @@ impl Verb for StatusArgs {
                 .get(&logs[0].partition().topic)
                 .copied()
                 .unwrap_or_default();
-            topic(&manager, logs, positions, limit.is_some()).map_err(&mut report)
+            let declared = of_store
+                .topics
+                .iter()
+                .find(|topic| *topic.name == *logs[0].partition().topic);
+            topic(&manager, logs, positions, declared, limit.is_some()).map_err(&mut report)
         };
         let topics: Vec<_> = topics.into_iter().flat_map(describe).collect();
         let text = if self.json {
@@ -141,6 +164,7 @@ fn directory(dir: &Path, limit: Option<u64>) -> Result<Section> {
             " of klog.dir.max.bytes={limit}; at most {} is left for appends",
             units::bytes(counted.append_bytes)
         ),
+        None if klog::store::admin::is_store(dir) => "; the store has no size limit".to_owned(),
         None => {
             "; if the owner has a limit, pass it with --config klog.dir.max.bytes=SIZE".to_owned()
         }
@@ -168,6 +192,7 @@ fn topic(
     manager: &Manager,
     logs: &[Arc<Log>],
     positions: &[Position],
+    declared: Option<&TopicStatus>,
     has_limit: bool,
 ) -> Result<Section> {
     let largest = logs
@@ -187,6 +212,10 @@ fn topic(
         units::bytes(bytes)
     )];
     let mut json = json!({"topic": &*partition.topic, "partitions": logs.len(), "bytes": bytes, "largest_partition": partition.partition});
+    if let Some(kind) = largest.config().kind() {
+        lines.push(format!("kind: {kind}"));
+        json["kind"] = kind.name().into();
+    }
     for (key, reason) in [
         (
             "retention",
@@ -223,7 +252,12 @@ fn topic(
         by_group.entry(&position.group).or_default().push(position);
     }
     for (name, positions) in by_group {
-        let section = group(manager, name, &positions)?;
+        let mut section = group(manager, name, &positions)?;
+        if let Some(jobs) =
+            declared.and_then(|topic| topic.groups.iter().find(|group| group.name == *name))
+        {
+            section.add_jobs(jobs);
+        }
         lines.extend(section.lines);
         groups.push(section.json);
     }

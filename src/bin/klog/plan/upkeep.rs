@@ -30,6 +30,8 @@ pub(crate) struct Invocation<'a> {
     pub(crate) config: Arc<Resolved>,
     now_ms: Option<i64>,
     pub(crate) dry_run: bool,
+    /// Whether a store makes the changes, so that the manager is only a preview.
+    pub(crate) is_through_store: bool,
 }
 
 /// Why a run without options changes nothing.
@@ -76,6 +78,7 @@ impl<'a> Invocation<'a> {
             config,
             now_ms,
             dry_run,
+            is_through_store: false,
         })
     }
 
@@ -98,7 +101,16 @@ impl<'a> Invocation<'a> {
             config,
             now_ms: None,
             dry_run,
+            is_through_store: false,
         })
+    }
+
+    /// Leaves the changes to the store, if the directory has one and they are to be applied. Returns that directory.
+    pub(crate) fn through_store(&mut self) -> Result<Option<std::path::PathBuf>> {
+        let dir = crate::store::dir_of(&self.selection.dirs).filter(|_| !self.dry_run);
+        // A stopped store stays as it was planned.
+        self.is_through_store = dir.map(crate::store::try_lock).transpose()?.is_some();
+        Ok(dir.map(ToOwned::to_owned))
     }
 
     /// The named logs, or all logs without a name.
@@ -140,7 +152,12 @@ impl<'a> Invocation<'a> {
         let dir = &self.args.dir;
         let (done, findings) = if self.dry_run {
             progress::show("reading", || self.preview(now, work))?
+        } else if self.is_through_store {
+            let (done, mut findings) = self.preview(now, work)?;
+            findings.retain(|found| found.kind != FindingKind::Recovered);
+            (done, findings)
         } else {
+            crate::store::lock(&self.selection.dirs)?;
             progress::show(activity, || -> Result<_> {
                 let manager = Manager::open_for(
                     ManagerOptions {
@@ -156,16 +173,7 @@ impl<'a> Invocation<'a> {
                     }
                     Ok(done)
                 });
-                let closed = match manager.close() {
-                    // The deletions are durable without a clean shutdown.
-                    Err(e) if e.kind() == klog::ErrorKind::NoSpace => {
-                        eprintln!(
-                            "klog: the disk is still full; the next startup will recover: {e}"
-                        );
-                        Ok(())
-                    }
-                    closed => closed,
-                };
+                let closed = crate::store::allow_full_disk(manager.close());
                 Ok((done?, closed.map(|()| manager.report().to_vec())?))
             })?
         };

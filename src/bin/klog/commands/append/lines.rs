@@ -27,7 +27,13 @@ pub(super) fn feed(writers: &mut [Writer<'_>], format: &Format, batch_bytes: usi
         due: None,
         line: 0,
     };
-    feeder.run(format).map_err(|e| e.context(feeder.wind_up()))
+    feeder.run(format).map_err(|e| match e.kind() {
+        klog::ErrorKind::OutcomeUnknown => e.context(format_args!(
+            "apart from one batch, which `klog cat --last` may show, {}",
+            feeder.wind_up()
+        )),
+        _ => e.context(feeder.wind_up()),
+    })
 }
 
 struct Feeder<'a, 'w> {

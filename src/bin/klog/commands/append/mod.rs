@@ -13,6 +13,7 @@ use std::sync::Arc;
 use klog::error::{Error, ErrorKind, Result};
 use klog::log::Log;
 use klog::manager::{CreateOptions, Manager};
+use klog::store::{Store, admin};
 use klog::types::TopicPartition;
 
 use crate::options::config_args;
@@ -20,10 +21,10 @@ use crate::output::warnings::{Topics, Warnings};
 use crate::output::{Exit, Failure, output_error, tell_done};
 use crate::records::Format;
 use crate::verb::{Loads, Verb};
-use crate::{memory, select};
+use crate::{memory, select, store};
 use args::AppendArgs;
 use targets::Targets;
-use writer::{Done, Upkeep, Writer};
+use writer::{Done, Sink, StorePartition, Upkeep, Writer};
 
 impl Verb for AppendArgs {
     fn loads(&self) -> Loads<'_> {
@@ -42,6 +43,71 @@ fn append(args: &AppendArgs) -> Exit {
         template.ensure_readable().map_err(Failure::Usage)?;
     }
     let targets = Targets::of(args, &format)?;
+    let (dirs, config) = (args.log.dir.dirs(), &args.log.dir.config);
+    let needs_logs = args.keep_offsets
+        || matches!(format, Format::Raw)
+        || !(config.pairs.is_empty() && config.properties.is_empty());
+    let done = match store::dir_of(&dirs) {
+        Some(dir) if !needs_logs => store::change(dir, |store| {
+            to_store(store, args, &targets.partitions, &format)
+        })?,
+        _ => {
+            store::lock(&dirs).map_err(|e| e.context("append with --keep-offsets, --format raw, a configuration or several directories"))?;
+            to_logs(args, &targets, format)?
+        }
+    };
+    let mut out = crate::output::terminal::stdout();
+    for (partition, done) in targets.partitions.iter().zip(done) {
+        let prefix = if targets.is_topic {
+            format!("{partition} ")
+        } else {
+            String::new()
+        };
+        writeln!(out, "{prefix}{}", done.line()).map_err(|e| output_error(&e))?;
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+fn to_store(
+    store: &Store,
+    args: &AppendArgs,
+    partitions: &[TopicPartition],
+    format: &Format,
+) -> Result<Vec<Done>> {
+    let topic = store.named(&partitions[0].topic);
+    let mut known = store.status(&klog::Patience::ENDLESS)?.topics.into_iter();
+    let declared = known
+        .find(|known| known.name == topic.name() && known.kind.is_some())
+        .map(|known| known.partitions);
+    let mut writers = Vec::new();
+    for partition in partitions {
+        let number = partition.partition;
+        if args.create {
+            admin::create(&topic, number)?;
+        } else if select::holder(&args.log.dir.dirs(), partition).is_none() {
+            let text = format!(
+                "there is no log {partition}; `klog ls` lists the logs, and --create creates one"
+            );
+            return Err(Error::new(ErrorKind::UnknownTopicOrPartition, text));
+        }
+        writers.push(Writer::new(
+            Sink::Store(StorePartition {
+                topic: topic.clone(),
+                number,
+                declared,
+            }),
+            args,
+        ));
+    }
+    lines::feed(&mut writers, format, args.batch_bytes)?;
+    Ok(writers.iter().map(|writer| writer.done).collect())
+}
+
+fn to_logs(
+    args: &AppendArgs,
+    targets: &Targets,
+    format: Format,
+) -> std::result::Result<Vec<Done>, Failure> {
     let (partitions, first) = (&targets.partitions, &targets.partitions[0]);
     let config = config_args::resolve_for_append(&args.log.dir, first)?;
     let retains = config.broker.retention_on_roll;
@@ -75,6 +141,13 @@ fn append(args: &AppendArgs) -> Exit {
     let done = logs.collect::<Result<Vec<_>>>().and_then(|logs| {
         let retains = |log: &Log| retains && manager.is_managed(log);
         let config = logs[0].config();
+        if config.kind().is_some() && config.retention_bytes.is_some() {
+            return Err(Error::invalid_argument(format!(
+                "cannot keep to the size limit of topic {} with --keep-offsets, --format raw, a configuration or several directories; \
+                 omit them, or ignore the limit with --config retention.bytes=-1",
+                first.topic
+            )));
+        }
         if let Some(warning) = config.size_limit_warning() {
             eprintln!("klog: warning: {warning}");
             warnings.omit([warning]);
@@ -82,7 +155,12 @@ fn append(args: &AppendArgs) -> Exit {
         if let Some(warning) = config.policy_warning().filter(|_| retains(&logs[0])) {
             eprintln!("klog: warning: {warning}");
         }
-        let writer = |log| Writer::new(Upkeep::start(&manager, log, &warnings, retains(log)), args);
+        let writer = |log| {
+            Writer::new(
+                Sink::Log(Upkeep::start(&manager, log, &warnings, retains(log))),
+                args,
+            )
+        };
         let mut writers: Vec<_> = logs.iter().map(|log: &Arc<Log>| writer(log)).collect();
         memory::lift();
         match format {
@@ -104,16 +182,7 @@ fn append(args: &AppendArgs) -> Exit {
             "{records} records were written but may not be durable"
         ))
     })?;
-    let mut out = crate::output::terminal::stdout();
-    for (partition, done) in partitions.iter().zip(done) {
-        let prefix = if targets.is_topic {
-            format!("{partition} ")
-        } else {
-            String::new()
-        };
-        writeln!(out, "{prefix}{}", done.line()).map_err(|e| output_error(&e))?;
-    }
-    Ok(ExitCode::SUCCESS)
+    Ok(done)
 }
 
 fn log_of(manager: &Manager, partition: &TopicPartition, create: bool) -> Result<Arc<Log>> {

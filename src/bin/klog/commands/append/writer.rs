@@ -7,8 +7,10 @@ use klog::error::{Error, ErrorKind, Result};
 use klog::format::batch::{Next, PREFIX_AND_MAGIC_BYTES, next_in_file};
 use klog::format::builder::{BatchBuilder, BatchOptions};
 use klog::format::codec::Codec;
+use klog::io::{Clock, SystemClock};
 use klog::log::{AppendOptions, AppendResult, Log, Origin};
 use klog::manager::{Manager, Pass};
+use klog::store::{Topic, admin};
 use klog::types::{LeaderEpoch, Offset, TimestampMs};
 
 use super::args::AppendArgs;
@@ -108,15 +110,60 @@ impl Done {
     }
 }
 
+/// Where the batches go.
+pub(super) enum Sink<'a> {
+    Log(Upkeep<'a>),
+    Store(StorePartition),
+}
+
+/// A partition that is reached through a store.
+pub(super) struct StorePartition {
+    pub(super) topic: Topic,
+    pub(super) number: i32,
+    /// The partition count that the application has declared.
+    pub(super) declared: Option<u32>,
+}
+
+impl Sink<'_> {
+    /// Fails if a store would look for this key in another partition.
+    fn check_key(&self, key: &[u8]) -> Result<()> {
+        let (number, declared) = match self {
+            Self::Log(Upkeep { log, .. }) => (
+                log.partition().partition,
+                log.config().declared_partitions(),
+            ),
+            Self::Store(partition) => (partition.number, partition.declared),
+        };
+        match declared
+            .map(|count| klog::partition_for_key(key, count.cast_signed()))
+            .transpose()?
+        {
+            Some(right) if right != number => Err(Error::invalid_argument(format!(
+                "the store keeps this key in partition {right}, not {number}; name the topic instead of a partition"
+            ))),
+            _ => Ok(()),
+        }
+    }
+
+    /// Appends batches that keep their offsets.
+    fn replicate(&self, batches: &[u8]) -> Result<AppendResult> {
+        match self {
+            Self::Log(upkeep) => upkeep.log.append_batches(batches, &follower()),
+            Self::Store(_) => Err(Error::invalid_argument("a store assigns its own offsets")),
+        }
+    }
+}
+
 /// Collects records into batches and appends them.
 pub(super) struct Writer<'a> {
-    log: &'a Log,
-    upkeep: Upkeep<'a>,
+    sink: Sink<'a>,
     args: &'a AppendArgs,
     builder: BatchBuilder,
     /// Of the batch that is collected.
     batch: Option<Batch>,
     last_offset: i64,
+    /// Whether all records in `builder` are tombstones.
+    only_deletes: bool,
     /// The line of each record in `builder`.
     lines: Vec<u64>,
     pub(super) done: Done,
@@ -132,10 +179,10 @@ struct Batch {
 }
 
 impl<'a> Writer<'a> {
-    pub(super) fn new(upkeep: Upkeep<'a>, args: &'a AppendArgs) -> Self {
+    pub(super) fn new(sink: Sink<'a>, args: &'a AppendArgs) -> Self {
         Self {
-            log: upkeep.log,
-            upkeep,
+            sink,
+            only_deletes: true,
             args,
             builder: BatchBuilder::new(),
             batch: None,
@@ -163,7 +210,7 @@ impl<'a> Writer<'a> {
             }
             (_, false) => 0,
         };
-        let timestamp = TimestampMs(record.timestamp.unwrap_or_else(|| self.log.now().0));
+        let timestamp = TimestampMs(record.timestamp.unwrap_or_else(|| SystemClock.now().0));
         values::warn_if_seconds(timestamp.0);
         let wanted = Batch {
             base_offset: offset,
@@ -204,6 +251,8 @@ impl<'a> Writer<'a> {
 
     fn push(&mut self, record: &Incoming, offset: i64, timestamp: TimestampMs) -> Result<()> {
         let (key, value) = (record.key.as_deref(), record.value.as_deref());
+        key.map_or(Ok(()), |key| self.sink.check_key(key))?;
+        self.only_deletes &= value.is_none();
         if !self.args.keep_offsets {
             return self.builder.push(timestamp, key, value, record.headers());
         }
@@ -225,7 +274,7 @@ impl<'a> Writer<'a> {
         let (Some(batch), Some(&last_line)) = (self.batch.take(), self.lines.last()) else {
             return Ok(());
         };
-        let appended = self.append(batch).map_err(|e| {
+        let (first, last) = self.append(batch).map_err(|e| {
             let rejected = e.record_index().and_then(|index| self.lines.get(index));
             let place = match (rejected, &*self.lines) {
                 (Some(line), _) | (None, [line]) => format!("line {line}"),
@@ -233,24 +282,25 @@ impl<'a> Writer<'a> {
             };
             e.context(format_args!("{place} of standard input"))
         })?;
-        self.stored(
-            self.lines.len() as u64,
-            appended.first_offset,
-            appended.last_offset,
-        );
+        self.stored(self.lines.len() as u64, first, last);
+        self.only_deletes = true;
         self.done.last_line = last_line;
         self.builder.clear();
         self.lines.clear();
         Ok(())
     }
 
-    fn append(&mut self, batch: Batch) -> Result<AppendResult> {
-        if !self.args.keep_offsets {
+    /// Returns the first and the last offset.
+    fn append(&mut self, batch: Batch) -> Result<(Offset, Offset)> {
+        let range = |done: AppendResult| (done.first_offset, done.last_offset);
+        if let Sink::Log(upkeep) = &self.sink
+            && !self.args.keep_offsets
+        {
             let options = AppendOptions {
                 codec: batch.codec,
                 ..AppendOptions::default()
             };
-            return self.log.append(&mut self.builder, &options);
+            return upkeep.log.append(&mut self.builder, &options).map(range);
         }
         let bytes = self.builder.finish(&BatchOptions {
             base_offset: Offset(batch.base_offset),
@@ -259,7 +309,19 @@ impl<'a> Writer<'a> {
             log_append_time: batch.append_time,
             ..BatchOptions::default()
         })?;
-        self.log.append_batches(bytes, &follower())
+        let Sink::Store(partition) = &self.sink else {
+            return self.sink.replicate(bytes).map(range);
+        };
+        let first = admin::append(
+            &partition.topic,
+            partition.number,
+            bytes.to_vec(),
+            self.only_deletes,
+        )?;
+        Ok((
+            first,
+            Offset(first.0.saturating_add_unsigned(self.lines.len() as u64 - 1)),
+        ))
     }
 
     pub(super) fn take_raw(&mut self, input: &mut impl Read) -> Result<()> {
@@ -295,7 +357,7 @@ impl<'a> Writer<'a> {
             if bytes.len() < size as usize {
                 return Err(cut_off());
             }
-            let appended = self.log.append_batches(&bytes, &follower()).map_err(at)?;
+            let appended = self.sink.replicate(&bytes).map_err(at)?;
             self.stored(
                 u64::from(appended.records),
                 appended.first_offset,
@@ -311,7 +373,9 @@ impl<'a> Writer<'a> {
         self.done.batches += 1;
         let first = self.done.range.map_or(first, |(first, _)| first);
         self.done.range = Some((first, last));
-        self.upkeep.run();
+        if let Sink::Log(upkeep) = &mut self.sink {
+            upkeep.run();
+        }
     }
 }
 

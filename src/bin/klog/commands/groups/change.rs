@@ -12,7 +12,7 @@ use klog::types::TopicPartition;
 
 use super::scenario::Scenario;
 use super::store::{Route, Step, place, store};
-use super::{GroupsArgs, csv};
+use super::{GroupsArgs, csv, in_store};
 use crate::memory;
 use crate::output::warnings::{Topics, Warnings};
 use crate::output::{Exit, Failure, output_error, tell, terminal};
@@ -31,6 +31,9 @@ pub(super) struct ChangeArgs {
     /// Print a plan to delete committed offsets.
     #[arg(long, group = "action")]
     delete_offsets: bool,
+    /// Print a plan to put the dead letters of a store's group back for its workers.
+    #[arg(long, group = "action", conflicts_with_all = ["scenario", "export"])]
+    requeue: bool,
     /// Change every group that has a committed offset.
     #[arg(long, requires = "action", conflicts_with = "group")]
     all_groups: bool,
@@ -43,7 +46,7 @@ pub(super) struct ChangeArgs {
     /// Print the new offsets as CSV, for --from-file.
     #[arg(long, requires = "reset_offsets")]
     export: bool,
-    /// Carry out the plan. The group's consumers, and the directory's broker, must be stopped.
+    /// Carry out the plan. The group's consumers, and the directory's broker, must be stopped; a store may stay open.
     #[arg(long, alias = "execute", requires = "action")]
     apply: bool,
     /// Only print the plan, which is the default.
@@ -55,7 +58,7 @@ pub(super) struct ChangeArgs {
 
 impl ChangeArgs {
     pub(super) fn is_requested(&self) -> bool {
-        self.reset_offsets || self.delete_offsets
+        self.reset_offsets || self.delete_offsets || self.requeue
     }
 }
 
@@ -83,10 +86,13 @@ pub(super) fn change(args: &GroupsArgs) -> Exit {
     if change.topics.is_empty() && !change.all_topics && file.is_none() {
         return usage("name the topics with --topic, or pass --all-topics");
     }
+    if change.requeue {
+        return super::jobs::requeue(args, &change.topics, change.apply);
+    }
     let run = Invocation::without_repairs(&args.dir, Vec::new(), change.dry_run || !change.apply)?;
-    let route = Route::of(&run.selection.dirs)?;
+    let route = Route::of(&run.selection.dirs, change.apply)?;
     let work = |manager: &Manager, notes: &mut Vec<String>| {
-        let steps = plan(manager, args, notes)?;
+        let steps = plan(manager, args, route == Route::Store, notes)?;
         if steps.is_empty() {
             return Err(Error::invalid_argument(
                 "no offset matches these options; `klog groups` lists the committed offsets",
@@ -96,8 +102,14 @@ pub(super) fn change(args: &GroupsArgs) -> Exit {
             Err(e) if run.dry_run => notes.push(format!("warning: --apply would fail: {e}")),
             checked => checked?,
         }
-        // The owner's preview keeps the commits in memory, and shows whether they are possible.
-        if change.apply || route == Route::Owner {
+        if route == Route::Store {
+            let dir = &run.selection.dirs[0];
+            notes.extend(in_store::consequences(dir, &steps)?);
+            if change.apply {
+                crate::store::change(dir, |store| in_store::apply(store, &steps))?;
+            }
+        } else if change.apply || route == Route::Owner {
+            // The owner's preview keeps the commits in memory, and shows whether they are possible.
             store(manager, &steps, route)?;
         }
         Ok(steps
@@ -139,7 +151,12 @@ fn as_consumer(
     Ok((lines, tell(&failures)))
 }
 
-fn plan(manager: &Manager, args: &GroupsArgs, notes: &mut Vec<String>) -> Result<Vec<Step>> {
+fn plan(
+    manager: &Manager,
+    args: &GroupsArgs,
+    is_store: bool,
+    notes: &mut Vec<String>,
+) -> Result<Vec<Step>> {
     let change = &args.change;
     let rows = manager.group_offsets(args.group.as_deref())?.into_iter();
     let committed: BTreeMap<_, _> = rows
@@ -186,6 +203,13 @@ fn plan(manager: &Manager, args: &GroupsArgs, notes: &mut Vec<String>) -> Result
             }
             log => log.map_err(at)?,
         };
+        if in_store::has_dead_letters_of(&log, &group) {
+            if change.all_topics {
+                continue;
+            }
+            let text = "these are its dead letters; put them back with --requeue, or drop them with `klog delete-topic`";
+            return Err(at(Error::invalid_argument(text)));
+        }
         let mut new = None;
         if change.reset_offsets {
             let asked = change.scenario.offset(&log, old, listed).map_err(at)?;
@@ -198,8 +222,10 @@ fn plan(manager: &Manager, args: &GroupsArgs, notes: &mut Vec<String>) -> Result
             }
             new = Some(offset);
         }
-        if old.or(new).is_some() {
-            if new.is_none() && holding_groups(&log).contains(&group) {
+        let holds = holding_groups(&log).contains(&group);
+        let is_queue = is_store && log.config().kind().is_some();
+        if old.or(new).is_some() || holds && is_queue {
+            if new.is_none() && holds && !is_queue {
                 notes.push(format!("warning: {}", keeps_everything(&partition, &group)));
             }
             steps.push(Step {

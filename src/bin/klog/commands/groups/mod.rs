@@ -2,6 +2,8 @@
 
 mod change;
 mod csv;
+mod in_store;
+mod jobs;
 mod scenario;
 mod store;
 
@@ -25,6 +27,8 @@ Output:
   The last two are - for a partition that is not in DIR.
   reset TOPIC-PARTITION group=G old=OFFSET new=OFFSET
   delete TOPIC-PARTITION group=G old=OFFSET
+  requeue TOPIC group=G records=N
+  With --jobs: GROUP TOPIC WAITING RUNNING DELAYED DEAD
 
 Examples:
   klog groups /var/lib/kafka/data
@@ -35,7 +39,7 @@ Examples:
 ///
 /// --reset-offsets and --delete-offsets take the options of kafka-consumer-groups.sh. They print a plan, which --apply
 /// carries out for all offsets or for none. The group of a stopped consumer process can be changed while the directory's
-/// owner runs. In a broker's directory they require a cluster of one broker.
+/// owner runs, and any group of an open store. In a broker's directory they require a cluster of one broker.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = MANUAL)]
 pub(crate) struct GroupsArgs {
@@ -44,6 +48,9 @@ pub(crate) struct GroupsArgs {
     /// Show or change only this group.
     #[arg(long, value_name = "NAME")]
     group: Option<String>,
+    /// Count the waiting, running, delayed and dead records of a store's groups.
+    #[arg(long, conflicts_with = "action")]
+    jobs: bool,
     /// Print one JSON object per row.
     #[arg(long)]
     json: bool,
@@ -65,6 +72,9 @@ impl Verb for GroupsArgs {
 fn groups(args: &GroupsArgs) -> Exit {
     if args.change.is_requested() {
         return change::change(args);
+    }
+    if args.jobs {
+        return jobs::print(args);
     }
     let config = config_args::resolve(&args.dir.config, None)?;
     let (rows, mut findings, _warnings) = progress::show("reading", || -> klog::Result<_> {
@@ -129,7 +139,15 @@ fn write_table(out: &mut dyn Write, rows: &[GroupOffset]) -> std::io::Result<()>
             number(row.lag()),
         ]
     };
-    let lines = || std::iter::once(header.map(String::from)).chain(rows.iter().map(cells));
+    write_columns(out, header, &rows.iter().map(cells))
+}
+
+fn write_columns(
+    out: &mut dyn Write,
+    header: [&str; 6],
+    rows: &(impl Iterator<Item = [String; 6]> + Clone),
+) -> std::io::Result<()> {
+    let lines = || std::iter::once(header.map(String::from)).chain(rows.clone());
     // One very long name must not widen every row.
     let widths = lines().fold([0; 5], |widths, line| {
         std::array::from_fn(|column| widths[column].max(line[column].chars().count()).min(80))

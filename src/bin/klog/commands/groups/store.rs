@@ -56,10 +56,18 @@ pub(super) enum Route {
     WithoutOffsetsLog,
     /// In group files, because the owner is running.
     BesideOwner,
+    /// By the store that the directory holds.
+    Store,
 }
 
 impl Route {
-    pub(super) fn of(dirs: &[PathBuf]) -> Result<Self> {
+    pub(super) fn of(dirs: &[PathBuf], applies: bool) -> Result<Self> {
+        // A manager or an exclusive store takes no requests.
+        if let Some(dir) = crate::store::dir_of(dirs)
+            && !(applies && crate::store::try_lock(dir)? && RealFs.is_locked(&dir.join(".lock"))?)
+        {
+            return Ok(Self::Store);
+        }
         // A broker does not read group files.
         Ok(
             if dirs

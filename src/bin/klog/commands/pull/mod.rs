@@ -91,6 +91,7 @@ fn pull(args: &PullArgs) -> Exit {
     let pulled: Vec<_> = held
         .filter(|log| args.topics.iter().any(|topic| **topic == *log.topic))
         .collect();
+    crate::store::lock(&options.dirs)?;
     let manager = Manager::open_for(options, &pulled)?;
     let mut puller = Puller {
         args,

@@ -1,0 +1,126 @@
+//! How a verb reaches the directory of a store: through the application that has it open, or while it keeps applications out.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use klog::io::{FileLock, FileSystem, Holder, RealFs};
+use klog::store::admin::{self, Found};
+use klog::store::{GroupStatus, Status, StoreOptions};
+use klog::{Error, ErrorKind, Patience, Result, Store};
+use parking_lot::Mutex;
+use serde_json::{Value, json};
+
+use crate::memory;
+
+/// The owner locks that the verb holds until it ends, by directory.
+static LOCKS: Mutex<BTreeMap<PathBuf, Box<dyn FileLock>>> = Mutex::new(BTreeMap::new());
+
+/// The directory, if `dirs` is that of one store.
+pub(crate) fn dir_of(dirs: &[PathBuf]) -> Option<&Path> {
+    match dirs {
+        [dir] if admin::is_store(dir) => Some(dir),
+        _ => None,
+    }
+}
+
+/// Makes applications wait until the verb ends. Returns false if one has the store open.
+pub(crate) fn try_lock(dir: &Path) -> Result<bool> {
+    let (path, mut locks) = (RealFs.canonicalize(dir)?, LOCKS.lock());
+    if !locks.contains_key(&path) {
+        match admin::find(&path, |text| eprintln!("klog: {text}"))? {
+            Found::Running => return Ok(false),
+            Found::Stopped(lock) => locks.extend(lock.map(|lock| (path, lock))),
+        }
+    }
+    Ok(true)
+}
+
+/// Must precede the locking of any log directory.
+pub(crate) fn lock(dirs: &[PathBuf]) -> Result<()> {
+    // In one order, so that two commands cannot wait for each other.
+    let stores = dirs.iter().filter(|dir| admin::is_store(dir));
+    let mut stores = stores
+        .map(|dir| RealFs.canonicalize(dir))
+        .collect::<Result<Vec<_>>>()?;
+    stores.sort();
+    for dir in stores {
+        if !try_lock(&dir)? {
+            let text = format!(
+                "an application has the store {} open, and this change needs it stopped{}",
+                dir.display(),
+                Holder::clause(&dir.join(".lock"))
+            );
+            return Err(Error::new(ErrorKind::DirLocked, text));
+        }
+    }
+    Ok(())
+}
+
+pub(crate) fn unlock() {
+    LOCKS.lock().clear();
+}
+
+fn options() -> StoreOptions {
+    let mut options = StoreOptions::default();
+    options.on_warning = Some(|text| eprintln!("klog: warning: {text}"));
+    options
+}
+
+/// Runs `work` on a store, whether or not an application has it open.
+pub(crate) fn change<T>(dir: &Path, work: impl FnOnce(&Store) -> Result<T>) -> Result<T> {
+    // This process may become the owner, and then serves the applications.
+    memory::lift();
+    let store = if try_lock(dir)? {
+        admin::open_alone(memory::files(), dir, options())?
+    } else {
+        Store::open_with(dir, &options(), &Patience::ENDLESS)?
+    };
+    let (done, closed) = (work(&store), allow_full_disk(store.close()));
+    done.and_then(|done| closed.map(|()| done))
+}
+
+/// Takes the result of a close after changes that are durable without a clean shutdown.
+pub(crate) fn allow_full_disk(closed: Result<()>) -> Result<()> {
+    match closed {
+        Err(e) if e.kind() == ErrorKind::NoSpace => {
+            eprintln!("klog: the disk is still full; the next startup will recover: {e}");
+            Ok(())
+        }
+        closed => closed,
+    }
+}
+
+/// Reads the status from the files, so that it needs neither write access nor an owner that responds.
+pub(crate) fn status(dir: &Path) -> Result<Status> {
+    let mut options = options();
+    options.read_only = true;
+    admin::open_alone(memory::files(), dir, options)?.status(&Patience::ENDLESS)
+}
+
+/// The stored size limit. One that cannot be read does not apply.
+pub(crate) fn limit(dirs: &[PathBuf]) -> Option<u64> {
+    let stored = admin::stored_limit(&RealFs, dir_of(dirs)?);
+    stored
+        .inspect_err(|e| eprintln!("klog: warning: {e}"))
+        .ok()?
+}
+
+/// As [`dir_of`], for an option that only a store has.
+pub(crate) fn required<'a>(dirs: &'a [PathBuf], option: &str) -> Result<&'a Path> {
+    dir_of(dirs).ok_or_else(|| {
+        Error::invalid_argument(format!(
+            "{option} needs the directory of one store, which has a file klog.store and no broker"
+        ))
+    })
+}
+
+pub(crate) fn jobs_json(group: &GroupStatus) -> Value {
+    json!({
+        "waiting": group.waiting,
+        "running": group.running,
+        "delayed": group.delayed,
+        "dead": group.dead,
+        "oldest_age_ms": group.oldest_age_ms,
+        "blocked": group.blocked,
+    })
+}

@@ -1,0 +1,383 @@
+//! The command on a store, both while an application has it open and while none has.
+
+use std::io::{BufRead, BufReader, Write};
+use std::path::PathBuf;
+use std::process::{Child, Command, Stdio};
+use std::time::Duration;
+
+use klog::store::{Setting, StoreOptions, TopicOptions};
+use klog::{ErrorKind, Patience, Store, TopicKind};
+use tempfile::TempDir;
+
+use crate::support::command::binary;
+use crate::support::jobs::{half_done, next, worker};
+use crate::support::tree;
+
+const ENDLESS: &Patience<'_> = &Patience::ENDLESS;
+
+/// A working directory with the store `d`.
+struct Site(TempDir);
+
+impl Site {
+    /// The store has a limit of 8 MiB. Its table `users` and its ring `samples` each have two partitions within 64 KiB.
+    fn new() -> (Self, Store) {
+        let (site, mut options) = (Self(tree::scratch()), StoreOptions::default());
+        options.max_bytes = Setting::Limit(8 << 20);
+        let store = Store::open_with(site.path("d"), &options, ENDLESS).unwrap();
+        let mut options = TopicOptions::default();
+        (options.partitions, options.max_bytes) = (Some(2), Setting::Limit(64 << 10));
+        for (name, kind) in [("users", TopicKind::Table), ("samples", TopicKind::Ring)] {
+            store.declare(name, Some(kind), &options, ENDLESS).unwrap();
+        }
+        (site, store)
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.0.path().join(name)
+    }
+
+    fn open(&self) -> Store {
+        Store::open(self.path("d")).unwrap()
+    }
+
+    fn spawn(&self, line: &str, input: &str) -> Child {
+        let mut command = Command::new(binary());
+        command
+            .args(line.split(' '))
+            .current_dir(&self.0)
+            .stdin(Stdio::piped());
+        let child = command
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .spawn()
+            .unwrap();
+        // A command that fails reads no further.
+        let _ = child.stdin.as_ref().unwrap().write_all(input.as_bytes());
+        child
+    }
+
+    /// Checks the exit status, and that standard output or error contains `part`. Returns standard output.
+    #[track_caller]
+    fn feed(&self, line: &str, input: &str, code: i32, part: &str) -> String {
+        let output = self.spawn(line, input).wait_with_output().unwrap();
+        let [out, errors] =
+            [&output.stdout, &output.stderr].map(|bytes| String::from_utf8_lossy(bytes));
+        assert!(
+            output.status.code() == Some(code) && (out.contains(part) || errors.contains(part)),
+            "{line}: {}, expected {part:?}:\n{out}{errors}",
+            output.status
+        );
+        out.into_owned()
+    }
+
+    #[track_caller]
+    fn run(&self, line: &str, part: &str) -> String {
+        self.feed(line, "", 0, part)
+    }
+
+    #[track_caller]
+    fn refuse(&self, line: &str, part: &str) {
+        self.feed(line, "", 1, part);
+    }
+
+    /// Checks that a change prints its plan.
+    #[track_caller]
+    fn apply(&self, line: &str, part: &str) {
+        assert_eq!(
+            self.run(line, part),
+            self.run(&format!("{line} --apply"), part)
+        );
+    }
+}
+
+fn open_and_stopped(test: impl Fn(&Site)) {
+    for is_open in [true, false] {
+        let (site, store) = Site::new();
+        drop(half_done(&store, "jobs"));
+        let _application = is_open.then_some(store);
+        test(&site);
+        site.run("verify d", "");
+    }
+}
+
+#[test]
+fn append_keeps_to_the_kind_and_the_partitions() {
+    open_and_stopped(|site| {
+        let append = |to, input, code, part| {
+            site.feed(
+                &format!("append d {to} --template=%k:%v"),
+                input,
+                code,
+                part,
+            )
+        };
+        append(
+            "jobs-0 --codec=lz4",
+            "a:1\nb:2\n",
+            0,
+            "appended records=2 batches=1 first=7 last=8\n",
+        );
+        append("users", "ada:1\n", 0, "records=1");
+        append(
+            "users-0",
+            "a:1\nb:1\nc:1\nd:1\ne:1\n",
+            1,
+            "keeps this key in partition 1",
+        );
+        append("users", "\\N:1\n", 1, "line 1 ");
+        append("users-2 --create", "", 1, "with 2 partitions");
+        append("users --create --partitions=3", "", 1, "with 2 partitions");
+        append("other-0", "", 1, "--create");
+        append("other-0 --create", "a:1\n", 0, "first=0");
+        append("__consumer_offsets-0", "a:1\n", 1, "internal");
+        assert!(!site.path("d/users-2").exists());
+        let found = site.open().named("users").get("ada", ENDLESS).unwrap();
+        assert_eq!(found.unwrap().value.as_deref(), Some(&b"1"[..]));
+    });
+}
+
+#[test]
+fn append_keeps_to_the_limits() {
+    let lines = |count, value: &str| {
+        (0..count)
+            .map(|n| format!("{n}:{value}\n"))
+            .collect::<Vec<_>>()
+            .concat()
+    };
+    open_and_stopped(|site| {
+        let large = lines(300, &"x".repeat(4000));
+        site.feed("append d samples --template=%k:%v", &large, 0, "");
+        site.feed(
+            "append d users --template=%k:%v --batch-bytes=1",
+            &large,
+            1,
+            "limit of 65536",
+        );
+        site.refuse("append d users-0 --keep-offsets", "--keep-offsets");
+        let status = site.open().status(ENDLESS).unwrap();
+        assert!(
+            status.topics.iter().all(|topic| topic.bytes <= 64 << 10),
+            "{status}"
+        );
+        site.feed("append d users --template=%k:%v", &lines(900, "\\N"), 0, "");
+        site.run("config d --max-bytes 1M", "store.max.bytes=1048576 STORE\n");
+        site.feed(
+            "append d jobs --template=%k:%v",
+            &large,
+            1,
+            "group mail has not acknowledged",
+        );
+        site.run("config d --max-bytes none", "=-1 ");
+        site.feed("append d jobs --template=%k:%v", &large, 0, "records=300");
+    });
+}
+
+#[test]
+fn config_changes_what_the_kind_allows() {
+    open_and_stopped(|site| {
+        let age = || site.open().status(ENDLESS).unwrap().topics[0].max_age_ms;
+        site.run(
+            "config d jobs --set retention.ms=1h",
+            "\nretention.ms=3600000 ",
+        );
+        assert_eq!(age(), Some(3_600_000));
+        site.run("config d jobs --delete retention.ms", "\nretention.ms=-1 ");
+        assert_eq!(age(), None);
+        site.refuse("config d jobs --set cleanup.policy=compact", "is a queue");
+        site.refuse("config d --max-bytes 1000", "at least");
+        site.run(
+            "config d users",
+            "store.kind=table STORE\nstore.partitions=2 STORE\nstore.max.bytes=8388608 STORE\n",
+        );
+        site.run("config d --json", "\"kind\":\"ring\"");
+    });
+}
+
+#[test]
+fn groups_are_requeued_reset_and_deleted() {
+    open_and_stopped(|site| {
+        let mail = |rest| format!("groups d --group mail {rest}");
+        site.refuse(
+            &mail("--topic jobs.dead.mail --delete-offsets"),
+            "--requeue",
+        );
+        site.refuse(&mail("--topic users --requeue"), "users has no such group");
+        site.apply(
+            &mail("--all-topics --reset-offsets --shift-by 1"),
+            "has finished 1 of",
+        );
+        site.run("status d", "4 waiting, 0 running, 0 delayed, 1 dead");
+        site.apply(
+            &mail("--topic jobs --requeue"),
+            "requeue jobs group=mail records=1\n",
+        );
+        site.run("status d", "5 waiting, 0 running, 0 delayed, 0 dead");
+        site.apply(
+            "groups d --group audit --topic jobs --reset-offsets --to-earliest",
+            "old=- new=0",
+        );
+        site.apply(
+            &mail("--topic jobs --delete-offsets"),
+            "stops keeping records",
+        );
+        site.run("config d jobs", "klog.retention.groups=audit ");
+    });
+}
+
+#[test]
+fn records_and_topics_are_deleted() {
+    open_and_stopped(|site| {
+        site.apply(
+            "delete-records d jobs --before 5",
+            "old_start=0 start=5 end=7 segments=0",
+        );
+        assert_eq!(next(&worker(&site.open(), "jobs")).offset.0, 5);
+        site.apply(
+            "delete-records d jobs --before end",
+            "start=7 end=7 segments=1",
+        );
+        assert!(!site.path("d/jobs-0/00000000000000000000.log").exists());
+        site.apply(
+            "delete-topic d jobs",
+            "delete-topic jobs.dead.mail-0 start=0 end=1",
+        );
+        let left = tree::partitions(&site.path("d"));
+        assert!(
+            left.iter().all(|name| !name.starts_with("jobs")),
+            "{left:?}"
+        );
+    });
+}
+
+#[test]
+fn a_change_to_a_stopped_store_applies_no_retention() {
+    let (site, store) = Site::new();
+    drop(half_done(&store, "jobs"));
+    drop(store);
+    site.run("config d jobs --set retention.ms=1", "");
+    site.run("config d --max-bytes 9M", "");
+    site.run("cat d jobs", "v0");
+}
+
+#[test]
+fn a_running_worker_follows_the_changes() {
+    let (site, store) = Site::new();
+    let worker = half_done(&store, "jobs");
+    site.run("status d", "2 waiting, 1 running, 1 delayed, 1 dead");
+    site.run("status d", "of klog.dir.max.bytes=8388608");
+    site.run("status d --json", "\"kind\":\"queue\"");
+    site.run("groups d --jobs", "mail  jobs  2       1       1       1\n");
+    site.run("groups d --jobs --json", "\"running\":1");
+    site.apply(
+        "groups d --group mail --topic jobs --reset-offsets --to-latest",
+        "old=2 new=7",
+    );
+    for (line, value) in [
+        ("append d jobs --template=%v", "new"),
+        ("groups d --all-groups --all-topics --requeue --apply", "v1"),
+    ] {
+        std::thread::scope(|scope| {
+            scope.spawn(|| site.feed(line, "new\n", 0, "records=1"));
+            assert_eq!(next(&worker).value.as_deref(), Some(value.as_bytes()));
+        });
+    }
+    for line in [
+        "recover d",
+        "retain d",
+        "clean d",
+        "repair d --apply",
+        "erase d jobs --key k1 --apply",
+        "append d jobs-0 --keep-offsets",
+    ] {
+        site.refuse(line, "needs it stopped");
+    }
+}
+
+#[test]
+fn an_application_waits_for_a_command() {
+    for options in ["", " --config retention.bytes=-1"] {
+        let (site, _) = Site::new();
+        let mut command = site.spawn(
+            &format!("append d users --template=%k:%v{options}"),
+            "ada:1\n",
+        );
+        while !site.run("cat d users", "").contains("ada") {
+            assert!(command.try_wait().unwrap().is_none());
+        }
+        let short = Patience::of(Duration::from_millis(1));
+        let refusal =
+            Store::open_with(site.path("d"), &StoreOptions::default(), &short).unwrap_err();
+        assert_eq!(refusal.kind(), ErrorKind::TimedOut);
+        std::thread::scope(|scope| {
+            scope.spawn(|| {
+                site.open()
+                    .named("users")
+                    .get("ada", ENDLESS)
+                    .unwrap()
+                    .unwrap()
+            });
+            assert!(command.wait_with_output().unwrap().status.success());
+        });
+    }
+}
+
+#[test]
+fn a_backup_has_the_limit_and_the_work_but_no_socket() {
+    let (site, store) = Site::new();
+    let _worker = half_done(&store, "jobs");
+    assert!(!site.run("verify d", "").contains("d/klog."));
+    site.run("cat d __consumer_offsets", "\tkl");
+    site.run(
+        "dump-log --offsets-decoder --files d/__consumer_offsets-0/00000000000000000000.log",
+        "27500",
+    );
+    site.run("copy d e", "");
+    let names = std::fs::read_dir(site.path("e"))
+        .unwrap()
+        .map(|entry| entry.unwrap().file_name());
+    let mut own: Vec<_> = names
+        .filter(|name| name.to_string_lossy().starts_with("klog."))
+        .collect();
+    own.sort();
+    assert_eq!(own, ["klog.journal.used", "klog.store"]);
+    site.run("status e", "3 waiting, 0 running, 1 delayed, 1 dead");
+
+    std::fs::write(site.path("d/klog.store"), "torn").unwrap();
+    site.refuse("verify d", "--max-bytes");
+    site.refuse("copy d e", "klog.store");
+    site.run("config e jobs", "store.max.bytes=8388608 ");
+    site.run("config d --max-bytes 8M", "");
+    site.run("verify d", "");
+}
+
+#[test]
+fn readers_backups_and_an_append_continue_while_the_owner_changes() {
+    let (site, mut owner) = Site::new();
+    owner.topic("events", TopicKind::History).unwrap();
+    let mut readers = ["", " --group tail"].map(|group| {
+        site.spawn(
+            &format!("cat d events --follow --count=4 --template=%v{group}"),
+            "",
+        )
+    });
+    let mut lines = readers
+        .each_mut()
+        .map(|reader| BufReader::new(reader.stdout.take().unwrap()).lines());
+    let append = site.spawn("append d events --template=%v", "");
+    for round in 0..4 {
+        writeln!(append.stdin.as_ref().unwrap(), "{round}").unwrap();
+        for lines in &mut lines {
+            assert_eq!(lines.next().unwrap().unwrap(), round.to_string());
+        }
+        std::thread::scope(|scope| {
+            scope.spawn(|| site.run("copy d e", &format!("events-0 start=0 end={}", round + 1)));
+            std::mem::replace(&mut owner, site.open()).close().unwrap();
+        });
+    }
+    for child in readers.into_iter().chain([append]) {
+        let output = child.wait_with_output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+    }
+    site.run("groups d --group tail --json", "\"current_offset\":4,");
+    site.run("verify e", "");
+}
