@@ -42,5 +42,6 @@ mod restored;
 mod retention;
 mod same_bytes;
 mod schemas;
+mod store;
 mod topic_config;
 mod written;
