@@ -24,6 +24,7 @@ mod moves;
 #[cfg(feature = "test-hooks")]
 mod panics;
 mod read_only;
+mod store;
 mod tables;
 mod telling;
 mod threads;

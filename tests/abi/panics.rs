@@ -21,6 +21,7 @@ use klog::ffi::metrics::*;
 use klog::ffi::moving::*;
 use klog::ffi::offsets::*;
 use klog::ffi::read::*;
+use klog::ffi::store::{lifecycle::*, subscription::*, topic::*, transaction::*};
 use klog::ffi::table::*;
 use klog::ffi::topic_config::*;
 use klog::ffi::truncate::*;
@@ -44,10 +45,12 @@ const BATCH: klog_write_batch = klog_write_batch { id: 0 };
 #[test]
 fn hc44_a_a_panic_in_every_function_is_a_status_and_poisons_what_it_worked_on() {
     let _alone = ONE_AT_A_TIME.lock().unwrap();
-    let source = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/src/ffi")).unwrap();
+    let source = ["ffi", "ffi/store"].into_iter().flat_map(|dir| {
+        std::fs::read_dir(format!("{}/src/{dir}", env!("CARGO_MANIFEST_DIR"))).unwrap()
+    });
     let mut exported = Vec::new();
     let mut guarded = Vec::new();
-    // Directories in it hold structs, no functions.
+    // The other directories hold structs, no functions.
     let files = source
         .map(|entry| entry.unwrap().path())
         .filter(|path| path.is_file());
@@ -282,9 +285,84 @@ fn call_by_name(name: &str, owner: klog_manager, t: klog_log) -> (klog_status, S
         "klog_job_wait" => klog_job_wait(klog_job { id: 0 }, 0, null_mut(), e),
         "klog_job_report" => klog_job_report(klog_job { id: 0 }, null_mut(), 0, null_mut(), e),
         "klog_job_close" => klog_job_close(klog_job { id: 0 }),
-        other => panic!("no call of {other} here"),
+        other => call_store_by_name(other, e),
     });
     (status, message)
+}
+
+fn call_store_by_name(name: &str, e: *mut klog_error) -> klog_status {
+    let (store, subscription, txn) = (
+        klog_store { id: 0 },
+        klog_subscription { id: 0 },
+        klog_txn { id: 0 },
+    );
+    match name {
+        "klog_store_open" => klog_store_open(null(), 0, null(), null(), null_mut(), e),
+        "klog_store_close" => klog_store_close(store, e),
+        "klog_store_events" => klog_store_events(store, null(), null_mut(), 0, null_mut(), e),
+        "klog_store_fd" => klog_store_fd(store, null_mut(), e),
+        "klog_store_status" => klog_store_status(store, null(), null_mut(), 0, null_mut(), e),
+        "klog_store_metrics" => klog_store_metrics(store, null(), null_mut(), 0, null_mut(), e),
+        "klog_store_backup" => klog_store_backup(store, null(), 0, 0, null(), e),
+        "klog_store_verify" => klog_store_verify(store, null(), e),
+        "klog_store_declare" => klog_store_declare(store, null(), 0, 0, null(), null(), e),
+        "klog_store_send" => klog_store_send(store, null(), 0, null(), 0, null(), null_mut(), e),
+        "klog_store_send_packed" => {
+            klog_store_send_packed(store, null(), 0, null(), 0, null(), null_mut(), e)
+        }
+        "klog_store_get" => klog_store_get(store, null(), 0, null(), 0, null(), null_mut(), e),
+        "klog_store_get_packed" => klog_store_get_packed(
+            store,
+            null(),
+            0,
+            null(),
+            0,
+            null(),
+            null_mut(),
+            null_mut(),
+            0,
+            e,
+        ),
+        "klog_store_delete_topic" => klog_store_delete_topic(store, null(), 0, null(), e),
+        "klog_store_delete_group" => {
+            klog_store_delete_group(store, null(), 0, null(), 0, null(), e)
+        }
+        "klog_store_requeue" => {
+            klog_store_requeue(store, null(), 0, null(), 0, null(), null_mut(), e)
+        }
+        "klog_store_subscribe" => {
+            klog_store_subscribe(store, null(), 0, null(), 0, null(), null(), null_mut(), e)
+        }
+        "klog_subscription_receive" => {
+            klog_subscription_receive(subscription, null(), null_mut(), 0, null_mut(), e)
+        }
+        "klog_subscription_receive_packed" => {
+            klog_subscription_receive_packed(subscription, null(), null_mut(), 0, null_mut(), 0, e)
+        }
+        "klog_subscription_close" => klog_subscription_close(subscription),
+        "klog_store_ack" => klog_store_ack(store, null(), null(), e),
+        "klog_store_nack" => klog_store_nack(store, null(), 0, 0, null(), 0, null(), e),
+        "klog_txn_begin" => klog_txn_begin(store, null_mut(), e),
+        "klog_txn_get" => klog_txn_get(txn, null(), 0, null(), 0, null(), null_mut(), e),
+        "klog_txn_get_packed" => klog_txn_get_packed(
+            txn,
+            null(),
+            0,
+            null(),
+            0,
+            null(),
+            null_mut(),
+            null_mut(),
+            0,
+            e,
+        ),
+        "klog_txn_send" => klog_txn_send(txn, null(), 0, null(), 0, e),
+        "klog_txn_send_packed" => klog_txn_send_packed(txn, null(), 0, null(), 0, e),
+        "klog_txn_ack" => klog_txn_ack(txn, null(), e),
+        "klog_txn_commit" => klog_txn_commit(txn, 0, null(), e),
+        "klog_txn_close" => klog_txn_close(txn),
+        other => panic!("no call of {other} here"),
+    }
 }
 
 #[test]

@@ -34,6 +34,11 @@ static klog_cancel cancel;
 static klog_waiter waiter;
 static klog_events events;
 static klog_job job, started_job;
+static klog_store store, second_store;
+static klog_subscription subscription, second_subscription;
+static klog_txn txn, second_txn;
+static klog_message received;
+static const klog_call one_minute = {60000, {0}, 0, 0};
 
 static char path[512], second_path[512];
 static const char *dirs[1], *second_dirs[1];
@@ -142,8 +147,35 @@ static void begin(void) {
     packed_item.len = packed_len;
 }
 
+/* Adds a store with a pending event, and a worker that holds one record and can receive another. */
+static void begin_store(void) {
+    char dir[600];
+    const klog_call notify = {-1, {0}, KLOG_CALL_NOTIFY, 0};
+    klog_store_options options = KLOG_INIT(klog_store_options);
+    klog_subscribe_options work = KLOG_INIT(klog_subscribe_options);
+    klog_record jobs[2] = {one_record(), one_record()};
+    options.flags = KLOG_STORE_EVENTS;
+    work.flags = KLOG_SUBSCRIBE_WORK;
+    jobs[1].key_len = 1;
+    snprintf(dir, sizeof dir, "%s-store", path);
+    MUST(klog_store_open(dir, KLOG_NTS, &options, NULL, &store, &err));
+    MUST(klog_store_declare(store, "t", 1, KLOG_TOPIC_HISTORY, NULL, NULL, &err));
+    MUST(klog_store_subscribe(store, "t", 1, "t", 1, &work, NULL, &subscription, &err));
+    expect(klog_subscription_receive(subscription, &notify, &received, 1, NULL, &err), KLOG_ERR_WOULD_BLOCK, "an empty topic");
+    MUST(klog_store_send(store, "t", 1, jobs, 2, NULL, NULL, &err));
+    MUST(klog_subscription_receive(subscription, NULL, &received, 1, NULL, &err));
+    MUST(klog_txn_begin(store, &txn, &err));
+    MUST(klog_txn_send(txn, "t", 1, jobs, 1, &err));
+}
+
 /* Closes what is left of it, the manager last. */
 static void end(void) {
+    klog_txn_close(txn);
+    klog_txn_close(second_txn);
+    klog_subscription_close(subscription);
+    klog_subscription_close(second_subscription);
+    klog_store_close(store, NULL);
+    klog_store_close(second_store, NULL);
     klog_config_close(config);
     klog_config_close(broker_changes);
     klog_config_close(topic_overrides);

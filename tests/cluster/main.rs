@@ -24,5 +24,6 @@ mod recovery;
 mod replaced;
 mod site;
 mod sources;
+mod store;
 mod tombstones;
 mod unattended;

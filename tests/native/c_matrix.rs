@@ -41,6 +41,9 @@ const HANDLES: &[&str] = &[
     "klog_write_batch",
     "klog_events",
     "klog_job",
+    "klog_store",
+    "klog_subscription",
+    "klog_txn",
 ];
 
 /// Structs that grow, which have a size field.
@@ -54,6 +57,10 @@ fn growable(of: &str) -> Option<&str> {
         "klog_append_item",
         "klog_packed_item",
         "klog_ready",
+        "klog_call",
+        "klog_position",
+        "klog_delivery",
+        "klog_message",
     ];
     (name.starts_with("klog_")
         && !HANDLES.contains(&name)
@@ -74,6 +81,13 @@ impl Parameter {
     fn is_input(&self) -> bool {
         self.of.starts_with("const ")
     }
+}
+
+/// Whether C code names a function of the store.
+fn uses_store(code: &str) -> bool {
+    ["klog_store_", "klog_subscription_", "klog_txn_"]
+        .iter()
+        .any(|prefix| code.contains(prefix))
 }
 
 impl Function {
@@ -172,6 +186,25 @@ fn answer(function: &Function) -> &'static str {
     known.map_or("KLOG_OK", |(_, answer)| answer)
 }
 
+/// A valid argument for a function of the store, or "" for the general one.
+fn store_argument(parameter: &Parameter) -> &'static str {
+    match (&*parameter.name, &*parameter.of) {
+        ("dir" | "target", _) => "second_path",
+        ("topic" | "reason", _) => "\"t\"",
+        ("key_len" | "reason_len" | "count" | "max", "size_t") => "1",
+        ("buf", "const void *") => "packed",
+        ("len", _) => "packed_len",
+        ("buf", _) => "large",
+        ("cap", _) => "sizeof large",
+        ("call", _) => "&one_minute",
+        ("delivery", _) => "&received.delivery",
+        (_, "klog_store *") => "&second_store",
+        (_, "klog_subscription *") => "&second_subscription",
+        (_, "klog_txn *") => "&second_txn",
+        _ => "",
+    }
+}
+
 /// An argument that is in order: by function and name, by name, by type.
 #[allow(
     clippy::match_same_arms,
@@ -223,6 +256,11 @@ fn argument(function: &Function, parameter: &Parameter) -> String {
         "metrics_read.cap" => "512",
         "metrics_text.cap" | "metrics_list.cap" => "65536",
         _ => "",
+    };
+    let by_place = if uses_store(&function.name) {
+        store_argument(parameter)
+    } else {
+        by_place
     };
     if !by_place.is_empty() {
         return by_place.to_owned();
@@ -287,9 +325,14 @@ struct Program {
 
 impl Program {
     fn step(&mut self, setup: &str, expectation: &str) {
+        let store = if uses_store(expectation) {
+            "begin_store();"
+        } else {
+            ""
+        };
         let _ = writeln!(
             self.body,
-            "static void step_{}(void) {{ begin(); {{ STRUCTS {setup} {expectation} }} end(); }}",
+            "static void step_{}(void) {{ begin(); {store} {{ STRUCTS {setup} {expectation} }} end(); }}",
             self.steps
         );
         self.steps += 1;
@@ -324,7 +367,11 @@ fn program() -> String {
         pointers(&mut program, function);
         sizes(&mut program, function);
         handles(&mut program, function);
-        after_the_manager(&mut program, function);
+        if uses_store(&function.name) {
+            after_the_store(&mut program, function);
+        } else {
+            after_the_manager(&mut program, function);
+        }
     }
     in_a_child(&mut program, &functions);
     let calls = (0..program.steps).fold(String::new(), |text, n| {
@@ -332,7 +379,8 @@ fn program() -> String {
     });
     format!(
         "#include \"matrix.h\"\nstatic char large[65536];\n#define STRUCTS {structs} manager_options.dirs = second_dirs; \
-         manager_options.dir_count = 1; manager_options.flags = KLOG_OPEN_CREATE_DIRS;\n{}\nint main(int argc, char **argv) {{\n    \
+         manager_options.dir_count = 1; manager_options.flags = KLOG_OPEN_CREATE_DIRS; \
+         subscribe_options.flags = KLOG_SUBSCRIBE_WORK;\n{}\nint main(int argc, char **argv) {{\n    \
          if (argc != 2) {{ return 2; }}\n    root = argv[1];\n    (void)large; (void)scratch; (void)buf;\n{calls}    \
          printf(\"%d checks\\n\", checks);\n    return wrong == 0 ? 0 : 1;\n}}\n",
         program.body
@@ -451,6 +499,7 @@ fn handles(program: &mut Program, function: &Function) {
                 "klog_manager_close(manager, KLOG_CLOSE_ABANDON, -1, NULL)".to_owned()
             }
             "klog_appender" => "klog_appender_close(appender, 0, &err)".to_owned(),
+            "klog_store" => "klog_store_close(store, &err)".to_owned(),
             other => format!("{other}_close({own})"),
         };
         program.expect(
@@ -458,6 +507,22 @@ fn handles(program: &mut Program, function: &Function) {
             &call(function, None),
             "KLOG_ERR_STALE_HANDLE",
             &format!("{}, closed {name}", function.name),
+        );
+    }
+}
+
+/// The subscriptions and transactions of a closed store return CLOSED from every call but their close.
+fn after_the_store(program: &mut Program, function: &Function) {
+    if function.handles().any(|p| p.of != "klog_store") {
+        program.expect(
+            "MUST(klog_store_close(store, &err));",
+            &call(function, None),
+            if function.is_close() {
+                "KLOG_OK"
+            } else {
+                "KLOG_ERR_CLOSED"
+            },
+            &format!("{}, after the close of the store", function.name),
         );
     }
 }

@@ -1,0 +1,199 @@
+//! The store: the values that its calls return, and the ones that they refuse.
+
+use std::ffi::{CStr, c_char};
+use std::ptr::{null, null_mut};
+
+use klog::ffi::constants::*;
+use klog::ffi::store::{lifecycle::*, subscription::*, topic::*, transaction::*};
+use klog::ffi::types::*;
+
+use crate::calls::*;
+
+const JOBS: *const c_char = c"jobs".as_ptr();
+const USERS: *const c_char = c"users".as_ptr();
+const MAIL: *const c_char = c"mail".as_ptr();
+const KEY: &CStr = c"k";
+
+fn within(timeout_ms: i64, flags: u32) -> klog_call {
+    klog_call {
+        timeout_ms,
+        cancel: klog_cancel { id: 0 },
+        flags,
+        reserved: 0,
+    }
+}
+
+fn message() -> klog_message {
+    // SAFETY: integers and pointers, for which zero is a value.
+    unsafe { std::mem::zeroed() }
+}
+
+/// Runs a test with a worker of the queue `jobs`, in the owner and in a client.
+fn with_worker(test: impl Fn(klog_store, klog_subscription)) {
+    for used in 0..2 {
+        let root = tempfile::tempdir().unwrap();
+        let (dir, mut options) = (root.path().to_str().unwrap(), init!(klog_store_options));
+        options.flags = KLOG_STORE_EVENTS;
+        let mut stores = [klog_store { id: 0 }; 2];
+        for store in &mut stores {
+            ok(|e| {
+                klog_store_open(
+                    dir.as_ptr().cast(),
+                    dir.len(),
+                    &raw const options,
+                    null(),
+                    store,
+                    e,
+                )
+            });
+        }
+        for (topic, kind) in [(JOBS, KLOG_TOPIC_QUEUE), (USERS, KLOG_TOPIC_TABLE)] {
+            ok(|e| klog_store_declare(stores[used], topic, NTS, kind, null(), null(), e));
+        }
+        let (mut options, mut worker) =
+            (init!(klog_subscribe_options), klog_subscription { id: 0 });
+        options.flags = KLOG_SUBSCRIBE_WORK;
+        ok(|e| {
+            klog_store_subscribe(
+                stores[used],
+                JOBS,
+                NTS,
+                MAIL,
+                NTS,
+                &raw const options,
+                null(),
+                &raw mut worker,
+                e,
+            )
+        });
+        test(stores[used], worker);
+        assert_eq!(klog_subscription_close(worker), KLOG_OK);
+        for store in stores {
+            ok(|e| klog_store_close(store, e));
+        }
+    }
+}
+
+fn send(store: klog_store, topic: *const c_char, value: &[u8]) {
+    ok(|e| {
+        klog_store_send(
+            store,
+            topic,
+            NTS,
+            &record(KEY.to_bytes(), value),
+            1,
+            null(),
+            null_mut(),
+            e,
+        )
+    });
+}
+
+fn receive(worker: klog_subscription) -> klog_delivery {
+    let mut job = message();
+    ok(|e| klog_subscription_receive(worker, &within(60_000, 0), &raw mut job, 1, null_mut(), e));
+    job.delivery
+}
+
+fn status(store: klog_store) -> String {
+    let mut lines = [0; 1000];
+    ok(|e| klog_store_status(store, null(), lines.as_mut_ptr(), 1000, null_mut(), e));
+    text(&lines)
+}
+
+#[test]
+fn a_conflict_keeps_the_job_and_a_commit_finishes_it_once() {
+    with_worker(|store, worker| {
+        send(store, JOBS, b"v");
+        let (job, mut txn, mut found) = (receive(worker), klog_txn { id: 0 }, message());
+        ok(|e| klog_txn_begin(store, &raw mut txn, e));
+        for (len, outcome) in [
+            (0, KLOG_ERR_KEY_MISMATCH),
+            (5, KLOG_OK),
+            (3, KLOG_ERR_NOT_HELD),
+        ] {
+            ok(|e| {
+                klog_txn_get(
+                    txn,
+                    USERS,
+                    NTS,
+                    KEY.as_ptr().cast(),
+                    1,
+                    null(),
+                    &raw mut found,
+                    e,
+                )
+            });
+            assert_eq!(
+                (found.record.value_len, found.record.value.is_null()),
+                (len, len == 0)
+            );
+            if len == 0 {
+                send(store, USERS, b"other");
+            }
+            ok(|e| klog_txn_send(txn, USERS, NTS, &record(KEY.to_bytes(), b"own"), 1, e));
+            ok(|e| klog_txn_ack(txn, &raw const job, e));
+            assert_eq!(klog_txn_commit(txn, 0, null(), null_mut()), outcome);
+        }
+        assert_eq!(klog_txn_close(txn), KLOG_OK);
+    });
+}
+
+#[test]
+fn a_record_is_announced_and_outlasts_a_small_buffer() {
+    with_worker(|store, worker| {
+        let (mut job, mut buf) = (message().delivery, [0; 1000]);
+        let (out, to) = (&raw mut job, buf.as_mut_ptr());
+        let take = |call, cap, e| {
+            klog_subscription_receive_packed(worker, &raw const call, out, 1, to.cast(), cap, e)
+        };
+        refused(KLOG_ERR_TIMED_OUT, "", |e| take(within(0, 0), 1000, e));
+        refused(KLOG_ERR_WOULD_BLOCK, "", |e| {
+            take(within(-1, KLOG_CALL_NOTIFY), 1000, e)
+        });
+        send(store, JOBS, &[7; 500]);
+        ok(|e| klog_store_events(store, &within(60_000, 0), to, 1000, null_mut(), e));
+        assert_eq!(text(&buf), "records\tjobs\n");
+        let needed = refused(KLOG_ERR_BUFFER_TOO_SMALL, "", |e| {
+            take(within(0, 0), 100, e)
+        })
+        .position;
+        ok(|e| take(within(0, 0), needed as usize, e));
+        assert_eq!(job.attempt, 1);
+    });
+}
+
+#[test]
+fn invalid_values_are_named_and_leave_the_job_held() {
+    with_worker(|store, worker| {
+        send(store, JOBS, b"v");
+        let job = receive(worker);
+        let invalid = |part, call: &dyn Fn(*mut klog_error) -> klog_status| {
+            refused(KLOG_ERR_INVALID_ARGUMENT, part, call)
+        };
+        let nack = |how, delay_ms, e| {
+            klog_store_nack(store, &raw const job, how, delay_ms, MAIL, NTS, null(), e)
+        };
+        let mut options = init!(klog_topic_options);
+        options.max_bytes = -2;
+        invalid("max_bytes", &|e| {
+            klog_store_declare(store, JOBS, NTS, 0, &raw const options, null(), e)
+        });
+        invalid("kind", &|e| {
+            klog_store_declare(store, JOBS, NTS, 9, null(), null(), e)
+        });
+        invalid("timeout", &|e| {
+            klog_store_ack(store, &raw const job, &within(-2, 0), e)
+        });
+        invalid("acknowledged", &|e| {
+            klog_store_ack(store, &message().delivery, null(), e)
+        });
+        invalid("how", &|e| nack(9, 0, e));
+        invalid("delay", &|e| nack(KLOG_NACK_POSTPONE, -1, e));
+        assert!(status(store).contains("group\tjobs\tmail\t1\t1\t0\t1\t0\t0\t"));
+        ok(|e| nack(KLOG_NACK_REJECT, 0, e));
+        let mut count = 0;
+        ok(|e| klog_store_requeue(store, JOBS, NTS, MAIL, NTS, null(), &raw mut count, e));
+        assert_eq!((count, receive(worker).attempt), (1, 1));
+    });
+}
