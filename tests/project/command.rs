@@ -3,7 +3,7 @@
 use crate::architecture::sources;
 
 /// The modules of `src/bin/klog`, the highest first.
-const LAYERS: [&str; 13] = [
+const LAYERS: [&str; 14] = [
     "main",
     "command_line",
     "help",
@@ -14,6 +14,7 @@ const LAYERS: [&str; 13] = [
     "read",
     "options",
     "records",
+    "store",
     "memory",
     "select",
     "output",
