@@ -210,6 +210,8 @@ impl Log {
         let (position, group) = self
             .slowest_group()
             .filter(|(position, _)| *position < start)?;
+        // No size limit deletes the unread records of a store's queue.
+        let key = self.config().kind().map_or(key, |_| "the maximum age");
         Some(format!(
             "{key} deletes offsets {position} to {}, which group {group} has not consumed",
             start.0 - 1

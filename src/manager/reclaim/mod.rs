@@ -302,7 +302,8 @@ impl Reclaim {
         if call.need.spared == Some(&partition.topic) {
             return Ok(());
         }
-        let has_limit = is_own || log.budget().is_some();
+        // The topics of a store give up expired and consumed records on a full disk too.
+        let has_limit = is_own || log.budget().is_some() || config.kind().is_some();
         if has_limit || broker.retention_on_roll {
             survey.find_expired()?;
         }

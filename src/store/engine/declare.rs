@@ -288,6 +288,17 @@ pub(super) fn ensure_dead_letters(parts: &Parts, topic: &Topic, group: &str) -> 
     }
     let mut set = ConfigSet::topic();
     set.set(GROUPS_KEY, group)?;
+    if parts
+        .catalog
+        .logs_of(&name)?
+        .iter()
+        .any(|log| log.partition().partition > 0)
+    {
+        return Err(invalid(
+            &name,
+            "it has several partitions, so it cannot take the dead letters; use another group",
+        ));
+    }
     // It takes any record of its source, with more headers.
     set.set("max.message.bytes", &(1 << 30).to_string())?;
     let create = || {

@@ -13,7 +13,7 @@ use crate::error::Result;
 use crate::format::names::CLUSTER_METADATA_TOPIC;
 use crate::format::{meta_properties, store_file};
 use crate::io::{Bell, Clock, FileSystem, exists};
-use crate::log::{Event, EventKind, EventListener};
+use crate::log::{Event, EventKind, EventListener, FindingKind};
 use crate::manager::{Access, Manager, ManagerOptions, read_stored_limit};
 use crate::service::Background;
 use crate::store::{Setting, StoreOptions};
@@ -51,18 +51,23 @@ impl fmt::Debug for Warnings {
     }
 }
 
+/// A recovery is routine, unless it has removed something.
+fn is_reported(kind: EventKind) -> bool {
+    kind.is_warning() && kind != EventKind::Recovered
+}
+
 impl EventListener for Warnings {
     fn wanted(&self) -> u64 {
         EventKind::ALL
             .iter()
-            .filter(|kind| kind.is_warning())
+            .filter(|kind| is_reported(**kind))
             .map(|kind| kind.bit())
             .sum()
     }
 
     fn receive(&self, event: &Arc<Event>) {
         match &event.partition {
-            _ if !event.kind.is_warning() => {}
+            _ if !is_reported(event.kind) => {}
             Some(partition) => self.warn(format_args!("{partition}: {}", event.text)),
             None => self.warn(&event.text),
         }
@@ -147,6 +152,22 @@ impl Engine {
     fn start(&self, host: &Host, limit: Setting) -> Result<()> {
         let (parts, fs) = (&self.parts, &*host.fs);
         parts.manager.listen(&(Arc::clone(&parts.warnings) as _))?;
+        if parts.manager.open_counts().bytes_truncated > 0 {
+            for finding in parts
+                .manager
+                .report()
+                .iter()
+                .filter(|finding| finding.kind == FindingKind::Recovered)
+            {
+                let place = finding
+                    .partition
+                    .as_ref()
+                    .map_or_else(|| host.dir.display().to_string(), ToString::to_string);
+                parts
+                    .warnings
+                    .warn(format_args!("recovered {place}: {}", finding.text));
+            }
+        }
         let stored = read_stored_limit(fs, &host.dir).ok();
         if limit != Setting::Keep && stored != Some(parts.limit()) {
             admin::store_limit(parts, parts.limit())?;

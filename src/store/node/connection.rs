@@ -83,6 +83,10 @@ impl Outgoing {
         self.bytes.shrink_to(CHUNK_BYTES);
     }
 
+    pub(super) fn is_broken(&self) -> bool {
+        self.is_broken
+    }
+
     /// Drops what is left, and all that follows.
     pub(super) fn abort(&mut self) {
         *self = Self {

@@ -79,6 +79,12 @@ impl Node {
         }
         if !options.read_only {
             create_dir_all(&*host.fs, &host.dir)?;
+        } else if !crate::io::exists(&*host.fs, &host.dir)? {
+            let text = format!(
+                "{} does not exist, and a read-only store creates nothing; check the path",
+                host.dir.display()
+            );
+            return Err(Error::new(ErrorKind::LogDirNotFound, text).in_file(&host.dir));
         }
         let inbox = Inbox::new(&options, &host.bell)?;
         let receiver = Arc::clone(&inbox);
@@ -301,6 +307,8 @@ impl Node {
                 Err(e) if e.lacks_space() => break,
                 locked => *presence = locked?,
             }
+            // This second attempt only gives the directory's users access to the file, whatever the umask is.
+            drop(fs.lock_existing(&path));
         }
         Ok(())
     }

@@ -186,7 +186,7 @@ impl Connection {
 
     /// Says goodbye once an ending connection has no running request. Returns whether the connection is still needed.
     fn is_alive(&mut self, engine: &Engine) -> bool {
-        if self.deadline.has_passed() {
+        if self.deadline.has_passed() || self.line.outgoing.lock().is_broken() {
             self.end();
         }
         if !self.has_said_goodbye

@@ -123,7 +123,19 @@ impl SimProcess {
 
     /// Lets it die after so many more file operations and replies. If that happens in a call of its own, [`Self::kill`] must follow.
     pub fn die_after(&self, steps: u64) {
-        self.life.steps.fetch_min(steps.saturating_add(1), SeqCst);
+        if !self.is_dead() {
+            self.life.steps.store(steps.saturating_add(1), SeqCst);
+        }
+    }
+
+    /// Whether it is the owner.
+    pub fn is_owner(&self) -> bool {
+        self.store
+            .node()
+            .link
+            .read()
+            .as_ref()
+            .is_some_and(|link| link.is_owner())
     }
 
     /// Whether it has died.
