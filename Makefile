@@ -90,6 +90,7 @@ bench-long: interop ## The same with more rounds and larger logs; then other que
 	-benches/application/run log
 	-benches/application/run atomic
 	-benches/application/run queue
+	-benches/application/run store
 	$(BENCH) --bench groups
 	$(BENCH) --bench calls --features sim,test-hooks
 	$(CARGO) bench --bench dump_log

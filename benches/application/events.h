@@ -205,6 +205,24 @@ static inline void add_round(const char *name, double target, double klog, doubl
     row->ratio[row->rounds++] = other / klog;
 }
 
+typedef struct {
+    const char *name;
+    void (*run)(void);
+    int rounds;
+} part;
+
+/* Runs the part that the second argument names, or all. */
+static inline void run_parts(const part *parts, size_t count, int argc, char **argv) {
+    require(argc >= 2, "usage", "PROGRAM DIR [PART]");
+    make_events();
+    for (const part *at = parts; at < parts + count; at++) {
+        for (int round = 0; round < at->rounds && (argc == 2 || strcmp(argv[2], at->name) == 0); round++) {
+            at->run();
+        }
+    }
+    require(rows->rounds > 0, argv[argc - 1], "unknown part; the first line of the program lists them");
+}
+
 /* Prints the medians. Returns the exit status: 1 if a row misses its target. */
 static inline int report(void) {
     int missed = 0;

@@ -228,19 +228,10 @@ static void idle(void) {
 }
 
 int main(int argc, char **argv) {
-    static const struct {
-        const char *name;
-        void (*run)(void);
-    } parts[] = {{"backlog", backlog}, {"in-step", in_step}, {"limited", limited}, {"delivery", delivery}, {"idle", idle}};
-    require(argc >= 2, "usage", "queue DIR [PART]");
+    static const part parts[] = {{"backlog", backlog, ROUNDS}, {"in-step", in_step, ROUNDS}, {"limited", limited, ROUNDS},
+                                 {"delivery", delivery, ROUNDS}, {"idle", idle, ROUNDS}};
     root = argv[1];
-    make_events();
-    for (size_t part = 0; part < sizeof parts / sizeof *parts; part++) {
-        for (int round = 0; round < ROUNDS && (argc == 2 || strcmp(argv[2], parts[part].name) == 0); round++) {
-            parts[part].run();
-        }
-    }
-    require(rows->rounds > 0, argv[argc - 1], "expected backlog, in-step, limited, delivery or idle");
+    run_parts(parts, sizeof parts / sizeof *parts, argc, argv);
     puts("nanoseconds per event, or per second if idle");
     return report();
 }
