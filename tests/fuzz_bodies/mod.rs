@@ -27,6 +27,7 @@ mod journal;
 mod legacy;
 mod names;
 mod own_files;
+mod store;
 mod text;
 mod varint;
 
@@ -210,6 +211,24 @@ pub(crate) const TARGETS: &[Target] = &[
         name: "move_note",
         body: own_files::move_note,
         seeds: own_files::note_seeds,
+        mutations: 300,
+    },
+    Target {
+        name: "store_file",
+        body: store::file,
+        seeds: store::file_seeds,
+        mutations: 100,
+    },
+    Target {
+        name: "group_note",
+        body: store::note,
+        seeds: store::note_seeds,
+        mutations: 200,
+    },
+    Target {
+        name: "store_protocol",
+        body: store::protocol,
+        seeds: store::protocol_seeds,
         mutations: 300,
     },
     Target {

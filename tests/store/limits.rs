@@ -1,0 +1,234 @@
+//! Each kind of topic at the store's limit, at its own, and on a full disk.
+
+use klog::TopicKind::{self, History, Queue, Ring, Table};
+use klog::store::{Message, Setting, StoreOptions, Topic, admin};
+use klog::{ErrorKind, Store};
+
+use crate::setup::*;
+
+const LIMIT: u64 = 2 << 20;
+const RECORD_BYTES: usize = 20_000;
+
+pub(crate) fn numbered(number: usize) -> Vec<Message> {
+    vec![Message::new(
+        number.to_string(),
+        format!("{number}{}", " ".repeat(RECORD_BYTES)),
+    )]
+}
+
+/// Sends until the topic is full, and returns how many records it took.
+pub(crate) fn fill(topic: &Topic) -> usize {
+    let is_full = |e: klog::Error| {
+        matches!(e.kind(), ErrorKind::LogFull | ErrorKind::NoSpace) || panic!("{e}")
+    };
+    (0..10_000)
+        .position(|number| topic.send_all(numbered(number), NOW).is_err_and(is_full))
+        .unwrap()
+}
+
+/// Runs a test under the store's limit and under the topic's own.
+fn at_each_limit(kind: TopicKind, test: impl Fn(&Store, &Topic)) {
+    for (options, own) in [
+        (limited(LIMIT), Setting::Keep),
+        (StoreOptions::default(), Setting::Limit(LIMIT)),
+    ] {
+        both_with(&options, |store, _| {
+            test(
+                store,
+                &declare(store, "q", kind, |options| {
+                    (options.partitions, options.max_bytes) = (Some(3), own)
+                })
+                .unwrap(),
+            );
+            assert!(store.status(NOW).unwrap().bytes <= LIMIT);
+        });
+    }
+}
+
+#[test]
+fn a_full_queue_waits_for_its_slowest_group() {
+    at_each_limit(Queue, |store, topic| {
+        let count = fill(topic);
+        assert!(count * RECORD_BYTES > LIMIT as usize / 2, "{count}");
+        fails(
+            topic.send_all(numbered(count), NOW),
+            ErrorKind::LogFull,
+            "without a group",
+        );
+        let (fast, _slow) = (
+            topic.subscribe("fast").unwrap(),
+            topic.subscribe("slow").unwrap(),
+        );
+        for record in drain(&fast) {
+            store.ack(record.token, NOW).unwrap();
+        }
+        fails(
+            topic.send_all(numbered(count), NOW),
+            ErrorKind::LogFull,
+            "group slow",
+        );
+        std::thread::scope(|threads| {
+            threads.spawn(|| {
+                (0..200).for_each(|number| drop(topic.send_all(numbered(number), &soon()).unwrap()))
+            });
+            topic.delete_group("slow", NOW).unwrap();
+            for _ in 0..200 {
+                store
+                    .ack(fast.receive(&soon()).unwrap().token, NOW)
+                    .unwrap();
+            }
+        });
+    });
+}
+
+#[test]
+fn a_full_history_refuses_at_once_and_loses_nothing() {
+    at_each_limit(History, |store, topic| {
+        let (member, count) = (topic.subscribe("g").unwrap(), fill(topic));
+        for record in drain(&member) {
+            store.ack(record.token, NOW).unwrap();
+        }
+        fails(
+            topic.send("k", [0; 3 * RECORD_BYTES].as_slice()),
+            ErrorKind::LogFull,
+            "a history keeps all records",
+        );
+        assert_eq!(read(topic).len(), count);
+    });
+}
+
+#[test]
+fn a_full_ring_drops_its_oldest_records_and_counts_them() {
+    at_each_limit(Ring, |_, topic| {
+        let member = topic.subscribe("g").unwrap();
+        for number in 0..250 {
+            topic.send_all(numbered(number), NOW).unwrap();
+        }
+        let kept = drain(&member);
+        assert_eq!(
+            kept.iter().map(|record| 1 + record.missed).sum::<u64>(),
+            250
+        );
+        assert!(
+            (220..250).all(|number| kept.iter().any(|record| text(record) == number.to_string()))
+        );
+    });
+}
+
+#[test]
+fn a_table_takes_updates_for_ever_and_deletes_when_it_is_full() {
+    at_each_limit(Table, |_, topic| {
+        for number in 0..200 {
+            topic.send_all(numbered(number % 5), NOW).unwrap();
+        }
+        let count = fill(topic);
+        topic
+            .send_all(
+                (1..count)
+                    .map(|number| Message::tombstone(number.to_string()))
+                    .collect(),
+                NOW,
+            )
+            .unwrap();
+        topic.send_all(numbered(count), NOW).unwrap();
+        assert!(topic.get("0", NOW).unwrap().is_some() && topic.get("1", NOW).unwrap().is_none());
+    });
+}
+
+#[test]
+fn a_ring_with_a_lower_limit_keeps_its_newest_records() {
+    let process = Sim::new().start_with(limited(100 << 20));
+    let ring = process.store().topic("r", Ring).unwrap();
+    for number in 0..100 {
+        ring.send_all(numbered(number), NOW).unwrap();
+    }
+    send(
+        &declare(process.store(), "r", Ring, |options| {
+            options.max_bytes = Setting::Limit(1_000_000)
+        })
+        .unwrap(),
+        "a",
+    );
+    assert!((40..=50).contains(&read(&ring).len()));
+}
+
+#[test]
+fn a_queue_frees_consumed_records_without_a_limit_and_no_others() {
+    let sim = Sim::new();
+    let process = sim.start();
+    let (store, topic) = (process.store(), process.store().topic("q", Queue).unwrap());
+    topic
+        .send_all((0..60).flat_map(numbered).collect(), NOW)
+        .unwrap();
+    let left = || {
+        sim.clock.advance(YEAR_MS);
+        process.tick();
+        topic_status(store, "q").records
+    };
+    assert_eq!(left(), 60);
+    declare(store, "q", Queue, |options| {
+        options.groups = vec!["later".into()]
+    })
+    .unwrap();
+    for (group, expected) in [("first", 60), ("later", 0)] {
+        let member = topic.subscribe(group).unwrap();
+        store.ack(drain(&member)[59].token, NOW).unwrap();
+        assert_eq!(left(), expected);
+    }
+}
+
+#[test]
+fn the_limit_changes_while_the_store_is_in_use() {
+    both_with(&limited(LIMIT), |store, dir| {
+        let topic = store.topic("q", Queue).unwrap();
+        store.topic("r", Ring).unwrap();
+        let (jobs, count) = (worker(&topic, &retries(1, 0)), fill(&topic));
+        let job = jobs.receive(NOW).unwrap();
+        fails(
+            admin::set_limit(store, Some(1000)),
+            ErrorKind::InvalidConfig,
+            "too small",
+        );
+        fails(
+            admin::set_limit(store, None),
+            ErrorKind::InvalidConfig,
+            "the ring r",
+        );
+        std::thread::scope(|threads| {
+            threads.spawn(|| {
+                topic
+                    .send_all((900..909).flat_map(numbered).collect(), &soon())
+                    .unwrap()
+            });
+            Store::open_with(dir, &limited(2 * LIMIT), &soon()).unwrap();
+        });
+        store.ack(job.token, NOW).unwrap();
+        assert_eq!(
+            (store.status(NOW).unwrap().max_bytes, drain(&jobs).len()),
+            (Some(2 * LIMIT), count + 8)
+        );
+    });
+}
+
+#[test]
+fn a_queue_that_has_filled_the_disk_can_be_drained() {
+    for bytes in [900_000, 4_000_000] {
+        let sim = Sim::new();
+        sim.fs.set_volume(klog::io::Volume {
+            bytes,
+            block_bytes: 4096,
+        });
+        sim.fs.set_capacity(bytes);
+        let count = fill(&sim.start().store().topic("q", Queue).unwrap());
+        let process = sim.start();
+        let topic = process.store().topic("q", Queue).unwrap();
+        let jobs = worker(&topic, &retries(1, 0));
+        for _ in 0..count {
+            process
+                .store()
+                .ack(jobs.receive(NOW).unwrap().token, NOW)
+                .unwrap();
+        }
+        assert!(fill(&topic) > count / 2);
+    }
+}

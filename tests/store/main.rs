@@ -1,0 +1,25 @@
+//! The store: topics, subscriptions, transactions, work queues and several processes.
+#![allow(
+    clippy::unwrap_used,
+    clippy::panic,
+    clippy::disallowed_methods,
+    clippy::cast_possible_truncation,
+    clippy::cast_sign_loss,
+    clippy::cast_possible_wrap,
+    reason = "a failure fails the test"
+)]
+
+#[path = "../support/mod.rs"]
+mod support;
+
+mod endurance;
+mod formats;
+mod limits;
+mod processes;
+mod protocol;
+mod setup;
+mod simulation;
+mod subscriptions;
+mod topics;
+mod transactions;
+mod work;

@@ -1,0 +1,131 @@
+//! Clients and owners that do not keep to the protocol.
+
+use std::io::{Read, Write};
+use std::os::unix::net::{UnixListener, UnixStream};
+use std::path::Path;
+use std::time::Duration;
+
+use klog::TopicKind::Table;
+use klog::{ErrorKind, Store};
+
+use crate::setup::*;
+
+fn frame(body: &[u8]) -> Vec<u8> {
+    [&(body.len() as u32).to_le_bytes(), body].concat()
+}
+
+fn next_frame(mut stream: &UnixStream) -> Vec<u8> {
+    let mut length = [0; 4];
+    stream.read_exact(&mut length).unwrap();
+    let mut body = vec![0; u32::from_le_bytes(length) as usize];
+    stream.read_exact(&mut body).unwrap();
+    body
+}
+
+/// Connects and says hello.
+fn connect(dir: &Path, version: u8) -> UnixStream {
+    let mut stream = UnixStream::connect(dir.join("klog.socket")).unwrap();
+    stream
+        .set_read_timeout(Some(Duration::from_mins(1)))
+        .unwrap();
+    assert_eq!(next_frame(&stream)[0], 2);
+    stream.write_all(&frame(&[2 * version, 14, 0, 0])).unwrap();
+    stream
+}
+
+#[test]
+fn bad_requests_are_refused_at_once() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = Store::open(&dir).unwrap();
+    store.topic("table", Table).unwrap();
+    let reply = |version, bytes: &[u8]| {
+        let mut stream = connect(dir.path(), version);
+        stream.write_all(bytes).unwrap();
+        String::from_utf8_lossy(&next_frame(&stream)).into_owned()
+    };
+    // A million records of four bytes each would take 88 MB.
+    let inflating = [
+        &b"\x02\x02\x02\x0atable\x80\x89\x7a"[..],
+        &vec![0; 4_000_002],
+    ]
+    .concat();
+    for body in [
+        &[][..],
+        &[2, 126],
+        &[2, 16, 0],
+        &[2, 4, 0xfe, 0xff, 0xff, 0xff, 0x0f],
+        &inflating,
+    ] {
+        assert!(reply(1, &frame(body)).contains("malformed or unknown request"));
+    }
+    assert!(reply(1, &[0xff; 5]).contains("oversized request"));
+    assert!(reply(2, &[]).contains("unknown hello"));
+    assert!(reply(1, &frame(&[2, 16])).contains("table"));
+}
+
+#[test]
+fn an_owner_of_another_version_fails_the_open() {
+    let dir = tempfile::tempdir().unwrap();
+    let listener = UnixListener::bind(dir.path().join("klog.socket")).unwrap();
+    std::thread::scope(|threads| {
+        threads.spawn(|| {
+            listener
+                .accept()
+                .unwrap()
+                .0
+                .write_all(&frame(&[4, 1, 2]))
+                .unwrap()
+        });
+        fails(
+            Store::open(&dir),
+            ErrorKind::Unsupported,
+            "speaks protocol 2",
+        );
+    });
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn stopped_and_vanished_clients_stall_nobody_and_take_bounded_resources() {
+    let dir = tempfile::tempdir().unwrap();
+    let (owner, store) = (owner_of(dir.path()), Store::open(&dir).unwrap());
+    let (table, process) = (
+        store.topic("t", Table).unwrap(),
+        format!("/proc/{}", owner_id(&store)),
+    );
+    table.send("k", vec![0; 1_000_000]).unwrap();
+    let descriptors = || std::fs::read_dir(format!("{process}/fd")).unwrap().count();
+    let (before, mut stopped) = (descriptors(), Vec::new());
+    // Together they ask for 16 GB that they never read, and leave 750 MB of requests incomplete.
+    let incomplete = [&31_000_000_u32.to_le_bytes()[..], &vec![0; 30_000_000]].concat();
+    for bytes in [&frame(b"\x02\x04\x02t\x02k").repeat(2000); 8]
+        .into_iter()
+        .chain([&incomplete; 25])
+    {
+        let mut stream = connect(dir.path(), 1);
+        let _ = stream.write_all(bytes);
+        stopped.push(stream);
+        table.send("other", "1").unwrap();
+    }
+    let status = std::fs::read_to_string(format!("{process}/status")).unwrap();
+    let field = |name| {
+        status
+            .lines()
+            .find_map(|line| {
+                line.strip_prefix(name)?
+                    .split_whitespace()
+                    .next()?
+                    .parse::<u64>()
+                    .ok()
+            })
+            .unwrap()
+    };
+    assert!(
+        field("VmHWM:") < 600_000 && field("Threads:") <= 40,
+        "{status}"
+    );
+    drop(stopped);
+    eventually(|| descriptors() <= before + 2);
+    store.close().unwrap();
+    owner.end();
+}

@@ -1,0 +1,237 @@
+//! Stores for tests: on the real file system, as the owner and as a client, and on a simulated machine.
+
+use std::fmt::Debug;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use klog::store::{
+    Delivery, GroupStatus, Retries, Setting, SimMachine, SimProcess, StoreOptions,
+    SubscribeOptions, Subscription, Topic, TopicOptions, TopicStatus,
+};
+use klog::{
+    ConfigSet, ErrorKind, Manager, ManagerOptions, ManualClock, MissingDir, Patience, SimFs, Store,
+    TimestampMs, TopicKind,
+};
+
+use crate::support::child::{Worker, wait_for_the_end, work_dir};
+
+pub(crate) const NOW: &Patience<'static> = &Patience::NONE;
+pub(crate) const YEAR_MS: i64 = 366 * 86_400_000;
+
+/// Only a failing test waits this long.
+pub(crate) fn soon() -> Patience<'static> {
+    Patience::of(Duration::from_mins(1))
+}
+
+pub(crate) fn with<T: Default>(change: impl FnOnce(&mut T)) -> T {
+    let mut value = T::default();
+    change(&mut value);
+    value
+}
+
+pub(crate) fn limited(bytes: u64) -> StoreOptions {
+    with(|options: &mut StoreOptions| options.max_bytes = Setting::Limit(bytes))
+}
+
+/// Another process that has the store open.
+pub(crate) fn owner_of(dir: &Path) -> Worker {
+    let mut owner = Worker::start("setup::the_first_process_is_the_owner", dir, &[]);
+    owner.next_line();
+    owner
+}
+
+pub(crate) fn owner_id(store: &Store) -> u32 {
+    store.status(&soon()).unwrap().owner.unwrap()
+}
+
+#[test]
+fn the_first_process_is_the_owner() {
+    if let Some(dir) = work_dir() {
+        let _store = Store::open(dir).unwrap();
+        crate::support::child::say("open");
+        return wait_for_the_end();
+    }
+    let mut is_own = Vec::new();
+    both_with(&limited(4 << 20), |store, _| {
+        is_own.push(owner_id(store) == std::process::id())
+    });
+    assert_eq!(is_own, [true, false]);
+}
+
+/// Runs a test in the owner, and then from a second process.
+pub(crate) fn both(test: impl FnMut(&Store, &Path)) {
+    both_with(&StoreOptions::default(), test);
+}
+
+pub(crate) fn both_with(options: &StoreOptions, mut test: impl FnMut(&Store, &Path)) {
+    for is_client in [false, true] {
+        println!("as a client: {is_client}");
+        let dir = tempfile::tempdir().unwrap();
+        let open = || Store::open_with(dir.path(), options, &soon()).unwrap();
+        let owner = is_client.then(|| {
+            drop(open());
+            owner_of(dir.path())
+        });
+        let store = open();
+        test(&store, dir.path());
+        store.verify(&soon()).unwrap();
+        store.close().unwrap();
+        owner.into_iter().for_each(Worker::end);
+    }
+}
+
+pub(crate) fn declare(
+    store: &Store,
+    name: &str,
+    kind: TopicKind,
+    change: impl FnOnce(&mut TopicOptions),
+) -> klog::Result<Topic> {
+    store.declare(name, Some(kind), &with(change), NOW)
+}
+
+pub(crate) fn retries(attempts: u32, delay_ms: u64) -> SubscribeOptions {
+    let policy = with(|policy: &mut Retries| {
+        (policy.attempts, policy.delays) = (attempts, vec![Duration::from_millis(delay_ms)])
+    });
+    with(|options: &mut SubscribeOptions| options.work = Some(policy))
+}
+
+pub(crate) fn worker(topic: &Topic, options: &SubscribeOptions) -> Subscription {
+    topic.subscribe_with(Some("w"), options, NOW).unwrap()
+}
+
+pub(crate) fn reader(topic: &Topic, change: impl FnOnce(&mut SubscribeOptions)) -> Subscription {
+    topic.subscribe_with(None, &with(change), NOW).unwrap()
+}
+
+/// All that a subscription can receive now.
+pub(crate) fn drain(subscription: &Subscription) -> Vec<Delivery> {
+    std::iter::from_fn(|| {
+        subscription
+            .receive_many(100, NOW)
+            .inspect_err(|e| assert_eq!(e.kind(), ErrorKind::TimedOut, "{e}"))
+            .ok()
+    })
+    .flatten()
+    .collect()
+}
+
+pub(crate) fn read(topic: &Topic) -> Vec<Delivery> {
+    drain(&reader(topic, |_| ()))
+}
+
+pub(crate) fn text(record: &Delivery) -> &str {
+    str::from_utf8(record.value.as_ref().unwrap())
+        .unwrap()
+        .trim_end()
+}
+
+pub(crate) fn texts(records: &[Delivery]) -> String {
+    records.iter().map(text).collect::<Vec<_>>().join(" ")
+}
+
+/// Sends each word, with its first letter as the key.
+pub(crate) fn send(topic: &Topic, words: &str) {
+    for word in words.split(' ') {
+        topic.send(&word[..1], word).unwrap();
+    }
+}
+
+#[track_caller]
+pub(crate) fn fails<T: Debug>(outcome: klog::Result<T>, kind: ErrorKind, part: &str) {
+    let error = outcome.unwrap_err();
+    assert!(
+        error.kind() == kind && error.message().contains(part),
+        "{error:?}"
+    );
+}
+
+pub(crate) fn topic_status(store: &Store, name: &str) -> TopicStatus {
+    store
+        .status(NOW)
+        .unwrap()
+        .topics
+        .into_iter()
+        .find(|topic| topic.name == name)
+        .unwrap()
+}
+
+/// The first group of the topic `q`.
+pub(crate) fn group_status(store: &Store) -> GroupStatus {
+    topic_status(store, "q").groups.remove(0)
+}
+
+#[track_caller]
+pub(crate) fn eventually(mut holds: impl FnMut() -> bool) {
+    let start = Instant::now();
+    while !holds() {
+        assert!(start.elapsed() < Duration::from_mins(1));
+        std::thread::sleep(Duration::from_millis(2));
+    }
+}
+
+/// A simulated machine.
+pub(crate) struct Sim {
+    pub(crate) fs: SimFs,
+    pub(crate) clock: Arc<ManualClock>,
+    pub(crate) dir: String,
+    pub(crate) machine: SimMachine,
+}
+
+impl Sim {
+    pub(crate) fn new() -> Self {
+        Self::on(SimFs::new(), "/data", TimestampMs(1_800_000_000_000))
+    }
+
+    pub(crate) fn on(fs: SimFs, dir: &str, now: TimestampMs) -> Self {
+        let clock = Arc::new(ManualClock::new(now));
+        Self {
+            machine: SimMachine::new(Arc::new(fs.clone()), clock.clone(), dir),
+            fs,
+            clock,
+            dir: dir.to_owned(),
+        }
+    }
+
+    pub(crate) fn now(&self) -> TimestampMs {
+        klog::Clock::now(&*self.clock)
+    }
+
+    pub(crate) fn with_disk(&self, fs: SimFs) -> Self {
+        Self::on(fs, &self.dir, self.now())
+    }
+
+    pub(crate) fn start(&self) -> SimProcess {
+        self.start_with(StoreOptions::default())
+    }
+
+    pub(crate) fn start_with(&self, mut options: StoreOptions) -> SimProcess {
+        options
+            .on_warning
+            .get_or_insert(|text| println!("warning: {text}"));
+        self.machine.start(&options).unwrap()
+    }
+
+    pub(crate) fn manager(&self, access: klog::Access, keys: &[(&str, &str)]) -> Manager {
+        let mut config = ConfigSet::broker();
+        for (key, value) in keys {
+            config
+                .load_properties(format!("{key}={value}").as_bytes())
+                .unwrap();
+        }
+        let defaults = ManagerOptions::new(
+            vec![self.dir.clone().into()],
+            Arc::new(config.resolve().unwrap()),
+        );
+        Manager::open(ManagerOptions {
+            fs: Arc::new(self.fs.clone()),
+            clock: self.clock.clone(),
+            recovery_threads: Some(0),
+            missing_dir: MissingDir::Create,
+            access,
+            ..defaults
+        })
+        .unwrap()
+    }
+}

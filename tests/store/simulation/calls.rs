@@ -1,0 +1,252 @@
+//! The calls of an application, which a kill, an I/O error or a power cut may interrupt.
+
+use std::time::Duration;
+
+use klog::ErrorKind;
+use klog::store::{Delivery, Message, Nack, Token};
+
+use super::model::{Ack, DELAY_MS, Finished, Model, Name, Rec, Write};
+use super::world::{TOPICS, World};
+use crate::setup::*;
+use crate::support::random::Random;
+
+#[derive(Debug)]
+pub(super) enum Call {
+    Send(Write),
+    /// Gets a key, and writes to the table and the history together with an acknowledgement.
+    Transfer(Write, Token),
+    Receive(Name, usize),
+    Take(usize),
+    Answer(Ack, Token, Option<Nack>),
+    Tick,
+}
+
+fn message(record: &Rec) -> Message {
+    with(|made: &mut Message| {
+        (made.key, made.value, made.timestamp) = (
+            record.key.map(|key| vec![key]),
+            record.bytes.map(|bytes| vec![record.id as u8; bytes]),
+            Some(record.id),
+        )
+    })
+}
+
+impl Call {
+    pub(super) fn draw(
+        world: &mut World,
+        at: usize,
+        random: &mut Random,
+        next_id: &mut i64,
+    ) -> Self {
+        let (shape, defers) = (world.shape.clone(), world.defers(at));
+        let mut record = |topic: Name, random: &mut Random, is_keyed: bool, bytes: usize| {
+            *next_id += 1;
+            let key = (is_keyed || topic == "t" || !random.once_in(4))
+                .then(|| random.below(shape.keys) as u8);
+            (
+                topic,
+                Rec {
+                    id: *next_id,
+                    key,
+                    bytes: (topic != "t" || !random.once_in(5)).then(|| random.below(bytes)),
+                },
+            )
+        };
+        let unanswered = &mut world.process(at).unanswered;
+        match random.below(if unanswered.is_empty() { 10 } else { 22 }) {
+            0..4 => {
+                let topic = if defers {
+                    "q"
+                } else {
+                    random.pick(&["q", "q", "q", "r", "r", "t", "h"])
+                };
+                let count =
+                    *random.pick(&[1, 1, 3, if shape.record_bytes < 10_000 { 40 } else { 5 }]);
+                Self::Send(Write {
+                    records: (0..count)
+                        .map(|_| record(topic, random, false, shape.record_bytes))
+                        .collect(),
+                    ack: None,
+                })
+            }
+            4..6 => Self::Receive(TOPICS[random.below(5) % 3], 1 + random.below(4)),
+            6..9 => Self::Take(*random.pick(&[1, 2, 3, 20])),
+            9 => Self::Tick,
+            choice => {
+                let (ack, delivery) = unanswered.swap_remove(random.below(unanswered.len()));
+                let nack = match choice {
+                    10..14 => {
+                        return Self::Transfer(
+                            Write {
+                                records: ["t", "h"]
+                                    .map(|topic| record(topic, random, true, 100))
+                                    .into(),
+                                ack: Some(ack),
+                            },
+                            delivery.token,
+                        );
+                    }
+                    14..17 => Some(Nack::Retry("failed".into())),
+                    17 => Some(Nack::Reject("rejected".into())),
+                    18 => Some(Nack::Postpone(Duration::from_millis(DELAY_MS as u64))),
+                    _ => None,
+                };
+                Self::Answer(
+                    ack,
+                    delivery.token,
+                    nack.filter(|_| matches!(ack, Ack::Job(_))),
+                )
+            }
+        }
+    }
+
+    pub(super) fn name(&self) -> &'static str {
+        match self {
+            Self::Send(_) => "send",
+            Self::Transfer(..) => "transfer",
+            Self::Receive(..) => "receive",
+            Self::Take(_) => "take",
+            Self::Answer(_, _, None) => "ack",
+            Self::Answer(..) => "nack",
+            Self::Tick => "tick",
+        }
+    }
+
+    /// The model if the call may have been executed in part, or without a reply.
+    pub(super) fn interrupted(&self, before: &Model) -> Model {
+        let mut model = before.clone();
+        match self {
+            Self::Send(write) => model.pending = Some(write.clone()),
+            Self::Transfer(write, _) => {
+                model.pending = Some(write.clone());
+                model.blur();
+            }
+            Self::Answer(ack, _, None) => model.acknowledge(*ack, Finished::Maybe),
+            Self::Answer(..) | Self::Take(_) => model.blur(),
+            Self::Receive(..) | Self::Tick => {}
+        }
+        model
+    }
+
+    /// Makes the call and updates the model. Returns the jobs that it has taken, or an error that only a fault explains.
+    pub(super) fn run(&self, world: &mut World, at: usize) -> klog::Result<Vec<Delivery>> {
+        let store = world.store(at);
+        match self {
+            Self::Send(write) => {
+                let topic = write.records[0].0;
+                match store.named(topic).send_all(
+                    write
+                        .records
+                        .iter()
+                        .map(|(_, record)| message(record))
+                        .collect(),
+                    NOW,
+                ) {
+                    Err(e)
+                        if matches!(
+                            e.kind(),
+                            ErrorKind::LogFull | ErrorKind::RecordListTooLarge
+                        ) =>
+                    {
+                        refused(world, write)
+                    }
+                    sent => {
+                        for (place, (_, record)) in sent?.into_iter().zip(&write.records) {
+                            world.model.append(
+                                topic,
+                                (place.partition, place.offset.0),
+                                record,
+                                !world.defers(at),
+                            );
+                        }
+                    }
+                }
+            }
+            Self::Transfer(write, token) => transfer(world, at, write, *token)?,
+            Self::Receive(topic, max) => _ = world.receive(at, topic, *max)?,
+            Self::Take(max) => return world.take(at, *max),
+            Self::Answer(Ack::Job(id), token, Some(nack)) => {
+                store.nack(*token, nack.clone(), NOW)?;
+                let job = world.model.jobs.get_mut(id).unwrap();
+                (job.holder, job.not_before, job.is_rejected) = (
+                    None,
+                    world.sim.now().0 + DELAY_MS,
+                    matches!(nack, Nack::Reject(_)),
+                );
+                job.attempts -= u32::from(matches!(nack, Nack::Postpone(_)));
+            }
+            Self::Answer(ack, token, _) => {
+                store.ack(*token, NOW)?;
+                world.model.acknowledge(*ack, Finished::Unsynced);
+            }
+            Self::Tick => world
+                .processes
+                .iter()
+                .flatten()
+                .for_each(|process| process.sim.tick()),
+        }
+        Ok(Vec::new())
+    }
+}
+
+fn refused(world: &World, write: &Write) {
+    super::count("refusal");
+    world.check_refusal(write);
+}
+
+fn transfer(world: &mut World, at: usize, write: &Write, token: Token) -> klog::Result<()> {
+    let (store, ack, key) = (
+        world.store(at),
+        write.ack.unwrap(),
+        write.records[0].1.key.unwrap(),
+    );
+    let is_finished = matches!(ack, Ack::Ordered(topic, number, offset) if offset < world.model.partition(topic, number).commit[1]);
+    let outcome = store.update(NOW, |tx| {
+        assert_eq!(
+            tx.get(&store.named("t"), [key], NOW)?
+                .as_ref()
+                .map(Rec::of)
+                .as_ref(),
+            world.model.table.get(&key)
+        );
+        write.records.iter().try_for_each(|(topic, record)| {
+            tx.send_all(&store.named(topic), vec![message(record)])
+        })?;
+        tx.ack(token)
+    });
+    match outcome {
+        Ok(()) => {
+            assert!(!is_finished, "{ack:?} counts twice");
+            for (topic, record) in &write.records {
+                let number =
+                    klog::partition_for_key(&[record.key.unwrap()], world.shape.partitions as i32)?;
+                let offset = world.model.partition(topic, number).records.len() as i64;
+                world.model.append(topic, (number, offset), record, true);
+            }
+            world.model.acknowledge(ack, Finished::Yes);
+        }
+        Err(e) if e.kind() == ErrorKind::NotHeld && is_finished => {}
+        Err(e) if e.kind() == ErrorKind::LogFull => {
+            refused(world, write);
+            if let Ack::Job(id) = ack {
+                // The store may have postponed it already.
+                store
+                    .nack(token, Nack::Postpone(Duration::ZERO), NOW)
+                    .or_else(|e| {
+                        if e.kind() == ErrorKind::NotHeld {
+                            Ok(())
+                        } else {
+                            Err(e)
+                        }
+                    })?;
+                world
+                    .model
+                    .jobs
+                    .entry(id)
+                    .and_modify(|job| (job.holder, job.attempts) = (None, job.attempts - 1));
+            }
+        }
+        Err(e) => return Err(e),
+    }
+    Ok(())
+}

@@ -1,0 +1,421 @@
+//! Three processes use a queue, a ring, a history and a table at random, through kills, changes of the owner, I/O errors, power cuts,
+//! truncations, resets, restores and changes of the limit. `KLOG_SEED` is the first seed, and `KLOG_SEEDS` their number.
+
+mod calls;
+mod model;
+mod world;
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+
+use klog::io::sim::Fault;
+use klog::store::admin;
+use klog::{Access, BackupOptions, ErrorKind, Offset, SimFs, TopicPartition};
+
+use crate::setup::*;
+use crate::support::random::Random;
+use calls::Call;
+use model::{Ack, DEAD, DELAY_MS, Finished, Job, Model};
+use world::{PROCESSES, Process, Shape, World};
+
+const SEEDS: u64 = 60;
+const STEPS: usize = 200;
+
+thread_local! {
+    static COUNTS: RefCell<BTreeMap<String, u64>> = RefCell::default();
+}
+
+fn count(what: &str) {
+    COUNTS.with_borrow_mut(|counts| *counts.entry(what.to_owned()).or_default() += 1);
+}
+
+struct Run {
+    seed: u64,
+    world: World,
+    random: Random,
+    next_id: i64,
+    backups: Vec<(String, Model)>,
+    trace: Vec<String>,
+}
+
+impl Drop for Run {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            let last = self.trace[self
+                .trace
+                .len()
+                .saturating_sub(setting("KLOG_TRACE").unwrap_or(8) as usize)..]
+                .join("\n");
+            println!(
+                "{last}\nKLOG_SEED={} KLOG_SEEDS=1 repeats this, with {:?}",
+                self.seed, self.world.shape
+            );
+        }
+    }
+}
+
+impl Run {
+    fn new(seed: u64, adjust: impl FnOnce(&mut Shape)) -> Self {
+        let mut random = Random::new(seed);
+        let mut shape = Shape::draw(&mut random);
+        adjust(&mut shape);
+        Self {
+            seed,
+            world: World::new(shape),
+            random,
+            next_id: 0,
+            backups: Vec::new(),
+            trace: Vec::new(),
+        }
+    }
+
+    fn note(&mut self, what: &str, at: usize) {
+        count(what);
+        self.trace.push(format!("{at}: {what}"));
+    }
+
+    fn draw(&mut self, at: usize) -> Call {
+        let call = Call::draw(&mut self.world, at, &mut self.random, &mut self.next_id);
+        self.trace
+            .push(format!("{at}: {:.200}", format!("{call:?}")));
+        call
+    }
+
+    fn complete(&mut self, call: &Call, at: usize) {
+        let jobs = call.run(&mut self.world, at).unwrap();
+        self.world.start(at, jobs);
+        if matches!(call, Call::Tick) {
+            self.world.tick();
+        }
+    }
+
+    /// Makes a call. Returns the disk after each of its operations, and the model for a power cut there.
+    fn record(&mut self, at: usize) -> (Call, Vec<SimFs>, Model) {
+        let call = self.draw(at);
+        let mut model = call.interrupted(&self.world.model);
+        model.cut_power();
+        self.world.sim.fs.record_moments();
+        self.complete(&call, at);
+        (call, self.world.sim.fs.take_moments(), model)
+    }
+
+    fn after_power_cut(&mut self, disk: &SimFs, model: Model) -> World {
+        self.world.restarted(
+            self.world
+                .sim
+                .with_disk(disk.after_power_cut(self.random.u64())),
+            model,
+        )
+    }
+
+    fn cut_power_now(&mut self) -> World {
+        let mut model = self.world.model.clone();
+        model.cut_power();
+        self.after_power_cut(&self.world.sim.fs.clone(), model)
+    }
+
+    /// Kills the owner inside a call, or right after it.
+    fn kill_inside(&mut self, at: usize) {
+        let call = self.draw(at);
+        let is_owner = |process: &Option<Process>| {
+            process
+                .as_ref()
+                .is_some_and(|process| process.sim.is_owner())
+        };
+        let victim = self.world.processes.iter().position(is_owner).unwrap_or(at);
+        let (unknown, steps) = (
+            call.interrupted(&self.world.model),
+            *self.random.pick(&[0, 0, 1, 1, 2, 3, 4, 5, 7, 10, 15, 30]),
+        );
+        self.world.process(victim).sim.die_after(steps);
+        // The next owner may hand over what the victim held, before the call returns.
+        if victim != at {
+            self.world
+                .process(victim)
+                .members
+                .values_mut()
+                .for_each(|(_, next)| next.clear());
+        }
+        let outcome = call.run(&mut self.world, at);
+        if !self.world.process(victim).sim.is_dead() {
+            self.world.process(victim).sim.die_after(u64::MAX);
+            self.world.start(at, outcome.unwrap());
+            self.note("kill", victim);
+            return self.world.end_process(victim, false);
+        }
+        self.note(
+            &format!(
+                "kill of {} in {}",
+                if victim == at {
+                    "the caller"
+                } else {
+                    "the owner"
+                },
+                call.name()
+            ),
+            victim,
+        );
+        match outcome {
+            Ok(jobs) if victim != at => {
+                self.world.end_process(victim, false);
+                self.world.start(at, jobs);
+            }
+            outcome => {
+                assert!(
+                    victim == at
+                        || unknown.pending.is_some()
+                            && outcome
+                                .as_ref()
+                                .is_err_and(|e| e.kind() == ErrorKind::OutcomeUnknown),
+                    "{outcome:?}"
+                );
+                self.world.model = unknown;
+                self.world.end_process(victim, false);
+                if matches!(call, Call::Transfer(..)) {
+                    self.world.end_process(at, true);
+                }
+            }
+        }
+        self.world.audit(false);
+    }
+
+    fn fail_inside(&mut self, at: usize) {
+        let (call, fs) = (self.draw(at), self.world.sim.fs.clone());
+        let mut unknown = call.interrupted(&self.world.model);
+        let errno = *self.random.pick(&[libc::EIO, libc::ENOSPC]);
+        fs.inject(Fault {
+            kind: None,
+            path_part: String::new(),
+            skip: self.random.below(8) as u64,
+            times: 1,
+            errno,
+            stored_bytes: self.random.below(100),
+        });
+        let outcome = call.run(&mut self.world, at);
+        fs.clear_faults();
+        if let Err(error) = outcome {
+            self.note(
+                if error.kind() == ErrorKind::OutcomeUnknown {
+                    "error with unknown outcome"
+                } else {
+                    "error"
+                },
+                at,
+            );
+            // Any other error means that nothing was stored.
+            unknown
+                .pending
+                .take_if(|_| error.kind() != ErrorKind::OutcomeUnknown);
+            self.world.model = unknown;
+        }
+        self.world = self.cut_power_now();
+    }
+
+    fn truncate(&mut self) {
+        let world = &mut self.world;
+        world.kill_all();
+        let (manager, number) = (
+            world.sim.manager(Access::Own, &[]),
+            self.random.below(world.shape.partitions as usize) as i32,
+        );
+        let log = manager.log(&TopicPartition::new("q", number)).unwrap();
+        manager
+            .truncate_to(
+                &log,
+                (log.end_offset() + -self.random.between(1, 9)).max(log.start_offset()),
+            )
+            .unwrap();
+        manager.close().unwrap();
+        // A target inside a batch is the log end offset only until the next load.
+        let end = world
+            .sim
+            .manager(Access::ReadOnly, &[])
+            .log(log.partition())
+            .unwrap()
+            .end_offset();
+        world.model.truncate("q", number, end.0);
+    }
+
+    /// Deletes the dead letters, and moves the workers of the first partition while they run.
+    fn reset(&mut self, at: usize) {
+        let (store, world) = (self.world.store(at), &mut self.world);
+        world.tick();
+        store.delete_topic("q.dead.w", NOW).unwrap();
+        let model = &mut world.model;
+        let target = self.random.between(
+            model.needed_from(0, true),
+            model.partitions[&("q", 0)].records.len() as i64,
+        );
+        admin::reset(&store.named("q"), "w", vec![(0, Some(Offset(target)))]).unwrap();
+        model.requeued = model.letters.len();
+        for process in world.processes.iter_mut().flatten() {
+            for (ack, job) in process
+                .unanswered
+                .extract_if(.., |(ack, _)| matches!(ack, Ack::Job((0 | DEAD, _))))
+            {
+                let is_void = matches!(ack, Ack::Job((0, offset)) if offset >= target);
+                assert_eq!(
+                    process
+                        .sim
+                        .store()
+                        .ack(job.token, NOW)
+                        .err()
+                        .map(|e| e.kind()),
+                    is_void.then_some(ErrorKind::NotHeld)
+                );
+            }
+        }
+        model.jobs.retain(|id, _| id.0 != DEAD);
+        for (id, job) in model.jobs.iter_mut().filter(|(id, _)| id.0 == 0) {
+            *job = Job {
+                id: job.id,
+                key: job.key,
+                finished: if id.1 < target {
+                    Finished::Yes
+                } else {
+                    Finished::No
+                },
+                ..Job::default()
+            };
+        }
+    }
+
+    fn operate(&mut self, at: usize) {
+        let what = *self.random.pick(&[
+            "close",
+            "close",
+            "close",
+            "kill",
+            "kill",
+            "power cut",
+            "year",
+            "requeue",
+            "requeue",
+            "limit",
+            "truncate",
+            "reset",
+            "backup",
+            "restore",
+        ]);
+        self.note(what, at);
+        let (store, world) = (self.world.store(at), &mut self.world);
+        match what {
+            "close" | "kill" => world.end_process(at, what == "close"),
+            "power cut" => self.world = self.cut_power_now(),
+            "year" => {
+                world.sim.clock.advance(YEAR_MS);
+                world.tick();
+                world.audit(false);
+            }
+            "requeue" => assert_eq!(
+                store.named("q").requeue("w", NOW).unwrap(),
+                world.model.requeue()
+            ),
+            "limit" => {
+                world.set_limit(*self.random.pick(&[None, Some(1_500_000), Some(2_000_000)]))
+            }
+            "truncate" => self.truncate(),
+            "reset" => self.reset(at),
+            "backup" => {
+                world.tick();
+                let dir = format!("/backup-{}", self.trace.len());
+                store
+                    .backup(&dir, BackupOptions::default(), &soon())
+                    .unwrap();
+                self.backups.push((dir, world.model.clone()));
+            }
+            _ => {
+                if let Some((dir, model)) = self.backups.pop() {
+                    self.world = world.restarted(
+                        Sim::on(world.sim.fs.after_kill(), &dir, world.sim.now()),
+                        model,
+                    );
+                }
+            }
+        }
+    }
+
+    fn step(&mut self) {
+        let at = self.random.below(PROCESSES);
+        match self.random.below(100) {
+            0..7 => self.operate(at),
+            7..12 => self.kill_inside(at),
+            12 => self.fail_inside(at),
+            13..15 => {
+                let (call, moments, model) = self.record(at);
+                if !moments.is_empty() {
+                    self.note(&format!("power cut in {}", call.name()), at);
+                    let moment = self.random.pick(&moments);
+                    self.world = self.after_power_cut(moment, model);
+                }
+            }
+            15..22 => self.world.sim.clock.advance(DELAY_MS / 2),
+            _ => {
+                let call = self.draw(at);
+                self.complete(&call, at);
+            }
+        }
+    }
+}
+
+fn setting(name: &str) -> Option<u64> {
+    std::env::var(name).ok().map(|value| value.parse().unwrap())
+}
+
+#[test]
+fn every_rule_of_the_store_holds() {
+    let (first, seeds) = (
+        setting("KLOG_SEED").unwrap_or(0),
+        setting("KLOG_SEEDS").unwrap_or(SEEDS),
+    );
+    let failed: Vec<_> = (first..first + seeds)
+        .filter(|seed| {
+            std::panic::catch_unwind(|| {
+                let mut run = Run::new(*seed, |_| ());
+                (0..STEPS).for_each(|_| run.step());
+                run.world.audit(false);
+                run.world.finish();
+            })
+            .is_err()
+        })
+        .take(5)
+        .collect();
+    let counts = COUNTS.take();
+    println!("{counts:?}");
+    assert!(failed.is_empty(), "the seeds {failed:?} fail");
+    let faults = ["kill of the owner", "kill of the caller", "power cut"]
+        .iter()
+        .flat_map(|fault| ["send", "transfer", "take"].map(|call| format!("{fault} in {call}")));
+    for what in faults.chain(["refusal", "error", "error with unknown outcome"].map(String::from)) {
+        assert!(seeds < SEEDS || counts.contains_key(&what), "no {what}");
+    }
+}
+
+#[test]
+fn with_the_defaults_a_power_cut_at_every_operation_loses_nothing() {
+    let mut run = Run::new(1, |shape| {
+        *shape = Shape {
+            partitions: 2,
+            keys: 4,
+            record_bytes: 3000,
+            limit: None,
+            has_own_limits: false,
+            has_deferring: false,
+            codec: "producer",
+        }
+    });
+    let mut cuts = BTreeMap::<_, usize>::new();
+    for _ in 0..70 {
+        let (call, moments, model) = run.record(0);
+        *cuts.entry(call.name()).or_default() += moments.len();
+        for moment in moments {
+            run.after_power_cut(&moment, model.clone()).finish();
+        }
+        run.cut_power_now().finish();
+    }
+    println!("{cuts:?}");
+    assert!(
+        cuts.len() == 7 && cuts.values().all(|count| *count > 0),
+        "{cuts:?}"
+    );
+}

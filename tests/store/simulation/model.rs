@@ -1,0 +1,343 @@
+//! What a store must hold and deliver. After a call without a reply, or a power cut, it keeps every state that is still possible.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use klog::store::Delivery;
+
+pub(super) const ATTEMPTS: u32 = 3;
+pub(super) const DELAY_MS: i64 = 1000;
+/// The partition number that stands for the dead-letter queue in a [`JobId`].
+pub(super) const DEAD: i32 = -1;
+
+pub(super) type Name = &'static str;
+pub(super) type JobId = (i32, i64);
+
+#[derive(Clone, Debug, PartialEq)]
+pub(super) struct Rec {
+    /// Unique, and stored as its timestamp.
+    pub(super) id: i64,
+    pub(super) key: Option<u8>,
+    /// `None` for a tombstone.
+    pub(super) bytes: Option<usize>,
+}
+
+impl Rec {
+    pub(super) fn new(time: i64, key: Option<&[u8]>, value: Option<&[u8]>) -> Self {
+        Self {
+            id: time,
+            key: key.map(|key| key[0]),
+            bytes: value.map(<[u8]>::len),
+        }
+    }
+
+    pub(super) fn of(record: &Delivery) -> Self {
+        Self::new(
+            record.timestamp.unwrap(),
+            record.key.as_deref(),
+            record.value.as_deref(),
+        )
+    }
+}
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Partition {
+    /// By offset.
+    pub(super) records: Vec<Rec>,
+    /// How many must survive a power cut.
+    pub(super) durable: usize,
+    /// The commit of the ordered group: what survives a power cut, what survives a kill, and the highest possible.
+    pub(super) commit: [i64; 3],
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Finished {
+    #[default]
+    No,
+    Maybe,
+    Unsynced,
+    Yes,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Job {
+    pub(super) id: i64,
+    pub(super) key: Option<u8>,
+    pub(super) finished: Finished,
+    pub(super) holder: Option<usize>,
+    pub(super) attempts: u32,
+    pub(super) not_before: i64,
+    pub(super) is_rejected: bool,
+    /// Whether changes of its attempts and its delay may have been lost, or made unseen.
+    pub(super) is_vague: bool,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Ack {
+    Ordered(Name, i32, i64),
+    Job(JobId),
+}
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Write {
+    pub(super) records: Vec<(Name, Rec)>,
+    pub(super) ack: Option<Ack>,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Model {
+    pub(super) partitions: BTreeMap<(Name, i32), Partition>,
+    /// The records of the queue, and the dead letters that were put back.
+    pub(super) jobs: BTreeMap<JobId, Job>,
+    pub(super) letters: Vec<Rec>,
+    pub(super) requeued: usize,
+    pub(super) table: BTreeMap<u8, Rec>,
+    /// A write whose outcome the next audit finds out.
+    pub(super) pending: Option<Write>,
+    pub(super) limit: Option<u64>,
+    pub(super) was_limited: bool,
+}
+
+impl Model {
+    pub(super) fn partition(&mut self, topic: Name, number: i32) -> &mut Partition {
+        self.partitions.get_mut(&(topic, number)).unwrap()
+    }
+
+    pub(super) fn append(
+        &mut self,
+        topic: Name,
+        (number, offset): JobId,
+        record: &Rec,
+        is_durable: bool,
+    ) {
+        let partition = self.partition(topic, number);
+        assert_eq!(
+            partition.records.len() as i64,
+            offset,
+            "the offset of {record:?} in {topic}-{number}"
+        );
+        partition.records.push(record.clone());
+        if is_durable {
+            partition.durable = partition.records.len();
+        }
+        match (topic, record.key) {
+            ("q", key) => {
+                _ = self.jobs.insert(
+                    (number, offset),
+                    Job {
+                        id: record.id,
+                        key,
+                        ..Job::default()
+                    },
+                )
+            }
+            ("t", Some(key)) if record.bytes.is_some() => {
+                _ = self.table.insert(key, record.clone())
+            }
+            ("t", Some(key)) => _ = self.table.remove(&key),
+            _ => {}
+        }
+    }
+
+    pub(super) fn truncate(&mut self, topic: Name, number: i32, end: i64) {
+        let partition = self.partition(topic, number);
+        partition.records.truncate(end as usize);
+        partition.durable = partition.durable.min(end as usize);
+        partition.commit = partition.commit.map(|commit| commit.min(end));
+        self.jobs
+            .retain(|id, _| topic != "q" || id.0 != number || id.1 < end);
+    }
+
+    pub(super) fn acknowledge(&mut self, ack: Ack, how: Finished) {
+        match ack {
+            Ack::Ordered(topic, number, offset) => {
+                for commit in &mut self.partition(topic, number).commit
+                    [Finished::Yes as usize - how as usize..]
+                {
+                    *commit = (offset + 1).max(*commit);
+                }
+            }
+            Ack::Job(id) => {
+                _ = self
+                    .jobs
+                    .entry(id)
+                    .and_modify(|job| (job.finished, job.holder) = (how.max(job.finished), None))
+            }
+        }
+    }
+
+    /// The deferred syncs have run.
+    pub(super) fn sync(&mut self) {
+        for partition in self.partitions.values_mut() {
+            (partition.durable, partition.commit[0]) =
+                (partition.records.len(), partition.commit[1]);
+        }
+        for job in self
+            .jobs
+            .values_mut()
+            .filter(|job| job.finished == Finished::Unsynced)
+        {
+            job.finished = Finished::Yes;
+        }
+    }
+
+    pub(super) fn blur(&mut self) {
+        self.jobs.values_mut().for_each(|job| job.is_vague = true);
+    }
+
+    pub(super) fn cut_power(&mut self) {
+        self.blur();
+        self.partitions
+            .values_mut()
+            .for_each(|partition| partition.commit[1] = partition.commit[0]);
+        for job in self
+            .jobs
+            .values_mut()
+            .filter(|job| job.finished == Finished::Unsynced)
+        {
+            job.finished = Finished::Maybe;
+        }
+    }
+
+    pub(super) fn release(&mut self, process: usize, is_clean: bool) {
+        for job in self
+            .jobs
+            .values_mut()
+            .filter(|job| job.holder == Some(process))
+        {
+            (job.holder, job.attempts) = (None, job.attempts - u32::from(is_clean));
+        }
+    }
+
+    /// Checks a record that a subscription has received.
+    pub(super) fn see(&mut self, topic: Name, record: &Delivery, must_be_durable: bool) {
+        let (partition, offset) = (
+            self.partition(topic, record.partition),
+            record.offset.0 as usize,
+        );
+        assert_eq!(
+            partition.records.get(offset),
+            Some(&Rec::of(record)),
+            "{topic}-{} at {offset}",
+            record.partition
+        );
+        assert!(
+            record.missed == 0 || topic == "r",
+            "{topic} has missed records"
+        );
+        if must_be_durable {
+            partition.durable = partition.durable.max(offset + 1);
+        }
+    }
+
+    pub(super) fn start(&mut self, id: JobId, record: &Delivery, process: usize, now: i64) {
+        let job = self
+            .jobs
+            .get(&id)
+            .unwrap_or_else(|| panic!("{id:?} is not a job"));
+        assert!(
+            job.id == Rec::of(record).id && job.finished <= Finished::Maybe && job.holder.is_none(),
+            "{id:?} is delivered again: {job:?}"
+        );
+        assert!(
+            job.is_vague
+                || record.attempt == job.attempts + 1 && now >= job.not_before && !job.is_rejected,
+            "attempt {} of {id:?}: {job:?}",
+            record.attempt
+        );
+        for (other_id, other) in self
+            .jobs
+            .iter()
+            .filter(|(_, other)| job.key.is_some() && other.key == job.key)
+        {
+            let is_overtaken =
+                other_id.0 == id.0 && other_id.1 < id.1 && other.finished == Finished::No;
+            assert!(
+                !is_overtaken && other.holder.is_none(),
+                "{id:?} runs before the end of {other_id:?}: {other:?}"
+            );
+        }
+        self.jobs.insert(
+            id,
+            Job {
+                id: job.id,
+                key: job.key,
+                holder: Some(process),
+                attempts: record.attempt,
+                ..Job::default()
+            },
+        );
+    }
+
+    /// Checks the next record of the dead-letter queue.
+    pub(super) fn bury(&mut self, letter: Rec) {
+        let open = self
+            .jobs
+            .values_mut()
+            .filter(|job| job.id == letter.id && job.finished <= Finished::Maybe);
+        let job = open
+            .min_by_key(|job| job.finished)
+            .unwrap_or_else(|| panic!("{letter:?} is finished, and became a dead letter"));
+        assert!(
+            job.holder.is_none() && (job.is_rejected || job.attempts >= ATTEMPTS || job.is_vague),
+            "{job:?} became a dead letter"
+        );
+        job.finished = Finished::Yes;
+        self.letters.push(letter);
+    }
+
+    pub(super) fn requeue(&mut self) -> u64 {
+        let first = std::mem::replace(&mut self.requeued, self.letters.len());
+        for (offset, letter) in (0..).zip(&self.letters).skip(first) {
+            self.jobs.insert(
+                (DEAD, offset),
+                Job {
+                    id: letter.id,
+                    key: letter.key,
+                    ..Job::default()
+                },
+            );
+        }
+        (self.requeued - first) as u64
+    }
+
+    /// The first offset of the queue that a group has certainly not finished, or possibly not.
+    pub(super) fn needed_from(&self, number: i32, is_certain: bool) -> i64 {
+        let (bound, commit) = if is_certain {
+            (Finished::No, 2)
+        } else {
+            (Finished::Maybe, 1)
+        };
+        let open = self
+            .jobs
+            .iter()
+            .filter(|(id, job)| id.0 == number && job.finished <= bound);
+        open.map(|(id, _)| id.1)
+            .fold(self.partitions[&("q", number)].commit[commit], i64::min)
+    }
+
+    /// At least the bytes that the store may not remove, of one topic or of all.
+    pub(super) fn live_bytes(&self, only: Option<Name>) -> usize {
+        let (mut live, latest): (Vec<&Rec>, BTreeSet<_>) = (
+            Vec::new(),
+            self.table.values().map(|record| record.id).collect(),
+        );
+        for ((topic, number), partition) in self
+            .partitions
+            .iter()
+            .filter(|((topic, _), _)| *topic != "r" && only.is_none_or(|only| only == *topic))
+        {
+            let from = if *topic == "q" {
+                self.needed_from(*number, false)
+            } else {
+                0
+            };
+            live.extend(partition.records[from as usize..].iter().filter(|record| {
+                *topic != "t" || record.bytes.is_none() || latest.contains(&record.id)
+            }));
+        }
+        live.extend(self.letters.iter().filter(|_| only.is_none()));
+        live.iter()
+            .map(|record| 200 + record.bytes.unwrap_or(0))
+            .sum()
+    }
+}

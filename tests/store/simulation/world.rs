@@ -1,0 +1,439 @@
+//! A machine with three processes, and the checks of its files against the model.
+
+use std::collections::BTreeMap;
+
+use klog::TopicKind::{History, Queue, Ring, Table};
+use klog::store::{Delivery, Setting, SimProcess, Start, StoreOptions, Subscription, admin};
+use klog::{Access, CursorOptions, Offset, Store, TopicPartition};
+
+use super::model::{ATTEMPTS, Ack, DEAD, DELAY_MS, Finished, Model, Name, Partition, Rec};
+use crate::setup::*;
+use crate::support::random::Random;
+
+pub(super) const PROCESSES: usize = 3;
+pub(super) const TOPICS: [Name; 4] = ["q", "r", "h", "t"];
+pub(super) const OWN_LIMIT: usize = 200_000;
+
+#[derive(Clone, Debug)]
+pub(super) struct Shape {
+    pub(super) partitions: u32,
+    pub(super) keys: usize,
+    pub(super) record_bytes: usize,
+    pub(super) limit: Option<u64>,
+    pub(super) has_own_limits: bool,
+    /// Whether the last process defers its syncs.
+    pub(super) has_deferring: bool,
+    pub(super) codec: &'static str,
+}
+
+impl Shape {
+    pub(super) fn draw(random: &mut Random) -> Self {
+        Self {
+            partitions: *random.pick(&[1, 1, 2, 3]),
+            keys: *random.pick(&[2, 8, 200]),
+            record_bytes: *random.pick(&[10, 2000, 40_000, 40_000]),
+            limit: *random.pick(&[None, Some(1_500_000), Some(2_500_000)]),
+            has_own_limits: random.once_in(4),
+            has_deferring: random.once_in(3),
+            codec: if random.once_in(4) { "lz4" } else { "producer" },
+        }
+    }
+}
+
+pub(super) struct Process {
+    /// By topic, each with the offsets that it must deliver next.
+    pub(super) members: BTreeMap<Name, (Subscription, BTreeMap<i32, i64>)>,
+    pub(super) worker: Option<Subscription>,
+    pub(super) unanswered: Vec<(Ack, Delivery)>,
+    pub(super) sim: SimProcess,
+}
+
+pub(super) struct World {
+    pub(super) processes: [Option<Process>; PROCESSES],
+    pub(super) sim: Sim,
+    pub(super) shape: Shape,
+    pub(super) model: Model,
+}
+
+impl Drop for World {
+    fn drop(&mut self) {
+        self.kill_all();
+    }
+}
+
+impl World {
+    pub(super) fn new(shape: Shape) -> Self {
+        let mut world = Self {
+            sim: Sim::new(),
+            processes: Default::default(),
+            model: Model::default(),
+            shape: shape.clone(),
+        };
+        let store = world.store(0);
+        for (name, kind) in TOPICS.into_iter().zip([Queue, Ring, History, Table]) {
+            declare(&store, name, kind, |options| {
+                (options.partitions, options.groups) = (
+                    Some(shape.partitions),
+                    ["o"]
+                        .iter()
+                        .chain((kind == Queue).then_some(&"w"))
+                        .map(ToString::to_string)
+                        .collect(),
+                );
+                options.max_bytes = if shape.has_own_limits {
+                    Setting::Limit(OWN_LIMIT as u64)
+                } else if kind == Ring {
+                    Setting::Limit(1 << 30)
+                } else {
+                    Setting::Keep
+                };
+                options.config = vec![("compression.type".into(), shape.codec.into())];
+            })
+            .unwrap();
+            world.model.partitions.extend(
+                (0..shape.partitions as i32).map(|number| ((name, number), Partition::default())),
+            );
+        }
+        worker(&store.named("q"), &retries(1, 0));
+        world.set_limit(shape.limit);
+        world
+    }
+
+    /// Another machine that starts on `sim`, whose disk has what `model` allows.
+    pub(super) fn restarted(&self, sim: Sim, mut model: Model) -> Self {
+        (0..PROCESSES).for_each(|process| model.release(process, false));
+        let mut world = Self {
+            sim,
+            processes: Default::default(),
+            shape: self.shape.clone(),
+            model,
+        };
+        world.audit(true);
+        world
+    }
+
+    pub(super) fn defers(&self, process: usize) -> bool {
+        self.shape.has_deferring && process == PROCESSES - 1
+    }
+
+    pub(super) fn process(&mut self, at: usize) -> &mut Process {
+        let mut options = StoreOptions::default();
+        options.defer_sync = self.defers(at);
+        options.on_warning = Some(|text| assert!(!text.contains("unreadable, so"), "{text}"));
+        self.processes[at].get_or_insert_with(|| Process {
+            sim: self.sim.start_with(options),
+            members: BTreeMap::new(),
+            worker: None,
+            unanswered: Vec::new(),
+        })
+    }
+
+    pub(super) fn store(&mut self, at: usize) -> Store {
+        self.process(at).sim.store().clone()
+    }
+
+    fn any_store(&mut self) -> Store {
+        self.store(self.processes.iter().position(Option::is_some).unwrap_or(0))
+    }
+
+    pub(super) fn end_process(&mut self, at: usize, is_clean: bool) {
+        if let Some(process) = self.processes[at].take() {
+            if is_clean {
+                process.sim.store().close().unwrap();
+            } else {
+                process.sim.kill();
+            }
+            self.model.release(at, is_clean);
+        }
+    }
+
+    pub(super) fn kill_all(&mut self) {
+        (0..PROCESSES).for_each(|at| self.end_process(at, false));
+    }
+
+    pub(super) fn set_limit(&mut self, limit: Option<u64>) {
+        admin::set_limit(&self.any_store(), limit).unwrap();
+        (self.model.limit, self.model.was_limited) =
+            (limit, self.model.was_limited || limit.is_some());
+    }
+
+    pub(super) fn tick(&mut self) {
+        assert_eq!(
+            self.any_store().status(NOW).unwrap().max_bytes,
+            self.model.limit
+        );
+        self.processes
+            .iter()
+            .flatten()
+            .for_each(|process| process.sim.tick());
+        self.model.sync();
+    }
+
+    /// Passes the new dead letters to the model.
+    pub(super) fn find_letters(&mut self) {
+        let start = Start::Offset(Offset(self.model.letters.len() as i64));
+        for letter in drain(&reader(
+            &self.any_store().named("q").dead_letters("w"),
+            |options| options.start = start,
+        )) {
+            assert_eq!(letter.offset.0, self.model.letters.len() as i64);
+            self.model.bury(Rec::of(&letter));
+        }
+    }
+
+    /// Compares the files with the model, and settles a pending write.
+    pub(super) fn audit(&mut self, may_have_lost: bool) {
+        let store = self.any_store();
+        assert!(
+            store
+                .status(NOW)
+                .unwrap()
+                .topics
+                .iter()
+                .all(|topic| topic.error.is_none() && topic.kind.is_some()),
+            "{:?}",
+            store.status(NOW)
+        );
+        self.find_letters();
+        let (manager, model) = (self.sim.manager(Access::ReadOnly, &[]), &mut self.model);
+        let (pending, mut stored, mut starts) =
+            (model.pending.take().unwrap_or_default(), 0, Vec::new());
+        for (topic, number) in model.partitions.keys().copied().collect::<Vec<_>>() {
+            let log = manager.log(&TopicPartition::new(topic, number)).unwrap();
+            let (known, start, end) = (
+                model.partition(topic, number),
+                log.start_offset().0,
+                log.end_offset().0,
+            );
+            assert!(
+                end as usize
+                    >= if may_have_lost {
+                        known.durable
+                    } else {
+                        known.records.len()
+                    },
+                "{topic}-{number} has lost the records from {end}"
+            );
+            model.truncate(topic, number, end);
+            let (mut cursor, mut count) = (log.cursor(Offset(start), CursorOptions::default()), 0);
+            while let Some(record) = cursor.next_records(1).unwrap().get(0) {
+                let found = Rec::new(record.timestamp.0, record.key, record.value);
+                if pending.records.contains(&(topic, found.clone())) {
+                    model.append(topic, (number, record.offset.0), &found, true);
+                    stored += 1;
+                }
+                assert_eq!(
+                    model
+                        .partition(topic, number)
+                        .records
+                        .get(record.offset.0 as usize),
+                    Some(&found),
+                    "{topic}-{number} at {}",
+                    record.offset
+                );
+                count += 1;
+            }
+            assert!(
+                topic == "t" || count == end - start,
+                "{topic}-{number} has a gap"
+            );
+            starts.push((topic, number, start));
+        }
+        assert!(
+            stored == 0 || stored == pending.records.len(),
+            "{stored} records of {pending:?} are stored"
+        );
+        pending
+            .ack
+            .filter(|_| stored > 0)
+            .inspect(|ack| model.acknowledge(*ack, Finished::Yes));
+        for (topic, number, start) in starts {
+            let allowed = match topic {
+                "q" => model.needed_from(number, true),
+                "t" => i64::MAX,
+                "r" if model.was_limited || self.shape.has_own_limits => i64::MAX,
+                _ => 0,
+            };
+            assert!(
+                start <= allowed,
+                "{topic}-{number} has deleted the records below {start}, but needs those from {allowed}"
+            );
+        }
+        for key in 0..self.shape.keys as u8 {
+            assert_eq!(
+                store
+                    .named("t")
+                    .get([key], NOW)
+                    .unwrap()
+                    .as_ref()
+                    .map(Rec::of)
+                    .as_ref(),
+                model.table.get(&key)
+            );
+        }
+    }
+
+    /// Receives in order. Returns how many records came.
+    pub(super) fn receive(&mut self, at: usize, topic: Name, max: usize) -> klog::Result<usize> {
+        let (store, is_safe) = (self.store(at), !self.defers(at));
+        let is_taken = (0..PROCESSES).any(|other| {
+            other != at
+                && self.processes[other]
+                    .as_ref()
+                    .and_then(|process| process.members.get(topic))
+                    .is_some_and(|(_, next)| !next.is_empty())
+        });
+        let process = self.processes[at].as_mut().unwrap();
+        if !process.members.contains_key(topic) {
+            process
+                .members
+                .insert(topic, (store.named(topic).subscribe("o")?, BTreeMap::new()));
+        }
+        let (member, next) = process.members.get_mut(topic).unwrap();
+        let records = unless_empty(member.receive_many(max, NOW))?;
+        for record in &records {
+            assert!(!is_taken, "two members of {topic} are active");
+            self.model.see(topic, record, is_safe);
+            let (from, commit) = (
+                record.offset.0 - record.missed as i64,
+                &mut self.model.partition(topic, record.partition).commit,
+            );
+            if let Some(expected) = next.insert(record.partition, record.offset.0 + 1) {
+                assert_eq!(from, expected, "the order of {topic}-{}", record.partition);
+            } else {
+                assert!(
+                    (commit[1]..=commit[2]).contains(&from),
+                    "{topic}-{} resumes at {from}, and has committed {commit:?}",
+                    record.partition
+                );
+                commit[1..].fill(from);
+            }
+            process.unanswered.push((
+                Ack::Ordered(topic, record.partition, record.offset.0),
+                record.clone(),
+            ));
+        }
+        Ok(records.len())
+    }
+
+    pub(super) fn take(&mut self, at: usize, max: usize) -> klog::Result<Vec<Delivery>> {
+        let (queue, process) = (self.store(at).named("q"), self.process(at));
+        if process.worker.is_none() {
+            process.worker =
+                Some(queue.subscribe_with(Some("w"), &retries(ATTEMPTS, DELAY_MS as u64), NOW)?);
+        }
+        unless_empty(process.worker.as_ref().unwrap().receive_many(max, NOW))
+    }
+
+    /// Checks what [`Self::take`] has returned.
+    pub(super) fn start(&mut self, at: usize, jobs: Vec<Delivery>) {
+        self.find_letters();
+        for job in jobs {
+            let id = (
+                if job.headers.is_empty() {
+                    job.partition
+                } else {
+                    DEAD
+                },
+                job.offset.0,
+            );
+            if id.0 != DEAD {
+                self.model.see("q", &job, !self.defers(at));
+            }
+            self.model.start(id, &job, at, self.sim.now().0);
+            self.process(at).unanswered.push((Ack::Job(id), job));
+        }
+    }
+
+    /// Consumes everything, and checks that nothing was skipped.
+    pub(super) fn finish(&mut self) {
+        (0..PROCESSES).for_each(|at| self.end_process(at, true));
+        let mut idle_rounds = 0;
+        while idle_rounds < 4 {
+            self.sim.clock.advance(DELAY_MS);
+            let jobs = self.take(0, 100).unwrap();
+            self.start(0, jobs);
+            for topic in &TOPICS[..3] {
+                self.receive(0, topic, 1000).unwrap();
+            }
+            idle_rounds += usize::from(self.process(0).unanswered.is_empty());
+            for (ack, record) in std::mem::take(&mut self.process(0).unanswered)
+                .into_iter()
+                .rev()
+            {
+                self.store(0).ack(record.token, NOW).unwrap();
+                self.model.acknowledge(ack, Finished::Unsynced);
+            }
+            if idle_rounds == 2
+                && topic_status(&self.store(0), "q").groups[1]
+                    .blocked
+                    .is_some()
+            {
+                self.check_refusal(&super::model::Write::default());
+                self.set_limit(None);
+            }
+        }
+        assert!(
+            self.model
+                .jobs
+                .values()
+                .all(|job| job.finished > Finished::No),
+            "skipped: {:?}",
+            self.model
+                .jobs
+                .iter()
+                .find(|(_, job)| job.finished == Finished::No)
+        );
+        for (name, partition) in self
+            .model
+            .partitions
+            .iter()
+            .filter(|((topic, _), _)| ["q", "h"].contains(topic))
+        {
+            assert_eq!(
+                partition.commit[2],
+                partition.records.len() as i64,
+                "{name:?} was not delivered to its end"
+            );
+        }
+        let status = topic_status(&self.store(0), "q").groups.remove(1);
+        assert_eq!(
+            (status.lag, status.dead as usize),
+            (0, self.model.letters.len() - self.model.requeued)
+        );
+    }
+
+    /// A write may be refused only if the live data and twice the write exceed half of a limit.
+    pub(super) fn check_refusal(&self, write: &super::model::Write) {
+        let bytes = 2 * write
+            .records
+            .iter()
+            .map(|(_, record)| 200 + record.bytes.unwrap_or(0))
+            .sum::<usize>();
+        let needed =
+            self.model.live_bytes(None) + bytes + 48_000 * (self.model.partitions.len() + 2);
+        let is_topic_full = self.shape.has_own_limits
+            && write
+                .records
+                .iter()
+                .any(|(topic, _)| self.model.live_bytes(Some(topic)) + bytes > OWN_LIMIT / 2);
+        assert!(
+            is_topic_full
+                || self
+                    .model
+                    .limit
+                    .is_some_and(|limit| needed as u64 > limit / 2),
+            "a write was refused with {needed} bytes in use"
+        );
+    }
+}
+
+fn unless_empty(received: klog::Result<Vec<Delivery>>) -> klog::Result<Vec<Delivery>> {
+    received.or_else(|e| {
+        if e.kind() == klog::ErrorKind::TimedOut {
+            Ok(Vec::new())
+        } else {
+            Err(e)
+        }
+    })
+}

@@ -1,0 +1,249 @@
+//! Subscriptions in order, and plain readers.
+
+use std::sync::Mutex;
+use std::time::Duration;
+
+use klog::TopicKind::{History, Queue, Table};
+use klog::store::{Message, Nack, Setting, Start, StoreOptions, admin};
+use klog::{CancelToken, ErrorKind, Offset, Patience, Store, TimestampMs};
+
+use crate::setup::*;
+
+#[test]
+fn an_acknowledgement_covers_the_earlier_records_and_can_be_repeated() {
+    both(|store, _| {
+        let topic = store.topic("q", Queue).unwrap();
+        send(&topic, "a b c");
+        let (active, standby) = (topic.subscribe("g").unwrap(), topic.subscribe("g").unwrap());
+        assert_eq!(drain(&standby), []);
+        let records = drain(&active);
+        for index in [1, 1, 0] {
+            store.ack(records[index].token, NOW).unwrap();
+        }
+        assert_eq!(
+            (group_status(store).lag, group_status(store).members),
+            (1, 2)
+        );
+        fails(
+            store.nack(records[2].token, Nack::Retry(String::new()), NOW),
+            ErrorKind::InvalidArgument,
+            "only a worker",
+        );
+        fails(
+            store.ack(read(&topic)[0].token, NOW),
+            ErrorKind::InvalidArgument,
+            "with a group",
+        );
+        fails(
+            topic.subscribe_with(Some("g"), &retries(1, 0), NOW),
+            ErrorKind::Busy,
+            "in order",
+        );
+        active.close();
+        fails(
+            store.ack(records[2].token, NOW),
+            ErrorKind::Closed,
+            "subscription is closed",
+        );
+        assert_eq!(texts(&drain(&standby)), "c");
+    });
+}
+
+#[test]
+fn a_reader_starts_and_stops_where_it_asks() {
+    both(|store, _| {
+        let topic = store.topic("h", History).unwrap();
+        let at = |time: i64| {
+            with(|record: &mut Message| {
+                (record.value, record.timestamp) = (Some(time.to_string().into()), Some(time))
+            })
+        };
+        topic.send_all(vec![at(10), at(20), at(30)], NOW).unwrap();
+        let starts = [
+            Start::Earliest,
+            Start::Offset(Offset(1)),
+            Start::Time(TimestampMs(21)),
+            Start::Latest,
+            Start::Offset(Offset(9)),
+        ];
+        let (readers, bounded) = (
+            starts.map(|start| reader(&topic, |options| options.start = start)),
+            reader(&topic, |options| options.stop_at_end = true),
+        );
+        send(&topic, "x");
+        assert_eq!(
+            readers.map(|reader| texts(&drain(&reader))),
+            ["10 20 30 x", "20 30 x", "30 x", "x", "x"]
+        );
+        assert_eq!(texts(&bounded.receive_many(9, NOW).unwrap()), "10 20 30");
+        fails(bounded.receive(&soon()), ErrorKind::End, "");
+    });
+}
+
+#[test]
+fn a_backlog_starves_no_other_partition() {
+    both(|store, _| {
+        let topic = declare(store, "q", Queue, |options| options.partitions = Some(2)).unwrap();
+        for count in [3000, 1] {
+            topic
+                .send_all(vec![Message::unkeyed([0; 600]); count], NOW)
+                .unwrap();
+        }
+        assert!(
+            drain(&topic.subscribe("g").unwrap())
+                .iter()
+                .position(|record| record.partition == 1)
+                .unwrap()
+                <= 256
+        );
+    });
+}
+
+#[test]
+fn a_wait_ends_at_its_timeout_its_token_and_a_close() {
+    both(|store, dir| {
+        let (topic, other, token) = (
+            store.topic("q", Queue).unwrap(),
+            Store::open(dir).unwrap(),
+            CancelToken::default(),
+        );
+        let [cancelled, closed, deleted] =
+            ["a", "b", "c"].map(|group| topic.subscribe(group).unwrap());
+        let plain = reader(&other.named("q"), |_| ());
+        std::thread::scope(|threads| {
+            threads.spawn(|| {
+                fails(
+                    cancelled.receive(&soon().cancelled_by(&token)),
+                    ErrorKind::Cancelled,
+                    "",
+                )
+            });
+            threads.spawn(|| fails(closed.receive(&soon()), ErrorKind::Closed, "subscription"));
+            threads.spawn(|| fails(deleted.receive(&soon()), ErrorKind::Closed, "was deleted"));
+            threads.spawn(|| fails(plain.receive(&soon()), ErrorKind::Closed, "store"));
+            fails(
+                closed.receive(&Patience::of(Duration::from_millis(30))),
+                ErrorKind::TimedOut,
+                "topic q",
+            );
+            token.fire();
+            closed.close();
+            other.close().unwrap();
+            topic.delete_group("c", NOW).unwrap();
+        });
+    });
+}
+
+#[test]
+fn members_take_over_from_each_other_under_load() {
+    both(|store, dir| {
+        let (topic, next) = (
+            declare(store, "q", Queue, |options| options.partitions = Some(4)).unwrap(),
+            Mutex::new([0; 4]),
+        );
+        std::thread::scope(|threads| {
+            for _ in 0..4 {
+                threads.spawn(|| {
+                    let own = Store::open(dir).unwrap();
+                    for _ in 0..10 {
+                        let member = own.named("q").subscribe("g").unwrap();
+                        for _ in 0..25 {
+                            let record = member.receive(&soon()).unwrap();
+                            let next = &mut next.try_lock().unwrap()[record.partition as usize];
+                            assert_eq!(std::mem::replace(next, *next + 1), record.offset.0);
+                            own.ack(record.token, NOW).unwrap();
+                        }
+                    }
+                });
+            }
+            for _ in 0..200 {
+                topic.send_all(vec![Message::unkeyed("x"); 5], NOW).unwrap();
+            }
+        });
+        assert_eq!(next.into_inner().unwrap(), [250; 4]);
+    });
+}
+
+#[test]
+fn a_reset_reaches_a_running_member() {
+    both(|store, _| {
+        let topic = store.topic("q", Queue).unwrap();
+        send(&topic, "a b c d");
+        let member = topic.subscribe("g").unwrap();
+        let first = member.receive(NOW).unwrap();
+        admin::reset(&topic, "g", vec![(0, Some(Offset(2)))]).unwrap();
+        store.ack(first.token, NOW).unwrap();
+        let third = member.receive(NOW).unwrap();
+        admin::reset(&topic, "g", vec![(0, Some(Offset(1)))]).unwrap();
+        fails(store.ack(third.token, NOW), ErrorKind::NotHeld, "offset 2");
+        assert_eq!(texts(&drain(&member)), "b c d");
+    });
+}
+
+#[test]
+fn a_maximum_age_deletes_unread_records_and_reports_them_once() {
+    let sim = Sim::new();
+    let process = sim.start();
+    let topic = declare(process.store(), "q", Queue, |options| {
+        options.max_age_ms = Setting::Limit(60_000)
+    })
+    .unwrap();
+    let all = [
+        topic.subscribe("g").unwrap(),
+        worker(&topic, &retries(1, 0)),
+        reader(&topic, |_| ()),
+    ];
+    for words in ["a b c", "d e"] {
+        send(&topic, words);
+        sim.clock.advance(40_000);
+        process.tick();
+    }
+    for subscription in all {
+        assert_eq!(
+            drain(&subscription)
+                .iter()
+                .map(|record| (text(record), record.missed))
+                .collect::<Vec<_>>(),
+            [("d", 3), ("e", 0)]
+        );
+    }
+}
+
+#[test]
+fn a_default_handle_sees_deferred_sends_only_once_they_are_synced() {
+    let (sim, deferring) = (
+        Sim::new(),
+        with(|options: &mut StoreOptions| options.defer_sync = true),
+    );
+    let (safe, fast) = (sim.start(), sim.start_with(deferring.clone()));
+    let [seen, table] = [&safe, &fast].map(|process| process.store().topic("t", Table).unwrap());
+    send(&table, "a1");
+    assert_eq!((read(&table).len(), read(&seen).len()), (1, 0));
+    safe.tick();
+    assert_eq!(read(&seen).len(), 1);
+    table.send_all(vec![Message::tombstone("a")], NOW).unwrap();
+    assert_eq!(seen.get("a", NOW).unwrap(), None);
+    for seed in 0..10 {
+        assert_eq!(
+            read(
+                &sim.with_disk(sim.fs.after_power_cut(seed))
+                    .start()
+                    .store()
+                    .named("t")
+            )
+            .len(),
+            2
+        );
+    }
+    both_with(&deferring, |store, dir| {
+        send(&store.topic("q", Queue).unwrap(), "a");
+        assert_eq!(
+            text(
+                &reader(&Store::open(dir).unwrap().named("q"), |_| ())
+                    .receive(&soon())
+                    .unwrap()
+            ),
+            "a"
+        );
+    });
+}

@@ -1,0 +1,110 @@
+//! Transactions: conditions, own sends and acknowledgements.
+
+use klog::TopicKind::{History, Queue, Table};
+use klog::store::Message;
+use klog::{Error, ErrorKind};
+
+use crate::setup::*;
+
+#[test]
+fn concurrent_increments_all_count() {
+    both(|store, _| {
+        let (table, history) = (
+            declare(store, "t", Table, |options| options.partitions = Some(3)).unwrap(),
+            store.topic("h", History).unwrap(),
+        );
+        let increment = || {
+            store.update(&soon(), |tx| {
+                let next = tx
+                    .get(&table, "n", NOW)?
+                    .map_or(0, |found| text(&found).parse().unwrap())
+                    + 1;
+                tx.send(&table, "n", next.to_string())?;
+                tx.send(&history, "n", next.to_string())
+            })
+        };
+        std::thread::scope(|threads| {
+            for _ in 0..4 {
+                threads.spawn(|| (0..25).for_each(|_| increment().unwrap()));
+            }
+        });
+        assert!(
+            read(&history)
+                .iter()
+                .map(|record| text(record).parse::<i32>().unwrap())
+                .eq(1..=100)
+        );
+    });
+}
+
+#[test]
+fn a_get_is_a_condition_even_if_nothing_is_written_or_the_function_fails() {
+    both(|store, _| {
+        let table = store.topic("t", Table).unwrap();
+        for (key, does_fail) in [("a", false), ("b", true)] {
+            let outcome = store.update(NOW, |tx| {
+                let is_found = tx.get(&table, key, NOW)?.is_some();
+                if !is_found {
+                    send(&table, key);
+                    assert_eq!(tx.get(&table, key, NOW)?, None);
+                }
+                if does_fail {
+                    tx.send(&table, "x", "x")?;
+                    return Err(Error::invalid_argument(is_found.to_string()));
+                }
+                Ok(is_found.to_string())
+            });
+            assert_eq!(outcome.unwrap_or_else(|e| e.to_string()), "true");
+        }
+        assert_eq!(texts(&read(&table)), "a b");
+    });
+}
+
+#[test]
+fn gets_see_the_sends_of_their_transaction() {
+    both(|store, _| {
+        let table = store.topic("t", Table).unwrap();
+        send(&table, "a1 b1");
+        store
+            .update(NOW, |tx| {
+                assert_eq!(text(&tx.get(&table, "a", NOW)?.unwrap()), "a1");
+                tx.send_all(
+                    &table,
+                    vec![Message::new("a", "a2"), Message::tombstone("b")],
+                )?;
+                assert_eq!(text(&tx.get(&table, "a", NOW)?.unwrap()), "a2");
+                assert!(tx.get(&table, "b", NOW)?.is_none() && table.get("b", NOW)?.is_some());
+                klog::Result::Ok(())
+            })
+            .unwrap();
+        assert_eq!(table.get("b", NOW).unwrap(), None);
+    });
+}
+
+#[test]
+fn a_finished_record_fails_the_whole_transaction() {
+    both(|store, _| {
+        let (queue, history) = (
+            store.topic("q", Queue).unwrap(),
+            store.topic("h", History).unwrap(),
+        );
+        send(&queue, "a b");
+        for subscription in [
+            queue.subscribe("g").unwrap(),
+            worker(&queue, &retries(1, 0)),
+        ] {
+            let first = subscription.receive(NOW).unwrap();
+            let apply = || {
+                store.update(NOW, |tx| {
+                    tx.send(&history, "k", text(&first))
+                        .and(tx.ack(first.token))
+                        .and(tx.ack(first.token))
+                })
+            };
+            apply().unwrap();
+            fails(apply(), ErrorKind::NotHeld, "it is finished");
+            assert_eq!(texts(&drain(&subscription)), "b");
+        }
+        assert_eq!(texts(&read(&history)), "a a");
+    });
+}
