@@ -244,7 +244,7 @@ impl Run {
         let model = &mut world.model;
         let target = self.random.between(
             model.needed_from(0, true),
-            model.partitions[&("q", 0)].records.len() as i64,
+            model.partitions[&("q", 0)].records.len() as i64 + 1,
         );
         admin::reset(&store.named("q"), "w", vec![(0, Some(Offset(target)))]).unwrap();
         model.requeued = model.letters.len();
@@ -405,7 +405,9 @@ fn with_the_defaults_a_power_cut_at_every_operation_loses_nothing() {
         }
     });
     let mut cuts = BTreeMap::<_, usize>::new();
-    for _ in 0..70 {
+    // Until each of the seven kinds of calls was cut.
+    while run.trace.len() < 70 || cuts.values().filter(|count| **count > 0).count() < 7 {
+assert!(run.trace.len() < 300, "{cuts:?}");
         let (call, moments, model) = run.record(0);
         *cuts.entry(call.name()).or_default() += moments.len();
         for moment in moments {
@@ -414,8 +416,4 @@ fn with_the_defaults_a_power_cut_at_every_operation_loses_nothing() {
         run.cut_power_now().finish();
     }
     println!("{cuts:?}");
-    assert!(
-        cuts.len() == 7 && cuts.values().all(|count| *count > 0),
-        "{cuts:?}"
-    );
 }
