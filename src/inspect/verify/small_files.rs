@@ -150,7 +150,7 @@ pub(super) fn store(fs: &dyn FileSystem, dir: &Path, report: &mut Report) -> Res
         report.damage_unless(
             e.kind() == ErrorKind::Unsupported,
             &path,
-            &e.to_string(),
+            e.to_string(),
             STORE,
         );
     }

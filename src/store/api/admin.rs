@@ -31,7 +31,7 @@ pub fn is_store(dir: &Path) -> bool {
 }
 
 /// Opens a store without threads, retention or a socket. Unless it is `read_only`, the caller holds the lock from [`find`].
-pub fn open_alone(fs: Arc<dyn FileSystem>, dir: &Path, options: StoreOptions) -> Result<Store> {
+pub fn open_alone(fs: Arc<dyn FileSystem>, dir: &Path, mut options: StoreOptions) -> Result<Store> {
     let host = Host {
         dir: absolute(dir)?,
         fs,
@@ -39,10 +39,7 @@ pub fn open_alone(fs: Arc<dyn FileSystem>, dir: &Path, options: StoreOptions) ->
         has_threads: false,
         bell: Arc::default(),
     };
-    let options = StoreOptions {
-        is_for_command: true,
-        ..options
-    };
+    options.is_for_command = true;
     Node::open(host, Box::new(Sockets), &options, &Patience::ENDLESS).map(Store::of)
 }
 
