@@ -8,6 +8,7 @@ import java.util.concurrent.ConcurrentHashMap;
  * io.klog.errors.KlogCancelledException}. Completed work is kept.
  */
 public final class CancelToken implements AutoCloseable {
+    final Signal signal = new Signal();
     private final Handle handle;
     /** The waits that park in Java, where the library cannot end them. */
     private final Set<Wait> parked = ConcurrentHashMap.newKeySet();
@@ -28,6 +29,7 @@ public final class CancelToken implements AutoCloseable {
     public void cancel() {
         Frame.checkPlain(Library.calls().cancelFire(handle.id));
         cancelled = true;
+        signal.end();
         parked.forEach(wait -> wait.end(Status.CANCELLED.code(), -1));
     }
 

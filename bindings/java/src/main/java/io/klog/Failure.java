@@ -22,9 +22,11 @@ import io.klog.errors.LogDirLockedException;
 import io.klog.errors.LogDirNotFoundException;
 import io.klog.errors.LogEndMismatchException;
 import io.klog.errors.LogFullException;
+import io.klog.errors.NotHeldException;
 import io.klog.errors.OffsetOutOfRangeException;
 import io.klog.errors.OffsetsOutOfOrderException;
 import io.klog.errors.OutOfOrderSequenceException;
+import io.klog.errors.OutcomeUnknownException;
 import io.klog.errors.ReadOnlyException;
 import io.klog.errors.RecordBatchTooLargeException;
 import io.klog.errors.RecordTooLargeException;
@@ -80,6 +82,15 @@ final class Failure {
         details.position = bytesNeeded;
         details.message = "the first batch does not fit the buffer, which must hold " + bytesNeeded + " bytes";
         return make(name(details, Status.BUFFER_TOO_SMALL.code()));
+    }
+
+    /** Of a write that gave up waiting for space. */
+    static KlogException full(String message) {
+        KlogException.Details details = new KlogException.Details();
+        details.status = Status.LOG_FULL;
+        details.flags = Layout.ERRF_RETRIABLE;
+        details.message = message;
+        return make(name(details, Status.LOG_FULL.code()));
     }
 
     private static KlogException.Details name(KlogException.Details details, int status) {
@@ -148,6 +159,10 @@ final class Failure {
                 return new KeyMismatchException(details);
             case LOG_FULL:
                 return new LogFullException(details);
+            case OUTCOME_UNKNOWN:
+                return new OutcomeUnknownException(details);
+            case NOT_HELD:
+                return new NotHeldException(details);
             case DIR_LOCKED:
                 return new LogDirLockedException(details);
             case LOG_DIR_NOT_FOUND:

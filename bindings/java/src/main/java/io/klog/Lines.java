@@ -27,6 +27,11 @@ final class Lines {
         return field.isEmpty() ? null : TopicPartition.parse(field);
     }
 
+    /** A field that cannot be empty, and so was the valid name "-" if it is. */
+    static String name(String field) {
+        return field.isEmpty() ? "-" : field;
+    }
+
     static long number(String field) {
         return field.isEmpty() ? -1 : Long.parseLong(field);
     }

@@ -27,8 +27,17 @@ public final class RecordBatchBuilder {
      * @param capacity in bytes
      */
     public RecordBatchBuilder(int capacity) {
-        memory = new RecordBuffer(Math.max(capacity, Packed.HEAD));
+        this(new RecordBuffer(Math.max(capacity, Packed.HEAD)));
+    }
+
+    private RecordBatchBuilder(RecordBuffer memory) {
+        this.memory = memory;
         clear();
+    }
+
+    static RecordBatchBuilder of(byte[] key, byte[] value) {
+        long size = Packed.HEAD + Packed.ENTRY + (key == null ? 0L : key.length) + (value == null ? 0L : value.length);
+        return new RecordBatchBuilder(RecordBuffer.onHeap(DirectBuffer.grown(0, size))).add(key, value);
     }
 
     /**

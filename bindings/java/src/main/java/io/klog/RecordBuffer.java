@@ -26,7 +26,16 @@ final class RecordBuffer {
     private final DirectBuffer direct;
 
     RecordBuffer(int capacity) {
-        direct = withinBudget(capacity);
+        this(capacity, withinBudget(capacity));
+    }
+
+    /** For a buffer that is used once, where a copy costs less than direct memory. */
+    static RecordBuffer onHeap(int capacity) {
+        return new RecordBuffer(capacity, null);
+    }
+
+    private RecordBuffer(int capacity, DirectBuffer direct) {
+        this.direct = direct;
         bytes = direct != null ? direct.bytes : ByteBuffer.allocate(capacity).order(ByteOrder.LITTLE_ENDIAN);
     }
 

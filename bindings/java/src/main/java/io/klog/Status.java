@@ -137,7 +137,11 @@ public enum Status {
     /** The append would exceed klog.dir.max.bytes, or retention.bytes with klog.on.full=refuse. */
     LOG_FULL(68),
     /** The latest offset of a key is not the one that the caller expected. */
-    KEY_MISMATCH(69);
+    KEY_MISMATCH(69),
+    /** A write of a store was submitted, and may or may not be stored. */
+    OUTCOME_UNKNOWN(72),
+    /** The record is finished, or its subscription no longer holds it. */
+    NOT_HELD(73);
 
     private static final Status[] BY_CODE = new Status[100];
 

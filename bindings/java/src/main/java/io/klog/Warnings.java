@@ -116,10 +116,15 @@ final class Warnings {
         if (readOnly && event.type() == EventType.REPAIRED && event.offset() < 0) {
             return;
         }
+        log(FAILURES.contains(event.type()) ? Level.SEVERE : Level.WARNING, message(event), null);
+    }
+
+    static void log(Level level, String message, Throwable thrown) {
         try {
-            LOGGER.logp(FAILURES.contains(event.type()) ? Level.SEVERE : Level.WARNING, null, null, message(event));
+            LOGGER.logp(level, null, null, message, thrown);
         } catch (RuntimeException failure) {
             // A handler that throws must not end the logging of later warnings.
+            Thread thread = Thread.currentThread();
             thread.getUncaughtExceptionHandler().uncaughtException(thread, failure);
         }
     }

@@ -1,6 +1,8 @@
 /**
  * Apache Kafka's log as a library: opens Kafka log directories in this process, without a broker.
  *
+ * <p>Applications start with {@link io.klog.Store}: durable queues, rings, histories and tables that several processes can share.
+ *
  * <p>{@link io.klog.KlogManager} opens directories, {@link io.klog.KlogLog} is one partition, {@link io.klog.Cursor} reads
  * records, {@link io.klog.RecordBatchBuilder} gathers what is appended together. All failures are
  * {@link io.klog.KlogException}s.

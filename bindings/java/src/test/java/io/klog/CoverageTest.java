@@ -28,6 +28,8 @@ class CoverageTest {
             entry("append", STRUCTS), entry("appendMany", STRUCTS), entry("appenderAdd", STRUCTS), entry("cursorGet", STRUCTS),
             entry("tableAppendIf", STRUCTS),
             entry("writeBatchAppend", STRUCTS),
+            entry("storeSend", STRUCTS), entry("storeGet", STRUCTS), entry("subscriptionReceive", STRUCTS),
+            entry("txnSend", STRUCTS), entry("txnGet", STRUCTS), entry("storeFd", "one thread per store waits in storeEvents"),
             entry("decode", BATCHES), entry("decodePacked", BATCHES), entry("encode", BATCHES), entry("encodePacked", BATCHES),
             entry("backupStart", "backupStartWith does the same without flags"));
 

@@ -94,11 +94,11 @@ class ExamplesTest {
     }
 
     @ParameterizedTest
-    @ValueSource(strings = "bindings/java/README.md")
-    void theReadmesExampleRuns(String page) throws IOException {
-        String text = Files.readString(Here.root().resolve(page));
-        int from = text.indexOf("```java\n");
-        assertTrue(from >= 0, "no example in " + page);
+    @ValueSource(strings = {"## Store", "## Manager"})
+    void theReadmesExampleRuns(String heading) throws IOException {
+        String text = Files.readString(Here.root().resolve("bindings/java/README.md"));
+        int from = text.indexOf("```java\n", text.indexOf(heading));
+        assertTrue(from >= 0, "no example in " + heading);
         from += "```java\n".length();
         Path source = dir.resolve("Orders.java");
         Files.writeString(source, text.substring(from, text.indexOf("```", from)));

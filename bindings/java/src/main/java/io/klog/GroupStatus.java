@@ -1,0 +1,89 @@
+package io.klog;
+
+/** Describes a group in a {@link TopicStatus}. */
+public final class GroupStatus {
+    private final String[] fields;
+
+    GroupStatus(String[] fields) {
+        this.fields = fields;
+    }
+
+    /**
+     * The open subscriptions.
+     *
+     * @return their number
+     */
+    public long members() {
+        return Lines.number(fields[3]);
+    }
+
+    /**
+     * The records from the first unfinished one to the end of the topic.
+     *
+     * @return their number
+     */
+    public long lag() {
+        return Lines.number(fields[4]);
+    }
+
+    /**
+     * The records that wait for a worker.
+     *
+     * @return their number
+     */
+    public long waiting() {
+        return Lines.number(fields[5]);
+    }
+
+    /**
+     * The records that workers hold.
+     *
+     * @return their number
+     */
+    public long running() {
+        return Lines.number(fields[6]);
+    }
+
+    /**
+     * The records that wait for a retry.
+     *
+     * @return their number
+     */
+    public long delayed() {
+        return Lines.number(fields[7]);
+    }
+
+    /**
+     * The dead letters.
+     *
+     * @return their number
+     */
+    public long dead() {
+        return Lines.number(fields[8]);
+    }
+
+    /**
+     * The age of the oldest unfinished record.
+     *
+     * @return in ms; -1 for none
+     */
+    public long oldestAgeMs() {
+        return Lines.number(fields[9]);
+    }
+
+    /**
+     * What keeps the group from continuing.
+     *
+     * @return empty if nothing does
+     */
+    public String blocker() {
+        return fields[10];
+    }
+
+    @Override
+    public String toString() {
+        return "GroupStatus(members=" + members() + ", lag=" + lag() + ", waiting=" + waiting()
+                + ", running=" + running() + ", delayed=" + delayed() + ", dead=" + dead()
+                + ", oldestAgeMs=" + oldestAgeMs() + ", blocker=" + blocker() + ")";
+    }
+}

@@ -1,0 +1,43 @@
+package io.klog;
+
+/** Repeats a call that returns one packed record until the record fits. */
+final class MessageReader implements StoreCall {
+    /** A call that writes a klog_delivery and a packed buffer. */
+    interface Source {
+        int into(Frame frame, long call, long out, DirectBuffer buffer);
+    }
+
+    private final Store store;
+    private final Source source;
+    /** The record of the last call that succeeded. */
+    Message message;
+
+    MessageReader(Store store, Source source) {
+        this.store = store;
+        this.source = source;
+    }
+
+    @Override
+    public int with(Backend calls, Frame frame, long call) {
+        DirectBuffer buffer = frame.bulk(4096);
+        long out = frame.out(Layout.DELIVERY_SIZE);
+        int status = source.into(frame, call, out, buffer);
+        while (status == Status.BUFFER_TOO_SMALL.code()) {
+            buffer = frame.bulk(DirectBuffer.grown(0, frame.errorLong(Layout.ERROR_POSITION)));
+            status = source.into(frame, call, out, buffer);
+        }
+        if (status == Status.OK.code()) {
+            RecordView view = new RecordView();
+            view.open(buffer.bytes);
+            view.moveTo(Packed.HEAD);
+            message = new Message(store, view.copy(), frame);
+        }
+        return status;
+    }
+
+    /** Makes the call as a lookup. Returns null if the key is absent. */
+    Message get() {
+        Call.run((calls, frame) -> with(calls, frame, 0));
+        return message.value() == null ? null : message;
+    }
+}

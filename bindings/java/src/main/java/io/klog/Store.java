@@ -1,0 +1,196 @@
+package io.klog;
+
+import java.nio.file.Path;
+import java.time.Duration;
+import java.util.concurrent.locks.ReentrantLock;
+import java.util.function.Function;
+
+/**
+ * A directory of durable queues, rings, histories and tables. Several processes may open it at once.
+ *
+ * <p>A store, its topics, subscriptions and messages are thread-safe, even against a concurrent close. Waits for records or
+ * space are interruptible, and do not pin virtual threads.
+ */
+public final class Store implements AutoCloseable {
+    final Handle handle;
+    final Handle.Children subscriptions = new Handle.Children();
+    final StoreEvents events;
+    private final ReentrantLock closing = new ReentrantLock();
+
+    private Store(long id, boolean logWarnings) {
+        handle = new Handle(this, id, null, store -> Call.run((calls, frame) -> calls.storeClose(store, frame.error())));
+        try {
+            events = new StoreEvents(id, logWarnings);
+        } catch (OutOfMemoryError noThread) {
+            handle.close();
+            throw noThread;
+        }
+    }
+
+    /**
+     * Opens a store, which is created and recovered as necessary.
+     *
+     * @param dir its directory
+     * @return the store, which the caller must close
+     * @throws InterruptedException if the thread is interrupted
+     */
+    public static Store open(Path dir) throws InterruptedException {
+        return open(dir, null);
+    }
+
+    /**
+     * Opens a store with options.
+     *
+     * @param dir its directory
+     * @param options null for the defaults
+     * @return the store, which the caller must close
+     * @throws InterruptedException if the thread is interrupted
+     */
+    public static Store open(Path dir, StoreOptions options) throws InterruptedException {
+        StoreOptions with = options == null ? new StoreOptions() : options;
+        long id = StoreCall.interruptibly(with.openTimeout, (calls, frame, call) ->
+                calls.storeOpen(frame.put(dir.toString()), frame.length(), with.in(frame), call, frame.number(), frame.error()));
+        return new Store(id, with.logWarnings);
+    }
+
+    /**
+     * Declares a topic, which is created if necessary. Call it at each start.
+     *
+     * @param name its name
+     * @param kind its kind, which cannot change
+     * @return the topic
+     */
+    public Topic topic(String name, TopicKind kind) {
+        return topic(name, kind, null);
+    }
+
+    /**
+     * Creates a topic, or changes what the options state.
+     *
+     * @param name its name
+     * @param kind its kind
+     * @param options null to change nothing
+     * @return the topic
+     * @throws io.klog.errors.InvalidConfigurationException if it has another kind or partition count
+     */
+    public Topic topic(String name, TopicKind kind, TopicOptions options) {
+        Call.run((calls, frame) -> calls.storeDeclare(handle.id, frame.put(name), frame.length(), kind.code,
+                options == null ? 0 : options.in(frame), 0, frame.error()));
+        return new Topic(this, name);
+    }
+
+    /**
+     * Deletes a topic with its records, groups and dead letters.
+     *
+     * @param name its name
+     */
+    public void deleteTopic(String name) {
+        Call.run((calls, frame) -> calls.storeDeleteTopic(handle.id, frame.put(name), frame.length(), 0, frame.error()));
+    }
+
+    /**
+     * Runs a function, and stores what it sends and acknowledges as one atomic write. If a key that it got has changed
+     * meanwhile, it runs again, so it should have no other effects. The write waits and fails as {@link Topic#send(byte[],
+     * byte[])} does.
+     *
+     * @param <E> what the function throws
+     * @param body the function
+     * @throws E if the function does; nothing is stored then
+     * @throws InterruptedException if the thread is interrupted
+     */
+    public <E extends Exception> void update(Tx.Body<E> body) throws E, InterruptedException {
+        update(body, null);
+    }
+
+    /**
+     * As {@link #update(Tx.Body)}, with a limit on the wait for space.
+     *
+     * @param <E> what the function throws
+     * @param body the function
+     * @param timeout null for no limit
+     * @throws E if the function does; nothing is stored then
+     * @throws InterruptedException if the thread is interrupted
+     */
+    public <E extends Exception> void update(Tx.Body<E> body, Duration timeout) throws E, InterruptedException {
+        Tx.run(this, body, Deadline.in(timeout));
+    }
+
+    /**
+     * Lists the topics with their sizes, and their groups with their lag.
+     *
+     * @return a snapshot
+     */
+    public StoreStatus status() {
+        return new StoreStatus(text(frame -> (buffer, capacity, needed) ->
+                Library.calls().storeStatus(handle.id, 0, buffer, capacity, needed, frame.error())));
+    }
+
+    /**
+     * Returns the metrics of the store and its logs.
+     *
+     * @return OpenMetrics text
+     */
+    public String metrics() {
+        return text(frame -> (buffer, capacity, needed) ->
+                Library.calls().storeMetrics(handle.id, 0, buffer, capacity, needed, frame.error()));
+    }
+
+    private static String text(Function<Frame, Frame.TextCall> call) {
+        Frame frame = Frame.take();
+        try {
+            return frame.read(call.apply(frame));
+        } finally {
+            frame.give();
+        }
+    }
+
+    /**
+     * Copies the store, or brings an earlier backup up to date. The backup is a store that can be opened.
+     *
+     * @param target its directory
+     * @throws InterruptedException if the thread is interrupted; the next backup completes this one
+     */
+    public void backup(Path target) throws InterruptedException {
+        backup(target, null);
+    }
+
+    /**
+     * As {@link #backup(Path)}, with options.
+     *
+     * @param target its directory
+     * @param options null for the defaults
+     * @throws InterruptedException if the thread is interrupted
+     */
+    public void backup(Path target, BackupOptions options) throws InterruptedException {
+        StoreCall.interruptibly(null, (calls, frame, call) -> calls.storeBackup(handle.id, frame.put(target.toString()), frame.length(),
+                BackupOptions.flags(options), call, frame.error()));
+    }
+
+    /**
+     * Checks every file of the store.
+     *
+     * @throws io.klog.errors.CorruptRecordException with the first corruption
+     * @throws InterruptedException if the thread is interrupted
+     */
+    public void verify() throws InterruptedException {
+        StoreCall.interruptibly(null, (calls, frame, call) -> calls.storeVerify(handle.id, call, frame.error()));
+    }
+
+    /**
+     * Closes the store and its subscriptions. Waiting and later calls throw {@link io.klog.errors.KlogClosedException}. To let
+     * running jobs finish, first cancel {@link Topic#work} and wait for it to return.
+     */
+    @Override
+    public void close() {
+        // The close would discard the warnings that are still queued.
+        events.dispatch(0);
+        closing.lock();
+        try {
+            handle.close();
+        } finally {
+            subscriptions.close();
+            closing.unlock();
+            events.join();
+        }
+    }
+}

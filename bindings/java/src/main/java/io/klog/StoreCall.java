@@ -1,0 +1,80 @@
+package io.klog;
+
+import java.nio.charset.StandardCharsets;
+import java.time.Duration;
+import java.util.concurrent.ExecutionException;
+import java.util.concurrent.FutureTask;
+
+/** A call of a function that takes a klog_call. */
+interface StoreCall {
+    /** Makes the call, and returns its status. */
+    int with(Backend calls, Frame frame, long call);
+
+    /** Writes a klog_call. */
+    static long in(Frame frame, long timeoutMs, CancelToken cancel, int flags) {
+        long call = frame.in(Layout.CALL_SIZE);
+        frame.inLong(Layout.CALL_TIMEOUT_MS, timeoutMs);
+        frame.inLong(Layout.CALL_CANCEL, CancelToken.id(cancel));
+        frame.inInt(Layout.CALL_FLAGS, flags);
+        return call;
+    }
+
+    /** Makes a long call on a thread of its own, so that an interrupt can cancel it. Returns the frame's number. */
+    static long interruptibly(Duration timeout, StoreCall call) throws InterruptedException {
+        checkInterrupt();
+        long timeoutMs = Deadline.in(timeout).leftMs();
+        try (CancelToken cancel = new CancelToken()) {
+            FutureTask<Long> task = new FutureTask<>(
+                    () -> Call.number((calls, frame) -> call.with(calls, frame, in(frame, timeoutMs, cancel, 0))));
+            Thread thread = new Thread(task, "klog-call");
+            thread.start();
+            join(thread, cancel::cancel);
+            return task.get();
+        } catch (ExecutionException failed) {
+            checkInterrupt();
+            throw unchecked(failed.getCause().fillInStackTrace());
+        }
+    }
+
+    /** Waits until a thread has ended. An interrupt runs an action, and stays set. */
+    static void join(Thread thread, Runnable onInterrupt) {
+        boolean interrupted = false;
+        while (thread.isAlive()) {
+            try {
+                thread.join();
+            } catch (InterruptedException later) {
+                interrupted = true;
+                onInterrupt.run();
+            }
+        }
+        if (interrupted) {
+            Thread.currentThread().interrupt();
+        }
+    }
+
+    static void checkInterrupt() throws InterruptedException {
+        if (Thread.interrupted()) {
+            throw new InterruptedException();
+        }
+    }
+
+    /** Throws an Error, and returns a RuntimeException. */
+    static RuntimeException unchecked(Throwable failure) {
+        if (failure instanceof Error) {
+            throw (Error) failure;
+        }
+        return (RuntimeException) failure;
+    }
+
+    /** Rounds up, so that a short duration does not become "unset". */
+    static long millis(Duration duration) {
+        if (duration.isNegative()) {
+            throw new IllegalArgumentException("the duration " + duration + " must not be negative");
+        }
+        return duration.plusNanos(999_999).toMillis();
+    }
+
+    static byte[] utf8(String text) {
+        return text == null ? null : text.getBytes(StandardCharsets.UTF_8);
+    }
+}

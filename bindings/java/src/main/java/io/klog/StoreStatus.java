@@ -1,0 +1,67 @@
+package io.klog;
+
+import java.util.Collections;
+import java.util.Map;
+import java.util.TreeMap;
+
+/** Describes a {@link Store}, its topics and their groups. */
+public final class StoreStatus {
+    private final String[] fields;
+    private final Map<String, TopicStatus> topics = new TreeMap<>();
+
+    StoreStatus(String text) {
+        String[] store = null;
+        for (String[] line : Lines.of(text)) {
+            if (line[0].equals("store")) {
+                store = line;
+            } else if (line[0].equals("topic")) {
+                topics.put(Lines.name(line[1]), new TopicStatus(line));
+            } else if (line[0].equals("group")) {
+                topics.get(Lines.name(line[1])).groups.put(Lines.name(line[2]), new GroupStatus(line));
+            }
+        }
+        fields = store;
+    }
+
+    /**
+     * The size of the store.
+     *
+     * @return in bytes
+     */
+    public long bytes() {
+        return Lines.number(fields[1]);
+    }
+
+    /**
+     * The size limit.
+     *
+     * @return in bytes; -1 for none
+     */
+    public long maxBytes() {
+        return Lines.number(fields[2]);
+    }
+
+    /**
+     * The process that executes the operations of all others.
+     *
+     * @return its id; -1 for none
+     */
+    public long ownerPid() {
+        return Lines.number(fields[3]);
+    }
+
+    /**
+     * The topics.
+     *
+     * @return by name
+     */
+    public Map<String, TopicStatus> topics() {
+        return Collections.unmodifiableMap(topics);
+    }
+
+    @Override
+    public String toString() {
+        return "StoreStatus(bytes=" + bytes() + ", maxBytes=" + maxBytes() + ", ownerPid=" + ownerPid()
+                + ", topics=" + topics() + ")";
+    }
+}

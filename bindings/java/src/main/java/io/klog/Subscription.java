@@ -1,0 +1,94 @@
+package io.klog;
+
+import java.time.Duration;
+import java.util.Iterator;
+import java.util.NoSuchElementException;
+
+/** Receives the records of a {@link Topic}. */
+public final class Subscription implements Iterable<Message>, AutoCloseable {
+    private final Store store;
+    private final Signal records;
+    private final Handle handle;
+
+    Subscription(Topic topic, long id) {
+        store = topic.store;
+        records = store.events.records(topic.name());
+        handle = new Handle(this, id, store.subscriptions, subscription -> Library.calls().subscriptionClose(subscription));
+    }
+
+    /**
+     * Waits for the next record.
+     *
+     * @return the record; null after the last one with {@link SubscribeOptions#stopAtEnd}
+     * @throws InterruptedException if the thread is interrupted
+     */
+    public Message receive() throws InterruptedException {
+        return receive(null);
+    }
+
+    /**
+     * As {@link #receive()}, with a timeout.
+     *
+     * @param timeout null for no limit
+     * @return the record; null also at the timeout
+     * @throws InterruptedException if the thread is interrupted
+     */
+    public Message receive(Duration timeout) throws InterruptedException {
+        return receive(Deadline.in(timeout), null);
+    }
+
+    Message receive(Deadline deadline, Signal stop) throws InterruptedException {
+        MessageReader reader = new MessageReader(store, (frame, call, out, buffer) ->
+                Library.calls().subscriptionReceivePacked(handle.id, call, out, 1, buffer.address, buffer.capacity(), frame.error()));
+        return store.events.await(records, stop, deadline, reader, (status, frame) -> {
+            // Any other timeout means that the owner does not answer, which must not look like the end.
+            boolean gaveUp = status == Status.TIMED_OUT.code() && (deadline.passed() || stop != null && stop.hasEnded());
+            if (status != Status.END.code() && !gaveUp) {
+                frame.check(status);
+            }
+            return reader.message;
+        });
+    }
+
+    /**
+     * Iterates with {@link #receive()}. An interrupt stays set, and throws {@link io.klog.errors.KlogCancelledException}.
+     *
+     * @return an iterator that continues from the subscription's position
+     */
+    @Override
+    public Iterator<Message> iterator() {
+        return new Iterator<Message>() {
+            private Message next;
+
+            @Override
+            public boolean hasNext() {
+                try {
+                    next = next != null ? next : receive();
+                } catch (InterruptedException interrupted) {
+                    Thread.currentThread().interrupt();
+                    throw Failure.of(Status.CANCELLED.code());
+                }
+                return next != null;
+            }
+
+            @Override
+            public Message next() {
+                if (!hasNext()) {
+                    throw new NoSuchElementException();
+                }
+                Message message = next;
+                next = null;
+                return message;
+            }
+        };
+    }
+
+    /**
+     * Leaves the group. Unacknowledged records are delivered again, at no cost of an attempt. Waiting calls throw {@link
+     * io.klog.errors.KlogClosedException}.
+     */
+    @Override
+    public void close() {
+        handle.close();
+    }
+}

@@ -1,0 +1,239 @@
+package io.klog;
+
+import java.time.Duration;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.Objects;
+
+/** A topic of a {@link Store}. It needs no closing. */
+public final class Topic {
+    /** Runs one job of {@link Topic#work}. */
+    @FunctionalInterface
+    public interface Handler {
+        /**
+         * Returning acknowledges the job. The handler may also answer itself, with {@link Message#reject}, {@link
+         * Message#postpone} or {@link Tx#ack}.
+         *
+         * @param job the record
+         * @throws Exception to retry the job, or after the last attempt make it a dead letter; a full store costs no attempt
+         */
+        void handle(Message job) throws Exception;
+    }
+
+    final Store store;
+    private final String name;
+
+    Topic(Store store, String name) {
+        this.store = store;
+        this.name = name;
+    }
+
+    /**
+     * The topic's name.
+     *
+     * @return the name
+     */
+    public String name() {
+        return name;
+    }
+
+    /**
+     * Stores a record durably, and waits while the store is full.
+     *
+     * @param key chooses the partition; may be null except in a table
+     * @param value in a table, null deletes the key
+     * @return where it is stored
+     * @throws io.klog.errors.LogFullException if nothing can free space
+     * @throws io.klog.errors.OutcomeUnknownException if the record may be stored; after any other exception it is not
+     * @throws InterruptedException if the thread is interrupted; in a full store, its cause says what holds the space
+     */
+    public Position send(byte[] key, byte[] value) throws InterruptedException {
+        return send(key, value, null);
+    }
+
+    /**
+     * As {@link #send(byte[], byte[])}, for text in UTF-8.
+     *
+     * @param key chooses the partition; may be null except in a table
+     * @param value in a table, null deletes the key
+     * @return where it is stored
+     * @throws InterruptedException if the thread is interrupted
+     */
+    public Position send(String key, String value) throws InterruptedException {
+        return send(StoreCall.utf8(key), StoreCall.utf8(value));
+    }
+
+    /**
+     * As {@link #send(byte[], byte[])}, with a limit on the wait for space.
+     *
+     * @param key chooses the partition; may be null except in a table
+     * @param value in a table, null deletes the key
+     * @param timeout null for no limit
+     * @return where it is stored
+     * @throws io.klog.errors.LogFullException at the timeout
+     * @throws InterruptedException if the thread is interrupted
+     */
+    public Position send(byte[] key, byte[] value, Duration timeout) throws InterruptedException {
+        return sendAll(RecordBatchBuilder.of(key, value), timeout).get(0);
+    }
+
+    /**
+     * As {@link #send(byte[], byte[], Duration)}, for any number of records. It stores all of them or none.
+     *
+     * @param records the records, with their headers and timestamps
+     * @param timeout null for no limit
+     * @return where each is stored
+     * @throws InterruptedException if the thread is interrupted
+     */
+    public List<Position> sendAll(RecordBatchBuilder records, Duration timeout) throws InterruptedException {
+        int size = records.count() * Layout.POSITION_SIZE;
+        DirectBuffer[] out = new DirectBuffer[1];
+        return store.events.write(Deadline.in(timeout), (calls, frame, call) -> {
+            out[0] = frame.bulk(size);
+            return calls.storeSendPacked(store.handle.id, frame.put(name), frame.length(), records.packed(frame), records.sizeInBytes(),
+                    call, out[0].address, frame.error());
+        }, frame -> {
+            List<Position> positions = new ArrayList<>(records.count());
+            for (int at = 0; at < size; at += Layout.POSITION_SIZE) {
+                positions.add(new Position(out[0].bytes.getInt(at + Layout.POSITION_PARTITION),
+                        out[0].bytes.getLong(at + Layout.POSITION_OFFSET)));
+            }
+            return positions;
+        });
+    }
+
+    /**
+     * Returns the latest record of a key in a table or a history.
+     *
+     * @param key the key
+     * @return the record; null if the key is absent
+     */
+    public Message get(byte[] key) {
+        return new MessageReader(store, (frame, call, out, buffer) -> Library.calls().storeGetPacked(store.handle.id, frame.put(name),
+                frame.length(), frame.put(key), key.length, call, out, buffer.address, buffer.capacity(), frame.error())).get();
+    }
+
+    /**
+     * As {@link #get(byte[])}, for a key in UTF-8.
+     *
+     * @param key the key
+     * @return the record; null if the key is absent
+     */
+    public Message get(String key) {
+        return get(StoreCall.utf8(key));
+    }
+
+    /**
+     * Reads the topic from the position of a group, which is created if necessary. A group has one active member, which receives
+     * each partition in order; others wait until it closes.
+     *
+     * @param group null for a plain reader, which acknowledges nothing
+     * @return the subscription, which the caller must close
+     */
+    public Subscription subscribe(String group) {
+        return subscribe(group, null);
+    }
+
+    /**
+     * As {@link #subscribe(String)}, with options.
+     *
+     * @param group null for a plain reader
+     * @param options null for the defaults
+     * @return the subscription, which the caller must close
+     */
+    public Subscription subscribe(String group, SubscribeOptions options) {
+        return subscribe(group, options, 0);
+    }
+
+    private Subscription subscribe(String group, SubscribeOptions options, int flags) {
+        SubscribeOptions with = options == null ? new SubscribeOptions() : options;
+        return new Subscription(this, Call.number((calls, frame) -> calls.storeSubscribe(store.handle.id, frame.put(name), frame.length(),
+                frame.put(group == null ? "" : group), frame.length(), with.in(frame, flags), 0, frame.number(), frame.error())));
+    }
+
+    /**
+     * Runs a handler for each record, on new threads, until the calling thread is interrupted. Other processes may work in the
+     * same group. Records with one key run one at a time and in order.
+     *
+     * <p>Running jobs are finished, not interrupted; only their waits for space end. A handler's exceptions are logged to {@code
+     * io.klog} at the level FINE.
+     *
+     * @param group the group
+     * @param workers the number of threads
+     * @param handler runs one job
+     * @throws InterruptedException once the running jobs are finished
+     */
+    public void work(String group, int workers, Handler handler) throws InterruptedException {
+        work(group, workers, handler, null, null);
+    }
+
+    /**
+     * As {@link #work(String, int, Handler)}, with options.
+     *
+     * @param group the group
+     * @param workers the number of threads
+     * @param handler runs one job
+     * @param options null for the defaults
+     * @throws InterruptedException once the running jobs are finished
+     */
+    public void work(String group, int workers, Handler handler, SubscribeOptions options) throws InterruptedException {
+        work(group, workers, handler, options, null);
+    }
+
+    /**
+     * As {@link #work(String, int, Handler)}, and a token makes it finish the running jobs and return normally.
+     *
+     * @param group the group
+     * @param workers the number of threads
+     * @param handler runs one job
+     * @param options null for the defaults
+     * @param cancel may be null
+     * @throws InterruptedException once the running jobs are finished
+     */
+    public void work(String group, int workers, Handler handler, SubscribeOptions options, CancelToken cancel)
+            throws InterruptedException {
+        Objects.requireNonNull(handler, "handler");
+        if (workers < 1) {
+            throw new IllegalArgumentException("workers is " + workers + "; it must be at least 1");
+        }
+        try (Subscription jobs = subscribe(group, options, Layout.SUBSCRIBE_WORK)) {
+            new Workers(jobs, handler, cancel == null ? new Signal() : cancel.signal).run("klog-" + name + "-" + group, workers);
+        }
+    }
+
+    /**
+     * Returns the queue of the records that a group's workers gave up on. Headers give each record's origin and last error.
+     *
+     * @param group the group
+     * @return the queue; subscribe without a group to read it
+     */
+    public Topic deadLetters(String group) {
+        return new Topic(store, name + ".dead." + Objects.requireNonNull(group, "group"));
+    }
+
+    /**
+     * Puts a group's dead letters back for its workers, with new attempts.
+     *
+     * @param group the group
+     * @return their number
+     */
+    public long requeue(String group) {
+        return Call.number((calls, frame) -> calls.storeRequeue(store.handle.id, frame.put(name), frame.length(), frame.put(group),
+                frame.length(), 0, frame.number(), frame.error()));
+    }
+
+    /**
+     * Deletes a group, so that a queue no longer keeps records for it. Its dead letters stay, and its subscriptions fail.
+     *
+     * @param group the group
+     */
+    public void deleteGroup(String group) {
+        Call.run((calls, frame) -> calls.storeDeleteGroup(store.handle.id, frame.put(name), frame.length(), frame.put(group),
+                frame.length(), 0, frame.error()));
+    }
+
+    @Override
+    public String toString() {
+        return "Topic(" + name + ")";
+    }
+}

@@ -1,0 +1,135 @@
+package io.klog;
+
+import io.klog.errors.KeyMismatchException;
+
+/** Collects the gets, sends and acknowledgements of {@link Store#update}. Not thread-safe. */
+public final class Tx {
+    /**
+     * The function of a transaction.
+     *
+     * @param <E> what it throws
+     */
+    @FunctionalInterface
+    public interface Body<E extends Exception> {
+        /**
+         * Runs once, and again after each conflict.
+         *
+         * @param tx valid during this call
+         * @throws E to store nothing
+         */
+        void run(Tx tx) throws E;
+    }
+
+    private final Store store;
+    private final long id;
+
+    private Tx(Store store) {
+        this.store = store;
+        id = Call.number((calls, frame) -> calls.txnBegin(store.handle.id, frame.number(), frame.error()));
+    }
+
+    static <E extends Exception> void run(Store store, Body<E> body, Deadline deadline) throws E, InterruptedException {
+        Tx tx = new Tx(store);
+        try {
+            while (!tx.attempt(body, deadline)) {
+                StoreCall.checkInterrupt();
+            }
+        } finally {
+            Library.calls().txnClose(tx.id);
+        }
+    }
+
+    /** Returns false after a conflict. */
+    private <E extends Exception> boolean attempt(Body<E> body, Deadline deadline) throws E, InterruptedException {
+        try {
+            body.run(this);
+        } catch (Exception failure) {
+            // The failure may rest on outdated values.
+            if (!(failure instanceof InterruptedException)
+                    && Library.calls().txnCommit(id, Layout.TXN_DISCARD, 0, 0) == Status.KEY_MISMATCH.code()) {
+                return false;
+            }
+            throw failure;
+        }
+        try {
+            return store.events.write(deadline, (calls, frame, call) -> calls.txnCommit(id, 0, call, frame.error()), frame -> true);
+        } catch (KeyMismatchException conflict) {
+            return false;
+        }
+    }
+
+    /**
+     * As {@link Topic#get(byte[])}, and sees the transaction's own sends.
+     *
+     * @param topic a table or a history
+     * @param key the key
+     * @return the record; null if the key is absent
+     */
+    public Message get(Topic topic, byte[] key) {
+        checkSame(topic.store);
+        return new MessageReader(store, (frame, call, out, buffer) -> Library.calls().txnGetPacked(id, frame.put(topic.name()),
+                frame.length(), frame.put(key), key.length, call, out, buffer.address, buffer.capacity(), frame.error())).get();
+    }
+
+    /**
+     * As {@link #get(Topic, byte[])}, for a key in UTF-8.
+     *
+     * @param topic a table or a history
+     * @param key the key
+     * @return the record; null if the key is absent
+     */
+    public Message get(Topic topic, String key) {
+        return get(topic, StoreCall.utf8(key));
+    }
+
+    /**
+     * Adds a record.
+     *
+     * @param topic its topic
+     * @param key chooses the partition; may be null except in a table
+     * @param value in a table, null deletes the key
+     */
+    public void send(Topic topic, byte[] key, byte[] value) {
+        sendAll(topic, RecordBatchBuilder.of(key, value));
+    }
+
+    /**
+     * Adds a record of text in UTF-8.
+     *
+     * @param topic its topic
+     * @param key chooses the partition; may be null except in a table
+     * @param value in a table, null deletes the key
+     */
+    public void send(Topic topic, String key, String value) {
+        send(topic, StoreCall.utf8(key), StoreCall.utf8(value));
+    }
+
+    /**
+     * Adds copies of records.
+     *
+     * @param topic their topic
+     * @param records the records, with their headers and timestamps
+     */
+    public void sendAll(Topic topic, RecordBatchBuilder records) {
+        checkSame(topic.store);
+        Call.run((calls, frame) -> calls.txnSendPacked(id, frame.put(topic.name()), frame.length(), records.packed(frame),
+                records.sizeInBytes(), frame.error()));
+    }
+
+    /**
+     * Adds an acknowledgement. The update throws {@link io.klog.errors.NotHeldException} if the record is finished or no longer
+     * held.
+     *
+     * @param message the record
+     */
+    public void ack(Message message) {
+        checkSame(message.store);
+        Call.run((calls, frame) -> calls.txnAck(id, message.in(frame), frame.error()));
+    }
+
+    private void checkSame(Store other) {
+        if (other != store) {
+            throw new IllegalArgumentException("the topic or message belongs to another Store than the transaction");
+        }
+    }
+}
