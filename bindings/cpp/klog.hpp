@@ -1,6 +1,8 @@
 /*
  * klog.hpp: a header-only C++17 wrapper of klog.h. No C++ type crosses the boundary of the shared library.
  *
+ * Applications start with klog::Store, in klog_store.hpp. Manager and Log are a broker's view of the same files:
+ *
  *     auto manager = klog::Manager::open("data", {KLOG_OPEN_CREATE_DIRS});
  *     auto log = manager->log("orders", 0, {KLOG_LOG_CREATE});
  *     auto offset = log->append("order-7", "paid");
@@ -32,6 +34,7 @@
 #define KLOG_HPP
 
 #include "klog_log.hpp"
+#include "klog_store.hpp"
 #include "klog_table.hpp"
 #include "klog_write.hpp"
 

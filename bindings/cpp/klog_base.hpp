@@ -145,6 +145,7 @@ private:
     klog_error raw_;
 };
 
+class Message;
 class TableRecord;
 
 namespace detail {
@@ -165,7 +166,8 @@ struct OwningOptional : std::optional<T> {
 
 /** What a temporary Result<T> returns. */
 template <class T>
-using Taken = std::conditional_t<std::is_same_v<T, std::optional<TableRecord>>, OwningOptional<TableRecord>, T>;
+using Taken = std::conditional_t<std::is_same_v<T, std::optional<TableRecord>>, OwningOptional<TableRecord>,
+                                 std::conditional_t<std::is_same_v<T, std::optional<Message>>, OwningOptional<Message>, T>>;
 
 } // namespace detail
 

@@ -22,7 +22,7 @@ const MODES: [&[&str]; 3] = [
 
 const IDIOMS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/cpp/idioms.cpp");
 
-fn compiler(name: &str, standard: &str) -> Command {
+pub(crate) fn compiler(name: &str, standard: &str) -> Command {
     let mut cxx = Command::new(name);
     cxx.args([
         &format!("-std={standard}"),
@@ -72,17 +72,21 @@ fn the_header_compiles_in_every_mode_without_a_warning() {
 }
 
 /// What is as good as it is in C, without a class.
-const LEFT_IN_C: [&str; 3] = [
+const LEFT_IN_C: [&str; 5] = [
     "klog_features",
     "klog_version_number",
     "klog_version_string",
+    "klog_store_get_packed",
+    "klog_txn_get_packed",
 ];
 
 #[test]
 fn every_function_of_the_library_is_in_the_header() {
     let headers: String = std::fs::read_dir(format!("{ROOT}/bindings/cpp"))
         .unwrap()
-        .map(|entry| std::fs::read_to_string(entry.unwrap().path()).unwrap())
+        .map(|entry| entry.unwrap().path())
+        .filter(|path| path.is_file())
+        .map(|path| std::fs::read_to_string(path).unwrap())
         .collect();
     let script = std::fs::read_to_string(format!("{ROOT}/packaging/klog.map")).unwrap();
     let missing: Vec<&str> = script
@@ -206,7 +210,7 @@ fn the_readmes_program_does_what_it_says() {
 fn run_example_of(page: &str) {
     let scratch = scratch();
     let readme = std::fs::read_to_string(format!("{ROOT}/{page}")).unwrap();
-    let (_, behind) = readme.split_once("```cpp\n").unwrap();
+    let (_, behind) = readme.rsplit_once("```cpp\n").unwrap();
     let source = scratch.path().join("readme.cpp");
     std::fs::write(&source, behind.split_once("```").unwrap().0).unwrap();
     let program = scratch.path().join("readme");

@@ -19,3 +19,4 @@ mod guide;
 mod outbox;
 mod packaging;
 mod processor;
+mod store_programs;

@@ -141,7 +141,11 @@ fn the_libraries_have_their_names_their_symbols_and_nothing_else() {
         "klog_base.hpp",
         "klog_data.hpp",
         "klog_log.hpp",
+        "klog_message.hpp",
+        "klog_status.hpp",
+        "klog_store.hpp",
         "klog_table.hpp",
+        "klog_workers.hpp",
         "klog_write.hpp",
     ] {
         assert!(installed.path("include").join(name).exists(), "{name}");

@@ -1,0 +1,173 @@
+/* klog_message.hpp: the records and subscriptions of a store. Include klog.hpp instead. */
+#ifndef KLOG_MESSAGE_HPP
+#define KLOG_MESSAGE_HPP
+
+#include <memory>
+
+#include "klog_data.hpp"
+
+namespace klog {
+inline namespace v0 {
+
+/** How long a call of a store waits for records or space. See klog_call. */
+struct CallOptions {
+    /** 0 does not wait, and -1 waits without a limit. */
+    std::chrono::milliseconds timeout = std::chrono::milliseconds(-1);
+    const Cancel *cancel = nullptr;
+    /** KLOG_CALL_NOTIFY, for event loops. */
+    std::uint32_t flags = 0;
+
+    klog_call raw() const noexcept { return {timeout.count(), detail::cancel_of(cancel), flags, 0}; }
+};
+
+namespace detail {
+
+/** Makes a call that takes a klog_call. */
+template <class F>
+Result<void> call_with(const CallOptions &options, F &&f) {
+    const klog_call with = options.raw();
+    return call([&](klog_error *err) { return f(&with, err); });
+}
+
+/** The pointer of a required text, which is not null even if the text is empty. */
+inline const char *chars(std::string_view string) noexcept { return string.empty() ? "" : string.data(); }
+
+inline Error invalid_argument(std::string_view message) {
+    klog_error raw = Error(KLOG_ERR_INVALID_ARGUMENT).raw();
+    raw.flags = KLOG_ERRF_CALLER_BUG;
+    raw.partition = raw.record_index = -1;
+    raw.offset = raw.position = -1;
+    raw.message_len = static_cast<decltype(raw.message_len)>(message.copy(raw.message, sizeof raw.message - 1));
+    return Error(raw);
+}
+
+/** Calls a function of the program. Any other return type would hide a failure. */
+template <class F, class A>
+Result<void> result_of(F &f, A &argument) {
+    using Returned = decltype(f(argument));
+    static_assert(std::is_void_v<Returned> || std::is_convertible_v<Returned, Result<void>>,
+                  "the function must return void or klog::Result<void>");
+    if constexpr (std::is_void_v<Returned>) {
+        f(argument);
+        return {};
+    } else {
+        return f(argument);
+    }
+}
+
+} // namespace detail
+
+/** A record that a store returns. It owns its bytes, which its copies share. Thread-safe. */
+class Message : public RecordRef {
+public:
+    /** Copies a record that the C API returned. */
+    Message(klog_store store, const klog_message &message) : Message(store, std::make_shared<const Storage>(message)) {}
+
+    std::int32_t partition() const noexcept { return delivery().partition; }
+    /** How many records before this one were deleted unread, or skipped as corrupt. */
+    std::uint64_t missed() const noexcept { return delivery().missed; }
+    /** The number of this attempt in a work queue, from 1. */
+    std::uint32_t attempt() const noexcept { return delivery().attempt; }
+    const klog_delivery &delivery() const noexcept { return storage_->message.delivery; }
+
+    /** Acknowledges the record and, in a subscription in order, the earlier ones of its partition. See klog_store_ack. */
+    Result<void> ack() const {
+        return detail::call_with(answering, [&](auto... rest) { return klog_store_ack(store_, &delivery(), rest...); });
+    }
+    /** Ends a worker's attempt as failed. After the last attempt the record becomes a dead letter with this reason. */
+    Result<void> retry(std::string_view reason) const { return nack(KLOG_NACK_RETRY, 0, reason); }
+    /** Makes a worker's record a dead letter now. */
+    Result<void> reject(std::string_view reason) const { return nack(KLOG_NACK_REJECT, 0, reason); }
+    /** Has a worker's record delivered again after a delay. The attempt does not count. */
+    Result<void> postpone(std::chrono::milliseconds delay) const { return nack(KLOG_NACK_POSTPONE, delay.count(), ""); }
+
+private:
+    friend class Tx;
+
+    /** An answer cannot be cancelled, so that a shutdown does not lose finished work. */
+    static constexpr CallOptions answering{std::chrono::seconds(30)};
+
+    struct Storage {
+        klog_message message;
+        std::vector<klog_header> headers;
+        std::string data;
+
+        explicit Storage(const klog_message &from)
+            : message(from), headers(from.record.headers, from.record.headers + from.record.header_count) {
+            klog_record &record = message.record;
+            std::uint64_t size = record.key_len + record.value_len;
+            for (const klog_header &header : headers) size += header.key_len + header.value_len;
+            data.resize(static_cast<std::size_t>(size));
+            char *next = data.data();
+            const auto keep = [&next](auto &pointer, std::uint64_t length) {
+                if (pointer == nullptr) return;
+                std::memcpy(next, pointer, static_cast<std::size_t>(length));
+                pointer = std::exchange(next, next + length);
+            };
+            keep(record.key, record.key_len);
+            keep(record.value, record.value_len);
+            for (klog_header &header : headers) {
+                keep(header.key, header.key_len);
+                keep(header.value, header.value_len);
+            }
+            record.headers = headers.data();
+        }
+    };
+
+    Message(klog_store store, std::shared_ptr<const Storage> storage) noexcept
+        : RecordRef(storage->message.record), store_(store), storage_(std::move(storage)) {}
+
+    Result<void> nack(std::uint32_t how, std::int64_t delay_ms, std::string_view reason) const {
+        return detail::call_with(answering, [&](auto... rest) {
+            return klog_store_nack(store_, &delivery(), how, delay_ms, detail::chars(reason), reason.size(), rest...);
+        });
+    }
+
+    klog_store store_;
+    std::shared_ptr<const Storage> storage_;
+};
+
+/** Options of Topic::subscribe and Topic::work. See klog_subscribe_options. */
+struct SubscribeOptions {
+    /** KLOG_SUBSCRIBE_ bits. */
+    std::uint32_t flags = 0;
+    /** Where a plain reader or a new group starts, and the offset or time for that. */
+    std::uint32_t start = KLOG_START_EARLIEST;
+    std::int64_t start_at = 0;
+    /** For work, the attempts before a record becomes a dead letter. Default: 5. */
+    std::uint32_t attempts = 0;
+    /** For work, the delays after failed attempts. The last one repeats. Default: 1 s, 10 s, 2 min and 15 min. */
+    std::vector<std::chrono::milliseconds> delays = {};
+    /** For work, how long a worker may hold a record. Default: no limit. */
+    std::chrono::milliseconds time_limit = {};
+};
+
+/** Receives the records of a topic. Its messages can be acknowledged until it is closed or destroyed. Thread-safe. */
+class Subscription : public detail::Handle<klog_subscription, klog_subscription_close> {
+public:
+    Subscription() noexcept = default;
+    Subscription(klog_store store, klog_subscription handle) noexcept : Handle(handle), store_(store) {}
+
+    /** Waits for a record. Returns std::nullopt at the timeout, and after the last one with KLOG_SUBSCRIBE_STOP_AT_END. */
+    Result<std::optional<Message>> receive(const CallOptions &options = {}) const {
+        klog_message message{};
+        auto received = detail::call_with(options, [&](const klog_call *call, klog_error *err) {
+            return klog_subscription_receive(raw(), call, &message, 1, nullptr, err);
+        });
+        if (received) return std::optional<Message>(std::in_place, store_, message);
+        // Without a timeout, KLOG_ERR_TIMED_OUT means that the owner does not answer.
+        const bool gave_up = received.status() == KLOG_ERR_TIMED_OUT && options.timeout.count() >= 0;
+        if (gave_up || received.status() == KLOG_ERR_END) return std::optional<Message>();
+        return received.error();
+    }
+    /** Leaves the group. Unacknowledged records are delivered again, at no cost of an attempt. */
+    Result<void> close() noexcept { return close_now(); }
+
+private:
+    klog_store store_{};
+};
+
+} // namespace v0
+} // namespace klog
+
+#endif /* KLOG_MESSAGE_HPP */

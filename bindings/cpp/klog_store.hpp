@@ -1,0 +1,318 @@
+/* klog_store.hpp: a store, its topics and transactions. Include klog.hpp instead. */
+#ifndef KLOG_STORE_HPP
+#define KLOG_STORE_HPP
+
+#include "klog_status.hpp"
+#include "klog_workers.hpp"
+
+namespace klog {
+inline namespace v0 {
+
+/** Options of Store::open. See klog_store_options. */
+struct StoreOptions {
+    /** KLOG_STORE_ bits. */
+    std::uint32_t flags = 0;
+    /** The size limit, at least 1 MiB. It is stored: 0 keeps the stored one, and -1 removes it. */
+    std::int64_t max_bytes = 0;
+};
+
+/** Options of Store::topic. Zero keeps what is stored, and -1 removes a limit. See klog_topic_options. */
+struct TopicOptions {
+    std::uint32_t partitions = 0;
+    std::int64_t max_bytes = 0;
+    /** Older records are deleted, read or not. */
+    std::chrono::milliseconds max_age = {};
+    /** Groups that will subscribe later, so that a queue keeps its records for them. */
+    std::vector<std::string> groups = {};
+    /** Lines of KEY=VALUE, such as "compression.type=zstd". */
+    std::string config = {};
+};
+
+namespace detail {
+
+inline klog_status close_store(klog_store store) noexcept { return klog_store_close(store, nullptr); }
+
+/** Makes a call that looks up a key. */
+template <class F>
+Result<std::optional<Message>> look_up(klog_store store, const CallOptions &options, F &&f) {
+    klog_message found{};
+    auto done = call_with(options, [&](const klog_call *with, klog_error *err) { return f(with, &found, err); });
+    if (!done) return done.error();
+    if (found.record.value == nullptr) return std::optional<Message>();
+    return std::optional<Message>(std::in_place, store, found);
+}
+
+} // namespace detail
+
+/** A topic of a store. It can be copied, needs no closing, and works until its Store is closed. Thread-safe. */
+class Topic {
+public:
+    Topic() = default;
+
+    const std::string &name() const noexcept { return name_; }
+
+    /** Stores a record durably, and waits while the store is full. In a table, std::nullopt deletes the key. See klog_store_send. */
+    Result<klog_position> send(NullableBytes key, NullableBytes value, const CallOptions &options = {}) const {
+        const klog_record record = detail::plain_record(key, value, KLOG_TIMESTAMP_NOW);
+        const klog_call call = options.raw();
+        return detail::call_for(klog_position{}, [&](auto... output) {
+            return klog_store_send(store_, name_.data(), name_.size(), &record, 1, &call, output...);
+        });
+    }
+    /** Stores all records or none, with their headers and timestamps. */
+    Result<std::vector<klog_position>> send(const Batch &batch, const CallOptions &options = {}) const {
+        const klog_call call = options.raw();
+        return detail::call_for(std::vector<klog_position>(batch.size()), [&](auto *out, klog_error *err) {
+            return klog_store_send_packed(store_, name_.data(), name_.size(), batch.packed().data(), batch.packed().size(),
+                                          &call, out->data(), err);
+        });
+    }
+    /** Returns the latest record of a key in a table or a history, or std::nullopt. Pass a binary key as klog::text(bytes). */
+    Result<std::optional<Message>> get(std::string_view key, const CallOptions &options = {}) const {
+        return detail::look_up(store_, options, [&](auto... rest) {
+            return klog_store_get(store_, name_.data(), name_.size(), detail::chars(key), key.size(), rest...);
+        });
+    }
+
+    /** Reads in order from the position of a group. The group "" gives a plain reader. See klog_store_subscribe. */
+    Result<Subscription> subscribe(std::string_view group, const SubscribeOptions &options = {},
+                                   const CallOptions &waiting = {}) const {
+        std::vector<std::int64_t> delays_ms;
+        delays_ms.reserve(options.delays.size());
+        for (const auto delay : options.delays) delays_ms.push_back(delay.count());
+        auto opts = klog_init<klog_subscribe_options>();
+        opts.flags = options.flags;
+        opts.start = options.start;
+        opts.start_at = options.start_at;
+        opts.attempts = options.attempts;
+        opts.time_limit_ms = options.time_limit.count();
+        opts.delays_ms = delays_ms.data();
+        opts.delay_count = delays_ms.size();
+        klog_subscription out{};
+        auto opened = detail::call_with(waiting, [&](const klog_call *call, klog_error *err) {
+            return klog_store_subscribe(store_, name_.data(), name_.size(), detail::chars(group), group.size(), &opts, call,
+                                        &out, err);
+        });
+        if (!opened) return opened.error();
+        return Subscription(store_, out);
+    }
+    /**
+     * Calls handler(const Message &) for each record, on several threads. Records with one key run one at a time, in order.
+     *
+     * The handler returns void or Result<void>. Success acknowledges the record. An error or exception retries it, and
+     * after the last attempt makes it a dead letter. The handler may also answer itself, with Message or Tx::ack.
+     *
+     * When cancel fires, the running jobs finish and the call succeeds. A handler that may wait for space should pass cancel
+     * to that call. Failing because of cancel or a full store costs no attempt.
+     */
+    template <class Handler>
+    Result<void> work(std::string_view group, int workers, Handler &&handler, SubscribeOptions options = {},
+                      const Cancel *cancel = nullptr) const {
+        if (workers < 1) return detail::invalid_argument("work needs at least one worker");
+        options.flags |= KLOG_SUBSCRIBE_WORK;
+        auto jobs = subscribe(group, options);
+        if (!jobs) return jobs.error();
+        return detail::Workers<Handler>(*jobs, handler, cancel).run(workers);
+    }
+
+    /** The queue of the records that a group's workers gave up on. Headers give each record's origin and last error. */
+    Topic dead_letters(std::string_view group) const { return Topic(store_, name_ + ".dead." + std::string(group)); }
+    /** Puts a group's dead letters back for its workers, and returns their number. */
+    Result<std::uint64_t> requeue(std::string_view group, const CallOptions &options = {}) const {
+        const klog_call call = options.raw();
+        return detail::call_for(std::uint64_t{0}, [&](auto... output) {
+            return klog_store_requeue(store_, name_.data(), name_.size(), group.data(), group.size(), &call, output...);
+        });
+    }
+    /** Deletes a group, so that a queue no longer keeps records for it. Its dead letters stay. */
+    Result<void> delete_group(std::string_view group, const CallOptions &options = {}) const {
+        return detail::call_with(options, [&](auto... rest) {
+            return klog_store_delete_group(store_, name_.data(), name_.size(), group.data(), group.size(), rest...);
+        });
+    }
+
+private:
+    friend class Store;
+    friend class Tx;
+
+    Topic(klog_store store, std::string topic) noexcept : store_(store), name_(std::move(topic)) {}
+
+    klog_store store_{};
+    std::string name_;
+};
+
+/** Collects the gets, sends and acknowledgements of Store::update, which fails if any of them does. Not thread-safe. */
+class Tx {
+public:
+    /** As Topic::get, and sees the transaction's own sends. */
+    Result<std::optional<Message>> get(const Topic &topic, std::string_view key) {
+        if (!accepts(topic.store_)) return state_.error();
+        auto found = detail::look_up(store_, options_, [&](auto... rest) {
+            return klog_txn_get(txn_.raw(), topic.name_.data(), topic.name_.size(), detail::chars(key), key.size(), rest...);
+        });
+        if (!found) state_ = found.error();
+        return found;
+    }
+    void send(const Topic &topic, NullableBytes key, NullableBytes value) {
+        const klog_record record = detail::plain_record(key, value, KLOG_TIMESTAMP_NOW);
+        add(topic.store_,
+            [&](klog_error *err) { return klog_txn_send(txn_.raw(), topic.name_.data(), topic.name_.size(), &record, 1, err); });
+    }
+    void send(const Topic &topic, const Batch &batch) {
+        const bytes_view packed = batch.packed();
+        add(topic.store_, [&](klog_error *err) {
+            return klog_txn_send_packed(txn_.raw(), topic.name_.data(), topic.name_.size(), packed.data(), packed.size(), err);
+        });
+    }
+    /** The update fails with KLOG_ERR_NOT_HELD if the record is finished or no longer held. */
+    void ack(const Message &message) {
+        add(message.store_, [&](klog_error *err) { return klog_txn_ack(txn_.raw(), &message.delivery(), err); });
+    }
+
+private:
+    friend class Store;
+
+    Tx(klog_store store, klog_txn txn, const CallOptions &options) noexcept : store_(store), txn_(txn), options_(options) {}
+
+    bool accepts(klog_store store) {
+        if (store.id != store_.id) {
+            state_ = detail::invalid_argument("the topic or message belongs to another Store than the transaction");
+        }
+        return state_.has_value();
+    }
+    template <class F>
+    void add(klog_store store, F &&f) {
+        if (accepts(store)) state_ = detail::call(f);
+    }
+    Result<void> commit(std::uint32_t flags) {
+        return detail::call_with(options_, [&](auto... rest) { return klog_txn_commit(txn_.raw(), flags, rest...); });
+    }
+
+    /** A failure may rest on outdated values, so its gets are checked too. */
+    template <class Body>
+    Result<void> run(Body &body) {
+        for (;;) {
+            Result<void> ran = state_ = {};
+#if defined(__cpp_exceptions)
+            try {
+                ran = detail::result_of(body, *this);
+            } catch (...) {
+                if (commit(KLOG_TXN_DISCARD).status() == KLOG_ERR_KEY_MISMATCH) continue;
+                throw;
+            }
+#else
+            ran = detail::result_of(body, *this);
+#endif
+            if (ran) ran = state_;
+            auto committed = commit(ran ? 0U : KLOG_TXN_DISCARD);
+            if (committed.status() != KLOG_ERR_KEY_MISMATCH) return ran ? committed : ran;
+        }
+    }
+
+    klog_store store_;
+    detail::Handle<klog_txn, klog_txn_close> txn_;
+    CallOptions options_;
+    Result<void> state_;
+};
+
+/** A directory of durable queues, rings, histories and tables. Several processes may open it at once. Thread-safe. */
+class Store : public detail::Handle<klog_store, detail::close_store> {
+public:
+    using Handle::Handle;
+
+    /** Opens a store, which is created and recovered as necessary. Warnings go to standard error. */
+    static Result<Store> open(const std::filesystem::path &dir, const StoreOptions &options = {},
+                              const CallOptions &waiting = {}) {
+        auto opts = klog_init<klog_store_options>();
+        opts.flags = options.flags;
+        opts.max_bytes = options.max_bytes;
+        klog_store store{};
+        auto opened = detail::call_with(waiting, [&](const klog_call *call, klog_error *err) {
+            const klog_status abi = klog_abi_check(KLOG_ABI, KLOG_LAYOUT_HASH, err);
+            return abi != KLOG_OK ? abi : klog_store_open(dir.c_str(), dir.native().size(), &opts, call, &store, err);
+        });
+        if (!opened) return opened.error();
+        return Store(store);
+    }
+
+    /** Creates a topic of a KLOG_TOPIC_ kind, or changes what options states. Call it at each start. See klog_store_declare. */
+    Result<Topic> topic(std::string_view name, std::uint32_t kind, const TopicOptions &options = {},
+                        const CallOptions &waiting = {}) const {
+        std::string groups;
+        for (const std::string &group : options.groups) {
+            if (group.empty() || group.find_first_of({',', '\0'}) != std::string::npos) {
+                return detail::invalid_argument("invalid group name \"" + group + "\"");
+            }
+            groups.append(groups.empty() ? "" : ",").append(group);
+        }
+        auto opts = klog_init<klog_topic_options>();
+        opts.partitions = options.partitions;
+        opts.max_bytes = options.max_bytes;
+        opts.max_age_ms = options.max_age.count();
+        opts.groups = groups.c_str();
+        opts.config = options.config.c_str();
+        auto declared = detail::call_with(
+            waiting, [&](auto... rest) { return klog_store_declare(raw(), name.data(), name.size(), kind, &opts, rest...); });
+        if (!declared) return declared.error();
+        return Topic(raw(), std::string(name));
+    }
+    /** Deletes a topic with its records, groups and dead letters. */
+    Result<void> delete_topic(std::string_view name, const CallOptions &options = {}) const {
+        return detail::call_with(options,
+                                 [&](auto... rest) { return klog_store_delete_topic(raw(), name.data(), name.size(), rest...); });
+    }
+
+    /**
+     * Calls body(Tx &), and stores what it sends and acknowledges as one atomic write. If a key that it got has changed
+     * meanwhile, it runs again, so it should have no other effects. It returns void or Result<void>. After an error or
+     * exception nothing is stored.
+     */
+    template <class Body>
+    Result<void> update(Body &&body, const CallOptions &options = {}) const {
+        auto txn = detail::call_for(klog_txn{}, [&](auto... output) { return klog_txn_begin(raw(), output...); });
+        if (!txn) return txn.error();
+        return Tx(raw(), *txn, options).run(body);
+    }
+
+    /** Lists the topics with their sizes, and their groups with their lag. */
+    Result<StoreStatus> status(const CallOptions &options = {}) const {
+        const klog_call call = options.raw();
+        auto lines = detail::call_for_text([&](auto... output) { return klog_store_status(raw(), &call, output...); });
+        if (!lines) return lines.error();
+        return detail::parse_status(*lines);
+    }
+    /** Returns OpenMetrics text. */
+    Result<std::string> metrics(const CallOptions &options = {}) const {
+        const klog_call call = options.raw();
+        return detail::call_for_text([&](auto... output) { return klog_store_metrics(raw(), &call, output...); });
+    }
+    /** Copies the store, or brings an earlier backup up to date. flags are KLOG_BACKUP_ bits. */
+    Result<void> backup(const std::filesystem::path &target, std::uint32_t flags = 0, const CallOptions &options = {}) const {
+        return detail::call_with(
+            options, [&](auto... rest) { return klog_store_backup(raw(), target.c_str(), target.native().size(), flags, rest...); });
+    }
+    /** Checks every file. Returns KLOG_ERR_CORRUPT_MESSAGE with the first corruption. */
+    Result<void> verify(const CallOptions &options = {}) const {
+        return detail::call_with(options, [&](auto... rest) { return klog_store_verify(raw(), rest...); });
+    }
+
+    /** With KLOG_STORE_EVENTS, waits for warnings and notifications. See klog_store_events. */
+    Result<std::string> events(const CallOptions &options = {}) const {
+        const klog_call call = options.raw();
+        return detail::call_for_text([&](auto... output) { return klog_store_events(raw(), &call, output...); });
+    }
+    /** A descriptor that is readable while there are events. The store owns it. */
+    Result<std::int32_t> fd() const {
+        return detail::call_for(std::int32_t{-1}, [&](auto... output) { return klog_store_fd(raw(), output...); });
+    }
+
+    /** Closes the store. Waiting calls of its topics and subscriptions return KLOG_ERR_CLOSED. */
+    Result<void> close() {
+        return detail::call([&](klog_error *err) { return klog_store_close(release(), err); });
+    }
+};
+
+} // namespace v0
+} // namespace klog
+
+#endif /* KLOG_STORE_HPP */

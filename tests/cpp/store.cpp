@@ -1,0 +1,195 @@
+/* What the C++ header adds to the store, with and without exceptions. Usage: store DIR */
+#include "klog.hpp"
+
+#include <poll.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include <cstdio>
+#include <future>
+#include <stdexcept>
+
+namespace {
+
+using namespace std::chrono_literals;
+using Attempts = std::map<std::string, std::string>;
+using std::filesystem::path;
+
+void check(bool condition, const char *what, int line) {
+    if (condition) return;
+    std::fprintf(stderr, "line %d: %s\n", line, what);
+    std::_Exit(1);
+}
+
+template <class T>
+T must(klog::Result<T> result, int line = __builtin_LINE()) {
+    check(result.has_value(), result ? "" : result.error().what(), line);
+    if constexpr (!std::is_void_v<T>) return std::move(*result);
+}
+
+klog::Message present(klog::Result<std::optional<klog::Message>> result, int line = __builtin_LINE()) {
+    if (auto message = must(std::move(result), line)) return *message;
+    check(false, "there is no record", line);
+    std::abort();
+}
+
+#define CHECK(...) check((__VA_ARGS__), #__VA_ARGS__, __LINE__)
+
+klog::Topic queue(const klog::Store &store, const char *name, std::initializer_list<const char *> values) {
+    auto topic = must(store.topic(name, KLOG_TOPIC_QUEUE));
+    for (const char *value : values) must(topic.send(std::nullopt, value));
+    return topic;
+}
+
+void messages_own_every_field(const klog::Store &store) {
+    auto topic = must(store.topic("fields", KLOG_TOPIC_HISTORY));
+    const std::string large(70000, 'x');
+    klog::Batch batch;
+    batch.add("k", large, 5, {{"a", "b"}, {"null", std::nullopt}});
+    batch.add("", std::nullopt, 6);
+    CHECK(must(topic.send(batch))[1].offset == 1);
+    auto from = must(topic.subscribe("g"));
+    const auto first = present(from.receive()), second = present(from.receive());
+    CHECK(!must(from.receive({1ms})));
+    must(from.close());
+    CHECK(first.key_text() == "k" && first.value_text() == large && first.timestamp_ms() == 5);
+    CHECK(first.headers().size() == 2 && first.headers()[1].key() == "null" && !first.headers()[1].value());
+    CHECK(klog::text(first.headers()[0].value().value_or(klog::bytes_view())) == "b");
+    CHECK(second.key() && second.key_text().empty() && !second.value());
+    const auto &temporary = **topic.get("k");
+    CHECK(!must(topic.get("absent")) && temporary.value_text() == large);
+    CHECK(present(must(topic.subscribe("", {0, KLOG_START_TIME, 6})).receive()).offset() == 1);
+}
+
+void a_backup_keeps_the_settings(const klog::Store &store, const path &target) {
+    auto topic = must(store.topic("set", KLOG_TOPIC_QUEUE, {2, 8 << 20, 1h, {"g", "h"}, "max.message.bytes=1000"}));
+    CHECK(topic.send("k", std::string(2000, 'x')).status() == KLOG_ERR_MESSAGE_TOO_LARGE);
+    CHECK(store.topic("set", KLOG_TOPIC_QUEUE, {0, 0, {}, {"a,b"}}).status() == KLOG_ERR_INVALID_ARGUMENT);
+    must(topic.send("k", "v"));
+    must(topic.delete_group("h"));
+    must(store.verify());
+    CHECK(must(store.metrics()).find("# EOF") != std::string::npos);
+    must(store.backup(target));
+    must(store.delete_topic("set"));
+    CHECK(must(store.status()).topics.count("set") == 0);
+    auto backup = must(klog::Store::open(target));
+    CHECK(backup.update([&](klog::Tx &tx) { tx.send(topic, "k", "v"); }).status() == KLOG_ERR_INVALID_ARGUMENT);
+    auto status = must(backup.status());
+    auto &of = status.topics["set"];
+    CHECK(must(store.status()).max_bytes == 64 << 20 && status.owner_pid == getpid());
+    CHECK(of.kind == "queue" && of.partitions == 2 && of.records == 1 && of.max_bytes == 8 << 20 && of.max_age_ms == 3600000);
+    CHECK(of.error.empty() && of.groups.size() == 1 && of.groups["g"].lag == 1 && of.groups["g"].blocker.empty());
+}
+
+/* Throws, where that is possible. */
+klog::Result<void> fail(klog_status status) {
+#if KLOG_EXCEPTIONS
+    if (status == KLOG_ERR_BUG) throw std::runtime_error("broken");
+    throw klog::Error(status);
+#else
+    return klog::Error(status);
+#endif
+}
+
+void an_update_runs_again_after_a_conflict(const klog::Store &store) {
+    auto table = must(store.topic("table", KLOG_TOPIC_TABLE));
+    int runs = 0;
+    must(store.update([&](klog::Tx &tx) -> klog::Result<void> {
+        const auto old = must(tx.get(table, "k"));
+        if (++runs < 3) must(table.send("k", std::to_string(runs)));
+        if (!old) return fail(KLOG_ERR_BUG);
+        klog::Batch batch;
+        batch.add("k", "after " + std::string(old->value_text()));
+        tx.send(table, batch);
+        return {};
+    }));
+    const auto refused = store.update([&](klog::Tx &tx) {
+        tx.send(table, "k", std::nullopt);
+        return klog::Error(KLOG_ERR_BUSY);
+    });
+    CHECK(refused.status() == KLOG_ERR_BUSY && present(table.get("k")).value_text() == "after 2");
+}
+
+void work_answers_each_result(const klog::Store &store) {
+    auto jobs = queue(store, "jobs", {"ok", "fail", "cancelled", "reject", "postpone", "full", "tx"});
+    auto unfired = must(klog::Cancel::create());
+    std::mutex mutex;
+    Attempts attempts;
+    const auto handler = [&](const klog::Message &job) -> klog::Result<void> {
+        const std::lock_guard<std::mutex> lock(mutex);
+        const std::string name(job.value_text());
+        const bool first = (attempts[name] += std::to_string(job.attempt())).size() == 1;
+        if (name == "fail") return fail(KLOG_ERR_BUG);
+        if (name == "cancelled" && first) return fail(KLOG_ERR_CANCELLED);
+        if (name == "reject") return job.reject("no route");
+        if (name == "postpone" && first) return job.postpone(1ms);
+        if (name == "full" && first) return fail(KLOG_ERR_LOG_FULL);
+        if (name == "tx") return store.update([&](klog::Tx &tx) { tx.ack(job); });
+        return {};
+    };
+    CHECK(jobs.work("g", 0, handler).status() == KLOG_ERR_INVALID_ARGUMENT);
+    must(jobs.work("g", 4, handler, {KLOG_SUBSCRIBE_STOP_AT_END, KLOG_START_EARLIEST, 0, 2, {1ms}}, &unfired));
+    CHECK(attempts == Attempts{{"ok", "1"}, {"fail", "12"}, {"cancelled", "12"}, {"reject", "1"}, {"postpone", "11"},
+                               {"full", "11"}, {"tx", "1"}});
+    CHECK(!present(must(jobs.dead_letters("g").subscribe("")).receive()).headers().empty());
+    CHECK(must(jobs.requeue("g")) == 2);
+}
+
+void cancelled_work_finishes_its_running_jobs(const klog::Store &store) {
+    auto jobs = queue(store, "stopped", {"finish", "abort", "later"});
+    auto cancel = must(klog::Cancel::create());
+    std::promise<void> fired;
+    const auto handler = [&](const klog::Message &job) -> klog::Result<void> {
+        if (job.value_text() == "finish") {
+            fired.get_future().wait();
+            return {};
+        }
+        cancel.fire();
+        fired.set_value();
+        return fail(KLOG_ERR_CANCELLED);
+    };
+    must(jobs.work("g", 2, handler, {}, &cancel));
+    Attempts left;
+    const auto note = [&](const klog::Message &job) { left[std::string(job.value_text())] = std::to_string(job.attempt()); };
+    must(jobs.work("g", 1, note, {KLOG_SUBSCRIBE_STOP_AT_END}));
+    CHECK(left == Attempts{{"abort", "1"}, {"later", "1"}});
+}
+
+void a_second_process_wakes_an_event_loop(const klog::Store &store, const char *program, const path &dir) {
+    auto from = must(queue(store, "shared", {}).subscribe("g"));
+    const klog::CallOptions notify{-1ms, nullptr, KLOG_CALL_NOTIFY};
+    CHECK(from.receive(notify).status() == KLOG_ERR_WOULD_BLOCK);
+    const pid_t child = fork();
+    if (child == 0) _exit(execl(program, program, dir.c_str(), "send", nullptr));
+    int status = -1;
+    CHECK(waitpid(child, &status, 0) == child && status == 0);
+    pollfd ready{must(store.fd()), POLLIN, 0};
+    do {
+        CHECK(poll(&ready, 1, 60000) == 1);
+    } while (must(store.events()).find("records\tshared\n") == std::string::npos);
+    CHECK(present(from.receive(notify)).value_text() == "from the child");
+}
+
+void a_close_ends_the_waiting_workers(klog::Store &store) {
+    const auto worked = queue(store, "closed", {"a"}).work("g", 4, [&](const klog::Message &) { must(store.close()); });
+    CHECK(worked.status() == KLOG_ERR_CLOSED);
+}
+
+} // namespace
+
+int main(int argc, char **argv) { // NOLINT(bugprone-exception-escape): an exception fails the test
+    CHECK(argc > 1);
+    const path dir = argv[1];
+    auto store = must(klog::Store::open(dir / "data", {KLOG_STORE_EVENTS, 64 << 20}));
+    if (argc > 2) {
+        queue(store, "shared", {"from the child"});
+        return 0;
+    }
+    messages_own_every_field(store);
+    a_backup_keeps_the_settings(store, dir / "backup");
+    an_update_runs_again_after_a_conflict(store);
+    work_answers_each_result(store);
+    cancelled_work_finishes_its_running_jobs(store);
+    a_second_process_wakes_an_event_loop(store, argv[0], dir);
+    a_close_ends_the_waiting_workers(store);
+}

@@ -1,0 +1,73 @@
+//! The store in C and C++: the samples, the first program of each README, and the tests of the C++ header.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use crate::cpp_programs::compiler;
+use crate::native::{Linking, ROOT, SANITIZERS, compile_c, printed, run, scratch};
+use crate::skip;
+
+fn compile(scratch: &Path, source: &Path, flags: &[&str]) -> PathBuf {
+    if source.extension().unwrap() == "c" {
+        return compile_c(scratch, source, "program", Linking::Shared, flags);
+    }
+    let program = scratch.join("program");
+    let mut cxx = compiler("c++", "c++17");
+    cxx.args(flags).arg(source).arg("-o").arg(&program);
+    Linking::Shared.add_to(&mut cxx, scratch);
+    run(&mut cxx);
+    program
+}
+
+#[test]
+fn the_samples_print_the_expected_output() {
+    for name in ["outbox", "accounts", "telemetry", "jobs"] {
+        let expected = fs::read_to_string(format!("{ROOT}/bindings/c/store/{name}.out")).unwrap();
+        for language in ["c", "cpp"] {
+            let scratch = scratch();
+            let source = format!("{ROOT}/bindings/{language}/store/{name}.{language}");
+            let program = compile(scratch.path(), Path::new(&source), &[]);
+            let output = run(Command::new(program).arg(scratch.path().join("data")));
+            assert_eq!(
+                String::from_utf8_lossy(&output.stdout),
+                expected,
+                "{source}"
+            );
+            let has_gap = String::from_utf8_lossy(&output.stderr).contains("gap of");
+            assert_eq!(has_gap, name == "telemetry", "{source}");
+        }
+    }
+}
+
+#[test]
+fn the_readme_programs_resume_after_their_acknowledgement() {
+    for language in ["c", "cpp"] {
+        let scratch = scratch();
+        let readme = fs::read_to_string(format!("{ROOT}/bindings/{language}/README.md")).unwrap();
+        let (_, rest) = readme.split_once(&format!("```{language}\n")).unwrap();
+        let source = scratch.path().join(format!("readme.{language}"));
+        fs::write(&source, rest.split_once("```").unwrap().0).unwrap();
+        let program = compile(scratch.path(), &source, &[]);
+        for expected in ["0 paid\n", "1 paid\n"] {
+            assert_eq!(
+                printed(Command::new(&program).current_dir(scratch.path())),
+                expected
+            );
+        }
+    }
+}
+
+#[test]
+fn the_cpp_store_works_with_and_without_exceptions() {
+    let sanitizers: &[&str] = if skip::is_skipped("sanitizers") {
+        &[]
+    } else {
+        &SANITIZERS
+    };
+    for flags in [sanitizers, &["-std=c++20", "-fno-exceptions", "-fno-rtti"]] {
+        let scratch = scratch();
+        let source = Path::new(ROOT).join("tests/cpp/store.cpp");
+        run(Command::new(compile(scratch.path(), &source, flags)).arg(scratch.path()));
+    }
+}
