@@ -20,7 +20,7 @@ ORIGIN := $$ORIGIN
 endif
 
 .DEFAULT_GOAL := help
-.PHONY: help quickstart install dist go-lib go-bench check test gates test-long header config-docs bench bench-long growth peers interop java java-install java-bench tools clean
+.PHONY: help quickstart install dist go-lib go-bench check test gates test-long header config-docs bench bench-long growth peers interop java java-install java-bench python-bench tools clean
 
 help: ## List these commands.
 	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/  make \1\t\2/p' Makefile | expand -t 20
@@ -48,7 +48,7 @@ install: ## Build and install libraries, headers, pkg-config and CMake files, co
 	ARCHIVE=$(BUILT)/libklog.a COMMAND=$(BUILT)/klog VERSION=$(VERSION) \
 		PREFIX=$(PREFIX) DESTDIR=$(DESTDIR) packaging/install
 
-dist: ## Build release archives, jars and a Go module in target/dist: TARGETS=, GO_MODULE=, PROFILE=.
+dist: ## Build release archives, jars, wheels and a Go module in target/dist: TARGETS=, GO_MODULE=, PROFILE=.
 	@packaging/dist $(TARGETS)
 
 go-lib: ## Build the static library, and put it where bindings/go looks for it. GO_LIBRARY=FILE takes a built one.
@@ -119,6 +119,10 @@ java-install: ## Build the jar, and install it in the local Maven repository.
 
 java-bench: interop ## Benchmark both Java backends against C and Kafka. TURNS=3
 	@bindings/java/with-kafka/bench $(TURNS)
+
+python-bench: ## Benchmark the Python binding against sqlite3 and persist-queue. KLOG_ARCHIVE=FILE takes a built library.
+	$(if $(KLOG_ARCHIVE),,packaging/build)
+	@KLOG_ARCHIVE=$(or $(KLOG_ARCHIVE),$(TARGET)/release/libklog.a) tests/run/python bench.py $(abspath $(or $(KLOG_BENCH_DIR),target))
 
 tools: ## Install what the tests need and the machine lacks.
 	@tests/run/setup

@@ -1,0 +1,142 @@
+"""Compares klog with sqlite3 and persist-queue at equal durability. Usage: bench.py DIR, or `make python-bench`.
+
+Prints the medians of interleaved rounds in wall time, and exits with 1 if a ratio misses its target.
+"""
+
+import json
+import random
+import sqlite3
+import sys
+import tempfile
+import time
+import uuid
+from collections.abc import Callable
+from contextlib import closing
+from functools import partial
+from statistics import median
+
+import persistqueue
+
+import klog
+
+ROUNDS = 7
+SCANNED = 100_000
+JOBS = 2000
+HEADERS = [("traceparent", b"0" * 55), ("content-type", b"application/json"), ("source", b"checkout")]
+# SQLite gets the headers already encoded, as one column.
+HEADER_COLUMN = b"".join(name.encode() + value for name, value in HEADERS)
+INSERT = "insert into log values(null, ?, ?, ?)"
+
+
+def event(seed: int) -> tuple[bytes, bytes]:
+    """Returns a UUID and about 600 bytes of JSON."""
+    draw = random.Random(seed).randrange
+    items = [{"sku": f"SKU-{draw(10**6)}", "quantity": draw(9), "unit_price": draw(50000) / 100} for _ in range(9)]
+    order = {"order": draw(10**9), "customer": f"c-{draw(90000)}", "status": "paid", "items": items}
+    return str(uuid.UUID(int=draw(2**128))).encode(), json.dumps(order).encode()
+
+
+EVENTS = [event(seed) for seed in range(2000)]
+
+
+def microseconds(started: float, count: int) -> float:
+    return (time.perf_counter() - started) * 1e6 / count
+
+
+def database(path: str, synchronous: str) -> "closing[sqlite3.Connection]":
+    db = sqlite3.connect(f"{path}/db", isolation_level=None)
+    db.executescript(f"pragma journal_mode=wal; pragma synchronous={synchronous}")
+    db.execute("create table log(id integer primary key, key, value, headers)")
+    return closing(db)
+
+
+def klog_send(defer_sync: bool, repeats: int, path: str) -> float:
+    with klog.open(path, defer_sync=defer_sync) as store:
+        log = store.topic("log", klog.HISTORY)
+        started = time.perf_counter()
+        for key, value in EVENTS * repeats:
+            log.send(value, key=key, headers=HEADERS)
+        return microseconds(started, len(EVENTS) * repeats)
+
+
+def sqlite_send(synchronous: str, repeats: int, path: str) -> float:
+    with database(path, synchronous) as db:
+        cursor = db.cursor()
+        started = time.perf_counter()
+        for key, value in EVENTS * repeats:
+            cursor.execute(INSERT, (key, value, HEADER_COLUMN))
+        return microseconds(started, len(EVENTS) * repeats)
+
+
+def klog_scan(path: str) -> float:
+    with klog.open(path) as store:
+        log = store.topic("log", klog.HISTORY)
+        for _ in range(SCANNED // 100):
+            log.send_many(klog.Record(value, key=key, headers=HEADERS) for key, value in EVENTS[:100])
+        started = time.perf_counter()
+        assert sum(1 for record in log.subscribe(stop_at_end=True) if record.key and record.value) == SCANNED
+        return microseconds(started, SCANNED)
+
+
+def sqlite_scan(path: str) -> float:
+    with database(path, "full") as db:
+        db.execute("begin")
+        db.executemany(INSERT, [(*fields, HEADER_COLUMN) for fields in EVENTS[:100]] * (SCANNED // 100))
+        db.execute("commit")
+        started = time.perf_counter()
+        assert sum(1 for _, key, value, _ in db.execute("select * from log") if key and value) == SCANNED
+        return microseconds(started, SCANNED)
+
+
+def klog_jobs(with_sends: bool, path: str) -> float:
+    with klog.open(path) as store:
+        jobs = store.topic("jobs", klog.QUEUE, groups=["mail"])
+        done: list[klog.Message] = []
+        started = time.perf_counter()
+        for _, value in EVENTS[:JOBS]:
+            jobs.send(value)
+        started = started if with_sends else time.perf_counter()
+        jobs.work("mail", done.append, stop_at_end=True)
+        assert len(done) == JOBS
+        return microseconds(started, JOBS)
+
+
+def persist_queue_jobs(with_sends: bool, path: str) -> float:
+    with closing(persistqueue.SQLiteAckQueue(path)) as jobs:
+        jobs._putter.execute("pragma synchronous=full")
+        started = time.perf_counter()
+        for _, value in EVENTS[:JOBS]:
+            jobs.put(value)
+        # klog does not wait for the sync of a claim or an acknowledgement either.
+        jobs._putter.execute("pragma synchronous=normal")
+        started = started if with_sends else time.perf_counter()
+        for _ in range(JOBS):
+            jobs.ack(jobs.get())
+        result = microseconds(started, JOBS)
+        assert jobs.acked_count() == JOBS
+        return result
+
+
+def measure(contestant: Callable[[str], float]) -> float:
+    with tempfile.TemporaryDirectory(dir=sys.argv[1]) as path:
+        return contestant(path)
+
+
+def compare(name: str, target: float, ours: Callable[[str], float], other: Callable[[str], float]) -> bool:
+    rounds = [(measure(ours), measure(other)) for _ in range(ROUNDS)]
+    ratio = median(b / a for a, b in rounds)
+    figures = *map(median, zip(*rounds, strict=True)), ratio, target
+    print(f"{name:40}", *(f"{n:9.2f}" for n in figures if n), "missed" if ratio < target else "", flush=True)
+    return ratio >= target
+
+
+print(f"{'microseconds per record':40}", *(f"{title:>9}" for title in ("klog", "other", "ratio", "target")))
+results = [
+    compare("durable send, sqlite3 FULL", 1, partial(klog_send, False, 2), partial(sqlite_send, "full", 2)),
+    compare("unsynced send, sqlite3 NORMAL", 2, partial(klog_send, True, 25), partial(sqlite_send, "normal", 25)),
+    compare("unsynced send, sqlite3 OFF", 0, partial(klog_send, True, 25), partial(sqlite_send, "off", 25)),
+    compare("scan, sqlite3", 1, klog_scan, sqlite_scan),
+    compare("job, persist-queue", 3, partial(klog_jobs, False), partial(persist_queue_jobs, False)),
+    compare("durable send and job, persist-queue", 0, partial(klog_jobs, True), partial(persist_queue_jobs, True)),
+]
+sys.exit(not all(results))

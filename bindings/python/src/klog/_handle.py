@@ -1,0 +1,98 @@
+"""A store's handle in one process, and what happens to it at a fork and at exit."""
+
+import atexit
+import os
+import sys
+import threading
+import weakref
+from contextlib import suppress
+from typing import Any
+
+from . import _arguments
+from ._errors import Error, check, exiting
+from ._events import Events, logger
+from ._native import ffi, lib
+
+_open: "weakref.WeakValueDictionary[int, Handle]" = weakref.WeakValueDictionary()
+
+# Held while a child reopens a store.
+reopening = threading.RLock()
+
+
+class Handle:
+    is_usable = False
+    is_inherited = False
+
+    def __init__(self, path: bytes, flags: int, max_bytes: int, call: Any) -> None:
+        options = _arguments.struct("klog_store_options", flags=flags | lib.KLOG_STORE_EVENTS, max_bytes=max_bytes)
+        out = ffi.new("klog_store *")
+        check(lib.klog_store_open, path, len(path), options, call, out)
+        self.store = out[0]
+        self.id: int = out.id
+        try:
+            self.events = Events(self.id)
+        except BaseException:
+            lib.klog_store_close(self.store, ffi.NULL)
+            raise
+        self.is_usable = True
+        _open[self.id] = self
+        _close_with_child_process()
+
+    def close(self) -> None:
+        was_open = self.is_usable or self.is_inherited
+        self.is_usable = self.is_inherited = False
+        if was_open:
+            try:
+                with suppress(Error):
+                    self.events.dispatch()
+            finally:
+                self._release()
+
+    def _release(self) -> None:
+        try:
+            check(lib.klog_store_close, self.store)
+        finally:
+            self.events.stop()
+
+    def __del__(self) -> None:
+        self.close()
+
+
+def _handles() -> list[Handle]:
+    return [handle for reference in _open.valuerefs() if (handle := reference())]
+
+
+def _after_fork() -> None:
+    global reopening
+    reopening = threading.RLock()
+    for handle in _handles():
+        handle.events.abandon()
+        if handle.is_usable:
+            handle.is_usable, handle.is_inherited = False, True
+
+
+def _close_all() -> None:
+    # multiprocessing runs its finalizers before it joins the threads, which may still use a store.
+    if any(not thread.daemon and thread is not threading.current_thread() for thread in threading.enumerate()):
+        return
+    exiting.set()
+    for handle in _handles():
+        try:
+            handle.close()
+        except Error as failure:
+            logger.error("cannot close a store at exit: %s", failure)
+
+
+_finalized_pids: set[int] = set()
+
+
+def _close_with_child_process() -> None:
+    """A child of multiprocessing exits without running the atexit functions."""
+    util = sys.modules.get("multiprocessing.util")
+    if util and sys.modules["multiprocessing"].parent_process() and os.getpid() not in _finalized_pids:
+        _finalized_pids.add(os.getpid())
+        util.Finalize(None, _close_all, exitpriority=-100)
+
+
+os.register_at_fork(after_in_child=_after_fork)
+atexit.register(_close_all)

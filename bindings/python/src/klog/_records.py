@@ -1,0 +1,105 @@
+"""Records to send, and records that were read."""
+
+import struct
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import KW_ONLY, dataclass
+from typing import Any, NamedTuple, TypeAlias
+
+from . import _arguments, _native
+from ._arguments import Duration
+from ._errors import check
+from ._native import ffi, lib
+
+if not lib.add_record_functions():
+    raise ImportError("cannot initialize klog._native")
+
+Data: TypeAlias = bytes | bytearray | memoryview | str
+"""A key or a value. A str is stored as UTF-8."""
+Headers: TypeAlias = Mapping[str, Data | None] | Sequence[tuple[str, Data | None]]
+Rows: TypeAlias = tuple[tuple[Data | None, Data | None, Headers | None, int | None], ...]
+
+_LENGTH = struct.Struct("=i")
+
+
+@dataclass(slots=True)
+class Record:
+    """A record for `send_many`, with the arguments of `Topic.send`."""
+
+    value: Data | None
+    _: KW_ONLY
+    key: Data | None = None
+    headers: Headers | None = None
+    timestamp_ms: int | None = None
+
+
+class Position(NamedTuple):
+    """Where a record is stored."""
+
+    partition: int
+    offset: int
+
+
+class StoredRecord(_native.Fields):
+    """A record that was read. Its data stays valid after the store is closed."""
+
+    __slots__ = ()
+
+    @property
+    def headers(self) -> list[tuple[str, bytes | None]]:
+        """The names and values, in order. A name may repeat."""
+        packed, at = self._headers, 0
+        fields = []
+        while at < len(packed):
+            (length,) = _LENGTH.unpack_from(packed, at)
+            at += _LENGTH.size + max(length, 0)
+            fields.append(None if length < 0 else packed[at - length : at])
+        names = ((name or b"").decode(errors="replace") for name in fields[::2])
+        return list(zip(names, fields[1::2], strict=True))
+
+    def __repr__(self) -> str:
+        place = f"{self._topic.name}-{self.partition}@{self.offset}"
+        return f"<{type(self).__name__} {place} key={self.key!r:.60} value={self.value!r:.60}>"
+
+    def _token(self) -> Any:
+        return ffi.from_buffer("klog_delivery *", self._delivery)
+
+    def _ack(self, timeout: Duration | None = None) -> None:
+        check(lib.klog_store_ack, self._topic.store._handle().store, self._token(), _arguments.call(timeout))
+
+    def _nack(self, how: int, reason: str, delay: Duration, timeout: Duration | None = None) -> None:
+        answer = how, _arguments.milliseconds(delay, "delay"), *_arguments.text(reason, "reason")
+        check(lib.klog_store_nack, self._topic.store._handle().store, self._token(), *answer, _arguments.call(timeout))
+
+
+class Message(StoredRecord):
+    """One delivery of a record. Answer it while its subscription is open. Only workers retry, reject and postpone."""
+
+    __slots__ = ()
+
+    def ack(self, *, timeout: Duration | None = None) -> None:
+        """Acknowledges the record. In a subscription in order, this covers the earlier records of its partition."""
+        self._ack(timeout)
+
+    def retry(self, reason: str = "", *, timeout: Duration | None = None) -> None:
+        """Fails this attempt. The record returns after its delay, or becomes a dead letter after the last attempt."""
+        self._nack(lib.KLOG_NACK_RETRY, reason, 0, timeout)
+
+    def reject(self, reason: str = "", *, timeout: Duration | None = None) -> None:
+        """Makes the record a dead letter now."""
+        self._nack(lib.KLOG_NACK_REJECT, reason, 0, timeout)
+
+    def postpone(self, delay: Duration, *, timeout: Duration | None = None) -> None:
+        """Delivers the record again after `delay`. This attempt does not count."""
+        self._nack(lib.KLOG_NACK_POSTPONE, "", delay, timeout)
+
+
+Records: TypeAlias = Iterable[Record | StoredRecord | Data]
+
+
+def rows(records: Records) -> Rows:
+    if isinstance(records, Data | Mapping):
+        raise TypeError(f"records must be an iterable of records or values, not {type(records).__name__}")
+    return tuple(
+        (r.value, r.key, r.headers, r.timestamp_ms) if isinstance(r, (Record, StoredRecord)) else (r, None, None, None)
+        for r in records
+    )

@@ -1,0 +1,160 @@
+"""Receiving the records of a topic."""
+
+from __future__ import annotations
+
+import operator
+import threading
+from collections import deque
+from collections.abc import Sequence
+from dataclasses import dataclass
+from datetime import datetime
+from typing import TYPE_CHECKING, Generic, Literal, TypeAlias, TypeVar
+
+from . import _arguments, _native
+from ._arguments import Duration
+from ._errors import EndError, check, error
+from ._native import ffi, lib
+from ._records import Message, StoredRecord
+
+if TYPE_CHECKING:
+    from ._topic import Topic
+
+M = TypeVar("M", bound=StoredRecord)
+
+Start: TypeAlias = Literal["earliest", "latest"] | int | datetime
+"""Where a plain reader or a new group starts. An int is an offset in each partition."""
+
+
+@dataclass
+class Options:
+    start: Start
+    stop_at_end: bool
+    skip_corrupt: bool
+    work: bool
+    attempts: int | None
+    delays: Sequence[Duration] | None
+    time_limit: Duration | None
+
+
+def _start(start: Start) -> dict[str, int]:
+    match start:
+        case "earliest":
+            return {"start": lib.KLOG_START_EARLIEST}
+        case "latest":
+            return {"start": lib.KLOG_START_LATEST}
+        case datetime():
+            return {"start": lib.KLOG_START_TIME, "start_at": round(start.timestamp() * 1e6) // 1000}
+        case str():
+            raise _arguments.invalid(f"start is {start!r}; use 'earliest', 'latest', an offset or a datetime")
+    return {"start": lib.KLOG_START_OFFSET, "start_at": operator.index(start)}
+
+
+class Receiver(Generic[M]):
+    """The part of a subscription that never waits. Records stay in `ready` if their receive is interrupted."""
+
+    _id = 0
+
+    def __init__(self, topic: Topic, group: str | None, given: Options, cls: type[M], timeout: Duration | None) -> None:
+        if group == "":
+            raise _arguments.invalid("the group's name is empty; use None for a reader without a group")
+        if given.delays is not None and len(given.delays) == 0:
+            raise _arguments.invalid("delays is empty; use [0] to retry at once")
+        delays = ffi.new("int64_t[]", [_arguments.milliseconds(delay, "a delay") for delay in given.delays or ()])
+        options = _arguments.struct(
+            "klog_subscribe_options",
+            flags=_arguments.flags(
+                "KLOG_SUBSCRIBE", work=given.work, stop_at_end=given.stop_at_end, skip_corrupt=given.skip_corrupt
+            ),
+            attempts=_arguments.positive(given.attempts, "attempts"),
+            time_limit_ms=_arguments.time_limit(given.time_limit, "time_limit"),
+            delays_ms=delays,
+            delay_count=len(delays),
+            **_start(given.start),
+        )
+        self.topic = topic
+        self.handle = topic.store._handle()
+        self.ready: deque[M] = deque()
+        self._class = cls
+        self._is_plain = group is None
+        self._filling = threading.Lock()
+        out = ffi.new("klog_subscription *")
+        names = topic._names("" if group is None else group)
+        check(lib.klog_store_subscribe, self.handle.store, *names, options, _arguments.call(timeout), out)
+        self._id = out.id
+
+    def _open_id(self) -> int:
+        if self.handle.is_inherited:
+            raise error(lib.KLOG_ERR_FORKED, "the subscription belongs to the parent process; subscribe again")
+        if not (subscription := self._id) or not self.handle.is_usable:
+            raise error(lib.KLOG_ERR_CLOSED, f"the subscription to {self.topic.name} is closed")
+        return subscription
+
+    def pop(self) -> M | None:
+        self._open_id()
+        try:
+            return self.ready.popleft()
+        except IndexError:
+            return None
+
+    def fill(self, timeout_ms: int) -> None:
+        # The lock keeps the records in order.
+        with self._filling:
+            if not self.ready:
+                _native.receive(self._open_id(), self._is_plain, self._class, self.topic, self.ready, timeout_ms)
+
+    def take(self, timeout_ms: int) -> M:
+        while (message := self.pop()) is None:
+            self.fill(timeout_ms)
+        return message
+
+    def claim(self, timeout_ms: int) -> M:
+        """Like `take`, for workers, which are never interrupted and need no lock."""
+        claimed: list[M] = []
+        _native.receive(self._open_id(), False, self._class, self.topic, claimed, timeout_ms)
+        return claimed[0]
+
+    def close(self) -> None:
+        subscription, self._id = self._id, 0
+        if subscription:
+            lib.klog_subscription_close([subscription])
+            self.ready.clear()
+
+    def __del__(self) -> None:
+        self.close()
+
+
+class Subscription:
+    """An iterator over a topic, from `Topic.subscribe`. Thread-safe. It is closed when it is no longer referenced."""
+
+    def __init__(self, receiver: Receiver[Message]) -> None:
+        self._receiver = receiver
+
+    def receive(self, timeout: Duration | None = None) -> Message:
+        """Waits for the next record. Raises TimedOutError, or EndError with `stop_at_end`."""
+        receiver = self._receiver
+        return receiver.handle.events.wait(receiver.topic.name, receiver.take, _arguments.timeout_ms(timeout))
+
+    def close(self) -> None:
+        """Leaves the group, which gets the unacknowledged records again. Waiting calls raise ClosedError."""
+        self._receiver.close()
+
+    def __iter__(self) -> Subscription:
+        return self
+
+    def __next__(self) -> Message:
+        receiver = self._receiver
+        if receiver.ready and receiver.handle.is_usable:
+            try:
+                return receiver.ready.popleft()
+            except IndexError:
+                pass  # Another thread took the record.
+        try:
+            return self.receive()
+        except EndError:
+            raise StopIteration from None
+
+    def __enter__(self) -> Subscription:
+        return self
+
+    def __exit__(self, *exception: object) -> None:
+        self.close()

@@ -1,0 +1,140 @@
+"""The operations on one topic."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from contextlib import closing
+from functools import partial
+from typing import TYPE_CHECKING
+
+from . import _arguments, _native, _work
+from ._arguments import Duration, timeout_ms
+from ._errors import WouldBlock, check
+from ._events import SPACE
+from ._native import ffi, lib
+from ._records import Data, Headers, Message, Position, Records, Rows, StoredRecord, rows
+from ._subscription import Options, Receiver, Start, Subscription
+
+if TYPE_CHECKING:
+    from ._store import Store
+
+
+class Topic:
+    """A topic, from `Store.topic`. It is thread-safe, and needs no closing."""
+
+    __slots__ = ("name", "store")
+
+    def __init__(self, store: Store, name: str) -> None:
+        self.store = store
+        self.name = name
+
+    def __repr__(self) -> str:
+        return f"<Topic {self.name} of {self.store.path}>"
+
+    def send(
+        self,
+        value: Data | None,
+        *,
+        key: Data | None = None,
+        headers: Headers | None = None,
+        timestamp_ms: int | None = None,
+        timeout: Duration | None = None,
+    ) -> Position:
+        """Stores a record durably. The key chooses the partition. In a table, the value None deletes the key.
+
+        Waits while the store is full. Raises FullError at the timeout, or at once if nothing can free space. After
+        OutcomeUnknownError or KeyboardInterrupt the record may be stored; after any other error it is not.
+        """
+        return tuple.__new__(Position, self._send(((value, key, headers, timestamp_ms),), timeout)[0])
+
+    def send_many(self, records: Records, *, timeout: Duration | None = None) -> list[Position]:
+        """Like `send`, for several records or bare values. Stores all or none, with one sync."""
+        return list(map(Position._make, self._send(rows(records), timeout)))
+
+    def _send(self, records: Rows, timeout: Duration | None) -> list[tuple[int, int]]:
+        handle, limit = self.store._handle(), timeout_ms(timeout)
+        try:
+            return _native.send(handle.id, 0, self.name, records, limit)
+        except WouldBlock:
+            attempt = partial(_native.send, handle.id, 0, self.name, records)
+        return handle.events.wait(SPACE, attempt, limit)
+
+    def get(self, key: Data, *, timeout: Duration | None = None) -> bytes | None:
+        """Returns the latest value of a key in a table or a history, or None. The first get reads the whole topic."""
+        record = self.get_record(key, timeout=timeout)
+        return record.value if record else None
+
+    def get_record(self, key: Data, *, timeout: Duration | None = None) -> StoredRecord | None:
+        """Like `get`, but returns the whole record."""
+        found = _native.get(self.store._handle().id, 0, self.name, key, StoredRecord, self, timeout_ms(timeout))
+        return found[0] if found else None
+
+    def subscribe(
+        self,
+        group: str | None = None,
+        *,
+        start: Start = "earliest",
+        stop_at_end: bool = False,
+        skip_corrupt: bool = False,
+        work: bool = False,
+        attempts: int | None = None,
+        delays: Sequence[Duration] | None = None,
+        time_limit: Duration | None = None,
+        timeout: Duration | None = None,
+    ) -> Subscription:
+        """Reads each partition in order, from the group's position. A group has one active member; the others wait.
+
+        start: where a new group, or a reader without one, starts: "earliest", "latest", an offset or a datetime.
+        stop_at_end: end after the records that the topic has now, instead of waiting for more.
+        skip_corrupt: count corrupt records as missed, instead of raising CorruptError.
+        work: share the group with other workers, and answer each record. See `work` for the next three options.
+        timeout: for this call only; `Subscription.receive` has its own.
+        """
+        options = Options(start, stop_at_end, skip_corrupt, work, attempts, delays, time_limit)
+        return Subscription(Receiver(self, group, options, Message, timeout))
+
+    def work(
+        self,
+        group: str,
+        handler: Callable[[Message], object],
+        *,
+        workers: int = 1,
+        stop: _work.Flag | None = None,
+        start: Start = "earliest",
+        stop_at_end: bool = False,
+        skip_corrupt: bool = False,
+        attempts: int | None = None,
+        delays: Sequence[Duration] | None = None,
+        time_limit: Duration | None = None,
+    ) -> None:
+        """Runs `handler` for each record, on `workers` threads. Records with one key run one at a time, in order.
+
+        Returning acknowledges the record. An exception is logged and retries it; FullError costs no attempt.
+
+        stop: an Event that ends the call. Like Ctrl-C, it lets the running jobs finish.
+        stop_at_end: return once no record is unfinished.
+        attempts: how often a record is tried before it becomes a dead letter [default: 5].
+        delays: the delay after each failed attempt; the last one repeats [default: 1 s, 10 s, 2 min, 15 min].
+        time_limit: how long an attempt may take before it counts as failed. The handler is not interrupted.
+        """
+        _work.check_arguments(handler, workers)
+        options = Options(start, stop_at_end, skip_corrupt, True, attempts, delays, time_limit)
+        with closing(Receiver(self, group, options, Message, None)) as receiver:
+            _work.run(receiver, handler, workers, stop)
+
+    def dead_letters(self, group: str) -> Topic:
+        """Returns the queue of the records that the group's workers gave up on."""
+        return Topic(self.store, self.name + ".dead." + group)
+
+    def requeue(self, group: str, *, timeout: Duration | None = None) -> int:
+        """Puts the group's dead letters back for its workers, with new attempts. Returns their number."""
+        count = ffi.new("uint64_t *")
+        check(lib.klog_store_requeue, self.store._handle().store, *self._names(group), _arguments.call(timeout), count)
+        return int(count[0])
+
+    def delete_group(self, group: str, *, timeout: Duration | None = None) -> None:
+        """Deletes a group, so that a queue no longer keeps records for it. Its dead letters stay."""
+        check(lib.klog_store_delete_group, self.store._handle().store, *self._names(group), _arguments.call(timeout))
+
+    def _names(self, group: str) -> tuple[bytes, int, bytes, int]:
+        return *_arguments.text(self.name, "the topic's name"), *_arguments.text(group, "group")

@@ -1,0 +1,94 @@
+"""Gets, sends and acknowledgements that are stored as one atomic write."""
+
+from __future__ import annotations
+
+import time
+from typing import TYPE_CHECKING
+
+from . import _arguments, _native
+from ._arguments import Duration
+from ._errors import Conflict, Error, check, error
+from ._events import left_ms
+from ._native import ffi, lib
+from ._records import Data, Headers, Records, StoredRecord, rows
+from ._topic import Topic
+
+if TYPE_CHECKING:
+    from ._store import Store
+
+
+class Transaction:
+    """The argument of the function that `Store.update` runs. Use it only there, from one thread at a time."""
+
+    def __init__(self, store: Store, timeout: Duration | None) -> None:
+        self._store = store
+        self._timeout_ms = _arguments.timeout_ms(timeout)
+        self._started = time.monotonic()
+        self._txn = ffi.new("klog_txn *")
+        check(lib.klog_txn_begin, store._handle().store, self._txn)
+
+    def get(self, topic: Topic, key: Data) -> bytes | None:
+        """Like `Topic.get`, and sees this transaction's sends. If the key changes, the function runs again."""
+        record = self.get_record(topic, key)
+        return record.value if record else None
+
+    def get_record(self, topic: Topic, key: Data) -> StoredRecord | None:
+        """Like `get`, but returns the whole record."""
+        found = _native.get(0, self._txn.id, self._name(topic), key, StoredRecord, topic, self._left_ms())
+        return found[0] if found else None
+
+    def send(
+        self,
+        topic: Topic,
+        value: Data | None,
+        *,
+        key: Data | None = None,
+        headers: Headers | None = None,
+        timestamp_ms: int | None = None,
+    ) -> None:
+        """Adds a record, as for `Topic.send`."""
+        _native.send(0, self._txn.id, self._name(topic), ((value, key, headers, timestamp_ms),), 0)
+
+    def send_many(self, topic: Topic, records: Records) -> None:
+        """Adds records, as for `Topic.send_many`."""
+        _native.send(0, self._txn.id, self._name(topic), rows(records), 0)
+
+    def ack(self, message: StoredRecord) -> None:
+        """Adds an acknowledgement. The update raises NotHeldError if the record is finished or no longer held."""
+        if not isinstance(message, StoredRecord):
+            raise TypeError(f"message must be a Message, not {type(message).__name__}")
+        self._name(message._topic)
+        check(lib.klog_txn_ack, self._txn[0], message._token())
+
+    def _name(self, topic: Topic) -> str:
+        if not isinstance(topic, Topic):
+            raise TypeError(f"topic must be a Topic, not {type(topic).__name__}")
+        if topic.store is not self._store:
+            raise _arguments.invalid(f"topic {topic.name} belongs to another Store than the transaction")
+        return topic.name
+
+    def _left_ms(self) -> int:
+        return left_ms(self._timeout_ms, self._started)
+
+    def _commit(self, timeout_ms: int, flags: int = 0) -> bool:
+        """Returns False after a conflict."""
+        call = ffi.new("klog_call *", {"timeout_ms": timeout_ms, "flags": lib.KLOG_CALL_NOTIFY})
+        try:
+            check(lib.klog_txn_commit, self._txn[0], flags, call)
+        except Conflict:
+            return False
+        return True
+
+    def _discard(self) -> bool:
+        """Returns False if the function's failure may rest on an outdated value."""
+        try:
+            return self._commit(self._left_ms(), lib.KLOG_TXN_DISCARD)
+        except Error:
+            return True
+
+    def _check_deadline(self) -> None:
+        if self._left_ms() == 0:
+            raise error(lib.KLOG_ERR_TIMED_OUT, "the transaction's keys kept changing until the timeout")
+
+    def _close(self) -> None:
+        lib.klog_txn_close(self._txn[0])

@@ -1,0 +1,318 @@
+"""The store for asyncio. Each class and method matches the one of its name in `klog`, which documents it.
+
+Waits for records and space hold no thread, and can be cancelled. A cancelled receive loses no record. A write that is
+cancelled while it is being stored still completes; with `timeout` the outcome is always reported.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import Awaitable, Callable, Coroutine, Generator, Iterable, Mapping, Sequence
+from functools import partial
+from typing import Any, TypeVar
+
+from . import _native, _store, _tasks, _topic, _transaction, _work
+from ._arguments import Duration, Path, timeout_ms
+from ._background import Background
+from ._errors import EndError
+from ._events import SPACE, left_ms
+from ._handle import Handle
+from ._native import lib
+from ._records import Data, Headers, Position, Record, Records, StoredRecord, rows
+from ._status import Kind, Status
+from ._subscription import Options, Receiver, Start
+
+__all__ = ["Message", "Store", "Subscription", "Topic", "Transaction", "open"]
+
+_T = TypeVar("_T")
+_C = TypeVar("_C", "Store", "Subscription")
+
+
+class _Opening(Awaitable[_C]):
+    """A result for either `await` or `async with`."""
+
+    def __init__(self, coroutine: Coroutine[Any, Any, _C]) -> None:
+        self._coroutine: Coroutine[Any, Any, _C] = coroutine
+
+    def __await__(self) -> Generator[Any, None, _C]:
+        return self._coroutine.__await__()
+
+    async def __aenter__(self) -> _C:
+        self._opened: _C = await self._coroutine
+        return self._opened
+
+    async def __aexit__(self, *exception: object) -> None:
+        await self._opened.close()
+
+
+def open(
+    path: Path,
+    *,
+    max_bytes: int | None = None,
+    read_only: bool = False,
+    defer_sync: bool = False,
+    exclusive: bool = False,
+    salvage: bool = False,
+    timeout: Duration | None = None,
+) -> _Opening[Store]:
+    """Like `klog.open`. Use it with `async with` or `await`."""
+    flags = {"read_only": read_only, "defer_sync": defer_sync, "exclusive": exclusive, "salvage": salvage}
+
+    async def opened() -> Store:
+        return Store(await _tasks.result(_store.opening(path, max_bytes, timeout, **flags)))
+
+    return _Opening(opened())
+
+
+class Store:
+    """Like `klog.Store`. It can also wrap one that is already open, and is tied to no event loop."""
+
+    def __init__(self, store: _store.Store) -> None:
+        self._store = store
+        self.path = store.path
+
+    async def _handle(self) -> Handle:
+        handle = self._store._current
+        return handle if handle.is_usable else await asyncio.to_thread(self._store._handle)
+
+    async def topic(
+        self,
+        name: str,
+        kind: Kind | None = None,
+        *,
+        partitions: int | None = None,
+        max_bytes: int | None = None,
+        max_age: Duration | None = None,
+        groups: Iterable[str] = (),
+        config: Mapping[str, str | int] | None = None,
+        timeout: Duration | None = None,
+    ) -> Topic:
+        declare = partial(self._store.topic, name, kind, partitions=partitions, groups=groups, config=config)
+        await asyncio.to_thread(declare, max_bytes=max_bytes, max_age=max_age, timeout=timeout)
+        return Topic(self, name)
+
+    async def update(self, function: Callable[[Transaction], Awaitable[_T]], *, timeout: Duration | None = None) -> _T:
+        handle = await self._handle()
+        tx = _transaction.Transaction(self._store, timeout)
+        try:
+            while True:
+                try:
+                    result: _T = await _tasks.resolve(function(Transaction(tx)))
+                except Exception:
+                    if await asyncio.to_thread(tx._discard):
+                        raise
+                else:
+                    _work.require_finished(result)
+                    if await _tasks.wait(handle.events, SPACE, tx._commit, tx._left_ms()):
+                        return result
+                tx._check_deadline()
+        finally:
+            tx._close()
+
+    async def delete_topic(self, name: str, *, timeout: Duration | None = None) -> None:
+        await asyncio.to_thread(self._store.delete_topic, name, timeout=timeout)
+
+    async def status(self, *, timeout: Duration | None = None) -> Status:
+        return await asyncio.to_thread(self._store.status, timeout=timeout)
+
+    async def metrics(self, *, timeout: Duration | None = None) -> str:
+        return await asyncio.to_thread(self._store.metrics, timeout=timeout)
+
+    async def backup(
+        self, target: Path, *, overwrite: bool = False, prune: bool = False, timeout: Duration | None = None
+    ) -> None:
+        await _tasks.result(Background(partial(self._store._backup, target, overwrite, prune), timeout))
+
+    async def verify(self, *, timeout: Duration | None = None) -> None:
+        await _tasks.result(Background(self._store._verify, timeout))
+
+    async def close(self) -> None:
+        await _close(self._store.close)
+
+    async def __aenter__(self) -> Store:
+        return self
+
+    async def __aexit__(self, *exception: object) -> None:
+        await self.close()
+
+
+async def _close(close: Callable[[], None]) -> None:
+    await asyncio.shield(asyncio.get_running_loop().run_in_executor(None, close))
+
+
+class Topic:
+    """Like `klog.Topic`."""
+
+    def __init__(self, store: Store, name: str) -> None:
+        self.store = store
+        self.name = name
+        self._topic = _topic.Topic(store._store, name)
+
+    async def send(
+        self,
+        value: Data | None,
+        *,
+        key: Data | None = None,
+        headers: Headers | None = None,
+        timestamp_ms: int | None = None,
+        timeout: Duration | None = None,
+    ) -> Position:
+        record = Record(value, key=key, headers=headers, timestamp_ms=timestamp_ms)
+        return (await self.send_many([record], timeout=timeout))[0]
+
+    async def send_many(self, records: Records, *, timeout: Duration | None = None) -> list[Position]:
+        handle = await self.store._handle()
+        attempt = partial(_native.send, handle.id, 0, self.name, rows(records))
+        return list(map(Position._make, await _tasks.wait(handle.events, SPACE, attempt, timeout_ms(timeout))))
+
+    async def get(self, key: Data, *, timeout: Duration | None = None) -> bytes | None:
+        return await asyncio.to_thread(self._topic.get, key, timeout=timeout)
+
+    async def get_record(self, key: Data, *, timeout: Duration | None = None) -> StoredRecord | None:
+        return await asyncio.to_thread(self._topic.get_record, key, timeout=timeout)
+
+    def subscribe(
+        self,
+        group: str | None = None,
+        *,
+        start: Start = "earliest",
+        stop_at_end: bool = False,
+        skip_corrupt: bool = False,
+        work: bool = False,
+        attempts: int | None = None,
+        delays: Sequence[Duration] | None = None,
+        time_limit: Duration | None = None,
+        timeout: Duration | None = None,
+    ) -> _Opening[Subscription]:
+        """Use it with `async with` or `await`."""
+        options = Options(start, stop_at_end, skip_corrupt, work, attempts, delays, time_limit)
+
+        async def opened() -> Subscription:
+            return Subscription(await self._receiver(group, options, timeout))
+
+        return _Opening(opened())
+
+    async def _receiver(self, group: str | None, options: Options, timeout: Duration | None) -> Receiver[Message]:
+        return await asyncio.to_thread(lambda: Receiver(self._topic, group, options, Message, timeout))
+
+    async def work(
+        self,
+        group: str,
+        handler: Callable[[Message], Awaitable[object]],
+        *,
+        workers: int = 1,
+        stop: asyncio.Event | None = None,
+        start: Start = "earliest",
+        stop_at_end: bool = False,
+        skip_corrupt: bool = False,
+        attempts: int | None = None,
+        delays: Sequence[Duration] | None = None,
+        time_limit: Duration | None = None,
+    ) -> None:
+        """The workers are tasks. Cancelling lets the running jobs finish; cancelling again cancels them."""
+        _work.check_arguments(handler, workers)
+        if not isinstance(stop, asyncio.Event | None):
+            raise TypeError(f"stop must be an asyncio.Event, not {type(stop)}")
+        options = Options(start, stop_at_end, skip_corrupt, True, attempts, delays, time_limit)
+        receiver = await self._receiver(group, options, None)
+        try:
+            await _tasks.run(receiver, handler, workers, stop or asyncio.Event())
+        finally:
+            await _close(receiver.close)
+
+    def dead_letters(self, group: str) -> Topic:
+        return Topic(self.store, self._topic.dead_letters(group).name)
+
+    async def requeue(self, group: str, *, timeout: Duration | None = None) -> int:
+        return await asyncio.to_thread(self._topic.requeue, group, timeout=timeout)
+
+    async def delete_group(self, group: str, *, timeout: Duration | None = None) -> None:
+        await asyncio.to_thread(self._topic.delete_group, group, timeout=timeout)
+
+
+class Message(StoredRecord):
+    """Like `klog.Message`."""
+
+    __slots__ = ()
+
+    async def ack(self, *, timeout: Duration | None = None) -> None:
+        await asyncio.to_thread(self._ack, timeout)
+
+    async def retry(self, reason: str = "", *, timeout: Duration | None = None) -> None:
+        await asyncio.to_thread(self._nack, lib.KLOG_NACK_RETRY, reason, 0, timeout)
+
+    async def reject(self, reason: str = "", *, timeout: Duration | None = None) -> None:
+        await asyncio.to_thread(self._nack, lib.KLOG_NACK_REJECT, reason, 0, timeout)
+
+    async def postpone(self, delay: Duration, *, timeout: Duration | None = None) -> None:
+        await asyncio.to_thread(self._nack, lib.KLOG_NACK_POSTPONE, "", delay, timeout)
+
+
+class Subscription:
+    """Like `klog.Subscription`, for `async for`."""
+
+    def __init__(self, receiver: Receiver[Message]) -> None:
+        self._receiver = receiver
+
+    async def receive(self, timeout: Duration | None = None) -> Message:
+        receiver, limit, started = self._receiver, timeout_ms(timeout), time.monotonic()
+        # Only the task takes the record, so that it stays in the receiver after a cancellation.
+        while (message := receiver.pop()) is None:
+            await _tasks.wait(receiver.handle.events, receiver.topic.name, receiver.fill, left_ms(limit, started))
+        return message
+
+    async def close(self) -> None:
+        await _close(self._receiver.close)
+
+    def __aiter__(self) -> Subscription:
+        return self
+
+    async def __anext__(self) -> Message:
+        try:
+            return await self.receive()
+        except EndError:
+            raise StopAsyncIteration from None
+
+    async def __aenter__(self) -> Subscription:
+        return self
+
+    async def __aexit__(self, *exception: object) -> None:
+        await self.close()
+
+
+class Transaction:
+    """Like `klog.Transaction`. Only the gets are awaited; the other calls do no I/O."""
+
+    def __init__(self, tx: _transaction.Transaction) -> None:
+        self._tx = tx
+        self._getting = asyncio.Lock()
+
+    async def get(self, topic: Topic, key: Data) -> bytes | None:
+        record = await self.get_record(topic, key)
+        return record.value if record else None
+
+    async def get_record(self, topic: Topic, key: Data) -> StoredRecord | None:
+        async with self._getting:
+            return await asyncio.to_thread(self._tx.get_record, _unwrap(topic), key)
+
+    def send(
+        self,
+        topic: Topic,
+        value: Data | None,
+        *,
+        key: Data | None = None,
+        headers: Headers | None = None,
+        timestamp_ms: int | None = None,
+    ) -> None:
+        self._tx.send(_unwrap(topic), value, key=key, headers=headers, timestamp_ms=timestamp_ms)
+
+    def send_many(self, topic: Topic, records: Records) -> None:
+        self._tx.send_many(_unwrap(topic), records)
+
+    def ack(self, message: Message) -> None:
+        self._tx.ack(message)
+
+
+def _unwrap(topic: Topic) -> _topic.Topic:
+    return topic._topic if isinstance(topic, Topic) else topic

@@ -1,0 +1,30 @@
+import re
+import subprocess
+import sys
+
+import pytest
+from support import BINDING, ROOT
+
+
+def run(name, *arguments):
+    return subprocess.check_output([sys.executable, BINDING / f"examples/{name}.py", *arguments], text=True)
+
+
+@pytest.mark.parametrize(("name", "shared"), [("jobs", "jobs"), ("accounts", "accounts"), ("retention", "telemetry")])
+def test_a_sample_prints_what_it_does_in_the_other_languages(path, name, shared):
+    assert run(name, path) == (ROOT / f"bindings/c/store/{shared}.out").read_text()
+
+
+def test_the_other_samples(path):
+    assert run("append", path) == "stored one order at offset 0\nstored 4 more with one sync\n"
+    assert run("fetch", path, "orders", "4") == "topics: orders\n4 b'order-4' b'new'\n"
+    assert run("dataframe", path, "orders") == "5 records, 5 keys\n"
+    assert run("compaction", path) == "page-0 is version 199\npage-9 is deleted\n"
+    assert run("tasks", path) == "delivered b'alice@example.com'\n"
+
+
+@pytest.mark.parametrize("folder", [ROOT, BINDING])
+def test_a_readmes_program_runs_each_job_once(tmp_path, folder):
+    program = re.search(r"```python\n(.*?)```", (folder / "README.md").read_text(), re.S)[1]
+    for _ in range(2):
+        assert subprocess.check_output([sys.executable, "-c", program], cwd=tmp_path) == b"b'alice@example.com'\n"

@@ -1,0 +1,75 @@
+import sys
+import threading
+from collections import defaultdict
+
+import pytest
+from support import BLOCK, full_queue, values
+
+import klog
+
+
+def test_workers_run_in_parallel_and_keep_each_key_in_order(jobs):
+    jobs.send_many(klog.Record(str(n), key=str(n % 4)) for n in range(100))
+    together, seen = threading.Barrier(4, timeout=30), defaultdict(list)
+
+    def handle(job):
+        together.wait()
+        seen[int(job.key)].append(int(job.value))
+
+    jobs.work("mail", handle, workers=6, attempts=1, stop_at_end=True)
+    assert seen == {key: list(range(key, 100, 4)) for key in range(4)}
+
+
+def test_failures_become_dead_letters_that_can_be_put_back(store, jobs, caplog):
+    jobs.send_many(["raise", "retry", "reject", "postpone", "full", "ack", "update"])
+    queue, attempts = full_queue(store), defaultdict(list)
+
+    def handle(job):
+        attempts[job.value.decode()].append(job.attempt)
+        match job.value.decode(), len(attempts[job.value.decode()]):
+            case "raise", _:
+                raise OSError("no route")
+            case "retry" | "reject" | "ack" as answer, 1:
+                getattr(job, answer)()
+            case "postpone", 1:
+                job.postpone(0.01)
+            case "full", 1:
+                queue.send(BLOCK, timeout=0)
+            case "update", _:
+                store.update(lambda tx: tx.ack(job))
+
+    jobs.work("mail", handle, attempts=3, delays=[0, 0.01], stop_at_end=True)
+    assert list(attempts.values()) == [[1, 2, 3], [1, 2], [1], [1, 1], [1, 1], [1], [1]]
+    dead = {letter.value: dict(letter.headers) for letter in jobs.dead_letters("mail").subscribe(stop_at_end=True)}
+    assert dead.keys() == {b"raise", b"reject"} and b"OSError: no route" in dead[b"raise"].values()
+    assert caplog.text.count("Traceback") == 3
+    assert store.status().topics["jobs"].groups["mail"].dead == jobs.requeue("mail") == 2
+    jobs.work("mail", lambda job: dead.pop(job.value), stop_at_end=True)
+    assert not dead
+
+
+def test_stopping_finishes_the_running_job_and_starts_no_other(jobs):
+    jobs.send_many([klog.Record("a", key="k"), klog.Record("b", key="k")])
+    stop = threading.Event()
+    jobs.work("mail", lambda job: stop.set(), stop=stop)
+    assert values(jobs, group="mail") == [b"b"]
+
+
+def test_a_handler_that_exits_or_does_not_run_leaves_its_job(jobs):
+    async def asynchronous(job):
+        pass
+
+    jobs.send("a")
+    for handler, raised in (asynchronous, TypeError), (sys.exit, SystemExit):
+        with pytest.raises(raised):
+            jobs.work("mail", handler, workers=2)
+    assert jobs.subscribe("mail", work=True).receive().attempt == 1
+
+
+def test_a_job_returns_after_its_time_limit(jobs):
+    jobs.send("a")
+    with jobs.subscribe("mail", work=True, time_limit=0.02, delays=[0]) as subscription:
+        late = subscription.receive()
+        assert subscription.receive().attempt == 2
+        with pytest.raises(klog.NotHeldError):
+            late.ack()
