@@ -63,8 +63,9 @@ impl Shell {
 }
 
 #[test]
-fn the_readme_examples_run() {
+fn the_readme_and_deployment_examples_run() {
     Shell::new().run_blocks(include_str!("../../README.md"));
+    Shell::new().run_blocks(include_str!("../../docs/deployment.md"));
 }
 
 #[test]

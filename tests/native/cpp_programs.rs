@@ -203,7 +203,6 @@ fn scenarios_are_clean_under_the_address_and_undefined_sanitizers() {
 /// The C++ program of the README.
 #[test]
 fn the_readmes_program_does_what_it_says() {
-    run_example_of("README.md");
     run_example_of("bindings/cpp/README.md");
 }
 

@@ -1,4 +1,4 @@
-//! The program in docs/guide.md, and a program compiled with the released header.
+//! The programs in docs/guide.md and the README, and a program compiled with the released header.
 
 use std::fs;
 use std::path::Path;
@@ -6,14 +6,37 @@ use std::process::Command;
 
 use crate::native::{Linking, ROOT, compile_c, printed, run, scratch};
 
+fn c_blocks(page: &str) -> Vec<String> {
+    let text = fs::read_to_string(format!("{ROOT}/{page}")).unwrap();
+    text.split("```c\n")
+        .skip(1)
+        .map(|rest| rest.split_once("```").unwrap().0.to_owned())
+        .collect()
+}
+
+#[test]
+fn the_readme_appends_compacts_and_reads() {
+    let scratch = scratch();
+    let source = scratch.path().join("readme.c");
+    let code = [
+        c_blocks("docs/guide.md")[0].as_str(),
+        "int main(void) {\n",
+        c_blocks("README.md")[0].as_str(),
+        "printf(\"%d %d\", (int)result.bytes, (int)result.next_offset);\n}\n",
+    ]
+    .concat();
+    fs::write(&source, code).unwrap();
+    let program = compile_c(scratch.path(), &source, "readme", Linking::Shared, &[]);
+    // Each run leaves one batch, of 79 bytes.
+    for expected in ["79 1", "79 2"] {
+        let output = printed(Command::new(&program).current_dir(scratch.path()));
+        assert_eq!(output, expected);
+    }
+}
+
 #[test]
 fn the_guide_builds_a_bounded_buffer_that_survives_restarts() {
-    let guide = fs::read_to_string(format!("{ROOT}/docs/guide.md")).unwrap();
-    let blocks: Vec<&str> = guide
-        .split("```c\n")
-        .skip(1)
-        .map(|rest| rest.split_once("```").unwrap().0)
-        .collect();
+    let blocks = c_blocks("docs/guide.md");
     let scratch = scratch();
     let source = scratch.path().join("guide.c");
     fs::write(

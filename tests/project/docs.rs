@@ -18,7 +18,9 @@ fn pages() -> Vec<(PathBuf, String)> {
 fn links_lead_to_files() {
     let mut links = 0;
     for (page, text) in pages() {
-        let targets = text
+        // A C++ lambda looks like a link.
+        let prose: String = text.split("```").step_by(2).collect();
+        let targets = prose
             .split("](")
             .skip(1)
             .filter_map(|rest| Some(rest.split_once(')')?.0));
@@ -69,4 +71,38 @@ fn tests_that_are_named_exist() {
         }
     }
     assert!(named > 50, "only {named}");
+}
+
+/// A code block is a quote if it follows a link to a source file and a colon.
+#[test]
+fn quoted_code_equals_its_sample() {
+    let unindented = |text: &str| text.lines().map(str::trim).collect::<Vec<_>>().join("\n");
+    let mut quotes = 0;
+    for (page, text) in pages() {
+        for (at, opening) in text.match_indices("):\n\n```") {
+            let target = text[..at].rsplit('(').next().unwrap();
+            let sample = page.parent().unwrap().join(target);
+            if !sample.is_file() || sample.extension() == Some("md".as_ref()) {
+                continue;
+            }
+            let (_, block) = text[at + opening.len()..].split_once('\n').unwrap();
+            let quote = unindented(block.split_once("```").unwrap().0);
+            let source = unindented(&fs::read_to_string(sample).unwrap());
+            assert!(source.contains(&quote), "{}: {target}", page.display());
+            quotes += 1;
+        }
+    }
+    assert!(quotes >= 10, "only {quotes}");
+}
+
+#[test]
+fn the_index_lists_every_page() {
+    let docs = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs");
+    let index = fs::read_to_string(docs.join("README.md")).unwrap();
+    for (page, _) in pages() {
+        if let Ok(name) = page.strip_prefix(&docs) {
+            let link = format!("]({})", name.display());
+            assert!(name == "README.md" || index.contains(&link), "{link}");
+        }
+    }
 }
