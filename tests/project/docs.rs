@@ -18,8 +18,8 @@ fn pages() -> Vec<(PathBuf, String)> {
 fn links_lead_to_files() {
     let mut links = 0;
     for (page, text) in pages() {
-        // A C++ lambda looks like a link.
-        let prose: String = text.split("```").step_by(2).collect();
+        // Skip code, in which a C++ lambda looks like a link.
+        let prose: String = text.split('`').step_by(2).collect();
         let targets = prose
             .split("](")
             .skip(1)
