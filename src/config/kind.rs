@@ -14,7 +14,7 @@ use crate::error::{Error, ErrorKind, Result};
 const SEGMENT_BYTES_MAX: u32 = 32 << 20;
 const SEGMENT_BYTES_MIN: u32 = 4 << 10;
 /// A get reads from the index entry before its record.
-const TABLE_INDEX_INTERVAL_BYTES: u32 = 384;
+const TABLE_INDEX_INTERVAL_BYTES: i32 = 384;
 
 /// How long a topic of a [store](crate::Store) keeps its records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,6 +55,13 @@ impl TopicKind {
             .into_iter()
             .find(|kind| kind.name() == name)
     }
+
+/// What a new topic needs from its first segment on.
+pub(crate) fn initial_overrides(self) -> TopicOverrides {
+let mut overrides = TopicOverrides::default();
+if self == Self::Table { overrides.0.set(&INDEX_INTERVAL_BYTES.def, Value::Int(TABLE_INDEX_INTERVAL_BYTES)); }
+overrides
+}
 
     /// Sets the keys that follow from the kind, and keeps limits from being inherited.
     pub(super) fn impose(self, TopicOverrides(values): &mut TopicOverrides) {
@@ -129,7 +136,7 @@ impl LogConfig {
         self.declared.map(|declared| declared.partitions)
     }
 
-    /// Sizes the segments and indexes for a declared topic, where its overrides do not.
+    /// Sizes the segments of a declared topic, where its overrides do not.
     pub(super) fn fit_kind(&mut self, declared: Declared) {
         let (kind, stated) = (declared.kind, &self.overrides.0);
         (self.declared, self.file_delete_delay_ms) = (Some(declared), 0);
@@ -148,9 +155,7 @@ impl LogConfig {
         if kind == TopicKind::Table {
             // The log's own check would refuse tombstones too.
             self.refuses_above = None;
-            if !stated.has(&INDEX_INTERVAL_BYTES) {
-                self.index_interval_bytes = TABLE_INDEX_INTERVAL_BYTES;
-            }
+            
         }
     }
 }

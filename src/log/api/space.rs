@@ -20,6 +20,8 @@ pub(crate) struct Need<'a> {
     pub(crate) spared: Option<&'a str>,
     /// Whether to fail instead of waiting for a running compaction or move.
     pub(crate) is_impatient: bool,
+/// Whether the space is only a margin, which is not worth compacting a log that has hardly changed.
+pub(crate) is_margin: bool,
 }
 
 impl<'a> Need<'a> {
@@ -243,11 +245,11 @@ impl Log {
         Ok(true)
     }
 
-    /// Frees space until a plain write of `bytes` fits in the directory, and fails as that write would.
+    /// Frees a margin of `bytes` in the directory, and fails as a plain write of that size would.
     pub(crate) fn free_dir_space(&self, bytes: u64) -> Result<()> {
         let (health, request) = (self.local.health(), Request::of(bytes));
         while let Err(error) = health.space().check(&request) {
-            self.ask_for_space(error, Need::of(self, request))?;
+            self.ask_for_space(error, Need { is_margin: true, ..Need::of(self, request) })?;
         }
         Ok(())
     }

@@ -13,10 +13,9 @@ use super::sessions::Liveness;
 use super::work::Work;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::group_notes::{ACTIVE, Active, MemberId, Note};
-use crate::format::uuid::Uuid;
 use crate::log::Log;
 use crate::manager::{Noted, WriteBatch};
-use crate::store::protocol::Reader;
+use crate::store::protocol::{Reader, random_id};
 use crate::store::state::{Standing, Turn};
 use crate::store::{Retries, Token};
 use crate::types::Offset;
@@ -112,10 +111,7 @@ impl Scope<'_> {
 
     /// Stores the active member, so that the next owner leaves the group to it.
     pub(super) fn pass_turn(self, turn: &mut Turn, member: Option<MemberId>) -> Result<()> {
-        let epoch = Uuid::random()?
-            .0
-            .first_chunk()
-            .map_or(0, |bytes| u64::from_le_bytes(*bytes));
+        let epoch = random_id()?;
         let active = member.map(|member| Active { member, epoch });
         for log in &self.topic.logs {
             self.store(log, None, &[(ACTIVE, active.map(Active::write))])?;

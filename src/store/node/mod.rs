@@ -19,12 +19,11 @@ use parking_lot::{Mutex, MutexGuard, RwLock};
 
 use super::api::Member;
 use super::engine::{Host, Warnings, is_brokers};
-use super::protocol::{Hello, Reply, Request, VERSION, outcome_unknown};
+use super::protocol::{Hello, Reply, Request, VERSION, outcome_unknown, random_id};
 use super::{Setting, StoreOptions};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::group_notes::MemberId;
 use crate::format::store_file::{OWNER_LOCK, session_lock};
-use crate::format::uuid::Uuid;
 use crate::io::fork::{forks, watch_forks};
 use crate::io::{Deadline, FileLock, Holder, Stopwatch, changes, create_dir_all, thread};
 use crate::service::Patience;
@@ -90,10 +89,7 @@ impl Node {
         let receiver = Arc::clone(&inbox);
         let node = Arc::new(Self {
             warnings: Arc::new(Warnings(Box::new(move |text| receiver.warn(text)))),
-            session: Uuid::random()?
-                .0
-                .first_chunk()
-                .map_or(0, |bytes| u64::from_le_bytes(*bytes)),
+            session: random_id()?,
             forks: forks(),
             link: RwLock::default(),
             election: Mutex::default(),

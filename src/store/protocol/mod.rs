@@ -11,6 +11,7 @@ use super::{Delivery, Message, Nack, Position, Status, SubscribeOptions, Token, 
 use crate::config::TopicKind;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::group_notes::MemberId;
+use crate::format::uuid::Uuid;
 use crate::types::Offset;
 
 /// Raise it with any change of the encoding.
@@ -217,4 +218,10 @@ pub(super) fn outcome_unknown(cause: impl std::fmt::Display) -> Error {
         ErrorKind::OutcomeUnknown,
         format!("the write may or may not be stored: {cause}"),
     )
+}
+
+/// The id of a session or an epoch. All have the same encoded size, which keeps a simulation repeatable.
+pub(super) fn random_id() -> Result<u64> {
+    let bits = Uuid::random()?.0.first_chunk().map_or(0, |bytes| u64::from_le_bytes(*bytes));
+    Ok(bits >> 2 | 1 << 62)
 }
