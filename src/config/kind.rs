@@ -56,12 +56,17 @@ impl TopicKind {
             .find(|kind| kind.name() == name)
     }
 
-/// What a new topic needs from its first segment on.
-pub(crate) fn initial_overrides(self) -> TopicOverrides {
-let mut overrides = TopicOverrides::default();
-if self == Self::Table { overrides.0.set(&INDEX_INTERVAL_BYTES.def, Value::Int(TABLE_INDEX_INTERVAL_BYTES)); }
-overrides
-}
+    /// What a new topic needs from its first segment on.
+    pub(crate) fn initial_overrides(self) -> TopicOverrides {
+        let mut overrides = TopicOverrides::default();
+        if self == Self::Table {
+            overrides.0.set(
+                &INDEX_INTERVAL_BYTES.def,
+                Value::Int(TABLE_INDEX_INTERVAL_BYTES),
+            );
+        }
+        overrides
+    }
 
     /// Sets the keys that follow from the kind, and keeps limits from being inherited.
     pub(super) fn impose(self, TopicOverrides(values): &mut TopicOverrides) {
@@ -155,7 +160,6 @@ impl LogConfig {
         if kind == TopicKind::Table {
             // The log's own check would refuse tombstones too.
             self.refuses_above = None;
-            
         }
     }
 }

@@ -255,9 +255,17 @@ fn the_correction_of_a_commit_leaves_the_group_to_its_member() {
     let topic = first.store().topic("q", Queue).unwrap();
     let member = topic.subscribe("g").unwrap();
     send(&topic, "lost");
-    first.store().ack(member.receive(NOW).unwrap().token, NOW).unwrap();
+    first
+        .store()
+        .ack(member.receive(NOW).unwrap().token, NOW)
+        .unwrap();
     first.kill();
-    klog::FileSystem::open(&sim.fs, "/data/q-0/00000000000000000000.log".as_ref(), klog::io::OpenMode::Truncate).unwrap();
+    klog::FileSystem::open(
+        &sim.fs,
+        "/data/q-0/00000000000000000000.log".as_ref(),
+        klog::io::OpenMode::Truncate,
+    )
+    .unwrap();
     let (owner, client) = (sim.start(), sim.start());
     let member = client.store().named("q").subscribe("g").unwrap();
     send(&owner.store().named("q"), "new");

@@ -20,8 +20,8 @@ pub(crate) struct Need<'a> {
     pub(crate) spared: Option<&'a str>,
     /// Whether to fail instead of waiting for a running compaction or move.
     pub(crate) is_impatient: bool,
-/// Whether the space is only a margin, which is not worth compacting a log that has hardly changed.
-pub(crate) is_margin: bool,
+    /// Whether the space is only a margin, which is not worth compacting a log that has hardly changed.
+    pub(crate) is_margin: bool,
 }
 
 impl<'a> Need<'a> {
@@ -249,7 +249,13 @@ impl Log {
     pub(crate) fn free_dir_space(&self, bytes: u64) -> Result<()> {
         let (health, request) = (self.local.health(), Request::of(bytes));
         while let Err(error) = health.space().check(&request) {
-            self.ask_for_space(error, Need { is_margin: true, ..Need::of(self, request) })?;
+            self.ask_for_space(
+                error,
+                Need {
+                    is_margin: true,
+                    ..Need::of(self, request)
+                },
+            )?;
         }
         Ok(())
     }

@@ -155,13 +155,14 @@ impl Shard {
             }
         }
         for (group, offset) in changes {
-            let (mut change, mut notes) = (Change::Delete, self.notes.tombstones(partition, &group));
-if let (Some((consumed, _)), Some(offset)) = (&mut limit, offset) {
-// An active member has started from the corrected position already.
-notes.retain(|(number, _)| *number != ACTIVE);
-change = self.change_to(consumed, offset, log)?;
-}
-self.append(log, partition, &group, change, &notes)?;
+            let (mut change, mut notes) =
+                (Change::Delete, self.notes.tombstones(partition, &group));
+            if let (Some((consumed, _)), Some(offset)) = (&mut limit, offset) {
+                // An active member has started from the corrected position already.
+                notes.retain(|(number, _)| *number != ACTIVE);
+                change = self.change_to(consumed, offset, log)?;
+            }
+            self.append(log, partition, &group, change, &notes)?;
         }
         // The active member of a store's group may have read beyond a truncation, so it must start again from its commits.
         if limit.is_some_and(|(consumed, limit)| limit < consumed.end_offset()) {

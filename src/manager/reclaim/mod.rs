@@ -262,9 +262,9 @@ impl Reclaim {
             self.note_failure(log, error, call);
         }
         let mut state = survey.state;
-if let Some(table) = state.table.as_mut().filter(|_| call.need.is_margin) {
-table.has_changed &= table.dirty_bytes > call.need.request.bytes / 4;
-}
+        if let Some(table) = state.table.as_mut().filter(|_| call.need.is_margin) {
+            table.has_changed &= table.dirty_bytes > call.need.request.bytes / 4;
+        }
         let failure = call
             .failures
             .get(partition)

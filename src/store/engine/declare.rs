@@ -223,7 +223,11 @@ fn create(parts: &Parts, name: &str, declared: Declared, set: &ConfigSet) -> Res
                 manager.delete_log(log.partition())?;
             }
             let logs = (0..count).map(|number| {
-                manager.get_or_create_with(&TopicPartition::new(name, number), &CreateOptions::default(), Some(&declared.kind.initial_overrides()))
+                manager.get_or_create_with(
+                    &TopicPartition::new(name, number),
+                    &CreateOptions::default(),
+                    Some(&declared.kind.initial_overrides()),
+                )
             });
             logs.collect::<Result<Vec<_>>>()?
                 .iter()

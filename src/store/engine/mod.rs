@@ -188,12 +188,16 @@ impl Engine {
             // A short program ends before the first background pass. The next pass reports a lasting failure.
             let _ = manager.retain_all(Pass::Apply);
         }
-let is_durable = manager.flush_all().is_ok();
-manager.close().or_else(|error| {
- if !(is_durable && error.lacks_space()) { return Err(error); }
- self.parts.warnings.warn(error.because("all records are stored, and the next open recovers the rest"));
- Ok(())
-})
+        let is_durable = manager.flush_all().is_ok();
+        manager.close().or_else(|error| {
+            if !(is_durable && error.lacks_space()) {
+                return Err(error);
+            }
+            self.parts
+                .warnings
+                .warn(error.because("all records are stored, and the next open recovers the rest"));
+            Ok(())
+        })
     }
 }
 

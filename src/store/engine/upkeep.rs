@@ -130,7 +130,10 @@ impl Upkeep {
     pub(super) fn await_space(&self, session: &Arc<Session>, version: u64, took_ns: u64) {
         self.refused_ns.fetch_add(took_ns, SeqCst);
         self.space.enlist(session, self.space.version());
-        self.wake_within(&self.space, SPACE_RECHECK.max(Duration::from_nanos(took_ns) * 4));
+        self.wake_within(
+            &self.space,
+            SPACE_RECHECK.max(Duration::from_nanos(took_ns) * 4),
+        );
         if self.space.version() != version {
             self.space_changed();
         }

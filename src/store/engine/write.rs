@@ -181,8 +181,14 @@ pub(super) fn write(parts: &Parts, session: &Arc<Session>, write: &Write) -> Res
         count
     ];
     // NO_SPACE is for a full disk, but a manager also returns it for an index file that meets the limit.
-let at_limit = |e: Error| if e.is_no_space() && !e.is_io() { Error::new(ErrorKind::LogFull, e.message()).in_file(&parts.dir) } else { e };
-match store(parts, session, write, &targets, &acks, &mut positions).map_err(at_limit) {
+    let at_limit = |e: Error| {
+        if e.is_no_space() && !e.is_io() {
+            Error::new(ErrorKind::LogFull, e.message()).in_file(&parts.dir)
+        } else {
+            e
+        }
+    };
+    match store(parts, session, write, &targets, &acks, &mut positions).map_err(at_limit) {
         Ok(()) => {}
         Err(e)
             if e.lacks_space() && can_free_space(parts, &e, &targets) && !give_way(&mut acks)? =>

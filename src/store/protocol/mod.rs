@@ -222,6 +222,9 @@ pub(super) fn outcome_unknown(cause: impl std::fmt::Display) -> Error {
 
 /// The id of a session or an epoch. All have the same encoded size, which keeps a simulation repeatable.
 pub(super) fn random_id() -> Result<u64> {
-    let bits = Uuid::random()?.0.first_chunk().map_or(0, |bytes| u64::from_le_bytes(*bytes));
+    let bits = Uuid::random()?
+        .0
+        .first_chunk()
+        .map_or(0, |bytes| u64::from_le_bytes(*bytes));
     Ok(bits >> 2 | 1 << 62)
 }

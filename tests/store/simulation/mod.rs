@@ -407,7 +407,7 @@ fn with_the_defaults_a_power_cut_at_every_operation_loses_nothing() {
     let mut cuts = BTreeMap::<_, usize>::new();
     // Until each of the seven kinds of calls was cut.
     while run.trace.len() < 70 || cuts.values().filter(|count| **count > 0).count() < 7 {
-assert!(run.trace.len() < 300, "{cuts:?}");
+        assert!(run.trace.len() < 300, "{cuts:?}");
         let (call, moments, model) = run.record(0);
         *cuts.entry(call.name()).or_default() += moments.len();
         for moment in moments {
