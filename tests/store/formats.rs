@@ -20,7 +20,7 @@ fn write() -> Sim {
     let (store, queue) = (process.store(), process.store().topic("q", Queue).unwrap());
     send(
         &declare(store, "t", Table, |options| {
-            (options.partitions, options.max_bytes) = (Some(2), Setting::Limit(1 << 20))
+            (options.partitions, options.max_bytes) = (Some(2), Setting::Limit(1 << 20));
         })
         .unwrap(),
         "a1",

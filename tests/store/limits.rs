@@ -36,7 +36,7 @@ fn at_each_limit(kind: TopicKind, test: impl Fn(&Store, &Topic)) {
             test(
                 store,
                 &declare(store, "q", kind, |options| {
-                    (options.partitions, options.max_bytes) = (Some(3), own)
+                    (options.partitions, options.max_bytes) = (Some(3), own);
                 })
                 .unwrap(),
             );
@@ -69,7 +69,8 @@ fn a_full_queue_waits_for_its_slowest_group() {
         );
         std::thread::scope(|threads| {
             threads.spawn(|| {
-                (0..200).for_each(|number| drop(topic.send_all(numbered(number), &soon()).unwrap()))
+                (0..200)
+                    .for_each(|number| drop(topic.send_all(numbered(number), &soon()).unwrap()));
             });
             topic.delete_group("slow", NOW).unwrap();
             for _ in 0..200 {
@@ -89,7 +90,7 @@ fn a_full_history_refuses_at_once_and_loses_nothing() {
             store.ack(record.token, NOW).unwrap();
         }
         fails(
-            topic.send("k", [0; 3 * RECORD_BYTES].as_slice()),
+            topic.send("k", vec![0; 3 * RECORD_BYTES]),
             ErrorKind::LogFull,
             "a history keeps all records",
         );
@@ -144,7 +145,7 @@ fn a_ring_with_a_lower_limit_keeps_its_newest_records() {
     }
     send(
         &declare(process.store(), "r", Ring, |options| {
-            options.max_bytes = Setting::Limit(1_000_000)
+            options.max_bytes = Setting::Limit(1_000_000);
         })
         .unwrap(),
         "a",
@@ -167,7 +168,7 @@ fn a_queue_frees_consumed_records_without_a_limit_and_no_others() {
     };
     assert_eq!(left(), 60);
     declare(store, "q", Queue, |options| {
-        options.groups = vec!["later".into()]
+        options.groups = vec!["later".into()];
     })
     .unwrap();
     for (group, expected) in [("first", 60), ("later", 0)] {

@@ -75,11 +75,9 @@ fn calls_and_held_records_outlast_the_owner() {
         let (mut seen, mut failed) = (Vec::new(), Vec::new());
         std::thread::scope(|threads| {
             threads.spawn(|| {
-                failed.extend(
-                    (0..300).filter_map(|n: i32| {
-                        Some((n, history.send("k", n.to_string()).err()?.kind()))
-                    }),
-                )
+                failed.extend((0..300).filter_map(|n: i32| {
+                    Some((n, history.send("k", n.to_string()).err()?.kind()))
+                }));
             });
             seen.push(follower.receive(&soon()).unwrap());
             if is_killed {
@@ -168,7 +166,7 @@ fn calls_to_a_hanging_owner_time_out_and_name_it() {
                 .status()
                 .unwrap()
                 .success()
-        )
+        );
     };
     send(&topic, "a");
     signal("STOP");
@@ -179,7 +177,7 @@ fn calls_to_a_hanging_owner_time_out_and_name_it() {
                 topic.send_all(vec![Message::new("a", "a2")], &brief()),
                 ErrorKind::OutcomeUnknown,
                 &id,
-            )
+            );
         });
         threads.spawn(|| fails(jobs.receive(&brief()), ErrorKind::TimedOut, &id));
         fails(

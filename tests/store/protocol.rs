@@ -74,7 +74,7 @@ fn an_owner_of_another_version_fails_the_open() {
                 .unwrap()
                 .0
                 .write_all(&frame(&[4, 1, 2]))
-                .unwrap()
+                .unwrap();
         });
         fails(
             Store::open(&dir),

@@ -54,7 +54,7 @@ fn the_first_process_is_the_owner() {
     }
     let mut is_own = Vec::new();
     both_with(&limited(4 << 20), |store, _| {
-        is_own.push(owner_id(store) == std::process::id())
+        is_own.push(owner_id(store) == std::process::id());
     });
     assert_eq!(is_own, [true, false]);
 }
@@ -92,7 +92,7 @@ pub(crate) fn declare(
 
 pub(crate) fn retries(attempts: u32, delay_ms: u64) -> SubscribeOptions {
     let policy = with(|policy: &mut Retries| {
-        (policy.attempts, policy.delays) = (attempts, vec![Duration::from_millis(delay_ms)])
+        (policy.attempts, policy.delays) = (attempts, vec![Duration::from_millis(delay_ms)]);
     });
     with(|options: &mut SubscribeOptions| options.work = Some(policy))
 }

@@ -55,7 +55,7 @@ fn a_reader_starts_and_stops_where_it_asks() {
         let topic = store.topic("h", History).unwrap();
         let at = |time: i64| {
             with(|record: &mut Message| {
-                (record.value, record.timestamp) = (Some(time.to_string().into()), Some(time))
+                (record.value, record.timestamp) = (Some(time.to_string().into()), Some(time));
             })
         };
         topic.send_all(vec![at(10), at(20), at(30)], NOW).unwrap();
@@ -116,7 +116,7 @@ fn a_wait_ends_at_its_timeout_its_token_and_a_close() {
                     cancelled.receive(&soon().cancelled_by(&token)),
                     ErrorKind::Cancelled,
                     "",
-                )
+                );
             });
             threads.spawn(|| fails(closed.receive(&soon()), ErrorKind::Closed, "subscription"));
             threads.spawn(|| fails(deleted.receive(&soon()), ErrorKind::Closed, "was deleted"));
@@ -185,7 +185,7 @@ fn a_maximum_age_deletes_unread_records_and_reports_them_once() {
     let sim = Sim::new();
     let process = sim.start();
     let topic = declare(process.store(), "q", Queue, |options| {
-        options.max_age_ms = Setting::Limit(60_000)
+        options.max_age_ms = Setting::Limit(60_000);
     })
     .unwrap();
     let all = [

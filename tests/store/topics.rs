@@ -72,7 +72,7 @@ fn bad_input_changes_nothing() {
         );
         fails(
             with_good(with(|late: &mut Message| {
-                (late.key, late.timestamp) = (Some(vec![]), Some(i64::MAX / 2))
+                (late.key, late.timestamp) = (Some(vec![]), Some(i64::MAX / 2));
             })),
             ErrorKind::InvalidTimestamp,
             "",
@@ -110,19 +110,19 @@ fn bad_input_changes_nothing() {
             ),
             (
                 declare(store, "new", Queue, |options| {
-                    options.max_bytes = Setting::Limit(5)
+                    options.max_bytes = Setting::Limit(5);
                 }),
                 "at least",
             ),
             (
                 declare(store, "new", Queue, |options| {
-                    options.config = vec![("cleanup.policy".into(), "compact".into())]
+                    options.config = vec![("cleanup.policy".into(), "compact".into())];
                 }),
                 "cleanup.policy",
             ),
             (
                 declare(store, "new", Queue, |options| {
-                    options.config = vec![("compression.type".into(), "zip".into())]
+                    options.config = vec![("compression.type".into(), "zip".into())];
                 }),
                 "zip",
             ),
@@ -140,7 +140,7 @@ fn a_declaration_changes_only_what_it_states() {
     both(|store, _| {
         let topic = declare(store, "q", Queue, |options| {
             (options.partitions, options.max_bytes, options.groups) =
-                (Some(2), Setting::Limit(1 << 20), vec!["a".into()])
+                (Some(2), Setting::Limit(1 << 20), vec!["a".into()]);
         })
         .unwrap();
         admin::configure(&topic, vec![("retention.ms".into(), Some("5000".into()))]).unwrap();
@@ -153,7 +153,7 @@ fn a_declaration_changes_only_what_it_states() {
             "is a queue",
         );
         declare(store, "q", Queue, |options| {
-            options.groups = vec!["b".into()]
+            options.groups = vec!["b".into()];
         })
         .unwrap();
         let status = topic_status(store, "q");
@@ -167,7 +167,7 @@ fn a_declaration_changes_only_what_it_states() {
             (2, Some(1 << 20), Some(5000), 2)
         );
         declare(store, "q", Queue, |options| {
-            options.max_age_ms = Setting::Unlimited
+            options.max_age_ms = Setting::Unlimited;
         })
         .unwrap();
         assert_eq!(topic_status(store, "q").max_age_ms, None);
@@ -187,7 +187,7 @@ fn a_deleted_topic_ends_its_subscriptions_and_leaves_nothing_to_its_successor() 
                     jobs.receive(&soon()),
                     ErrorKind::UnknownTopicOrPartition,
                     "",
-                )
+                );
             });
             store.delete_topic("q", NOW).unwrap();
         });
@@ -232,7 +232,7 @@ fn a_power_cut_leaves_a_topic_whole_or_absent() {
         }
         send(
             &declare(process.store(), "q", Queue, |options| {
-                options.partitions = Some(3)
+                options.partitions = Some(3);
             })
             .unwrap(),
             "a",
@@ -372,7 +372,7 @@ fn corruption_fails_a_topic_unchanged_unless_it_is_salvaged() {
 fn a_topic_that_lacks_a_partition_does_not_look_smaller() {
     let dir = tempfile::tempdir().unwrap();
     declare(&Store::open(&dir).unwrap(), "q", Queue, |options| {
-        options.partitions = Some(2)
+        options.partitions = Some(2);
     })
     .unwrap();
     std::fs::remove_dir_all(dir.path().join("q-1")).unwrap();

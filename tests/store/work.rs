@@ -328,7 +328,7 @@ pub(crate) fn after_change(
     change(&manager, &log);
     manager.close().unwrap();
     let process = sim.start_with(with(|options: &mut klog::store::StoreOptions| {
-        options.on_warning = Some(|text| HAS_WARNED.set(text.contains("unreadable")))
+        options.on_warning = Some(|text| HAS_WARNED.set(text.contains("unreadable")));
     }));
     (
         texts(&drain(&worker(&process.store().named("q"), &retries(5, 0)))),

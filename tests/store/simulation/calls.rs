@@ -27,7 +27,7 @@ fn message(record: &Rec) -> Message {
             record.key.map(|key| vec![key]),
             record.bytes.map(|bytes| vec![record.id as u8; bytes]),
             Some(record.id),
-        )
+        );
     })
 }
 
@@ -131,6 +131,7 @@ impl Call {
     /// Makes the call and updates the model. Returns the jobs that it has taken, or an error that only a fault explains.
     pub(super) fn run(&self, world: &mut World, at: usize) -> klog::Result<Vec<Delivery>> {
         let store = world.store(at);
+        world.model.end_batches();
         match self {
             Self::Send(write) => {
                 let topic = write.records[0].0;
@@ -148,7 +149,7 @@ impl Call {
                             ErrorKind::LogFull | ErrorKind::RecordListTooLarge
                         ) =>
                     {
-                        refused(world, write)
+                        refused(world, write);
                     }
                     sent => {
                         for (place, (_, record)) in sent?.into_iter().zip(&write.records) {

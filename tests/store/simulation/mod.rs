@@ -61,7 +61,7 @@ impl Run {
         adjust(&mut shape);
         Self {
             seed,
-            world: World::new(shape),
+            world: World::new(&shape),
             random,
             next_id: 0,
             backups: Vec::new(),
@@ -312,7 +312,7 @@ impl Run {
                 world.model.requeue()
             ),
             "limit" => {
-                world.set_limit(*self.random.pick(&[None, Some(1_500_000), Some(2_000_000)]))
+                world.set_limit(*self.random.pick(&[None, Some(1_500_000), Some(2_000_000)]));
             }
             "truncate" => self.truncate(),
             "reset" => self.reset(at),

@@ -43,6 +43,8 @@ impl Rec {
 pub(super) struct Partition {
     /// By offset.
     pub(super) records: Vec<Rec>,
+    /// Offsets at which a batch is known to start. A batch stays whole while any of its records is needed.
+    pub(super) batches: BTreeSet<i64>,
     /// How many must survive a power cut.
     pub(super) durable: usize,
     /// The commit of the ordered group: what survives a power cut, what survives a kill, and the highest possible.
@@ -128,19 +130,27 @@ impl Model {
                         key,
                         ..Job::default()
                     },
-                )
+                );
             }
             ("t", Some(key)) if record.bytes.is_some() => {
-                _ = self.table.insert(key, record.clone())
+                _ = self.table.insert(key, record.clone());
             }
             ("t", Some(key)) => _ = self.table.remove(&key),
             _ => {}
         }
     }
 
+    /// Must precede a write.
+    pub(super) fn end_batches(&mut self) {
+        for partition in self.partitions.values_mut() {
+            partition.batches.insert(partition.records.len() as i64);
+        }
+    }
+
     pub(super) fn truncate(&mut self, topic: Name, number: i32, end: i64) {
         let partition = self.partition(topic, number);
         partition.records.truncate(end as usize);
+        partition.batches.retain(|start| *start < end);
         partition.durable = partition.durable.min(end as usize);
         partition.commit = partition.commit.map(|commit| commit.min(end));
         self.jobs
@@ -160,7 +170,7 @@ impl Model {
                 _ = self
                     .jobs
                     .entry(id)
-                    .and_modify(|job| (job.finished, job.holder) = (how.max(job.finished), None))
+                    .and_modify(|job| (job.finished, job.holder) = (how.max(job.finished), None));
             }
         }
     }
@@ -327,7 +337,12 @@ impl Model {
             .filter(|((topic, _), _)| *topic != "r" && only.is_none_or(|only| only == *topic))
         {
             let from = if *topic == "q" {
-                self.needed_from(*number, false)
+                partition
+                    .batches
+                    .range(..=self.needed_from(*number, false))
+                    .last()
+                    .copied()
+                    .unwrap_or(0)
             } else {
                 0
             };

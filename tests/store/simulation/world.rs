@@ -62,7 +62,7 @@ impl Drop for World {
 }
 
 impl World {
-    pub(super) fn new(shape: Shape) -> Self {
+    pub(super) fn new(shape: &Shape) -> Self {
         let mut world = Self {
             sim: Sim::new(),
             processes: Default::default(),
