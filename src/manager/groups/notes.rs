@@ -76,7 +76,7 @@ impl Notes {
                     .0
                     .entry(partition.clone())
                     .or_default()
-                    .insert(group.to_owned(), [(number, (at, value))].into())
+                    .insert(group.to_owned(), [(number, (at, value))].into());
             }
             (Some(notes), None) => {
                 notes.remove(&number);

@@ -201,7 +201,7 @@ impl Store {
                     .or_earlier(Deadline::within(Duration::from_millis(50))),
             ) {
                 Err(e) if e.kind() == ErrorKind::TimedOut && !patience.deadline().has_passed() => {
-                    check()?
+                    check()?;
                 }
                 outcome => return outcome,
             }

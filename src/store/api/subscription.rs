@@ -66,7 +66,7 @@ impl Member {
             state.take.confirmed = state.take.serial;
             match reply {
                 Reply::Records(records, progress) => {
-                    (state.ready, state.progress) = (records.into(), progress)
+                    (state.ready, state.progress) = (records.into(), progress);
                 }
                 Reply::Empty => return Ok(Attempt::Wait(None)),
                 _ => return Err(unexpected_reply()),

@@ -161,7 +161,7 @@ impl Transaction {
         );
         match (outcome.as_ref().map_err(Error::kind), request) {
             (Err(ErrorKind::WouldBlock), Request::Write(write)) => {
-                (self.write, self.views) = (write, views)
+                (self.write, self.views) = (write, views);
             }
             (Err(ErrorKind::NotHeld), Request::Write(write)) => {
                 for (_, token) in write.acks {

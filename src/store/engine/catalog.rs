@@ -192,7 +192,7 @@ impl Catalog {
             _ = self
                 .loaded
                 .write()
-                .insert(name.to_owned(), Arc::clone(topic))
+                .insert(name.to_owned(), Arc::clone(topic));
         }))
     }
 

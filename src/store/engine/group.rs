@@ -250,11 +250,11 @@ impl Group {
                     continue;
                 }
                 (_, Mode::Ordered(turn), _) if turn.member() == Some(member) => {
-                    scope.pass_turn(turn, None)?
+                    scope.pass_turn(turn, None)?;
                 }
                 (_, Mode::Ordered(_), _) => {}
                 (Liveness::Dead, Mode::Parallel(work), Some(policy)) => {
-                    work.jobs.crash(member, policy)
+                    work.jobs.crash(member, policy);
                 }
                 (_, Mode::Parallel(work), _) => work.jobs.release(member, 0),
             }

@@ -108,7 +108,7 @@ fn free(
     let run = |log: &Log, step: &dyn Fn() -> Result<bool>| loop {
         match step() {
             Err(e) if matches!(e.kind(), ErrorKind::Busy | ErrorKind::CleanPaused) => {
-                manager.await_upkeep(log)
+                manager.await_upkeep(log);
             }
             outcome => return outcome,
         }

@@ -135,7 +135,7 @@ fn describe_group(scope: Scope<'_>, group: &Group) -> GroupStatus {
                 for job in lane.jobs() {
                     match job.phase {
                         Phase::Held { member, .. } if members.contains(&member) => {
-                            status.running += 1
+                            status.running += 1;
                         }
                         Phase::Delayed(timer) if timer.due_ms > now => status.delayed += 1,
                         _ => status.waiting += 1,

@@ -276,7 +276,7 @@ pub(super) fn answer(
             turn.commit(lane, offset.saturating_next());
         }
         (Standing::Held, Mode::Parallel(work), None, _) => {
-            drop(work.store_lane(scope, lane, &[offset])?)
+            drop(work.store_lane(scope, lane, &[offset])?);
         }
         (Standing::Held, Mode::Parallel(work), Some(nack), Some(policy)) => {
             work.jobs.nack((lane, offset), nack, policy);

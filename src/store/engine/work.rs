@@ -390,7 +390,7 @@ impl Work {
                 if self.refusal.is_none() || self.jobs.is_first_of_lane(id) {
                     match self.bury_one(scope, id) {
                         Err(e) if e.lacks_space() || e.kind() == ErrorKind::RecordListTooLarge => {
-                            self.refusal = Some((e, now))
+                            self.refusal = Some((e, now));
                         }
                         outcome => outcome?,
                     }

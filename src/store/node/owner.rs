@@ -138,7 +138,7 @@ pub(super) fn find(
             server
                 .inspect_err(|e| {
                     node.warnings
-                        .warn(format_args!("{e}; other processes cannot open the store"))
+                        .warn(format_args!("{e}; other processes cannot open the store"));
                 })
                 .ok()?,
             lock,

@@ -154,7 +154,7 @@ impl Connection {
                         (self.session, self.deadline) = (
                             Some(shared.engine.attach(&hello, Arc::clone(&self.line) as _)),
                             Deadline::NEVER,
-                        )
+                        );
                     }
                     Some(_) => {
                         self.refuse(None, ErrorKind::Unsupported, "an unknown hello");
@@ -354,7 +354,7 @@ impl Shared {
             }
             match interests[1].is_ready().then(|| listener.accept()) {
                 Some(Ok(socket)) => {
-                    all.extend(self.greet(socket, directory, all.len() >= capacity))
+                    all.extend(self.greet(socket, directory, all.len() >= capacity));
                 }
                 // The application may have used up its descriptors.
                 Some(Err(_)) => rest_until = Some(Deadline::within(Duration::from_millis(20))),
@@ -402,7 +402,7 @@ impl Server {
             host.fs.stat(&host.dir)?.identity.inode,
         );
         server.thread = Some(thread::spawn("klog-server", move || {
-            shared.serve(&listener, directory)
+            shared.serve(&listener, directory);
         })?);
         Ok(server)
     }

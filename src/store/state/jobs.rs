@@ -168,7 +168,7 @@ impl Jobs {
                 _ = self
                     .failed
                     .entry(id)
-                    .or_insert_with(|| "unknown: the store was restarted".to_owned())
+                    .or_insert_with(|| "unknown: the store was restarted".to_owned());
             }
             Phase::Failed => _ = self.failed.remove(&id),
         }
@@ -312,7 +312,7 @@ impl Jobs {
 
     fn refund(&mut self, id: JobId, phase: Phase) {
         self.change(id, |job| {
-            (job.attempts, job.phase) = (job.attempts.saturating_sub(1), phase)
+            (job.attempts, job.phase) = (job.attempts.saturating_sub(1), phase);
         });
     }
 
@@ -358,7 +358,7 @@ impl Jobs {
                 self.retry(id, "the worker's process died", policy);
             } else {
                 self.change(id, |job| {
-                    (job.is_suspect, job.phase) = (true, Phase::Waiting)
+                    (job.is_suspect, job.phase) = (true, Phase::Waiting);
                 });
             }
         }
@@ -382,7 +382,7 @@ impl Jobs {
         while let Some(&(_, id)) = self.timers.first().filter(|(due, _)| *due <= now_ms) {
             match self.get(id).map(|job| job.phase) {
                 Some(Phase::Held { .. }) => {
-                    self.nack(id, &Nack::Retry("the time limit passed".to_owned()), policy)
+                    self.nack(id, &Nack::Retry("the time limit passed".to_owned()), policy);
                 }
                 _ => self.change(id, |job| job.phase = Phase::Waiting),
             }
