@@ -40,7 +40,7 @@ func (t *Topic) Work(ctx context.Context, group string, workers int, handler Han
 		return unlessCancelled(err)
 	}
 	defer jobs.Close()
-	ctx, stop := context.WithCancel(ctx)
+	work, stop := context.WithCancel(ctx)
 	defer stop()
 	failures := make([]error, workers)
 	var running sync.WaitGroup
@@ -50,7 +50,7 @@ func (t *Topic) Work(ctx context.Context, group string, workers int, handler Han
 			defer running.Done()
 			defer stop()
 			failures[i] = errHandlerExited
-			failures[i] = jobs.work(ctx, handler, o.TimeLimit)
+			failures[i] = jobs.work(ctx, work, handler, o.TimeLimit)
 		}()
 	}
 	running.Wait()
@@ -59,13 +59,18 @@ func (t *Topic) Work(ctx context.Context, group string, workers int, handler Han
 
 var errHandlerExited = errors.New("klog: a handler called runtime.Goexit")
 
-func (s *Subscription) work(ctx context.Context, handler Handler, timeLimit time.Duration) error {
+// work is one worker. ctx ends with the caller's context, and when another worker has ended.
+func (s *Subscription) work(caller, ctx context.Context, handler Handler, timeLimit time.Duration) error {
 	jobCtx := context.WithValue(context.WithoutCancel(ctx), workContext{}, ctx)
 	for job, err := range s.All(ctx) {
 		if err != nil {
 			return unlessCancelled(err)
 		}
 		result := handler.run(jobCtx, job, timeLimit)
+		if caller.Err() != nil {
+			// The handler can see a cancellation before it has reached ctx.
+			<-ctx.Done()
+		}
 		if err := job.finish(ctx, result); err != nil && !errors.Is(err, ErrNotHeld) {
 			return err
 		}
