@@ -233,3 +233,58 @@ fn a_queue_that_has_filled_the_disk_can_be_drained() {
         assert!(fill(&topic) > count / 2);
     }
 }
+
+#[test]
+fn a_producer_that_outruns_its_consumers_does_not_lock_out_their_results() {
+    for (kind, is_atomic, is_parallel, lowered) in [
+        (Table, false, true, 8),
+        (Queue, false, false, 8),
+        (History, true, true, 8),
+        (Table, true, true, 7),
+        (Table, true, true, 6),
+    ] {
+        let process = Sim::new().start_with(limited(8 << 20));
+        let (store, queue) = (process.store(), process.store().topic("q", Queue).unwrap());
+        let out = store.topic("out", kind).unwrap();
+        let produce = || {
+            (0..1000)
+                .take_while(|_| {
+                    queue
+                        .send_all(vec![Message::unkeyed([0; 200]); 100], NOW)
+                        .is_ok()
+                })
+                .count()
+        };
+        produce();
+        admin::set_limit(store, Some(lowered << 20)).unwrap();
+        let (input, mut produced) = (
+            if is_parallel {
+                worker(&queue, &retries(1, 0))
+            } else {
+                queue.subscribe("g").unwrap()
+            },
+            0,
+        );
+        let next_stage = out.subscribe("g").unwrap();
+        for number in 0..6000 {
+            let (job, result) = (input.receive(NOW).unwrap(), || {
+                vec![Message::new("k", [0; 20])]
+            });
+            let stored = if is_atomic {
+                store.update(NOW, |tx| tx.send_all(&out, result()).and(tx.ack(job.token)))
+            } else {
+                out.send_all(result(), NOW)
+                    .and_then(|_| store.ack(job.token, NOW))
+            };
+            stored
+                .unwrap_or_else(|e| panic!("job {number} with a {kind} under {lowered} MiB: {e}"));
+            if number % 200 == 199 {
+                store
+                    .ack(drain(&next_stage).last().unwrap().token, NOW)
+                    .unwrap();
+                produced += produce();
+            }
+        }
+        assert!(produced > 0 || lowered < 8, "{kind}");
+    }
+}

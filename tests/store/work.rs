@@ -372,3 +372,18 @@ fn unreadable_state_repeats_records_with_a_warning() {
         assert_eq!(after_change(replace), ("b c d".into(), true));
     }
 }
+
+#[test]
+fn transactions_drain_a_store_that_another_topic_has_filled() {
+    let process = Sim::new().start_with(limited(8 << 20));
+    let store = process.store();
+    let (queue, table, filler) = (store.topic("q", Queue).unwrap(), store.topic("t", klog::TopicKind::Table).unwrap(), store.topic("h", History).unwrap());
+    for topic in [&queue, &filler] {
+        while topic.send_all(vec![Message::unkeyed([0; 200]); 5], NOW).is_ok() {}
+    }
+    let jobs = worker(&queue, &retries(1, 0));
+    for number in 0..3000 {
+        let job = jobs.receive(NOW).unwrap();
+        store.update(NOW, |tx| tx.send(&table, "k", [0; 20]).and(tx.ack(job.token))).unwrap_or_else(|e| panic!("job {number}: {e}"));
+    }
+}

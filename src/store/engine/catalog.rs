@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use once_cell::sync::OnceCell;
 use parking_lot::{ReentrantMutex, RwLock};
@@ -44,8 +44,6 @@ pub(super) struct Topic {
     pub(super) signal: Arc<Signal>,
     pub(super) quota: Quota,
     pub(super) groups: Groups,
-    /// Whether it has had a parallel group.
-    pub(super) has_workers: AtomicBool,
     table: OnceCell<Table>,
     unkeyed_sends: AtomicUsize,
 }
@@ -228,10 +226,6 @@ impl Catalog {
             .identity()?
             .and_then(|identity| identity.log_id)
             .and_then(|id| id.0.first_chunk().copied());
-        let has_workers = config.retention_groups.iter().any(|group| {
-            self.logs_of(&dead_letters_of(name, group))
-                .is_ok_and(|logs| !logs.is_empty())
-        });
         Ok(Some(Arc::new(Topic {
             name: name.to_owned(),
             instance: id.map_or(0, u64::from_le_bytes) ^ logs.len() as u64,
@@ -239,7 +233,7 @@ impl Catalog {
             signal: Signal::new(name),
             quota: Quota::default(),
             groups: Groups::default(),
-            has_workers: has_workers.into(),
+
             table: OnceCell::new(),
             unkeyed_sends: AtomicUsize::new(0),
         })))

@@ -1,7 +1,6 @@
 //! Declares topics and creates groups.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 
 use super::Parts;
 use super::catalog::{Topic, dead_letters_of, is_internal, source_of};
@@ -279,7 +278,7 @@ pub(super) fn ensure_dead_letters(parts: &Parts, topic: &Topic, group: &str) -> 
         dead_letters_of(&topic.name, group),
         parts.catalog.block_changes(),
     );
-    topic.has_workers.store(true, Relaxed);
+
     if let Some(dead) = parts
         .catalog
         .find(&name)?

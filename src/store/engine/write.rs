@@ -3,7 +3,6 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use super::catalog::{Topic, source_of};
@@ -229,7 +228,7 @@ fn store(
     for target in targets {
         let share = match acks {
             _ if target.only_deletes => Share::Unlimited,
-            [] => leave_space_for_workers(target).map(|()| Share::Plain)?,
+            [] => leave_space_for_consumers(target).map(|()| Share::Plain)?,
             _ => Share::Consumer,
         };
         claims.push(quota::claim(
@@ -343,26 +342,37 @@ fn unless_stored(error: Error) -> Error {
     }
 }
 
-/// Workers finish records out of order, and only the first unfinished one may use the reserve. So their producers stop earlier.
-fn leave_space_for_workers(target: &Target<'_>) -> Result<()> {
-    let log = &target.topic.logs[0];
-    let Some(budget) = target
-        .topic
-        .has_workers
-        .load(Relaxed)
-        .then(|| log.budget())
-        .flatten()
+/// The consumers of a queue must store their results before they free anything. So a queue leaves as much space as it takes, up to
+/// an eighth of the limit. A full queue thus cannot lock out other topics, nor an empty queue that it feeds.
+fn leave_space_for_consumers(target @ Target { topic, .. }: &Target<'_>) -> Result<()> {
+    let log = &topic.logs[0];
+    let Some(budget) = log
+        .budget()
+        .filter(|_| topic.kind() == Some(TopicKind::Queue))
     else {
         return Ok(());
     };
-    match log.free_dir_space(target.bytes() + budget.segment_bytes()) {
-        Err(e)
-            if e.kind() == ErrorKind::LogFull
-                && target.topic.logs.iter().any(|log| is_temporary(log)) =>
-        {
+    let (mut margin, bytes) = (budget.limit / 8, target.bytes());
+    if log
+        .dir_health()
+        .space()
+        .check(&Request::of(bytes + margin))
+        .is_ok()
+    {
+        return Ok(());
+    }
+    loop {
+        margin = margin.min(topic.bytes());
+        match log.free_dir_space(bytes + margin) {
+            Err(_) if topic.bytes() < margin => {}
             Err(e)
+                if e.kind() == ErrorKind::LogFull
+                    && topic.logs.iter().any(|log| is_temporary(log)) =>
+            {
+                return Err(e);
+            }
+            _ => return Ok(()),
         }
-        _ => Ok(()),
     }
 }
 
