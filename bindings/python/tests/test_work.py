@@ -40,8 +40,8 @@ def test_failures_become_dead_letters_that_can_be_put_back(store, jobs, caplog):
 
     jobs.work("mail", handle, attempts=3, delays=[0, 0.01], stop_at_end=True)
     assert list(attempts.values()) == [[1, 2, 3], [1, 2], [1], [1, 1], [1, 1], [1], [1]]
-    dead = {letter.value: dict(letter.headers) for letter in jobs.dead_letters("mail").subscribe(stop_at_end=True)}
-    assert dead.keys() == {b"raise", b"reject"} and b"OSError: no route" in dead[b"raise"].values()
+    dead = {letter.value: letter for letter in jobs.dead_letters("mail").subscribe(stop_at_end=True)}
+    assert dead.keys() == {b"raise", b"reject"} and dead[b"raise"].header("klog.error") == b"OSError: no route"
     assert caplog.text.count("Traceback") == 3
     assert store.status().topics["jobs"].groups["mail"].dead == jobs.requeue("mail") == 2
     jobs.work("mail", lambda job: dead.pop(job.value), stop_at_end=True)

@@ -56,6 +56,10 @@ class StoredRecord(_native.Fields):
         names = ((name or b"").decode(errors="replace") for name in fields[::2])
         return list(zip(names, fields[1::2], strict=True))
 
+    def header(self, name: str) -> bytes | None:
+        """The value of the last header with this name."""
+        return dict(self.headers).get(name)
+
     def __repr__(self) -> str:
         place = f"{self._topic.name}-{self.partition}@{self.offset}"
         return f"<{type(self).__name__} {place} key={self.key!r:.60} value={self.value!r:.60}>"
