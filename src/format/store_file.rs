@@ -8,6 +8,8 @@ pub(crate) const FILE: &str = "klog.store";
 pub(crate) const SOCKET: &str = "klog.socket";
 /// Locked by the process that owns the store or is about to, and by a command that has the directory.
 pub(crate) const OWNER_LOCK: &str = "klog.owner.lock";
+/// Separates the topic from the group in the name of a dead-letter queue.
+pub(crate) const DEAD_LETTERS: &str = ".dead.";
 const SESSION_PREFIX: &str = "klog.session.";
 
 /// The file that a handle locks while it may hold records.

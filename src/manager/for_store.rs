@@ -47,6 +47,10 @@ impl Manager {
         self.dirs.all().first()?.health().space().usage()
     }
 
+    pub(crate) fn used_bytes(&self) -> Option<u64> {
+        self.dirs.all().first()?.health().space().used()
+    }
+
     pub(crate) fn noted(&self, log: &Log, group: &str) -> Result<Noted> {
         self.groups.noted(log, group)
     }

@@ -108,3 +108,17 @@ fn a_finished_record_fails_the_whole_transaction() {
         assert_eq!(texts(&read(&history)), "a a");
     });
 }
+
+#[test]
+fn a_function_that_bypasses_its_transaction_does_not_run_for_ever() {
+    both(|store, _| {
+        let table = store.topic("t", Table).unwrap();
+        fails(
+            store.update(&soon(), |tx| {
+                tx.get(&table, "k", NOW).and(table.send("k", "v"))
+            }),
+            ErrorKind::InvalidArgument,
+            "the transaction's send",
+        );
+    });
+}

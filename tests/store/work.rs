@@ -153,6 +153,14 @@ fn a_job_that_kills_its_process_takes_no_neighbour_with_it() {
 fn dead_letters_return_only_to_their_group_and_keep_their_size() {
     both(|store, _| {
         let topic = store.topic("q", Queue).unwrap();
+        fails(
+            reader(&topic.dead_letters("w"), |options| {
+                options.stop_at_end = true;
+            })
+            .receive(NOW),
+            ErrorKind::End,
+            "",
+        );
         let largest = (1_048_480..1_048_510)
             .rfind(|bytes| topic.send("k", vec![b'x'; *bytes]).is_ok())
             .unwrap();
@@ -172,6 +180,7 @@ fn dead_letters_return_only_to_their_group_and_keep_their_size() {
                 .unwrap();
             assert_eq!((drain(&jobs), group_status(store).dead), (vec![], 1));
             assert_eq!([0; 2].map(|_| topic.requeue("w", NOW).unwrap()), [1, 0]);
+            assert_eq!(read(&topic.dead_letters("w")).len(), 0);
         }
         assert_eq!(drain(&other).len(), 1);
         store
@@ -289,6 +298,7 @@ fn a_worker_that_waits_for_space_gives_way_to_the_record_that_holds_it() {
             retries(2, 300),
         );
         let count = fill(&topic);
+        fill(&store.topic("filler", History).unwrap());
         options.stop_at_end = true;
         topic
             .work("w", 1, &options, &CancelToken::default(), |job| {
@@ -377,13 +387,48 @@ fn unreadable_state_repeats_records_with_a_warning() {
 fn transactions_drain_a_store_that_another_topic_has_filled() {
     let process = Sim::new().start_with(limited(8 << 20));
     let store = process.store();
-    let (queue, table, filler) = (store.topic("q", Queue).unwrap(), store.topic("t", klog::TopicKind::Table).unwrap(), store.topic("h", History).unwrap());
+    let (queue, table, filler) = (
+        store.topic("q", Queue).unwrap(),
+        store.topic("t", klog::TopicKind::Table).unwrap(),
+        store.topic("h", History).unwrap(),
+    );
     for topic in [&queue, &filler] {
-        while topic.send_all(vec![Message::unkeyed([0; 200]); 5], NOW).is_ok() {}
+        while topic
+            .send_all(vec![Message::unkeyed([0; 200]); 5], NOW)
+            .is_ok()
+        {}
     }
     let jobs = worker(&queue, &retries(1, 0));
     for number in 0..3000 {
         let job = jobs.receive(NOW).unwrap();
-        store.update(NOW, |tx| tx.send(&table, "k", [0; 20]).and(tx.ack(job.token))).unwrap_or_else(|e| panic!("job {number}: {e}"));
+        store
+            .update(NOW, |tx| {
+                tx.send(&table, "k", [0; 20]).and(tx.ack(job.token))
+            })
+            .unwrap_or_else(|e| panic!("job {number}: {e}"));
     }
+}
+
+#[test]
+fn a_refusal_and_the_status_name_the_retry_that_holds_the_space() {
+    let process = Sim::new().start_with(limited(4 << 20));
+    let (store, topic) = (process.store(), process.store().topic("q", Queue).unwrap());
+    fill(&topic);
+    let workers = worker(&topic, &retries(5, 60_000));
+    let jobs = drain(&workers);
+    retry(store, &jobs[0]);
+    for job in &jobs[1..] {
+        store.ack(job.token, NOW).unwrap();
+    }
+    fails(
+        topic.send_all(numbered(0), NOW),
+        ErrorKind::LogFull,
+        "offset 0 of q-0 is retried in 60 s",
+    );
+    assert!(
+        group_status(store)
+            .blocked
+            .unwrap()
+            .contains("the queue is full")
+    );
 }

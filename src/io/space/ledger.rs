@@ -104,6 +104,11 @@ impl Ledger {
         }
     }
 
+    /// The files alone.
+    pub(super) fn used(&self) -> u64 {
+        self.state.lock().used
+    }
+
     /// The usage with only an empty log and the offsets log.
     pub(super) fn least_usage(&self) -> Usage {
         Usage {

@@ -206,6 +206,11 @@ impl Space {
         self.ledger.get().map(|ledger| ledger.usage())
     }
 
+    /// What the files count for against the limit.
+    pub(crate) fn used(&self) -> Option<u64> {
+        self.ledger.get().map(|ledger| ledger.used())
+    }
+
     /// Replaces the demand of the log that has this number.
     pub(crate) fn set_demand(&self, log: u64, demand: Demand) {
         if let Some(ledger) = self.ledger.get() {

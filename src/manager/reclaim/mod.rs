@@ -263,7 +263,8 @@ impl Reclaim {
         }
         let mut state = survey.state;
         if let Some(table) = state.table.as_mut().filter(|_| call.need.is_margin) {
-            table.has_changed &= table.dirty_bytes > call.need.request.bytes / 4;
+            table.has_changed &= table.dirty_bytes
+                > (call.need.request.bytes / 4).max(log.budget().map_or(0, Budget::roll_bytes));
         }
         let failure = call
             .failures

@@ -75,6 +75,8 @@ pub(super) fn at_limit(state: &State, usage: Usage, request: &Request) -> Plan {
         .or_else(|| planner.split_spent(false))
         .or_else(|| planner.delete_oldest())
         .or_else(|| planner.split_spent(request.rank != Rank::Plain))
+        // A consumer that writes to a table would otherwise compact it for each record.
+        .or_else(|| planner.lend().filter(|_| planner.has_hardly_changed()))
         .or_else(|| planner.compact_changed())
         .or_else(|| planner.split_held())
         .or_else(|| planner.drop_snapshots(gap.min(budget.segment_bytes() / 8)))
@@ -164,6 +166,11 @@ impl Planner<'_> {
             .max_by_key(|(_, dirty, _)| *dirty)
             .filter(|_| total >= self.budget.segment_bytes())?;
         run([(at, Step::Compact)])
+    }
+
+    fn has_hardly_changed(&self) -> bool {
+        let dirty = self.changed().map(|(_, dirty, _)| dirty).max();
+        !self.state.has_busy_log() && dirty.is_some_and(|dirty| dirty < self.budget.roll_bytes())
     }
 
     fn compact_changed(&self) -> Option<Plan> {

@@ -70,6 +70,7 @@ pub(super) enum Keeper {
     /// A store's queue, with its slowest group.
     Queue(Option<(Offset, String)>),
     History,
+    DeadLetters,
     LatestValues,
     /// With `delete.retention.ms`.
     Tombstones(i64),
@@ -93,6 +94,7 @@ impl fmt::Display for Keeper {
             Self::NoGroups => f.write_str("commits free nothing without klog.retention.groups; set that key or klog.on.full=delete, or delete records"),
             Self::Queue(Some((position, group))) => write!(f, "group {group} has not acknowledged the records from offset {position}; consume them, or delete the group"),
             Self::Queue(None) => f.write_str("a queue without a group keeps all records; subscribe with a group and consume them"),
+            Self::DeadLetters => f.write_str("dead letters stay; requeue them, or delete that topic"),
             Self::History => f.write_str("a history keeps all records; raise the limit, or declare a maximum age"),
             Self::LatestValues => f.write_str("compaction keeps the latest value of each key; delete keys, a few at a time, or raise the limit"),
             Self::Tombstones(ms) => write!(f, "tombstones stay for delete.retention.ms={ms} after their first compaction; wait or raise the limit, and lower that key \

@@ -6,6 +6,7 @@ use super::memory::LogMemory;
 use super::state::{Keeper, LogState, SegmentState, Table};
 use crate::config::{BrokerConfig, LogConfig, OnFull, TopicKind};
 use crate::error::Result;
+use crate::format::store_file::DEAD_LETTERS;
 use crate::io::Budget;
 use crate::log::{Log, SegmentList, Slack, TimeTarget, with_limits};
 use crate::manager::cleaning::Availability;
@@ -39,6 +40,9 @@ impl<'a> Survey<'a> {
             _ if availability == Availability::Paused => Keeper::Paused,
             _ if log.high_watermark() < end => Keeper::HighWatermark,
             _ if config.deletes_when_full() => Keeper::TooLittle,
+            _ if config.kind().is_some() && log.partition().topic.contains(DEAD_LETTERS) => {
+                Keeper::DeadLetters
+            }
             _ if config.kind() == Some(TopicKind::History) => Keeper::History,
             _ if config.kind() == Some(TopicKind::Queue)
                 && group.as_ref().is_none_or(|(position, _)| *position < end) =>

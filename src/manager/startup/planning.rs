@@ -215,7 +215,10 @@ pub(super) fn read_topics(
     for job in &mut *jobs {
         job.options.config = topics.config(&job.partition, config);
     }
-    if options.access == Access::Own && config.purpose() == Purpose::Program {
+    if options.access == Access::Own
+        && config.purpose() == Purpose::Program
+        && !config.broker.is_for_store
+    {
         let current = jobs.iter().filter(|job| job.role == Role::Current);
         let unmanaged =
             current.filter_map(|job| Some((job, unmanaged_warning(&job.options.config)?)));

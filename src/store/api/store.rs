@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::Topic;
+use super::own_sends::OwnSends;
 use crate::backup::BackupOptions;
 use crate::config::TopicKind;
 use crate::error::{ErrorKind, Result};
@@ -24,7 +25,7 @@ use crate::store::{Nack, Position, Status, StoreOptions, Token, TopicOptions};
 #[derive(Clone)]
 pub struct Store(Arc<Handle>);
 
-struct Handle(Arc<Node>);
+struct Handle(Arc<Node>, OwnSends);
 
 impl Handle {
     fn close(&self) -> Result<()> {
@@ -72,11 +73,15 @@ impl Store {
     }
 
     pub(in crate::store) fn of(node: Arc<Node>) -> Self {
-        Self(Arc::new(Handle(node)))
+        Self(Arc::new(Handle(node, OwnSends::default())))
     }
 
     pub(in crate::store) fn node(&self) -> &Node {
         &self.0.0
+    }
+
+    pub(super) fn own_sends(&self) -> &OwnSends {
+        &self.0.1
     }
 
     pub(super) fn call(&self, request: &Request, patience: &Patience<'_>) -> Result<Reply> {

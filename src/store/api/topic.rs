@@ -47,13 +47,13 @@ impl Topic {
         records: Vec<Message>,
         patience: &Patience<'_>,
     ) -> Result<Vec<Position>> {
-        self.store.write(
-            &Request::Write(Write {
-                sends: vec![(self.name.clone(), records)],
-                ..Write::default()
-            }),
-            patience,
-        )
+        let request = Request::Write(Write {
+            sends: vec![(self.name.clone(), records)],
+            ..Write::default()
+        });
+        self.store
+            .write(&request, patience)
+            .inspect(|positions| self.store.own_sends().add(&self.name, positions))
     }
 
     /// Returns the latest record of a key in a table or a history. The first get reads the whole topic.

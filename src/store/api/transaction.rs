@@ -7,7 +7,10 @@ use super::{Store, Topic};
 use crate::error::{Error, ErrorKind, Result};
 use crate::service::Patience;
 use crate::store::protocol::{Condition, Request, Write};
-use crate::store::{Delivery, Message, Token};
+use crate::store::{Delivery, Message, Position, Token};
+use crate::types::Offset;
+
+const OWN_CONFLICTS_MAX: u32 = 100;
 
 /// Gets, sends and acknowledgements that are stored as one atomic write. It holds no lock. See [`Store::update`].
 #[derive(Debug)]
@@ -16,6 +19,8 @@ pub struct Transaction {
     write: Write,
     /// What a get returns, by topic.
     views: HashMap<String, View>,
+    /// How many commits in a row have conflicted with a plain send of the same handle.
+    own_conflicts: u32,
 }
 
 #[derive(Debug, Default)]
@@ -56,6 +61,7 @@ impl Store {
             store: self.clone(),
             write: Write::default(),
             views: HashMap::new(),
+            own_conflicts: 0,
         }
     }
 }
@@ -159,6 +165,7 @@ impl Transaction {
             self.store.write(&request, patience),
             std::mem::take(&mut self.views),
         );
+        self.check_own_conflict(outcome.as_ref().err(), &views)?;
         match (outcome.as_ref().map_err(Error::kind), request) {
             (Err(ErrorKind::WouldBlock), Request::Write(write)) => {
                 (self.write, self.views) = (write, views);
@@ -175,6 +182,33 @@ impl Transaction {
             _ => {}
         }
         outcome.map(drop)
+    }
+
+    fn check_own_conflict(
+        &mut self,
+        error: Option<&Error>,
+        views: &HashMap<String, View>,
+    ) -> Result<()> {
+        let conflict = error
+            .filter(|e| e.kind() == ErrorKind::KeyMismatch)
+            .and_then(|e| {
+                Some(Position {
+                    partition: e.partition()?,
+                    offset: Offset(e.offset()?),
+                })
+            });
+        let topic = conflict.and_then(|at| {
+            views
+                .keys()
+                .find(|topic| self.store.own_sends().contains(topic, at))
+        });
+        self.own_conflicts = topic.map_or(0, |_| self.own_conflicts + 1);
+        match topic.filter(|_| self.own_conflicts >= OWN_CONFLICTS_MAX) {
+            Some(topic) => Err(Error::invalid_argument(format!(
+                "in each of {OWN_CONFLICTS_MAX} runs, a plain send to topic {topic} changed a key that the transaction got; use the transaction's send instead of the topic's"
+            ))),
+            None => Ok(()),
+        }
     }
 
     /// Checks only the gets.

@@ -14,21 +14,19 @@ use crate::config::{Declared, LogConfig, TopicKind, TopicOverrides};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::names::check_topic;
 use crate::format::partitioner::partition_for_key;
+use crate::format::store_file::DEAD_LETTERS;
 use crate::io::changes::AsOf;
 use crate::log::Log;
 use crate::manager::{Access, Manager};
 use crate::table::{Source, Table};
 
-/// Separates the topic from the group in the name of a dead-letter queue.
-const DEAD: &str = ".dead.";
-
 pub(in crate::store) fn dead_letters_of(topic: &str, group: &str) -> String {
-    [topic, DEAD, group].concat()
+    [topic, DEAD_LETTERS, group].concat()
 }
 
 /// The topic and the group, if this is the name of a dead-letter queue.
 pub(in crate::store) fn source_of(name: &str) -> Option<(&str, &str)> {
-    name.split_once(DEAD)
+    name.split_once(DEAD_LETTERS)
 }
 
 pub(super) fn is_internal(name: &str) -> bool {
@@ -172,7 +170,10 @@ impl Catalog {
         self.find(name)?.ok_or_else(|| {
             Error::new(
                 ErrorKind::UnknownTopicOrPartition,
-                format!("there is no topic {name}; declare it with a kind"),
+                match source_of(name) {
+Some((topic, group)) => format!("there is no topic {name}: no worker of group {group} has subscribed to {topic} yet"),
+None => format!("there is no topic {name}; declare it with a kind"),
+},
             )
         })
     }

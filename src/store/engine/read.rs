@@ -5,7 +5,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use super::Session;
-use super::catalog::{Topic, source_of};
+use super::catalog::Topic;
 use crate::error::{ErrorKind, Result};
 use crate::log::{Cursor, CursorOptions, Isolation, Log, TimeTarget};
 use crate::store::protocol::Place;
@@ -165,17 +165,6 @@ pub(super) fn visible_end(log: &Log, session: &Session) -> Offset {
 pub(super) fn start_of(log: &Log, start: Start) -> Result<Offset> {
     let end = log.readable_end(Isolation::TxnCommitted);
     Ok(match start {
-        // Dead letters that were put back and finished stay until their segment is deleted.
-        Start::Earliest
-            if log
-                .config()
-                .kind()
-                .and(source_of(&log.partition().topic))
-                .is_some() =>
-        {
-            log.holding_group()
-                .map_or(log.start_offset(), |(position, _)| position)
-        }
         Start::Earliest => log.start_offset(),
         Start::Latest => end,
         Start::Offset(offset) => offset.min(end),

@@ -40,10 +40,10 @@ pub(super) fn status(parts: &Parts) -> Result<Status> {
         }
     }
     Ok(Status {
-        bytes: parts.manager.usage().map_or_else(
-            || topics.iter().map(|topic| topic.bytes).sum(),
-            |usage| usage.taken,
-        ),
+        bytes: parts
+            .manager
+            .used_bytes()
+            .unwrap_or_else(|| topics.iter().map(|topic| topic.bytes).sum()),
         max_bytes: parts
             .limit()
             .or_else(|| read_stored_limit(&*parts.fs, &parts.dir).ok()?),
@@ -181,7 +181,7 @@ fn blocker(scope: Scope<'_>, work: &Work) -> Option<String> {
         .filter(|_| work.jobs.next_ready().is_none())?;
     let is_full =
         scope.parts.manager.usage().is_some_and(|usage| {
-            usage.shortfall(&Request::of(2 * usage.budget.segment_bytes())) > 0
+            usage.shortfall(&Request::of(3 * usage.budget.segment_bytes())) > 0
         }) || scope
             .topic
             .config()

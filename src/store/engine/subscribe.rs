@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
-use super::catalog::Topic;
+use super::catalog::{Topic, source_of};
 use super::declare::{check_group, check_work_group, ensure_group};
 use super::group::{Group, Mode, Scope, not_held};
 use super::read::{Bounds, start_of, visible_end};
 use super::{Parts, Session};
 use crate::error::{Error, ErrorKind, Result};
+use crate::format::group_notes::{HEAD, Head};
 use crate::store::protocol::{Place, Progress, Reader, Reply, Take};
 use crate::store::state::Standing;
 use crate::store::{Nack, Start, Token};
@@ -79,6 +80,17 @@ fn check(reader: &Reader) -> Result<()> {
 pub(super) fn join(parts: &Parts, session: &Session, reader: &Reader) -> Result<Reply> {
     check(reader)?;
     parts.catalog.refresh()?;
+    let source = source_of(&reader.topic).filter(|_| reader.group.is_none());
+    if let Some((source, _)) = source
+        && reader.options.stop_at_end
+        && parts.catalog.find(&reader.topic)?.is_none()
+    {
+        // A group without workers has no dead letters to list.
+        return parts
+            .catalog
+            .topic(source)
+            .map(|_| Reply::Joined(0, Progress::default()));
+    }
     let (topic, options) = (parts.catalog.topic(&reader.topic)?, &reader.options);
     let mut progress = Progress::default();
     for (lane, log) in (0..).zip(&topic.logs) {
@@ -93,6 +105,22 @@ pub(super) fn join(parts: &Parts, session: &Session, reader: &Reader) -> Result<
             end,
             missed: 0,
         });
+    }
+    if let (Some((_, group)), Some(_), Start::Earliest) = (source, topic.kind(), options.start) {
+        // Dead letters that were put back stay in the log until their segment is deleted.
+        let (noted, start) = (
+            parts.manager.noted(&topic.logs[0], group)?,
+            &mut progress.places[0].offset,
+        );
+        let requeued = noted
+            .notes
+            .get(&HEAD)
+            .and_then(|head| Head::parse(head))
+            .map(|head| head.requeued);
+        *start = requeued
+            .into_iter()
+            .chain(noted.position)
+            .fold(*start, Offset::max);
     }
     if reader.group.is_some() {
         session.add_member(reader.id.number)?;
@@ -141,6 +169,10 @@ pub(super) fn fetch(
     reader: &Reader,
     mut progress: Progress,
 ) -> Result<Reply> {
+    let at_end = || Error::new(ErrorKind::End, "the subscription has reached its end");
+    if progress.places.is_empty() {
+        return Err(at_end());
+    }
     let topic = topic_of(parts, reader)?;
     let version = topic.signal.version();
     if reader.group.is_some() {
@@ -201,10 +233,7 @@ pub(super) fn fetch(
             .iter()
             .all(|place| place.offset >= place.end) =>
         {
-            Err(Error::new(
-                ErrorKind::End,
-                "the subscription has reached its end",
-            ))
+            Err(at_end())
         }
         None => wait(parts, &topic, session, version),
     }

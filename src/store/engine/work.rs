@@ -29,6 +29,8 @@ const TIMER_MS_MAX: i64 = 1000;
 
 pub(super) struct Work {
     pub(super) jobs: Jobs,
+    /// Whether a full store has made a job run again.
+    pub(super) has_given_way: bool,
     /// The partitions, and then the dead-letter queue.
     logs: Vec<Arc<Log>>,
     dead: Arc<Topic>,
@@ -97,6 +99,7 @@ impl Work {
             solos: Vec::new(),
             refusal: None,
             is_awaited: false,
+            has_given_way: false,
         }))
     }
 

@@ -26,6 +26,7 @@ use crate::format::group_notes::MemberId;
 use crate::format::store_file::{OWNER_LOCK, session_lock};
 use crate::io::fork::{forks, watch_forks};
 use crate::io::{Deadline, FileLock, Holder, Stopwatch, changes, create_dir_all, thread};
+use crate::manager::read_stored_limit;
 use crate::service::Patience;
 
 pub(super) use inbox::{Attempt, Inbox};
@@ -109,6 +110,9 @@ impl Node {
 
     fn start(self: &Arc<Self>, patience: &Patience<'_>) -> Result<()> {
         let (limit, waited) = (self.options.max_bytes, Stopwatch::start());
+        let stored = (limit != Setting::Keep)
+            .then(|| read_stored_limit(&*self.host.fs, &self.host.dir).ok()?)
+            .flatten();
         // A command may have the directory for any length of time.
         let mut overall = Limit::unbounded(patience);
         while !self.relink(limit, &mut Limit::new(patience))? {
@@ -121,6 +125,11 @@ impl Node {
         }
         if limit != Setting::Keep {
             self.call(&Request::SetLimit(limit.or(None)), patience)?;
+        }
+        if let (Some(stored), Setting::Limit(stated)) = (stored, limit)
+            && stated < stored
+        {
+            self.warnings.warn(format_args!("the size limit is lowered from {stored} to {stated} bytes, as this program states; omit it to keep an operator's"));
         }
         Ok(())
     }

@@ -1,25 +1,28 @@
 //! Sends and transactions: checks them, divides them into batches, and stores all or nothing.
 
+mod full;
+
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
-use super::catalog::{Topic, source_of};
-use super::group::{Finishing, Group, Mode, Scope, not_held};
+use super::catalog::Topic;
+use super::group::{Finishing, Group, Scope, not_held};
 use super::quota::{self, Share};
 use super::subscribe::{scope_of, topic_of};
 use super::{Parts, Session};
 use crate::config::TopicKind;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::builder::BatchBuilder;
-use crate::io::{Request, Stopwatch};
+use crate::io::Stopwatch;
 use crate::log::{AppendOptions, Log, WriteDurability};
 use crate::manager::WriteBatch;
 use crate::store::protocol::{Reply, Write, outcome_unknown};
 use crate::store::state::Standing;
-use crate::store::{Message, Nack, Position, Retries};
+use crate::store::{Message, Position};
 use crate::types::{Offset, TimestampMs};
+
+use full::{can_free_space, give_way, leave_space_for_consumers, name_retry, wait_for_turn};
 
 const BATCH_HEADER_BYTES: usize = 61;
 /// A get verifies the whole batch of its record.
@@ -195,7 +198,7 @@ pub(super) fn write(parts: &Parts, session: &Arc<Session>, write: &Write) -> Res
             parts
                 .upkeep
                 .await_space(session, version, stopwatch.elapsed_ns());
-            return Ok(Reply::Full(e));
+            return Ok(Reply::Full(name_retry(e, &targets)));
         }
         Err(e) => return Err(e),
     }
@@ -229,7 +232,7 @@ fn store(
         let share = match acks {
             _ if target.only_deletes => Share::Unlimited,
             [] => leave_space_for_consumers(target).map(|()| Share::Plain)?,
-            _ => Share::Consumer,
+            _ => wait_for_turn(target, acks).map(|()| Share::Consumer)?,
         };
         claims.push(quota::claim(
             &parts.manager,
@@ -340,114 +343,4 @@ fn unless_stored(error: Error) -> Error {
     } else {
         error
     }
-}
-
-/// The consumers of a queue must store their results before they free anything. So a queue leaves as much space as it takes, up to
-/// an eighth of the limit. A full queue thus cannot lock out other topics, nor an empty queue that it feeds.
-fn leave_space_for_consumers(target @ Target { topic, .. }: &Target<'_>) -> Result<()> {
-    let log = &topic.logs[0];
-    let Some(budget) = log
-        .budget()
-        .filter(|_| topic.kind() == Some(TopicKind::Queue))
-    else {
-        return Ok(());
-    };
-    let (mut margin, bytes) = (budget.limit / 8, target.bytes());
-    if log
-        .dir_health()
-        .space()
-        .check(&Request::of(bytes + margin))
-        .is_ok()
-    {
-        return Ok(());
-    }
-    loop {
-        margin = margin.min(topic.bytes());
-        match log.free_dir_space(bytes + margin) {
-            Err(_) if topic.bytes() < margin => {}
-            Err(e)
-                if e.kind() == ErrorKind::LogFull
-                    && topic.logs.iter().any(|log| is_temporary(log)) =>
-            {
-                return Err(e);
-            }
-            _ => return Ok(()),
-        }
-    }
-}
-
-/// Whether consumers or expiry will remove records of a log that must stay now.
-fn is_temporary(log: &Log) -> bool {
-    let config = log.config();
-    let is_queue =
-        config.kind() == Some(TopicKind::Queue) && source_of(&log.partition().topic).is_none();
-    let first = if is_queue {
-        log.holding_group().map(|(position, _)| position)
-    } else {
-        None
-    };
-    (is_queue || config.kind().is_some() && config.retention_ms.is_some())
-        && first.unwrap_or(log.start_offset()) < log.end_offset()
-}
-
-/// Whether waiting can help a refused write.
-fn can_free_space(parts: &Parts, refusal: &Error, targets: &[Target<'_>]) -> bool {
-    // The refusals of a directory name it.
-    if refusal.path() != Some(&parts.dir) && refusal.kind() == ErrorKind::LogFull {
-        let mut full = targets.iter().filter(|target| {
-            target
-                .topic
-                .config()
-                .retention_bytes
-                .is_some_and(|limit| target.topic.bytes() + target.bytes() > limit - limit / 16)
-        });
-        return full.all(|Target { topic, .. }| {
-            topic.kind() != Some(TopicKind::History) && topic.kind() != Some(TopicKind::Table)
-                || topic.config().retention_ms.is_some()
-        });
-    }
-    let request = Request::of(targets.iter().map(Target::bytes).sum());
-    let gap = parts
-        .manager
-        .usage()
-        .map_or(0, |usage| usage.shortfall(&request));
-    let temporary: u64 = parts
-        .manager
-        .logs()
-        .iter()
-        .filter(|log| is_temporary(log))
-        .map(|log| log.size_bytes())
-        .sum();
-    temporary >= gap.max(1)
-}
-
-/// If all workers waited for space, none would take the record that holds it. So a worker gives up its own when that one is ready.
-fn give_way(acks: &mut [Acks<'_>]) -> Result<bool> {
-    for Acks {
-        scope,
-        group,
-        finishing,
-    } in acks
-    {
-        let Mode::Parallel(work) = &mut group.mode else {
-            continue;
-        };
-        work.bury(*scope)?;
-        let own = || {
-            finishing
-                .iter()
-                .flat_map(|(lane, offsets)| offsets.iter().map(|offset| (*lane, *offset)))
-        };
-        let jobs = &mut work.jobs;
-        if jobs
-            .next_ready()
-            .is_some_and(|(id, is_suspect)| is_suspect || jobs.is_first_of_lane(id))
-            && !own().any(|id| jobs.is_first_of_lane(id))
-        {
-            own()
-                .for_each(|id| jobs.nack(id, &Nack::Postpone(Duration::ZERO), &Retries::default()));
-            return work.store(*scope).map(|()| true);
-        }
-    }
-    Ok(false)
 }
