@@ -149,7 +149,7 @@ impl Call {
                             ErrorKind::LogFull | ErrorKind::RecordListTooLarge
                         ) =>
                     {
-                        refused(world, write);
+                        refused(world, at, write);
                     }
                     sent => {
                         for (place, (_, record)) in sent?.into_iter().zip(&write.records) {
@@ -190,7 +190,11 @@ impl Call {
     }
 }
 
-fn refused(world: &World, write: &Write) {
+/// A caller that was killed while it freed space never sees the refusal.
+fn refused(world: &mut World, at: usize, write: &Write) {
+    if world.process(at).sim.is_dead() {
+        return;
+    }
     super::count("refusal");
     world.check_refusal(write);
 }
@@ -228,7 +232,7 @@ fn transfer(world: &mut World, at: usize, write: &Write, token: Token) -> klog::
         }
         Err(e) if e.kind() == ErrorKind::NotHeld && is_finished => {}
         Err(e) if e.kind() == ErrorKind::LogFull => {
-            refused(world, write);
+            refused(world, at, write);
             if let Ack::Job(id) = ack {
                 // The store may have postponed it already.
                 store
