@@ -24,7 +24,7 @@ const THREADS_MAX: usize = 32;
 const RUNNING_MAX: usize = 16;
 /// A connection is not read while it has more unsent replies.
 const UNSENT_BYTES_MAX: usize = 1 << 20;
-/// The memory of all connections. Beyond it, the largest one is ended.
+/// The buffers of all connections. Beyond it, the largest one is ended.
 const BYTES_MAX: usize = 4 * REQUEST_BYTES_MAX;
 /// The time for a hello, and for taking the last replies.
 const PATIENCE: Duration = Duration::from_secs(5);
@@ -42,6 +42,8 @@ struct Shared {
     /// Wakes the polling thread.
     event: Arc<EventFd>,
     is_stopping: AtomicBool,
+    /// The memory of the requests that are queued or running. None is started while it exceeds [`BYTES_MAX`].
+    running_bytes: AtomicUsize,
     pool: Mutex<Pool>,
 }
 
@@ -67,7 +69,6 @@ struct Line {
     outgoing: Mutex<Outgoing>,
     event: Arc<EventFd>,
     running: AtomicUsize,
-    running_bytes: AtomicUsize,
     /// Whether it takes no more requests.
     is_ending: AtomicBool,
 }
@@ -84,8 +85,10 @@ struct Connection {
 impl Line {
     fn send(&self, value: &impl Wire) {
         let mut outgoing = self.outgoing.lock();
+        // The end of a backlog lets the polling thread take the requests that it has left waiting.
+        let had_backlog = outgoing.bytes() > 0;
         outgoing.send(&self.socket, value);
-        if outgoing.bytes() > 0 {
+        if had_backlog || outgoing.bytes() > 0 {
             self.event.set();
         }
     }
@@ -109,7 +112,7 @@ impl Peer for Line {
 
 impl Connection {
     fn bytes(&self) -> usize {
-        self.incoming.bytes() + self.line.running_bytes.load(SeqCst) + self.line.unsent()
+        self.incoming.bytes() + self.line.unsent()
     }
 
     fn end(&mut self) {
@@ -129,7 +132,7 @@ impl Connection {
 
     /// Starts the requests that have arrived.
     fn dispatch(&mut self, shared: &Arc<Shared>) {
-        while self.line.takes_requests() {
+        while self.line.takes_requests() && shared.running_bytes.load(SeqCst) <= BYTES_MAX {
             if self.incoming.announced()
                 > if self.session.is_some() {
                     REQUEST_BYTES_MAX
@@ -206,7 +209,7 @@ impl Connection {
 impl Shared {
     fn submit(self: &Arc<Self>, task: Task) {
         task.line.running.fetch_add(1, SeqCst);
-        task.line.running_bytes.fetch_add(task.bytes, SeqCst);
+        self.running_bytes.fetch_add(task.bytes, SeqCst);
         let mut pool = self.pool.lock();
         let idle = pool.idle.pop();
         if idle.is_none() && pool.threads.len() < THREADS_MAX {
@@ -259,8 +262,11 @@ impl Shared {
             Some(reply) => line.send(&Response::Reply(*number, reply)),
             None => line.is_ending.store(true, SeqCst),
         }
-        line.running_bytes.fetch_sub(*bytes, SeqCst);
-        if line.running.fetch_sub(1, SeqCst) == RUNNING_MAX || line.is_ending.load(SeqCst) {
+        let was_busy = self.running_bytes.fetch_sub(*bytes, SeqCst) > BYTES_MAX;
+        if line.running.fetch_sub(1, SeqCst) == RUNNING_MAX
+            || was_busy
+            || line.is_ending.load(SeqCst)
+        {
             self.event.set();
         }
     }
@@ -271,7 +277,6 @@ impl Shared {
             outgoing: Mutex::default(),
             event: Arc::clone(&self.event),
             running: 0.into(),
-            running_bytes: 0.into(),
             is_ending: false.into(),
         });
         line.send(&Greeting {
@@ -320,10 +325,10 @@ impl Shared {
                     false,
                 ),
             ]);
-            interests.extend(all.iter().map(|Connection { line, .. }| {
+            interests.extend(all.iter().map(|Connection { line, incoming, .. }| {
                 Interest::new(
                     line.socket.raw_fd(),
-                    line.takes_requests(),
+                    line.takes_requests() && !incoming.has_frame(),
                     line.unsent() > 0,
                 )
             }));
@@ -367,13 +372,7 @@ impl Shared {
 /// Keeps the connections within their memory. A client that loses its connection makes another, and repeats what was not executed.
 fn shed(all: &mut [Connection]) {
     while all.iter().map(Connection::bytes).sum::<usize>() > BYTES_MAX {
-        let freeable =
-            |connection: &&mut Connection| connection.incoming.bytes() + connection.line.unsent();
-        let Some(largest) = all
-            .iter_mut()
-            .max_by_key(freeable)
-            .filter(|largest| freeable(largest) > CHUNK_BYTES)
-        else {
+        let Some(largest) = all.iter_mut().max_by_key(|connection| connection.bytes()) else {
             return;
         };
         if largest.line.unsent() > largest.incoming.bytes() {
@@ -389,6 +388,7 @@ impl Server {
             engine: Arc::clone(engine),
             event: Arc::new(EventFd::new()?),
             is_stopping: false.into(),
+            running_bytes: 0.into(),
             pool: Mutex::default(),
         });
         let mut server = Self {
