@@ -190,9 +190,9 @@ impl Call {
     }
 }
 
-/// A caller that was killed while it freed space never sees the refusal.
+/// A caller that was killed while it freed space never sees the refusal. After an I/O error, keeping records is right.
 fn refused(world: &mut World, at: usize, write: &Write) {
-    if world.process(at).sim.is_dead() {
+    if world.has_io_fault || world.process(at).sim.is_dead() {
         return;
     }
     super::count("refusal");

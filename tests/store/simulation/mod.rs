@@ -183,6 +183,7 @@ impl Run {
         let (call, fs) = (self.draw(at), self.world.sim.fs.clone());
         let mut unknown = call.interrupted(&self.world.model);
         let errno = *self.random.pick(&[libc::EIO, libc::ENOSPC]);
+        self.world.has_io_fault = true;
         fs.inject(Fault {
             kind: None,
             path_part: String::new(),

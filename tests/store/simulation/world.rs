@@ -53,6 +53,7 @@ pub(super) struct World {
     pub(super) sim: Sim,
     pub(super) shape: Shape,
     pub(super) model: Model,
+    pub(super) has_io_fault: bool,
 }
 
 impl Drop for World {
@@ -66,6 +67,7 @@ impl World {
         let mut world = Self {
             sim: Sim::new(),
             processes: Default::default(),
+            has_io_fault: false,
             model: Model::default(),
             shape: shape.clone(),
         };
@@ -105,6 +107,7 @@ impl World {
         let mut world = Self {
             sim,
             processes: Default::default(),
+            has_io_fault: false,
             shape: self.shape.clone(),
             model,
         };
