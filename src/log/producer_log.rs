@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use super::replay::{self, Replay};
 use super::report::{FindingKind, LoadNotes};
+use super::salvage::{LostMarkers, proven_markers};
 use super::segments;
 use crate::error::Result;
 use crate::format::batch::{Batch, BatchHeader};
@@ -17,7 +18,7 @@ use crate::format::names::{FileState, SegmentFile, SegmentFileKind};
 use crate::format::snapshot;
 use crate::format::txn_index::AbortedTxn;
 use crate::io::{EntryKind, File, FileSystem, OpenMode, open_bounded, remove_file_if_exists};
-use crate::segment::{BatchScan, Consumer, Segment, Step};
+use crate::segment::{BatchScan, Consumer, Corruption, Segment, Step};
 use crate::state::epochs::EpochCache;
 use crate::state::producers::Producers;
 use crate::types::{Offset, TimestampMs};
@@ -380,7 +381,7 @@ impl ProducerLog {
     /// Takes in the batches of a segment from the one that holds `start` on, before the one that holds `end` if the
     /// segment holds that.
     fn replay_segment(
-        &self,
+        &mut self,
         segment: &Arc<Segment>,
         start: Offset,
         holds_end: bool,
@@ -405,16 +406,42 @@ impl ProducerLog {
                 }
                 Step::Batch(_) => {}
                 // Corruption in flushed data is for readers to report; it does not keep the log from opening.
-                Step::Corrupt(lost) => notes.note(
-                    FindingKind::Ignored,
-                    format!(
-                        "the producer state omits a part of segment {}: {lost}",
-                        segment.base_offset()
-                    ),
-                ),
+                Step::Corrupt(lost) => {
+                    let base = segment.base_offset();
+                    let text = format!("the producer state omits a part of segment {base}: {lost}");
+                    notes.note(FindingKind::Ignored, text);
+                    if lost.offsets.start < end {
+                        std::mem::take(replay).merge_into(&mut self.producers);
+                        self.replay_lost_markers(segment, &lost, notes)?;
+                    }
+                }
                 Step::End => return Ok(()),
             }
         }
+    }
+
+    /// Ends the transactions whose markers are known to be in a corrupt range. Left open, they would block committed reads, and
+    /// share the outcome of their producer's next transaction.
+    #[cold]
+    fn replay_lost_markers(
+        &mut self,
+        segment: &Arc<Segment>,
+        lost: &Corruption,
+        notes: &mut LoadNotes,
+    ) -> Result<()> {
+        let markers = match LostMarkers::of(segment, lost)? {
+            LostMarkers::None => Vec::new(),
+            LostMarkers::Restored(marker) => vec![marker],
+            LostMarkers::Unknown => {
+                let open = replay::open_txns(&self.producers).collect();
+                proven_markers(&*self.fs, &self.dir, segment, open, &lost.offsets)?
+            }
+        };
+        for marker in &markers {
+            let batch = Batch::new(marker)?;
+            replay::apply(&mut self.producers, batch.header(), Some(&batch), notes);
+        }
+        Ok(())
     }
 
     /// Replays one stored batch into the producers and `epochs`. Returns the index entry of a transaction that it aborts.

@@ -180,3 +180,93 @@ fn zeros_after_a_corrupt_last_batch_change_no_outcome() {
         }
     }
 }
+
+/// Opens the log after something has made it replay its producers: a truncation of its last batch, or lost snapshots.
+fn replayed(home: &Home, end: i64, truncates: bool) -> Manager {
+    if !truncates {
+        home.remove(&format!("{end}.snapshot"));
+    }
+    let manager = home.open();
+    if truncates {
+        manager.truncate_to(&t0(&manager), Offset(end - 1)).unwrap();
+    }
+    manager
+}
+
+/// With an index entry for each batch, so that a clean load reads only the last one.
+fn indexed() -> Home {
+    Home::new().set("index.interval.bytes", 1)
+}
+
+#[test]
+fn a_replay_ends_a_transaction_whose_corrupt_marker_is_known() {
+    let harms: [fn(&mut [u8]); 2] = [|batch| batch[69] ^= 1, |batch| batch[61..].fill(0)];
+    for (marker, visible) in [("A 1/0 0", &[4][..]), ("C 1/0 0", &[0, 4])] {
+        for (harm, truncates) in harms
+            .into_iter()
+            .flat_map(|harm| [(harm, false), (harm, true)])
+        {
+            let home = written(
+                indexed(),
+                &[
+                    "T 1/0 0+1",
+                    marker,
+                    "T 2/0 0+1",
+                    "A 2/0 0",
+                    "P 1",
+                    "C 3/0 0",
+                ],
+            );
+            spoil(&home, 1, harm);
+            let manager = replayed(&home, 6, truncates);
+            assert_eq!(committed(&manager), visible, "{marker}");
+            for text in ["T 1/0 1+1", "A 1/0 0"] {
+                step(text).append(&t0(&manager)).unwrap();
+            }
+            manager.close().unwrap();
+            assert_eq!(committed(&home.open()), visible, "{marker}");
+        }
+    }
+}
+
+#[test]
+fn a_flipped_marker_and_a_missing_index_do_not_expose_aborted_records() {
+    let home = written(indexed(), &["T 1/0 0+1", "A 1/0 0", "P 1", "P 1"]);
+    spoil(&home, 1, |batch| batch[69] ^= 1);
+    home.remove("0.txnindex");
+    assert_eq!(committed(&home.open()), [2, 3]);
+}
+
+#[test]
+fn a_committed_reader_reports_a_transaction_that_may_have_lost_its_marker() {
+    let assert_reported = |manager: &Manager| {
+        let options = CursorOptions {
+            isolation: Isolation::TxnCommitted,
+            ..CursorOptions::default()
+        };
+        let mut cursor = t0(manager).cursor(Offset::ZERO, options);
+        assert_eq!(cursor.next_records(10).unwrap().len(), 1);
+        let error = cursor.next_records(10).map(drop).unwrap_err();
+        assert_eq!(
+            (error.kind(), error.offset(), error.resume_offset()),
+            (klog::ErrorKind::CorruptMessage, Some(1), None)
+        );
+        assert!(error.to_string().contains("commit or abort"), "{error}");
+        assert!(cursor.next_records(10).unwrap().is_empty());
+    };
+    for truncates in [false, true] {
+        let home = written(
+            indexed(),
+            &["P 1", "T 1/0 0+1", "C 1/0 0", "P 1", "P 1", "C 3/0 0"],
+        );
+        spoil(&home, 2, |batch| batch[61..].fill(0));
+        let manager = replayed(&home, 6, truncates);
+        assert_reported(&manager);
+        manager.close().unwrap();
+        assert_reported(&home.follow());
+        let manager = home.open();
+        assert_reported(&manager);
+        step("C 1/0 0").append(&t0(&manager)).unwrap();
+        assert_eq!(committed(&manager), [0, 1, 3, 4]);
+    }
+}

@@ -439,9 +439,7 @@ impl Cursor {
                     self.grow_buffer(needed)?;
                 }
                 Err(e)
-                    if e.is_corrupt_data()
-                        && e.resume_offset().is_none()
-                        && self.log.published.check_not_blocked().is_err() =>
+                    if e.is_corrupt_data() && e.resume_offset().is_none() && self.is_blocked() =>
                 {
                     let is_known = std::mem::replace(&mut self.has_reported_end, true);
                     return if is_known { Ok(false) } else { Err(e) };
@@ -460,6 +458,14 @@ impl Cursor {
             self.next = self.next.max(read.next_offset);
         }
         Ok(read.bytes > 0)
+    }
+
+    /// Whether corruption ends the readable part of the log early.
+    #[cold]
+    fn is_blocked(&self) -> bool {
+        self.log.published.check_not_blocked().is_err()
+            || self.options.isolation == Isolation::TxnCommitted
+                && self.log.reader.check_no_lost_marker().is_err()
     }
 
     /// Moves past the corrupt range that `error` reports, if it reports one.

@@ -135,6 +135,9 @@ impl Reader {
         };
         if start >= upper {
             self.published.check_not_blocked()?;
+            if upper < watermarks.high_watermark {
+                self.check_no_lost_marker()?;
+            }
             return Ok((
                 nothing_at(start, nothing, end, &segments, options.cut)?,
                 None,

@@ -3,18 +3,20 @@
 //! A `.txnindex` has no checksum and exists only if a transaction was aborted, so a truncated or missing file looks healthy.
 //! Each segment is checked once, at first use. Entries that the files lack are kept in memory.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
 use super::{LogEnd, Reader};
-use crate::error::Result;
+use crate::error::{Error, ErrorKind, Result};
+use crate::format::batch::Batch;
 use crate::format::names::SegmentFileKind;
 use crate::format::txn_index::AbortedTxn;
 use crate::log::dir::{Event, EventKind};
 use crate::log::replay::TxnReplay;
+use crate::log::salvage::LostMarkers;
 use crate::log::segments::{SegmentList, with_limits};
-use crate::segment::{BatchReader, Consumer, Segment, Step};
+use crate::segment::{BatchReader, Consumer, Corruption, Segment, Step};
 use crate::types::Offset;
 
 #[derive(Debug, Default)]
@@ -27,6 +29,8 @@ pub(super) struct TxnAudit {
     reloaded_below: Offset,
     checked: BTreeSet<Offset>,
     unindexed: Vec<AbortedTxn>,
+    /// The corrupt ranges that may have held the marker of a transaction, by their first offset.
+    lost_markers: BTreeMap<Offset, Error>,
 }
 
 impl Reader {
@@ -49,6 +53,7 @@ impl Reader {
         let replaced = self.published.rewrites().last_erasure;
         if audit.replaced != replaced {
             audit.checked.clear();
+            audit.lost_markers.clear();
             (audit.replaced, audit.reloaded_below) = (replaced, self.published.end_offset());
         }
         let loaded_below = self.loaded_below.max(audit.reloaded_below);
@@ -58,11 +63,7 @@ impl Reader {
         for segment in segments.range(offsets.start, offsets.end.min(loaded_below)) {
             let base = segment.base_offset();
             if !audit.checked.contains(&base) {
-                self.audit_first(
-                    segments.from_floor(base),
-                    self.published.ends().0,
-                    &mut audit.unindexed,
-                )?;
+                self.audit_first(segments.from_floor(base), self.published.ends().0, audit)?;
                 audit.checked.insert(base);
             }
         }
@@ -71,13 +72,30 @@ impl Reader {
         Ok(audit.unindexed.iter().filter(overlaps).copied().collect())
     }
 
+    /// Fails if the transaction at the last stable offset may be open only because its marker is corrupt. Committed reads stop
+    /// before the corrupt range, so nothing else would report it.
+    pub(crate) fn check_no_lost_marker(&self) -> Result<()> {
+        let watermarks = self.published.ends().1;
+        let stable = watermarks.last_stable_offset();
+        if stable >= watermarks.high_watermark {
+            return Ok(());
+        }
+        self.unindexed_aborts(&self.published.segments(), stable..stable.saturating_next())?;
+        let audit = self.audit.lock();
+        let lost = audit
+            .as_ref()
+            .and_then(|audit| audit.lost_markers.range(stable..).next());
+        lost.map_or(Ok(()), |(_, error)| Err(error.clone().at_offset(stable)))
+    }
+
     /// Follows each transaction with records in the first of `segments` to its marker.
     fn audit_first(
         &self,
         segments: &[Arc<Segment>],
         end: LogEnd,
-        unindexed: &mut Vec<AbortedTxn>,
+        audit: &mut TxnAudit,
     ) -> Result<()> {
+        let unindexed = &mut audit.unindexed;
         let mut txns = TxnReplay::default();
         let start = self.published.start_offset();
         for (i, (segment, limit)) in with_limits(segments, end.offset).enumerate() {
@@ -96,9 +114,24 @@ impl Reader {
             while i == 0 || txns.first_open().is_some() {
                 let scanned = match reader.step()? {
                     Step::Batch(scanned) => scanned,
-                    // Markers may be lost here, so only the index can say how the open transactions ended.
-                    Step::Corrupt(_) => {
-                        txns = TxnReplay::default();
+                    Step::Corrupt(_) if txns.first_open().is_none() => continue,
+                    Step::Corrupt(lost) => {
+                        match LostMarkers::of(segment, &lost)? {
+                            LostMarkers::None => {}
+                            LostMarkers::Restored(marker) => {
+                                let marker = Batch::new(&marker)?;
+                                if let Some(txn) = txns.batch(marker.header(), Some(&marker)) {
+                                    add_if_missing(txn, &indexed, unindexed);
+                                }
+                            }
+                            // Only the index can say how the open transactions ended.
+                            LostMarkers::Unknown => {
+                                audit
+                                    .lost_markers
+                                    .insert(lost.offsets.start, lost_marker(segment, &lost));
+                                txns = TxnReplay::default();
+                            }
+                        }
                         continue;
                     }
                     Step::End => break,
@@ -122,6 +155,17 @@ impl Reader {
         }
         Ok(())
     }
+}
+
+fn lost_marker(segment: &Segment, lost: &Corruption) -> Error {
+    let path = segment.path(SegmentFileKind::Log);
+    let text = format!(
+        "{}: {lost}; committed reads stop at an open transaction whose marker may have been there; commit or abort that transaction again",
+        path.display()
+    );
+    Error::new(ErrorKind::CorruptMessage, text)
+        .in_file(&path)
+        .at_position(lost.bytes.start)
 }
 
 /// Both lists are in the order of the markers.

@@ -1,9 +1,15 @@
 //! What a corrupt range itself shows about transaction markers in it.
 
+use std::ops::Range;
+use std::path::Path;
+use std::sync::Arc;
+
+use super::outcome::{self, Outcome};
 use crate::error::Result;
 use crate::format::batch::{Batch, MAGIC_AT, PREFIX_AND_MAGIC_BYTES, PREFIX_BYTES, SIZE_AT, stamp};
 use crate::format::builder::{BatchBuilder, BatchOptions};
 use crate::format::control::{self, END_MARKER_BYTES};
+use crate::io::FileSystem;
 use crate::log::replay::OpenTxn;
 use crate::segment::{Corruption, Segment};
 use crate::types::{LeaderEpoch, Offset};
@@ -55,6 +61,23 @@ impl LostMarkers {
         }
         Ok(Self::Unknown)
     }
+}
+
+/// Builds a marker for each of `txns` that the transaction index of `segment` proves to have ended in the `lost` offsets.
+pub(in crate::log) fn proven_markers(
+    fs: &dyn FileSystem,
+    dir: &Path,
+    segment: &Arc<Segment>,
+    txns: Vec<OpenTxn>,
+    lost: &Range<Offset>,
+) -> Result<Vec<Vec<u8>>> {
+    let outcomes = outcome::of_each(fs, dir, std::slice::from_ref(segment), txns, lost)?;
+    let marker = |(txn, outcome)| match outcome {
+        Outcome::AbortedAt(offset) => Some(end_marker(&txn, false, offset)),
+        Outcome::Committed => Some(end_marker(&txn, true, lost.start)),
+        Outcome::Unknown | Outcome::StillOpen => None,
+    };
+    outcomes.into_iter().filter_map(marker).collect()
 }
 
 /// Builds the marker that ends `txn` at `offset`, without a leader epoch.

@@ -12,7 +12,7 @@ use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 
-pub(super) use markers::{LostMarkers, end_marker};
+pub(super) use markers::{LostMarkers, end_marker, proven_markers};
 pub(crate) use splice::Rewrite;
 
 use super::Shutdown;

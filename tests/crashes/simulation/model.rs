@@ -306,18 +306,8 @@ impl LogModel {
         // A corrupt batch may belong to an open transaction whose first records were deleted.
         let mut deleted = self.entries.range(..self.start);
         let may_hide = deleted.any(|(_, e)| e.state == State::Open);
-        // A replay cannot end a transaction whose marker is corrupt.
-        let lost_marker = self
-            .entries
-            .values()
-            .find(|e| e.is_corrupt && e.marker.is_some());
-        let is_open = |e: &Entry| {
-            e.state == State::Open
-                || lost_marker
-                    .is_some_and(|marker| marker.producer == e.producer && e.batch <= marker.batch)
-        };
         let mut remaining = self.entries.range(self.start..);
-        match remaining.find(|(_, e)| is_open(e) || may_hide && e.is_corrupt) {
+        match remaining.find(|(_, e)| e.state == State::Open || may_hide && e.is_corrupt) {
             Some((&first, _)) if isolation == Isolation::TxnCommitted => first,
             _ => self.end,
         }
