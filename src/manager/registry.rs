@@ -15,7 +15,7 @@ use super::{FailedLog, Role};
 use crate::error::{Error, ErrorKind, Result};
 use crate::log::{Log, LogCounts};
 use crate::table::Catalog;
-use crate::types::TopicPartition;
+use crate::types::{Offset, TopicPartition};
 
 pub(super) type Logs = BTreeMap<TopicPartition, Arc<Log>>;
 
@@ -33,6 +33,8 @@ pub(super) struct Registry {
     swapping: RwLock<()>,
     /// The partitions that are being moved.
     moving: Mutex<BTreeSet<TopicPartition>>,
+    /// For each future log, the lowest offset that its log was truncated to since the future log last followed.
+    outdated: Mutex<BTreeMap<TopicPartition, Offset>>,
 }
 
 /// The counters of all topics together, and of each topic.
@@ -50,6 +52,7 @@ impl Registry {
             loading: Mutex::default(),
             swapping: RwLock::default(),
             moving: Mutex::default(),
+            outdated: Mutex::default(),
         }
     }
 
@@ -136,6 +139,28 @@ impl Registry {
 
     pub(super) fn remove_future(&self, partition: &TopicPartition) {
         self.futures.write().remove(partition);
+        self.outdated.lock().remove(partition);
+    }
+
+    /// Records that the partition's future log, if any, must lose its records from `offset` on.
+    pub(super) fn outdate_future(&self, partition: &TopicPartition, offset: Offset) {
+        let futures = self.futures.read();
+        if futures.contains_key(partition) {
+            let mut outdated = self.outdated.lock();
+            let lowest = outdated.entry(partition.clone()).or_insert(offset);
+            *lowest = offset.min(*lowest);
+        }
+    }
+
+    /// Whether the partition's future log is outdated, and no move is using it.
+    pub(super) fn has_idle_outdated_future(&self, partition: &TopicPartition) -> bool {
+        let is_outdated = self.outdated.lock().contains_key(partition);
+        is_outdated && !self.moving.lock().contains(partition)
+    }
+
+    /// Returns and forgets the offset of [`Self::outdate_future`].
+    pub(super) fn take_outdated(&self, partition: &TopicPartition) -> Option<Offset> {
+        self.outdated.lock().remove(partition)
     }
 
     /// Records that the log in `dir` cannot be served.

@@ -221,7 +221,17 @@ impl Compaction {
         log.check_open()?;
         Self::take_headroom(log, &work, None)?;
         dir.health().journal().erase(self.context.fs())?;
-        eraser.erase().map_err(|e| dir.record_error(e))
+        let erased = eraser.erase().map_err(|e| dir.record_error(e))?;
+        drop(work);
+        // The future log may also hold records that the log has lost to retention or compaction.
+        if let Some(future) = self.registry.future(partition) {
+            let found = Eraser::new(&future, key, batch_bytes_max).count();
+            let is_clean = found.is_ok_and(|found| found.records == 0);
+            // Without a truncation, this still removes the files of its deleted segments.
+            self.dirs
+                .trim_future(partition, if is_clean { Offset::MAX } else { Offset::ZERO })?;
+        }
+        Ok(erased)
     }
 
     fn flush_checkpoints(&self, options: &CleanOptions<'_>) -> Result<()> {

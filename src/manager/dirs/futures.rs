@@ -1,17 +1,70 @@
-//! Deletes the copy that a move has left unfinished, or sets it aside.
+//! Truncates or deletes the copy that a move has left unfinished, or sets it aside.
 
 use std::path::Path;
-use std::sync::Weak;
+use std::sync::{Arc, Weak};
 
-use super::{Dirs, LogDir, delete_path, remove_tree};
+use super::{Dirs, Limit, LogDir, delete_path, remove_tree};
 use crate::error::{ErrorKind, Result};
 use crate::format::names::marked_dir_name;
 use crate::format::uuid::Uuid;
 use crate::log::{Event, EventKind, Log, Urgency};
 use crate::manager::Role;
-use crate::types::TopicPartition;
+use crate::types::{Offset, TimestampMs, TopicPartition};
 
 impl Dirs {
+    /// Removes the records from `offset` on from the partition's future log, so that a promotion cannot bring them back. A
+    /// running move does this itself. The caller does not hold the swap lock.
+    pub(crate) fn trim_future(&self, partition: &TopicPartition, offset: Offset) -> Result<()> {
+        self.registry.outdate_future(partition, offset);
+        self.trim_outdated_future(partition)
+    }
+
+    /// Completes a [`Self::trim_future`] that has met a running move.
+    pub(crate) fn trim_outdated_future(&self, partition: &TopicPartition) -> Result<()> {
+        if !self.registry.has_idle_outdated_future(partition) {
+            return Ok(());
+        }
+        // A move that starts now waits for this lock before it uses the future log.
+        let _swapping = self.registry.begin_swap();
+        if self.registry.has_idle_outdated_future(partition)
+            && let Some(future) = self.registry.future(partition)
+            && let Some(dir) = self.of(&future)
+            && let Some(offset) = self.registry.take_outdated(partition)
+        {
+            dir.context.check_writable()?;
+            let trimmed = dir.context.essential(|| {
+                // A copy that is corrupt, or on a full disk, must not keep its log from being truncated.
+                self.truncate_copy(dir, &future, offset)
+                    .or_else(|_| self.delete_future(&future))
+            });
+            if trimmed.is_err() && dir.is_online() && !future.is_deleted() {
+                self.registry.outdate_future(partition, offset);
+                return trimmed;
+            }
+        }
+        Ok(())
+    }
+
+    fn truncate_copy(&self, dir: &LogDir, future: &Arc<Log>, mut end: Offset) -> Result<()> {
+        dir.health().check()?;
+        future.resume()?;
+        while end < future.end_offset() {
+            let keeps_records = end > future.start_offset();
+            self.checkpoint_and_change(dir, future, Limit::NoneAbove(end), || {
+                if keeps_records {
+                    future.truncate_to(end).map(drop)
+                } else {
+                    future.truncate_fully(end, None)
+                }
+            })?;
+            // A truncation inside a batch leaves a gap at the end, which a promotion would take for lost records.
+            if let Some(last) = future.segments().last() {
+                end = last.read_next_offset()?;
+            }
+        }
+        future.remove_due(TimestampMs(i64::MAX)).map(drop)
+    }
+
     /// Deletes a future log. The caller blocks swaps.
     pub(crate) fn delete_future(&self, future: &Log) -> Result<()> {
         let Some(dir) = self.of(future) else {

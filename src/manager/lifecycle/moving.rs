@@ -27,6 +27,17 @@ impl Lifecycle {
         &self,
         log: &Arc<Log>,
         to: &Path,
+        proceed: impl FnMut() -> Result<()>,
+    ) -> Result<()> {
+        let moved = self.copy_and_swap(log, to, proceed);
+        // An interrupted move may not have seen the last truncation.
+        moved.and(self.dirs.trim_outdated_future(log.partition()))
+    }
+
+    fn copy_and_swap(
+        &self,
+        log: &Arc<Log>,
+        to: &Path,
         mut proceed: impl FnMut() -> Result<()>,
     ) -> Result<()> {
         self.context.check_open()?;

@@ -10,7 +10,8 @@ use super::Retention;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::checkpoint::can_name;
 use crate::log::Log;
-use crate::manager::dirs::Limit;
+use crate::manager::dirs::{Limit, LogDir};
+use crate::manager::registry::contains;
 use crate::types::Offset;
 
 impl Retention {
@@ -18,6 +19,10 @@ impl Retention {
         if target.0 < 0 || target >= log.end_offset() {
             return log.truncate_to(target);
         }
+        self.with_future(log, target, || self.remove_tail(log, target))
+    }
+
+    fn remove_tail(&self, log: &Arc<Log>, target: Offset) -> Result<bool> {
         let _paused = self.cleaning.hold(log.partition())?;
         // The last remaining segment receives new records, so the cleaner must treat all of it as dirty.
         let segments = log.segments();
@@ -41,10 +46,33 @@ impl Retention {
         if target.0 < 0 {
             return log.truncate_fully(target, start);
         }
-        let _paused = self.cleaning.hold(log.partition())?;
-        self.lower_cleaner_offset(log, target)?;
-        self.empty_above(log, start.map_or(target, |start| start.min(target)))?;
-        self.truncate(log, target, || log.truncate_fully(target, start))
+        self.with_future(log, Offset::ZERO, || {
+            let _paused = self.cleaning.hold(log.partition())?;
+            self.lower_cleaner_offset(log, target)?;
+            self.empty_above(log, start.map_or(target, |start| start.min(target)))?;
+            self.truncate(log, target, || log.truncate_fully(target, start))
+        })
+    }
+
+    /// Runs a truncation that removes the records from `offset` on, and removes them from the future log too.
+    fn with_future<T>(
+        &self,
+        log: &Arc<Log>,
+        offset: Offset,
+        truncate: impl FnOnce() -> Result<T>,
+    ) -> Result<T> {
+        // Without a healthy log the call fails, and the future log may be the last copy of the records.
+        if !contains(&self.registry.read(), log)
+            || !self.dirs.of(log).is_some_and(LogDir::is_online)
+        {
+            return truncate();
+        }
+        // First, so that a crash cannot leave the records in the future log alone.
+        self.dirs.trim_future(log.partition(), offset)?;
+        let truncated = truncate();
+        // A move may have copied them meanwhile.
+        let trimmed = self.dirs.trim_future(log.partition(), offset);
+        truncated.and_then(|value| trimmed.map(|()| value))
     }
 
     pub(crate) fn delete_records(&self, log: &Arc<Log>, before: Offset) -> Result<Offset> {

@@ -264,6 +264,11 @@ impl Aim {
             Feature::Promote => {
                 self.run(&[Op::Move(0, None)]);
                 self.inside(&[], Feature::Kill);
+                if flag {
+                    let removals = [Op::Truncate(0, 30), Op::Truncate(0, 70), Op::Erase(0, 1)];
+                    let removal = removals[self.generator.random.below(3)];
+                    self.run(&[removal]);
+                }
             }
             Feature::Erase if self.generator.random.one_in(3) => {
                 self.run(&[Op::Move(0, Some(3)), Op::Erase(0, 0), Op::Move(0, None)]);

@@ -138,11 +138,7 @@ impl World {
         clear(disk, &dir);
         disk.remove_dir(&dir).unwrap();
         disk.sync_dir(dir.parent().unwrap()).unwrap();
-        let is_prefix = self.readers.removal_count(log) == 0;
-        self.model(log)
-            .entries
-            .values_mut()
-            .for_each(|entry| entry.is_erased = false);
+        let is_prefix = self.readers.removal_count(log) == self.readers.copied[log];
         // The copy is an earlier state, without the group files and the last deletion.
         self.note_removal(log, -1);
         self.doubts[log].truncated_from = Some(0);
@@ -175,7 +171,7 @@ impl World {
             self.owner_call(|manager| manager.retry_log(&partition(log)), |_, _| false)?;
         }
         if !is_prefix {
-            // As a backup does, it may hold records that were truncated since. The model no longer has them.
+            // As a backup does, it may hold records that the log has lost in a crash. The model no longer has them.
             self.check_sent(log, &scan(&self.log(log)?, Isolation::LogEnd)?.records)?;
             self.running.waiting.clear();
             self.delete(log)?;
@@ -275,7 +271,7 @@ impl World {
             model.set_durable_below(0);
             // To a follower the log ends with its last stored batch.
             let stored_end = model.stored_end().max(model.start.min(from));
-            self.note_removal(log, stored_end);
+            self.note_truncation(log, stored_end);
         }
         Ok(())
     }
@@ -291,6 +287,13 @@ impl World {
         Ok(())
     }
 
+    fn note_truncation(&mut self, log: usize, from: i64) {
+        self.note_removal(log, from);
+        // A move that is killed may not have seen the truncation, and an I/O error takes the future log offline.
+        let may_miss = |op: &Op| matches!(op, Op::Move(..) | Op::IoError);
+        self.readers.copied[log] += usize::from(!self.running.ops.iter().any(may_miss));
+    }
+
     /// Makes a call that removes the offsets from `from` on, and returns whether it succeeded. If not, it may have stopped
     /// halfway.
     fn remove_tail<T: Send>(
@@ -299,7 +302,7 @@ impl World {
         from: i64,
         call: impl Fn(&klog::Manager) -> klog::Result<T> + Sync,
     ) -> Checked<bool> {
-        self.note_removal(log, from);
+        self.note_truncation(log, from);
         // The segments are removed one by one.
         self.note_passing_state(log, |model| model.as_mut().unwrap().allow_loss_from(from));
         // A group passes deleted records, which the model is about to forget but an older backup may hold.
@@ -314,7 +317,7 @@ impl World {
         model.producers.clear();
         let outcome = self.owner_call(&call, |world, e| world.explains_corruption(Some(log), e))?;
         // A reader inside the call has not seen the end of it.
-        self.note_removal(log, from);
+        self.note_truncation(log, from);
         let mut is_done = matches!(outcome, Outcome::Done(_));
         let lacks_resources = matches!(&outcome, Outcome::Refused(e) if !e.is_corrupt_data());
         if lacks_resources

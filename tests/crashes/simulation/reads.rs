@@ -160,6 +160,8 @@ pub(super) struct Readers {
     removals: Vec<Vec<i64>>,
     /// How many of them the follower had to notice so far.
     pub(super) refreshed: Vec<usize>,
+    /// How many of them were truncations outside a move, which a future log must follow.
+    pub(super) copied: Vec<usize>,
     excused: Ids,
     /// The compacted records in the gap of a truncation. Cursors pass their offsets, and a restore may bring them back.
     pub(super) compacted: Ids,
@@ -170,6 +172,7 @@ impl Readers {
         Self {
             removals: vec![Vec::new(); logs],
             refreshed: vec![0; logs],
+            copied: vec![0; logs],
             ..Self::default()
         }
     }

@@ -13,6 +13,7 @@ use crate::support;
 mod crashes;
 mod finishing;
 mod meanwhile;
+mod promoting;
 mod replacing;
 mod whole;
 

@@ -257,3 +257,19 @@ fn a_future_log_that_cannot_be_removed_is_not_created_again() {
         );
     }
 }
+
+#[test]
+fn a_future_log_follows_a_truncation_that_meets_a_fault() {
+    for fault in [Op::Kill, Op::Fill(1), Descriptors(false), Op::IoError] {
+        for calls in (0..60).step_by(2) {
+            let copy = [APPEND, APPEND, APPEND, Move(0, Some(3))].map(Run);
+            let rest = [
+                Run(Op::Truncate(0, 50)),
+                At(calls, fault),
+                Run(APPEND),
+                Run(Op::Promote(0)),
+            ];
+            check(&[Mode::ShortEnd], &[copy, rest].concat());
+        }
+    }
+}
