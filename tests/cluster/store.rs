@@ -1,6 +1,7 @@
 //! `klog push` from a store.
 
-use klog::Store;
+use klog::store::TopicOptions;
+use klog::{Patience, Store, TopicKind};
 
 use crate::site::Site;
 use crate::support::jobs;
@@ -30,4 +31,29 @@ fn a_push_follows_a_store_through_its_owners_and_skips_no_unfinished_job() {
         );
     }
     site.assert_committed("chores-0", "v0 v1 v2 v3 v4 v5 v6 new new new");
+}
+
+#[test]
+fn the_documented_push_serves_a_group_of_an_outbox() {
+    let page = include_str!("../../docs/outbox.md");
+    let line = page.lines().find_map(|line| line.strip_prefix("    klog "));
+    let site = Site::new();
+    let store = Store::open(site.path("data")).unwrap();
+    let mut options = TopicOptions::default();
+    options.groups = vec!["mail".to_owned(), "audit".to_owned()];
+    let outbox = store
+        .declare(
+            "outbox",
+            Some(TopicKind::Queue),
+            &options,
+            &Patience::ENDLESS,
+        )
+        .unwrap();
+    outbox.send("k", "before").unwrap();
+    let mut push = site.spawn(&line.unwrap().replace(" broker:9092", ""));
+    let position = "groups data --group audit --json";
+    site.wait_for(&mut push, position, "\"current_offset\":1,");
+    outbox.send("k", "after").unwrap();
+    site.wait_for(&mut push, position, "\"current_offset\":2,");
+    site.assert_committed("outbox-0", "before after");
 }
