@@ -15,7 +15,7 @@ use crate::types::TopicPartition;
 pub(crate) struct CorruptionRules {
     pub(crate) policy: OnCorruption,
     pub(crate) verifies: bool,
-    /// Whether the policy `fail` still truncates bytes that are not known to have been synced.
+    /// Whether the policy `fail` still truncates bytes that a crash may have torn.
     pub(crate) truncates_unsynced: bool,
     pub(crate) custody: Custody,
     /// Whether corruption fails the load with CANCELLED, whatever the policy is.

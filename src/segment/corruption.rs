@@ -11,10 +11,12 @@ use crate::format::batch::{BatchHeader, HEADER_BYTES, SIZE_AT};
 use crate::format::check::{self, Defect};
 use crate::format::control::END_MARKER_BYTES;
 use crate::io::{File, written_end};
-use crate::types::Offset;
+use crate::types::{Offset, to_usize};
 
 /// How many zeros a batch with a corrupt size may end in. It bounds the search in a preallocated file.
 const OWN_ZEROS_MAX: u64 = 4096;
+/// A disk writes this many bytes atomically.
+const SECTOR_BYTES: u64 = 512;
 
 /// The bytes between two valid batches, or between a valid batch and the end of the file.
 #[derive(Clone, Debug)]
@@ -60,6 +62,27 @@ impl Corruption {
         let Range { start, end } = self.bytes;
         let is_space = end - start >= HEADER_BYTES as u64 || end.is_multiple_of(4096);
         Ok(self.is_tail && is_space && written_end(file)? <= start)
+    }
+
+    /// Whether a crash can explain the range. A sector that missed a write, or the end of one, has zeros in its place. A batch
+    /// without such a sector, and with an intact batch after it, was stored whole and has changed since.
+    pub(crate) fn may_be_torn(&self, file: &dyn File) -> Result<bool> {
+        if self.is_tail || !self.is_one_batch {
+            return Ok(true);
+        }
+        let (mut at, mut part) = (self.bytes.start, Vec::new());
+        while at < self.bytes.end {
+            let sector_end = (at + 1).next_multiple_of(SECTOR_BYTES);
+            part.resize(to_usize(sector_end.min(self.bytes.end) - at), 0);
+            file.read_at(&mut part, at)?;
+            if part.iter().all(|&byte| byte == 0)
+                || sector_end <= self.bytes.end && part.ends_with(&[0])
+            {
+                return Ok(true);
+            }
+            at = sector_end;
+        }
+        Ok(false)
     }
 
     /// Narrows a tail to its first batch, if only zeros follow it and it accounts for all offsets below `end`. The zeros are

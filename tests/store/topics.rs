@@ -362,10 +362,50 @@ fn corruption_fails_a_topic_unchanged_unless_it_is_salvaged() {
     );
     drop(process);
     let process = sim.start_with(with(|options: &mut StoreOptions| options.salvage = true));
-    assert_eq!(
-        texts(&read(&process.store().topic("q", Queue).unwrap())),
-        "a c"
+    let topic = process.store().topic("q", Queue).unwrap();
+    let worker = crate::support::jobs::worker(process.store(), "q");
+    for records in [read(&topic), drain(&topic.subscribe("g").unwrap())] {
+        assert_eq!(
+            (&*texts(&records), records[0].missed, records[1].missed),
+            ("a c", 0, 1)
+        );
+    }
+    assert_eq!(drain(&worker).iter().map(|job| job.missed).sum::<u64>(), 1);
+}
+
+#[test]
+fn after_the_last_checkpoint_recovery_truncates_only_what_a_crash_may_have_torn() {
+    let (segment, value) = (
+        Path::new("/data/q-0/00000000000000000000.log"),
+        "x".repeat(1200),
     );
+    // All are in the second batch: a changed byte, a lost sector, and a sector that was written too early.
+    for (at, bytes, is_torn) in [
+        (1600, &b"!"[..], false),
+        (1536, &[0; 512], true),
+        (2040, &[0; 8], true),
+    ] {
+        let sim = Sim::new();
+        let process = sim.start();
+        send(
+            &process.store().topic("q", Queue).unwrap(),
+            &format!("{value} {value} c"),
+        );
+        process.kill();
+        sim.fs
+            .open(segment, OpenMode::ReadWrite)
+            .unwrap()
+            .write_at(bytes, at)
+            .unwrap();
+        let (before, process) = (sim.fs.files_below(segment), sim.start());
+        let topic = process.store().topic("q", Queue);
+        if is_torn {
+            assert_eq!(texts(&read(&topic.unwrap())), value);
+        } else {
+            fails(topic, ErrorKind::CorruptMessage, "salvage");
+            assert!(sim.fs.files_below(segment) == before);
+        }
+    }
 }
 
 #[test]

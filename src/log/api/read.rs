@@ -70,6 +70,11 @@ impl Log {
         self.reader.unindexed_aborts(segments, offsets)
     }
 
+    /// The first range within `offsets` whose records salvage has dropped.
+    pub(crate) fn first_salvaged(&self, offsets: &Range<Offset>) -> Result<Option<Range<Offset>>> {
+        self.consistently(|| self.reader.find_salvaged(offsets))
+    }
+
     /// The offset for a time, or `None` if no record qualifies. For the ends of the log the timestamp is -1.
     pub fn offset_for_timestamp(&self, target: TimeTarget) -> Result<Option<RecordTime>> {
         self.check_open()?;

@@ -58,7 +58,10 @@ impl Loader<'_> {
                 );
                 return Err(Error::new(ErrorKind::Cancelled, text).in_file(&path));
             }
-            (OnCorruption::Fail, _) if self.rules.truncates_unsynced && !is_flushed => {}
+            (OnCorruption::Fail, _)
+                if self.rules.truncates_unsynced
+                    && !is_flushed
+                    && lost.may_be_torn(&**segment.file())? => {}
             (OnCorruption::Fail, _) if self.rules.truncates_unsynced => {
                 let advice = "the topic is unchanged; restore a backup, run `klog repair`, or open the store with the option salvage";
                 return Err(lost.error(&path).context(advice));

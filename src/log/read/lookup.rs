@@ -1,9 +1,13 @@
-//! Finds offsets by timestamp. Implements log.md 6.
+//! Finds offsets by timestamp, and those that salvage has dropped. Implements log.md 6.
+
+use std::ops::Range;
+use std::sync::Arc;
 
 use super::Reader;
 use crate::error::{Error, ErrorKind, Result};
-use crate::segment::RecordTime;
-use crate::types::{TimestampMs, to_usize};
+use crate::log::salvage::is_filler;
+use crate::segment::{BatchScan, Consumer, RecordTime, Scanned};
+use crate::types::{Offset, TimestampMs, to_usize};
 
 /// The offset to find.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,6 +42,25 @@ impl TimeTarget {
 }
 
 impl Reader {
+    pub(crate) fn find_salvaged(&self, offsets: &Range<Offset>) -> Result<Option<Range<Offset>>> {
+        let end = self.published.ends().0;
+        for segment in self.published.segments().range(offsets.start, offsets.end) {
+            let from = offsets.start.max(segment.base_offset());
+            let scan = BatchScan::headers(Arc::clone(segment.file()), 0..end.bytes_of(segment));
+            let mut reader = segment.reader_near(scan, from, Offset::MAX, Consumer::Lookup)?;
+            while let Some(Scanned { header, .. }) = reader.next_intact()?
+                && header.base_offset < offsets.end
+            {
+                if header.last_offset >= from && is_filler(&header) {
+                    return Ok(Some(
+                        header.base_offset.max(from)..header.last_offset.next().min(offsets.end),
+                    ));
+                }
+            }
+        }
+        Ok(None)
+    }
+
     fn max_body_bytes(&self) -> usize {
         to_usize(u64::from(
             self.local.config().max_decompressed_message_bytes,

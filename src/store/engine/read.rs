@@ -31,6 +31,23 @@ pub(super) fn distance(from: Offset, to: Offset) -> u64 {
     u64::try_from(to.0.saturating_sub(from.0)).unwrap_or(0)
 }
 
+/// Advances `place` over records that were read up to `next` and have gaps. It stops at offsets that salvage has dropped, so that
+/// they count as missed before the following record.
+fn pass_gaps(log: &Log, place: &mut Place, next: Offset, read: &mut Vec<Delivery>) -> Result<()> {
+    let Some(lost) = log.first_salvaged(&(place.offset..next))? else {
+        place.offset = next;
+        return Ok(());
+    };
+    read.retain(|record| record.offset < lost.start);
+    if read.is_empty() {
+        place.missed = place.missed.saturating_add(distance(lost.start, lost.end));
+        place.offset = lost.end;
+    } else {
+        place.offset = lost.start;
+    }
+    Ok(())
+}
+
 impl Cursors {
     /// Adds the next records at `place` to `out`, and advances it. Adds none only at the end.
     pub(super) fn read(
@@ -67,12 +84,19 @@ impl Cursors {
                     out.extend(
                         visible.map(|record| Delivery::of(log.partition().partition, &record)),
                     );
-                    place.offset = if out.len() == before {
+                    let next = if out.len() == before {
                         end
                     } else {
                         cursor.position().min(end)
                     };
                     self.put(cursor);
+                    if distance(place.offset, next) == (out.len() - before) as u64 {
+                        place.offset = next;
+                    } else {
+                        let mut read = out.split_off(before);
+                        pass_gaps(log, place, next, &mut read)?;
+                        out.append(&mut read);
+                    }
                 }
                 Err(e) => match e.resume_offset().map(Offset) {
                     Some(resume) if e.is_log_truncation() => {
