@@ -12,7 +12,8 @@
  * to the caller's klog_error, which may be null and is untouched on success. errno is unspecified after a call.
  *
  * Handles. klog_config, klog_manager, klog_log, klog_cursor, klog_view, klog_appender, klog_waiter, klog_cancel, klog_job,
- * klog_events, klog_table, klog_table_cursor and klog_write_batch are opaque values that can be copied; id 0 is null.
+ * klog_events, klog_table, klog_table_cursor, klog_write_batch and the store's handles are opaque values that can be copied;
+ * id 0 is null.
  * Close every handle that you open. Using or closing a closed handle returns KLOG_ERR_STALE_HANDLE. Handles of a closed manager
  * return KLOG_ERR_CLOSED.
  *
@@ -53,7 +54,8 @@
  *
  * Process. The library installs no signal handler, prints nothing and reads no environment variable. It runs threads only
  * during a call, for background_threads, for a job, while a waiter is armed for a read-only log, and to finish a close that
- * timed out. They block signals, and their names start with klog-.
+ * timed out. They block signals, and their names start with klog-. A store also runs threads while it is open, and
+ * prints its warnings on standard error unless its events are enabled.
  */
 
 #ifndef KLOG_H
