@@ -89,7 +89,7 @@ class BuildNative(build_ext):
 with tempfile.TemporaryDirectory() as scratch:
     setup(
         version=re.findall(r'^version = "(.*)"', (ROOT / "Cargo.toml").read_text(), flags=re.M)[0],
-        ext_modules=[Extension("klog._native", ["native/records.c"], py_limited_api=True)],
+        ext_modules=[Extension("klog._native", ["native/records.c", "native/cancel.c"], py_limited_api=True)],
         cmdclass={"build_ext": BuildNative},
         # A new build directory keeps the files of an earlier build out of the wheel.
         options={"bdist_wheel": {"py_limited_api": "cp310"}, "build": {"build_base": scratch}},

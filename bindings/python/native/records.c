@@ -7,13 +7,14 @@
 #include <string.h>
 #include <structmember.h>
 
+#include "cancel.h"
 #include "klog.h"
 
 enum { RECEIVE_MAX = 128 };
 
-/* Raises the exception for an error. */
+/* Raises the exception for an error, unless a signal handler has raised one. */
 static PyObject *fail(const klog_error *err) {
-    PyObject *errors = PyImport_ImportModule("klog._errors");
+    PyObject *errors = PyErr_Occurred() ? NULL : PyImport_ImportModule("klog._errors");
     if (errors != NULL) {
         Py_XDECREF(PyObject_CallMethod(errors, "fail_at", "K", (unsigned long long)(uintptr_t)err));
         Py_DECREF(errors);
@@ -237,10 +238,13 @@ static PyObject *send_records(PyObject *Py_UNUSED(module), PyObject *args) {
         klog_position *positions = (klog_position *)(records + count);
         klog_call call = {.timeout_ms = timeout_ms, .flags = KLOG_CALL_NOTIFY};
         klog_error err = KLOG_INIT(klog_error);
-        PyThreadState *thread = PyEval_SaveThread();
-        klog_status status = txn != 0 ? klog_txn_send((klog_txn){txn}, topic, KLOG_NTS, records, count, &err)
-                                      : klog_store_send((klog_store){store}, topic, KLOG_NTS, records, count, &call, positions, &err);
-        PyEval_RestoreThread(thread);
+        klog_status status = KLOG_ERR_CANCELLED;
+        for (int again = 1; again && begin_call(&call); again = end_call(&call, status)) {
+            PyThreadState *thread = PyEval_SaveThread();
+            status = txn != 0 ? klog_txn_send((klog_txn){txn}, topic, KLOG_NTS, records, count, &err)
+                              : klog_store_send((klog_store){store}, topic, KLOG_NTS, records, count, &call, positions, &err);
+            PyEval_RestoreThread(thread);
+        }
         result = status == KLOG_OK ? new_positions(positions, txn != 0 ? 0 : count) : fail(&err);
     }
     Py_XDECREF(kept);
@@ -264,10 +268,13 @@ static PyObject *get_record(PyObject *Py_UNUSED(module), PyObject *args) {
         klog_message found;
         klog_call call = {.timeout_ms = timeout_ms};
         klog_error err = KLOG_INIT(klog_error);
-        PyThreadState *thread = PyEval_SaveThread();
-        klog_status status = txn != 0 ? klog_txn_get((klog_txn){txn}, name, KLOG_NTS, key, length, &call, &found, &err)
-                                      : klog_store_get((klog_store){store}, name, KLOG_NTS, key, length, &call, &found, &err);
-        PyEval_RestoreThread(thread);
+        klog_status status = KLOG_ERR_CANCELLED;
+        for (int again = 1; again && begin_call(&call); again = end_call(&call, status)) {
+            PyThreadState *thread = PyEval_SaveThread();
+            status = txn != 0 ? klog_txn_get((klog_txn){txn}, name, KLOG_NTS, key, length, &call, &found, &err)
+                              : klog_store_get((klog_store){store}, name, KLOG_NTS, key, length, &call, &found, &err);
+            PyEval_RestoreThread(thread);
+        }
         result = status == KLOG_OK ? new_messages(type, topic, &found, found.record.value != NULL) : fail(&err);
     }
     Py_XDECREF(kept);
@@ -286,9 +293,12 @@ static PyObject *receive_records(PyObject *Py_UNUSED(module), PyObject *args) {
     size_t count = 0;
     klog_call call = {.timeout_ms = timeout_ms, .flags = KLOG_CALL_NOTIFY};
     klog_error err = KLOG_INIT(klog_error);
-    PyThreadState *thread = PyEval_SaveThread();
-    klog_status status = klog_subscription_receive((klog_subscription){subscription}, &call, messages, many ? RECEIVE_MAX : 1, &count, &err);
-    PyEval_RestoreThread(thread);
+    klog_status status = KLOG_ERR_CANCELLED;
+    for (int again = 1; again && begin_call(&call); again = end_call(&call, status)) {
+        PyThreadState *thread = PyEval_SaveThread();
+        status = klog_subscription_receive((klog_subscription){subscription}, &call, messages, many ? RECEIVE_MAX : 1, &count, &err);
+        PyEval_RestoreThread(thread);
+    }
     PyObject *list = status == KLOG_OK ? new_messages(type, topic, messages, count) : fail(&err);
     PyObject *result = list == NULL ? NULL : PySequence_InPlaceConcat(ready, list);
     Py_XDECREF(list);
@@ -323,7 +333,8 @@ int add_record_functions(void) {
     PyGILState_STATE state = PyGILState_Ensure();
     PyObject *module = PyImport_ImportModule("klog._native");
     PyObject *type = module == NULL ? NULL : PyType_FromSpec(&spec);
-    int ok = type != NULL && PyModule_AddObjectRef(module, "Fields", type) == 0 && PyModule_AddFunctions(module, functions) == 0;
+    int ok = type != NULL && PyModule_AddObjectRef(module, "Fields", type) == 0 && PyModule_AddFunctions(module, functions) == 0 &&
+             PyModule_AddFunctions(module, cancel_functions) == 0;
     if (!ok) {
         PyErr_WriteUnraisable(module);
     }

@@ -48,10 +48,6 @@ def timeout_ms(timeout: Duration | None) -> int:
     return -1 if timeout is None else milliseconds(timeout, "timeout")
 
 
-def call(timeout: Duration | None) -> Any:
-    return ffi.NULL if timeout is None else ffi.new("klog_call *", [timeout_ms(timeout)])
-
-
 def positive(value: int | None, name: str) -> int:
     if value is not None and operator.index(value) <= 0:
         raise invalid(f"{name} is {value}; it must be positive")

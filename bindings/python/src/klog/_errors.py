@@ -70,6 +70,10 @@ class WouldBlock(Error):
     """Internal: repeat the call after an event."""
 
 
+class Cancelled(Error):
+    """Internal: the token of the call was cancelled."""
+
+
 class Conflict(Error):
     """Internal: repeat the transaction."""
 
@@ -93,6 +97,7 @@ _STATUSES: dict[type[Error], str] = {
     CorruptError: "CORRUPT_MESSAGE CORRUPT_INDEX CORRUPT_STATE",
     StorageError: "KAFKA_STORAGE_ERROR DIR_OFFLINE NO_FILES",
     WouldBlock: "WOULD_BLOCK",
+    Cancelled: "CANCELLED",
     Conflict: "KEY_MISMATCH",
     BufferTooSmall: "BUFFER_TOO_SMALL",
 }
@@ -113,7 +118,11 @@ def error(status: int, message: str) -> Error:
     return result
 
 
-def _convert(err: Any) -> Error:
+def new_error() -> Any:
+    return ffi.new("klog_error *", _EMPTY)
+
+
+def convert(err: Any) -> Error:
     result = error(err.status, ffi.string(err.message).decode(errors="replace"))
     result.errno = err.os_errno or None
     result.path = os.fsdecode(ffi.string(err.path)) or None
@@ -124,11 +133,11 @@ def _convert(err: Any) -> Error:
 
 def fail_at(address: int) -> NoReturn:
     """Raises the klog_error at an address, for native/records.c."""
-    raise _convert(ffi.cast("klog_error *", address))
+    raise convert(ffi.cast("klog_error *", address))
 
 
 def check(function: Callable[..., int], *args: object) -> None:
     """Calls a function whose last parameter is a klog_error, and raises that error."""
-    err = ffi.new("klog_error *", _EMPTY)
+    err = new_error()
     if function(*args, err):
-        raise _convert(err)
+        raise convert(err)

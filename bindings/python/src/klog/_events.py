@@ -16,7 +16,7 @@ from contextlib import contextmanager, suppress
 from queue import Empty, SimpleQueue
 from typing import TypeVar
 
-from . import _arguments, _text
+from . import _text
 from ._errors import Error, TimedOutError, WouldBlock, check
 from ._native import ffi, lib
 
@@ -73,7 +73,7 @@ class Events:
         """Handles the pending events."""
         with suppress(TimedOutError):
             while True:
-                for line in _text.lines(_text.fetch(lib.klog_store_events, [self._store], _arguments.call(0))):
+                for line in _text.lines(_text.fetch(lib.klog_store_events, [self._store], 0)):
                     match line:
                         case ["warning", message, *_]:
                             logger.warning("%s", message)

@@ -6,9 +6,9 @@ import sys
 import threading
 import weakref
 from contextlib import suppress
-from typing import Any
 
 from . import _arguments
+from ._calls import request
 from ._errors import Error, check, exiting
 from ._events import Events, logger
 from ._native import ffi, lib
@@ -23,10 +23,10 @@ class Handle:
     is_usable = False
     is_inherited = False
 
-    def __init__(self, path: bytes, flags: int, max_bytes: int, call: Any) -> None:
+    def __init__(self, path: bytes, flags: int, max_bytes: int, timeout: _arguments.Duration | None) -> None:
         options = _arguments.struct("klog_store_options", flags=flags | lib.KLOG_STORE_EVENTS, max_bytes=max_bytes)
         out = ffi.new("klog_store *")
-        check(lib.klog_store_open, path, len(path), options, call, out)
+        request(lib.klog_store_open, path, len(path), options, timeout=timeout, out=(out,))
         self.store = out[0]
         self.id: int = out.id
         try:

@@ -7,11 +7,8 @@ from typing import Any, NamedTuple, TypeAlias
 
 from . import _arguments, _native
 from ._arguments import Duration
-from ._errors import check
+from ._calls import request
 from ._native import ffi, lib
-
-if not lib.add_record_functions():
-    raise ImportError("cannot initialize klog._native")
 
 Data: TypeAlias = bytes | bytearray | memoryview | str
 """A key or a value. A str is stored as UTF-8."""
@@ -68,11 +65,11 @@ class StoredRecord(_native.Fields):
         return ffi.from_buffer("klog_delivery *", self._delivery)
 
     def _ack(self, timeout: Duration | None = None) -> None:
-        check(lib.klog_store_ack, self._topic.store._handle().store, self._token(), _arguments.call(timeout))
+        request(lib.klog_store_ack, self._topic.store._handle().store, self._token(), timeout=timeout)
 
     def _nack(self, how: int, reason: str, delay: Duration, timeout: Duration | None = None) -> None:
         answer = how, _arguments.milliseconds(delay, "delay"), *_arguments.text(reason, "reason")
-        check(lib.klog_store_nack, self._topic.store._handle().store, self._token(), *answer, _arguments.call(timeout))
+        request(lib.klog_store_nack, self._topic.store._handle().store, self._token(), *answer, timeout=timeout)
 
 
 class Message(StoredRecord):

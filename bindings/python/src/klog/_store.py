@@ -6,12 +6,13 @@ import os
 import pathlib
 from collections.abc import Callable, Iterable, Mapping
 from functools import partial
-from typing import Any, NoReturn, TypeVar
+from typing import NoReturn, TypeVar
 
 from . import _arguments, _handle, _status, _text
 from ._arguments import UNLIMITED, Duration, Path
 from ._background import Background
-from ._errors import check, error
+from ._calls import request
+from ._errors import error
 from ._events import SPACE
 from ._handle import Handle
 from ._native import lib
@@ -57,10 +58,10 @@ def opening(path: Path, max_bytes: int | None, timeout: Duration | None, **flags
 class Store:
     """A directory of topics, from `klog.open`. It is thread-safe, and reopens itself in a forked child."""
 
-    def __init__(self, path: pathlib.Path, flags: int, max_bytes: int, call: Any) -> None:
+    def __init__(self, path: pathlib.Path, flags: int, max_bytes: int, timeout: Duration | None) -> None:
         self.path = path
         self._flags = flags
-        self._current = Handle(bytes(path), flags, max_bytes, call)
+        self._current = Handle(bytes(path), flags, max_bytes, timeout)
 
     def _handle(self) -> Handle:
         if not self._current.is_usable:
@@ -106,7 +107,7 @@ class Store:
             config=settings,
         )
         encoded = _arguments.text(name, "name")
-        check(lib.klog_store_declare, self._handle().store, *encoded, number, options, _arguments.call(timeout))
+        request(lib.klog_store_declare, self._handle().store, *encoded, number, options, timeout=timeout)
         return Topic(self, name)
 
     def update(self, function: Callable[[Transaction], T], *, timeout: Duration | None = None) -> T:
@@ -134,15 +135,15 @@ class Store:
     def delete_topic(self, name: str, *, timeout: Duration | None = None) -> None:
         """Deletes a topic with its records, groups and dead letters."""
         encoded = _arguments.text(name, "name")
-        check(lib.klog_store_delete_topic, self._handle().store, *encoded, _arguments.call(timeout))
+        request(lib.klog_store_delete_topic, self._handle().store, *encoded, timeout=timeout)
 
     def status(self, *, timeout: Duration | None = None) -> Status:
         """Lists the topics with their sizes, and their groups with their progress."""
-        return _status.parse(_text.fetch(lib.klog_store_status, self._handle().store, _arguments.call(timeout)))
+        return _status.parse(_text.fetch(lib.klog_store_status, self._handle().store, timeout))
 
     def metrics(self, *, timeout: Duration | None = None) -> str:
         """Returns the metrics as OpenMetrics text."""
-        return _text.fetch(lib.klog_store_metrics, self._handle().store, _arguments.call(timeout))
+        return _text.fetch(lib.klog_store_metrics, self._handle().store, timeout)
 
     def backup(
         self, target: Path, *, overwrite: bool = False, prune: bool = False, timeout: Duration | None = None
@@ -154,16 +155,16 @@ class Store:
         """
         Background(partial(self._backup, target, overwrite, prune), timeout).result()
 
-    def _backup(self, target: Path, overwrite: bool, prune: bool, call: Any) -> None:
+    def _backup(self, target: Path, overwrite: bool, prune: bool, timeout: Duration | None) -> None:
         path, flags = os.fsencode(target), _arguments.flags("KLOG_BACKUP", overwrite=overwrite, prune=prune)
-        check(lib.klog_store_backup, self._handle().store, path, len(path), flags, call)
+        request(lib.klog_store_backup, self._handle().store, path, len(path), flags, timeout=timeout)
 
     def verify(self, *, timeout: Duration | None = None) -> None:
         """Checks every file. Raises CorruptError with the first corruption."""
         Background(self._verify, timeout).result()
 
-    def _verify(self, call: Any) -> None:
-        check(lib.klog_store_verify, self._handle().store, call)
+    def _verify(self, timeout: Duration | None) -> None:
+        request(lib.klog_store_verify, self._handle().store, timeout=timeout)
 
     def close(self) -> None:
         """Closes the store and its subscriptions. Waiting calls raise ClosedError. Closing again has no effect."""

@@ -12,7 +12,8 @@ from typing import TYPE_CHECKING, Generic, Literal, TypeAlias, TypeVar
 
 from . import _arguments, _native
 from ._arguments import Duration
-from ._errors import EndError, check, error
+from ._calls import request
+from ._errors import EndError, error
 from ._native import ffi, lib
 from ._records import Message, StoredRecord
 
@@ -79,7 +80,7 @@ class Receiver(Generic[M]):
         self._filling = threading.Lock()
         out = ffi.new("klog_subscription *")
         names = topic._names("" if group is None else group)
-        check(lib.klog_store_subscribe, self.handle.store, *names, options, _arguments.call(timeout), out)
+        request(lib.klog_store_subscribe, self.handle.store, *names, options, timeout=timeout, out=(out,))
         self._id = out.id
 
     def _open_id(self) -> int:

@@ -4,15 +4,27 @@ import asyncio
 import inspect
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from typing import TypeVar
+from functools import partial
+from typing import ParamSpec, TypeVar
 
 from ._background import Background
+from ._calls import Token
 from ._errors import WouldBlock
 from ._events import Events, tries
 from ._subscription import M, Receiver
 from ._work import Jobs, answer, require_finished
 
 T = TypeVar("T")
+P = ParamSpec("P")
+
+
+async def call(function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
+    """Like `asyncio.to_thread`, but a cancellation also frees the thread, for which `asyncio.run` waits."""
+    token = Token()
+    try:
+        return await asyncio.to_thread(token.run, partial(function, *args, **kwargs))
+    finally:
+        token.cancel()
 
 
 async def wait(events: Events, subject: str, attempt: Callable[[int], T], timeout_ms: int) -> T:
@@ -28,7 +40,7 @@ async def wait(events: Events, subject: str, attempt: Callable[[int], T], timeou
             limit, pause = next(schedule)
             woken.clear()
             with suppress(WouldBlock):
-                return await asyncio.to_thread(attempt, limit)
+                return await call(attempt, limit)
             timer = loop.call_later(pause, woken.set)
             try:
                 await woken.wait()
@@ -55,10 +67,10 @@ async def run(receiver: Receiver[M], handler: Callable[[M], object], workers: in
             try:
                 outcome = await resolve(handler(job))
             except Exception as failure:
-                await asyncio.to_thread(answer, job, failure)
+                await call(answer, job, failure)
             else:
                 require_finished(outcome)
-                await asyncio.to_thread(answer, job, None)
+                await call(answer, job, None)
 
     stopped = asyncio.create_task(stop.wait())
     tasks = [asyncio.create_task(work()) for _ in range(workers)]

@@ -3,19 +3,21 @@
 import re
 from collections.abc import Callable
 
-from ._errors import BufferTooSmall, check
+from ._arguments import Duration
+from ._calls import request
+from ._errors import BufferTooSmall
 from ._native import ffi
 
 _ESCAPE = re.compile(r"\\(.)")
 _ESCAPED = {"t": "\t", "n": "\n", "r": "\r"}
 
 
-def fetch(function: Callable[..., int], *args: object) -> str:
+def fetch(function: Callable[..., int], store: object, timeout: Duration | None) -> str:
     needed = ffi.new("size_t *", 4096)
     while True:
         buffer = ffi.new("char[]", 2 * needed[0])
         try:
-            check(function, *args, buffer, len(buffer), needed)
+            request(function, store, timeout=timeout, out=(buffer, len(buffer), needed))
         except BufferTooSmall:
             continue
         return str(ffi.buffer(buffer, needed[0])[:].rstrip(b"\0"), errors="replace")

@@ -9,7 +9,8 @@ from typing import TYPE_CHECKING
 
 from . import _arguments, _native, _work
 from ._arguments import Duration, timeout_ms
-from ._errors import WouldBlock, check
+from ._calls import request
+from ._errors import WouldBlock
 from ._events import SPACE
 from ._native import ffi, lib
 from ._records import Data, Headers, Message, Position, Records, Rows, StoredRecord, rows
@@ -129,12 +130,12 @@ class Topic:
     def requeue(self, group: str, *, timeout: Duration | None = None) -> int:
         """Puts the group's dead letters back for its workers, with new attempts. Returns their number."""
         count = ffi.new("uint64_t *")
-        check(lib.klog_store_requeue, self.store._handle().store, *self._names(group), _arguments.call(timeout), count)
+        request(lib.klog_store_requeue, self.store._handle().store, *self._names(group), timeout=timeout, out=(count,))
         return int(count[0])
 
     def delete_group(self, group: str, *, timeout: Duration | None = None) -> None:
         """Deletes a group, so that a queue no longer keeps records for it. Its dead letters stay."""
-        check(lib.klog_store_delete_group, self.store._handle().store, *self._names(group), _arguments.call(timeout))
+        request(lib.klog_store_delete_group, self.store._handle().store, *self._names(group), timeout=timeout)
 
     def _names(self, group: str) -> tuple[bytes, int, bytes, int]:
         return *_arguments.text(self.name, "the topic's name"), *_arguments.text(group, "group")

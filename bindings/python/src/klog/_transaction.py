@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 from . import _arguments, _native
 from ._arguments import Duration
+from ._calls import request_once
 from ._errors import Conflict, Error, check, error
 from ._events import left_ms
 from ._native import ffi, lib
@@ -71,13 +72,11 @@ class Transaction:
         return left_ms(self._timeout_ms, self._started)
 
     def _commit(self, timeout_ms: int, flags: int = 0) -> bool:
-        """Returns False after a conflict."""
-        call = ffi.new("klog_call *", {"timeout_ms": timeout_ms, "flags": lib.KLOG_CALL_NOTIFY})
+        """Returns False if the function must run again: a conflict or SIGINT has emptied the transaction."""
         try:
-            check(lib.klog_txn_commit, self._txn[0], flags, call)
+            return request_once(lib.klog_txn_commit, (self._txn[0], flags), timeout_ms)
         except Conflict:
             return False
-        return True
 
     def _discard(self) -> bool:
         """Returns False if the function's failure may rest on an outdated value."""

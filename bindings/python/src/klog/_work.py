@@ -7,7 +7,8 @@ from queue import Empty, SimpleQueue
 from typing import Generic, Protocol
 
 from . import _arguments
-from ._errors import EndError, FullError, NotHeldError
+from ._calls import Token
+from ._errors import Cancelled, EndError, FullError, NotHeldError
 from ._events import logger
 from ._native import lib
 from ._records import Message, StoredRecord
@@ -61,6 +62,7 @@ class Jobs(Generic[M]):
         self._receiver = receiver
         self._stop = stop
         self._is_stopped = False
+        self._claims = Token()
 
     def is_stopping(self) -> bool:
         return self._is_stopped or (self._stop is not None and self._stop.is_set())
@@ -68,12 +70,13 @@ class Jobs(Generic[M]):
     def claim(self, timeout_ms: int) -> M | None:
         """Returns None when the worker should end."""
         try:
-            return None if self.is_stopping() else self._receiver.claim(timeout_ms)
-        except EndError:
+            return None if self.is_stopping() else self._claims.run(self._receiver.claim, timeout_ms)
+        except (EndError, Cancelled):
             return None
 
     def stop(self) -> None:
         self._is_stopped = True
+        self._claims.cancel()
         self._receiver.handle.events.wake(self._receiver.topic.name)
 
 

@@ -1,7 +1,7 @@
 """The store for asyncio. Each class and method matches the one of its name in `klog`, which documents it.
 
 Waits for records and space hold no thread, and can be cancelled. A cancelled receive loses no record. A write that is
-cancelled while it is being stored still completes; with `timeout` the outcome is always reported.
+cancelled while it is being stored may still complete; with `timeout` the outcome is always reported.
 """
 
 from __future__ import annotations
@@ -74,7 +74,7 @@ class Store:
 
     async def _handle(self) -> Handle:
         handle = self._store._current
-        return handle if handle.is_usable else await asyncio.to_thread(self._store._handle)
+        return handle if handle.is_usable else await _tasks.call(self._store._handle)
 
     async def topic(
         self,
@@ -89,7 +89,7 @@ class Store:
         timeout: Duration | None = None,
     ) -> Topic:
         declare = partial(self._store.topic, name, kind, partitions=partitions, groups=groups, config=config)
-        await asyncio.to_thread(declare, max_bytes=max_bytes, max_age=max_age, timeout=timeout)
+        await _tasks.call(declare, max_bytes=max_bytes, max_age=max_age, timeout=timeout)
         return Topic(self, name)
 
     async def update(self, function: Callable[[Transaction], Awaitable[_T]], *, timeout: Duration | None = None) -> _T:
@@ -100,7 +100,7 @@ class Store:
                 try:
                     result: _T = await _tasks.resolve(function(Transaction(tx)))
                 except Exception:
-                    if await asyncio.to_thread(tx._discard):
+                    if await _tasks.call(tx._discard):
                         raise
                 else:
                     _work.require_finished(result)
@@ -111,13 +111,13 @@ class Store:
             tx._close()
 
     async def delete_topic(self, name: str, *, timeout: Duration | None = None) -> None:
-        await asyncio.to_thread(self._store.delete_topic, name, timeout=timeout)
+        await _tasks.call(self._store.delete_topic, name, timeout=timeout)
 
     async def status(self, *, timeout: Duration | None = None) -> Status:
-        return await asyncio.to_thread(self._store.status, timeout=timeout)
+        return await _tasks.call(self._store.status, timeout=timeout)
 
     async def metrics(self, *, timeout: Duration | None = None) -> str:
-        return await asyncio.to_thread(self._store.metrics, timeout=timeout)
+        return await _tasks.call(self._store.metrics, timeout=timeout)
 
     async def backup(
         self, target: Path, *, overwrite: bool = False, prune: bool = False, timeout: Duration | None = None
@@ -167,10 +167,10 @@ class Topic:
         return list(map(Position._make, await _tasks.wait(handle.events, SPACE, attempt, timeout_ms(timeout))))
 
     async def get(self, key: Data, *, timeout: Duration | None = None) -> bytes | None:
-        return await asyncio.to_thread(self._topic.get, key, timeout=timeout)
+        return await _tasks.call(self._topic.get, key, timeout=timeout)
 
     async def get_record(self, key: Data, *, timeout: Duration | None = None) -> StoredRecord | None:
-        return await asyncio.to_thread(self._topic.get_record, key, timeout=timeout)
+        return await _tasks.call(self._topic.get_record, key, timeout=timeout)
 
     def subscribe(
         self,
@@ -194,7 +194,7 @@ class Topic:
         return _Opening(opened())
 
     async def _receiver(self, group: str | None, options: Options, timeout: Duration | None) -> Receiver[Message]:
-        return await asyncio.to_thread(lambda: Receiver(self._topic, group, options, Message, timeout))
+        return await _tasks.call(lambda: Receiver(self._topic, group, options, Message, timeout))
 
     async def work(
         self,
@@ -225,10 +225,10 @@ class Topic:
         return Topic(self.store, self._topic.dead_letters(group).name)
 
     async def requeue(self, group: str, *, timeout: Duration | None = None) -> int:
-        return await asyncio.to_thread(self._topic.requeue, group, timeout=timeout)
+        return await _tasks.call(self._topic.requeue, group, timeout=timeout)
 
     async def delete_group(self, group: str, *, timeout: Duration | None = None) -> None:
-        await asyncio.to_thread(self._topic.delete_group, group, timeout=timeout)
+        await _tasks.call(self._topic.delete_group, group, timeout=timeout)
 
 
 class Message(StoredRecord):
@@ -237,16 +237,16 @@ class Message(StoredRecord):
     __slots__ = ()
 
     async def ack(self, *, timeout: Duration | None = None) -> None:
-        await asyncio.to_thread(self._ack, timeout)
+        await _tasks.call(self._ack, timeout)
 
     async def retry(self, reason: str = "", *, timeout: Duration | None = None) -> None:
-        await asyncio.to_thread(self._nack, lib.KLOG_NACK_RETRY, reason, 0, timeout)
+        await _tasks.call(self._nack, lib.KLOG_NACK_RETRY, reason, 0, timeout)
 
     async def reject(self, reason: str = "", *, timeout: Duration | None = None) -> None:
-        await asyncio.to_thread(self._nack, lib.KLOG_NACK_REJECT, reason, 0, timeout)
+        await _tasks.call(self._nack, lib.KLOG_NACK_REJECT, reason, 0, timeout)
 
     async def postpone(self, delay: Duration, *, timeout: Duration | None = None) -> None:
-        await asyncio.to_thread(self._nack, lib.KLOG_NACK_POSTPONE, "", delay, timeout)
+        await _tasks.call(self._nack, lib.KLOG_NACK_POSTPONE, "", delay, timeout)
 
 
 class Subscription:
@@ -294,7 +294,7 @@ class Transaction:
 
     async def get_record(self, topic: Topic, key: Data) -> StoredRecord | None:
         async with self._getting:
-            return await asyncio.to_thread(self._tx.get_record, _unwrap(topic), key)
+            return await _tasks.call(self._tx.get_record, _unwrap(topic), key)
 
     def send(
         self,

@@ -1,0 +1,63 @@
+"""Calls that may wait for the store's owner. Ctrl-C cancels those of the main thread, and a Token those of others."""
+
+import os
+import threading
+from collections.abc import Callable
+from typing import TypeVar
+
+from . import _native
+from ._arguments import Duration, timeout_ms
+from ._errors import check, convert, new_error
+from ._native import ffi, lib
+
+T = TypeVar("T")
+
+if not lib.add_record_functions():
+    raise ImportError("cannot initialize klog._native")
+
+_native.set_main_thread(threading.main_thread().ident or 0)
+os.register_at_fork(after_in_child=lambda: _native.set_main_thread(threading.get_ident()))
+
+
+class Token:
+    """A cancelled call raises Cancelled, or OutcomeUnknownError if it has submitted a write."""
+
+    _id = 0
+
+    def __init__(self) -> None:
+        out = ffi.new("klog_cancel *")
+        check(lib.klog_cancel_create, out)
+        self._id = out.id
+
+    def run(self, function: Callable[..., T], *args: object) -> T:
+        """Gives this token to the calls that `function` makes on this thread."""
+        previous = _native.set_token(self._id)
+        try:
+            return function(*args)
+        finally:
+            _native.set_token(previous)
+
+    def cancel(self) -> None:
+        lib.klog_cancel_fire([self._id])
+
+    def __del__(self) -> None:
+        lib.klog_cancel_close([self._id])
+
+
+def request_once(
+    function: Callable[..., int], args: tuple[object, ...], limit_ms: int, out: tuple[object, ...] = ()
+) -> bool:
+    """Calls a function with `args`, a klog_call, `out` and a klog_error. Returns False if SIGINT has cancelled it."""
+    call, err = ffi.new("klog_call *", {"timeout_ms": limit_ms, "flags": lib.KLOG_CALL_NOTIFY}), new_error()
+    status = _native.invoke(function, (*args, call, *out, err), int(ffi.cast("uintptr_t", call)))
+    if status:
+        raise convert(err)
+    return status is not None
+
+
+def request(
+    function: Callable[..., int], *args: object, timeout: Duration | None, out: tuple[object, ...] = ()
+) -> None:
+    """Like `request_once`, but continues if the signal's handler raises no exception."""
+    while not request_once(function, args, timeout_ms(timeout), out):
+        pass

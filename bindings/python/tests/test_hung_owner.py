@@ -1,0 +1,104 @@
+"""Ctrl-C while the owner is stopped. The calls of a test run at once, each in its own process."""
+
+import os
+import signal
+import time
+
+import pytest
+from support import values
+
+import klog
+
+# Less than the 30 seconds after which a call gives up by itself.
+GUARD_SECONDS = 25
+
+
+@pytest.fixture
+def owner(spawn):
+    child = spawn("store = klog.open(path); print('open'); input()")
+    assert child.stdout.readline() == "open\n"
+    return child
+
+
+def interrupt(spawn, owner, calls, handler="signal.default_int_handler"):
+    def start(number, call):
+        return spawn(f"""
+            import asyncio, klog.aio
+            store = klog.open(path)
+            jobs, table = store.topic("jobs", klog.HISTORY), store.topic("table", klog.TABLE)
+            table.send("v", key="k")
+            reader, member = jobs.subscribe(), table.subscribe("g{number}", work=True)
+            message, tasks = member.receive(), klog.aio.Topic(klog.aio.Store(store), "jobs")
+            signal.signal(signal.SIGINT, {handler})
+            print("ready")
+            input()
+            try:
+                print("calling")
+                print({call})
+            except BaseException as failure:
+                print(type(failure).__name__)
+            input()
+        """)
+
+    children = [start(*each) for each in enumerate(calls)]
+    assert lines(children) == ["ready"] * len(calls)
+    owner.send_signal(signal.SIGSTOP)
+    os.waitpid(owner.pid, os.WUNTRACED)
+    for child in children:
+        print(file=child.stdin, flush=True)
+    assert lines(children) == ["calling"] * len(calls)
+    time.sleep(0.5)  # Lets the calls reach the library.
+    for child in children:
+        child.send_signal(signal.SIGINT)
+    return children
+
+
+def lines(children):
+    return [child.stdout.readline().strip() for child in children]
+
+
+def test_ctrl_c_ends_each_call_and_repeats_no_write(path, pool, spawn, owner):
+    calls = [
+        "jobs.send('send')",
+        "store.update(lambda tx: tx.send(jobs, 'update'))",
+        "table.get('k')",
+        "reader.receive()",
+        "message.ack()",
+        "jobs.subscribe()",
+        "store.status()",
+        "asyncio.run(tasks.send('task'))",
+        "asyncio.run(tasks.get('k'))",
+    ]
+    children = interrupt(spawn, owner, calls)
+    assert pool.submit(lines, children).result(GUARD_SECONDS) == ["KeyboardInterrupt"] * len(calls)
+    owner.send_signal(signal.SIGCONT)
+    assert [child.communicate("\n")[1] for child in children] == [""] * len(calls)
+    with klog.open(path) as store:
+        stored = values(store.topic("jobs"))
+    assert len(stored) == len(set(stored))
+
+
+def test_a_read_continues_after_a_handler_that_returns(pool, spawn, owner):
+    children = interrupt(spawn, owner, ["table.get('k')", "store.topic('jobs').name"], "lambda *_: print('handled')")
+    assert pool.submit(lines, children).result(GUARD_SECONDS) == ["handled"] * 2
+    owner.send_signal(signal.SIGCONT)
+    assert lines(children) == ["b'v'", "jobs"]
+
+
+def test_handled_signals_lose_and_repeat_no_write(path, spawn):
+    child = spawn("""
+        signal.signal(signal.SIGINT, lambda *_: None)
+        with klog.open(path, defer_sync=True) as store:
+            jobs = store.topic("jobs", klog.HISTORY)
+            print("ready")
+            for n in range(0, 2000, 2):
+                jobs.send(str(n))
+                store.update(lambda tx: tx.send(jobs, str(n + 1)))
+        os._exit(0)
+    """)
+    child.stdout.readline()
+    while child.poll() is None:
+        child.send_signal(signal.SIGINT)
+        time.sleep(0.00001)
+    with klog.open(path) as store:
+        assert list(map(int, values(store.topic("jobs")))) == list(range(2000))
