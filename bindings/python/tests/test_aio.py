@@ -116,3 +116,28 @@ async def test_work_finishes_its_job_unless_it_is_cancelled_twice(store, jobs, c
     proceed.set()
     await asyncio.wait([task])
     assert task.cancelled() == (cancellations > 0) and values(jobs, group="mail") == left
+
+
+@in_loop
+async def test_stopping_ends_the_wait_of_a_handler_for_space(store, jobs):
+    jobs.send("a")
+    wrapped, stop = aio.Store(store), asyncio.Event()
+    full, topic = await wrapped.topic(full_queue(store).name), await wrapped.topic("jobs")
+
+    async def handle(job):
+        stop.set()
+        await full.send(BLOCK)
+
+    await topic.work("mail", handle, stop=stop)
+    assert jobs.subscribe("mail", work=True).receive().attempt == 1
+
+
+@in_loop
+async def test_a_handler_that_returns_a_task_leaves_its_job(store, jobs):
+    async def handle(job):
+        return asyncio.create_task(asyncio.Event().wait())
+
+    jobs.send("a")
+    with pytest.raises(TypeError, match="Task"):
+        await (await aio.Store(store).topic("jobs")).work("mail", handle, stop_at_end=True)
+    assert values(jobs, group="mail") == [b"a"]

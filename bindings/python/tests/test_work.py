@@ -3,7 +3,7 @@ import threading
 from collections import defaultdict
 
 import pytest
-from support import BLOCK, full_queue, values
+from support import BLOCK, full_queue, until, values, waiters
 
 import klog
 
@@ -73,3 +73,20 @@ def test_a_job_returns_after_its_time_limit(jobs):
         assert subscription.receive().attempt == 2
         with pytest.raises(klog.NotHeldError):
             late.ack()
+
+
+def test_a_handler_that_returns_a_future_leaves_its_job(jobs, pool):
+    jobs.send("a")
+    with pytest.raises(TypeError, match="Future"):
+        jobs.work("mail", lambda job: pool.submit(int, job.value), stop_at_end=True)
+    assert values(jobs, group="mail") == [b"a"]
+
+
+def test_stopping_ends_the_wait_of_a_handler_for_space(store, jobs, pool):
+    jobs.send("a")
+    queue, stop = full_queue(store), threading.Event()
+    work = pool.submit(jobs.work, "mail", lambda job: queue.send(BLOCK), stop=stop)
+    until(lambda: waiters(store))
+    stop.set()
+    work.result(60)
+    assert jobs.subscribe("mail", work=True).receive().attempt == 1

@@ -1,7 +1,8 @@
 """Waiting for records and space.
 
 Calls do not wait in the library, where neither Ctrl-C nor asyncio could end them. They raise WouldBlock, and are
-repeated after an event. One thread for each store takes the events, logs the warnings and wakes the waiters.
+repeated after an event. One thread for each store takes the events and wakes the waiters. Another logs the warnings,
+because a logging handler may itself wait for the store.
 """
 
 import io
@@ -11,8 +12,10 @@ import os
 import select
 import threading
 import time
+import traceback
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
+from contextvars import ContextVar
 from queue import Empty, SimpleQueue
 from typing import TypeVar
 
@@ -25,7 +28,13 @@ T = TypeVar("T")
 # The subject of a wait is a topic's name, or this.
 SPACE = ""
 
+# Further warnings are dropped while this many wait for the logger.
+_WARNINGS_MAX = 1000
+
 logger = logging.getLogger("klog")
+
+# In a handler, returns whether its workers are stopping.
+work_is_stopping: ContextVar[Callable[[], bool]] = ContextVar("work_is_stopping", default=lambda: False)
 
 
 def left_ms(timeout_ms: int, started: float) -> int:
@@ -33,15 +42,15 @@ def left_ms(timeout_ms: int, started: float) -> int:
     return -1 if timeout_ms < 0 else max(0, timeout_ms - int((time.monotonic() - started) * 1000))
 
 
-def tries(timeout_ms: int) -> Iterator[tuple[int, float]]:
+def tries(subject: str, timeout_ms: int) -> Iterator[tuple[int, float]]:
     """Yields the timeout for each try of a call, and the longest wait after it in seconds.
 
     A try gets the whole timeout, which also limits the wait for another process's answer. After the deadline it gets 0,
-    so that the library reports what the call was waiting for.
+    so that the library reports what the call was waiting for. A handler's wait for space also ends when its work stops.
     """
     deadline = math.inf if timeout_ms < 0 else time.monotonic() + timeout_ms / 1000
     while True:
-        left = deadline - time.monotonic()
+        left = 0 if subject == SPACE and work_is_stopping.get()() else deadline - time.monotonic()
         yield (timeout_ms, min(left, 3600)) if left > 0 else (0, 0)
 
 
@@ -51,12 +60,14 @@ class Events:
     def __init__(self, store: int) -> None:
         self._store = store
         self._waiters: dict[Callable[[], object], str] = {}
+        self._warnings: SimpleQueue[str | None] = SimpleQueue()
+        self.flush()
         descriptor = ffi.new("int32_t *")
         check(lib.klog_store_fd, [store], descriptor)
         # The store closes its own descriptor, possibly while the thread polls.
         self._ready = io.FileIO(os.dup(descriptor[0]))
         self._stopped, self._stop = map(io.FileIO, os.pipe(), "rw")
-        self.dispatch()
+        threading.Thread(target=self._log_warnings, name="klog-warnings", daemon=True).start()
         threading.Thread(target=self._run, name="klog-events", daemon=True).start()
 
     def _run(self) -> None:
@@ -66,17 +77,37 @@ class Events:
             poll.register(self._ready, select.POLLIN)
             poll.register(self._stopped, select.POLLIN)
             while poll.poll():
-                self.dispatch()
+                self._dispatch(self._queue_warning)
         self.wake()
 
-    def dispatch(self) -> None:
-        """Handles the pending events."""
+    def _log_warnings(self) -> None:
+        while (message := self._warnings.get()) is not None:
+            try:
+                logger.warning("%s", message)
+            except Exception:
+                traceback.print_exc()
+
+    def flush(self) -> None:
+        """Logs the pending warnings on this thread. Call it before `stop`."""
+        pending: list[str | None] = []
+        with suppress(Empty):
+            while True:
+                pending.append(self._warnings.get_nowait())
+        self._dispatch(pending.append)
+        for message in pending:
+            logger.warning("%s", message)
+
+    def _queue_warning(self, message: str) -> None:
+        if self._warnings.qsize() < _WARNINGS_MAX:
+            self._warnings.put(message)
+
+    def _dispatch(self, warn: Callable[[str], None]) -> None:
         with suppress(TimedOutError):
             while True:
                 for line in _text.lines(_text.fetch(lib.klog_store_events, [self._store], 0)):
                     match line:
                         case ["warning", message, *_]:
-                            logger.warning("%s", message)
+                            warn(message)
                         case ["records", topic, *_]:
                             self.wake(topic)
                         case ["space", *_]:
@@ -102,7 +133,7 @@ class Events:
             return attempt(timeout_ms)
         except WouldBlock:
             woken: SimpleQueue[None] = SimpleQueue()
-        schedule = tries(timeout_ms)
+        schedule = tries(subject, timeout_ms)
         with self.watch(subject, lambda: woken.put(None) if woken.empty() else None):
             while True:
                 limit, pause = next(schedule)
@@ -112,12 +143,14 @@ class Events:
                     woken.get(timeout=pause)
 
     def stop(self) -> None:
-        """Ends the thread and the waits, after the store has closed."""
+        """Ends the threads and the waits, after the store has closed."""
         self._stop.close()
+        self._warnings.put(None)
         self.wake()
 
     def abandon(self) -> None:
         """Releases the descriptors in a forked child, which has neither the thread nor the waiters."""
         self._waiters.clear()
+        self._warnings = SimpleQueue()
         for file in self._ready, self._stopped, self._stop:
             file.close()

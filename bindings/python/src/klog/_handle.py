@@ -44,7 +44,7 @@ class Handle:
         if was_open:
             try:
                 with suppress(Error):
-                    self.events.dispatch()
+                    self.events.flush()
             finally:
                 self._release()
 

@@ -10,7 +10,7 @@ from typing import ParamSpec, TypeVar
 from ._background import Background
 from ._calls import Token
 from ._errors import WouldBlock
-from ._events import Events, tries
+from ._events import Events, tries, work_is_stopping
 from ._subscription import M, Receiver
 from ._work import Jobs, answer, require_finished
 
@@ -29,7 +29,7 @@ async def call(function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T
 
 async def wait(events: Events, subject: str, attempt: Callable[[int], T], timeout_ms: int) -> T:
     """Like `Events.wait`."""
-    loop, woken, schedule = asyncio.get_running_loop(), asyncio.Event(), tries(timeout_ms)
+    loop, woken, schedule = asyncio.get_running_loop(), asyncio.Event(), tries(subject, timeout_ms)
 
     def wake() -> None:
         with suppress(RuntimeError):  # The loop is closed.
@@ -63,6 +63,8 @@ async def run(receiver: Receiver[M], handler: Callable[[M], object], workers: in
     jobs = Jobs(receiver, stop)
 
     async def work() -> None:
+        # A task that a handler starts inherits this, and may outlive the work.
+        work_is_stopping.set(lambda: jobs.is_stopping() and not all(task.done() for task in tasks))
         while job := await wait(receiver.handle.events, receiver.topic.name, jobs.claim, -1):
             try:
                 outcome = await resolve(handler(job))

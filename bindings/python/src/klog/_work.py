@@ -3,13 +3,14 @@
 import inspect
 import threading
 from collections.abc import Callable
+from concurrent.futures import Future
 from queue import Empty, SimpleQueue
 from typing import Generic, Protocol
 
 from . import _arguments
 from ._calls import Token
 from ._errors import Cancelled, EndError, FullError, NotHeldError
-from ._events import logger
+from ._events import SPACE, logger, work_is_stopping
 from ._native import lib
 from ._records import Message, StoredRecord
 from ._subscription import M, Receiver
@@ -32,9 +33,11 @@ def check_arguments(handler: object, workers: int) -> None:
 
 
 def require_finished(result: object) -> None:
-    """Refuses the result of a function whose body has not run."""
+    """Refuses the result of a function whose body has not run, or continues elsewhere."""
     if inspect.iscoroutine(result) or inspect.isgenerator(result):
         result.close()
+    elif isinstance(result, Future) or inspect.isawaitable(result):
+        raise TypeError(f"the function returned {result!r}, which may be unfinished; wait for its result")
     elif not inspect.isasyncgen(result):
         return
     raise TypeError(f"the function returned {result!r} instead of running; async functions need klog.aio")
@@ -78,6 +81,7 @@ class Jobs(Generic[M]):
         self._is_stopped = True
         self._claims.cancel()
         self._receiver.handle.events.wake(self._receiver.topic.name)
+        self._receiver.handle.events.wake(SPACE)
 
 
 def _handle(handler: Callable[[Message], object], job: Message) -> None:
@@ -98,6 +102,7 @@ def run(receiver: Receiver[Message], handler: Callable[[Message], object], worke
     ended: SimpleQueue[None] = SimpleQueue()
 
     def work() -> None:
+        work_is_stopping.set(jobs.is_stopping)
         try:
             while job := receiver.handle.events.wait(receiver.topic.name, jobs.claim, -1):
                 _handle(handler, job)
