@@ -6,7 +6,7 @@
 
 #include "klog.h"
 
-/* Sets call->cancel. Returns 0 if a signal handler has raised an exception. No Python code may run until end_call. */
+/* Sets the token and the flags. Returns 0 if a signal handler has raised an exception. No Python code may run until end_call. */
 int begin_call(klog_call *call);
 
 /* Returns whether SIGINT has cancelled the call. It has stored no record then, so the caller can begin it again. */

@@ -236,7 +236,7 @@ static PyObject *send_records(PyObject *Py_UNUSED(module), PyObject *args) {
     }
     if (ok) {
         klog_position *positions = (klog_position *)(records + count);
-        klog_call call = {.timeout_ms = timeout_ms, .flags = KLOG_CALL_NOTIFY};
+        klog_call call = {.timeout_ms = timeout_ms};
         klog_error err = KLOG_INIT(klog_error);
         klog_status status = KLOG_ERR_CANCELLED;
         for (int again = 1; again && begin_call(&call); again = end_call(&call, status)) {
@@ -291,7 +291,7 @@ static PyObject *receive_records(PyObject *Py_UNUSED(module), PyObject *args) {
     }
     klog_message messages[RECEIVE_MAX];
     size_t count = 0;
-    klog_call call = {.timeout_ms = timeout_ms, .flags = KLOG_CALL_NOTIFY};
+    klog_call call = {.timeout_ms = timeout_ms};
     klog_error err = KLOG_INIT(klog_error);
     klog_status status = KLOG_ERR_CANCELLED;
     for (int again = 1; again && begin_call(&call); again = end_call(&call, status)) {

@@ -1,4 +1,4 @@
-"""Ctrl-C while the owner is stopped. The calls of a test run at once, each in its own process."""
+"""Ctrl-C and timeouts while the owner is stopped. The calls of a test run at once."""
 
 import os
 import signal
@@ -102,3 +102,14 @@ def test_handled_signals_lose_and_repeat_no_write(path, spawn):
         time.sleep(0.00001)
     with klog.open(path) as store:
         assert list(map(int, values(store.topic("jobs")))) == list(range(2000))
+
+
+def test_a_timeout_also_limits_the_last_request_of_a_call(path, pool, owner):
+    with klog.open(path) as store:
+        table = store.topic("table", klog.TABLE)
+        receive = pool.submit(table.subscribe().receive, 0.5)
+        time.sleep(0.2)  # Lets it begin to wait for a record.
+        owner.send_signal(signal.SIGSTOP)
+        os.waitpid(owner.pid, os.WUNTRACED)
+        update = pool.submit(store.update, lambda tx: tx.get(table, "k"), timeout=0.05)
+        assert [type(call.exception(GUARD_SECONDS)) for call in (receive, update)] == [klog.TimedOutError] * 2

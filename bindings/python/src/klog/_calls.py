@@ -48,7 +48,7 @@ def request_once(
     function: Callable[..., int], args: tuple[object, ...], limit_ms: int, out: tuple[object, ...] = ()
 ) -> bool:
     """Calls a function with `args`, a klog_call, `out` and a klog_error. Returns False if SIGINT has cancelled it."""
-    call, err = ffi.new("klog_call *", {"timeout_ms": limit_ms, "flags": lib.KLOG_CALL_NOTIFY}), new_error()
+    call, err = ffi.new("klog_call *", [limit_ms]), new_error()
     status = _native.invoke(function, (*args, call, *out, err), int(ffi.cast("uintptr_t", call)))
     if status:
         raise convert(err)

@@ -38,20 +38,20 @@ work_is_stopping: ContextVar[Callable[[], bool]] = ContextVar("work_is_stopping"
 
 
 def left_ms(timeout_ms: int, started: float) -> int:
-    """Returns the rest of a timeout that began at a monotonic time."""
-    return -1 if timeout_ms < 0 else max(0, timeout_ms - int((time.monotonic() - started) * 1000))
+    """Returns the rest of a timeout that began at a monotonic time: at least 1, as 0 gives the owner 30 seconds."""
+    return timeout_ms if timeout_ms <= 0 else max(1, timeout_ms - int((time.monotonic() - started) * 1000))
 
 
 def tries(subject: str, timeout_ms: int) -> Iterator[tuple[int, float]]:
     """Yields the timeout for each try of a call, and the longest wait after it in seconds.
 
-    A try gets the whole timeout, which also limits the wait for another process's answer. After the deadline it gets 0,
+    A try gets the whole timeout, which also limits the wait for another process's answer. After the deadline it gets 1,
     so that the library reports what the call was waiting for. A handler's wait for space also ends when its work stops.
     """
     deadline = math.inf if timeout_ms < 0 else time.monotonic() + timeout_ms / 1000
     while True:
         left = 0 if subject == SPACE and work_is_stopping.get()() else deadline - time.monotonic()
-        yield (timeout_ms, min(left, 3600)) if left > 0 else (0, 0)
+        yield (timeout_ms, min(left, 3600)) if left > 0 else (1 if timeout_ms else 0, 0)
 
 
 class Events:

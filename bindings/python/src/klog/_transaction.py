@@ -86,7 +86,7 @@ class Transaction:
             return True
 
     def _check_deadline(self) -> None:
-        if self._left_ms() == 0:
+        if self._left_ms() in (0, 1):
             raise error(lib.KLOG_ERR_TIMED_OUT, "the transaction's keys kept changing until the timeout")
 
     def _close(self) -> None:
