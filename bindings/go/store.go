@@ -63,7 +63,7 @@ func (s *Store) Close() (failed error) {
 		}
 		err := cError()
 		failed = newError(C.klog_store_close(s.c, &err), &err)
-		<-s.events.done
+		s.events.join()
 		s.subscriptions.removeAll()
 	})
 	return failed

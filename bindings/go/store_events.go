@@ -21,10 +21,16 @@ const (
 // spaceSignal is the key of the signal for space. The other keys are topic names.
 const spaceSignal = ""
 
-// storeEvents is the goroutine that logs a store's warnings and wakes its waiting calls.
+// maxWarnings is how many warnings may wait for the logger. Further ones are dropped.
+const maxWarnings = 1000
+
+// storeEvents is the goroutine that wakes a store's waiting calls. Another logs its warnings, because a log handler may
+// itself wait for the store.
 type storeEvents struct {
 	c           C.klog_store
 	logWarnings bool
+	warnings    chan string
+	logged      chan struct{} // closed after the last warning
 	receives    chan struct{}
 	writes      chan struct{}
 	done        chan struct{}
@@ -38,7 +44,14 @@ func startStoreEvents(c C.klog_store) *storeEvents {
 	e := &storeEvents{
 		c: c, logWarnings: !warningsOff.Load(), done: make(chan struct{}), signals: map[string]chan struct{}{},
 		receives: make(chan struct{}, maxReceives), writes: make(chan struct{}, maxWrites),
+		warnings: make(chan string, maxWarnings), logged: make(chan struct{}),
 	}
+	go func() {
+		defer close(e.logged)
+		for warning := range e.warnings {
+			slog.Warn("klog: " + warning)
+		}
+	}()
 	go func() {
 		defer close(e.done)
 		for e.ended == nil {
@@ -46,6 +59,13 @@ func startStoreEvents(c C.klog_store) *storeEvents {
 		}
 	}()
 	return e
+}
+
+// join waits, after the store is closed, until the remaining warnings are logged.
+func (e *storeEvents) join() {
+	<-e.done
+	close(e.warnings)
+	<-e.logged
 }
 
 func (e *storeEvents) dispatch(timeoutMS C.int64_t) error {
@@ -60,7 +80,10 @@ func (e *storeEvents) dispatch(timeoutMS C.int64_t) error {
 			e.wake(spaceSignal)
 		case "warning":
 			if e.logWarnings {
-				slog.Warn("klog: " + event[1])
+				select {
+				case e.warnings <- event[1]:
+				default:
+				}
 			}
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -194,6 +195,38 @@ func TestStoreLogsItsWarningsBeforeItCloses(t *testing.T) {
 	output := captureLog(t)
 	expectError(t, storeAt(t, dir, nil).Close(), nil)
 	expectEqual(t, strings.Contains(output.String(), "torn-0"), true)
+}
+
+func TestStoreWakesItsCallsWhileTheLoggerBlocks(t *testing.T) {
+	dir := t.TempDir()
+	expectError(t, storeAt(t, dir, &klog.StoreOptions{MaxBytes: 64 << 20}).Close(), nil)
+	reader, writer := io.Pipe()
+	log.SetOutput(writer)
+	defer log.SetOutput(os.Stderr)
+	defer reader.Close()
+	// Lowering the limit raises a warning.
+	store := storeAt(t, dir, &klog.StoreOptions{MaxBytes: 32 << 20})
+	must[int](t)(reader.Read(make([]byte, 1)))
+	from := subscribed(t, topicOf(t, store, "t", klog.KindHistory), "", nil)
+	done := started(func() error { return errorOf(from.Receive(within(t))) })
+	awaitParked(t, 1)
+	topicOf(t, store, "t", klog.KindHistory, "a")
+	expectError(t, <-done, nil)
+}
+
+func TestStoreWorkCountsNilFailures(t *testing.T) {
+	t.Setenv("GODEBUG", "panicnil=1")
+	captureLog(t)
+	for name, handler := range map[string]klog.Handler{
+		"panic":   func(context.Context, *klog.Message) error { panic(nil) },
+		"pointer": func(context.Context, *klog.Message) error { return (*os.PathError)(nil) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			jobs := topicOf(t, storeAt(t, t.TempDir(), nil), "jobs", klog.KindQueue, "a")
+			expectError(t, jobs.Work(within(t), "g", 1, handler, &klog.SubscribeOptions{Attempts: 1, StopAtEnd: true}), nil)
+			expectEqual(t, unread(t, jobs.DeadLetters("g"), ""), "a")
+		})
+	}
 }
 
 func TestStoreWaitsHoldNoThreads(t *testing.T) {

@@ -84,13 +84,20 @@ func (h Handler) run(ctx context.Context, job *Message, timeLimit time.Duration)
 		ctx, cancel = context.WithTimeout(ctx, timeLimit)
 		defer cancel()
 	}
+	returned := false
 	defer func() {
-		if value := recover(); value != nil {
+		// With GODEBUG=panicnil=1, the value of a panic can be nil.
+		if value := recover(); !returned {
 			err = fmt.Errorf("panic: %v", value)
 			slog.Error("klog: a handler panicked", "panic", value, "stack", string(debug.Stack()))
 		}
 	}()
-	return h(ctx, job)
+	if err = h(ctx, job); err != nil {
+		// The methods of an error that holds a nil pointer may panic, which finish would not recover.
+		_, _ = err.Error(), errors.Is(err, ErrLogFull)
+	}
+	returned = true
+	return err
 }
 
 // finish answers a job with its handler's result.
