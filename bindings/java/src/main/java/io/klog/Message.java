@@ -121,7 +121,7 @@ public final class Message {
      * @throws io.klog.errors.NotHeldException if the record will be delivered again
      */
     public void ack() {
-        Call.run((calls, frame) -> calls.storeAck(store.handle.id, in(frame), StoreCall.in(frame, ANSWER_TIMEOUT_MS, null, 0),
+        Call.run((calls, frame) -> calls.storeAck(store.handle.id, in(frame), StoreCall.in(frame, ANSWER_TIMEOUT_MS, 0, 0),
                 frame.error()));
     }
 
@@ -155,7 +155,7 @@ public final class Message {
 
     private void nack(int how, long delayMs, String reason) {
         Call.run((calls, frame) -> calls.storeNack(store.handle.id, in(frame), how, delayMs, frame.put(reason == null ? "" : reason),
-                frame.length(), StoreCall.in(frame, ANSWER_TIMEOUT_MS, null, 0), frame.error()));
+                frame.length(), StoreCall.in(frame, ANSWER_TIMEOUT_MS, 0, 0), frame.error()));
     }
 
     /** Writes the klog_delivery. */

@@ -36,8 +36,8 @@ final class MessageReader implements StoreCall {
     }
 
     /** Makes the call as a lookup. Returns null if the key is absent. */
-    Message get() {
-        Call.run((calls, frame) -> with(calls, frame, 0));
+    Message get(Deadline deadline) {
+        Call.run((calls, frame) -> with(calls, frame, StoreCall.in(frame, deadline)));
         return message.value() == null ? null : message;
     }
 }

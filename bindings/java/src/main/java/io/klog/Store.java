@@ -3,7 +3,7 @@ package io.klog;
 import java.nio.file.Path;
 import java.time.Duration;
 import java.util.concurrent.locks.ReentrantLock;
-import java.util.function.Function;
+import java.util.function.BiFunction;
 
 /**
  * A directory of durable queues, rings, histories and tables. Several processes may open it at once.
@@ -74,8 +74,21 @@ public final class Store implements AutoCloseable {
      * @throws io.klog.errors.InvalidConfigurationException if it has another kind or partition count
      */
     public Topic topic(String name, TopicKind kind, TopicOptions options) {
+        return topic(name, kind, options, null);
+    }
+
+    /**
+     * As {@link #topic(String, TopicKind, TopicOptions)}, with a timeout.
+     *
+     * @param name its name
+     * @param kind its kind
+     * @param options null to change nothing
+     * @param timeout limits the wait for the owner process; null for 30 seconds
+     * @return the topic
+     */
+    public Topic topic(String name, TopicKind kind, TopicOptions options, Duration timeout) {
         Call.run((calls, frame) -> calls.storeDeclare(handle.id, frame.put(name), frame.length(), kind.code,
-                options == null ? 0 : options.in(frame), 0, frame.error()));
+                options == null ? 0 : options.in(frame), StoreCall.in(frame, timeout), frame.error()));
         return new Topic(this, name);
     }
 
@@ -85,7 +98,18 @@ public final class Store implements AutoCloseable {
      * @param name its name
      */
     public void deleteTopic(String name) {
-        Call.run((calls, frame) -> calls.storeDeleteTopic(handle.id, frame.put(name), frame.length(), 0, frame.error()));
+        deleteTopic(name, null);
+    }
+
+    /**
+     * As {@link #deleteTopic(String)}, with a timeout.
+     *
+     * @param name its name
+     * @param timeout limits the wait for the owner process; null for 30 seconds
+     */
+    public void deleteTopic(String name, Duration timeout) {
+        Call.run((calls, frame) -> calls.storeDeleteTopic(handle.id, frame.put(name), frame.length(), StoreCall.in(frame, timeout),
+                frame.error()));
     }
 
     /**
@@ -103,7 +127,7 @@ public final class Store implements AutoCloseable {
     }
 
     /**
-     * As {@link #update(Tx.Body)}, with a limit on the wait for space.
+     * As {@link #update(Tx.Body)}, with a limit on the waits for space and for the owner process.
      *
      * @param <E> what the function throws
      * @param body the function
@@ -121,8 +145,18 @@ public final class Store implements AutoCloseable {
      * @return a snapshot
      */
     public StoreStatus status() {
-        return new StoreStatus(text(frame -> (buffer, capacity, needed) ->
-                Library.calls().storeStatus(handle.id, 0, buffer, capacity, needed, frame.error())));
+        return status(null);
+    }
+
+    /**
+     * As {@link #status()}, with a timeout.
+     *
+     * @param timeout limits the wait for the owner process; null for 30 seconds
+     * @return a snapshot
+     */
+    public StoreStatus status(Duration timeout) {
+        return new StoreStatus(text(timeout, (frame, call) -> (buffer, capacity, needed) ->
+                Library.calls().storeStatus(handle.id, call, buffer, capacity, needed, frame.error())));
     }
 
     /**
@@ -131,14 +165,24 @@ public final class Store implements AutoCloseable {
      * @return OpenMetrics text
      */
     public String metrics() {
-        return text(frame -> (buffer, capacity, needed) ->
-                Library.calls().storeMetrics(handle.id, 0, buffer, capacity, needed, frame.error()));
+        return metrics(null);
     }
 
-    private static String text(Function<Frame, Frame.TextCall> call) {
+    /**
+     * As {@link #metrics()}, with a timeout.
+     *
+     * @param timeout limits the wait for the owner process; null for 30 seconds
+     * @return OpenMetrics text
+     */
+    public String metrics(Duration timeout) {
+        return text(timeout, (frame, call) -> (buffer, capacity, needed) ->
+                Library.calls().storeMetrics(handle.id, call, buffer, capacity, needed, frame.error()));
+    }
+
+    private static String text(Duration timeout, BiFunction<Frame, Long, Frame.TextCall> call) {
         Frame frame = Frame.take();
         try {
-            return frame.read(call.apply(frame));
+            return frame.read(call.apply(frame, StoreCall.in(frame, timeout)));
         } finally {
             frame.give();
         }
@@ -162,7 +206,19 @@ public final class Store implements AutoCloseable {
      * @throws InterruptedException if the thread is interrupted
      */
     public void backup(Path target, BackupOptions options) throws InterruptedException {
-        StoreCall.interruptibly(null, (calls, frame, call) -> calls.storeBackup(handle.id, frame.put(target.toString()), frame.length(),
+        backup(target, options, null);
+    }
+
+    /**
+     * As {@link #backup(Path, BackupOptions)}, with a timeout.
+     *
+     * @param target its directory
+     * @param options null for the defaults
+     * @param timeout null for no limit
+     * @throws InterruptedException if the thread is interrupted
+     */
+    public void backup(Path target, BackupOptions options, Duration timeout) throws InterruptedException {
+        StoreCall.interruptibly(timeout, (calls, frame, call) -> calls.storeBackup(handle.id, frame.put(target.toString()), frame.length(),
                 BackupOptions.flags(options), call, frame.error()));
     }
 
@@ -173,7 +229,17 @@ public final class Store implements AutoCloseable {
      * @throws InterruptedException if the thread is interrupted
      */
     public void verify() throws InterruptedException {
-        StoreCall.interruptibly(null, (calls, frame, call) -> calls.storeVerify(handle.id, call, frame.error()));
+        verify(null);
+    }
+
+    /**
+     * As {@link #verify()}, with a timeout.
+     *
+     * @param timeout null for no limit
+     * @throws InterruptedException if the thread is interrupted
+     */
+    public void verify(Duration timeout) throws InterruptedException {
+        StoreCall.interruptibly(timeout, (calls, frame, call) -> calls.storeVerify(handle.id, call, frame.error()));
     }
 
     /**

@@ -11,12 +11,22 @@ interface StoreCall {
     int with(Backend calls, Frame frame, long call);
 
     /** Writes a klog_call. */
-    static long in(Frame frame, long timeoutMs, CancelToken cancel, int flags) {
+    static long in(Frame frame, long timeoutMs, long cancel, int flags) {
         long call = frame.in(Layout.CALL_SIZE);
         frame.inLong(Layout.CALL_TIMEOUT_MS, timeoutMs);
-        frame.inLong(Layout.CALL_CANCEL, CancelToken.id(cancel));
+        frame.inLong(Layout.CALL_CANCEL, cancel);
         frame.inInt(Layout.CALL_FLAGS, flags);
         return call;
+    }
+
+    static long in(Frame frame, Duration timeout) {
+        return in(frame, Deadline.in(timeout));
+    }
+
+    /** For a call that waits only for the owner, to which a timeout of 0 would give 30 seconds. */
+    static long in(Frame frame, Deadline deadline) {
+        long leftMs = deadline.leftMs();
+        return in(frame, leftMs == 0 ? 1 : leftMs, 0, 0);
     }
 
     /** Makes a long call on a thread of its own, so that an interrupt can cancel it. Returns the frame's number. */
@@ -25,7 +35,7 @@ interface StoreCall {
         long timeoutMs = Deadline.in(timeout).leftMs();
         try (CancelToken cancel = new CancelToken()) {
             FutureTask<Long> task = new FutureTask<>(
-                    () -> Call.number((calls, frame) -> call.with(calls, frame, in(frame, timeoutMs, cancel, 0))));
+                    () -> Call.number((calls, frame) -> call.with(calls, frame, in(frame, timeoutMs, CancelToken.id(cancel), 0))));
             Thread thread = new Thread(task, "klog-call");
             thread.start();
             join(thread, cancel::cancel);

@@ -1,22 +1,31 @@
 package io.klog;
 
 import java.util.Map;
+import java.util.Optional;
+import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.TimeUnit;
 import java.util.function.Function;
 import java.util.logging.Level;
 
-/** The daemon thread that logs a store's warnings and wakes its waiting calls. */
+/** The daemon thread that wakes a store's waiting calls. Another logs its warnings, because a handler may itself wait for the store. */
 final class StoreEvents {
     /** Reads the output of a call, or throws its error. */
     interface Output<T> {
         T read(int status, Frame frame);
     }
 
+    /** Further warnings are dropped while this many wait for the logger. */
+    private static final int MAX_WARNINGS = 1000;
+
     private final long store;
     private final boolean logWarnings;
     private final Thread thread = new Thread(this::run, "klog-store");
+    private final Thread logger = new Thread(this::log, "klog-store-warnings");
+    /** An empty element ends the logger. */
+    private final BlockingQueue<Optional<String>> warnings = new LinkedBlockingQueue<>();
     private final Signal space = new Signal();
     private final Map<String, Signal> records = new ConcurrentHashMap<>();
     /** Why the thread has ended. */
@@ -25,9 +34,25 @@ final class StoreEvents {
     StoreEvents(long store, boolean logWarnings) {
         this.store = store;
         this.logWarnings = logWarnings;
-        thread.setDaemon(true);
-        thread.setContextClassLoader(null);
-        thread.start();
+        for (Thread each : new Thread[] {thread, logger}) {
+            each.setDaemon(true);
+            each.setContextClassLoader(null);
+            each.start();
+        }
+    }
+
+    private void log() {
+        for (;;) {
+            try {
+                Optional<String> warning = warnings.take();
+                if (!warning.isPresent()) {
+                    return;
+                }
+                Warnings.log(Level.WARNING, warning.get(), null);
+            } catch (InterruptedException ignored) {
+                // Only the store's close ends this thread.
+            }
+        }
     }
 
     private void run() {
@@ -36,6 +61,7 @@ final class StoreEvents {
             reason = dispatch(-1);
         } finally {
             ended = reason;
+            warnings.add(Optional.empty());
             space.wake();
             records.values().forEach(Signal::wake);
         }
@@ -45,7 +71,7 @@ final class StoreEvents {
     Status dispatch(long timeoutMs) {
         Frame frame = Frame.take();
         try {
-            long call = StoreCall.in(frame, timeoutMs, null, 0);
+            long call = StoreCall.in(frame, timeoutMs, 0, 0);
             for (;;) {
                 Lines.of(frame.read((buffer, capacity, needed) ->
                         Library.calls().storeEvents(store, call, buffer, capacity, needed, frame.error()))).forEach(this::handle);
@@ -62,15 +88,16 @@ final class StoreEvents {
             records(Lines.name(event[1])).wake();
         } else if (event[0].equals("space")) {
             space.wake();
-        } else if (event[0].equals("warning") && logWarnings) {
-            Warnings.log(Level.WARNING, event[1], null);
+        } else if (event[0].equals("warning") && logWarnings && warnings.size() < MAX_WARNINGS) {
+            warnings.add(Optional.of(event[1]));
         }
     }
 
     /** After the store is closed, waits until the remaining warnings are logged. */
     void join() {
-        if (Thread.currentThread() != thread) {
-            StoreCall.join(thread, () -> { });
+        StoreCall.join(thread, () -> { });
+        if (Thread.currentThread() != logger) {
+            StoreCall.join(logger, () -> { });
         }
     }
 
@@ -89,16 +116,22 @@ final class StoreEvents {
     /** Repeats a call after each signal until it does not block. The end of stop, which may be null, acts like the deadline. */
     <T> T await(Signal signal, Signal stop, Deadline deadline, StoreCall call, Output<T> output) throws InterruptedException {
         StoreCall.checkInterrupt();
+        String blocker = null;
         for (;;) {
             CountDownLatch woken = new CountDownLatch(1);
             // The event may come before the call returns.
             signal.add(woken);
-            String blocker = null;
             try {
                 Frame frame = Frame.take();
                 try {
                     long timeoutMs = stop != null && stop.hasEnded() ? 0 : deadline.leftMs();
-                    int status = call.with(Library.calls(), frame, StoreCall.in(frame, timeoutMs, null, Layout.CALL_NOTIFY));
+                    // A timeout of 0 would give a hung owner 30 more seconds.
+                    boolean isLast = timeoutMs == 0 && blocker != null;
+                    int status = Interruption.call(call, frame, isLast ? 1 : timeoutMs, isLast ? 0 : Layout.CALL_NOTIFY,
+                            signal == space ? null : stop);
+                    if (status == Status.CANCELLED.code()) {
+                        StoreCall.checkInterrupt();
+                    }
                     if (status != Status.WOULD_BLOCK.code()) {
                         return output.read(status, frame);
                     }
@@ -108,7 +141,7 @@ final class StoreEvents {
                 }
                 park(woken, stop == null ? signal : stop, deadline);
             } catch (InterruptedException interrupted) {
-                if (signal == space) {
+                if (signal == space && blocker != null) {
                     interrupted.initCause(Failure.full(blocker));
                 }
                 throw interrupted;

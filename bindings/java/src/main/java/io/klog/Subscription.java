@@ -42,7 +42,8 @@ public final class Subscription implements Iterable<Message>, AutoCloseable {
                 Library.calls().subscriptionReceivePacked(handle.id, call, out, 1, buffer.address, buffer.capacity(), frame.error()));
         return store.events.await(records, stop, deadline, reader, (status, frame) -> {
             // Any other timeout means that the owner does not answer, which must not look like the end.
-            boolean gaveUp = status == Status.TIMED_OUT.code() && (deadline.passed() || stop != null && stop.hasEnded());
+            boolean gaveUp = (status == Status.TIMED_OUT.code() || status == Status.CANCELLED.code())
+                    && (deadline.passed() || stop != null && stop.hasEnded());
             if (status != Status.END.code() && !gaveUp) {
                 frame.check(status);
             }

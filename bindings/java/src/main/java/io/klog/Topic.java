@@ -109,8 +109,20 @@ public final class Topic {
      * @return the record; null if the key is absent
      */
     public Message get(byte[] key) {
+        return get(key, null);
+    }
+
+    /**
+     * As {@link #get(byte[])}, with a timeout.
+     *
+     * @param key the key
+     * @param timeout limits the wait for the owner process; null for 30 seconds
+     * @return the record; null if the key is absent
+     */
+    public Message get(byte[] key, Duration timeout) {
         return new MessageReader(store, (frame, call, out, buffer) -> Library.calls().storeGetPacked(store.handle.id, frame.put(name),
-                frame.length(), frame.put(key), key.length, call, out, buffer.address, buffer.capacity(), frame.error())).get();
+                frame.length(), frame.put(key), key.length, call, out, buffer.address, buffer.capacity(),
+                frame.error())).get(Deadline.in(timeout));
     }
 
     /**
@@ -142,13 +154,26 @@ public final class Topic {
      * @return the subscription, which the caller must close
      */
     public Subscription subscribe(String group, SubscribeOptions options) {
-        return subscribe(group, options, 0);
+        return subscribe(group, options, null);
     }
 
-    private Subscription subscribe(String group, SubscribeOptions options, int flags) {
+    /**
+     * As {@link #subscribe(String, SubscribeOptions)}, with a timeout.
+     *
+     * @param group null for a plain reader
+     * @param options null for the defaults
+     * @param timeout limits the wait for the owner process; null for 30 seconds
+     * @return the subscription, which the caller must close
+     */
+    public Subscription subscribe(String group, SubscribeOptions options, Duration timeout) {
+        return subscribe(group, options, 0, timeout);
+    }
+
+    private Subscription subscribe(String group, SubscribeOptions options, int flags, Duration timeout) {
         SubscribeOptions with = options == null ? new SubscribeOptions() : options;
         return new Subscription(this, Call.number((calls, frame) -> calls.storeSubscribe(store.handle.id, frame.put(name), frame.length(),
-                frame.put(group == null ? "" : group), frame.length(), with.in(frame, flags), 0, frame.number(), frame.error())));
+                frame.put(group == null ? "" : group), frame.length(), with.in(frame, flags), StoreCall.in(frame, timeout), frame.number(),
+                frame.error())));
     }
 
     /**
@@ -196,7 +221,7 @@ public final class Topic {
         if (workers < 1) {
             throw new IllegalArgumentException("workers is " + workers + "; it must be at least 1");
         }
-        try (Subscription jobs = subscribe(group, options, Layout.SUBSCRIBE_WORK)) {
+        try (Subscription jobs = subscribe(group, options, Layout.SUBSCRIBE_WORK, null)) {
             new Workers(jobs, handler, cancel == null ? new Signal() : cancel.signal).run("klog-" + name + "-" + group, workers);
         }
     }
@@ -218,8 +243,19 @@ public final class Topic {
      * @return their number
      */
     public long requeue(String group) {
+        return requeue(group, null);
+    }
+
+    /**
+     * As {@link #requeue(String)}, with a timeout.
+     *
+     * @param group the group
+     * @param timeout limits the wait for the owner process; null for 30 seconds
+     * @return their number
+     */
+    public long requeue(String group, Duration timeout) {
         return Call.number((calls, frame) -> calls.storeRequeue(store.handle.id, frame.put(name), frame.length(), frame.put(group),
-                frame.length(), 0, frame.number(), frame.error()));
+                frame.length(), StoreCall.in(frame, timeout), frame.number(), frame.error()));
     }
 
     /**
@@ -228,8 +264,18 @@ public final class Topic {
      * @param group the group
      */
     public void deleteGroup(String group) {
+        deleteGroup(group, null);
+    }
+
+    /**
+     * As {@link #deleteGroup(String)}, with a timeout.
+     *
+     * @param group the group
+     * @param timeout limits the wait for the owner process; null for 30 seconds
+     */
+    public void deleteGroup(String group, Duration timeout) {
         Call.run((calls, frame) -> calls.storeDeleteGroup(store.handle.id, frame.put(name), frame.length(), frame.put(group),
-                frame.length(), 0, frame.error()));
+                frame.length(), StoreCall.in(frame, timeout), frame.error()));
     }
 
     @Override

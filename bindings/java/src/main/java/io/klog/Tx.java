@@ -22,16 +22,18 @@ public final class Tx {
 
     private final Store store;
     private final long id;
+    private final Deadline deadline;
 
-    private Tx(Store store) {
+    private Tx(Store store, Deadline deadline) {
+        this.deadline = deadline;
         this.store = store;
         id = Call.number((calls, frame) -> calls.txnBegin(store.handle.id, frame.number(), frame.error()));
     }
 
     static <E extends Exception> void run(Store store, Body<E> body, Deadline deadline) throws E, InterruptedException {
-        Tx tx = new Tx(store);
+        Tx tx = new Tx(store, deadline);
         try {
-            while (!tx.attempt(body, deadline)) {
+            while (!tx.attempt(body)) {
                 StoreCall.checkInterrupt();
             }
         } finally {
@@ -40,13 +42,12 @@ public final class Tx {
     }
 
     /** Returns false after a conflict. */
-    private <E extends Exception> boolean attempt(Body<E> body, Deadline deadline) throws E, InterruptedException {
+    private <E extends Exception> boolean attempt(Body<E> body) throws E, InterruptedException {
         try {
             body.run(this);
         } catch (Exception failure) {
             // The failure may rest on outdated values.
-            if (!(failure instanceof InterruptedException)
-                    && Library.calls().txnCommit(id, Layout.TXN_DISCARD, 0, 0) == Status.KEY_MISMATCH.code()) {
+            if (!(failure instanceof InterruptedException) && discard() == Status.KEY_MISMATCH.code()) {
                 return false;
             }
             throw failure;
@@ -55,6 +56,15 @@ public final class Tx {
             return store.events.write(deadline, (calls, frame, call) -> calls.txnCommit(id, 0, call, frame.error()), frame -> true);
         } catch (KeyMismatchException conflict) {
             return false;
+        }
+    }
+
+    private int discard() {
+        Frame frame = Frame.take();
+        try {
+            return Library.calls().txnCommit(id, Layout.TXN_DISCARD, StoreCall.in(frame, deadline), 0);
+        } finally {
+            frame.give();
         }
     }
 
@@ -68,7 +78,7 @@ public final class Tx {
     public Message get(Topic topic, byte[] key) {
         checkSame(topic.store);
         return new MessageReader(store, (frame, call, out, buffer) -> Library.calls().txnGetPacked(id, frame.put(topic.name()),
-                frame.length(), frame.put(key), key.length, call, out, buffer.address, buffer.capacity(), frame.error())).get();
+                frame.length(), frame.put(key), key.length, call, out, buffer.address, buffer.capacity(), frame.error())).get(deadline);
     }
 
     /**

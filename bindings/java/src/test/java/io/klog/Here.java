@@ -30,6 +30,10 @@ final class Here {
 
     /** Runs Java of this version with the backend of this run. */
     static Ended java(String... arguments) throws IOException {
+        return run(javaCommand(arguments));
+    }
+
+    static List<String> javaCommand(String... arguments) {
         List<String> command = new ArrayList<>();
         command.add(Paths.get(System.getProperty("java.home"), "bin", "java").toString());
         if (Runtime.version().feature() >= 22) {
@@ -39,7 +43,7 @@ final class Here {
         command.add("-Dklog.cache.dir=" + System.getProperty("klog.cache.dir"));
         command.add("-Dklog.root=" + root());
         command.addAll(Arrays.asList(arguments));
-        return run(command);
+        return command;
     }
 
     static Ended run(List<String> command) throws IOException {

@@ -27,12 +27,15 @@ import java.util.List;
 import java.util.Map;
 import java.util.Set;
 import java.util.concurrent.Callable;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentSkipListMap;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.FutureTask;
+import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicInteger;
+import java.util.concurrent.locks.LockSupport;
 import java.util.logging.Logger;
 import javax.tools.ToolProvider;
 import jdk.jfr.Recording;
@@ -42,6 +45,7 @@ import org.junit.jupiter.api.Assumptions;
 import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
+import org.junit.jupiter.api.function.Executable;
 import org.junit.jupiter.api.io.TempDir;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.ValueSource;
@@ -66,7 +70,8 @@ class StoreTest {
         }
 
         Parked settled() {
-            while (thread.isAlive() && thread.getState() != Thread.State.TIMED_WAITING) {
+            // On a running virtual thread, getState takes its interrupt lock, and so would itself cause pinning.
+            while (thread.isAlive() && (LockSupport.getBlocker(thread) == null || thread.getState() != Thread.State.TIMED_WAITING)) {
                 Thread.yield();
             }
             return this;
@@ -175,6 +180,28 @@ class StoreTest {
     }
 
     @Test
+    void aTimeoutOrAnInterruptEndsABackupAndAVerification() throws Exception {
+        Topic topic = store.topic("t", TopicKind.HISTORY, new TopicOptions().partitions(16));
+        topic.send("k", "v");
+        Path target = dir.resolve("backup");
+        for (Executable call : List.<Executable>of(() -> store.backup(target, null, Duration.ZERO), () -> store.verify(Duration.ZERO))) {
+            // A call may finish before it first checks its timeout.
+            assertEquals(Status.TIMED_OUT, assertThrows(KlogException.class, () -> {
+                for (int n = 0; n < 100; n++) {
+                    call.execute();
+                }
+            }).status());
+            Thread.currentThread().interrupt();
+            assertThrows(InterruptedException.class, call);
+        }
+        store.backup(target, null, Duration.ofMinutes(1));
+        try (Store backup = Store.open(target)) {
+            backup.verify(Duration.ofMinutes(1));
+            assertEquals("v", backup.topic("t", TopicKind.EXISTING).get("k").valueText());
+        }
+    }
+
+    @Test
     void warningsAreLoggedBeforeTheCloseReturns() throws Exception {
         queue("torn", "a");
         store.close();
@@ -190,6 +217,26 @@ class StoreTest {
             logger.setFilter(null);
         }
         assertTrue(logged.toString().contains("torn-0"), logged.toString());
+    }
+
+    @Test
+    void aBlockedLoggerDelaysNoWait() throws Exception {
+        store.close();
+        CompletableFuture<Boolean> logging = new CompletableFuture<>();
+        CompletableFuture<Boolean> finished = new CompletableFuture<>();
+        Logger logger = Logger.getLogger("io.klog");
+        logger.setFilter(line -> logging.complete(true) && finished.join());
+        // Lowering the limit raises a warning.
+        store = Store.open(dir.resolve("data"), new StoreOptions().maxBytes(32 << 20));
+        try (Subscription from = queue("t").subscribe(null)) {
+            logging.get();
+            Parked receiver = Parked.in(() -> from.receive().valueText());
+            queue("t", "a");
+            assertEquals("a", receiver.result.get(30, TimeUnit.SECONDS));
+        } finally {
+            finished.complete(false);
+            logger.setFilter(null);
+        }
     }
 
     @Test
