@@ -57,7 +57,7 @@ fn a_truncation_reaches_the_future_log() {
                 copy(&manager, &log, || ());
                 truncate();
             }
-            assert_eq!(promoted(&two), Vec::from_iter(0..kept), "{target:?}");
+            assert_eq!(promoted(&two), (0..kept).collect::<Vec<_>>(), "{target:?}");
             fill(&log, 2);
             let before = content(&log);
             move_to(&manager, &log, B).unwrap();
