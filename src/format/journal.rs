@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use super::bytes::put;
-use super::crc::crc32c;
+use super::crc::{crc32c, crc32c_append};
 use super::names::{DirKind, classify_dir};
 use crate::error::{Error, ErrorKind, Result};
 use crate::types::{Offset, TopicPartition};
@@ -163,6 +163,15 @@ fn parse_entry(bytes: &[u8]) -> Option<(usize, Vec<Part<'_>>)> {
     Some((len, parts))
 }
 
+/// Whether the checksum of the entry at the start of `bytes` holds for `sequence`, whatever its salt and sequence number are.
+fn has_checksum_of(bytes: &[u8], sequence: [u8; 8]) -> Option<bool> {
+    let head = &mut bytes.get(8..)?;
+    let (checksum, len) = (take(head)?, take(head)?);
+    let parts = bytes.get(ENTRY_HEAD_BYTES..u32::from_be_bytes(len) as usize)?;
+    let computed = crc32c_append(crc32c_append(crc32c(&len), &sequence), parts);
+    Some(computed.to_be_bytes() == checksum)
+}
+
 impl<'a> Content<'a> {
     /// Fails with CORRUPT_STATE if the header is corrupt, and with UNSUPPORTED if a later release wrote it.
     pub(crate) fn parse(file: &'a [u8]) -> Result<Self> {
@@ -185,9 +194,9 @@ impl<'a> Content<'a> {
             None if rest.is_empty() => return Ok(Self::default()),
             None => return Err(Error::new(ErrorKind::CorruptState, "its header is corrupt")),
         };
-        let (salt, mut invalid) = (content.salt.to_be_bytes(), 0);
+        let (salt, mut invalid) = (content.salt.to_be_bytes(), Vec::new());
         while let Some(at) = rest.as_chunks().0.iter().position(|word| *word == salt)
-            && invalid < INVALID_MAX
+            && invalid.len() < INVALID_MAX
         {
             rest = rest.get(at * ALIGNMENT..).unwrap_or_default();
             let sequence = super::bytes::array(rest, 16).map_or(0, u64::from_be_bytes);
@@ -196,11 +205,25 @@ impl<'a> Content<'a> {
                 len.next_multiple_of(ALIGNMENT)
             } else {
                 content.has_invalid |= sequence >= content.first;
-                invalid += 1;
+                invalid.push(rest);
                 ALIGNMENT
             };
             rest = rest.get(len..).unwrap_or_default();
         }
+        // With a corrupt sequence number the last entry looks obsolete, and with a corrupt salt like unused space.
+        let next = content
+            .first
+            .wrapping_add(content.run(content.first).count() as u64)
+            .to_be_bytes();
+        let words = file.as_chunks().0.iter().skip(2).enumerate();
+        let unsalted = words
+            .filter(|(_, word)| **word == next)
+            .filter_map(|(at, _)| file.get(at * ALIGNMENT..));
+        let checks = invalid
+            .into_iter()
+            .chain(unsalted)
+            .filter_map(|bytes| has_checksum_of(bytes, next));
+        content.has_invalid |= checks.take(2 * INVALID_MAX).any(|matches| matches);
         Ok(content)
     }
 
@@ -253,6 +276,18 @@ mod tests {
             [&[part("t-0")]; 4]
         );
         assert_eq!((content.after_gap(5), content.after_gap(3)), (0, 4));
+    }
+
+    #[test]
+    fn every_flipped_bit_in_the_last_entry_is_noticed() {
+        let intact = file(0x41, &[0x40, 0x41], "t-0");
+        assert!(!Content::parse(&intact).unwrap().has_invalid);
+        let start = file(0x41, &[0x40], "t-0").len().next_multiple_of(ALIGNMENT);
+        for bit in start * 8..intact.len() * 8 {
+            let mut file = intact.clone();
+            file[bit / 8] ^= 1 << (bit % 8);
+            assert!(Content::parse(&file).unwrap().has_invalid, "{bit}");
+        }
     }
 
     #[test]

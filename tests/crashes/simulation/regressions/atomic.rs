@@ -61,3 +61,13 @@ fn zeros_after_a_compaction_and_a_truncation_are_not_corruption() {
         }
     }
 }
+
+#[test]
+fn a_last_entry_with_a_corrupt_salt_is_reported() {
+    let ops = [
+        Op::Write(0, keyed(1, 31, 120), Some(2), false),
+        Op::Write(0, keyed(5, 0, 40), None, false),
+        Op::Flip(0, Target::Journal(583), 63, true),
+    ];
+    check(&[Mode::Defaults, Mode::SmallDisks], &ops.map(Run));
+}
