@@ -91,10 +91,31 @@ impl Writers {
         Ok(Self { version, history })
     }
 
-    /// Whether the log in `dir` has the latest of these writers, which identifies a log without an id.
-    pub(super) fn continues_in(&self, fs: &dyn FileSystem, dir: &Path) -> Result<bool> {
-        let latest = self.history.writer_of(Offset::MAX);
-        Ok(Self::read(fs, dir)?.history.start_of(latest).is_some())
+    /// Whether `dir` holds the log without an id that had these writers, and ended at `end`.
+    pub(super) fn continues_in(
+        &self,
+        fs: &dyn FileSystem,
+        dir: &Path,
+        end: Offset,
+    ) -> Result<bool> {
+        let found = Self::read(fs, dir)?.history;
+        if !self.is_empty() {
+            return Ok(found
+                .start_of(self.history.writer_of(Offset::MAX))
+                .is_some());
+        }
+        // A power cut can take the id of a new log. A log that was created since would have one.
+        let properties = PropertiesFile::read(fs, dir)?
+            .and_then(|file| log_properties::parse(&file.content).ok());
+        Ok(properties.is_some_and(|stored| stored.log_id.is_none())
+            && self
+                .history
+                .first_difference(&found)
+                .is_none_or(|first| first == end))
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.history.first_id().is_none()
     }
 
     pub(super) fn is_current(&self, fs: &dyn FileSystem, dir: &Path) -> Result<bool> {

@@ -91,7 +91,12 @@ impl Refresher {
                     Some(is_same) => is_same,
                     // An empty log has no records that another could be mistaken for.
                     None if self.published.end_offset() == Offset::ZERO => seen.log_id.is_none(),
-                    None => seen.writers.continues_in(self.local.fs(), &place.dir)?,
+                    None if seen.log_id.is_some() && seen.writers.is_empty() => false,
+                    None => seen.writers.continues_in(
+                        self.local.fs(),
+                        &place.dir,
+                        self.published.end_offset(),
+                    )?,
                 };
                 if is_same {
                     return Ok(Some((place, stored, identity)));

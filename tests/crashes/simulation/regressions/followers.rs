@@ -353,3 +353,20 @@ fn a_reader_without_the_writer_history_tells_a_new_batch_from_a_compacted_one() 
         .map(Run),
     );
 }
+
+#[test]
+fn a_follower_finds_a_moved_log_that_has_lost_its_id() {
+    let lost = [
+        Append(0, keyed(1, 1, 40), Builder, true),
+        Append(1, keyed(2, 1, 10), Builder, false),
+        PowerCut(212),
+    ];
+    let unchanged = [
+        Follow(1, 0, 1000, true),
+        Move(1, None),
+        Follow(1, 0, 1000, true),
+    ];
+    let modes = [Mode::OneDir, Mode::Logs(2), Mode::Defaults];
+    check(&modes, &lost.map(Run));
+    check(&modes, &[lost.map(Run), unchanged.map(Run)].concat());
+}
