@@ -12,7 +12,7 @@ use crate::format::batch::BatchHeader;
 use crate::format::commit_identity::LogIdentity;
 use crate::format::names::SegmentFileKind;
 use crate::format::uuid::Uuid;
-use crate::format::writer_history::{self, WriterHistory};
+use crate::format::writer_history::{self, WriterHistory, WrittenBy};
 use crate::format::{epoch_checkpoint, log_properties, partition_metadata};
 use crate::io::{FileIdentity, FileSystem, SMALL_FILE_BYTES_MAX, read_parsed};
 use crate::log::load::Loaded;
@@ -241,7 +241,14 @@ impl Refresher {
             None if is_replaced => start,
             None => end,
         };
-        Ok(Some(first.min(loaded.end)).filter(|first| *first < end))
+        let first = first.min(loaded.end);
+        // If the history was lost meanwhile, only an unchanged last batch shows that the earlier records are the same.
+        let is_unknown =
+            |writers: &Writers| writers.history.writer_of(first + -1) == WrittenBy::Unknown;
+        let is_in_doubt = is_unknown(writers)
+            && !is_unknown(&seen.writers)
+            && (first < end || seen.last.is_none());
+        Ok(Some(if is_in_doubt { first.min(start) } else { first }).filter(|first| *first < end))
     }
 
     /// Whether the stored cleanup policy includes compaction.

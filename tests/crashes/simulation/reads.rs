@@ -141,6 +141,8 @@ struct Reader {
     removals_seen: usize,
     /// Whether its last call has met a fault, which it reports after the records that it returned.
     may_owe_error: bool,
+    /// Whether it has read ahead in a corrupt log. It reports what it found, even if the owner has removed that since.
+    may_owe_corruption: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -337,6 +339,7 @@ impl World {
                 Side::Follower => self.readers.excused.clone(),
             },
             may_owe_error: false,
+            may_owe_corruption: false,
             removals_seen: match side {
                 Side::Owner => self.readers.removal_count(log),
                 Side::Follower => self.readers.refreshed[log],
@@ -377,8 +380,12 @@ impl World {
             &mut reader.may_owe_error,
             has_fault && result.as_ref().is_ok_and(|records| !records.is_empty()),
         );
+        let owes_corruption = reader.may_owe_corruption && !is_current;
+        reader.may_owe_corruption =
+            reader.cursor.has_read_ahead() && (owes_corruption || self.has_corruption(log));
         let is_expected = |world: &Self, e: &Error| match e.kind() {
             ErrorKind::KafkaStorage | ErrorKind::NoFiles if owes => true,
+            ErrorKind::CorruptMessage if owes_corruption => true,
             _ if side == Side::Follower
                 && !is_current
                 && world.explains_stale_read(log, reader.removals_seen, e) =>

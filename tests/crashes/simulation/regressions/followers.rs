@@ -370,3 +370,18 @@ fn a_follower_finds_a_moved_log_that_has_lost_its_id() {
     check(&modes, &lost.map(Run));
     check(&modes, &[lost.map(Run), unchanged.map(Run)].concat());
 }
+
+#[test]
+fn a_cursor_starts_again_if_the_history_of_a_truncation_is_corrupt() {
+    for count in [1, 2, 5] {
+        let ops = [
+            Append(0, keyed(2, 0, 0), Builder, true),
+            Roll(0),
+            Follow(0, 1, 1000, true),
+            Truncate(0, 0),
+            Append(0, keyed(count, 0, 120), Builder, false),
+            Op::Flip(0, Target::LogFile("klog.writers"), 45, true),
+        ];
+        check(&[Mode::Defaults], &ops.map(Run));
+    }
+}
