@@ -397,6 +397,19 @@ impl ProducerLog {
                     return Ok(());
                 }
                 Step::Batch(scanned) if scanned.header.has_producer_id() => {
+                    // A corrupt producer id or attribute would open a transaction that no marker ends.
+                    if replay.opens_txn(&self.producers, &scanned.header)
+                        && !reader.has_valid_crc(&scanned)?
+                    {
+                        let offset = scanned.header.base_offset;
+                        notes.note(
+                            FindingKind::Ignored,
+                            format!(
+                                "the producer state omits the corrupt batch at offset {offset}"
+                            ),
+                        );
+                        continue;
+                    }
                     replay.batch(
                         &self.producers,
                         &scanned.header,

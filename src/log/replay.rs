@@ -119,6 +119,17 @@ impl Replay {
             .or_insert_with(|| producers.stage(producer_id))
     }
 
+    /// Whether replaying this batch would open a transaction.
+    pub(super) fn opens_txn(&self, producers: &Producers, header: &BatchHeader) -> bool {
+        let is_open = |id| match self.staged.get(&id) {
+            Some(staged) => staged.has_open_txn(),
+            None => producers.stage(id).has_open_txn(),
+        };
+        header.attributes.is_transactional()
+            && !header.attributes.is_control()
+            && !is_open(header.producer_id)
+    }
+
     pub(super) fn batch(
         &mut self,
         producers: &Producers,

@@ -106,6 +106,11 @@ impl<'s> BatchReader<'s> {
             .transpose()
     }
 
+    /// Checks the batch that was returned last, for a consumer that otherwise reads only headers.
+    pub(crate) fn has_valid_crc(&mut self, scanned: &Scanned) -> Result<bool> {
+        self.scan.has_valid_crc(scanned)
+    }
+
     pub(super) fn into_scan(self) -> BatchScan {
         self.scan
     }

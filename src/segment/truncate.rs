@@ -12,6 +12,7 @@ use super::time::MaxTimestamp;
 use super::write::SegmentWriter;
 use super::{IndexCapacity, Segment};
 use crate::error::Result;
+use crate::format::names::SegmentFileKind;
 use crate::io::File;
 use crate::types::{Offset, TimestampMs};
 
@@ -56,7 +57,16 @@ impl Segment {
         let indexes = self.with_indexes(|view| GrowingIndexes::below(capacity, target, &view))?;
         let mut max_timestamp = self.max_timestamp()?;
         if max_timestamp.timestamp.is_some() {
-            max_timestamp = self.max_timestamp_below(size_bytes, &indexes)?;
+            max_timestamp = self
+                .max_timestamp_below(size_bytes, &indexes)
+                .map_err(|e| {
+                    let path = self.path(SegmentFileKind::Log);
+                    e.context(format_args!(
+                        "read {} before its truncation",
+                        path.display()
+                    ))
+                    .in_file(&path)
+                })?;
         }
         let mut removed = BatchScan::headers(Arc::clone(&self.file), size_bytes..self.size_bytes());
         let first_removed = match removed.next_batch() {

@@ -163,6 +163,10 @@ pub enum Oddity {
 }
 
 impl StagedProducer {
+    pub(crate) fn has_open_txn(&self) -> bool {
+        self.staged.txn_first_offset.is_some()
+    }
+
     /// Begins a change of what is known of a producer.
     pub(super) fn of(producer_id: ProducerId, known: Option<&Producer>) -> Self {
         let staged = known.map_or_else(Producer::unknown, |producer| Producer {

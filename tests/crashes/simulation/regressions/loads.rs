@@ -280,3 +280,24 @@ fn a_replay_over_a_corrupt_marker_exposes_no_aborted_record() {
     ];
     check(&[Mode::Defaults, Mode::ShortEnd], &ops.map(Run));
 }
+
+#[test]
+fn a_truncation_after_a_corrupt_header_opens_no_transaction_or_names_the_file() {
+    // The size, the attributes and the producer id.
+    for byte in [11, 22, 43, 48] {
+        for percent in [0, 31] {
+            let ops = [
+                Append(0, keyed(1, 1, 40), Transaction(1), false),
+                EndTransaction(0, 1, false),
+                APPEND,
+                APPEND,
+                APPEND,
+                Roll(0),
+                APPEND,
+                Op::Flip(0, Target::Batch(byte), percent, false),
+                Truncate(0, 60),
+            ];
+            check(&[Mode::Defaults, Mode::ShortEnd], &ops.map(Run));
+        }
+    }
+}
