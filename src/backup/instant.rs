@@ -181,17 +181,24 @@ impl Run<'_> {
         let (logs, mut starts) = (list()?, BTreeMap::new());
         for source in &mut self.sources {
             source.live.release_held();
-            starts.extend(
-                logs.iter()
-                    .filter_map(|log| Some((log, source.live.start_of(log).ok()?))),
-            );
+            for log in &logs {
+                match source.live.start_of(log) {
+                    Ok(start) => _ = starts.insert(log, Some(start)),
+                    Err(e) if e.is_not_found() => {}
+                    Err(_) => _ = starts.entry(log).or_insert(None),
+                }
+            }
         }
         self.bounds = read(fs, &self.owners, list)?;
         let mut shortened = Vec::new();
         for (log, bound) in self.bounds.iter().flatten() {
-            let start = starts.get(log).copied().unwrap_or_default();
+            // A new log started at 0. One whose start was unreadable keeps its present start, and may have lost segments.
+            let start = starts.get(log).copied().unwrap_or(Some(Offset::ZERO));
             if let Some(from) = dirs.iter().position(|dir| bound.is_in(dir))
-                && matches!(self.sources[from].live.hold(log, start), Ok(false))
+                && let Ok(is_whole) = self.sources[from]
+                    .live
+                    .hold(log, start.unwrap_or(Offset::MAX))
+                && (!is_whole || start.is_none())
             {
                 shortened.push((from, log.clone()));
             }

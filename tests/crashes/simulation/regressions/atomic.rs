@@ -71,3 +71,20 @@ fn a_last_entry_with_a_corrupt_salt_is_reported() {
     ];
     check(&[Mode::Defaults, Mode::SmallDisks], &ops.map(Run));
 }
+
+#[test]
+fn a_backup_that_fails_to_read_a_start_offset_revives_no_record() {
+    let ops = [
+        Op::Write(0, keyed(5, 8, 10), None, false),
+        APPEND,
+        DeleteRecords(0, 40),
+        Backup(0, false),
+    ]
+    .map(Run);
+    for calls in 0..40 {
+        check(
+            &[Mode::OneDir, Mode::ShortEnd],
+            &[&ops[..], &[At(calls, Op::IoError)]].concat(),
+        );
+    }
+}
