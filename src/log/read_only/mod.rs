@@ -385,9 +385,10 @@ impl Refresher {
             seen.listing = listing;
             is_relisted = true;
         }
+        // In this order, because a reload compares the writer history with the one from before the truncation.
         if self.starts_earlier(seen)
-            || !self.refresh_writers(seen)?
             || self.was_truncated(seen.last.as_ref())?
+            || !self.refresh_writers(seen)?
         {
             return Ok(Attempt::Reload(Offset::ZERO));
         }

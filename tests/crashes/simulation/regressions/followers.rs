@@ -385,3 +385,17 @@ fn a_cursor_starts_again_if_the_history_of_a_truncation_is_corrupt() {
         check(&[Mode::Defaults], &ops.map(Run));
     }
 }
+
+#[test]
+fn a_cursor_starts_again_if_a_shorter_segment_has_a_corrupt_history() {
+    let ops = [
+        APPEND,
+        APPEND,
+        APPEND,
+        Follow(0, 0, 1, true),
+        Truncate(0, 0),
+        Append(0, keyed(2, 1, 40), Builder, false),
+        Op::Flip(0, Target::LogFile("klog.writers"), 76, false),
+    ];
+    check(&[Mode::Defaults], &ops.map(Run));
+}
