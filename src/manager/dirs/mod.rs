@@ -26,7 +26,10 @@ use crate::format::checkpoint::{Buffered, CLEANER_FILE};
 use crate::format::marker;
 use crate::format::meta_properties::MetaProperties;
 use crate::format::uuid::Uuid;
-use crate::io::{FileLock, FileSystem, OpenMode, SMALL_FILE_BYTES_MAX, exists, read_parsed};
+use crate::io::{
+    FileLock, FileSystem, OpenMode, SMALL_FILE_BYTES_MAX, exists, read_parsed,
+    remove_file_if_exists,
+};
 use crate::log::{DirHealth, Event, EventKind, Log, LogPlace, Shutdown, Urgency};
 use crate::types::TopicPartition;
 
@@ -271,14 +274,15 @@ impl LogDir {
     /// the marker must not survive a power cut during that write (manager.md 2.3).
     pub(super) fn take_marker(&mut self, fs: &dyn FileSystem) -> Result<Shutdown> {
         let marker = self.path.join(marker::FILE);
-        self.was_clean = exists(fs, &marker)?;
+        let has_marker = exists(fs, &marker)?;
         // The content is only needed to restore the marker. An oversized one is restored empty.
         let content = read_parsed(fs, &marker, SMALL_FILE_BYTES_MAX, |read| Ok(read.to_vec()))?;
+        // Beside a read-only manager, an owner that is starting may remove it first.
+        self.was_clean = has_marker && remove_file_if_exists(fs, &marker)?;
         if !self.was_clean {
             // A killed owner may have removed the marker, or created logs, without syncing the directory.
             return fs.sync_dir(&self.path).map(|()| Shutdown::Unclean);
         }
-        fs.remove_file(&marker)?;
         fs.sync_dir(&self.path).inspect_err(|_| {
             // Nothing has changed yet, so the marker is still true (manager.md 10.7).
             let content = content.and_then(Result::ok).unwrap_or_default();

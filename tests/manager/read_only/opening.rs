@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use klog::inspect::list_logs;
-use klog::io::OpenMode;
+use klog::io::{FileOperation, FileWatch, OpenMode, WatchedFs};
 use klog::manager::{Access, Task};
 use klog::{FileSystem, Log, Manager, ManagerOptions, MissingDir, SimFs};
 
@@ -99,4 +99,32 @@ fn the_reader_and_a_recovery_know_what_the_owner_knows() {
             .unwrap();
         compare(&disk, Access::ReadOnly);
     }
+}
+
+/// Removes the clean-shutdown marker while it is read, as an owner that starts would.
+#[derive(Debug)]
+struct Starting;
+
+impl FileWatch for Starting {
+    fn before(&self, operation: FileOperation, path: &Path) -> klog::Result<()> {
+        if operation == FileOperation::Read && path.ends_with(".kafka_cleanshutdown") {
+            std::fs::remove_file(path).unwrap();
+        }
+        Ok(())
+    }
+}
+
+#[test]
+fn an_owner_may_take_the_shutdown_marker_during_the_open() {
+    let home = Home::new();
+    let owner = home.open();
+    fill(&t0(&owner), 3);
+    owner.close().unwrap();
+    let reader = Manager::open(ManagerOptions {
+        access: Access::ReadOnly,
+        fs: Arc::new(WatchedFs::new(Arc::new(klog::RealFs), Arc::new(Starting))),
+        ..home.options()
+    });
+    assert!(!home.dir.join(".kafka_cleanshutdown").exists());
+    assert_eq!(t0(&reader.unwrap()).end_offset().0, 3);
 }
