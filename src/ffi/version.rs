@@ -17,6 +17,7 @@ const RELEASED_LAYOUT_HASHES: &[u64] = &[
     3_106_880_494_487_818_162, // 0.1.0
     4_881_513_801_442_910_978, // 0.2.0
     3_914_627_859_466_206_559, // 0.3.0
+    7_453_489_397_865_203_361, // 0.4.0
 ];
 
 /// Whether a library whose own layout hash is `library` supports the header with the hash `header`.
@@ -306,6 +307,6 @@ mod tests {
         assert_eq!(of(klog_kafka_error_name(1)), "OFFSET_OUT_OF_RANGE");
         assert_eq!(of(klog_kafka_error_name(-1)), "UNKNOWN_SERVER_ERROR");
         assert_eq!(of(klog_version_string()), env!("CARGO_PKG_VERSION"));
-        assert_eq!(klog_version_number(), 0x0400);
+        assert_eq!(klog_version_number(), 0x0500);
     }
 }

@@ -19,6 +19,7 @@ SAMPLES = [
     "producers good payments-0", "offsets good orders-0 --timestamp=0", f"retain good users-0 --dry-run {CONFIG}",
     f"clean good users-0 --dry-run {CONFIG}", "copy good copy",
     "du groups --json", "groups groups --json", "config groups events --json",
+    "groups store --jobs --json",
 ]
 
 
@@ -70,7 +71,10 @@ def check(*plant):
     return missing((RELEASED / "cli.txt").read_text().splitlines(), set(describe(*plant)))
 
 
-for name, fixture in (("good", "data/klog-0.1.0"), ("groups", "data/klog-0.2.0"), ("torn", "fixtures/kafka-4.4.0-torn")):
+FIXTURES = {
+    "good": "data/klog-0.1.0", "groups": "data/klog-0.2.0", "store": "data/klog-0.4.0-store", "torn": "fixtures/kafka-4.4.0-torn",
+}
+for name, fixture in FIXTURES.items():
     run("tar", "xzf", ROOT / f"tests/{fixture}.tar.gz", "--no-same-owner", cwd=WORK)
     (WORK / fixture.split("/")[1]).rename(WORK / name)
 main(lambda _: write_lines(RELEASED / "cli.txt", set(describe())), check, check, breaks={

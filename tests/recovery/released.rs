@@ -5,17 +5,21 @@ use klog::{Manager, Pass};
 
 use crate::support::{command, fixture};
 
-const RELEASES: [&str; 5] = [
+const RELEASES: [&str; 7] = [
     "klog-0.1.0",
     "klog-0.2.0",
     "klog-0.2.0-crashed",
     "klog-0.3.0",
     "klog-0.3.0-crashed",
+    "klog-0.4.0",
+    "klog-0.4.0-crashed",
 ];
+/// `tests/store/formats.rs` checks their topics and jobs.
+const STORES: [&str; 2] = ["klog-0.4.0-store", "klog-0.4.0-store-crashed"];
 
 #[test]
 fn released_directories_dump_as_they_did_in_their_release() {
-    for name in RELEASES {
+    for name in RELEASES.into_iter().chain(STORES) {
         let fixture = fixture::extract(name);
         assert_eq!(command::dump(&fixture.dir), fixture::expected(name));
         if name.ends_with("crashed") {
@@ -52,7 +56,7 @@ fn released_directories_keep_their_records_through_recovery_retention_and_append
         assert!(expected.len() > 50);
         let mut found = records(&command::dump(&fixture.dir));
         let stored = found.len();
-        if name == "klog-0.3.0-crashed" {
+        if matches!(name, "klog-0.3.0-crashed" | "klog-0.4.0-crashed") {
             // The close has copied the offset of the group "uplink" from its file.
             assert!(found.remove(4).contains("75706c696e6b"));
         }
@@ -103,9 +107,12 @@ fn the_files_of_format_version_2_keep_their_meaning() {
 
 #[test]
 fn the_files_of_format_version_3_keep_their_meaning() {
-    for (name, jobs_bytes, invoices_bytes) in
-        [("klog-0.3.0", 1404, 243), ("klog-0.3.0-crashed", 65536, 0)]
-    {
+    for (name, jobs_bytes, invoices_bytes) in [
+        ("klog-0.3.0", 1404, 243),
+        ("klog-0.3.0-crashed", 65536, 0),
+        ("klog-0.4.0", 1404, 243),
+        ("klog-0.4.0-crashed", 4096, 0),
+    ] {
         let fixture = fixture::extract(name);
         let bytes = |log: &str| {
             let segment = fixture.dir.join(log).join("00000000000000000000.log");

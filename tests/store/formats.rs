@@ -3,14 +3,13 @@
 use std::io::Read;
 use std::time::Duration;
 
-use klog::FileSystem;
-use klog::TopicKind::{Queue, Table};
+use klog::TopicKind::{History, Queue, Ring, Table};
 use klog::io::{OpenMode, create_dir_all};
 use klog::store::{Nack, Setting};
+use klog::{FileSystem, SimFs, TimestampMs};
 
 use crate::setup::*;
-
-const FIXTURE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/store-v1.tar.gz");
+use crate::support::fixture;
 
 /// A killed store with an active member, and with a job in each phase.
 fn write() -> Sim {
@@ -44,37 +43,25 @@ fn write() -> Sim {
     sim
 }
 
-fn unpack() -> Sim {
-    let (sim, mut archive) = (
-        Sim::new(),
-        tar::Archive::new(flate2::read::GzDecoder::new(
-            std::fs::File::open(FIXTURE).unwrap(),
-        )),
-    );
-    for mut entry in archive
-        .entries()
-        .unwrap()
-        .map(Result::unwrap)
-        .filter(|entry| entry.header().entry_type().is_file())
-    {
-        let (path, mut content) = (
-            std::path::Path::new("/").join(entry.path().unwrap()),
-            Vec::new(),
-        );
+/// Copies an archive of `tests/data` to the root of the simulated disk.
+fn unpack(name: &str, sim: Sim) -> Sim {
+    let file = std::fs::File::open(fixture::path(&format!("{name}.tar.gz"))).unwrap();
+    let mut archive = tar::Archive::new(flate2::read::GzDecoder::new(file));
+    let entries = archive.entries().unwrap().map(Result::unwrap);
+    for mut entry in entries.filter(|entry| entry.header().entry_type().is_file()) {
+        let path = std::path::Path::new("/").join(entry.path().unwrap());
+        let mut content = Vec::new();
         entry.read_to_end(&mut content).unwrap();
         create_dir_all(&sim.fs, path.parent().unwrap()).unwrap();
-        sim.fs
-            .open(&path, OpenMode::Create)
-            .unwrap()
-            .write_at(&content, 0)
-            .unwrap();
+        let file = sim.fs.open(&path, OpenMode::Create).unwrap();
+        file.write_at(&content, 0).unwrap();
     }
     sim
 }
 
 #[test]
 fn version_1_and_the_present_one_hold_the_same() {
-    for sim in [unpack(), write()] {
+    for sim in [unpack("store-v1", Sim::new()), write()] {
         let store = sim.start().store().clone();
         let (queue, table, mut done) = (store.named("q"), topic_status(&store, "t"), Vec::new());
         assert_eq!(store.status(NOW).unwrap().max_bytes, Some(8 << 20));
@@ -93,5 +80,92 @@ fn version_1_and_the_present_one_hold_the_same() {
         }
         assert_eq!(done, ["held 2", "requeued 1", "later 2", "last 1"]);
         assert_eq!(texts(&read(&queue.dead_letters("w"))), "dead");
+    }
+}
+
+const HOUR_MS: i64 = 3_600_000;
+
+/// The stores that `tests/data/write_release_store.py` wrote, a few seconds later.
+fn released_stores() -> [Sim; 2] {
+    ["klog-0.4.0-store", "klog-0.4.0-store-crashed"].map(|name| {
+        let now = TimestampMs(1_798_499_715_000);
+        unpack(name, Sim::on(SimFs::new(), &format!("/{name}"), now))
+    })
+}
+
+#[test]
+fn a_released_store_keeps_its_four_kinds_of_topics() {
+    for sim in released_stores() {
+        let process = sim.start();
+        let store = process.store();
+        assert_eq!(store.status(NOW).unwrap().max_bytes, Some(8 << 20));
+        let kinds =
+            ["jobs", "samples", "events", "balances"].map(|name| topic_status(store, name).kind);
+        assert_eq!(kinds, [Queue, Ring, History, Table].map(Some));
+
+        assert_eq!(topic_status(store, "samples").max_bytes, Some(65536));
+        let samples = read(&store.named("samples"));
+        let numbers: Vec<u32> = samples
+            .iter()
+            .map(|one| text(one).parse().unwrap())
+            .collect();
+        assert_eq!(numbers, (39..100).collect::<Vec<_>>());
+
+        assert_eq!(topic_status(store, "events").partitions, 2);
+        let mut events = read(&store.named("events"));
+        events.sort_by_key(|event| event.value.clone());
+        assert_eq!(
+            texts(&events),
+            "event-0 event-1 event-2 event-3 event-4 event-5"
+        );
+        assert_eq!(
+            events[5].headers,
+            [(b"trace".to_vec(), Some(b"1f".to_vec()))]
+        );
+
+        let balance = |key: &str| {
+            let found = store
+                .named("balances")
+                .get(key.as_bytes(), NOW)
+                .unwrap();
+            found.map(|record| text(&record).to_owned())
+        };
+        let balances = ["ada", "bob", "eve"].map(balance);
+        assert_eq!(balances, [Some("10".into()), Some("2".into()), None]);
+        store.verify(&soon()).unwrap();
+    }
+}
+
+#[test]
+fn a_released_store_keeps_its_running_delayed_dead_and_requeued_jobs() {
+    for sim in released_stores() {
+        let process = sim.start();
+        let store = process.store();
+        let jobs = store.named("jobs");
+        assert_eq!(drain(&jobs.subscribe("unused").unwrap()).len(), 11);
+        assert_eq!(drain(&jobs.subscribe("audit").unwrap())[0].offset.0, 3);
+        assert_eq!(texts(&read(&jobs.dead_letters("mail"))), "dead");
+
+        let worker = jobs
+            .subscribe_with(Some("mail"), &retries(5, 0), NOW)
+            .unwrap();
+        let finish_jobs = || {
+            let mut done = Vec::new();
+            while let Ok(job) = worker.receive(NOW) {
+                done.push(format!("{} {}", text(&job), job.attempt));
+                store.ack(job.token, NOW).unwrap();
+            }
+            done.sort();
+            done.join(", ")
+        };
+        assert_eq!(
+            finish_jobs(),
+            "after-running 1, also-running 2, requeued 1, running 2, waiting 1"
+        );
+        sim.clock.advance(HOUR_MS);
+        assert_eq!(finish_jobs(), "postponed 1");
+        sim.clock.advance(23 * HOUR_MS);
+        assert_eq!(finish_jobs(), "after-delayed 1, delayed 3");
+        store.verify(&soon()).unwrap();
     }
 }

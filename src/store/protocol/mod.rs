@@ -3,6 +3,8 @@
 //! No operation waits for records or space. It replies [`Reply::Empty`] or [`Reply::Full`], and the owner later wakes the session,
 //! which then repeats it. A timeout or a cancellation therefore never leaves an operation behind.
 
+#[cfg(test)]
+mod tests;
 pub(super) mod wire;
 
 use std::sync::Arc;

@@ -102,6 +102,29 @@ inline Struct klog_init() {
 #define KLOG_WAIT_HIGH_WATERMARK 1
 #define KLOG_WAIT_LAST_STABLE 2
 #define KLOG_WAIT_DURABLE 3
+#define KLOG_WAIT_SPACE 4
+#define KLOG_STORE_READ_ONLY 1
+#define KLOG_STORE_DEFER_SYNC 2
+#define KLOG_STORE_EXCLUSIVE 4
+#define KLOG_STORE_SALVAGE 8
+#define KLOG_STORE_EVENTS 16
+#define KLOG_CALL_NOTIFY 1
+#define KLOG_TOPIC_EXISTING 0
+#define KLOG_TOPIC_QUEUE 1
+#define KLOG_TOPIC_RING 2
+#define KLOG_TOPIC_HISTORY 3
+#define KLOG_TOPIC_TABLE 4
+#define KLOG_SUBSCRIBE_WORK 1
+#define KLOG_SUBSCRIBE_STOP_AT_END 2
+#define KLOG_SUBSCRIBE_SKIP_CORRUPT 4
+#define KLOG_START_EARLIEST 0
+#define KLOG_START_LATEST 1
+#define KLOG_START_OFFSET 2
+#define KLOG_START_TIME 3
+#define KLOG_NACK_RETRY 0
+#define KLOG_NACK_REJECT 1
+#define KLOG_NACK_POSTPONE 2
+#define KLOG_TXN_DISCARD 1
 #define KLOG_CHECKPOINT_RECOVERY_POINT 1
 #define KLOG_CHECKPOINT_LOG_START 2
 #define KLOG_FEATURE_GZIP 1
@@ -198,12 +221,14 @@ inline Struct klog_init() {
 #define KLOG_ERR_KEY_MISMATCH 69
 #define KLOG_ERR_CLEAN_ABORTED 70
 #define KLOG_ERR_CLEAN_PAUSED 71
+#define KLOG_ERR_OUTCOME_UNKNOWN 72
+#define KLOG_ERR_NOT_HELD 73
 #define KLOG_ERR_NO_MEMORY 80
 #define KLOG_ERR_LIMIT 81
 #define KLOG_ERR_PANIC 90
 #define KLOG_ERR_POISONED 91
 #define KLOG_ERR_BUG 92
-#define KLOG_LAYOUT_HASH 3914627859466206559
+#define KLOG_LAYOUT_HASH 7453489397865203361
 typedef int32_t klog_status;
 typedef struct {
     uint32_t struct_size;
@@ -222,6 +247,85 @@ typedef struct {
     char message[448];
     char path[512];
 } klog_error;
+typedef struct {
+    uint32_t struct_size;
+    uint32_t flags;
+    int64_t max_bytes;
+    uint64_t reserved[4];
+} klog_store_options;
+typedef struct {
+    uint64_t id;
+} klog_cancel;
+typedef struct {
+    int64_t timeout_ms;
+    klog_cancel cancel;
+    uint32_t flags;
+    uint32_t reserved;
+} klog_call;
+typedef struct {
+    uint64_t id;
+} klog_store;
+typedef struct {
+    uint32_t struct_size;
+    uint32_t partitions;
+    int64_t max_bytes;
+    int64_t max_age_ms;
+    const char *groups;
+    const char *config;
+    uint64_t reserved[4];
+} klog_topic_options;
+typedef struct {
+    const char *key;
+    uint64_t key_len;
+    const void *value;
+    uint64_t value_len;
+} klog_header;
+typedef struct {
+    const void *key;
+    uint64_t key_len;
+    const void *value;
+    uint64_t value_len;
+    const klog_header *headers;
+    uint64_t header_count;
+    int64_t offset;
+    int64_t timestamp_ms;
+    int32_t leader_epoch;
+    int32_t sequence;
+    uint32_t flags;
+    uint32_t reserved;
+} klog_record;
+typedef struct {
+    int64_t offset;
+    int32_t partition;
+    uint32_t reserved;
+} klog_position;
+typedef struct {
+    uint64_t token[4];
+    uint64_t missed;
+    int32_t partition;
+    uint32_t attempt;
+} klog_delivery;
+typedef struct {
+    klog_record record;
+    klog_delivery delivery;
+} klog_message;
+typedef struct {
+    uint32_t struct_size;
+    uint32_t flags;
+    uint32_t start;
+    uint32_t attempts;
+    int64_t start_at;
+    int64_t time_limit_ms;
+    const int64_t *delays_ms;
+    uint64_t delay_count;
+    uint64_t reserved[4];
+} klog_subscribe_options;
+typedef struct {
+    uint64_t id;
+} klog_subscription;
+typedef struct {
+    uint64_t id;
+} klog_txn;
 typedef struct {
     uint64_t id;
 } klog_config;
@@ -290,26 +394,6 @@ typedef struct {
     int32_t leader_epoch;
     uint32_t reserved0;
 } klog_timestamp_offset;
-typedef struct {
-    const char *key;
-    uint64_t key_len;
-    const void *value;
-    uint64_t value_len;
-} klog_header;
-typedef struct {
-    const void *key;
-    uint64_t key_len;
-    const void *value;
-    uint64_t value_len;
-    const klog_header *headers;
-    uint64_t header_count;
-    int64_t offset;
-    int64_t timestamp_ms;
-    int32_t leader_epoch;
-    int32_t sequence;
-    uint32_t flags;
-    uint32_t reserved;
-} klog_record;
 typedef struct {
     int32_t record_index;
     int32_t kafka_code;
@@ -386,9 +470,6 @@ typedef struct {
 typedef struct {
     uint64_t id;
 } klog_appender;
-typedef struct {
-    uint64_t id;
-} klog_cancel;
 typedef struct {
     uint32_t struct_size;
     uint32_t flags;
@@ -587,6 +668,63 @@ KLOG_NODISCARD
 klog_status klog_abi_check(uint32_t abi, uint64_t layout_hash_of_header, klog_error *err);
 const char *klog_status_name(klog_status status);
 const char *klog_kafka_error_name(int32_t kafka_code);
+KLOG_NODISCARD
+klog_status klog_store_open(const char *dir, size_t dir_len, const klog_store_options *opts, const klog_call *call, klog_store *out, klog_error *err);
+klog_status klog_store_close(klog_store store, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_store_events(klog_store store, const klog_call *call, char *buf, size_t cap, size_t *needed, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_store_fd(klog_store store, int32_t *out, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_store_status(klog_store store, const klog_call *call, char *buf, size_t cap, size_t *needed, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_store_metrics(klog_store store, const klog_call *call, char *buf, size_t cap, size_t *needed, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_store_backup(klog_store store, const char *target, size_t target_len, uint32_t flags, const klog_call *call, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_store_verify(klog_store store, const klog_call *call, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_store_declare(klog_store store, const char *topic, size_t topic_len, uint32_t kind, const klog_topic_options *opts, const klog_call *call, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_store_send(klog_store store, const char *topic, size_t topic_len, const klog_record *records, size_t count, const klog_call *call, klog_position *positions, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_store_send_packed(klog_store store, const char *topic, size_t topic_len, const void *buf, size_t len, const klog_call *call, klog_position *positions, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_store_get(klog_store store, const char *topic, size_t topic_len, const void *key, size_t key_len, const klog_call *call, klog_message *out, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_store_get_packed(klog_store store, const char *topic, size_t topic_len, const void *key, size_t key_len, const klog_call *call, klog_delivery *out, void *buf, size_t cap, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_store_delete_topic(klog_store store, const char *topic, size_t topic_len, const klog_call *call, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_store_delete_group(klog_store store, const char *topic, size_t topic_len, const char *group, size_t group_len, const klog_call *call, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_store_requeue(klog_store store, const char *topic, size_t topic_len, const char *group, size_t group_len, const klog_call *call, uint64_t *count, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_store_subscribe(klog_store store, const char *topic, size_t topic_len, const char *group, size_t group_len, const klog_subscribe_options *opts, const klog_call *call, klog_subscription *out, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_subscription_receive(klog_subscription subscription, const klog_call *call, klog_message *out, size_t max, size_t *count, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_subscription_receive_packed(klog_subscription subscription, const klog_call *call, klog_delivery *out, size_t max, void *buf, size_t cap, klog_error *err);
+klog_status klog_subscription_close(klog_subscription subscription);
+KLOG_NODISCARD
+klog_status klog_store_ack(klog_store store, const klog_delivery *delivery, const klog_call *call, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_store_nack(klog_store store, const klog_delivery *delivery, uint32_t how, int64_t delay_ms, const char *reason, size_t reason_len, const klog_call *call, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_txn_begin(klog_store store, klog_txn *out, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_txn_get(klog_txn txn, const char *topic, size_t topic_len, const void *key, size_t key_len, const klog_call *call, klog_message *out, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_txn_get_packed(klog_txn txn, const char *topic, size_t topic_len, const void *key, size_t key_len, const klog_call *call, klog_delivery *out, void *buf, size_t cap, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_txn_send(klog_txn txn, const char *topic, size_t topic_len, const klog_record *records, size_t count, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_txn_send_packed(klog_txn txn, const char *topic, size_t topic_len, const void *buf, size_t len, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_txn_ack(klog_txn txn, const klog_delivery *delivery, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_txn_commit(klog_txn txn, uint32_t flags, const klog_call *call, klog_error *err);
+klog_status klog_txn_close(klog_txn txn);
 KLOG_NODISCARD
 klog_status klog_config_create(uint32_t kind, klog_config *out, klog_error *err);
 KLOG_NODISCARD

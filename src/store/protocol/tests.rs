@@ -1,0 +1,266 @@
+//! The recorded frames of protocol 1. Processes of two releases share a store during a deployment, so each frame keeps its bytes.
+
+use std::fmt::{Debug, Write as _};
+use std::path::Path;
+use std::time::Duration;
+
+use super::wire::{Wire, decode, frame};
+use super::*;
+use crate::store::{GroupStatus, Retries, Setting, Start, TopicStatus};
+use crate::types::TimestampMs;
+
+const RECORDED: &str = include_str!("../../../tests/data/protocol-v1.txt");
+
+const MEMBER: MemberId = MemberId {
+    session: 1 << 62 | 11,
+    number: 12,
+};
+const TOKEN: Token = Token {
+    member: MEMBER,
+    lane: 13,
+    offset: 14,
+    serial: 15,
+};
+const POSITION: Position = Position {
+    partition: 16,
+    offset: Offset(17),
+};
+
+fn reader(start: Start) -> Arc<Reader> {
+    let retries = Retries {
+        attempts: 18,
+        delays: vec![Duration::from_millis(19), Duration::from_secs(20)],
+        time_limit: Some(Duration::from_secs(21)),
+    };
+    Arc::new(Reader {
+        id: MEMBER,
+        topic: "jobs".into(),
+        instance: 22,
+        group: Some("mail".into()),
+        options: SubscribeOptions {
+            start,
+            work: Some(retries),
+            stop_at_end: true,
+            skip_corrupt: false,
+        },
+    })
+}
+
+fn message() -> Message {
+    Message {
+        key: Some(b"key".into()),
+        value: Some(b"value".into()),
+        headers: vec![(b"a".into(), Some(b"b".into())), (b"null".into(), None)],
+        timestamp: Some(1_800_000_000_000),
+    }
+}
+
+fn delivery() -> Delivery {
+    Delivery {
+        message: message(),
+        partition: 23,
+        offset: Offset(24),
+        attempt: 25,
+        missed: 26,
+        token: TOKEN,
+    }
+}
+
+fn progress() -> Progress {
+    let place = Place {
+        lane: 27,
+        offset: Offset(28),
+        end: Offset(i64::MAX),
+        missed: 29,
+    };
+    Progress {
+        epoch: 30,
+        places: vec![place],
+    }
+}
+
+fn error() -> Error {
+    Error::new(ErrorKind::LogFull, "no space")
+        .with_os_errno(Some(28))
+        .in_file(Path::new("/data/jobs-0"))
+        .in_partition(30)
+        .at_offset(31)
+        .at_position(32)
+        .at_record(33)
+}
+
+fn status() -> Status {
+    let group = GroupStatus {
+        name: "mail".into(),
+        members: 34,
+        lag: 35,
+        waiting: 36,
+        running: 37,
+        delayed: 38,
+        dead: 39,
+        oldest_age_ms: Some(40),
+        blocked: Some("corrupt".into()),
+    };
+    let topic = TopicStatus {
+        name: "jobs".into(),
+        kind: Some(TopicKind::Queue),
+        partitions: 41,
+        bytes: 42,
+        records: 43,
+        max_bytes: Some(44),
+        max_age_ms: Some(45),
+        error: Some("offline".into()),
+        groups: vec![group],
+    };
+    Status {
+        bytes: 46,
+        max_bytes: Some(47),
+        owner: Some(48),
+        topics: vec![topic],
+    }
+}
+
+fn declare(kind: TopicKind, max_age_ms: Setting) -> Request {
+    let options = TopicOptions {
+        partitions: Some(49),
+        max_bytes: Setting::Limit(50),
+        max_age_ms,
+        groups: vec!["mail".into()],
+        config: vec![("compression.type".into(), "zstd".into())],
+    };
+    Request::Declare("jobs".into(), Some(kind), options)
+}
+
+fn write() -> Write {
+    let condition = Condition {
+        topic: "balances".into(),
+        key: b"ada".into(),
+        offset: Some(Offset(51)),
+    };
+    Write {
+        sends: vec![("jobs".into(), vec![message(), Message::default()])],
+        conditions: vec![condition],
+        acks: vec![(reader(Start::Earliest), TOKEN)],
+    }
+}
+
+fn hex(value: &impl Wire) -> String {
+    let mut bytes = Vec::new();
+    frame(&mut bytes, |out| value.put(out));
+    bytes.iter().fold(String::new(), |mut text, byte| {
+        write!(text, "{byte:02x}").unwrap();
+        text
+    })
+}
+
+/// Checks both directions, for every recorded frame whose name starts with `kind`.
+fn check<T: Wire + Debug>(kind: &str, values: Vec<(&str, T)>) {
+    let recorded = RECORDED.lines().filter(|line| line.starts_with(kind));
+    let encoded = values
+        .iter()
+        .map(|(name, value)| format!("{kind}/{name} {}", hex(value)));
+    let encoded: Vec<_> = encoded.collect();
+    assert_eq!(recorded.collect::<Vec<_>>(), encoded);
+    for (name, value) in values {
+        let mut bytes = Vec::new();
+        frame(&mut bytes, |out| value.put(out));
+        let (decoded, _) = decode::<T>(&bytes, REQUEST_BYTES_MAX).unwrap();
+        assert_eq!(format!("{decoded:?}"), format!("{value:?}"), "{name}");
+    }
+}
+
+#[test]
+fn the_first_frames_keep_their_bytes() {
+    let greeting = Greeting {
+        version: 1,
+        process: 52,
+        directory: 53,
+        is_full: false,
+    };
+    check("greeting", vec![("owner", greeting)]);
+    let hello = Hello {
+        version: 1,
+        session: MEMBER.session,
+        defers_sync: false,
+        members: vec![54, 55],
+    };
+    check("hello", vec![("client", hello)]);
+}
+
+#[test]
+fn requests_keep_their_bytes() {
+    let topic = || String::from("jobs");
+    let group = || String::from("mail");
+    let answer = |nack| Request::Answer(reader(Start::Earliest), TOKEN, nack);
+    let admin = |change| Request::Admin(topic(), change);
+    let take = Take {
+        serial: 56,
+        confirmed: 57,
+        max: 58,
+    };
+    let keys = vec![("a".into(), Some("b".into())), ("c".into(), None)];
+    let offsets = vec![(59, Some(Offset(60))), (61, None)];
+    let delay = Duration::from_secs(62);
+    let requests = [
+        ("queue", declare(TopicKind::Queue, Setting::Keep)),
+        ("ring", declare(TopicKind::Ring, Setting::Unlimited)),
+        ("history", declare(TopicKind::History, Setting::Limit(63))),
+        ("table", declare(TopicKind::Table, Setting::Keep)),
+        ("write", Request::Write(write())),
+        ("get", Request::Get(topic(), b"ada".into())),
+        ("join", Request::Join(reader(Start::Latest))),
+        ("join-at", Request::Join(reader(Start::Offset(Offset(64))))),
+        (
+            "join-since",
+            Request::Join(reader(Start::Time(TimestampMs(65)))),
+        ),
+        ("fetch", Request::Fetch(reader(Start::Earliest), progress())),
+        ("take", Request::Take(reader(Start::Earliest), take)),
+        ("ack", answer(None)),
+        ("retry", answer(Some(Nack::Retry("busy".into())))),
+        ("reject", answer(Some(Nack::Reject("invalid".into())))),
+        ("postpone", answer(Some(Nack::Postpone(delay)))),
+        ("leave", Request::Leave(reader(Start::Earliest))),
+        ("status", Request::Status),
+        ("metrics", Request::Metrics),
+        ("delete-topic", Request::DeleteTopic(topic())),
+        ("delete-group", Request::DeleteGroup(topic(), group())),
+        ("requeue", Request::Requeue(topic(), group())),
+        ("set-limit", Request::SetLimit(Some(8 << 20))),
+        ("append", admin(Admin::Append(66, b"batch".into(), true))),
+        ("configure", admin(Admin::Configure(keys))),
+        ("reset", admin(Admin::Reset(group(), offsets))),
+        (
+            "delete-records",
+            admin(Admin::DeleteRecords(vec![POSITION])),
+        ),
+        ("create", admin(Admin::Create(67))),
+    ];
+    let numbered = requests.map(|(name, request)| (name, (68_u64, request)));
+    check("request", numbered.into());
+}
+
+#[test]
+fn responses_keep_their_bytes() {
+    let reply = |reply| Response::Reply(69, Ok(reply));
+    let responses = vec![
+        ("done", reply(Reply::Done)),
+        ("empty", reply(Reply::Empty)),
+        ("full", reply(Reply::Full(error()))),
+        ("reset", reply(Reply::Reset)),
+        ("stored", reply(Reply::Stored(vec![POSITION]))),
+        ("found", reply(Reply::Found(Some(delivery())))),
+        ("joined", reply(Reply::Joined(70, progress()))),
+        (
+            "records",
+            reply(Reply::Records(vec![delivery()], progress())),
+        ),
+        ("status", reply(Reply::Status(status()))),
+        ("text", reply(Reply::Text("metrics".into()))),
+        ("count", reply(Reply::Count(71))),
+        ("error", Response::Reply(72, Err(error()))),
+        ("wake", Response::Wake("jobs".into())),
+        ("goodbye", Response::Goodbye),
+    ];
+    check("response", responses);
+}
