@@ -19,7 +19,7 @@ const HEAD: &str =
     "# Written by klog. `klog push` uses it to detect replaced records.\nversion=1\n";
 /// Each change rewrites the file, so its size is bounded.
 const ENTRIES_MAX: usize = 1000;
-/// Stands for entries that were dropped or lost.
+/// Stands for entries that were dropped or lost. Two of them stand for entries that may have included a gap.
 const FORGOTTEN: (Offset, Uuid) = (Offset::ZERO, Uuid::ZERO);
 
 /// Who appended at an offset.
@@ -38,9 +38,14 @@ pub enum WrittenBy {
 pub struct WriterHistory(Vec<(Offset, Uuid)>);
 
 impl WriterHistory {
-    /// The history of a log whose file cannot be used.
+    /// The history of a log that keeps none.
     pub(crate) fn forgotten() -> Self {
         Self(vec![FORGOTTEN])
+    }
+
+    /// The history of a log whose file cannot be used. It may have had gaps.
+    pub(crate) fn lost() -> Self {
+        Self(vec![FORGOTTEN; 2])
     }
 
     /// The entries without the starts of holes.
@@ -95,7 +100,7 @@ impl WriterHistory {
             WrittenBy::Creator if self.0.contains(&FORGOTTEN) => return None,
             WrittenBy::Creator => 0,
             WrittenBy::Writer(id) => self.0.iter().rposition(|entry| entry.1 == id)? + 1,
-            WrittenBy::Unknown => self.0.iter().position(|entry| *entry == FORGOTTEN)? + 1,
+            WrittenBy::Unknown => self.0.iter().rposition(|entry| *entry == FORGOTTEN)? + 1,
         };
         // A gap holds no record that could differ.
         let starts_gap = |at: usize, id| self.0.get(at + 1).is_some_and(|next| next.1 == id);
@@ -104,7 +109,7 @@ impl WriterHistory {
         Some(later.map(|(_, entry)| entry.0))
     }
 
-    /// Whether the log has skipped offsets up to `end`, or has skipped so often that this is forgotten.
+    /// Whether the log has skipped offsets up to `end`, or may have done so in the part that is forgotten.
     pub(crate) fn may_have_gap_until(&self, end: Offset) -> bool {
         let pairs = self.0.iter().zip(self.0.iter().skip(1));
         let mut ends = pairs.filter(|(a, b)| a.1 == b.1).map(|(_, b)| b.0);
@@ -158,8 +163,15 @@ impl WriterHistory {
     /// Adds the latest writer, and drops the oldest if there are too many.
     pub(crate) fn add(&mut self, start: Offset, id: Uuid) {
         self.0.push((start, id));
-        if self.0.len() > ENTRIES_MAX {
-            self.0.splice(..=self.0.len() - ENTRIES_MAX, [FORGOTTEN]);
+        if self.0.len() <= ENTRIES_MAX {
+            return;
+        }
+        let first_kept = self.0.len() - ENTRIES_MAX + 1;
+        let drops_gap = (0..first_kept).any(|at| self.0[at].1 == self.0[at + 1].1);
+        if drops_gap {
+            self.0.splice(..=first_kept, Self::lost().0);
+        } else {
+            self.0.splice(..first_kept, [FORGOTTEN]);
         }
     }
 
@@ -277,6 +289,27 @@ mod tests {
             [5, 7].map(|end| history.may_have_gap_until(Offset(end))),
             [false, true]
         );
+    }
+
+    #[test]
+    fn a_gap_stays_possible_after_its_entries_are_dropped_or_lost() {
+        let mut with_gap = WriterHistory::default();
+        with_gap.add(Offset(5), id(1));
+        with_gap.add(Offset(7), id(1));
+        let cases = [
+            (with_gap, true),
+            (WriterHistory::lost(), true),
+            (WriterHistory::default(), false),
+        ];
+        for (mut history, is_possible) in cases {
+            for number in 10..1200 {
+                history.add(Offset(number), id(number.unsigned_abs().into()));
+                assert_eq!(history.may_have_gap_until(Offset(7)), is_possible);
+                assert!(!history.may_have_gap_until(Offset(number)));
+            }
+            assert_eq!(history.0.len(), ENTRIES_MAX);
+            assert!(history.unchanged_below(Unknown) > Some(Offset(200)));
+        }
     }
 
     #[test]

@@ -19,7 +19,7 @@ pub(crate) fn read(fs: &dyn FileSystem, dir: &Path) -> Result<WriterHistory> {
     let path = dir.join(FILE);
     let found = read_parsed(fs, &path, SMALL_FILE_BYTES_MAX, WriterHistory::parse)?;
     Ok(found.map_or_else(WriterHistory::default, |parsed| {
-        parsed.unwrap_or_else(|_| WriterHistory::forgotten())
+        parsed.unwrap_or_else(|_| WriterHistory::lost())
     }))
 }
 

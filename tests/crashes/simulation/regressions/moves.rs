@@ -273,3 +273,22 @@ fn a_future_log_follows_a_truncation_that_meets_a_fault() {
         }
     }
 }
+
+#[test]
+fn a_moved_log_with_a_corrupt_writer_history_keeps_the_gap_of_a_truncation() {
+    check(
+        &[],
+        &[
+            Run(Append(0, keyed(3, 1, 10), Builder, false)),
+            Run(Roll(0)),
+            Run(Append(0, keyed(3, 0, 0), Builder, false)),
+            Run(Append(0, keyed(2, 1, 200), Builder, true)),
+            Run(Truncate(0, 50)),
+            Run(Append(0, keyed(3, 2, 40), Replica, true)),
+            Run(Append(0, keyed(3, 0, 200), Builder, false)),
+            Run(Op::Flip(0, Target::LogFile("klog.writers"), 4, true)),
+            Run(Move(0, None)),
+            Run(Verify(1)),
+        ],
+    );
+}
