@@ -5,6 +5,7 @@ mod catch_up;
 mod create;
 mod delete;
 mod moving;
+mod outdated;
 mod placement;
 mod refresh;
 mod retry;
@@ -20,12 +21,12 @@ use super::dirs::{Dirs, LogDir, ensure_any_online, load_options};
 use super::groups::Groups;
 use super::on_roll::OnRoll;
 use super::registry::Registry;
-use super::report::Report;
+use super::report::{Report, log_in};
 use super::topics::Topics;
 use super::{Access, LowerParts, ManagerOptions};
 use crate::error::Result;
 use crate::io::thread;
-use crate::log::{LoadOptions, Log, LogPlace, Stored};
+use crate::log::{FindingKind, LoadOptions, Log, LogPlace, Stored};
 
 pub use adopt::Adopted;
 pub use create::CreateOptions;
@@ -81,6 +82,10 @@ impl Lifecycle {
         for log in self.registry.logs() {
             self.on_roll.admit(&log, true);
             self.topics.admit_loaded(&log, report);
+            if let Some(text) = self.trim_outdated(&log) {
+                let dir = log.dir();
+                report.add(FindingKind::Repaired, log_in(&dir, log.partition()), text);
+            }
         }
         ensure_any_online(self.dirs.all())
     }

@@ -7,7 +7,7 @@ use std::sync::{Arc, Weak};
 use super::Lifecycle;
 use crate::error::{Error, ErrorKind, Result};
 use crate::io::exists;
-use crate::log::{Log, Urgency};
+use crate::log::{Event, EventKind, Log, Urgency};
 use crate::manager::dirs::delete_path;
 use crate::manager::{Access, FailedLog, Role};
 use crate::types::TopicPartition;
@@ -26,7 +26,15 @@ impl Lifecycle {
             .load_again(&failed)
             .map_err(|e| e.in_partition(partition.partition))
             .inspect_err(|e| self.registry.fail_again(&failed, e))?;
-        self.serve(Arc::new(log))
+        let log = Arc::new(log);
+        if let Some(text) = self.trim_outdated(&log) {
+            self.context.emit(EventKind::Repaired, |event| Event {
+                partition: Some(partition.clone()),
+                text,
+                ..event
+            });
+        }
+        self.serve(log)
     }
 
     /// The one directory of a failed partition that still exists. Fails if none or several do.

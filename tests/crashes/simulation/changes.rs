@@ -291,7 +291,20 @@ impl World {
         self.note_removal(log, from);
         // A move that is killed may not have seen the truncation, and an I/O error takes the future log offline.
         let may_miss = |op: &Op| matches!(op, Op::Move(..) | Op::IoError);
-        self.readers.copied[log] += usize::from(!self.running.ops.iter().any(may_miss));
+        if self.running.ops.iter().any(may_miss) {
+            self.readers.missed[log] += 1;
+        } else {
+            self.readers.copied[log] += 1;
+        }
+    }
+
+    /// A startup has compared each future log with its log, unless that was corrupt.
+    pub(super) fn note_compared_futures(&mut self) {
+        for log in 0..self.logs.len() {
+            if !self.has_corruption(log) {
+                self.readers.copied[log] += std::mem::take(&mut self.readers.missed[log]);
+            }
+        }
     }
 
     /// Makes a call that removes the offsets from `from` on, and returns whether it succeeded. If not, it may have stopped

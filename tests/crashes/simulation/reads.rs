@@ -162,8 +162,10 @@ pub(super) struct Readers {
     removals: Vec<Vec<i64>>,
     /// How many of them the follower had to notice so far.
     pub(super) refreshed: Vec<usize>,
-    /// How many of them were truncations outside a move, which a future log must follow.
+    /// How many of them were truncations that a future log must have followed.
     pub(super) copied: Vec<usize>,
+    /// How many were truncations that a future log may have missed. It must follow them at the next undisturbed startup.
+    pub(super) missed: Vec<usize>,
     excused: Ids,
     /// The compacted records in the gap of a truncation. Cursors pass their offsets, and a restore may bring them back.
     pub(super) compacted: Ids,
@@ -175,6 +177,7 @@ impl Readers {
             removals: vec![Vec::new(); logs],
             refreshed: vec![0; logs],
             copied: vec![0; logs],
+            missed: vec![0; logs],
             ..Self::default()
         }
     }

@@ -156,7 +156,12 @@ impl World {
                 Err(e) => Some(e),
             };
             match failure {
-                None if !process.is_dead() && !is_lifted => return Ok(loss),
+                None if !process.is_dead() && !is_lifted => {
+                    if !was_disturbed {
+                        self.note_compared_futures();
+                    }
+                    return Ok(loss);
+                }
                 Some(e) if self.explains_lack_of_space(&e) && is_quarantine_at_limit(&e) => {
                     needs_higher_limit = true;
                 }

@@ -1,6 +1,7 @@
 //! A promoted future log has no record that was truncated or erased from its log.
 
 use klog::ErrorKind;
+use klog::io::OpenMode;
 use klog::manager::Pass;
 
 use super::*;
@@ -86,5 +87,102 @@ fn an_erasure_empties_a_future_log_that_has_the_key() {
             "{}",
             path.display()
         );
+    }
+}
+
+/// Copies the offsets 0 to 8, of which 3 to 7 are one batch. Then changes the log while the copy is offline.
+fn changed_while_offline(change: impl FnOnce(&Manager, &Arc<Log>)) -> Two {
+    let two = Two::new();
+    let manager = two.open();
+    let log = log_in(&manager, A);
+    fill(&log, 2);
+    engine::append(&log, &[rec(NOW, "erased", "secret")]);
+    engine::append(&log, &engine::five(NOW));
+    fill(&log, 1);
+    copy(&manager, &log, || ());
+    manager.close().unwrap();
+    let manager = two.try_open_in(&[A]).unwrap();
+    change(&manager, &manager.log(&t0()).unwrap());
+    manager.close().unwrap();
+    two
+}
+
+/// The offsets of the copy after a startup with both directories.
+fn kept_by_startup(two: &Two) -> Vec<i64> {
+    let manager = two.open();
+    assert!(manager.failed_logs().is_empty());
+    promoted(two)
+}
+
+#[test]
+fn startup_gives_a_future_log_the_truncation_that_it_missed() {
+    for (target, kept) in [
+        (Some(9), 9),
+        (Some(8), 8),
+        (Some(5), 3),
+        (Some(0), 0),
+        (None, 0),
+    ] {
+        for appended in [0, 12] {
+            let two = changed_while_offline(|manager, log| {
+                match target {
+                    Some(target) => _ = manager.truncate_to(log, Offset(target)).unwrap(),
+                    None => manager.truncate_fully(log, Offset(20), None).unwrap(),
+                }
+                for _ in 0..appended {
+                    engine::append(log, &[rec(NOW, "k", "later")]);
+                }
+            });
+            let expected: Vec<_> = (0..kept).collect();
+            assert_eq!(kept_by_startup(&two), expected, "{target:?} {appended}");
+        }
+    }
+}
+
+#[test]
+fn startup_removes_a_key_that_was_erased_while_the_future_log_was_offline() {
+    let two = changed_while_offline(|manager, log| {
+        manager
+            .erase_key(log, b"erased", Pass::Apply, None)
+            .unwrap();
+    });
+    assert_eq!(kept_by_startup(&two), [0, 1]);
+    for (path, bytes) in two.disk.files_below(Path::new("/")) {
+        assert!(
+            !bytes.windows(6).any(|w| w == b"secret"),
+            "{}",
+            path.display()
+        );
+    }
+}
+
+#[test]
+fn startup_keeps_a_future_log_that_may_be_the_last_copy_of_its_records() {
+    let all: Vec<_> = (0..9).collect();
+    let replaced = changed_while_offline(|manager, log| {
+        manager.delete_log(log.partition()).unwrap();
+        fill(&log_in(manager, A), 1);
+    });
+    assert_eq!(kept_by_startup(&replaced), all);
+
+    // Each byte of the first batch, except for its leader epoch, which has no checksum and belongs to no record.
+    let unnoticed = (0..12).chain(16..70).map(|position| (false, position));
+    // Startup checks only the last segment, and quarantines what is corrupt there.
+    for (is_last, position) in unnoticed.chain([(true, 65)]) {
+        let two = changed_while_offline(|_, log| {
+            if !is_last {
+                log.roll().unwrap();
+            }
+        });
+        let segment = Path::new(A).join("t-0/00000000000000000000.log");
+        let file = two.disk.open(&segment, OpenMode::ReadWrite).unwrap();
+        let mut byte = [0];
+        file.read_at(&mut byte, position).unwrap();
+        file.write_at(&[byte[0] ^ 1], position).unwrap();
+        for _ in 0..2 {
+            assert_eq!(kept_by_startup(&two), all, "{is_last} {position}");
+        }
+        let quarantine = two.disk.list(&Path::new(A).join("t-0/klog-quarantine"));
+        assert!(quarantine.is_ok() || !is_last);
     }
 }
