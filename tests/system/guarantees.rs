@@ -305,6 +305,49 @@ fn a_refused_write_deletes_no_unread_record() {
     }
 }
 
+/// An atomic write of `bytes` in records of 100 KB.
+fn write_atomically(manager: &Manager, log: &Arc<Log>, bytes: usize) -> Result<()> {
+    let mut batch = WriteBatch::new();
+    (0..bytes / 100_000).for_each(|key| push(batch.append(log), log, key, 100_000));
+    manager.write(&mut batch)
+}
+
+#[test]
+fn an_atomic_write_into_a_directory_without_records_is_stored_or_too_large() {
+    // The journal of earlier writes and the files of empty logs take space that no consumer frees.
+    for (earlier_bytes, logs) in [(0, 1), (1_000_000, 1), (0, 40), (1_000_000, 40)] {
+        let home = limited(QUEUE).set_broker("klog.dir.max.bytes", 10_000_000);
+        let manager = open(&home, &disk());
+        let t = &partitions(&manager, logs)[0];
+        let mut outcomes = Vec::new();
+        write_atomically(&manager, t, earlier_bytes).unwrap();
+        for bytes in (3_500_000..=4_500_000).rev().step_by(100_000) {
+            commit(&manager, t, "g", t.end_offset());
+            outcomes.push(write_atomically(&manager, t, bytes).map_err(|e| e.kind()));
+        }
+        outcomes.dedup();
+        assert_eq!(
+            outcomes,
+            [Err(ErrorKind::RecordListTooLarge), Ok(())],
+            "{earlier_bytes} {logs}"
+        );
+    }
+}
+
+#[test]
+fn a_wait_for_more_space_than_the_records_hold_ends_with_an_error() {
+    let home = limited(QUEUE).set_broker("klog.dir.max.bytes", 10_000_000);
+    let manager = open(&home, &disk());
+    let t = &partitions(&manager, 80)[0];
+    write_atomically(&manager, t, 1_000_000).unwrap();
+    let refusal = |bytes| write_atomically(&manager, t, bytes).unwrap_err().kind();
+    assert_eq!(refusal(4_400_000), ErrorKind::RecordListTooLarge);
+    assert_eq!(refusal(4_000_000), ErrorKind::LogFull);
+    commit(&manager, t, "g", t.end_offset());
+    let waited = wait_for_space(t, 0, &Patience::NONE);
+    assert_eq!(waited.unwrap_err().kind(), ErrorKind::RecordListTooLarge);
+}
+
 #[test]
 fn producer_snapshots_get_their_space() {
     let (home, disk) = (limited(RING), disk());

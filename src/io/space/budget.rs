@@ -36,6 +36,8 @@ pub(crate) struct Request {
     pub(crate) bytes: u64,
     /// The part of `bytes` that is free again after the write.
     pub(crate) transient: u64,
+    /// What it needs besides `bytes` and finds in place: the journal, which no deletion frees.
+    pub(crate) reused: u64,
     /// The largest segment that it adds, if that may be rewritten later.
     pub(crate) rewrite: u64,
     /// How many segments it may start.
@@ -49,6 +51,15 @@ impl Request {
             bytes,
             rolls: 1,
             ..Self::default()
+        }
+    }
+
+    /// The same write in a directory without a journal.
+    pub(crate) fn with_reused(self) -> Self {
+        Self {
+            bytes: self.bytes + self.reused,
+            reused: 0,
+            ..self
         }
     }
 }

@@ -104,6 +104,28 @@ impl Ledger {
         }
     }
 
+    /// The usage if no write were running, and the selected files were empty.
+    pub(super) fn usage_without(&self, is_emptied: impl Fn(&Path) -> bool) -> Usage {
+        let state = self.state.lock();
+        let entries = state.entries.iter().map(|(path, entry)| {
+            let bytes = if is_emptied(Path::new(path)) {
+                self.budget.block
+            } else {
+                entry.bytes.load(SeqCst)
+            };
+            bytes + self.allowance(entry)
+        });
+        Usage {
+            budget: self.budget,
+            demand: Demand {
+                rewrite: 0,
+                ..state.demand
+            },
+            taken: self.fixed + entries.sum::<u64>(),
+            excess: state.excess,
+        }
+    }
+
     /// The files alone.
     pub(super) fn used(&self) -> u64 {
         self.state.lock().used

@@ -206,6 +206,11 @@ impl Space {
         self.ledger.get().map(|ledger| ledger.usage())
     }
 
+    /// The usage if no write were running, and the selected files were empty.
+    pub(crate) fn usage_without(&self, is_emptied: impl Fn(&Path) -> bool) -> Option<Usage> {
+        Some(self.ledger.get()?.usage_without(is_emptied))
+    }
+
     /// What the files count for against the limit.
     pub(crate) fn used(&self) -> Option<u64> {
         self.ledger.get().map(|ledger| ledger.used())
@@ -281,19 +286,26 @@ impl Space {
         if is_essential() {
             return Ok(0);
         }
-        let (dir, limit, bytes) = (self.dir.display(), ledger.budget().limit, request.bytes);
         let lacking = ledger.least_usage().shortfall(&Request {
             rank: Rank::Plain,
-            ..*request
+            ..request.with_reused()
         });
         if lacking == 0 {
             return Err(self.full());
         }
+        Err(self.too_large(request, lacking))
+    }
+
+    /// The error for a write that would lack this many bytes even if all records were deleted.
+    pub(crate) fn too_large(&self, request: &Request, lacking: u64) -> Error {
+        let dir = self.dir.display();
+        let limit = self.limit().unwrap_or_default();
+        let bytes = request.with_reused().bytes;
         let text = format!(
             "an append of {bytes} bytes can never fit in {dir}: with its headroom it exceeds klog.dir.max.bytes={limit} by \
              {lacking} bytes; append less at once, or raise the limit"
         );
-        Err(Error::new(ErrorKind::RecordListTooLarge, text).in_file(&self.dir))
+        Error::new(ErrorKind::RecordListTooLarge, text).in_file(&self.dir)
     }
 
     /// The error at the limit. The planner adds what holds the space.

@@ -346,10 +346,12 @@ impl Claim {
             request.rewrite = request.rewrite.max(own.rewrite);
             descriptions += PART_BYTES_MAX + share.log.partition().topic.len();
         }
-        let (growth, transient) = health
+        let entry = health
             .journal()
-            .growth_for(request.bytes + descriptions as u64);
-        (request.bytes, request.transient) = (request.bytes + growth, transient);
+            .request_for(request.bytes + descriptions as u64);
+        request.bytes += entry.bytes;
+        request.transient = entry.transient;
+        request.reused = entry.reused;
         let held = health.space().claim(&request).map_err(|e| Refusal {
             request,
             ..Refusal::of(at, health.judge(e))

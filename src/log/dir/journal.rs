@@ -14,7 +14,8 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::format::journal::{self, ALIGNMENT, ENTRIES_AT, FILE};
 use crate::format::uuid::Uuid;
 use crate::io::{
-    File, FileLock, FileSystem, OpenMode, Pages, exists, remove_file_if_exists, write_zeros,
+    File, FileLock, FileSystem, OpenMode, Pages, Request, exists, remove_file_if_exists,
+    write_zeros,
 };
 use crate::segment::Segment;
 use crate::types::{Offset, TopicPartition, to_usize};
@@ -70,14 +71,17 @@ impl DirHealth {
 }
 
 impl Journal<'_> {
-    /// By how much the file must grow at least to take an entry of `bytes`, and how much of that [`Self::trim`] returns.
-    pub(crate) fn growth_for(&self, bytes: u64) -> (u64, u64) {
-        let growth =
-            (ENTRIES_AT + bytes).saturating_sub(self.open.as_ref().map_or(0, |open| open.len));
-        (
-            growth,
-            growth.min(bytes.saturating_sub(self.health.space().journal_bytes())),
-        )
+    /// The space for an entry of `bytes`: by how much the file must grow at least, and how much of that [`Self::trim`] returns.
+    pub(crate) fn request_for(&self, bytes: u64) -> Request {
+        let len = self.open.as_ref().map_or(0, |open| open.len);
+        let growth = (ENTRIES_AT + bytes).saturating_sub(len);
+        let beyond_capacity = bytes.saturating_sub(self.health.space().journal_bytes());
+        Request {
+            bytes: growth,
+            transient: growth.min(beyond_capacity),
+            reused: len,
+            ..Request::default()
+        }
     }
 
     /// Makes an entry durable. The caller writes its parts to the `targets` before it releases the lock. After a failure the

@@ -8,6 +8,7 @@ mod plan;
 mod state;
 mod steps;
 mod survey;
+mod too_large;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -247,7 +248,12 @@ impl Reclaim {
                     ));
                 }
                 Plan::Lend(loan) => return Ok(Verdict::Retry(Rank::Relief { loan })),
-                Plan::Refuse(reason) => return Ok(Verdict::Refuse(reason)),
+                Plan::Refuse(reason) => {
+                    if let Shortage::Limit(dir) = call.shortage {
+                        too_large::check(dir, &state, &call.need)?;
+                    }
+                    return Ok(Verdict::Refuse(reason));
+                }
             }
         }
         Ok(Verdict::Retry(call.need.request.rank))
