@@ -88,3 +88,50 @@ fn stat_of_a_topic_that_groups_hold_shows_no_other_log() {
         "{shown}"
     );
 }
+
+#[test]
+fn a_holding_group_without_an_offset_is_named_on_standard_error() {
+    let home = Home::new();
+    let dir = home.dir.to_str().unwrap();
+    let manager = home.open();
+    let logs = ["t-0", "t-1", "t-2"].map(|partition| log(&manager, partition));
+    for (log, group) in [(0, "a"), (1, "a"), (2, "a"), (1, "late")] {
+        fill(&logs[log], 5);
+        manager
+            .commit_offset(&logs[log], group, Offset(2), WriteDurability::PageCache)
+            .unwrap();
+    }
+    manager.close().unwrap();
+    let before = groups(&home.dir, &[]);
+    assert_eq!(before.stderr, "");
+    let set = klog([
+        "config",
+        dir,
+        "t",
+        "--set",
+        "klog.retention.groups=a,late,new",
+    ]);
+    assert_eq!(set.code, 0, "{set:?}");
+
+    let all = groups(&home.dir, &[]);
+    assert_eq!((all.code, &all.stdout), (0, &before.stdout));
+    let named: Vec<_> = all
+        .stderr
+        .lines()
+        .map(|line| line.split(", so").next().unwrap())
+        .collect();
+    assert_eq!(
+        named,
+        [
+            "klog: warning: group late has no committed offset in t-0, t-2",
+            "klog: warning: group new has no committed offset in t-0, t-1, t-2",
+        ]
+    );
+    assert_eq!(groups(&home.dir, &["--group", "a"]).stderr, "");
+    let one = groups(&home.dir, &["--group", "new"]);
+    assert!(one.stderr.contains("keeps all records"), "{one:?}");
+    assert_eq!(
+        groups(&fixture::extract("klog-0.4.0-store").dir, &[]).stderr,
+        ""
+    );
+}

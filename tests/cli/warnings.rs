@@ -102,3 +102,20 @@ fn a_finding_of_the_load_is_printed_once() {
         );
     }
 }
+
+#[test]
+fn a_limit_above_the_size_of_the_volume_is_reported_once() {
+    let shell = Shell::on("klog-0.4.0-store");
+    shell.run("klog config data --max-bytes 900TB");
+    let limit = "--config klog.dir.max.bytes=900000000000000";
+    for line in [
+        format!("echo a | klog append app t-0 --create --template %V {limit}"),
+        format!("klog recover app {limit}"),
+        format!("klog retain app {limit}"),
+        "echo a | klog append data jobs-0 --template %V".to_owned(),
+    ] {
+        let said = said(&shell, &line);
+        let count = said.matches("exceeds the volume").count();
+        assert_eq!(count, 1, "{line}: {said}");
+    }
+}

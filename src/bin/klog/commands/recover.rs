@@ -49,6 +49,7 @@ fn recover(args: &DirArgs) -> Exit {
         manager.close().and(copied)?;
         Ok(findings)
     })?;
+    config_args::warn(&findings);
     Ok(tell_done(&findings))
 }
 

@@ -11,7 +11,7 @@ use std::process::ExitCode;
 use std::sync::Arc;
 
 use klog::error::{Error, ErrorKind, Result};
-use klog::log::Log;
+use klog::log::{FindingKind, Log};
 use klog::manager::{CreateOptions, Manager};
 use klog::store::{Store, admin};
 use klog::types::TopicPartition;
@@ -123,10 +123,9 @@ fn to_logs(
     }
     let manager = Manager::open_for(options, partitions)?;
     let mut findings = manager.report().to_vec();
-    findings.retain(|f| {
-        f.partition
-            .as_ref()
-            .is_some_and(|log| partitions.binary_search(log).is_ok())
+    findings.retain(|finding| match &finding.partition {
+        Some(partition) => partitions.binary_search(partition).is_ok(),
+        None => finding.kind == FindingKind::Config,
     });
     tell_done(&findings);
     config_args::warn(&findings);

@@ -2,6 +2,7 @@
 
 mod change;
 mod csv;
+mod holding;
 mod in_store;
 mod jobs;
 mod scenario;
@@ -77,13 +78,14 @@ fn groups(args: &GroupsArgs) -> Exit {
         return jobs::print(args);
     }
     let config = config_args::resolve(&args.dir.config, None)?;
-    let (rows, mut findings, _warnings) = progress::show("reading", || -> klog::Result<_> {
+    let (manager, rows, _warnings) = progress::show("reading", || -> klog::Result<_> {
         let manager =
             Selection::new(args.dir.dirs(), Vec::new()).open(&memory::files(), &config)?;
         let warnings = Warnings::of(&manager, Topics::None)?;
         let rows = manager.group_offsets(args.group.as_deref())?;
-        Ok((rows, manager.report().to_vec(), warnings))
+        Ok((manager, rows, warnings))
     })?;
+    holding::warn_without_offset(&manager, &rows, args.group.as_deref());
     if let Some(group) = args.group.as_ref().filter(|_| rows.is_empty()) {
         let text = format!(
             "group {group} has no committed offset in {}",
@@ -101,6 +103,7 @@ fn groups(args: &GroupsArgs) -> Exit {
     written
         .and_then(|()| out.flush())
         .map_err(|e| output_error(&e))?;
+    let mut findings = manager.report().to_vec();
     findings.retain(|finding| finding.kind == FindingKind::Failed);
     Ok(tell(&findings))
 }

@@ -31,6 +31,7 @@ use crate::cluster::fault::{
 use crate::cluster::native::Operation;
 use crate::cluster::settings::Settings;
 use crate::cluster::topics::{TopicConfig, Topics, is_portable};
+use crate::options::config_args;
 use crate::output::warnings::{self, Warnings};
 use crate::output::{Exit, Failure, output_error, tell_done};
 use crate::verb::{Loads, Verb};
@@ -102,6 +103,7 @@ fn pull(args: &PullArgs) -> Exit {
         audits: Audits::default(),
     };
     tell_done(puller.manager.report());
+    config_args::warn(puller.manager.report());
     // From here on, librdkafka's queue bounds the memory.
     memory::lift();
     let outcome = with_retries(&args.connect, &settings, |activity| {
