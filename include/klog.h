@@ -2,7 +2,17 @@
  * klog.h: Apache Kafka's log as a C library.
  *
  * Opens Kafka log directories in process to append, read, compact and recover. A stock Kafka 4.4.0 broker can load what
- * klog writes. docs/guide.md introduces the API by task.
+ * klog writes.
+ *
+ * WHICH API IS FOR YOU
+ *
+ * Applications that need a durable queue, event history or table use the store: klog_store_open, klog_store_send and
+ * klog_store_subscribe. Its defaults are safe: a send is durable when it returns, retention and compaction run by
+ * themselves, and several processes may share the directory. docs/store.md introduces it.
+ *
+ * Brokers, tools and programs that tune for throughput use the manager and its logs: klog_manager_open, klog_append,
+ * klog_read and klog_clean. They have Kafka's partitions, offsets and configuration keys, and the program decides when to
+ * flush and to clean. docs/guide.md introduces them.
  *
  * This file is generated from src/ffi by `make header`. Do not edit it.
  *

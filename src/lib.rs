@@ -2,6 +2,33 @@
 //!
 //! It opens Kafka log directories in process, without a JVM or a broker. A stock Kafka 4.4.0 broker can load what it writes.
 //!
+//! # Which API is for you
+//!
+//! - **Applications** that need a durable queue, event history or table use [`Store`]. Its defaults are safe: a send is durable
+//!   when it returns, retention and compaction run by themselves, and several processes may share the directory.
+//!   docs/store.md introduces it.
+//! - **Brokers, tools and programs that tune for throughput** use [`Manager`] and [`Log`]. They have Kafka's partitions, offsets
+//!   and configuration keys, and the program decides when to flush and to clean. docs/guide.md introduces them.
+//!
+//! ```
+//! use klog::{Patience, Store, TopicKind};
+//!
+//! # let temporary = tempfile::tempdir().unwrap();
+//! # let dir = temporary.path().join("data");
+//! let store = Store::open(dir)?;
+//! let jobs = store.topic("jobs", TopicKind::Queue)?;
+//! jobs.send("order-7", "paid")?;
+//!
+//! let mailer = jobs.subscribe("mailer")?;
+//! let job = mailer.receive(&Patience::ENDLESS)?;
+//! assert_eq!(job.value.as_deref(), Some(&b"paid"[..]));
+//! store.ack(job.token, &Patience::ENDLESS)?;
+//! store.close()?;
+//! # Ok::<(), klog::Error>(())
+//! ```
+//!
+//! The rest of this page is about the manager and its logs.
+//!
 //! ```
 //! use klog::{Manager, TopicPartition};
 //!
@@ -22,7 +49,6 @@
 //!
 //! | Task | API |
 //! |---|---|
-//! | A queue, event history or table with safe defaults | [`Store`], in [`store`] |
 //! | Configure | [`ConfigSet`], [`ManagerOptions`], [`Manager::open`] |
 //! | Append with high throughput | [`BatchBuilder`] and [`Log::append`]; [`Appender`] for many threads |
 //! | Read | [`Cursor`] for records, [`Log::read`] for batches, [`Log::view`] for zero-copy access |
@@ -34,7 +60,7 @@
 //! | Run background tasks (off by default) | [`Background`], or [`Manager::tick`] |
 //! | Monitor | [`Manager::report`], [`EventStream`], [`metrics`] |
 //!
-//! [`Manager`] and [`Log`] are thread-safe. docs/guide.md explains each task.
+//! [`Manager`] and [`Log`] are thread-safe.
 //!
 //! The items documented here are the supported API. Hidden modules and methods remain public for compatibility, but some of
 //! them skip steps that crash safety depends on.
