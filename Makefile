@@ -1,4 +1,4 @@
-# Commands for people. Each sets up what it needs; .ci/run calls `make test` and `make gates`.
+# Commands for people. Each sets up what it needs; .ci/run calls `make test`, `make test-more` and `make gates`.
 CARGO ?= cargo
 CC ?= cc
 CFLAGS ?= -O2
@@ -20,7 +20,7 @@ ORIGIN := $$ORIGIN
 endif
 
 .DEFAULT_GOAL := help
-.PHONY: help quickstart install dist go-lib go-bench check test gates test-long header config-docs bench bench-long growth peers interop java java-install java-bench python-bench tools clean
+.PHONY: help quickstart install dist go-lib go-bench check test test-more gates test-long header config-docs bench bench-long growth peers interop java java-install java-bench python-bench tools clean
 
 help: ## List these commands.
 	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/  make \1\t\2/p' Makefile | expand -t 20
@@ -57,8 +57,11 @@ go-lib: ## Build the static library, and put it where bindings/go looks for it. 
 check: ## Check formatting, run clippy, the unit tests and the quick engine tests.
 	@tests/run/check $(PARTS)
 
-test: ## Test the engine, the command and all bindings, and compare with Kafka. PARTS="go java" selects parts.
+test: ## Test the engine, the store, the command and each binding. PARTS="go java" selects parts.
 	@tests/run/all $(PARTS)
+
+test-more: ## Test against live Kafka, under valgrind and the sanitizers, and with all seeds.
+	@tests/run/more $(PARTS)
 
 gates: ## Run linters, interface gates, TSan, instruction counts, the LTO build and the browser test.
 	@tests/run/gates $(PARTS)
@@ -67,13 +70,13 @@ test-long: ## Run fuzzers, sanitizers and many more seeds. Takes hours.
 	@tests/run/long $(PARTS)
 
 header: ## Render include/klog.h from src/ffi, and the list of exported functions from it.
-	$(CARGO) check --quiet --features sim,test-hooks,header
+	tests/run/cargo-test --quiet --test abi --no-run
 	cp "$$(ls -t $(TARGET)/debug/build/klog-*/out/klog.h | head -1)" include/klog.h
 	awk -f packaging/map.awk packaging/klog.map include/klog.h > $(TARGET)/klog.map
 	mv $(TARGET)/klog.map packaging/klog.map
 
 config-docs: ## Generate docs/configuration.md from the key table.
-	KLOG_WRITE_DOCS=1 $(CARGO) test --quiet --features sim,test-hooks,header --test project configuration::
+	KLOG_WRITE_DOCS=1 tests/run/cargo-test --quiet --test project configuration::
 
 # Without the command, which the benchmarks do not need and which takes long to link.
 BENCH := $(CARGO) bench --no-default-features

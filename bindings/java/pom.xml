@@ -22,6 +22,8 @@
     <maven.compiler.release>8</maven.compiler.release>
     <maven.compiler.testRelease>17</maven.compiler.testRelease>
     <klog.root>${project.basedir}/../..</klog.root>
+    <klog.skip.jni>false</klog.skip.jni>
+    <klog.skip.ffm>false</klog.skip.ffm>
   </properties>
 
   <dependencies>
@@ -209,6 +211,7 @@
             </goals>
             <configuration>
               <summaryFile>${project.build.directory}/failsafe-reports/jni.xml</summaryFile>
+              <skip>${klog.skip.jni}</skip>
               <reportNameSuffix>jni</reportNameSuffix>
               <systemPropertyVariables>
                 <klog.backend>jni</klog.backend>
@@ -270,6 +273,7 @@
                   <jvm>${jdk22.home}/bin/java</jvm>
                   <argLine>--enable-native-access=ALL-UNNAMED</argLine>
                   <summaryFile>${project.build.directory}/failsafe-reports/ffm.xml</summaryFile>
+                  <skip>${klog.skip.ffm}</skip>
                   <reportNameSuffix>ffm</reportNameSuffix>
                   <systemPropertyVariables>
                     <klog.backend>ffm</klog.backend>

@@ -39,7 +39,7 @@ pub(crate) struct Target {
     pub(crate) body: fn(&[u8]),
     /// Inputs from which mutations lead to interesting ones.
     pub(crate) seeds: fn() -> Vec<Vec<u8>>,
-    /// How many mutations are run in one `make test`: the slow ones get fewer.
+    /// How many mutations are run in one `make test-more`: the slow ones get fewer.
     pub(crate) mutations: u64,
 }
 

@@ -58,16 +58,19 @@ fn the_readme_programs_resume_after_their_acknowledgement() {
     }
 }
 
+fn run_cpp_store(flags: &[&str]) {
+    let scratch = scratch();
+    let source = Path::new(ROOT).join("tests/cpp/store.cpp");
+    run(Command::new(compile(scratch.path(), &source, flags)).arg(scratch.path()));
+}
+
 #[test]
-fn the_cpp_store_works_with_and_without_exceptions() {
-    let sanitizers: &[&str] = if skip::is_skipped("sanitizers") {
-        &[]
-    } else {
-        &SANITIZERS
-    };
-    for flags in [sanitizers, &["-std=c++20", "-fno-exceptions", "-fno-rtti"]] {
-        let scratch = scratch();
-        let source = Path::new(ROOT).join("tests/cpp/store.cpp");
-        run(Command::new(compile(scratch.path(), &source, flags)).arg(scratch.path()));
-    }
+fn the_cpp_store_works_without_exceptions() {
+    run_cpp_store(&["-std=c++20", "-fno-exceptions", "-fno-rtti"]);
+}
+
+#[test]
+fn the_cpp_store_works_with_exceptions_under_the_sanitizers() {
+    let is_skipped = skip::is_skipped("sanitizers");
+    run_cpp_store(if is_skipped { &[] } else { &SANITIZERS });
 }

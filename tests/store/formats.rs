@@ -124,10 +124,7 @@ fn a_released_store_keeps_its_four_kinds_of_topics() {
         );
 
         let balance = |key: &str| {
-            let found = store
-                .named("balances")
-                .get(key.as_bytes(), NOW)
-                .unwrap();
+            let found = store.named("balances").get(key.as_bytes(), NOW).unwrap();
             found.map(|record| text(&record).to_owned())
         };
         let balances = ["ada", "bob", "eve"].map(balance);

@@ -18,7 +18,7 @@ use history::History;
 
 type Checked<T = ()> = Result<T, String>;
 
-/// How many histories `make test` runs.
+/// How many histories `make test-more` runs.
 const SEEDS: u64 = 250;
 /// The minimum average number of power cuts in a history.
 const CUTS_PER_SEED: u64 = 100;

@@ -10,7 +10,7 @@ use klog::cleaner::stats::{BatchFate, Stats};
 #[derive(Default)]
 pub(super) struct Coverage(BTreeMap<String, u64>);
 
-/// Each must have happened at least so often in the seeds of `make test`.
+/// Each must have happened at least so often in the seeds of `make test-more`.
 const FLOORS: [(&str, u64); 32] = [
     ("pass", 500),
     ("pass: nothing to clean", 20),

@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use crate::run::Seeds;
 use coverage::Coverage;
 
-/// How many seeds `make test` runs.
+/// How many seeds `make test-more` runs.
 const SEEDS: u64 = 200;
 
 #[test]

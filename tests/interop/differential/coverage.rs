@@ -11,7 +11,7 @@ use super::side::{Appended, Refusal, State};
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Coverage(BTreeMap<String, u64>);
 
-/// What must happen in the seeds of `make test`, besides every [`super::op::What`].
+/// What must happen in the seeds of `make test-more`, besides every [`super::op::What`].
 const REQUIRED: &[&str] = &[
     // Each error of an append, of a read or of an argument (state.md 10).
     "error CORRUPT_MESSAGE",

@@ -32,7 +32,7 @@ use pair::Failure;
 use settings::{REENCODING, Settings};
 use side::{Answer, Opening, Refusal, Side, State};
 
-/// How many seeds `make test` runs.
+/// How many seeds `make test-more` runs.
 const SEEDS: u64 = 200;
 
 /// Makes the side that Kafka is compared with.

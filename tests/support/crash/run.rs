@@ -17,7 +17,7 @@ pub(crate) struct Seeds {
 
 impl Seeds {
     /// `KLOG_SEED` for one, `KLOG_SEEDS` for another number than `count`; with both, so many from that one on.
-    /// `KLOG_SECONDS` runs seeds for that long instead.
+    /// `KLOG_SECONDS` runs seeds for that long instead, and `KLOG_SEED_PERCENT` the first part of `count`.
     pub(crate) fn from_env(count: u64) -> Self {
         let read = |name: &str| {
             let text = std::env::var(name).ok()?;
@@ -30,7 +30,7 @@ impl Seeds {
         let count = match (seconds, seed) {
             (Some(_), _) => u64::from(u32::MAX),
             (None, Some(_)) => 1,
-            (None, None) => count,
+            (None, None) => (count * read("KLOG_SEED_PERCENT").unwrap_or(100)).div_ceil(100),
         };
         Self {
             first: seed.unwrap_or(0),
@@ -104,8 +104,6 @@ struct Told<'t> {
 impl Drop for Told<'_> {
     fn drop(&mut self) {
         let Self { test, seed } = self;
-        eprintln!(
-            "seed {seed} failed; again: KLOG_SEED={seed} cargo test --features sim --test {test}"
-        );
+        eprintln!("seed {seed} failed; again: KLOG_SEED={seed} tests/run/cargo-test --test {test}");
     }
 }
