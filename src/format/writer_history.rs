@@ -167,7 +167,8 @@ impl WriterHistory {
             return;
         }
         let first_kept = self.0.len() - ENTRIES_MAX + 1;
-        let drops_gap = (0..first_kept).any(|at| self.0[at].1 == self.0[at + 1].1);
+        let pairs = self.0.iter().zip(self.0.iter().skip(1));
+        let drops_gap = pairs.take(first_kept).any(|(a, b)| a.1 == b.1);
         if drops_gap {
             self.0.splice(..=first_kept, Self::lost().0);
         } else {

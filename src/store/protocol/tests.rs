@@ -12,7 +12,7 @@ use crate::types::TimestampMs;
 const RECORDED: &str = include_str!("../../../tests/data/protocol-v1.txt");
 
 const MEMBER: MemberId = MemberId {
-    session: 1 << 62 | 11,
+    session: (1 << 62) + 11,
     number: 12,
 };
 const TOKEN: Token = Token {
