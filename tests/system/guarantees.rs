@@ -335,17 +335,46 @@ fn an_atomic_write_into_a_directory_without_records_is_stored_or_too_large() {
 }
 
 #[test]
-fn a_wait_for_more_space_than_the_records_hold_ends_with_an_error() {
+fn a_write_that_no_deletion_can_make_fit_is_too_large_while_there_are_records() {
     let home = limited(QUEUE).set_broker("klog.dir.max.bytes", 10_000_000);
     let manager = open(&home, &disk());
     let t = &partitions(&manager, 80)[0];
     write_atomically(&manager, t, 1_000_000).unwrap();
     let refusal = |bytes| write_atomically(&manager, t, bytes).unwrap_err().kind();
-    assert_eq!(refusal(4_400_000), ErrorKind::RecordListTooLarge);
-    assert_eq!(refusal(4_000_000), ErrorKind::LogFull);
-    commit(&manager, t, "g", t.end_offset());
+    assert_eq!(refusal(4_000_000), ErrorKind::RecordListTooLarge);
     let waited = wait_for_space(t, 0, &Patience::NONE);
     assert_eq!(waited.unwrap_err().kind(), ErrorKind::RecordListTooLarge);
+    assert_eq!(refusal(3_000_000), ErrorKind::LogFull);
+    commit(&manager, t, "g", t.end_offset());
+    write_atomically(&manager, t, 3_000_000).unwrap();
+}
+
+#[test]
+fn a_write_that_waits_for_producers_to_expire_is_not_too_large() {
+    let home = limited(QUEUE).set_broker("klog.dir.max.bytes", 10_000_000);
+    let manager = open(&home, &disk());
+    let t = t0(&manager);
+    for id in 0..8000 {
+        let mut batch = BatchBuilder::new();
+        push(&mut batch, &t, 0, 1);
+        let producer = ProducerStamp {
+            id: ProducerId(id),
+            epoch: 0,
+            base_sequence: 0,
+            is_transactional: false,
+        };
+        let options = AppendOptions {
+            producer: Some(producer),
+            ..AppendOptions::default()
+        };
+        t.append(&mut batch, &options).unwrap();
+    }
+    commit(&manager, &t, "g", t.end_offset());
+    let refused = write_atomically(&manager, &t, 4_200_000);
+    assert_eq!(refused.unwrap_err().kind(), ErrorKind::LogFull);
+    home.clock.advance(72 * HOUR);
+    manager.tick().unwrap();
+    write_atomically(&manager, &t, 4_200_000).unwrap();
 }
 
 #[test]

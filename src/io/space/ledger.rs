@@ -104,25 +104,16 @@ impl Ledger {
         }
     }
 
-    /// The usage if no write were running, and the selected files were empty.
-    pub(super) fn usage_without(&self, is_emptied: impl Fn(&Path) -> bool) -> Usage {
+    /// The usage without running writes and extra headroom, if each file or directory had at most `bytes_max`. `None` omits it.
+    pub(super) fn usage_within(&self, bytes_max: impl Fn(&Path) -> Option<u64>) -> Usage {
         let state = self.state.lock();
-        let entries = state.entries.iter().map(|(path, entry)| {
-            let bytes = if is_emptied(Path::new(path)) {
-                self.budget.block
-            } else {
-                entry.bytes.load(SeqCst)
-            };
-            bytes + self.allowance(entry)
+        let entries = state.entries.iter().filter_map(|(path, entry)| {
+            let most = self.blocks_of(bytes_max(Path::new(path))?);
+            Some(entry.bytes.load(SeqCst).min(most) + self.allowance(entry))
         });
         Usage {
-            budget: self.budget,
-            demand: Demand {
-                rewrite: 0,
-                ..state.demand
-            },
             taken: self.fixed + entries.sum::<u64>(),
-            excess: state.excess,
+            ..self.least_usage()
         }
     }
 

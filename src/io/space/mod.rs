@@ -206,9 +206,9 @@ impl Space {
         self.ledger.get().map(|ledger| ledger.usage())
     }
 
-    /// The usage if no write were running, and the selected files were empty.
-    pub(crate) fn usage_without(&self, is_emptied: impl Fn(&Path) -> bool) -> Option<Usage> {
-        Some(self.ledger.get()?.usage_without(is_emptied))
+    /// The usage without running writes and extra headroom, if each file or directory had at most `bytes_max`. `None` omits it.
+    pub(crate) fn usage_within(&self, bytes_max: impl Fn(&Path) -> Option<u64>) -> Option<Usage> {
+        Some(self.ledger.get()?.usage_within(bytes_max))
     }
 
     /// What the files count for against the limit.

@@ -1,39 +1,56 @@
 //! Recognises a write that no deletion of records can make fit, so that nobody waits for it.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
 use super::state::{LogState, State};
 use crate::error::Result;
 use crate::format::journal;
+use crate::format::names::QUARANTINE_DIR;
 use crate::format::offset_commit::OFFSETS_TOPIC;
+use crate::io::Budget;
 use crate::log::Need;
 use crate::manager::dirs::LogDir;
 
-/// Fails with RECORD_LIST_TOO_LARGE if a large write does not fit in `dir` although no log has records.
+/// Fails with RECORD_LIST_TOO_LARGE if a large write would not fit in `dir` even if its logs had no records.
 pub(super) fn check(dir: &LogDir, state: &State, need: &Need<'_>) -> Result<()> {
-    let is_write = !need.is_margin && need.log.is_some_and(|log| dir.holds(log));
-    let is_empty =
-        |log: &LogState| log.segments.is_empty() || &*log.partition.topic == OFFSETS_TOPIC;
-    if !is_write || !state.logs.iter().all(is_empty) {
-        return Ok(());
-    }
     let space = dir.health().space();
-    // Another thread may have written since the survey.
-    let Some(usage) = space.usage_without(takes_records) else {
+    let is_write = !need.is_margin && need.log.is_some_and(|log| dir.holds(log));
+    // For a small write the other files are at fault, and the refusal names them.
+    let is_large = |budget: &Budget| need.request.bytes > budget.segment_bytes();
+    let Some(budget) = space.budget().filter(is_large).filter(|_| is_write) else {
         return Ok(());
     };
-    let lacking = usage.shortfall(&need.request.with_reused());
-    // For a small write the other files are at fault, and the refusal names them.
-    if lacking == 0 || need.request.bytes <= usage.budget.segment_bytes() {
-        return Ok(());
+    let path_of = |log: &LogState| dir.partition_path(&log.partition);
+    let logs: BTreeMap<_, _> = state.logs.iter().map(|log| (path_of(log), log)).collect();
+    let lasting = |path: &Path| {
+        let parent = path.parent()?;
+        if parent == dir.path() {
+            // The request includes the journal.
+            (!path.ends_with(journal::FILE)).then_some(u64::MAX)
+        } else {
+            lasting_bytes(logs.get(parent)?, path, budget)
+        }
+    };
+    let request = need.request.with_reused();
+    match space
+        .usage_within(lasting)
+        .map_or(0, |usage| usage.shortfall(&request))
+    {
+        0 => Ok(()),
+        lacking => Err(space.too_large(&request, lacking)),
     }
-    Err(space.too_large(&need.request, lacking))
 }
 
-/// Whether a file is the journal, or a segment of another log than the offsets log.
-fn takes_records(path: &Path) -> bool {
-    let log = path.parent().and_then(Path::file_name).unwrap_or_default();
-    let has_offsets = log.as_encoded_bytes().starts_with(OFFSETS_TOPIC.as_bytes());
-    let is_segment = path.extension().is_some_and(|extension| extension == "log");
-    is_segment && !has_offsets || path.ends_with(journal::FILE)
+/// How much of a log's file remains at most once its records are gone, or `None` if the file may go too. Another thread may have
+/// written since the survey, so the present size of a segment proves nothing.
+fn lasting_bytes(log: &LogState, path: &Path, budget: Budget) -> Option<u64> {
+    let name = path.file_name()?.to_str()?;
+    if !name.starts_with(|first: char| first.is_ascii_digit()) {
+        return (name != QUARANTINE_DIR).then_some(u64::MAX);
+    }
+    if &*log.partition.topic == OFFSETS_TOPIC {
+        return Some(budget.obsolete_commit_bytes());
+    }
+    log.segments.is_empty().then_some(0)
 }
