@@ -30,6 +30,7 @@ pub mod meta_properties;
 pub mod names;
 pub(crate) mod offset_commit;
 pub mod offset_index;
+pub(crate) mod outdated;
 pub mod packed;
 pub mod partition_metadata;
 pub(crate) mod partitioner;

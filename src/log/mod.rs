@@ -63,9 +63,7 @@ pub(crate) use dir::{
 };
 pub(crate) use flush::FlushGroup;
 pub use load::{HighWatermark, LoadOptions, RecoveryProgress, SpareThreads};
-pub(crate) use load::{
-    check_link, copy_quarantine, has_quarantine_beyond, open_all, settle_swaps, start_marker,
-};
+pub(crate) use load::{check_link, copy_quarantine, open_all, settle_swaps, start_marker};
 pub use local::LogPlace;
 pub use producer_log::Shutdown;
 pub(crate) use properties::PropertiesFile;

@@ -152,10 +152,14 @@ impl Registry {
         }
     }
 
+    /// Whether the partition's future log has yet to lose records.
+    pub(super) fn is_outdated(&self, partition: &TopicPartition) -> bool {
+        self.outdated.lock().contains_key(partition)
+    }
+
     /// Whether the partition's future log is outdated, and no move is using it.
     pub(super) fn has_idle_outdated_future(&self, partition: &TopicPartition) -> bool {
-        let is_outdated = self.outdated.lock().contains_key(partition);
-        is_outdated && !self.moving.lock().contains(partition)
+        self.is_outdated(partition) && !self.moving.lock().contains(partition)
     }
 
     /// Returns and forgets the offset of [`Self::outdate_future`].

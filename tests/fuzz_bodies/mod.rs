@@ -196,6 +196,12 @@ pub(crate) const TARGETS: &[Target] = &[
         mutations: 200,
     },
     Target {
+        name: "outdated_future",
+        body: own_files::outdated_future,
+        seeds: own_files::outdated_seeds,
+        mutations: 200,
+    },
+    Target {
         name: "journal",
         body: journal::body,
         seeds: journal::seeds,

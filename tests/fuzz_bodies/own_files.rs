@@ -1,4 +1,5 @@
-//! The files that klog adds to a log directory: `klog.properties`, `klog.writers`, `klog.incomplete`, the roll marker and the note of a move.
+//! The files that klog adds to a log directory: `klog.properties`, `klog.writers`, `klog.incomplete`, `klog.outdated`, the roll
+//! marker and the note of a move.
 //!
 //! A checksum would reject nearly every mutation, so the first byte of an input can ask for a correct one to be appended.
 
@@ -26,6 +27,7 @@ const ENTRIES: u8 = 2;
 const PROPERTIES: &[u8] = include_bytes!("../data/klog-v1.properties");
 const WRITERS: &[u8] = include_bytes!("../data/klog-v1.writers");
 const INCOMPLETE: &[u8] = include_bytes!("../data/klog-v1.incomplete");
+const OUTDATED: &[u8] = include_bytes!("../data/klog-v1.outdated");
 const ROLL_MARKER: &[u8] = include_bytes!("../data/roll-marker-v1");
 
 fn content_of(flags: u8, rest: &[u8]) -> Vec<u8> {
@@ -256,6 +258,41 @@ pub(super) fn incomplete_copy(data: &[u8]) {
 pub(super) fn incomplete_seeds() -> Vec<Vec<u8>> {
     let body = unsealed(INCOMPLETE).unwrap();
     vec![[&[0], INCOMPLETE].concat(), [&[SEAL], body].concat()]
+}
+
+/// Input: flags, the file. The log keeps its records, and its future log loses only those from the offset of an intact file on.
+pub(super) fn outdated_future(data: &[u8]) {
+    let mut choices = Choices(data);
+    let flags = choices.u8();
+    let content = content_of(flags, choices.0);
+    let disk = SimFs::new();
+    put_segment(&disk, LOG_DIR, 0);
+    put_segment(&disk, &format!("/other/a-0.{:032x}-future", 1), 0);
+    put(&disk, &format!("{LOG_DIR}/klog.outdated"), &content);
+    let manager = open_dirs(&disk, &[DIR, "/other"]);
+    assert_eq!(log_of(&manager).end_offset(), Offset(RECORDS));
+    manager.close().unwrap();
+
+    let stored = unsealed(&content).and_then(|body| {
+        let number = str::from_utf8(body)
+            .ok()?
+            .strip_prefix(head(OUTDATED, "offset="))?;
+        number.strip_suffix('\n')?.parse::<i64>().ok()
+    });
+    let alone = open_dirs(&disk, &["/other"]);
+    let kept = alone.promote_future(&partition()).unwrap().end_offset().0;
+    match stored.filter(|offset| (0..RECORDS).contains(offset)) {
+        Some(offset) => assert!(kept <= offset),
+        None => assert_eq!(kept, RECORDS),
+    }
+}
+
+pub(super) fn outdated_seeds() -> Vec<Vec<u8>> {
+    let first = format!("{}1\n", head(OUTDATED, "offset="));
+    vec![
+        [&[0], OUTDATED].concat(),
+        [&[SEAL], first.as_bytes()].concat(),
+    ]
 }
 
 /// Input: flags, the file. The log crashed, and has an offset gap after each segment.

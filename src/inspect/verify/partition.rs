@@ -21,7 +21,8 @@ use crate::state::epochs::EpochCache;
 use crate::types::{Offset, TopicPartition};
 
 /// Names of a partition's directory besides those of segments.
-const NAMES: [&str; 6] = [
+const NAMES: [&str; 7] = [
+    crate::format::outdated::FILE,
     crate::format::writer_history::FILE,
     crate::format::log_properties::FILE,
     crate::format::log_properties::NEW_FILE,

@@ -26,7 +26,7 @@ pub(crate) use entries::check_link;
 pub(super) use layout::check_layout;
 pub(crate) use layout::open_all;
 pub(crate) use leftovers::{settle_swaps, start_marker};
-pub(crate) use quarantine::{copy_quarantine, has_quarantine_beyond};
+pub(crate) use quarantine::copy_quarantine;
 pub use threads::SpareThreads;
 
 use super::corruption_rules::{CorruptionRules, Custody};

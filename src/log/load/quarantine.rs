@@ -91,20 +91,6 @@ impl<'a> Quarantine<'a> {
     }
 }
 
-/// Whether the partition directory `dir` has quarantined a file that its copy does not have.
-pub(crate) fn has_quarantine_beyond(fs: &dyn FileSystem, dir: &Path, copy: &Path) -> Result<bool> {
-    let quarantine = dir.join(QUARANTINE_DIR);
-    if !exists(fs, &quarantine)? {
-        return Ok(false);
-    }
-    for entry in fs.list(&quarantine)? {
-        if !exists(fs, &copy.join(QUARANTINE_DIR).join(entry.name))? {
-            return Ok(true);
-        }
-    }
-    Ok(false)
-}
-
 /// Copies the quarantine of a partition that is moving, if it has one. The old directory is deleted after the move.
 pub(crate) fn copy_quarantine(fs: &dyn FileSystem, from: &Path, to: &Path) -> Result<()> {
     let (from, to, future) = (from.join(QUARANTINE_DIR), to.join(QUARANTINE_DIR), to);

@@ -224,13 +224,13 @@ impl Compaction {
         let erased = eraser.erase().map_err(|e| dir.record_error(e))?;
         drop(work);
         // The future log may also hold records that the log has lost to retention or compaction.
-        if let Some(future) = self.registry.future(partition) {
+        let is_clean = self.registry.future(partition).is_some_and(|future| {
             let found = Eraser::new(&future, key, batch_bytes_max).count();
-            let is_clean = found.is_ok_and(|found| found.records == 0);
-            // Without a truncation, this still removes the files of its deleted segments.
-            self.dirs
-                .trim_future(partition, if is_clean { Offset::MAX } else { Offset::ZERO })?;
-        }
+            found.is_ok_and(|found| found.records == 0)
+        });
+        // Without a truncation, this still removes the files of its deleted segments.
+        let from = if is_clean { Offset::MAX } else { Offset::ZERO };
+        self.dirs.trim_future(partition, from)?;
         Ok(erased)
     }
 

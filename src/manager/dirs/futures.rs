@@ -13,10 +13,11 @@ use crate::types::{Offset, TimestampMs, TopicPartition};
 
 impl Dirs {
     /// Removes the records from `offset` on from the partition's future log, so that a promotion cannot bring them back. A
-    /// running move does this itself. The caller does not hold the swap lock.
+    /// running move does this itself, and for one that is offline the next startup does. The caller does not hold the swap lock.
     pub(crate) fn trim_future(&self, partition: &TopicPartition, offset: Offset) -> Result<()> {
         self.registry.outdate_future(partition, offset);
-        self.trim_outdated_future(partition)
+        self.trim_outdated_future(partition)?;
+        self.mark_if_missed(partition, offset)
     }
 
     /// Completes a [`Self::trim_future`] that has met a running move.
@@ -41,6 +42,7 @@ impl Dirs {
                 self.registry.outdate_future(partition, offset);
                 return trimmed;
             }
+            self.unmark_if_followed(partition);
         }
         Ok(())
     }

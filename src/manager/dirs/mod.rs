@@ -9,6 +9,7 @@ mod futures;
 mod meta;
 mod move_intent;
 mod open;
+mod outdated;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

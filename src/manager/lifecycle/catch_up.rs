@@ -83,15 +83,6 @@ impl<'m> Move<'m> {
     }
 }
 
-/// The offset from which a future log has records that its log no longer has.
-pub(super) fn outdated_from(log: &Arc<Log>, future: &Arc<Log>) -> Result<Option<Offset>> {
-    let truncation = Move::new(log, future).compare()?;
-    Ok(truncation.map(|truncation| match truncation {
-        Truncation::To(offset) => offset,
-        Truncation::Fully { .. } => Offset::ZERO,
-    }))
-}
-
 impl Lifecycle {
     /// Copies and syncs as much as possible while the log is in use.
     pub(super) fn catch_up(

@@ -5,7 +5,6 @@ mod catch_up;
 mod create;
 mod delete;
 mod moving;
-mod outdated;
 mod placement;
 mod refresh;
 mod retry;
@@ -82,7 +81,7 @@ impl Lifecycle {
         for log in self.registry.logs() {
             self.on_roll.admit(&log, true);
             self.topics.admit_loaded(&log, report);
-            if let Some(text) = self.trim_outdated(&log) {
+            if let Some(text) = self.dirs.trim_as_marked(&log) {
                 let dir = log.dir();
                 report.add(FindingKind::Repaired, log_in(&dir, log.partition()), text);
             }

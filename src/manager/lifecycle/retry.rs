@@ -26,15 +26,15 @@ impl Lifecycle {
             .load_again(&failed)
             .map_err(|e| e.in_partition(partition.partition))
             .inspect_err(|e| self.registry.fail_again(&failed, e))?;
-        let log = Arc::new(log);
-        if let Some(text) = self.trim_outdated(&log) {
+        let log = self.serve(Arc::new(log))?;
+        if let Some(text) = self.dirs.trim_as_marked(&log) {
             self.context.emit(EventKind::Repaired, |event| Event {
                 partition: Some(partition.clone()),
                 text,
                 ..event
             });
         }
-        self.serve(log)
+        Ok(log)
     }
 
     /// The one directory of a failed partition that still exists. Fails if none or several do.

@@ -298,8 +298,8 @@ impl World {
         }
     }
 
-    /// A startup has compared each future log with its log, unless that was corrupt.
-    pub(super) fn note_compared_futures(&mut self) {
+    /// A startup has given each future log the truncations that it missed, unless its log was corrupt.
+    pub(super) fn note_trimmed_futures(&mut self) {
         for log in 0..self.logs.len() {
             if !self.has_corruption(log) {
                 self.readers.copied[log] += std::mem::take(&mut self.readers.missed[log]);

@@ -158,7 +158,7 @@ impl World {
             match failure {
                 None if !process.is_dead() && !is_lifted => {
                     if !was_disturbed {
-                        self.note_compared_futures();
+                        self.note_trimmed_futures();
                     }
                     return Ok(loss);
                 }

@@ -2,6 +2,7 @@
 
 use klog::ErrorKind;
 use klog::io::OpenMode;
+use klog::io::sim::{Fault, OpKind};
 use klog::manager::Pass;
 
 use super::*;
@@ -101,9 +102,11 @@ fn changed_while_offline(change: impl FnOnce(&Manager, &Arc<Log>)) -> Two {
     fill(&log, 1);
     copy(&manager, &log, || ());
     manager.close().unwrap();
-    let manager = two.try_open_in(&[A]).unwrap();
+    two.disk.inject(Fault::once(OpKind::SyncDir, B, libc::EIO));
+    let manager = two.open();
+    assert!(manager.dirs()[1].failure.is_some());
     change(&manager, &manager.log(&t0()).unwrap());
-    manager.close().unwrap();
+    manager.close().unwrap_err();
     two
 }
 
@@ -111,6 +114,11 @@ fn changed_while_offline(change: impl FnOnce(&Manager, &Arc<Log>)) -> Two {
 fn kept_by_startup(two: &Two) -> Vec<i64> {
     let manager = two.open();
     assert!(manager.failed_logs().is_empty());
+    assert!(
+        two.disk
+            .stat(&Path::new(A).join("t-0/klog.outdated"))
+            .is_err()
+    );
     promoted(two)
 }
 
@@ -146,7 +154,7 @@ fn startup_removes_a_key_that_was_erased_while_the_future_log_was_offline() {
             .erase_key(log, b"erased", Pass::Apply, None)
             .unwrap();
     });
-    assert_eq!(kept_by_startup(&two), [0, 1]);
+    assert!(kept_by_startup(&two).is_empty());
     for (path, bytes) in two.disk.files_below(Path::new("/")) {
         assert!(
             !bytes.windows(6).any(|w| w == b"secret"),
@@ -157,32 +165,35 @@ fn startup_removes_a_key_that_was_erased_while_the_future_log_was_offline() {
 }
 
 #[test]
-fn startup_keeps_a_future_log_that_may_be_the_last_copy_of_its_records() {
-    let all: Vec<_> = (0..9).collect();
-    let replaced = changed_while_offline(|manager, log| {
-        manager.delete_log(log.partition()).unwrap();
-        fill(&log_in(manager, A), 1);
-    });
-    assert_eq!(kept_by_startup(&replaced), all);
-
-    // Each byte of the first batch, except for its leader epoch, which has no checksum and belongs to no record.
-    let unnoticed = (0..12).chain(16..70).map(|position| (false, position));
-    // Startup checks only the last segment, and quarantines what is corrupt there.
-    for (is_last, position) in unnoticed.chain([(true, 65)]) {
-        let two = changed_while_offline(|_, log| {
-            if !is_last {
-                log.roll().unwrap();
-            }
-        });
-        let segment = Path::new(A).join("t-0/00000000000000000000.log");
-        let file = two.disk.open(&segment, OpenMode::ReadWrite).unwrap();
-        let mut byte = [0];
-        file.read_at(&mut byte, position).unwrap();
-        file.write_at(&[byte[0] ^ 1], position).unwrap();
-        for _ in 0..2 {
-            assert_eq!(kept_by_startup(&two), all, "{is_last} {position}");
+fn startup_gives_a_future_log_the_truncation_that_its_killed_move_missed() {
+    let two = Two::new();
+    let manager = two.open();
+    let log = log_in(&manager, A);
+    fill(&log, 9);
+    let killed = std::cell::OnceCell::new();
+    copy(&manager, &log, || {
+        for target in [4, 6] {
+            manager.truncate_to(&log, Offset(target)).unwrap();
+            fill(&log, 4);
         }
-        let quarantine = two.disk.list(&Path::new(A).join("t-0/klog-quarantine"));
-        assert!(quarantine.is_ok() || !is_last);
+        killed.get_or_init(|| Two::on(two.disk.after_kill()));
+    });
+    assert_eq!(kept_by_startup(killed.get().unwrap()), [0, 1, 2, 3]);
+    // The cancelled move has truncated it, and leaves nothing for a startup to do.
+    assert!(two.disk.stat(&log.dir().join("klog.outdated")).is_err());
+}
+
+#[test]
+fn startup_keeps_a_future_log_whose_log_has_lost_records() {
+    let losses: [fn(&dyn klog::io::File); 3] = [
+        |segment| segment.set_len(0).unwrap(),
+        |segment| segment.set_len(100).unwrap(),
+        |segment| _ = segment.write_at(b"?", 65).unwrap(),
+    ];
+    for lose in losses {
+        let two = changed_while_offline(|_, _| ());
+        let segment = Path::new(A).join("t-0/00000000000000000000.log");
+        lose(&*two.disk.open(&segment, OpenMode::ReadWrite).unwrap());
+        assert_eq!(kept_by_startup(&two), (0..9).collect::<Vec<_>>());
     }
 }
