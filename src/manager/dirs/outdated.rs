@@ -61,6 +61,8 @@ impl Dirs {
     /// Applies the file of a log that has just loaded. Returns what to report; a failure does not affect the log.
     pub(crate) fn trim_as_marked(&self, log: &Log) -> Option<String> {
         let dir = self.of(log).filter(|_| self.all().len() > 1)?;
+        // Only the owner loads future logs.
+        dir.context.check_owned().ok()?;
         let partition = log.partition();
         let path = log.dir().join(FILE);
         let stored = read_parsed(

@@ -188,7 +188,7 @@ fn startup_keeps_a_future_log_whose_log_has_lost_records() {
     let losses: [fn(&dyn klog::io::File); 3] = [
         |segment| segment.set_len(0).unwrap(),
         |segment| segment.set_len(100).unwrap(),
-        |segment| _ = segment.write_at(b"?", 65).unwrap(),
+        |segment| segment.write_at(b"?", 65).unwrap(),
     ];
     for lose in losses {
         let two = changed_while_offline(|_, _| ());
