@@ -15,6 +15,7 @@ use klog::{
     RealFs, Result, TimestampMs, WriteDurability,
 };
 
+use crate::support::child::{Worker, say, work_dir};
 use crate::support::engine::{Home, fill, log, t0};
 
 /// Counts the calls that name a path.
@@ -139,8 +140,28 @@ const fn beyond(offset: Offset) -> Condition {
     }
 }
 
+/// Runs the body of the test `name` in a process of its own. A process has one queue of notices, so a reader also pays for reading
+/// those of other tests.
+fn alone(name: &str, body: impl FnOnce()) {
+    if work_dir().is_some() {
+        body();
+        return say("passed");
+    }
+    let test = format!("read_only::notified::{name}");
+    let mut child = Worker::start(&test, Path::new("."), &[]);
+    assert_eq!(child.next_line(), "passed");
+    child.end();
+}
+
 #[test]
 fn a_record_and_a_roll_cost_the_same_with_ten_times_the_segments() {
+    alone(
+        "a_record_and_a_roll_cost_the_same_with_ten_times_the_segments",
+        count_with_more_segments,
+    );
+}
+
+fn count_with_more_segments() {
     for segments in [10, 100] {
         let home = Home::new();
         let owner = home.open();
@@ -171,6 +192,13 @@ fn a_record_and_a_roll_cost_the_same_with_ten_times_the_segments() {
 
 #[test]
 fn a_refresh_costs_the_same_with_ten_times_the_logs() {
+    alone(
+        "a_refresh_costs_the_same_with_ten_times_the_logs",
+        count_with_more_logs,
+    );
+}
+
+fn count_with_more_logs() {
     for logs in [5, 50] {
         let home = Home::new();
         let owner = home.open();
