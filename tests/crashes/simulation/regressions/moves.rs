@@ -292,3 +292,18 @@ fn a_moved_log_with_a_corrupt_writer_history_keeps_the_gap_of_a_truncation() {
         ],
     );
 }
+
+#[test]
+fn a_restart_gives_a_future_log_the_truncation_that_it_missed() {
+    let appends = [APPEND; 3].map(Run);
+    let end = [APPEND, Restart, Op::Promote(0)].map(Run);
+    // To the end of the first batch. A kill would lose the gap of a truncation inside a batch, and the model then checks less.
+    let truncate = Truncate(0, 34);
+    for calls in 0..80 {
+        // The error may take the copy's directory offline.
+        let offline = [Run(Move(0, Some(3))), Run(truncate), At(calls, IoError)];
+        check(&[Mode::ShortEnd], &[appends, offline, end].concat());
+        let killed = [Run(Move(0, None)), At(calls, truncate), At(0, Kill)];
+        check(&[Mode::ShortEnd], &[appends, killed, end].concat());
+    }
+}
