@@ -66,6 +66,11 @@ impl WriterHistory {
         }
     }
 
+    /// The writer that started last.
+    pub(crate) fn last_writer(&self) -> WrittenBy {
+        self.writer_of(Offset::MAX)
+    }
+
     /// The id of the first writer after the creator. It is the zero id if that entry was dropped or lost.
     pub(crate) fn first_id(&self) -> Option<Uuid> {
         self.0.first().map(|(_, id)| *id)

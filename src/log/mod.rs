@@ -81,6 +81,7 @@ pub use segments::SegmentList;
 pub(crate) use segments::with_limits;
 pub use validation::Origin;
 pub(crate) use writer::Slack;
+pub(crate) use writer::Witness;
 pub use writer::{RollInput, RollReason, should_roll};
 pub(crate) use writer_history::{copy_writer_history, read as read_writer_history};
 

@@ -12,7 +12,7 @@ use crate::error::Result;
 use crate::format::group_notes::Note;
 use crate::format::store_file;
 use crate::io::{Usage, replace_file};
-use crate::log::Log;
+use crate::log::{DirHealth, Log};
 use crate::types::{Offset, TopicPartition};
 
 impl Manager {
@@ -45,6 +45,11 @@ impl Manager {
     /// The usage of the first directory, if it has a limit.
     pub(crate) fn usage(&self) -> Option<Usage> {
         self.dirs.all().first()?.health().space().usage()
+    }
+
+    /// The state of the first directory. An open manager has one.
+    pub(crate) fn health(&self) -> &Arc<DirHealth> {
+        self.dirs.all()[0].health()
     }
 
     pub(crate) fn used_bytes(&self) -> Option<u64> {

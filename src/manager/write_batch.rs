@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use crate::format::builder::BatchBuilder;
 use crate::format::group_notes::Note;
-use crate::log::{AppendResult, Log, WriteItem};
+use crate::log::{AppendResult, Log, Witness, WriteItem};
 use crate::table::{KeyCondition, Table};
 use crate::types::Offset;
 
@@ -100,6 +100,13 @@ impl WriteBatch {
         expected: Option<Offset>,
     ) {
         self.push(log).key = Some(KeyCondition::new(table, key, expected));
+    }
+
+    /// Has `witness` check the write last. Must follow the first item.
+    pub(crate) fn set_witness(&mut self, witness: Arc<dyn Witness>) {
+        if let Some(first) = self.items.first_mut() {
+            first.part.witness = Some(witness);
+        }
     }
 
     /// Removes all items.

@@ -8,7 +8,7 @@ use crate::format::codec::Codec;
 use crate::format::control;
 use crate::io::{Rank, Request};
 use crate::log::validation::{self, Origin};
-use crate::log::writer::{Attempt, Incoming, RollStep, check_expected_end};
+use crate::log::writer::{Attempt, Incoming, RollStep, Witness, check_expected_end};
 use crate::log::{AppendOptions, AppendResult, Log, ProducerStamp, TxnMarker, WriteDurability};
 use crate::state::append_rules::TxnVersion;
 use crate::types::{LeaderEpoch, Offset, TimestampMs};
@@ -45,7 +45,7 @@ impl Log {
         options: &AppendOptions,
         now: TimestampMs,
     ) -> Result<AppendResult> {
-        self.append_built(builder, options, now, Syncer::Append, None)
+        self.append_built(builder, options, now, Syncer::Append, None, None)
     }
 
     /// As [`Self::append`], if `condition` holds.
@@ -61,6 +61,7 @@ impl Log {
             self.now(),
             Syncer::Append,
             Some(condition),
+            None,
         )
     }
 
@@ -71,7 +72,17 @@ impl Log {
         builder: &mut BatchBuilder,
         options: &AppendOptions,
     ) -> Result<AppendResult> {
-        self.append_built(builder, options, self.now(), Syncer::Caller, None)
+        self.append_witnessed(builder, options, None)
+    }
+
+    /// As [`Self::append_before_sync`], if `witness` agrees.
+    pub(crate) fn append_witnessed(
+        &self,
+        builder: &mut BatchBuilder,
+        options: &AppendOptions,
+        witness: Option<&dyn Witness>,
+    ) -> Result<AppendResult> {
+        self.append_built(builder, options, self.now(), Syncer::Caller, None, witness)
     }
 
     /// Makes appended records durable below `upto`. They are in the log already, so no failure is retriable.
@@ -96,6 +107,7 @@ impl Log {
         now: TimestampMs,
         syncer: Syncer,
         precondition: Option<&mut dyn Precondition>,
+        witness: Option<&dyn Witness>,
     ) -> Result<AppendResult> {
         self.local.check_changeable()?;
         if options.origin != Origin::Client {
@@ -111,7 +123,11 @@ impl Log {
         let (bytes, header, append_time) = self.encode(builder, options, &config, now)?;
         let size_bytes = u64::from(header.size_bytes);
         let done = self.append_incoming(
-            Incoming::Assigned { bytes, header },
+            Incoming::Assigned {
+                bytes,
+                header,
+                witness,
+            },
             append_time,
             &config,
             options,
@@ -166,16 +182,17 @@ impl Log {
     /// to one. A follower appends any number. An incomplete batch at the end is ignored; without a whole one the result has the
     /// offsets -1. [`Error::record_errors`] lists invalid records.
     pub fn append_batches(&self, bytes: &[u8], options: &AppendOptions) -> Result<AppendResult> {
-        self.append_batches_under(&self.local.config(), bytes, options)
+        self.append_batches_under(&self.local.config(), bytes, options, None)
     }
 
-    /// As [`Self::append_batches`], with the limits of `config`.
+    /// As [`Self::append_batches`], with the limits of `config`. Only a leader append has a witness.
     #[inline]
-    pub(super) fn append_batches_under(
+    pub(crate) fn append_batches_under(
         &self,
         config: &LogConfig,
         bytes: &[u8],
         options: &AppendOptions,
+        witness: Option<&dyn Witness>,
     ) -> Result<AppendResult> {
         self.local.check_changeable()?;
         check_expected_end(&self.local, self.end_offset(), options)?;
@@ -198,6 +215,7 @@ impl Log {
             let incoming = Incoming::Assigned {
                 bytes: &mut validated.bytes,
                 header: validated.header,
+                witness,
             };
             let log_append_time = validated.log_append_time;
             let done = self.append_incoming(

@@ -12,7 +12,7 @@ use crate::format::builder::BatchBuilder;
 use crate::format::commit_identity::CommitIdentity;
 use crate::format::journal::{self, ENTRY_BYTES_MAX, Part};
 use crate::io::{Rank, Request};
-use crate::log::writer::{Attempt, Writer, WriterGuard, check_expected_end, request_for};
+use crate::log::writer::{Attempt, Witness, Writer, WriterGuard, check_expected_end, request_for};
 use crate::log::{AppendOptions, AppendResult, DirHealth, Log, Precondition};
 use crate::types::{LeaderEpoch, Offset, TimestampMs};
 
@@ -26,6 +26,8 @@ pub(crate) struct WriteItem {
     /// The log end offset that the log must have before the write.
     pub(crate) expected_end: Option<Offset>,
     pub(crate) precondition: Option<Box<dyn Precondition>>,
+    /// That of the whole write, in its first item.
+    pub(crate) witness: Option<Arc<dyn Witness>>,
     pub(crate) rank: Rank,
     /// Set once its batch is stored.
     pub(crate) result: Option<AppendResult>,
@@ -72,6 +74,7 @@ impl WriteItem {
             log: Arc::clone(log),
             expected_end: None,
             precondition: None,
+            witness: None,
             rank: Rank::Plain,
             result: None,
             bytes: Vec::new(),
@@ -219,7 +222,14 @@ pub(crate) fn write_atomically(writes: &mut [Vec<&mut WriteItem>], rank: Rank) -
             }
         }
         if steps.is_empty() {
-            commit(&mut written, claim)?;
+            let health = Arc::clone(&claim.health);
+            announce(writes)?;
+            // In an offline directory the write may be complete, and no other follows it.
+            commit(&mut written, claim).inspect_err(|_| {
+                if health.check().is_ok() {
+                    retract(writes);
+                }
+            })?;
             break;
         }
         drop((claim, shares));
@@ -243,6 +253,35 @@ pub(crate) fn write_atomically(writes: &mut [Vec<&mut WriteItem>], rank: Rank) -
         item.log.counters.appended(done, done.bytes_appended);
     }
     Ok(())
+}
+
+fn witness_of<'w>(items: &'w [&mut WriteItem]) -> Option<&'w dyn Witness> {
+    items.first()?.witness.as_deref()
+}
+
+/// Passes the assigned offsets to the witnesses of all writes, or of none.
+fn announce(writes: &[Vec<&mut WriteItem>]) -> Outcome<()> {
+    for (write, items) in writes.iter().enumerate() {
+        let Some(witness) = witness_of(items) else {
+            continue;
+        };
+        let batches: Vec<_> = items
+            .iter()
+            .filter_map(|item| item.batch)
+            .map(|(header, _)| header.base_offset..header.last_offset.saturating_next())
+            .collect();
+        if let Err(error) = witness.announce(&batches) {
+            retract(&writes[..write]);
+            return Err(Refusal::of((write, 0), error));
+        }
+    }
+    Ok(())
+}
+
+fn retract(writes: &[Vec<&mut WriteItem>]) {
+    for witness in writes.iter().filter_map(|items| witness_of(items)) {
+        witness.retract();
+    }
 }
 
 /// A deleted log may have the partition of its successor.

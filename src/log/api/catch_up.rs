@@ -74,7 +74,7 @@ impl Log {
             epoch_rule: LeaderEpochRule::TakeAny,
             ..AppendOptions::default()
         };
-        let appended = self.append_batches_under(&config, batches, &options)?;
+        let appended = self.append_batches_under(&config, batches, &options, None)?;
         Ok(CopyStep::Appended(appended.bytes_appended))
     }
 

@@ -103,6 +103,8 @@ impl Shared {
 pub struct DirHealth {
     path: PathBuf,
     failure: OnceBox<Error>,
+    /// The first failure after which one of its logs takes no appends until it is loaded again.
+    broken_log: OnceBox<Error>,
     lock: OnceLock<Weak<dyn FileLock>>,
     shared: Arc<Shared>,
     /// Woken when the directory goes offline.
@@ -150,6 +152,7 @@ impl DirHealth {
             space: shared.spaces.add(&path),
             path,
             failure: OnceBox::new(),
+            broken_log: OnceBox::new(),
             lock: OnceLock::new(),
             shared,
             waits: Mutex::default(),
@@ -230,6 +233,15 @@ impl DirHealth {
     #[must_use]
     pub fn failure(&self) -> Option<Error> {
         self.failure.get().cloned()
+    }
+
+    pub(super) fn note_broken_log(&self, cause: &Error) {
+        self.broken_log.get_or_init(|| Box::new(cause.clone()));
+    }
+
+    /// A failure that only opening the directory again repairs.
+    pub(crate) fn lasting_failure(&self) -> Option<&Error> {
+        self.failure.get().or_else(|| self.broken_log.get())
     }
 
     /// Whether an operation has recently failed for lack of space.

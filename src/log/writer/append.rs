@@ -7,7 +7,7 @@
 use std::ops::Range;
 
 use super::producer_changes::{self, Changes, Outcome};
-use super::{RollInput, RollStep, WriterGuard, should_roll};
+use super::{RollInput, RollStep, Witness, WriterGuard, should_roll};
 use crate::config::LogConfig;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::batch::{self, BatchHeader};
@@ -24,6 +24,7 @@ pub(crate) enum Incoming<'b> {
     Assigned {
         bytes: &'b mut [u8],
         header: BatchHeader,
+        witness: Option<&'b dyn Witness>,
     },
     /// A follower's batches, which keep their offsets, and the position of each.
     Kept {
@@ -108,8 +109,12 @@ impl WriterGuard<'_> {
         check_expected_end(self.local, end, options)?;
         let assigned;
         let kept: Vec<BatchHeader>;
+        let witness = match incoming {
+            Incoming::Assigned { witness, .. } => *witness,
+            Incoming::Kept { .. } => None,
+        };
         let stamped = match incoming {
-            Incoming::Assigned { bytes, header } => {
+            Incoming::Assigned { bytes, header, .. } => {
                 let epoch = leader_epoch(self.epochs().latest(), options)?;
                 batch::stamp(bytes, end, epoch);
                 assigned = [BatchHeader {
@@ -151,7 +156,7 @@ impl WriterGuard<'_> {
         }
         let bytes = stamped.bytes.len() as u64;
         let claimed = self.claim_space(bytes, stamped.headers.len(), config, rank)?;
-        let attempt = self.roll_and_write(&stamped, changes, config, options);
+        let attempt = self.roll_and_write(&stamped, changes, config, options, witness);
         self.release_space(claimed);
         attempt
     }
@@ -163,13 +168,25 @@ impl WriterGuard<'_> {
         changes: Option<Changes>,
         config: &LogConfig,
         options: &AppendOptions,
+        witness: Option<&dyn Witness>,
     ) -> Result<Attempt> {
         let may_flush =
             options.durability == WriteDurability::Synced || config.flush_messages < i64::MAX;
         if let Some(again) = self.prepare_write(stamped, config, may_flush)? {
             return Ok(again);
         }
-        self.write(stamped, changes, config)?;
+        if let Some(witness) = witness {
+            let offsets = self.state.end..stamped.last_offset().next();
+            witness.announce(&[offsets])?;
+        }
+        if let Err(error) = self.write(stamped, changes, config) {
+            // A log that takes no more appends may have kept the batch.
+            let takes_appends = self.state.broken.is_none() && self.local.health().check().is_ok();
+            if let Some(witness) = witness.filter(|_| takes_appends) {
+                witness.retract();
+            }
+            return Err(error);
+        }
         Ok(Attempt::Appended(self.result_of(stamped)))
     }
 

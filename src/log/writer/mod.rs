@@ -16,6 +16,7 @@ mod summary;
 mod sync_state;
 mod truncate;
 mod unstable;
+mod witness;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -45,6 +46,7 @@ pub(super) use summary::SUMMARY_BYTES_MIN;
 use sync_state::{EntrySync, Snapshot};
 pub(super) use sync_state::{RolledSegment, SyncState};
 use unstable::PartlyDeleted;
+pub(crate) use witness::Witness;
 
 /// The append lock of a log.
 #[derive(Debug)]
@@ -276,6 +278,7 @@ impl WriterGuard<'_> {
 
     /// Rejects all changes until the log is loaded again.
     pub(super) fn mark_broken(&mut self, cause: Error) {
+        self.local.health().note_broken_log(&cause);
         self.state.broken = Some(cause);
     }
 
