@@ -87,8 +87,10 @@ impl Socket {
         listen().map_err(|e| Error::from_io("listen at", path, &e))
     }
 
+    /// Fails with EROFS through a read-only mount, which the kernel does not check for a socket.
     pub(crate) fn connect(path: &Path) -> Result<Self> {
-        let connected = Self::open(None)
+        let connected = check_mount(path)
+            .and_then(|()| Self::open(None))
             .and_then(|socket| socket.call_at(path, libc::connect).map(|()| socket));
         connected.map_err(|e| Error::from_io("connect to", path, &e))
     }
@@ -168,9 +170,24 @@ impl Socket {
         unsafe { libc::shutdown(self.raw_fd(), libc::SHUT_RDWR) };
     }
 
+    /// Whether the other side has ended the connection, even if some of its bytes are still unread.
+    pub(crate) fn is_hung_up(&self) -> bool {
+        let mut interests = [Interest::new(self.raw_fd(), true, false)];
+        poll(&mut interests, Deadline::AT_ONCE);
+        interests[0].0.revents & libc::POLLHUP != 0
+    }
+
     pub(crate) fn raw_fd(&self) -> RawFd {
         self.file.as_raw_fd()
     }
+}
+
+fn check_mount(path: &Path) -> io::Result<()> {
+    let volume = parent_of(path).and_then(super::host::statvfs);
+    if volume.is_some_and(|volume| volume.f_flag & libc::ST_RDONLY != 0) {
+        return Err(io::Error::from_raw_os_error(libc::EROFS));
+    }
+    Ok(())
 }
 
 fn new_descriptor(listener: Option<RawFd>) -> RawFd {

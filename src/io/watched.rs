@@ -101,13 +101,41 @@ pub trait FileWatch: Debug + Send + Sync {
 pub struct WatchedFs {
     base: Arc<dyn FileSystem>,
     watch: Arc<dyn FileWatch>,
+    watches_open_files: bool,
 }
 
 impl WatchedFs {
     /// Over another file system.
     #[must_use]
     pub fn new(base: Arc<dyn FileSystem>, watch: Arc<dyn FileWatch>) -> Self {
-        Self { base, watch }
+        Self {
+            base,
+            watch,
+            watches_open_files: true,
+        }
+    }
+
+    /// Reports only the operations that take a path, so reads and writes cost nothing more. [`FileLock::check_covers`] is
+    /// reported as a sync.
+    pub(crate) fn of_paths(base: Arc<dyn FileSystem>, watch: Arc<dyn FileWatch>) -> Self {
+        Self {
+            base,
+            watch,
+            watches_open_files: false,
+        }
+    }
+}
+
+#[derive(Debug)]
+struct WatchedLock {
+    base: Box<dyn FileLock>,
+    watch: Arc<dyn FileWatch>,
+}
+
+impl FileLock for WatchedLock {
+    fn check_covers(&self, written: &Path) -> Result<()> {
+        self.watch.before(FileOperation::Sync, written)?;
+        self.base.check_covers(written)
     }
 }
 
@@ -222,8 +250,12 @@ impl FileSystem for WatchedFs {
         if mode == OpenMode::Truncate {
             self.watch.before_truncation(path, 0)?;
         }
+        let base = self.base.open(path, mode)?;
+        if !self.watches_open_files {
+            return Ok(base);
+        }
         Ok(Arc::new(WatchedFile {
-            base: self.base.open(path, mode)?,
+            base,
             path: path.to_path_buf(),
             watch: Arc::clone(&self.watch),
         }))
@@ -275,7 +307,12 @@ impl FileSystem for WatchedFs {
 
     fn lock(&self, path: &Path) -> Result<Option<Box<dyn FileLock>>> {
         self.watch.before(FileOperation::Lock, path)?;
-        self.base.lock(path)
+        let lock = self.base.lock(path)?;
+        if self.watches_open_files {
+            return Ok(lock);
+        }
+        let watch = Arc::clone(&self.watch);
+        Ok(lock.map(|base| Box::new(WatchedLock { base, watch }) as _))
     }
 
     fn lock_existing(&self, path: &Path) -> Result<Option<Box<dyn FileLock>>> {
