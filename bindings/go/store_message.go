@@ -14,8 +14,9 @@ import (
 	"time"
 )
 
-// An answer takes no context, so that a shutdown does not lose finished work. This limits its duration instead.
-const answerTimeoutMS = 30_000
+// An answer takes no context, so that a shutdown does not lose finished work. It waits for the store's owner until its
+// subscription or the store is closed.
+const answerTimeoutMS = -1
 
 // Message is a record that a Store returns. The caller may keep it.
 type Message struct {

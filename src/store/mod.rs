@@ -20,6 +20,7 @@
 //! A call's [`Patience`](crate::Patience) limits its wait for records or space. The short forms without one wait without a limit.
 
 mod api;
+mod backoff;
 mod engine;
 mod node;
 mod options;
@@ -32,7 +33,7 @@ mod values;
 pub use api::admin;
 pub use api::{Store, Subscription, Topic, Transaction};
 #[cfg(feature = "sim")]
-pub use node::sim::{SimMachine, SimProcess};
+pub use node::sim::{SimMachine, SimMishap, SimProcess};
 pub use options::{Retries, Setting, Start, StoreOptions, SubscribeOptions, TopicOptions};
 pub use status::{GroupStatus, Status, TopicStatus};
 pub use values::{Delivery, Message, Nack, Position, Token};

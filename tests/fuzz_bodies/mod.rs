@@ -238,6 +238,12 @@ pub(crate) const TARGETS: &[Target] = &[
         mutations: 300,
     },
     Target {
+        name: "store_receipt",
+        body: store::receipt,
+        seeds: store::receipt_seeds,
+        mutations: 200,
+    },
+    Target {
         name: "group_file",
         body: group_file::body,
         seeds: group_file::seeds,

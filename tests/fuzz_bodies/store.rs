@@ -157,7 +157,7 @@ pub(super) fn protocol(mut data: &[u8]) {
 pub(super) fn protocol_seeds() -> Vec<Vec<u8>> {
     const WORKER: &[u8] = b"\0\0\x02q\0\x02\x02w\0\x02\x04\x02\x02\0\0\0";
     const MEMBER: &[u8] = b"\0\x02\x02q\0\x02\x02g\0\0\0\0";
-    let requests: [&[&[u8]]; 11] = [
+    let requests: [&[&[u8]]; 14] = [
         &[b"\0\x02t\x02\x08\x02\x04\0\0\0\0"],
         &[b"\x02\x02\x02q\x02\x02\x02k\x02\x02v\x02\x02h\0\x02\x08\0\0"],
         &[b"\x04\x02t\x02k"],
@@ -165,6 +165,13 @@ pub(super) fn protocol_seeds() -> Vec<Vec<u8>> {
         &[b"\x08", MEMBER, b"\0\x02\0\0\x10\0"],
         &[b"\x0a", WORKER, b"\x02\0\x04"],
         &[b"\x0c", WORKER, b"\0\0\0\0\x02\x02\x02\x02e"],
+        &[b"\x24", WORKER, b"\x02\0\0"],
+        &[
+            b"\x01\0\x02\x02\0\x02\0\0\x02\x08",
+            MEMBER,
+            b"\0\x02\0\x06\x10\0",
+        ],
+        &[b"\x20"],
         &[b"\x18\x02q\x02w"],
         &[b"\x0e", WORKER],
         &[b"\x16\x02q\x02g"],
@@ -180,4 +187,25 @@ pub(super) fn protocol_seeds() -> Vec<Vec<u8>> {
         [&[u8::try_from(body.len()).unwrap()], &body[..]].concat()
     });
     frames.windows(3).map(<[_]>::concat).collect()
+}
+
+/// Input: a receipt after its id.
+pub(super) fn receipt(data: &[u8]) {
+    start(&with_queue()).unwrap().fuzz_receipt(data).unwrap();
+}
+
+pub(super) fn receipt_seeds() -> Vec<Vec<u8>> {
+    let seeds: [&[u8]; 4] = [
+        b"\x02\0\x02\x0a\x02\0\x02\0\x02\x06\0",
+        b"\x02\x02\x0a\x02\x04",
+        b"\x02\x04\x02\x02",
+        b"\x02\x06",
+    ];
+    for seed in seeds {
+        assert!(
+            start(&with_queue()).unwrap().fuzz_receipt(seed).unwrap(),
+            "{seed:?}"
+        );
+    }
+    seeds.map(Vec::from).into()
 }

@@ -14,12 +14,15 @@ mod support;
 
 mod endurance;
 mod formats;
+mod healing;
 mod limits;
 mod processes;
 mod protocol;
+mod roles;
 mod setup;
 mod simulation;
 mod subscriptions;
+mod takeover;
 mod topics;
 mod transactions;
 mod work;

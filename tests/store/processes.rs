@@ -6,14 +6,14 @@ use std::os::unix::fs::{PermissionsExt, chown};
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Command, Stdio};
-use std::time::Duration;
 
-use klog::TopicKind::{History, Queue};
-use klog::store::{Message, StoreOptions};
-use klog::{ErrorKind, Manager, Patience, Store};
+use klog::TopicKind::{History, Queue, Table};
+use klog::store::{Message, StoreOptions, SubscribeOptions};
+use klog::{ErrorKind, Manager, Store};
 
 use crate::setup::*;
 use crate::support::child::{Worker, say, wait_for_the_end, work_dir};
+use crate::support::random::Random;
 
 const SENDER: &str = "processes::a_hundred_short_programs_all_succeed";
 
@@ -72,12 +72,12 @@ fn calls_and_held_records_outlast_the_owner() {
                 .map(|holder| holder.receive(NOW).unwrap()),
             reader(&one.named("h"), |_| ()),
         );
-        let (mut seen, mut failed) = (Vec::new(), Vec::new());
+        let mut seen = Vec::new();
         std::thread::scope(|threads| {
             threads.spawn(|| {
-                failed.extend((0..300).filter_map(|n: i32| {
-                    Some((n, history.send("k", n.to_string()).err()?.kind()))
-                }));
+                for n in 0..300 {
+                    assert_eq!(history.send("k", n.to_string()).unwrap().offset.0, n);
+                }
             });
             seen.push(follower.receive(&soon()).unwrap());
             if is_killed {
@@ -86,20 +86,11 @@ fn calls_and_held_records_outlast_the_owner() {
                 owner.end();
             }
         });
-        assert!(
-            failed.is_empty()
-                || is_killed && matches!(failed[..], [(_, ErrorKind::OutcomeUnknown)]),
-            "{failed:?}"
-        );
-        let is_known = |n: &i32| failed.iter().all(|(unknown, _)| unknown != n);
         seen.extend(drain(&follower));
         assert!(
-            seen.len() <= 300
-                && seen
-                    .iter()
-                    .map(|record| text(record).parse().unwrap())
-                    .filter(is_known)
-                    .eq((0..300).filter(is_known))
+            seen.iter()
+                .map(|record| text(record).parse::<i32>().unwrap())
+                .eq(0..300)
         );
         assert!(rivals.iter().all(|rival| drain(rival).is_empty()));
         one.update(NOW, |tx| {
@@ -156,20 +147,10 @@ fn calls_to_a_hanging_owner_time_out_and_name_it() {
         store.topic("q", Queue).unwrap(),
         owner_id(&store).to_string(),
     );
-    let (jobs, brief) = (worker(&topic, &retries(1, 0)), || {
-        Patience::of(Duration::from_millis(1))
-    });
-    let signal = |name| {
-        assert!(
-            Command::new("sh")
-                .args(["-c", &format!("kill -{name} {id}")])
-                .status()
-                .unwrap()
-                .success()
-        );
-    };
+    let jobs = worker(&topic, &retries(1, 0));
+    let process = owner_id(&store);
     send(&topic, "a");
-    signal("STOP");
+    signal(process, "STOP");
     eventually(|| store.status(&brief()).is_err());
     std::thread::scope(|threads| {
         threads.spawn(|| {
@@ -186,12 +167,75 @@ fn calls_to_a_hanging_owner_time_out_and_name_it() {
             "does not answer",
         );
     });
-    signal("CONT");
-    // The abandoned request has taken the record, which must not stay with it.
-    eventually(|| group_status(&store).running == 1);
+    signal(process, "CONT");
+    // The abandoned requests must not keep the record, or store theirs.
     assert_eq!(jobs.receive(NOW).unwrap().attempt, 1);
+    assert_eq!(texts(&read(&topic)), "a");
     drop((jobs, topic, store));
     owner.end();
+}
+
+#[test]
+fn a_call_that_was_given_up_does_not_take_effect_after_later_ones() {
+    let dir = tempfile::tempdir().unwrap();
+    let owner = owner_of(dir.path());
+    let [writer, joiner, other] = [0; 3].map(|_| Store::open(&dir).unwrap());
+    let slow = [
+        ("compression.type", "gzip"),
+        ("compression.gzip.level", "9"),
+    ];
+    let table = declare(&writer, "t", Table, |options| {
+        options.config = slow.map(|(key, value)| (key.into(), value.into())).into();
+    })
+    .unwrap();
+    let mut random = Random::new(1);
+    let old: Vec<_> = (0..50_000).map(|_| *random.pick(b"ab")).collect();
+    let process = owner_id(&writer);
+    signal(process, "STOP");
+    eventually(|| other.status(&brief()).is_err());
+    std::thread::scope(|threads| {
+        let join = threads.spawn(|| {
+            joiner
+                .named("t")
+                .subscribe_with(Some("g"), &SubscribeOptions::default(), &brief())
+        });
+        fails(
+            table.send_all(vec![Message::new("k", old)], &brief()),
+            ErrorKind::OutcomeUnknown,
+            "",
+        );
+        fails(join.join().unwrap(), ErrorKind::TimedOut, "");
+        for store in [&writer, &other] {
+            threads.spawn(|| store.named("t").send("k", "new").unwrap());
+        }
+        signal(process, "CONT");
+    });
+    let member = other.named("t").subscribe("g").unwrap();
+    assert_eq!(text(&member.receive(&soon()).unwrap()), "new");
+    drop((member, table, writer, joiner, other));
+    owner.end();
+    assert_eq!(
+        texts(&read(&Store::open(&dir).unwrap().named("t"))),
+        "new new"
+    );
+}
+
+#[test]
+fn the_files_of_killed_clients_are_removed() {
+    let dir = tempfile::tempdir().unwrap();
+    let _owner = Store::open(&dir).unwrap();
+    let session_files = || {
+        let names = fs::read_dir(&dir)
+            .unwrap()
+            .map(|entry| entry.unwrap().file_name());
+        names
+            .filter(|name| name.to_string_lossy().starts_with("klog.session."))
+            .count()
+    };
+    let clients = [0; 3].map(|_| owner_of(dir.path()));
+    assert_eq!(session_files(), 4);
+    drop(clients.map(Worker::kill));
+    eventually(|| session_files() == 1);
 }
 
 #[test]

@@ -3,6 +3,7 @@
 use std::io::{Read, Write};
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::Path;
+use std::sync::atomic::{AtomicU8, Ordering::SeqCst};
 use std::time::Duration;
 
 use klog::TopicKind::Table;
@@ -22,14 +23,18 @@ fn next_frame(mut stream: &UnixStream) -> Vec<u8> {
     body
 }
 
-/// Connects and says hello.
+/// Connects and says hello, as a session of its own.
 fn connect(dir: &Path, version: u8) -> UnixStream {
+    static SESSIONS: AtomicU8 = AtomicU8::new(1);
+    let session = SESSIONS.fetch_add(1, SeqCst);
     let mut stream = UnixStream::connect(dir.join("klog.socket")).unwrap();
     stream
         .set_read_timeout(Some(Duration::from_mins(1)))
         .unwrap();
     assert_eq!(next_frame(&stream)[0], 2);
-    stream.write_all(&frame(&[2 * version, 14, 0, 0])).unwrap();
+    stream
+        .write_all(&frame(&[2 * version, 0x80, session, 0, 0]))
+        .unwrap();
     stream
 }
 

@@ -2,7 +2,8 @@
 
 use std::fmt::Debug;
 use std::path::Path;
-use std::sync::Arc;
+use std::process::Command;
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use klog::store::{
@@ -43,6 +44,41 @@ pub(crate) fn owner_of(dir: &Path) -> Worker {
 
 pub(crate) fn owner_id(store: &Store) -> u32 {
     store.status(&soon()).unwrap().owner.unwrap()
+}
+
+/// Sends a signal such as `STOP` to a process.
+pub(crate) fn signal(process: u32, name: &str) {
+    let line = format!("kill -{name} {process}");
+    assert!(
+        Command::new("sh")
+            .args(["-c", &line])
+            .status()
+            .unwrap()
+            .success()
+    );
+}
+
+/// A patience that ends almost at once. A call still waits 2 seconds for its reply.
+pub(crate) fn brief() -> Patience<'static> {
+    Patience::of(Duration::from_millis(1))
+}
+
+static WARNINGS: Mutex<Vec<String>> = Mutex::new(Vec::new());
+
+/// Options with which [`warnings_about`] finds the warnings.
+pub(crate) fn recording() -> StoreOptions {
+    with(|options: &mut StoreOptions| {
+        options.on_warning = Some(|text| WARNINGS.lock().unwrap().push(text.to_owned()));
+    })
+}
+
+/// All tests share the list, so `part` must be a test's own.
+pub(crate) fn warnings_about(part: &str) -> Vec<String> {
+    let all = WARNINGS.lock().unwrap();
+    all.iter()
+        .filter(|text| text.contains(part))
+        .cloned()
+        .collect()
 }
 
 #[test]
@@ -181,7 +217,12 @@ pub(crate) struct Sim {
 
 impl Sim {
     pub(crate) fn new() -> Self {
-        Self::on(SimFs::new(), "/data", TimestampMs(1_800_000_000_000))
+        Self::at("/data")
+    }
+
+    /// With a directory that tells its warnings from those of other tests.
+    pub(crate) fn at(dir: &str) -> Self {
+        Self::on(SimFs::new(), dir, TimestampMs(1_800_000_000_000))
     }
 
     pub(crate) fn on(fs: SimFs, dir: &str, now: TimestampMs) -> Self {

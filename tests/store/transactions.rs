@@ -122,3 +122,22 @@ fn a_function_that_bypasses_its_transaction_does_not_run_for_ever() {
         );
     });
 }
+
+#[test]
+fn a_get_from_a_table_that_was_created_again_is_stale() {
+    both(|store, _| {
+        let table = store.topic("t", Table).unwrap();
+        table.send("k", "100").unwrap();
+        store
+            .update(NOW, |tx| {
+                let value: i32 = text(&tx.get(&table, "k", NOW)?.unwrap()).parse().unwrap();
+                if value == 100 {
+                    store.delete_topic("t", NOW)?;
+                    store.topic("t", Table)?.send("k", "5")?;
+                }
+                tx.send(&table, "k", (value + 1).to_string())
+            })
+            .unwrap();
+        assert_eq!(texts(&read(&table)), "5 6");
+    });
+}

@@ -11,7 +11,7 @@ use crate::io::{FileLock, FileSystem, Holder, RealFs, Stopwatch, SystemClock, ab
 use crate::service::Patience;
 use crate::store::engine::{Host, is_brokers, source_of};
 use crate::store::node::{Election, Node, Sockets, Vote, pause};
-use crate::store::protocol::{Admin, Request};
+use crate::store::protocol::{Admin, Call, Request};
 use crate::store::{Position, StoreOptions};
 use crate::types::Offset;
 
@@ -78,7 +78,7 @@ pub fn set_limit(store: &Store, max_bytes: Option<u64>) -> Result<()> {
 
 fn change(topic: &Topic, change: Admin) -> Result<Vec<Position>> {
     topic.store.write(
-        &Request::Admin(topic.name.clone(), change),
+        Call::of(&Request::Admin(topic.name.clone(), change)),
         &Patience::ENDLESS,
     )
 }

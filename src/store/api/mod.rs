@@ -1,11 +1,13 @@
 //! The handles of the Rust API. They turn calls into requests, and wait.
 
 pub mod admin;
+mod holdings;
 mod own_sends;
 mod store;
 mod subscription;
 mod topic;
 mod transaction;
+mod unsynced;
 mod work;
 
 pub use store::Store;

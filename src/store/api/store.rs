@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use super::Topic;
 use super::own_sends::OwnSends;
+use super::unsynced::Unsynced;
 use crate::backup::BackupOptions;
 use crate::config::TopicKind;
 use crate::error::{ErrorKind, Result};
@@ -16,7 +17,7 @@ use crate::job::Job;
 use crate::service::Patience;
 use crate::store::engine::Host;
 use crate::store::node::{Attempt, Node, Sockets};
-use crate::store::protocol::{Reply, Request, SPACE, unexpected_reply};
+use crate::store::protocol::{Call, Reply, Request, SPACE, unexpected_reply};
 use crate::store::{Nack, Position, Status, StoreOptions, Token, TopicOptions};
 
 /// An open store: the topics of one directory. It is thread-safe, and several processes may have the directory open.
@@ -25,20 +26,23 @@ use crate::store::{Nack, Position, Status, StoreOptions, Token, TopicOptions};
 #[derive(Clone)]
 pub struct Store(Arc<Handle>);
 
-struct Handle(Arc<Node>, OwnSends);
+struct Handle {
+    node: Arc<Node>,
+    own_sends: OwnSends,
+    unsynced: Unsynced,
+}
 
 impl Handle {
     fn close(&self) -> Result<()> {
-        if self.0.is_inherited() {
+        let node = &self.node;
+        if node.is_inherited() {
             // Its locks and threads are the parent's.
-            std::mem::forget(Arc::clone(&self.0));
+            std::mem::forget(Arc::clone(node));
             return Ok(());
         }
-        self.0
-            .members()
-            .iter()
-            .for_each(|member| member.leave(&self.0));
-        self.0.close(true)
+        node.members().iter().for_each(|member| member.leave(node));
+        let synced = self.unsynced.sync(node);
+        node.close(true).and(synced)
     }
 }
 
@@ -73,15 +77,19 @@ impl Store {
     }
 
     pub(in crate::store) fn of(node: Arc<Node>) -> Self {
-        Self(Arc::new(Handle(node, OwnSends::default())))
+        Self(Arc::new(Handle {
+            node,
+            own_sends: OwnSends::default(),
+            unsynced: Unsynced::default(),
+        }))
     }
 
     pub(in crate::store) fn node(&self) -> &Node {
-        &self.0.0
+        &self.0.node
     }
 
     pub(super) fn own_sends(&self) -> &OwnSends {
-        &self.0.1
+        &self.0.own_sends
     }
 
     pub(super) fn call(&self, request: &Request, patience: &Patience<'_>) -> Result<Reply> {
@@ -90,18 +98,17 @@ impl Store {
     }
 
     /// Executes a write, and waits for space.
-    pub(super) fn write(
-        &self,
-        request: &Request,
-        patience: &Patience<'_>,
-    ) -> Result<Vec<Position>> {
-        if let Request::Write(write) = request {
+    pub(super) fn write(&self, call: Call<'_>, patience: &Patience<'_>) -> Result<Vec<Position>> {
+        if let Request::Write(write) = call.request {
             write.check_size()?;
         }
         let inbox = &self.node().inbox;
         inbox.wait(SPACE, patience, || {
-            match self.node().call(request, patience)? {
+            match self.node().call_for(call, None, patience)? {
                 Reply::Stored(positions) => {
+                    if self.node().defers_sync() {
+                        self.0.unsynced.note_send();
+                    }
                     inbox.note_write(None);
                     Ok(Attempt::Done(positions))
                 }
@@ -149,16 +156,18 @@ impl Store {
     /// Acknowledges a record, and in a subscription in order the earlier ones of its partition. It survives a crash, is synced
     /// within 100 ms, and can be repeated. Fails with NOT_HELD if the record will be delivered again.
     pub fn ack(&self, token: Token, patience: &Patience<'_>) -> Result<()> {
-        self.node()
-            .member(token.member)?
-            .answer(self.node(), token, None, patience)
+        self.answer(token, None, patience)
     }
 
     /// Ends a worker's attempt without acknowledging the record. Fails with NOT_HELD if it has already ended.
     pub fn nack(&self, token: Token, nack: Nack, patience: &Patience<'_>) -> Result<()> {
-        self.node()
-            .member(token.member)?
-            .answer(self.node(), token, Some(nack), patience)
+        self.answer(token, Some(nack), patience)
+    }
+
+    fn answer(&self, token: Token, nack: Option<Nack>, patience: &Patience<'_>) -> Result<()> {
+        let member = self.node().member(token.member)?;
+        self.0.unsynced.note_answer();
+        member.answer(self.node(), token, nack, patience)
     }
 
     /// Lists the topics and their groups.
@@ -184,21 +193,26 @@ impl Store {
         options: BackupOptions,
         patience: &Patience<'_>,
     ) -> Result<()> {
-        self.run(patience, |host| {
-            Job::backup_with(Arc::clone(&host.fs), &host.dir, target.as_ref(), options)
+        self.run(patience, |node| {
+            Job::backup_with(
+                Arc::clone(&node.disk),
+                &node.host.dir,
+                target.as_ref(),
+                options,
+            )
         })
     }
 
     /// Checks every file. Fails with CORRUPT_MESSAGE for the first corruption.
     pub fn verify(&self, patience: &Patience<'_>) -> Result<()> {
-        self.run(patience, |host| {
-            Job::verify(Arc::clone(&host.fs), &host.dir)
+        self.run(patience, |node| {
+            Job::verify(Arc::clone(&node.disk), &node.host.dir)
         })
     }
 
-    fn run(&self, patience: &Patience<'_>, start: impl FnOnce(&Host) -> Result<Job>) -> Result<()> {
+    fn run(&self, patience: &Patience<'_>, start: impl FnOnce(&Node) -> Result<Job>) -> Result<()> {
         let check = || self.node().check_open().and_then(|()| patience.check());
-        let job = check().and_then(|()| start(&self.node().host))?;
+        let job = check().and_then(|()| start(self.node()))?;
         loop {
             match job.wait(
                 patience
@@ -213,7 +227,8 @@ impl Store {
         }
     }
 
-    /// Closes it for all its clones. Its subscriptions leave their groups, and waiting calls fail with CLOSED.
+    /// Closes it for all its clones. Its subscriptions leave their groups, its deferred sends and acknowledgements are synced, and
+    /// waiting calls fail with CLOSED. Fails if a deferred send may have been lost.
     pub fn close(&self) -> Result<()> {
         self.0.close()
     }

@@ -7,16 +7,19 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
+use super::holdings::Holdings;
 use super::{Store, Topic};
 use crate::error::{Error, ErrorKind, Result};
 use crate::service::Patience;
 use crate::store::engine::Peer;
 use crate::store::node::{Attempt, Node};
-use crate::store::protocol::{Progress, Reader, Reply, Request, Take, unexpected_reply};
+use crate::store::protocol::{
+    Call, Progress, Reader, Reply, Request, Take, View, unexpected_reply,
+};
 use crate::store::{Delivery, Nack, SubscribeOptions, Token};
 
 /// How long a close waits for an owner.
-const LEAVE_TIMEOUT: Duration = Duration::from_secs(8);
+pub(super) const CLOSE_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// Receives the records of a topic. It is thread-safe, so workers can share one. Dropping it leaves its group.
 #[derive(Debug)]
@@ -31,6 +34,10 @@ pub(in crate::store) struct Member {
     is_closed: AtomicBool,
     /// Held during a request for records, but not while waiting for them.
     state: Mutex<State>,
+    /// Which records its progress and its tokens refer to. An answer must not wait for the lock of the state.
+    view: Mutex<Option<View>>,
+    /// Only for a worker without a time limit, whose records would never return by themselves.
+    holdings: Option<Holdings>,
 }
 
 #[derive(Debug, Default)]
@@ -56,23 +63,70 @@ impl Member {
             return Err(Error::new(ErrorKind::Closed, "the subscription is closed"));
         }
         while state.ready.is_empty() {
+            self.tell_holdings(node, patience)?;
             (state.take.serial, state.take.max) =
                 (state.take.serial + 1, max.try_into().unwrap_or(u32::MAX));
             let request = match self.reader.options.work {
                 Some(_) => Request::Take(Arc::clone(&self.reader), state.take),
                 None => Request::Fetch(Arc::clone(&self.reader), state.progress.clone()),
             };
-            let reply = node.call(&request, patience)?;
+            let view = self.view.lock().clone();
+            let call = Call {
+                views: &[view],
+                wants_view: self.reader.options.work.is_none(),
+                ..Call::of(&request)
+            };
+            let reply = node.call_for(call, Some(&self.is_closed), patience)?;
             state.take.confirmed = state.take.serial;
-            match reply {
-                Reply::Records(records, progress) => {
-                    (state.ready, state.progress) = (records.into(), progress);
+            let (records, progress, view) = match reply {
+                Reply::Records(records, progress) => (records, progress, None),
+                Reply::RecordsIn(records, progress, view) => (records, progress, Some(view)),
+                Reply::Empty
+                    if self
+                        .holdings
+                        .as_ref()
+                        .is_some_and(|held| !held.is_told(node.links())) =>
+                {
+                    continue;
                 }
                 Reply::Empty => return Ok(Attempt::Wait(None)),
                 _ => return Err(unexpected_reply()),
+            };
+            *self.view.lock() = view;
+            if let Some(holdings) = &self.holdings {
+                holdings.add(records.iter().map(|record| record.token));
             }
+            state.ready = records.into();
+            state.progress = progress;
         }
         consume(&mut state.ready).map(Attempt::Done)
+    }
+
+    /// The caller holds the lock of the state, so no record is on its way.
+    fn tell_holdings(&self, node: &Node, patience: &Patience<'_>) -> Result<()> {
+        let Some(holdings) = &self.holdings else {
+            return Ok(());
+        };
+        let Some(held) = holdings.take_untold(node.links()) else {
+            return Ok(());
+        };
+        let request = Request::Holds(Arc::clone(&self.reader), held);
+        match node.call_for(Call::of(&request), Some(&self.is_closed), patience) {
+            Err(e) if e.kind() != ErrorKind::Unsupported => {
+                holdings.tell_again();
+                Err(e)
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// The owner has taken an answer to the record, or has refused it as not held.
+    pub(super) fn note_answered(&self, token: Token) {
+        self.holdings.as_ref().inspect(|held| held.remove(token));
+    }
+
+    pub(super) fn view_of(&self, token: Token) -> Option<View> {
+        self.view.lock().as_ref()?.of_lane(token.lane)
     }
 
     pub(super) fn answer(
@@ -82,15 +136,26 @@ impl Member {
         nack: Option<Nack>,
         patience: &Patience<'_>,
     ) -> Result<()> {
-        let reply = node.call(
-            &Request::Answer(Arc::clone(&self.reader), token, nack),
-            patience,
-        );
-        if reply.as_ref().map_or_else(
-            |e| e.kind() == ErrorKind::NotHeld,
-            |reply| matches!(reply, Reply::Reset),
-        ) {
+        let request = Request::Answer(Arc::clone(&self.reader), token, nack);
+        let call = Call {
+            views: &[self.view_of(token)],
+            ..Call::of(&request)
+        };
+        let link = node.links();
+        let reply = node.call_for(call, Some(&self.is_closed), patience);
+        let is_not_held = reply
+            .as_ref()
+            .is_err_and(|e| e.kind() == ErrorKind::NotHeld);
+        if is_not_held || matches!(reply, Ok(Reply::Reset)) {
             self.drop_read_ahead(token);
+        }
+        if is_not_held || reply.is_ok() {
+            self.note_answered(token);
+        }
+        // The earlier owner may have lost this answer, and the present one may have heard that the record is held.
+        if let Some(holdings) = self.holdings.as_ref().filter(|_| node.links() != link) {
+            holdings.tell_again();
+            node.inbox.wake(&self.reader.topic);
         }
         reply.map(drop)
     }
@@ -126,10 +191,23 @@ impl Member {
 /// After a failure the owner notices it by itself: from the next hello, or when this process ends.
 fn leave(node: &Node, reader: &Arc<Reader>) {
     if node.remove_member(reader.id.number) {
-        let _ = node.call(
+        let left = node.call(
             &Request::Leave(Arc::clone(reader)),
-            &Patience::of(LEAVE_TIMEOUT),
+            &Patience::of(CLOSE_TIMEOUT),
         );
+        if left.is_err_and(|e| e.kind() == ErrorKind::TimedOut) {
+            node.give_up();
+        }
+    }
+}
+
+/// Undoes what a failed join may have done. Without a connection there is nothing to tell, as the next hello omits the member.
+fn undo_join(node: &Node, reader: &Arc<Reader>) {
+    if node.is_linked() {
+        leave(node, reader);
+    } else if node.remove_member(reader.id.number) {
+        // A connection that has come up meanwhile may have named it.
+        node.give_up();
     }
 }
 
@@ -150,18 +228,22 @@ impl Subscription {
         });
         let joined = store.call(&Request::Join(Arc::clone(&reader)), patience);
         let Reply::Joined(instance, progress) =
-            joined.inspect_err(|_| leave(store.node(), &reader))?
+            joined.inspect_err(|_| undo_join(store.node(), &reader))?
         else {
             return Err(unexpected_reply());
         };
         Arc::make_mut(&mut reader).instance = instance;
+        let policy = options.work.as_ref();
+        let holds_for_ever = policy.is_some_and(|policy| policy.time_limit.is_none());
         let member = Arc::new(Member {
+            holdings: holds_for_ever.then(|| Holdings::new(store.node().links())),
             reader,
             is_closed: AtomicBool::new(false),
             state: Mutex::new(State {
                 progress,
                 ..State::default()
             }),
+            view: Mutex::default(),
         });
         store.node().register(id.number, &member);
         Ok(Self {

@@ -4,7 +4,7 @@ use super::{Store, Subscription};
 use crate::error::Result;
 use crate::service::Patience;
 use crate::store::engine::dead_letters_of;
-use crate::store::protocol::{Reply, Request, Write, unexpected_reply};
+use crate::store::protocol::{Call, Reply, Request, Write, unexpected_reply};
 use crate::store::{Delivery, Message, Position, SubscribeOptions};
 
 /// A topic of a store, by name. It is thread-safe.
@@ -52,7 +52,7 @@ impl Topic {
             ..Write::default()
         });
         self.store
-            .write(&request, patience)
+            .write(Call::of(&request), patience)
             .inspect(|positions| self.store.own_sends().add(&self.name, positions))
     }
 

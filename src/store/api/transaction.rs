@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::{Store, Topic};
 use crate::error::{Error, ErrorKind, Result};
 use crate::service::Patience;
-use crate::store::protocol::{Condition, Request, Write};
+use crate::store::protocol::{Call, Condition, Reply, Request, View, Write, unexpected_reply};
 use crate::store::{Delivery, Message, Position, Token};
 use crate::types::Offset;
 
@@ -17,14 +17,17 @@ const OWN_CONFLICTS_MAX: u32 = 100;
 pub struct Transaction {
     store: Store,
     write: Write,
+    /// The view in which each condition was read, and in which each acknowledged record was.
+    condition_views: Vec<Option<View>>,
+    ack_views: Vec<Option<View>>,
     /// What a get returns, by topic.
-    views: HashMap<String, View>,
+    known: HashMap<String, Known>,
     /// How many commits in a row have conflicted with a plain send of the same handle.
     own_conflicts: u32,
 }
 
 #[derive(Debug, Default)]
-struct View {
+struct Known {
     keys: HashMap<Vec<u8>, Option<Delivery>>,
     /// How many of the topic's sends the keys reflect.
     sends: usize,
@@ -60,7 +63,9 @@ impl Store {
         Transaction {
             store: self.clone(),
             write: Write::default(),
-            views: HashMap::new(),
+            condition_views: Vec::new(),
+            ack_views: Vec::new(),
+            known: HashMap::new(),
             own_conflicts: 0,
         }
     }
@@ -89,18 +94,16 @@ impl Transaction {
         patience: &Patience<'_>,
     ) -> Result<Option<Delivery>> {
         self.check_own(topic)?;
-        let (key, view) = (
-            key.into(),
-            self.views.entry(topic.name.clone()).or_default(),
-        );
+        let key = key.into();
+        let known = self.known.entry(topic.name.clone()).or_default();
         if let Some((_, sent)) = self
             .write
             .sends
             .iter()
             .find(|(name, _)| *name == topic.name)
         {
-            for record in &sent[std::mem::replace(&mut view.sends, sent.len())..] {
-                view.keys.extend(record.key.clone().map(|key| {
+            for record in &sent[std::mem::replace(&mut known.sends, sent.len())..] {
+                known.keys.extend(record.key.clone().map(|key| {
                     (
                         key,
                         record
@@ -111,16 +114,27 @@ impl Transaction {
                 }));
             }
         }
-        if let Some(known) = view.keys.get(&key) {
-            return Ok(known.clone());
+        if let Some(found) = known.keys.get(&key) {
+            return Ok(found.clone());
         }
-        let found = topic.get(key.clone(), patience)?;
+        let request = Request::Get(topic.name.clone(), key.clone());
+        let call = Call {
+            wants_view: true,
+            ..Call::of(&request)
+        };
+        patience.check()?;
+        let (found, view) = match self.store.node().call_for(call, None, patience)? {
+            Reply::Found(found) => (found, None),
+            Reply::FoundIn(found, view) => (found, Some(view)),
+            _ => return Err(unexpected_reply()),
+        };
+        self.condition_views.push(view);
         self.write.conditions.push(Condition {
             topic: topic.name.clone(),
             key: key.clone(),
             offset: found.as_ref().map(|found| found.offset),
         });
-        view.keys.insert(key, found.clone());
+        known.keys.insert(key, found.clone());
         Ok(found)
     }
 
@@ -151,24 +165,30 @@ impl Transaction {
 
     /// Adds an acknowledgement. The whole transaction fails with NOT_HELD if the record is finished or no longer held at the commit.
     pub fn ack(&mut self, token: Token) -> Result<()> {
-        self.write.acks.push((
-            Arc::clone(&self.store.node().member(token.member)?.reader),
-            token,
-        ));
+        let member = self.store.node().member(token.member)?;
+        self.write.acks.push((Arc::clone(&member.reader), token));
+        self.ack_views.push(member.view_of(token));
         Ok(())
     }
 
     /// Empties the transaction, unless the error is WOULD_BLOCK.
     pub(crate) fn commit(&mut self, patience: &Patience<'_>) -> Result<()> {
         let request = Request::Write(std::mem::take(&mut self.write));
-        let (outcome, views) = (
-            self.store.write(&request, patience),
-            std::mem::take(&mut self.views),
-        );
-        self.check_own_conflict(outcome.as_ref().err(), &views)?;
+        let known = std::mem::take(&mut self.known);
+        let mut views = std::mem::take(&mut self.condition_views);
+        views.append(&mut self.ack_views);
+        let call = Call {
+            views: &views,
+            ..Call::of(&request)
+        };
+        let outcome = self.store.write(call, patience);
+        self.check_own_conflict(outcome.as_ref().err(), &known)?;
         match (outcome.as_ref().map_err(Error::kind), request) {
             (Err(ErrorKind::WouldBlock), Request::Write(write)) => {
-                (self.write, self.views) = (write, views);
+                self.ack_views = views.split_off(write.conditions.len());
+                self.condition_views = views;
+                self.known = known;
+                self.write = write;
             }
             (Err(ErrorKind::NotHeld), Request::Write(write)) => {
                 for (_, token) in write.acks {
@@ -179,6 +199,12 @@ impl Transaction {
                         .inspect(|member| member.drop_read_ahead(token));
                 }
             }
+            (Ok(_), Request::Write(write)) => {
+                for (_, token) in write.acks {
+                    let member = self.store.node().member(token.member);
+                    drop(member.map(|member| member.note_answered(token)));
+                }
+            }
             _ => {}
         }
         outcome.map(drop)
@@ -187,7 +213,7 @@ impl Transaction {
     fn check_own_conflict(
         &mut self,
         error: Option<&Error>,
-        views: &HashMap<String, View>,
+        known: &HashMap<String, Known>,
     ) -> Result<()> {
         let conflict = error
             .filter(|e| e.kind() == ErrorKind::KeyMismatch)
@@ -198,7 +224,7 @@ impl Transaction {
                 })
             });
         let topic = conflict.and_then(|at| {
-            views
+            known
                 .keys()
                 .find(|topic| self.store.own_sends().contains(topic, at))
         });
@@ -215,6 +241,7 @@ impl Transaction {
     pub(crate) fn discard(&mut self, patience: &Patience<'_>) -> Result<()> {
         self.write.sends.clear();
         self.write.acks.clear();
+        self.ack_views.clear();
         self.commit(patience)
     }
 }

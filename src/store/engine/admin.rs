@@ -1,15 +1,19 @@
 //! Deletions, the size limit, and the changes of the command.
 
+use std::sync::Arc;
+
 use super::Parts;
-use super::catalog::{is_internal, source_of};
+use super::catalog::{is_internal, log_id, source_of};
 use super::declare::{check_group, set_holding};
 use super::group::{Group, Mode, Scope};
 use super::quota::{self, Share};
 use super::read::distance;
+use super::receipts::{PlannedSend, Recorder};
 use crate::config::{ConfigSet, TopicKind};
 use crate::error::{Error, ErrorKind, Result};
 use crate::log::{AppendOptions, WriteDurability};
 use crate::manager::CreateOptions;
+use crate::store::protocol::receipt::Intent;
 use crate::store::protocol::{Admin, Reply};
 use crate::store::{Position, Retries};
 use crate::types::{Offset, TopicPartition};
@@ -31,7 +35,12 @@ pub(super) fn store_limit(parts: &Parts, limit: Option<u64>) -> Result<()> {
     parts.manager.store_limit(&parts.dir, limit)
 }
 
-fn has_group(parts: &Parts, topic: &str, group: &str) -> Result<bool> {
+/// Must precede a change that cannot be repeated. The owner's own calls have no recorder.
+fn admit(recorder: Option<&Arc<Recorder>>, intent: Intent) -> Result<()> {
+    recorder.map_or(Ok(()), |recorder| recorder.admit(|| Ok(intent)))
+}
+
+pub(super) fn has_group(parts: &Parts, topic: &str, group: &str) -> Result<bool> {
     for log in parts.catalog.logs_of(topic)? {
         if log
             .config()
@@ -56,7 +65,11 @@ fn check_group_exists(parts: &Parts, topic: &str, group: &str) -> Result<()> {
         })
 }
 
-pub(super) fn delete_topic(parts: &Parts, name: &str) -> Result<()> {
+pub(super) fn delete_topic(
+    parts: &Parts,
+    name: &str,
+    recorder: Option<&Arc<Recorder>>,
+) -> Result<()> {
     let (catalog, _no_change) = (&parts.catalog, parts.catalog.block_changes());
     let logs = catalog.logs_of(name)?;
     let Some(first) = logs.first().filter(|_| !is_internal(name)) else {
@@ -65,8 +78,14 @@ pub(super) fn delete_topic(parts: &Parts, name: &str) -> Result<()> {
             format!("there is no topic {name} to delete"),
         ));
     };
-    if source_of(name).map_or(Ok(false), |(topic, group)| has_group(parts, topic, group))? {
-        let end = first.end_offset();
+    let only_records =
+        source_of(name).map_or(Ok(false), |(topic, group)| has_group(parts, topic, group))?;
+    let end = first.end_offset();
+    admit(
+        recorder,
+        Intent::DeleteTopic(log_id(first)?, only_records.then_some(end)),
+    )?;
+    if only_records {
         parts.manager.delete_records(first, end)?;
         // Otherwise retention frees the space.
         let _ = parts.manager.remove_segments_below(first, end);
@@ -93,9 +112,15 @@ pub(super) fn delete_topic(parts: &Parts, name: &str) -> Result<()> {
     Ok(())
 }
 
-pub(super) fn delete_group(parts: &Parts, name: &str, group: &str) -> Result<()> {
+pub(super) fn delete_group(
+    parts: &Parts,
+    name: &str,
+    group: &str,
+    recorder: Option<&Arc<Recorder>>,
+) -> Result<()> {
     let topic = parts.catalog.topic(name)?;
     check_group_exists(parts, name, group)?;
+    admit(recorder, Intent::Change)?;
     let offsets: Vec<_> = topic
         .logs
         .iter()
@@ -153,7 +178,12 @@ fn reset(
     Ok(())
 }
 
-pub(super) fn requeue(parts: &Parts, name: &str, group: &str) -> Result<u64> {
+pub(super) fn requeue(
+    parts: &Parts,
+    name: &str,
+    group: &str,
+    recorder: Option<&Arc<Recorder>>,
+) -> Result<u64> {
     let topic = parts.catalog.topic(name)?;
     check_group_exists(parts, name, group)?;
     let (scope, slot) = (
@@ -189,8 +219,9 @@ pub(super) fn requeue(parts: &Parts, name: &str, group: &str) -> Result<u64> {
         return Ok(0);
     };
     let letters = work.dead_letters();
-    work.requeue(scope)
-        .map(|()| distance(letters.start, letters.end))
+    let count = distance(letters.start, letters.end);
+    admit(recorder, Intent::Requeue(letters.end, count))?;
+    work.requeue(scope).map(|()| count)
 }
 
 fn create_partition(parts: &Parts, partition: &TopicPartition) -> Result<()> {
@@ -204,7 +235,12 @@ fn create_partition(parts: &Parts, partition: &TopicPartition) -> Result<()> {
     Ok(())
 }
 
-pub(super) fn change(parts: &Parts, name: &str, change: &Admin) -> Result<Reply> {
+pub(super) fn change(
+    parts: &Parts,
+    name: &str,
+    change: &Admin,
+    recorder: Option<&Arc<Recorder>>,
+) -> Result<Reply> {
     if is_internal(name) {
         let text =
             format!("{name} is internal to the store; change a group's offsets with `klog groups`");
@@ -224,13 +260,19 @@ pub(super) fn change(parts: &Parts, name: &str, change: &Admin) -> Result<Reply>
                 _ => Share::Plain,
             };
             let _space = quota::claim(manager, &topic, batch.len() as u64, share)?;
-            let done = log(partition)?.append_batches(
-                batch,
-                &AppendOptions {
-                    durability: WriteDurability::Synced,
-                    ..AppendOptions::default()
-                },
-            )?;
+            let log = log(partition)?;
+            let send = PlannedSend {
+                topic: Arc::clone(&topic),
+                unkeyed: partition,
+                batches: vec![Arc::clone(&log)],
+            };
+            let witness = recorder.map(|recorder| recorder.witness(vec![send]));
+            let options = AppendOptions {
+                durability: WriteDurability::Synced,
+                ..AppendOptions::default()
+            };
+            let done =
+                log.append_batches_under(&log.config(), batch, &options, witness.as_deref())?;
             positions.push(Position {
                 partition,
                 offset: done.first_offset,
@@ -250,14 +292,15 @@ pub(super) fn change(parts: &Parts, name: &str, change: &Admin) -> Result<Reply>
             }
             manager.alter_topic_config(name, &set.topic_overrides()?, &delete)?;
         }
-        Admin::Reset(group, offsets) => reset(
-            Scope {
+        Admin::Reset(group, offsets) => {
+            admit(recorder, Intent::Change)?;
+            let scope = Scope {
                 parts,
                 topic: &topic,
                 group,
-            },
-            offsets,
-        )?,
+            };
+            reset(scope, offsets)?;
+        }
         Admin::DeleteRecords(below) => {
             for &Position { partition, offset } in below {
                 let log = log(partition)?;

@@ -33,6 +33,13 @@ pub(super) fn is_internal(name: &str) -> bool {
     name.starts_with("__")
 }
 
+/// Tells a log from a later one of its partition. It is 0 unless klog has created the log.
+pub(super) fn log_id(log: &Log) -> Result<u64> {
+    let identity = log.identity()?;
+    let id = identity.and_then(|identity| identity.log_id?.0.first_chunk().copied());
+    Ok(id.map_or(0, u64::from_le_bytes))
+}
+
 pub(super) struct Topic {
     pub(super) name: String,
     /// Never empty. Only an undeclared topic may have gaps in its partition numbers.
@@ -223,13 +230,9 @@ None => format!("there is no topic {name}; declare it with a kind"),
         {
             log.flush()?;
         }
-        let id = logs[0]
-            .identity()?
-            .and_then(|identity| identity.log_id)
-            .and_then(|id| id.0.first_chunk().copied());
         Ok(Some(Arc::new(Topic {
             name: name.to_owned(),
-            instance: id.map_or(0, u64::from_le_bytes) ^ logs.len() as u64,
+            instance: log_id(&logs[0])? ^ logs.len() as u64,
             logs,
             signal: Signal::new(name),
             quota: Quota::default(),

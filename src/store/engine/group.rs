@@ -6,16 +6,16 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
-use super::Parts;
 use super::catalog::{Topic, dead_letters_of};
 use super::declare::ensure_dead_letters;
 use super::sessions::Liveness;
 use super::work::Work;
+use super::{Parts, views};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::group_notes::{ACTIVE, Active, MemberId, Note};
 use crate::log::Log;
 use crate::manager::{Noted, WriteBatch};
-use crate::store::protocol::{Reader, random_id};
+use crate::store::protocol::{Reader, View, random_id};
 use crate::store::state::{Standing, Turn};
 use crate::store::{Retries, Token};
 use crate::types::Offset;
@@ -276,6 +276,35 @@ impl Group {
     pub(super) fn note_request(&mut self, member: MemberId, serial: u64) -> Option<u64> {
         let latest = self.members.entry(member).or_default();
         std::mem::replace(latest, Some(serial).max(*latest))
+    }
+
+    /// Ends the turn with this epoch, in which the member has read records that were replaced since. Its acknowledgements would
+    /// skip the new ones, so it starts again from the committed offsets.
+    pub(super) fn restart_turn(
+        &mut self,
+        scope: Scope<'_>,
+        member: MemberId,
+        epoch: u64,
+    ) -> Result<()> {
+        match &mut self.mode {
+            Mode::Ordered(turn) if turn.is_held_by(member, epoch) => {
+                scope.pass_turn(turn, Some(member))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// As [`Self::standing`], after [`Self::restart_turn`] if the record was replaced since it was read in `view`.
+    pub(super) fn standing_in(
+        &mut self,
+        scope: Scope<'_>,
+        token: Token,
+        view: Option<&View>,
+    ) -> Result<Standing> {
+        if Offset(token.offset) >= views::replaced_from(view, scope.topic, token.lane)? {
+            self.restart_turn(scope, token.member, token.serial)?;
+        }
+        Ok(self.standing(token))
     }
 
     pub(super) fn standing(&self, token: Token) -> Standing {

@@ -6,13 +6,17 @@ mod admin;
 mod catalog;
 mod declare;
 mod group;
+mod heal;
 mod open;
 mod quota;
 mod read;
+mod receipts;
 mod report;
 mod sessions;
+mod settle;
 mod subscribe;
 mod upkeep;
+mod views;
 mod work;
 mod write;
 
@@ -23,16 +27,19 @@ use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 
 use parking_lot::{Mutex, RwLock};
 
-use super::protocol::{Hello, Reply, Request, outcome_unknown};
+use super::backoff::Backoff;
+use super::protocol::{Call, Hello, REVISION, Reply, Request, UNSYNCED, outcome_unknown};
 use crate::error::{Error, ErrorKind, Result};
 use crate::io::{Deadline, FileSystem};
+use crate::log::Log;
 use crate::manager::{Access, Manager, Pass};
 use crate::service::Background;
 
-use catalog::Catalog;
+use catalog::{Catalog, is_internal};
 pub(super) use catalog::{dead_letters_of, source_of};
 pub(super) use open::{Host, Warnings, is_brokers};
 use read::Cursors;
+use receipts::{ReceiptPlace, Recorder};
 use sessions::Sessions;
 pub(super) use sessions::{Peer, Session};
 use upkeep::Upkeep;
@@ -57,23 +64,36 @@ pub(super) struct Engine {
     is_retired: AtomicBool,
     has_panicked: Arc<AtomicBool>,
     is_for_command: bool,
+    /// Whether it was opened with salvage, and whether a client has asked for that.
+    has_salvaged: bool,
+    wants_salvage: AtomicBool,
+    /// Spaces out the attempts to load a log again.
+    loading: Mutex<Backoff>,
     background: Mutex<Option<Background>>,
 }
 
 impl Engine {
-    pub(super) fn attach(&self, hello: &Hello, peer: Arc<dyn Peer>) -> Arc<Session> {
+    /// Returns `None` while the session has an earlier connection. The calls that it gave up there must end before its later ones.
+    pub(super) fn attach(&self, hello: &Hello, peer: Arc<dyn Peer>) -> Option<Arc<Session>> {
         self.parts.sessions.attach(hello, peer)
     }
 
-    /// A session's connection has ended. Its process may be dead.
+    /// A session's connection has ended, and none of its requests is running. Its process may be dead.
     pub(super) fn detach(&self, session: &Arc<Session>) {
+        let has_sends = |log: &Arc<Log>| !is_internal(&log.partition().topic);
+        if session.has_deferred()
+            && self.failure().is_some()
+            && self.parts.unsynced().iter().any(has_sends)
+        {
+            session.peer.wake(UNSYNCED);
+        }
         if self.parts.sessions.detach(session) {
             self.parts.catalog.wake_all();
         }
     }
 
     pub(super) fn is_retired(&self) -> bool {
-        self.is_retired.load(SeqCst) || self.has_panicked.load(SeqCst)
+        self.is_retired.load(SeqCst) || self.has_panicked.load(SeqCst) || self.failure().is_some()
     }
 
     pub(super) fn retire(&self) {
@@ -81,38 +101,86 @@ impl Engine {
         self.parts.upkeep.ring();
     }
 
-    /// Returns `None` if the request was not executed, and must go to the next owner.
-    pub(super) fn execute(
-        &self,
-        session: &Arc<Session>,
-        request: &Request,
-    ) -> Option<Result<Reply>> {
+    /// Returns `None` if the call was not executed, and must go to the next owner or the next connection.
+    pub(super) fn execute(&self, session: &Arc<Session>, call: Call<'_>) -> Option<Result<Reply>> {
+        let request = call.request;
         let _running = self.gate.read();
         if self.is_retired() {
+            // A failure in the background wakes nobody.
+            self.retire();
             return None;
         }
-        Some(
-            catch_unwind(AssertUnwindSafe(|| self.dispatch(session, request))).unwrap_or_else(
-                |_| {
-                    self.has_panicked.store(true, SeqCst);
-                    self.retire();
-                    let error = Error::new(
-                        ErrorKind::Panic,
-                        "the store had an internal error, and recovers its files",
-                    );
-                    Err(if request.is_repeatable() {
-                        error
-                    } else {
-                        outcome_unknown(error)
-                    })
-                },
-            ),
-        )
+        if !request.only_reads() && session.peer.is_gone() {
+            return None;
+        }
+        match catch_unwind(AssertUnwindSafe(|| self.execute_once(session, call))) {
+            // Only the engine cancels a request, and only before its change.
+            Ok(Err(e))
+                if e.kind() == ErrorKind::Cancelled
+                    && (self.wants_salvage() || session.peer.is_gone()) =>
+            {
+                None
+            }
+            Ok(Err(e)) if self.passes_on(request, &e) => None,
+            Ok(reply) => Some(reply.map_err(|e| self.while_loading(&e).unwrap_or(e))),
+            Err(_) => {
+                self.has_panicked.store(true, SeqCst);
+                self.retire();
+                let error = Error::new(
+                    ErrorKind::Panic,
+                    "the store had an internal error, and recovers its files",
+                );
+                Some(Err(if request.is_repeatable() {
+                    error
+                } else {
+                    outcome_unknown(error)
+                }))
+            }
+        }
     }
 
-    fn dispatch(&self, session: &Arc<Session>, request: &Request) -> Result<Reply> {
+    /// Executes a call, unless an earlier attempt has taken effect.
+    fn execute_once(&self, session: &Arc<Session>, call: Call<'_>) -> Result<Reply> {
         let parts = &self.parts;
-        if parts.is_read_only() && !request.only_reads() {
+        let place = call
+            .ticket
+            .map(|ticket| ReceiptPlace::open(parts, session, ticket));
+        if let Some(place) = place
+            .as_ref()
+            .filter(|_| call.ticket.is_some_and(|ticket| ticket.is_repeated))
+        {
+            let intent = place
+                .as_ref()
+                .map_err(Clone::clone)
+                .and_then(ReceiptPlace::read);
+            if let Some(intent) = intent.map_err(outcome_unknown)?
+                && let Some(reply) = settle::earlier_reply(parts, session, call.request, &intent)
+                    .map_err(|e| self.while_loading(&e).unwrap_or_else(|| outcome_unknown(e)))?
+            {
+                return Ok(reply);
+            }
+        }
+        if call.request.is_repeatable() || !session.peer.is_remote() {
+            return self.dispatch(session, call, None);
+        }
+        let Ok(place) = place.transpose() else {
+            return Ok(Reply::NoReceipt);
+        };
+        let recorder = Recorder::new(parts, session, place);
+        match self.dispatch(session, call, Some(&recorder)) {
+            Err(_) if recorder.has_failed() => Ok(Reply::NoReceipt),
+            reply => reply,
+        }
+    }
+
+    fn dispatch(
+        &self,
+        session: &Arc<Session>,
+        call: Call<'_>,
+        recorder: Option<&Arc<Recorder>>,
+    ) -> Result<Reply> {
+        let parts = &self.parts;
+        if parts.is_read_only() && !call.request.only_reads() {
             let text = format!(
                 "{} is open read-only, by request or because it is a broker's directory; read it without a group",
                 parts.dir.display()
@@ -120,31 +188,51 @@ impl Engine {
             return Err(Error::new(ErrorKind::ReadOnly, text));
         }
         let done = |()| Reply::Done;
-        match request {
+        match call.request {
             Request::Declare(topic, kind, options) => {
                 declare::declare(parts, topic, *kind, options).map(done)
             }
-            Request::Write(write) => write::write(parts, session, write),
+            Request::Write(write) => write::write(parts, session, write, call, recorder),
             Request::Get(topic, key) => {
-                read::get(&*parts.catalog.topic(topic)?, session, key).map(Reply::Found)
+                let topic = parts.catalog.topic(topic)?;
+                let found = read::get(&topic, session, key)?;
+                if !call.wants_view {
+                    return Ok(Reply::Found(found));
+                }
+                let view = views::after_read(&topic, [topic.lane_of(key)].into_iter())?;
+                Ok(Reply::FoundIn(found, view))
             }
             Request::Join(reader) => subscribe::join(parts, session, reader),
             Request::Fetch(reader, progress) => {
-                subscribe::fetch(parts, session, reader, progress.clone())
+                subscribe::fetch(parts, session, reader, progress.clone(), call)
             }
             Request::Take(reader, take) => subscribe::take(parts, session, reader, *take),
             Request::Answer(reader, token, nack) => {
-                subscribe::answer(parts, session, reader, *token, nack.as_ref())
+                subscribe::answer(parts, session, reader, *token, nack.as_ref(), call.view(0))
+            }
+            Request::Holds(reader, held) => {
+                subscribe::keep_only(parts, session, reader, held).map(done)
             }
             Request::Leave(reader) => subscribe::leave(parts, session, reader).map(done),
-            Request::Status => report::status(parts).map(Reply::Status),
-            Request::Metrics => report::metrics(parts).map(Reply::Text),
-            Request::DeleteTopic(topic) => admin::delete_topic(parts, topic).map(done),
+            Request::Status => self
+                .check_recovered()
+                .and_then(|()| report::status(parts))
+                .map(Reply::Status),
+            Request::Metrics => self
+                .check_recovered()
+                .and_then(|()| report::metrics(parts))
+                .map(Reply::Text),
+            Request::DeleteTopic(topic) => admin::delete_topic(parts, topic, recorder).map(done),
             Request::DeleteGroup(topic, group) => {
-                admin::delete_group(parts, topic, group).map(done)
+                admin::delete_group(parts, topic, group, recorder).map(done)
             }
-            Request::Requeue(topic, group) => admin::requeue(parts, topic, group).map(Reply::Count),
-            Request::Admin(topic, change) => admin::change(parts, topic, change),
+            Request::Requeue(topic, group) => {
+                admin::requeue(parts, topic, group, recorder).map(Reply::Count)
+            }
+            Request::Admin(topic, change) => admin::change(parts, topic, change, recorder),
+            Request::Negotiate(revision) => Ok(Reply::Count(REVISION.min(*revision).into())),
+            Request::Sync => parts.sync().map(done),
+            Request::Salvage => self.salvage(),
             Request::SetLimit(limit) => {
                 // A manager's limit is fixed, so the next owner applies it.
                 if *limit != parts.limit()
@@ -171,18 +259,24 @@ impl Engine {
             // A failed task is reported as a warning.
             let _ = parts.manager.tick();
         }
-        parts.upkeep.run(is_forced, &parts.warnings)
+        let next = parts.upkeep.run(is_forced, &parts.warnings);
+        if self.is_retired() {
+            Deadline::AT_ONCE
+        } else {
+            next
+        }
     }
 
-    /// Waits for the running requests. Unless `is_clean`, it leaves the files as a crash would.
+    /// Waits for the running requests. Unless `is_clean`, or after a failure, it leaves the files as a crash would.
     pub(super) fn close(&self, is_clean: bool) -> Result<()> {
         self.retire();
         drop(self.gate.write());
         drop(self.background.lock().take());
         let manager = &self.parts.manager;
-        if !is_clean || self.has_panicked.load(SeqCst) {
+        let failure = self.failure().cloned();
+        if !is_clean || failure.is_some() || self.has_panicked.load(SeqCst) {
             manager.abandon();
-            return Ok(());
+            return failure.map_or(Ok(()), Err);
         }
         if !self.parts.is_read_only() && !self.is_for_command {
             // A short program ends before the first background pass. The next pass reports a lasting failure.
@@ -204,6 +298,23 @@ impl Engine {
 impl Parts {
     fn is_read_only(&self) -> bool {
         self.manager.access() == Access::ReadOnly
+    }
+
+    /// The logs with deferred sends or acknowledgements.
+    fn unsynced(&self) -> Vec<Arc<Log>> {
+        let mut logs = self.manager.logs();
+        logs.retain(|log| log.published().durable_offset() < log.end_offset());
+        logs
+    }
+
+    fn sync(&self) -> Result<()> {
+        let logs = self.unsynced();
+        Log::start_flushes(logs.iter());
+        logs.iter()
+            .try_for_each(|log| match log.flush_appended(log.end_offset()) {
+                Err(_) if log.is_deleted() => Ok(()),
+                flushed => flushed,
+            })
     }
 
     fn limit(&self) -> Option<u64> {

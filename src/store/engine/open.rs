@@ -51,9 +51,9 @@ impl fmt::Debug for Warnings {
     }
 }
 
-/// A recovery is routine, unless it has removed something.
+/// A recovery is routine, unless it has removed something. The handle reports an offline directory when it recovers that.
 fn is_reported(kind: EventKind) -> bool {
-    kind.is_warning() && kind != EventKind::Recovered
+    kind.is_warning() && !matches!(kind, EventKind::Recovered | EventKind::DirOffline)
 }
 
 impl EventListener for Warnings {
@@ -139,6 +139,9 @@ impl Engine {
             is_retired: AtomicBool::new(false),
             has_panicked: Arc::default(),
             is_for_command: options.is_for_command,
+            has_salvaged: options.salvage,
+            wants_salvage: AtomicBool::new(false),
+            loading: Mutex::default(),
             background: Mutex::default(),
         };
         if !options.read_only {

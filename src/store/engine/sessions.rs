@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
@@ -11,7 +11,7 @@ use super::Host;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::group_notes::MemberId;
 use crate::format::store_file::{is_session_lock, session_lock};
-use crate::io::FileSystem;
+use crate::io::{File, FileSystem, OpenMode};
 use crate::store::protocol::Hello;
 use crate::types::TimestampMs;
 
@@ -23,6 +23,16 @@ const SOLO_MS: i64 = 10_000;
 pub(in crate::store) trait Peer: Send + Sync {
     /// Tells it to repeat the requests that wait for a topic or for space. Never blocks.
     fn wake(&self, channel: &str);
+
+    /// Whether it is another handle than the owner's, and so may outlive the engine.
+    fn is_remote(&self) -> bool {
+        false
+    }
+
+    /// Whether it has ended its connection, by which it gives up all its calls. Never blocks.
+    fn is_gone(&self) -> bool {
+        false
+    }
 }
 
 pub(in crate::store) struct Session {
@@ -32,9 +42,27 @@ pub(in crate::store) struct Session {
     members: Mutex<BTreeSet<u32>>,
     /// The suspect that runs in it, and since when.
     solo: Mutex<(Weak<()>, i64)>,
+    /// Its session file with its inode, once a call has needed a receipt.
+    file: Mutex<Option<(u64, Arc<dyn File>)>>,
+    has_deferred: AtomicBool,
+}
+
+impl std::fmt::Debug for Session {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "Session({:016x})", self.id)
+    }
 }
 
 impl Session {
+    pub(super) fn note_deferred(&self) {
+        self.has_deferred.store(true, SeqCst);
+    }
+
+    /// Whether one of its sends has returned before its sync.
+    pub(super) fn has_deferred(&self) -> bool {
+        self.has_deferred.load(SeqCst)
+    }
+
     pub(super) fn add_member(&self, number: u32) -> Result<()> {
         let mut members = self.members.lock();
         if members.len() >= MEMBERS_MAX {
@@ -77,6 +105,8 @@ pub(super) struct Sessions {
     attached: Mutex<BTreeMap<u64, Arc<Session>>>,
     /// Rises whenever an attached member may have gone.
     changes: AtomicU64,
+    /// The changes as of the last search for the files of dead clients.
+    swept: AtomicU64,
 }
 
 impl Sessions {
@@ -86,6 +116,7 @@ impl Sessions {
             fs: Arc::clone(&host.fs),
             attached: Mutex::default(),
             changes: AtomicU64::new(0),
+            swept: AtomicU64::new(0),
         }
     }
 
@@ -93,7 +124,11 @@ impl Sessions {
         self.changes.load(SeqCst)
     }
 
-    pub(super) fn attach(&self, hello: &Hello, peer: Arc<dyn Peer>) -> Arc<Session> {
+    pub(super) fn attach(&self, hello: &Hello, peer: Arc<dyn Peer>) -> Option<Arc<Session>> {
+        let mut attached = self.attached.lock();
+        if attached.contains_key(&hello.session) {
+            return None;
+        }
         let members = Mutex::new(hello.members.iter().copied().take(MEMBERS_MAX).collect());
         let session = Arc::new(Session {
             id: hello.session,
@@ -101,12 +136,28 @@ impl Sessions {
             peer,
             members,
             solo: Mutex::default(),
+            file: Mutex::default(),
+            has_deferred: AtomicBool::new(false),
         });
-        self.attached
-            .lock()
-            .insert(session.id, Arc::clone(&session));
+        attached.insert(session.id, Arc::clone(&session));
         self.changes.fetch_add(1, SeqCst);
-        session
+        Some(session)
+    }
+
+    /// The session's file. Fails unless that has this inode.
+    pub(super) fn file_of(&self, session: &Session, inode: u64) -> Result<Arc<dyn File>> {
+        let mut kept = session.file.lock();
+        if let Some((_, file)) = kept.as_ref().filter(|(known, _)| *known == inode) {
+            return Ok(Arc::clone(file));
+        }
+        let path = self.dir.join(session_lock(session.id));
+        let file = self.fs.open(&path, OpenMode::ReadWrite)?;
+        if file.identity()?.inode != inode {
+            let text = format!("{} was replaced", path.display());
+            return Err(Error::new(ErrorKind::CorruptState, text).in_file(&path));
+        }
+        *kept = Some((inode, Arc::clone(&file)));
+        Ok(file)
     }
 
     /// Returns whether it had members.
@@ -141,7 +192,15 @@ impl Sessions {
         }
     }
 
-    /// A lock removes its file when it is dropped. A file that remains takes no space.
+    /// As [`Self::remove_stale_locks`], if a session has come or gone since the last call.
+    pub(super) fn remove_stale_locks_if_changed(&self) {
+        let changes = self.changes();
+        if self.swept.swap(changes, SeqCst) != changes {
+            self.remove_stale_locks();
+        }
+    }
+
+    /// Removes the session files of dead processes. A lock removes its file when it is dropped.
     pub(super) fn remove_stale_locks(&self) {
         for entry in self.fs.list(&self.dir).unwrap_or_default() {
             if entry.name.to_str().is_some_and(is_session_lock) {

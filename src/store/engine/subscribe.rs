@@ -1,15 +1,17 @@
 //! The requests of a subscription: join, fetch or take, answer and leave.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::catalog::{Topic, source_of};
 use super::declare::{check_group, check_work_group, ensure_group};
 use super::group::{Group, Mode, Scope, not_held};
 use super::read::{Bounds, start_of, visible_end};
-use super::{Parts, Session};
+use super::{Parts, Session, views};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::group_notes::{HEAD, Head};
-use crate::store::protocol::{Place, Progress, Reader, Reply, Take};
+use crate::log::Log;
+use crate::store::protocol::{Call, Place, Progress, Reader, Reply, Take, View};
 use crate::store::state::Standing;
 use crate::store::{Nack, Start, Token};
 use crate::types::{Offset, TimestampMs};
@@ -108,19 +110,8 @@ pub(super) fn join(parts: &Parts, session: &Session, reader: &Reader) -> Result<
     }
     if let (Some((_, group)), Some(_), Start::Earliest) = (source, topic.kind(), options.start) {
         // Dead letters that were put back stay in the log until their segment is deleted.
-        let (noted, start) = (
-            parts.manager.noted(&topic.logs[0], group)?,
-            &mut progress.places[0].offset,
-        );
-        let requeued = noted
-            .notes
-            .get(&HEAD)
-            .and_then(|head| Head::parse(head))
-            .map(|head| head.requeued);
-        *start = requeued
-            .into_iter()
-            .chain(noted.position)
-            .fold(*start, Offset::max);
+        let start = &mut progress.places[0].offset;
+        *start = requeued_below(parts, &topic.logs[0], group)?.max(*start);
     }
     if reader.group.is_some() {
         session.add_member(reader.id.number)?;
@@ -136,6 +127,25 @@ pub(super) fn join(parts: &Parts, session: &Session, reader: &Reader) -> Result<
         )?;
     }
     Ok(Reply::Joined(topic.instance, progress))
+}
+
+/// The offset below which a group's dead letters were put back.
+pub(super) fn requeued_below(parts: &Parts, dead: &Log, group: &str) -> Result<Offset> {
+    let noted = parts.manager.noted(dead, group)?;
+    let head = noted.notes.get(&HEAD).and_then(|head| Head::parse(head));
+    let requeued = head.map(|head| head.requeued);
+    Ok(requeued.max(noted.position).unwrap_or_default())
+}
+
+/// Moves the places back that are beyond records which were replaced since they were read. Returns whether there were any.
+fn rewind_replaced(topic: &Topic, view: Option<&View>, progress: &mut Progress) -> Result<bool> {
+    let mut has_rewound = false;
+    for place in &mut progress.places {
+        let replaced = views::replaced_from(view, topic, place.lane)?;
+        has_rewound |= place.offset > replaced;
+        place.offset = place.offset.min(replaced);
+    }
+    Ok(has_rewound)
 }
 
 /// Returns whether the reader is the active member of an ordered group, which it becomes if there is none.
@@ -168,6 +178,7 @@ pub(super) fn fetch(
     session: &Arc<Session>,
     reader: &Reader,
     mut progress: Progress,
+    call: Call<'_>,
 ) -> Result<Reply> {
     let at_end = || Error::new(ErrorKind::End, "the subscription has reached its end");
     if progress.places.is_empty() {
@@ -175,19 +186,20 @@ pub(super) fn fetch(
     }
     let topic = topic_of(parts, reader)?;
     let version = topic.signal.version();
+    let mut has_moved = rewind_replaced(&topic, call.view(0), &mut progress)?;
     if reader.group.is_some() {
         let scope = scope_of(parts, session, &topic, reader)?;
-        if !claim_turn(
-            Group::enter(&mut topic.groups.slot(scope.group).lock(), scope, reader)?,
-            scope,
-            reader,
-            &mut progress,
-        )? {
+        let slot = topic.groups.slot(scope.group);
+        let mut slot = slot.lock();
+        let group = Group::enter(&mut slot, scope, reader)?;
+        if has_moved {
+            group.restart_turn(scope, reader.id, progress.epoch)?;
+        }
+        if !claim_turn(group, scope, reader, &mut progress)? {
             return wait(parts, &topic, session, version);
         }
     }
-    let (mut records, mut bytes, mut visited, mut has_moved, mut failure) =
-        (Vec::new(), 0, 0, false, None);
+    let (mut records, mut bytes, mut visited, mut failure) = (Vec::new(), 0, 0, None);
     for place in progress.places.iter_mut().take(topic.logs.len()) {
         let log = topic.logs.get(place.lane as usize).ok_or_else(|| {
             Error::invalid_argument(format!(
@@ -225,6 +237,11 @@ pub(super) fn fetch(
         }
     }
     progress.places.rotate_left(visited);
+    // A reader that starts at the log end offset needs a view before its first record.
+    if call.wants_view && (has_moved || call.view(0).is_none()) {
+        let view = views::after_read(&topic, 0..topic.logs.len())?;
+        return Ok(Reply::RecordsIn(records, progress, view));
+    }
     match failure {
         _ if has_moved => Ok(Reply::Records(records, progress)),
         Some(error) => Err(error),
@@ -278,6 +295,7 @@ pub(super) fn answer(
     reader: &Reader,
     token: Token,
     nack: Option<&Nack>,
+    view: Option<&View>,
 ) -> Result<Reply> {
     let topic = topic_of(parts, reader)?;
     let scope = scope_of(parts, session, &topic, reader)?;
@@ -286,7 +304,7 @@ pub(super) fn answer(
     let group = Group::enter(&mut slot, scope, reader)?;
     let (lane, offset) = (token.lane as usize, Offset(token.offset));
     match (
-        group.standing(token),
+        group.standing_in(scope, token, view)?,
         &mut group.mode,
         nack,
         &reader.options.work,
@@ -315,6 +333,30 @@ pub(super) fn answer(
         (standing, ..) => return Err(not_held(scope, token, standing)),
     }
     Ok(Reply::Done)
+}
+
+/// Takes back what a worker holds beyond `held`. A disk failure has lost its answers to those records.
+pub(super) fn keep_only(
+    parts: &Parts,
+    session: &Session,
+    reader: &Reader,
+    held: &[(u32, Offset)],
+) -> Result<()> {
+    let topic = topic_of(parts, reader)?;
+    let scope = scope_of(parts, session, &topic, reader)?;
+    let slot = topic.groups.slot(scope.group);
+    let mut slot = slot.lock();
+    let Mode::Parallel(work) = &mut Group::enter(&mut slot, scope, reader)?.mode else {
+        return Ok(());
+    };
+    let held: BTreeSet<_> = held
+        .iter()
+        .map(|&(lane, offset)| (lane as usize, offset))
+        .collect();
+    if work.jobs.release_except(reader.id, &held) {
+        topic.signal.wake();
+    }
+    work.store(scope)
 }
 
 pub(super) fn leave(parts: &Parts, session: &Session, reader: &Reader) -> Result<()> {

@@ -7,8 +7,8 @@ use super::Session;
 use super::catalog::Topic;
 use super::group::{RECHECK, Scope};
 use super::read::{Bounds, visible_end};
+use super::views::identity;
 use crate::error::{Error, ErrorKind, Result};
-use crate::format::commit_identity::LogIdentity;
 use crate::format::group_notes::{HEAD, MemberId, Phase};
 use crate::io::{Rank, Request};
 use crate::log::Log;
@@ -43,17 +43,6 @@ pub(super) struct Work {
     refusal: Option<(Error, TimestampMs)>,
     /// Whether a worker waits for something that the end of any job may change.
     is_awaited: bool,
-}
-
-fn identity(log: &Log) -> Result<Arc<LogIdentity>> {
-    log.check_open()?;
-    log.dir_health().check()?;
-    log.identity()?.ok_or_else(|| {
-        Error::new(
-            ErrorKind::DirOffline,
-            format!("the directory {} is gone", log.dir().display()),
-        )
-    })
 }
 
 impl Work {

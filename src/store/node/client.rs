@@ -2,27 +2,28 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::thread::JoinHandle;
 
 use parking_lot::Mutex;
 
 use super::Inbox;
 use super::connection::{CHUNK_BYTES, Incoming};
-use super::link::{Limit, Link, Outcome};
+use super::link::{Limit, Link, Outcome, negotiate};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::store_file::{OWNER_LOCK, SOCKET};
 use crate::io::socket::{Interest, Socket, poll};
 use crate::io::{Bell, Deadline, Holder, thread};
 use crate::store::engine::{Host, Peer};
 use crate::store::protocol::wire::{Wire, decode, first_number, frame};
-use crate::store::protocol::{Greeting, Hello, Request, Response, VERSION};
+use crate::store::protocol::{Call, Greeting, Hello, Response, VERSION};
 
 pub(super) struct Client {
     socket: Socket,
     dir: PathBuf,
     /// The owner's process id.
     process: u32,
+    revision: OnceLock<u32>,
     /// Held while a frame is written.
     writing: Mutex<()>,
     calls: Mutex<Calls>,
@@ -32,17 +33,17 @@ pub(super) struct Client {
 #[derive(Default)]
 struct Calls {
     last_number: u64,
-    waiting: BTreeMap<u64, Arc<Call>>,
+    waiting: BTreeMap<u64, Arc<Pending>>,
     has_ended: bool,
 }
 
 #[derive(Default)]
-struct Call {
+struct Pending {
     outcome: Mutex<Option<Outcome>>,
     bell: Bell,
 }
 
-impl Call {
+impl Pending {
     fn end(&self, outcome: Outcome) {
         *self.outcome.lock() = Some(outcome);
         self.bell.ring();
@@ -59,7 +60,7 @@ impl Client {
         let (socket, dir) = (Socket::connect(&host.dir.join(SOCKET))?, host.dir.display());
         let (mut incoming, mut chunk) = (Incoming::default(), vec![0; CHUNK_BYTES]);
         let (version, greeting) = loop {
-            let until = limit.check().map_err(|e| {
+            let until = limit.check(|e| {
                 e.because(format_args!(
                     "the owner of the store {dir} does not answer{}",
                     Holder::clause(&host.dir.join(OWNER_LOCK))
@@ -95,6 +96,7 @@ impl Client {
             socket,
             dir: host.dir.clone(),
             process: greeting.process,
+            revision: OnceLock::new(),
             writing: Mutex::default(),
             calls: Mutex::default(),
             reader: Mutex::default(),
@@ -108,6 +110,11 @@ impl Client {
             own.end_calls(is_orderly);
             inbox.wake_all();
         })?);
+        let negotiated = negotiate(&*client, limit);
+        let Ok(Some(revision)) = negotiated else {
+            return client.close(true).and(negotiated).map(|_| None);
+        };
+        client.revision.get_or_init(|| revision);
         Ok(Some(client))
     }
 
@@ -162,7 +169,7 @@ impl Client {
     fn write(&self, put: impl FnOnce(&mut Vec<u8>), limit: &mut Limit<'_>) -> Result<bool> {
         let (mut bytes, mut written) = (Vec::with_capacity(512), 0);
         frame(&mut bytes, put);
-        let mut check = || limit.check().map_err(|e| self.unanswered(e));
+        let mut check = || limit.check(|e| self.unanswered(e));
         let mut writing = self.writing.try_lock();
         while writing.is_none() {
             writing = self
@@ -186,46 +193,61 @@ impl Client {
     fn exchange(
         &self,
         number: u64,
-        request: &Request,
-        call: &Call,
+        call: Call<'_>,
+        pending: &Pending,
         limit: &mut Limit<'_>,
     ) -> Outcome {
         let is_sent = match self.write(
             |out| {
                 number.put(out);
-                request.put(out);
+                call.put(out);
             },
             limit,
         ) {
             Ok(is_sent) => is_sent,
-            Err(error) => return Outcome::Replied(Err(error)),
+            Err(error) => return Outcome::Unsent(error),
         };
         loop {
-            let heard = call.bell.listen();
-            let outcome = call.outcome.lock().take();
-            match (outcome, limit.check()) {
-                (None, Ok(until)) => call.bell.sleep(heard, until),
-                (None | Some(Outcome::Lost(_)), _) if !is_sent => return Outcome::NotExecuted,
-                (None, Err(error)) => return Outcome::Abandoned(self.unanswered(error)),
-                (Some(outcome), _) => return outcome,
+            let heard = pending.bell.listen();
+            let outcome = pending.outcome.lock().take();
+            match outcome {
+                None | Some(Outcome::Lost(_)) if !is_sent => return Outcome::NotExecuted,
+                Some(outcome) => return outcome,
+                None => match limit.check(|e| self.unanswered(e)) {
+                    Ok(until) => pending.bell.sleep(heard, until),
+                    Err(error) => return Outcome::Abandoned(error),
+                },
             }
         }
     }
 }
 
 impl Link for Client {
-    fn call(&self, request: &Request, limit: &mut Limit<'_>) -> Outcome {
-        let (call, mut calls) = (Arc::new(Call::default()), self.calls.lock());
+    fn call(&self, call: Call<'_>, limit: &mut Limit<'_>) -> Outcome {
+        let pending = Arc::new(Pending::default());
+        let mut calls = self.calls.lock();
         if calls.has_ended {
             return Outcome::NotExecuted;
         }
         calls.last_number += 1;
         let number = calls.last_number;
-        calls.waiting.insert(number, Arc::clone(&call));
+        calls.waiting.insert(number, Arc::clone(&pending));
         drop(calls);
-        let outcome = self.exchange(number, request, &call, limit);
+        let outcome = self.exchange(number, call, &pending, limit);
         self.calls.lock().waiting.remove(&number);
         outcome
+    }
+
+    fn revision(&self) -> u32 {
+        self.revision.get().copied().unwrap_or(0)
+    }
+
+    fn give_up(&self) {
+        // An owner of revision 0 would execute the request all the same, and could not tell the outcome of the others.
+        if self.revision() > 0 {
+            self.calls.lock().has_ended = true;
+            self.socket.shut_down();
+        }
     }
 
     fn is_up(&self) -> bool {

@@ -15,12 +15,16 @@ use crate::log::escape;
 use crate::service::{Ending, Look, Patience, Sleepers, wait_for};
 use crate::store::StoreOptions;
 use crate::store::engine::Peer;
-use crate::store::protocol::SPACE;
+use crate::store::protocol::{SPACE, UNSYNCED};
 
 /// Further warnings are dropped while this many events wait.
 const EVENTS_MAX: usize = 1000;
 /// How long all writes of a handle are refused before it warns.
 const STALL: Duration = Duration::from_secs(10);
+/// The time between two warnings that its subscriptions wait for the owner.
+const WAIT_WARNINGS: Duration = Duration::from_secs(25);
+const UNSYNCED_TEXT: &str =
+    "a disk failure may have lost the sends that were not synced yet, because of defer_sync";
 
 /// One try of a call that may have to wait.
 pub(in crate::store) enum Attempt<T> {
@@ -40,6 +44,9 @@ pub(in crate::store) struct Inbox {
     channels: Mutex<BTreeMap<String, Arc<Channel>>>,
     events: Option<Events>,
     stalled_at: Mutex<Option<Deadline>>,
+    /// Until when no other wait of a subscription is reported.
+    quiet_until: Mutex<Deadline>,
+    has_lost_sends: AtomicBool,
 }
 
 /// The calls that wait for one topic, or for space.
@@ -73,6 +80,10 @@ impl Events {
 
 impl Peer for Inbox {
     fn wake(&self, name: &str) {
+        if name == UNSYNCED {
+            self.has_lost_sends.store(true, SeqCst);
+            return self.warn(UNSYNCED_TEXT);
+        }
         self.wakes.ring();
         let Some(channel) = self.channels.lock().get(name).cloned() else {
             return;
@@ -114,6 +125,8 @@ impl Inbox {
             channels: Mutex::default(),
             events,
             stalled_at: Mutex::default(),
+            quiet_until: Mutex::new(Deadline::AT_ONCE),
+            has_lost_sends: AtomicBool::new(false),
         }))
     }
 
@@ -139,6 +152,25 @@ impl Inbox {
             }
             at => at.unwrap_or_else(|| Deadline::within(STALL)),
         });
+    }
+
+    /// Warns, at a bounded rate, that a subscription without a timeout waits in spite of an error.
+    pub(super) fn note_wait(&self, why: &Error) {
+        let mut quiet_until = self.quiet_until.lock();
+        if quiet_until.has_passed() {
+            *quiet_until = Deadline::within(WAIT_WARNINGS);
+            self.warn(&format!(
+                "a subscription without a timeout keeps waiting: {why}"
+            ));
+        }
+    }
+
+    /// Fails once if a deferred send may have been lost since the handle was opened.
+    pub(super) fn check_deferred_sends(&self) -> Result<()> {
+        if self.has_lost_sends.swap(false, SeqCst) {
+            return Err(Error::new(ErrorKind::KafkaStorage, UNSYNCED_TEXT));
+        }
+        Ok(())
     }
 
     /// The owner has gone, and with it all promises to wake this handle.

@@ -3,14 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::Inbox;
 use super::client::Client;
 use super::server::Server;
+use super::{Inbox, Node};
 use crate::error::{Error, ErrorKind, Result};
-use crate::io::Deadline;
+use crate::io::{Deadline, FileLock};
 use crate::service::Patience;
 use crate::store::engine::{Engine, Host};
-use crate::store::protocol::{Hello, Reply, Request};
+use crate::store::protocol::{Call, Hello, REVISION, Reply, Request, unexpected_reply};
 
 /// An owner that takes longer to reply counts as hanging.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(30);
@@ -22,23 +22,40 @@ const SLICE: Duration = Duration::from_millis(100);
 pub(in crate::store) enum Outcome {
     Replied(Result<Reply>),
     NotExecuted,
-    /// The owner has gone without a reply.
+    /// The caller has stopped waiting before the request was sent.
+    Unsent(Error),
+    /// The connection has ended without a reply.
     Lost(Error),
     /// The caller has stopped waiting for the reply.
     Abandoned(Error),
 }
 
 pub(in crate::store) trait Link: Send + Sync {
-    fn call(&self, request: &Request, limit: &mut Limit<'_>) -> Outcome;
+    fn call(&self, call: Call<'_>, limit: &mut Limit<'_>) -> Outcome;
+    /// The revision of the protocol that both sides know.
+    fn revision(&self) -> u32;
     fn is_up(&self) -> bool;
     fn is_owner(&self) -> bool {
         false
     }
+    /// Keeps an abandoned request from taking effect after a later one, by ending the connection. The owner then refuses its
+    /// changes, and serves the next connection only once its requests have ended. The other calls are repeated.
+    fn give_up(&self) {}
     /// Runs the owner's upkeep, and returns when more is due.
-    fn maintain(&self, _is_forced: bool) -> Deadline {
+    fn maintain(&self, _node: &Node, _is_forced: bool) -> Deadline {
         Deadline::NEVER
     }
+    /// The owner lock, if this process must also own the next engine, to salvage.
+    fn take_lock_for_salvage(&self) -> Option<Box<dyn FileLock>> {
+        None
+    }
     fn close(&self, is_clean: bool) -> Result<()>;
+}
+
+/// Serves clients until it is dropped.
+pub(in crate::store) trait Listener: Send {
+    /// False once its socket was removed.
+    fn is_reachable(&self) -> bool;
 }
 
 /// How processes reach each other: by sockets, or in a simulation.
@@ -51,8 +68,7 @@ pub(in crate::store) trait Transport: Send + Sync {
         inbox: &Arc<Inbox>,
         limit: &mut Limit<'_>,
     ) -> Result<Option<Arc<dyn Link>>>;
-    /// Serves clients until the result is dropped.
-    fn serve(&self, host: &Host, engine: &Arc<Engine>) -> Result<Box<dyn Send>>;
+    fn serve(&self, host: &Host, engine: &Arc<Engine>) -> Result<Box<dyn Listener>>;
 }
 
 pub(in crate::store) struct Sockets;
@@ -68,7 +84,7 @@ impl Transport for Sockets {
         Ok(Client::connect(host, hello, inbox, limit)?.map(|client| client as _))
     }
 
-    fn serve(&self, host: &Host, engine: &Arc<Engine>) -> Result<Box<dyn Send>> {
+    fn serve(&self, host: &Host, engine: &Arc<Engine>) -> Result<Box<dyn Listener>> {
         Ok(Box::new(Server::start(host, engine)?))
     }
 }
@@ -77,6 +93,8 @@ impl Transport for Sockets {
 pub(in crate::store) struct Limit<'p> {
     patience: &'p Patience<'p>,
     end: Option<Deadline>,
+    /// Takes the error that would end the call, and returns whether to wait on instead.
+    renewal: Option<&'p dyn Fn(&Error) -> bool>,
 }
 
 impl<'p> Limit<'p> {
@@ -84,6 +102,7 @@ impl<'p> Limit<'p> {
         Self {
             patience,
             end: None,
+            renewal: None,
         }
     }
 
@@ -95,22 +114,62 @@ impl<'p> Limit<'p> {
             } else {
                 Deadline::NEVER
             }),
+            renewal: None,
         }
     }
 
-    /// Returns until when to sleep before the next check.
-    pub(super) fn check(&mut self) -> Result<Deadline> {
-        let (end, ended) = (
-            self.end
-                .get_or_insert_with(|| Deadline::within(REPLY_TIMEOUT)),
-            self.patience.check(),
-        );
+    /// Lets `renewal` extend a call that has no timeout.
+    pub(super) fn renewed_by(self, renewal: &'p dyn Fn(&Error) -> bool) -> Self {
+        let is_endless = self.patience.deadline() == Deadline::NEVER;
+        Self {
+            renewal: is_endless.then_some(renewal),
+            ..self
+        }
+    }
+
+    /// Whether the call waits on in spite of `error`.
+    pub(super) fn outlasts(&self, error: &Error) -> bool {
+        self.renewal.is_some_and(|renewal| renewal(error))
+    }
+
+    /// Lets the time pass at once.
+    #[cfg(feature = "sim")]
+    pub(super) fn expire(&mut self) {
+        self.end = Some(Deadline::AT_ONCE);
+    }
+
+    /// Returns until when to sleep before the next check. `explain` adds to the error what the call is waiting for.
+    pub(super) fn check(&mut self, explain: impl FnOnce(Error) -> Error) -> Result<Deadline> {
+        let ended = self.patience.check();
+        let end = self
+            .end
+            .get_or_insert_with(|| Deadline::within(REPLY_TIMEOUT));
         if ended.is_err() || !self.patience.is_none() && self.patience.deadline().has_passed() {
             *end = end.or_earlier(Deadline::within(GRACE));
         }
         if end.has_passed() {
-            return ended.and(Err(Error::new(ErrorKind::TimedOut, "the call timed out")));
+            if let Err(error) = ended {
+                return Err(explain(error));
+            }
+            let error = explain(Error::new(ErrorKind::TimedOut, "the call timed out"));
+            if !self.outlasts(&error) {
+                return Err(error);
+            }
+            self.end = None;
         }
         Ok(Deadline::within(SLICE))
+    }
+}
+
+/// Asks a new connection for its revision. Returns `None` if it has ended.
+pub(super) fn negotiate(link: &dyn Link, limit: &mut Limit<'_>) -> Result<Option<u32>> {
+    match link.call(Call::of(&Request::Negotiate(REVISION)), limit) {
+        Outcome::Replied(Ok(Reply::Count(revision))) => {
+            Ok(Some(REVISION.min(revision.try_into().unwrap_or(u32::MAX))))
+        }
+        Outcome::Replied(Err(e)) if e.kind() == ErrorKind::InvalidArgument => Ok(Some(0)),
+        Outcome::Replied(reply) => Err(reply.err().unwrap_or_else(unexpected_reply)),
+        Outcome::Unsent(cause) | Outcome::Abandoned(cause) => Err(cause),
+        Outcome::NotExecuted | Outcome::Lost(_) => Ok(None),
     }
 }

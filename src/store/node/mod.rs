@@ -1,45 +1,54 @@
 //! One open handle of a store. It is the owner or a client of the owner, and changes between the two unnoticed by its callers.
 
+mod call;
 mod client;
 mod connection;
+mod election;
 mod inbox;
 mod link;
 mod owner;
+mod presence;
 mod server;
 #[cfg(feature = "sim")]
 pub(super) mod sim;
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicU32, Ordering::SeqCst};
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::SeqCst};
 use std::sync::{Arc, Weak};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use parking_lot::{Mutex, MutexGuard, RwLock};
+use parking_lot::{MappedRwLockReadGuard, Mutex, RwLock, RwLockReadGuard};
 
 use super::api::Member;
 use super::engine::{Host, Warnings, is_brokers};
-use super::protocol::{Hello, Reply, Request, VERSION, outcome_unknown, random_id};
+use super::protocol::{Hello, Reply, Request, VERSION, random_id};
 use super::{Setting, StoreOptions};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::group_notes::MemberId;
-use crate::format::store_file::{OWNER_LOCK, session_lock};
+use crate::format::store_file::OWNER_LOCK;
 use crate::io::fork::{forks, watch_forks};
-use crate::io::{Deadline, FileLock, Holder, Stopwatch, changes, create_dir_all, thread};
+use crate::io::{
+    Deadline, FileSystem, Holder, Stopwatch, WatchedFs, changes, create_dir_all, thread,
+};
 use crate::manager::read_stored_limit;
 use crate::service::Patience;
 
+pub(super) use election::{Election, Vote};
 pub(super) use inbox::{Attempt, Inbox};
-use link::{Limit, Link, Outcome};
+use link::{Limit, Link};
 pub(super) use link::{Sockets, Transport};
-pub(super) use owner::{Election, Vote};
+use presence::Presence;
 
 /// The pauses between attempts to find an owner grow with the time waited.
 const PAUSE_MIN: Duration = Duration::from_micros(250);
 const PAUSE_MAX: Duration = Duration::from_millis(50);
 
 pub(super) struct Node {
+    /// Its file system refuses every path once the directory was replaced.
     pub(super) host: Host,
+    /// The file system without that check.
+    pub(super) disk: Arc<dyn FileSystem>,
     pub(super) inbox: Arc<Inbox>,
     options: StoreOptions,
     transport: Box<dyn Transport>,
@@ -48,13 +57,22 @@ pub(super) struct Node {
     forks: u64,
     /// Each call holds it shared. It has no link before the open and after the close.
     link: RwLock<Option<Arc<dyn Link>>>,
+    /// How many links it has had.
+    links: AtomicU64,
     /// Held while the link is replaced.
     election: Mutex<Election>,
     members: Mutex<BTreeMap<u32, Weak<Member>>>,
     next_member: AtomicU32,
-    /// Proves to any owner that this process lives.
-    presence: Mutex<Option<Box<dyn FileLock>>>,
+    presence: Arc<Presence>,
     thread: Mutex<Option<JoinHandle<()>>>,
+}
+
+/// The result of one attempt to replace a link.
+enum Relinked {
+    Up,
+    NotYet,
+    /// This process cannot become the owner now, and no other is.
+    Failed(Error),
 }
 
 pub(super) fn pause(waited: &Stopwatch) -> Duration {
@@ -63,7 +81,7 @@ pub(super) fn pause(waited: &Stopwatch) -> Duration {
 
 impl Node {
     pub(super) fn open(
-        host: Host,
+        mut host: Host,
         transport: Box<dyn Transport>,
         options: &StoreOptions,
         patience: &Patience<'_>,
@@ -88,17 +106,28 @@ impl Node {
         }
         let inbox = Inbox::new(&options, &host.bell)?;
         let receiver = Arc::clone(&inbox);
+        let session = random_id()?;
+        let disk = Arc::clone(&host.fs);
+        let presence = Presence::new(&disk, &host.clock, &host.dir, session);
+        if !options.read_only {
+            host.fs = Arc::new(WatchedFs::of_paths(
+                Arc::clone(&disk),
+                Arc::clone(&presence) as _,
+            ));
+        }
         let node = Arc::new(Self {
             warnings: Arc::new(Warnings(Box::new(move |text| receiver.warn(text)))),
-            session: random_id()?,
+            session,
             forks: forks(),
             link: RwLock::default(),
+            links: AtomicU64::new(0),
             election: Mutex::default(),
             members: Mutex::default(),
             next_member: AtomicU32::new(1),
-            presence: Mutex::default(),
+            presence,
             thread: Mutex::default(),
             host,
+            disk,
             inbox,
             options,
             transport,
@@ -115,16 +144,28 @@ impl Node {
             .flatten();
         // A command may have the directory for any length of time.
         let mut overall = Limit::unbounded(patience);
-        while !self.relink(limit, &mut Limit::new(patience))? {
-            overall.check().map_err(|e| self.no_owner(e))?;
+        let link = loop {
+            let found = self
+                .election
+                .lock()
+                .find(self, limit, &mut Limit::new(patience))?;
+            if let Some(link) = found {
+                break link;
+            }
+            overall.check(|e| self.no_owner(e))?;
             thread::sleep(pause(&waited));
-        }
+        };
+        let is_owner = link.is_owner();
+        self.install(link);
         if self.host.has_threads {
             let node = Arc::clone(self);
             *self.thread.lock() = Some(thread::spawn("klog-store", move || node.run())?);
         }
         if limit != Setting::Keep {
             self.call(&Request::SetLimit(limit.or(None)), patience)?;
+        }
+        if self.options.salvage && !is_owner {
+            self.ask_for_salvage(patience)?;
         }
         if let (Some(stored), Setting::Limit(stated)) = (stored, limit)
             && stated < stored
@@ -134,12 +175,35 @@ impl Node {
         Ok(())
     }
 
+    /// An owner that cannot salvage fails the open only if a topic needs that.
+    fn ask_for_salvage(&self, patience: &Patience<'_>) -> Result<()> {
+        let refusal = match self.call(&Request::Salvage, patience) {
+            Err(e) if e.kind() == ErrorKind::Unsupported => e,
+            reply => return reply.map(drop),
+        };
+        match self.call(&Request::Status, patience)? {
+            Reply::Status(status) if status.topics.iter().all(|topic| topic.error.is_none()) => {
+                Ok(())
+            }
+            _ => Err(refusal),
+        }
+    }
+
+    /// Whether it takes part in elections and recovers from failures. A read-only handle and the command's do neither.
+    fn heals(&self) -> bool {
+        !self.options.read_only && !self.options.is_for_command
+    }
+
+    /// The end of a message that names the owner's process.
+    fn owner_clause(&self) -> String {
+        Holder::clause(&self.host.dir.join(OWNER_LOCK))
+    }
+
     fn no_owner(&self, error: Error) -> Error {
-        let dir = &self.host.dir;
         error.because(format_args!(
             "the owner of the store {} takes no requests{}",
-            dir.display(),
-            Holder::clause(&dir.join(OWNER_LOCK))
+            self.host.dir.display(),
+            self.owner_clause()
         ))
     }
 
@@ -152,14 +216,13 @@ impl Node {
                 return;
             }
             let Some(next) = self.maintain(false) else {
-                match self.relink(
-                    Setting::Keep,
-                    &mut Limit::new(&Patience::ENDLESS.ended_by(&self.inbox.ending)),
-                ) {
-                    Ok(true) => continue,
-                    Ok(false) => bell.sleep(heard, Deadline::within(pause(&waited))),
+                let until_closed = Patience::ENDLESS.ended_by(&self.inbox.ending);
+                match self.relink(&mut Limit::new(&until_closed)) {
+                    Ok(Relinked::Up) => {}
+                    Ok(Relinked::NotYet) => bell.sleep(heard, Deadline::within(pause(&waited))),
+                    Ok(Relinked::Failed(_)) => bell.sleep(heard, Deadline::within(PAUSE_MAX)),
                     // The next call meets the same error, and returns it.
-                    Err(_) => bell.sleep(bell.listen(), Deadline::within(Duration::from_secs(1))),
+                    Err(_) => bell.sleep(heard, Deadline::within(Duration::from_secs(1))),
                 }
                 continue;
             };
@@ -172,44 +235,108 @@ impl Node {
         }
     }
 
-    /// Returns `None` if there is no owner.
-    fn maintain(&self, is_forced: bool) -> Option<Deadline> {
-        self.link
-            .read()
-            .as_ref()
-            .filter(|link| link.is_up())
-            .map(|link| link.maintain(is_forced))
+    /// The link, which cannot be replaced until the result is dropped.
+    fn link(&self) -> Option<MappedRwLockReadGuard<'_, dyn Link>> {
+        RwLockReadGuard::try_map(self.link.read(), Option::as_deref).ok()
     }
 
-    /// Tries once to replace a link that is down. Returns whether there is one now.
-    fn relink(&self, size_limit: Setting, limit: &mut Limit<'_>) -> Result<bool> {
+    /// Rises before another link takes calls.
+    pub(super) fn links(&self) -> u64 {
+        self.links.load(SeqCst)
+    }
+
+    pub(super) fn is_linked(&self) -> bool {
+        self.link().is_some_and(|link| link.is_up())
+    }
+
+    /// Whether this handle has a working engine.
+    pub(super) fn is_owner(&self) -> bool {
+        self.link()
+            .is_some_and(|link| link.is_owner() && link.is_up())
+    }
+
+    /// See [`Link::give_up`]. The owner learns the open subscriptions from the next connection.
+    pub(super) fn give_up(&self) {
+        self.link().inspect(|link| link.give_up());
+    }
+
+    /// Returns `None` if there is no owner.
+    fn maintain(&self, is_forced: bool) -> Option<Deadline> {
+        let link = self.link().filter(|link| link.is_up())?;
+        Some(link.maintain(self, is_forced))
+    }
+
+    /// Tries once to replace a link that is down.
+    fn relink(&self, limit: &mut Limit<'_>) -> Result<Relinked> {
         let Some(mut election) = self.election.try_lock() else {
-            return Ok(false);
+            return Ok(Relinked::NotYet);
         };
         self.check_open()?;
-        if self.link.read().as_ref().is_some_and(|link| link.is_up()) {
-            return Ok(true);
+        if self.is_linked() {
+            return Ok(Relinked::Up);
         }
+        self.unlink(&mut election);
+        election.find_again(self, limit)
+    }
+
+    fn unlink(&self, election: &mut Election) {
         let old = self.link.write().take();
-        if let Some(Err(error)) = old
-            .inspect(|_| self.inbox.wake_all())
-            .map(|old| old.close(true))
-        {
-            self.warnings.warn(error);
+        if let Some(old) = old {
+            self.inbox.wake_all();
+            election.unlink(self, &*old);
         }
-        let hello = Hello {
+    }
+
+    fn hello(&self) -> Hello {
+        Hello {
             version: VERSION,
             session: self.session,
             defers_sync: self.options.defer_sync,
             members: self.members.lock().keys().copied().collect(),
-        };
-        let link = owner::find(self, &mut election, &hello, size_limit, limit)?;
-        let is_found = link.is_some();
-        if is_found {
-            *self.link.write() = link;
-            self.host.bell.ring();
         }
-        Ok(is_found)
+    }
+
+    /// Returns `None` if the attempt must be repeated. Fails with ENOENT or ECONNREFUSED if no owner listens.
+    fn connect(&self, limit: &mut Limit<'_>) -> Result<Option<Arc<dyn Link>>> {
+        let hello = self.hello();
+        let Some(client) = self
+            .transport
+            .connect(&self.host, &hello, &self.inbox, limit)?
+        else {
+            return Ok(None);
+        };
+        if self.options.exclusive {
+            client.close(true)?;
+            return Err(election::locked(
+                &self.host.dir,
+                "so it cannot be opened exclusively",
+            ));
+        }
+        // While the owner hung, a subscription may have closed and given up telling it. It would stay a member.
+        let open = self.hello().members;
+        if hello
+            .members
+            .iter()
+            .any(|number| open.binary_search(number).is_err())
+        {
+            return client.close(true).map(|()| None);
+        }
+        Ok(Some(client))
+    }
+
+    fn install(&self, link: Arc<dyn Link>) -> Relinked {
+        if self.heals() {
+            // Calls work without a session file, and a subscription with a group reports the error.
+            let _ = self.presence.renew();
+        }
+        self.links.fetch_add(1, SeqCst);
+        *self.link.write() = Some(link);
+        self.host.bell.ring();
+        Relinked::Up
+    }
+
+    pub(super) fn defers_sync(&self) -> bool {
+        self.options.defer_sync
     }
 
     pub(super) fn is_inherited(&self) -> bool {
@@ -229,93 +356,18 @@ impl Node {
             .map_err(|_| Error::new(ErrorKind::Closed, "the store is closed"))
     }
 
-    /// Has the present or the next owner execute a request.
-    pub(super) fn call(&self, request: &Request, patience: &Patience<'_>) -> Result<Reply> {
-        let (mut limit, mut waited, mut is_repeated) = (Limit::new(patience), None, false);
-        loop {
-            self.check_open()?;
-            let outcome = self
-                .link
-                .read()
-                .as_ref()
-                .map_or(Outcome::NotExecuted, |link| link.call(request, &mut limit));
-            match outcome {
-                // The first request has ended the attempt.
-                Outcome::Replied(Err(e))
-                    if is_repeated
-                        && e.kind() == ErrorKind::NotHeld
-                        && matches!(request, Request::Answer(_, _, Some(_))) =>
-                {
-                    return Ok(Reply::Done);
-                }
-                Outcome::Replied(reply) => return reply,
-                Outcome::Lost(cause) | Outcome::Abandoned(cause) if !request.is_repeatable() => {
-                    return Err(outcome_unknown(cause));
-                }
-                Outcome::Abandoned(cause) => return Err(cause),
-                Outcome::Lost(_) => is_repeated = true,
-                Outcome::NotExecuted => {}
-            }
-            limit.check().map_err(|e| self.no_owner(e))?;
-            if !self.relink(Setting::Keep, &mut limit)? {
-                thread::sleep(pause(waited.get_or_insert_with(Stopwatch::start)));
-            }
-        }
-    }
-
-    /// Takes a lock that other threads hold during their calls, without waiting longer for a hanging owner than a call would.
-    pub(super) fn lock_for_call<'m, T>(
-        &self,
-        mutex: &'m Mutex<T>,
-        patience: &Patience<'_>,
-    ) -> Result<MutexGuard<'m, T>> {
-        let mut limit = Limit::new(patience);
-        loop {
-            if let Some(guard) = mutex.try_lock_for(PAUSE_MAX) {
-                return Ok(guard);
-            }
-            if self
-                .link
-                .read()
-                .as_ref()
-                .is_none_or(|link| !link.is_owner())
-            {
-                limit.check().map_err(|e| self.no_owner(e))?;
-            }
-        }
-    }
-
     /// Numbers a subscription. One with a group counts as open, also for later owners, until [`Self::remove_member`].
     pub(super) fn add_member(&self, has_group: bool) -> Result<MemberId> {
         self.check_open()?;
         let number = self.next_member.fetch_add(1, SeqCst);
         if has_group && !self.options.read_only {
-            self.prove_presence()?;
+            self.presence.renew()?;
             self.members.lock().insert(number, Weak::new());
         }
         Ok(MemberId {
             session: self.session,
             number,
         })
-    }
-
-    fn prove_presence(&self) -> Result<()> {
-        let (fs, path, mut presence) = (
-            &self.host.fs,
-            self.host.dir.join(session_lock(self.session)),
-            self.presence.lock(),
-        );
-        // The owner locks such a file for a moment to see whether it is stale.
-        while presence.is_none() {
-            match fs.lock(&path) {
-                // A full disk must not keep consumers out. The connection proves the same, until the owner changes.
-                Err(e) if e.lacks_space() => break,
-                locked => *presence = locked?,
-            }
-            // This second attempt only gives the directory's users access to the file, whatever the umask is.
-            drop(fs.lock_existing(&path));
-        }
-        Ok(())
     }
 
     pub(super) fn register(&self, number: u32, member: &Arc<Member>) {
@@ -359,9 +411,11 @@ impl Node {
         self.inbox.close();
         let thread = self.thread.lock().take();
         drop(thread.map(JoinHandle::join));
-        let (_no_election, link) = (self.election.lock(), self.link.write().take());
+        let mut election = self.election.lock();
+        *election = Election::default();
+        let link = self.link.write().take();
         let closed = link.map_or(Ok(()), |link| link.close(is_clean));
-        *self.presence.lock() = None;
-        closed
+        self.presence.end();
+        closed.and(self.inbox.check_deferred_sends())
     }
 }

@@ -1,170 +1,172 @@
-//! Decides which process owns a store, and is the link of the one that does.
-//!
-//! The owner lock is taken before the directory's own lock and released after it. So if the owner lock is held, there is or will be
-//! someone to talk to or to succeed, and it is right to wait. If only the directory is locked, its holder shares it with nobody.
+//! The link of the process that owns a store. It keeps the store reachable for the others.
 
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
 
 use super::Node;
-use super::link::{Limit, Link, Outcome};
+use super::link::{Limit, Link, Listener, Outcome};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::store_file::{OWNER_LOCK, SOCKET};
-use crate::io::{Deadline, FileLock, FileSystem, Holder, remove_file_if_exists};
-use crate::store::Setting;
+use crate::io::{Deadline, FileIdentity, FileLock, remove_file_if_exists};
 use crate::store::engine::{Engine, Session};
-use crate::store::protocol::{Hello, Request};
+use crate::store::protocol::{Call, REVISION};
 
-/// A killed process loses its socket and its locks one after the other. What contradicts itself for longer is final.
-const SETTLE: Duration = Duration::from_secs(5);
+/// How often the owner checks its directory, its socket and its logs.
+const INSPECTION: Duration = Duration::from_secs(1);
+/// Another process holds the owner lock only until it finds the directory locked.
+const LOCK_RETRY: Duration = Duration::from_millis(20);
 
-/// What the attempts to find an owner have seen.
-#[derive(Default)]
-pub(in crate::store) struct Election {
-    /// When a socket that refuses connections, although the owner lock is held, counts as unreachable.
-    unreachable_at: Option<Deadline>,
-}
-
-pub(in crate::store) enum Vote<T> {
-    Connected(T),
-    /// The caller may open the directory. It has the owner lock, unless the disk is too full for that.
-    Won(Option<Box<dyn FileLock>>),
-    Undecided,
-}
-
-fn locked(dir: &Path, why: &str) -> Error {
-    let text = format!(
-        "another process has the store {} open, {why}{}",
-        dir.display(),
-        Holder::clause(&dir.join(OWNER_LOCK))
-    );
-    Error::new(ErrorKind::DirLocked, text).in_file(dir)
-}
-
-impl Election {
-    /// Takes the result of an attempt to connect, and tries the owner lock if nobody listens.
-    pub(in crate::store) fn vote<T>(
-        &mut self,
-        fs: &dyn FileSystem,
-        dir: &Path,
-        connected: Result<Option<T>>,
-    ) -> Result<Vote<T>> {
-        let unreachable_at = self.unreachable_at.take();
-        let error = match connected {
-            Ok(found) => return Ok(found.map_or(Vote::Undecided, Vote::Connected)),
-            Err(e) if !e.is_io() || e.kind().is_retriable() => return Err(e),
-            Err(e) => e,
-        };
-        let is_denied = error.os_errno() == Some(libc::EACCES);
-        let denied = |e: Error| {
-            e.because("a user who cannot write the files of a store must open it read-only")
-        };
-        match fs.lock(&dir.join(OWNER_LOCK)) {
-            Ok(Some(lock)) => {
-                if remove_file_if_exists(fs, &dir.join(SOCKET))? {
-                    let settled = Deadline::within(SETTLE / 5);
-                    while fs.is_locked(&dir.join(".lock"))? && !settled.has_passed() {
-                        crate::io::thread::sleep(Duration::from_millis(1));
-                    }
-                }
-                Ok(Vote::Won(Some(lock)))
-            }
-            Ok(None) if error.is_not_found() => Ok(Vote::Undecided),
-            Ok(None) if unreachable_at.is_some_and(|at| at.has_passed()) => Err(if is_denied {
-                denied(error)
-            } else {
-                locked(
-                    dir,
-                    &format!("but is out of reach ({error}); use one machine and one mount"),
-                )
-            }),
-            Ok(None) => {
-                self.unreachable_at = unreachable_at.or_else(|| Some(Deadline::within(SETTLE)));
-                Ok(Vote::Undecided)
-            }
-            Err(e) if e.lacks_space() => Ok(Vote::Won(None)),
-            Err(e) if matches!(e.os_errno(), Some(libc::EACCES | libc::EROFS)) => Err(denied(e)),
-            Err(e) => Err(e),
-        }
-    }
-}
-
-/// Connects to the owner, or becomes it. Returns `None` if neither is possible yet.
-pub(super) fn find(
-    node: &Node,
-    election: &mut Election,
-    hello: &Hello,
-    size_limit: Setting,
-    limit: &mut Limit<'_>,
-) -> Result<Option<Arc<dyn Link>>> {
-    let (host, options) = (&node.host, &node.options);
-    let vote = if options.read_only || options.is_for_command {
-        Vote::Won(None)
-    } else {
-        election.vote(
-            &*host.fs,
-            &host.dir,
-            node.transport.connect(host, hello, &node.inbox, limit),
-        )?
-    };
-    let lock = match vote {
-        Vote::Connected(client) if options.exclusive => {
-            return client
-                .close(true)
-                .and(Err(locked(&host.dir, "so it cannot be opened exclusively")));
-        }
-        Vote::Connected(client) => return Ok(Some(client)),
-        Vote::Undecided => return Ok(None),
-        Vote::Won(lock) => lock,
-    };
-    let mut opened = Engine::open(host, options, size_limit, &node.warnings);
-    if host.has_threads
-        && opened
-            .as_ref()
-            .is_err_and(|e| e.kind() == ErrorKind::DirLocked)
-    {
-        // An owner that was killed before it listened may be about to lose this lock too.
-        crate::io::thread::sleep(SETTLE / 50);
-        opened = Engine::open(host, options, size_limit, &node.warnings);
-    }
-    let engine = opened?;
-    let session = engine.attach(hello, Arc::clone(&node.inbox) as _);
-    let shared = lock.filter(|_| !options.exclusive).and_then(|lock| {
-        let server = node.transport.serve(host, &engine);
-        Some((
-            server
-                .inspect_err(|e| {
-                    node.warnings
-                        .warn(format_args!("{e}; other processes cannot open the store"));
-                })
-                .ok()?,
-            lock,
-        ))
-    });
-    Ok(Some(Arc::new(Owner {
-        engine,
-        session,
-        shared: Mutex::new(shared),
-    })))
-}
-
-/// The server and the owner lock.
-type Sharing = (Box<dyn Send>, Box<dyn FileLock>);
-
-struct Owner {
+pub(super) struct Owner {
     engine: Arc<Engine>,
     session: Arc<Session>,
-    shared: Mutex<Option<Sharing>>,
+    sharing: Mutex<Sharing>,
+}
+
+/// What lets other processes in. The owner lock is held only beside a listener, so that they do not wait in vain.
+struct Sharing {
+    listener: Option<Box<dyn Listener>>,
+    lock: Option<OwnerLock>,
+    /// False for an exclusive store, and on a file system without sockets.
+    is_wanted: bool,
+    has_warned: bool,
+    next_inspection: Deadline,
+}
+
+struct OwnerLock {
+    held: Box<dyn FileLock>,
+    identity: Option<FileIdentity>,
+}
+
+impl OwnerLock {
+    fn new(node: &Node, held: Box<dyn FileLock>) -> Self {
+        let found = node.host.fs.stat(&node.host.dir.join(OWNER_LOCK));
+        Self {
+            held,
+            identity: found.ok().map(|found| found.identity),
+        }
+    }
+
+    fn was_removed(&self, node: &Node) -> bool {
+        let found = node.host.fs.stat(&node.host.dir.join(OWNER_LOCK));
+        found.map_or_else(
+            |e| e.is_not_found(),
+            |found| self.identity.is_some_and(|own| own != found.identity),
+        )
+    }
+}
+
+impl Sharing {
+    /// Takes the owner lock and listens, where that is missing.
+    fn restore(&mut self, node: &Node, engine: &Arc<Engine>) {
+        self.lock.take_if(|lock| lock.was_removed(node));
+        let is_reachable = self
+            .listener
+            .as_ref()
+            .is_some_and(|listener| listener.is_reachable());
+        if !self.is_wanted || is_reachable && self.lock.is_some() {
+            return;
+        }
+        let Err(error) = self.listen(node, engine, is_reachable) else {
+            return;
+        };
+        if !is_reachable {
+            self.lock = None;
+        }
+        self.is_wanted = error.kind().is_retriable()
+            || error.is_disk_failure() && error.os_errno() == Some(libc::EIO);
+        if !std::mem::replace(&mut self.has_warned, true) {
+            let until = if self.is_wanted {
+                " until that passes"
+            } else {
+                ""
+            };
+            node.warnings.warn(format_args!(
+                "{error}; other processes cannot open the store{until}"
+            ));
+        }
+    }
+
+    fn listen(&mut self, node: &Node, engine: &Arc<Engine>, is_reachable: bool) -> Result<()> {
+        let host = &node.host;
+        if self.lock.is_none() {
+            let Some(held) = host.fs.lock(&host.dir.join(OWNER_LOCK))? else {
+                self.next_inspection = Deadline::within(LOCK_RETRY);
+                return Ok(());
+            };
+            self.lock = Some(OwnerLock::new(node, held));
+        }
+        if !is_reachable {
+            // Its clients connect again.
+            self.listener = None;
+            remove_file_if_exists(&*host.fs, &host.dir.join(SOCKET))?;
+            self.listener = Some(node.transport.serve(host, engine)?);
+        }
+        Ok(())
+    }
+}
+
+impl Owner {
+    /// `lock` is the owner lock, unless the disk was too full for that.
+    pub(super) fn start(
+        node: &Node,
+        engine: Arc<Engine>,
+        lock: Option<Box<dyn FileLock>>,
+    ) -> Result<Arc<Self>> {
+        let session = engine.attach(&node.hello(), Arc::clone(&node.inbox) as _);
+        let session =
+            session.ok_or_else(|| Error::new(ErrorKind::Bug, "a new engine has a session"))?;
+        let is_wanted = node.heals() && !node.options.exclusive;
+        let mut sharing = Sharing {
+            listener: None,
+            lock: lock
+                .filter(|_| is_wanted)
+                .map(|held| OwnerLock::new(node, held)),
+            is_wanted,
+            has_warned: false,
+            next_inspection: Deadline::within(INSPECTION),
+        };
+        sharing.restore(node, &engine);
+        Ok(Arc::new(Self {
+            engine,
+            session,
+            sharing: Mutex::new(sharing),
+        }))
+    }
+
+    /// Returns when the next inspection is due.
+    fn inspect(&self, node: &Node, is_forced: bool) -> Deadline {
+        let mut sharing = self.sharing.lock();
+        if is_forced || sharing.next_inspection.has_passed() {
+            sharing.next_inspection = Deadline::within(INSPECTION);
+            match node.presence.is_settled() {
+                Ok(true) => {
+                    // The next inspection tries again.
+                    let _ = node.presence.renew();
+                    sharing.restore(node, &self.engine);
+                    self.engine.inspect();
+                }
+                Ok(false) => {}
+                Err(replaced) => {
+                    node.warnings.warn(&replaced);
+                    self.engine.fail(replaced);
+                }
+            }
+        }
+        sharing.next_inspection
+    }
 }
 
 impl Link for Owner {
-    fn call(&self, request: &Request, _: &mut Limit<'_>) -> Outcome {
+    fn call(&self, call: Call<'_>, _: &mut Limit<'_>) -> Outcome {
         self.engine
-            .execute(&self.session, request)
+            .execute(&self.session, call)
             .map_or(Outcome::NotExecuted, Outcome::Replied)
+    }
+
+    fn revision(&self) -> u32 {
+        REVISION
     }
 
     fn is_up(&self) -> bool {
@@ -175,14 +177,31 @@ impl Link for Owner {
         true
     }
 
-    fn maintain(&self, is_forced: bool) -> Deadline {
-        self.engine.maintain(is_forced)
+    fn maintain(&self, node: &Node, is_forced: bool) -> Deadline {
+        let inspection = if node.heals() {
+            self.inspect(node, is_forced)
+        } else {
+            Deadline::NEVER
+        };
+        self.engine.maintain(is_forced).or_earlier(inspection)
+    }
+
+    fn take_lock_for_salvage(&self) -> Option<Box<dyn FileLock>> {
+        let lock = self
+            .sharing
+            .lock()
+            .lock
+            .take_if(|_| self.engine.wants_salvage());
+        lock.map(|lock| lock.held)
     }
 
     fn close(&self, is_clean: bool) -> Result<()> {
         self.engine.retire();
-        let (server, _lock) = self.shared.lock().take().unzip();
-        drop(server);
-        self.engine.close(is_clean)
+        let mut sharing = self.sharing.lock();
+        sharing.listener = None;
+        self.engine.detach(&self.session);
+        let closed = self.engine.close(is_clean);
+        sharing.lock = None;
+        closed
     }
 }

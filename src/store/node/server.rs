@@ -10,13 +10,14 @@ use std::time::Duration;
 use parking_lot::Mutex;
 
 use super::connection::{CHUNK_BYTES, Incoming, Outgoing};
+use super::link::Listener;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::store_file::{OWNER_LOCK, SOCKET};
 use crate::io::socket::{Interest, Socket, poll};
-use crate::io::{Bell, Deadline, EventFd, FileSystem, default_max_open, thread};
+use crate::io::{Bell, Deadline, EventFd, FileIdentity, FileSystem, default_max_open, thread};
 use crate::store::engine::{Engine, Host, Peer, Session};
 use crate::store::protocol::wire::{Wire, decode, first_number};
-use crate::store::protocol::{Greeting, Hello, REQUEST_BYTES_MAX, Request, Response, VERSION};
+use crate::store::protocol::{Greeting, Hello, OwnedCall, REQUEST_BYTES_MAX, Response, VERSION};
 
 const CONNECTIONS_MAX: usize = 1024;
 const THREADS_MAX: usize = 32;
@@ -35,6 +36,8 @@ pub(super) struct Server {
     thread: Option<JoinHandle<()>>,
     fs: Arc<dyn FileSystem>,
     path: PathBuf,
+    /// That of the socket's file.
+    identity: Option<FileIdentity>,
 }
 
 struct Shared {
@@ -59,7 +62,7 @@ struct Task {
     line: Arc<Line>,
     session: Arc<Session>,
     number: u64,
-    request: Request,
+    call: OwnedCall,
     bytes: usize,
 }
 
@@ -77,6 +80,8 @@ struct Line {
 struct Connection {
     line: Arc<Line>,
     incoming: Incoming,
+    /// Kept while the session's earlier connection has requests running.
+    hello: Option<Hello>,
     session: Option<Arc<Session>>,
     deadline: Deadline,
     has_said_goodbye: bool,
@@ -108,6 +113,14 @@ impl Peer for Line {
     fn wake(&self, channel: &str) {
         self.send(&Response::Wake(channel.to_owned()));
     }
+
+    fn is_remote(&self) -> bool {
+        true
+    }
+
+    fn is_gone(&self) -> bool {
+        self.socket.is_hung_up()
+    }
 }
 
 impl Connection {
@@ -133,6 +146,14 @@ impl Connection {
     /// Starts the requests that have arrived.
     fn dispatch(&mut self, shared: &Arc<Shared>) {
         while self.line.takes_requests() && shared.running_bytes.load(SeqCst) <= BYTES_MAX {
+            if let Some(hello) = &self.hello {
+                self.session = shared.engine.attach(hello, Arc::clone(&self.line) as _);
+                if self.session.is_none() {
+                    return;
+                }
+                self.hello = None;
+                self.deadline = Deadline::NEVER;
+            }
             if self.incoming.announced()
                 > if self.session.is_some() {
                     REQUEST_BYTES_MAX
@@ -153,12 +174,7 @@ impl Connection {
                     .take(|frame| decode::<Hello>(frame, CHUNK_BYTES))
                 {
                     None => return,
-                    Some(Some((hello, _))) if hello.version == VERSION => {
-                        (self.session, self.deadline) = (
-                            Some(shared.engine.attach(&hello, Arc::clone(&self.line) as _)),
-                            Deadline::NEVER,
-                        );
-                    }
+                    Some(Some((hello, _))) if hello.version == VERSION => self.hello = Some(hello),
                     Some(_) => {
                         self.refuse(None, ErrorKind::Unsupported, "an unknown hello");
                         self.end();
@@ -171,11 +187,11 @@ impl Connection {
                 .take(|frame| decode(frame, REQUEST_BYTES_MAX).ok_or_else(|| first_number(frame)))
             {
                 None => return,
-                Some(Ok(((number, request), bytes))) => shared.submit(Task {
+                Some(Ok(((number, call), bytes))) => shared.submit(Task {
                     line: Arc::clone(&self.line),
                     session,
                     number,
-                    request,
+                    call,
                     bytes,
                 }),
                 Some(Err(number)) => self.refuse(
@@ -196,9 +212,11 @@ impl Connection {
             && self.line.is_ending.load(SeqCst)
             && self.line.running.load(SeqCst) == 0
         {
-            self.session
-                .take()
-                .inspect(|session| engine.detach(session));
+            if let Some(session) = self.session.take() {
+                engine.detach(&session);
+                // The session's next connection may be waiting for this.
+                self.line.event.set();
+            }
             self.line.send(&Response::Goodbye);
             (self.has_said_goodbye, self.deadline) = (true, Deadline::within(PATIENCE));
         }
@@ -251,12 +269,12 @@ impl Shared {
             line,
             session,
             number,
-            request,
+            call,
             bytes,
         }: &Task,
     ) {
         match (!line.is_ending.load(SeqCst))
-            .then(|| self.engine.execute(session, request))
+            .then(|| self.engine.execute(session, call.as_call()))
             .flatten()
         {
             Some(reply) => line.send(&Response::Reply(*number, reply)),
@@ -288,6 +306,7 @@ impl Shared {
         (!is_full).then(|| Connection {
             line,
             incoming: Incoming::default(),
+            hello: None,
             session: None,
             deadline: Deadline::within(PATIENCE),
             has_said_goodbye: false,
@@ -396,15 +415,27 @@ impl Server {
             thread: None,
             fs: Arc::clone(&host.fs),
             path: host.dir.join(SOCKET),
+            identity: None,
         };
         let (listener, directory) = (
             Socket::listen(&server.path, &host.dir.join(OWNER_LOCK))?,
             host.fs.stat(&host.dir)?.identity.inode,
         );
+        server.identity = Some(host.fs.stat(&server.path)?.identity);
         server.thread = Some(thread::spawn("klog-server", move || {
             shared.serve(&listener, directory);
         })?);
         Ok(server)
+    }
+}
+
+impl Listener for Server {
+    fn is_reachable(&self) -> bool {
+        let found = self.fs.stat(&self.path);
+        found.map_or_else(
+            |e| !e.is_not_found(),
+            |found| Some(found.identity) == self.identity,
+        )
     }
 }
 

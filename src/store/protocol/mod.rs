@@ -3,6 +3,8 @@
 //! No operation waits for records or space. It replies [`Reply::Empty`] or [`Reply::Full`], and the owner later wakes the session,
 //! which then repeats it. A timeout or a cancellation therefore never leaves an operation behind.
 
+mod call;
+pub(super) mod receipt;
 #[cfg(test)]
 mod tests;
 pub(super) mod wire;
@@ -16,12 +18,19 @@ use crate::format::group_notes::MemberId;
 use crate::format::uuid::Uuid;
 use crate::types::Offset;
 
-/// Raise it with any change of the encoding.
+pub(super) use call::{Call, OwnedCall, Ticket, View};
+
+/// Processes of two versions refuse each other, so it never changes. Additions raise [`REVISION`].
 pub(super) const VERSION: u32 = 1;
+/// The additions to the protocol that this release knows. klog 0.4.0 has revision 0. A connection uses the lower revision of its
+/// two sides, and neither sends anything of a higher one.
+pub(super) const REVISION: u32 = 1;
 /// The most memory that one request may take.
 pub(super) const REQUEST_BYTES_MAX: usize = 32 << 20;
 /// What a session is woken with when space may be free. Otherwise it is woken with the name of a topic.
 pub(super) const SPACE: &str = "";
+/// What a session is woken with if an I/O error may have lost its deferred sends. No topic has this name.
+pub(super) const UNSYNCED: &str = "!unsynced";
 
 /// The owner's first frame. `version` stays its first field.
 #[derive(Debug)]
@@ -33,7 +42,7 @@ pub(super) struct Greeting {
     pub(super) is_full: bool,
 }
 
-/// A client's first frame. Each later one is a number and a [`Request`].
+/// A client's first frame. Each later one is a number and a [`Call`].
 #[derive(Debug)]
 pub(super) struct Hello {
     pub(super) version: u32,
@@ -139,6 +148,14 @@ pub(super) enum Request {
     Requeue(String, String),
     SetLimit(Option<u64>),
     Admin(String, Admin),
+    /// A client's first request, with its revision. The reply counts the connection's. An owner of revision 0 refuses it.
+    Negotiate(u32),
+    /// Makes all deferred sends and acknowledgements durable.
+    Sync,
+    /// If a log has failed to load because it is corrupt, recovers the files again with salvage.
+    Salvage,
+    /// The lanes and offsets of all the records that a worker has not answered. It does not hold any other.
+    Holds(Arc<Reader>, Vec<(u32, Offset)>),
 }
 
 #[derive(Debug)]
@@ -158,9 +175,46 @@ pub(super) enum Reply {
     Status(Status),
     Text(String),
     Count(u64),
+    /// As `Found`, for a call that wants a view.
+    FoundIn(Option<Delivery>, View),
+    /// As `Records`, for a call that wants a view.
+    RecordsIn(Vec<Delivery>, Progress, View),
+    /// The call was not executed, because its receipt cannot be written. It may be repeated without a ticket.
+    NoReceipt,
 }
 
 impl Request {
+    /// The revision that an owner needs for it, and what an earlier one cannot do.
+    pub(super) fn addition(&self) -> Option<(u32, &'static str)> {
+        match self {
+            Self::Sync => Some((1, "sync on request")),
+            Self::Salvage => Some((1, "salvage for another process")),
+            Self::Holds(..) => Some((1, "take back the records whose answers were lost")),
+            _ => None,
+        }
+    }
+
+    /// Whether a subscription needs it to continue. Without a timeout, it waits for the owner without a limit.
+    pub(super) fn is_for_subscription(&self) -> bool {
+        match self {
+            Self::Join(_)
+            | Self::Fetch(..)
+            | Self::Take(..)
+            | Self::Answer(..)
+            | Self::Holds(..) => true,
+            Self::Write(write) => !write.acks.is_empty(),
+            _ => false,
+        }
+    }
+
+    /// Whether it waits while the store cannot recover its files. The others report that at once.
+    pub(super) fn awaits_recovery(&self) -> bool {
+        !matches!(
+            self,
+            Self::Status | Self::Metrics | Self::Leave(_) | Self::Sync
+        )
+    }
+
     /// Whether executing it twice has the effect of executing it once.
     pub(super) fn is_repeatable(&self) -> bool {
         match self {
@@ -182,7 +236,7 @@ impl Request {
                     }
             }
             Self::Join(reader) | Self::Fetch(reader, _) => reader.group.is_none(),
-            Self::Get(..) | Self::Status | Self::Metrics => true,
+            Self::Get(..) | Self::Status | Self::Metrics | Self::Negotiate(_) => true,
             _ => false,
         }
     }

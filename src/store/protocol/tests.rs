@@ -4,12 +4,15 @@ use std::fmt::{Debug, Write as _};
 use std::path::Path;
 use std::time::Duration;
 
+use super::receipt::{self, Appended, Intent, Sent};
 use super::wire::{Wire, decode, frame};
 use super::*;
+use crate::format::writer_history::WrittenBy;
 use crate::store::{GroupStatus, Retries, Setting, Start, TopicStatus};
 use crate::types::TimestampMs;
 
 const RECORDED: &str = include_str!("../../../tests/data/protocol-v1.txt");
+const RECEIPT: &[u8] = include_bytes!("../../../tests/data/klog-v1.session");
 
 const MEMBER: MemberId = MemberId {
     session: (1 << 62) + 11,
@@ -236,7 +239,13 @@ fn requests_keep_their_bytes() {
         ),
         ("create", admin(Admin::Create(67))),
     ];
-    let numbered = requests.map(|(name, request)| (name, (68_u64, request)));
+    let plain = |request| OwnedCall {
+        request,
+        ticket: None,
+        views: Vec::new(),
+        wants_view: false,
+    };
+    let numbered = requests.map(|(name, request)| (name, (68_u64, plain(request))));
     check("request", numbered.into());
 }
 
@@ -263,4 +272,103 @@ fn responses_keep_their_bytes() {
         ("goodbye", Response::Goodbye),
     ];
     check("response", responses);
+}
+
+#[test]
+fn the_additions_of_revision_1_keep_their_bytes() {
+    let writers = [
+        WrittenBy::Creator,
+        WrittenBy::Writer(Uuid([73; 16])),
+        WrittenBy::Unknown,
+    ];
+    let view = View {
+        instance: 74,
+        writers: (75..).zip(writers).collect(),
+    };
+    let requests = [
+        ("negotiate", Request::Negotiate(1)),
+        ("sync", Request::Sync),
+        ("salvage", Request::Salvage),
+        (
+            "holds",
+            Request::Holds(reader(Start::Earliest), vec![(78, Offset(79))]),
+        ),
+    ];
+    check("revision-1/request", requests.into());
+    let ticket = Ticket {
+        id: 80,
+        inode: 81,
+        position: 82,
+        bytes: 83,
+        is_repeated: true,
+    };
+    let call = OwnedCall {
+        request: Request::Write(write()),
+        ticket: Some(ticket),
+        views: vec![Some(view.clone()), None],
+        wants_view: false,
+    };
+    check("revision-1/call", vec![("write", call)]);
+    let replies = [
+        ("found", Reply::FoundIn(Some(delivery()), view.clone())),
+        (
+            "records",
+            Reply::RecordsIn(vec![delivery()], progress(), view),
+        ),
+        ("no-receipt", Reply::NoReceipt),
+    ];
+    check("revision-1/reply", replies.into());
+    let intents = [
+        ("delete-topic", Intent::DeleteTopic(84, Some(Offset(85)))),
+        ("requeue", Intent::Requeue(Offset(86), 87)),
+        ("change", Intent::Change),
+    ];
+    check("revision-1/intent", intents.into());
+}
+
+#[test]
+fn a_receipt_of_version_1_is_read_and_written() {
+    let appended = Appended {
+        partition: 1,
+        first: Offset(2),
+        end: Offset(3),
+        writer: WrittenBy::Writer(Uuid([4; 16])),
+    };
+    let intent = Intent::Write(vec![Sent {
+        instance: 5,
+        partitions: 6,
+        unkeyed: 0,
+        appended: vec![appended],
+    }]);
+    assert_eq!(receipt::write(7, &intent), RECEIPT);
+    assert_eq!(receipt::parse(7, RECEIPT).unwrap(), Some(intent));
+    assert_eq!(receipt::parse(8, RECEIPT).unwrap(), None);
+    for torn in 0..RECEIPT.len() {
+        assert_eq!(receipt::parse(7, &RECEIPT[..torn]).unwrap(), None);
+    }
+    let later = receipt::seal(7, |out| 2_u32.put(out));
+    assert_eq!(
+        receipt::parse(7, &later).unwrap_err().kind(),
+        ErrorKind::Unsupported
+    );
+}
+
+#[test]
+fn the_largest_receipt_fits_its_place() {
+    let appended = Appended {
+        partition: i32::MAX,
+        first: Offset::MAX,
+        end: Offset::MAX,
+        writer: WrittenBy::Writer(Uuid::ZERO),
+    };
+    let sent = Sent {
+        instance: 1 << 63,
+        partitions: u32::MAX,
+        unkeyed: i32::MAX,
+        appended: vec![appended; write().sends[0].1.len()],
+    };
+    let bytes = receipt::write(1 << 63, &Intent::Write(vec![sent]));
+    assert!(bytes.len() as u64 <= receipt::bytes_for(&Request::Write(write())));
+    let bytes = receipt::write(1 << 63, &Intent::DeleteTopic(1 << 63, Some(Offset::MAX)));
+    assert!(bytes.len() as u64 <= receipt::bytes_for(&Request::DeleteTopic("jobs".into())));
 }

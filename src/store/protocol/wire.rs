@@ -6,14 +6,17 @@ use std::os::unix::ffi::OsStrExt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::receipt::{Appended, Intent, Sent};
 use super::{
-    Admin, Condition, Greeting, Hello, Place, Progress, Reader, Reply, Request, Response, Take,
-    Write,
+    Admin, Call, Condition, Greeting, Hello, OwnedCall, Place, Progress, Reader, Reply, Request,
+    Response, Take, Ticket, View, Write,
 };
 use crate::config::TopicKind;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::group_notes::MemberId;
+use crate::format::uuid::Uuid;
 use crate::format::varint::{read_varlong, write_varlong};
+use crate::format::writer_history::WrittenBy;
 use crate::store::{
     Delivery, GroupStatus, Message, Nack, Position, Retries, Setting, Start, Status,
     SubscribeOptions, Token, TopicOptions, TopicStatus,
@@ -21,6 +24,8 @@ use crate::store::{
 use crate::types::{Offset, TimestampMs};
 
 pub(crate) const HEADER_BYTES: usize = 4;
+/// Stands in place of a request's tag, before the other fields of a [`Call`] and then the request.
+const CALL_TAG: i64 = -1;
 
 pub(crate) struct Input<'a> {
     bytes: &'a [u8],
@@ -177,6 +182,56 @@ impl Wire for Error {
     }
 }
 
+impl Call<'_> {
+    /// Writes what [`OwnedCall`] decodes.
+    pub(in crate::store) fn put(&self, out: &mut Vec<u8>) {
+        if !self.is_plain() {
+            CALL_TAG.put(out);
+            self.ticket.put(out);
+            self.views.len().put(out);
+            self.views.iter().for_each(|view| view.put(out));
+            self.wants_view.put(out);
+        }
+        self.request.put(out);
+    }
+}
+
+impl Wire for OwnedCall {
+    fn put(&self, out: &mut Vec<u8>) {
+        self.as_call().put(out);
+    }
+
+    fn get(input: &mut Input<'_>) -> Option<Self> {
+        let whole = input.bytes;
+        if i64::get(input)? == CALL_TAG {
+            return Some(Self {
+                ticket: Wire::get(input)?,
+                views: Wire::get(input)?,
+                wants_view: Wire::get(input)?,
+                request: Wire::get(input)?,
+            });
+        }
+        input.bytes = whole;
+        Some(Self {
+            ticket: None,
+            views: Vec::new(),
+            wants_view: false,
+            request: Wire::get(input)?,
+        })
+    }
+}
+
+impl Wire for Uuid {
+    fn put(&self, out: &mut Vec<u8>) {
+        out.extend(self.0);
+    }
+
+    fn get(input: &mut Input<'_>) -> Option<Self> {
+        let bytes = input.bytes.split_off(..size_of::<Self>())?;
+        bytes.try_into().ok().map(Self)
+    }
+}
+
 /// Types that are encoded as another.
 macro_rules! converted {
     ($($name:ty as $other:ty: $value:ident => $to:expr, $from:expr;)*) => {$(
@@ -255,6 +310,10 @@ structs! {
     Take { serial, confirmed, max }
     Condition { topic, key, offset }
     Write { sends, conditions, acks }
+    Ticket { id, inode, position, bytes, is_repeated }
+    View { instance, writers }
+    Sent { instance, partitions, unkeyed, appended }
+    Appended { partition, first, end, writer }
     Message { key, value, headers, timestamp }
     Delivery { message, partition, offset, attempt, missed, token }
     Token { member, lane, offset, serial }
@@ -278,10 +337,13 @@ enums! {
     Request {
         0 Declare(a, b, c), 1 Write(a), 2 Get(a, b), 3 Join(a), 4 Fetch(a, b), 5 Take(a, b), 6 Answer(a, b, c), 7 Leave(a),
         8 Status, 9 Metrics, 10 DeleteTopic(a), 11 DeleteGroup(a, b), 12 Requeue(a, b), 13 SetLimit(a), 14 Admin(a, b),
+        15 Negotiate(a), 16 Sync, 17 Salvage, 18 Holds(a, b),
     }
     Reply {
         0 Done, 1 Empty, 2 Full(a), 3 Reset, 4 Stored(a), 5 Found(a), 6 Joined(a, b), 7 Records(a, b), 8 Status(a), 9 Text(a),
-        10 Count(a),
+        10 Count(a), 11 FoundIn(a, b), 12 RecordsIn(a, b, c), 13 NoReceipt,
     }
+    WrittenBy { 0 Creator, 1 Writer(a), 2 Unknown }
+    Intent { 0 Write(a), 1 DeleteTopic(a, b), 2 Requeue(a, b), 3 Change }
     Response { 0 Reply(a, b), 1 Wake(a), 2 Goodbye }
 }

@@ -351,6 +351,20 @@ impl Jobs {
         }
     }
 
+    /// Takes back, at no cost, what a member holds apart from `kept`. Returns whether there was anything.
+    pub(in crate::store) fn release_except(
+        &mut self,
+        member: MemberId,
+        kept: &BTreeSet<JobId>,
+    ) -> bool {
+        let mut released = self.held_by(member);
+        released.retain(|(id, _)| !kept.contains(id));
+        for (id, _) in &released {
+            self.refund(*id, Phase::Waiting);
+        }
+        !released.is_empty()
+    }
+
     /// A member's process has died. Only a job that ran alone can run out of attempts by that.
     pub(in crate::store) fn crash(&mut self, member: MemberId, policy: &Retries) {
         for (id, job) in self.held_by(member) {

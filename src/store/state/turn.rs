@@ -53,11 +53,11 @@ impl Turn {
     }
 
     pub(in crate::store) fn is_current(&self, token: Token) -> bool {
-        self.active
-            == Some(Active {
-                member: token.member,
-                epoch: token.serial,
-            })
+        self.is_held_by(token.member, token.serial)
+    }
+
+    pub(in crate::store) fn is_held_by(&self, member: MemberId, epoch: u64) -> bool {
+        self.active == Some(Active { member, epoch })
     }
 
     pub(in crate::store) fn standing(&self, token: Token) -> Standing {

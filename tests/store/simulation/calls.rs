@@ -112,6 +112,15 @@ impl Call {
         }
     }
 
+    /// The record that it answers.
+    pub(super) fn answered(&self) -> Option<(Ack, Token)> {
+        match self {
+            Self::Transfer(write, token) => Some((write.ack?, *token)),
+            Self::Answer(ack, token, _) => Some((*ack, *token)),
+            _ => None,
+        }
+    }
+
     /// The model if the call may have been executed in part, or without a reply.
     pub(super) fn interrupted(&self, before: &Model) -> Model {
         let mut model = before.clone();
@@ -122,6 +131,10 @@ impl Call {
                 model.blur();
             }
             Self::Answer(ack, _, None) => model.acknowledge(*ack, Finished::Maybe),
+            Self::Answer(Ack::Job(id), ..) => {
+                model.jobs.entry(*id).and_modify(|job| job.holder = None);
+                model.blur();
+            }
             Self::Answer(..) | Self::Take(_) => model.blur(),
             Self::Receive(..) | Self::Tick => {}
         }
@@ -153,6 +166,11 @@ impl Call {
                     }
                     sent => {
                         for (place, (_, record)) in sent?.into_iter().zip(&write.records) {
+                            if world.has_io_fault {
+                                world
+                                    .model
+                                    .lose_unsynced(topic, place.partition, place.offset.0);
+                            }
                             world.model.append(
                                 topic,
                                 (place.partition, place.offset.0),

@@ -1,14 +1,17 @@
-//! Three processes use a queue, a ring, a history and a table at random, through kills, changes of the owner, I/O errors, power cuts,
-//! truncations, resets, restores and changes of the limit. `KLOG_SEED` is the first seed, and `KLOG_SEEDS` their number.
+//! Three processes use a queue, a ring, a history and a table at random, through kills, changes of the owner, delayed requests,
+//! timeouts, I/O errors, full disks, power cuts, truncations, resets, restores and changes of the limit. After the faults, the same
+//! processes must finish all work.
+//!
+//! `KLOG_SEED` is the first seed, and `KLOG_SEEDS` their number.
 
 mod calls;
+mod faults;
 mod model;
 mod world;
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
-use klog::io::sim::Fault;
 use klog::store::admin;
 use klog::{Access, BackupOptions, ErrorKind, Offset, SimFs, TopicPartition};
 
@@ -16,7 +19,7 @@ use crate::setup::*;
 use crate::support::random::Random;
 use calls::Call;
 use model::{Ack, DEAD, DELAY_MS, Finished, Job, Model};
-use world::{PROCESSES, Process, Shape, World};
+use world::{PROCESSES, Shape, World};
 
 const SEEDS: u64 = 60;
 const STEPS: usize = 200;
@@ -114,104 +117,6 @@ impl Run {
         self.after_power_cut(&self.world.sim.fs.clone(), model)
     }
 
-    /// Kills the owner inside a call, or right after it.
-    fn kill_inside(&mut self, at: usize) {
-        let call = self.draw(at);
-        let is_owner = |process: &Option<Process>| {
-            process
-                .as_ref()
-                .is_some_and(|process| process.sim.is_owner())
-        };
-        let victim = self.world.processes.iter().position(is_owner).unwrap_or(at);
-        let (unknown, steps) = (
-            call.interrupted(&self.world.model),
-            *self.random.pick(&[0, 0, 1, 1, 2, 3, 4, 5, 7, 10, 15, 30]),
-        );
-        self.world.process(victim).sim.die_after(steps);
-        // The next owner may hand over what the victim held, before the call returns.
-        if victim != at {
-            self.world
-                .process(victim)
-                .members
-                .values_mut()
-                .for_each(|(_, next)| next.clear());
-        }
-        let outcome = call.run(&mut self.world, at);
-        if !self.world.process(victim).sim.is_dead() {
-            self.world.process(victim).sim.die_after(u64::MAX);
-            self.world.start(at, outcome.unwrap());
-            self.note("kill", victim);
-            return self.world.end_process(victim, false);
-        }
-        self.note(
-            &format!(
-                "kill of {} in {}",
-                if victim == at {
-                    "the caller"
-                } else {
-                    "the owner"
-                },
-                call.name()
-            ),
-            victim,
-        );
-        match outcome {
-            Ok(jobs) if victim != at => {
-                self.world.end_process(victim, false);
-                self.world.start(at, jobs);
-            }
-            outcome => {
-                assert!(
-                    victim == at
-                        || unknown.pending.is_some()
-                            && outcome
-                                .as_ref()
-                                .is_err_and(|e| e.kind() == ErrorKind::OutcomeUnknown),
-                    "{outcome:?}"
-                );
-                self.world.model = unknown;
-                self.world.end_process(victim, false);
-                if matches!(call, Call::Transfer(..)) {
-                    self.world.end_process(at, true);
-                }
-            }
-        }
-        self.world.audit(false);
-    }
-
-    fn fail_inside(&mut self, at: usize) {
-        let (call, fs) = (self.draw(at), self.world.sim.fs.clone());
-        let mut unknown = call.interrupted(&self.world.model);
-        let errno = *self.random.pick(&[libc::EIO, libc::ENOSPC]);
-        self.world.has_io_fault = true;
-        fs.inject(Fault {
-            kind: None,
-            path_part: String::new(),
-            skip: self.random.below(8) as u64,
-            times: 1,
-            errno,
-            stored_bytes: self.random.below(100),
-        });
-        let outcome = call.run(&mut self.world, at);
-        fs.clear_faults();
-        if let Err(error) = outcome {
-            self.note(
-                if error.kind() == ErrorKind::OutcomeUnknown {
-                    "error with unknown outcome"
-                } else {
-                    "error"
-                },
-                at,
-            );
-            // Any other error means that nothing was stored.
-            unknown
-                .pending
-                .take_if(|_| error.kind() != ErrorKind::OutcomeUnknown);
-            self.world.model = unknown;
-        }
-        self.world = self.cut_power_now();
-    }
-
     fn truncate(&mut self) {
         let world = &mut self.world;
         world.kill_all();
@@ -300,6 +205,11 @@ impl Run {
         ]);
         self.note(what, at);
         let (store, world) = (self.world.store(at), &mut self.world);
+        if what == "requeue" || what == "reset" {
+            // A late request of this process arrives first, and may store dead letters.
+            store.status(NOW).unwrap();
+            world.find_letters();
+        }
         match what {
             "close" | "kill" => world.end_process(at, what == "close"),
             "power cut" => self.world = self.cut_power_now(),
@@ -338,10 +248,18 @@ impl Run {
 
     fn step(&mut self) {
         let at = self.random.below(PROCESSES);
+        if self.world.sim.machine.delayed() > 0 {
+            // A request for work may arrive during this step, and its reply is lost.
+            self.world.model.blur();
+            if self.random.once_in(4) {
+                self.deliver(at);
+            }
+        }
         match self.random.below(100) {
             0..7 => self.operate(at),
             7..12 => self.kill_inside(at),
-            12 => self.fail_inside(at),
+            12 | 22..24 => self.fail_inside(at),
+            24..29 => self.delay_inside(at),
             13..15 => {
                 let (call, moments, model) = self.record(at);
                 if !moments.is_empty() {
@@ -387,7 +305,22 @@ fn every_rule_of_the_store_holds() {
     let faults = ["kill of the owner", "kill of the caller", "power cut"]
         .iter()
         .flat_map(|fault| ["send", "transfer", "take"].map(|call| format!("{fault} in {call}")));
-    for what in faults.chain(["refusal", "error", "error with unknown outcome"].map(String::from)) {
+    let others = [
+        "refusal",
+        "error",
+        "error with unknown outcome",
+        "timeout in send",
+        "timeout in transfer",
+        "timeout in receive",
+        "late request",
+        "broken connection in send",
+        "failed syncs in a takeover",
+        "full disk in a takeover",
+        "recovery without a restart",
+        "lost records that a member has received",
+        "unknown outcome beside an old process",
+    ];
+    for what in faults.chain(others.map(String::from)) {
         assert!(seeds < SEEDS || counts.contains_key(&what), "no {what}");
     }
 }
@@ -402,6 +335,7 @@ fn with_the_defaults_a_power_cut_at_every_operation_loses_nothing() {
             limit: None,
             has_own_limits: false,
             has_deferring: false,
+            old: None,
             codec: "producer",
         }
     });

@@ -49,6 +49,8 @@ pub(super) struct Partition {
     pub(super) durable: usize,
     /// The commit of the ordered group: what survives a power cut, what survives a kill, and the highest possible.
     pub(super) commit: [i64; 3],
+    /// The offset from which the last failure has lost records. It is at least the end if it has lost none.
+    pub(super) kept_below: i64,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -95,6 +97,8 @@ pub(super) struct Model {
     pub(super) table: BTreeMap<u8, Rec>,
     /// A write whose outcome the next audit finds out.
     pub(super) pending: Option<Write>,
+    /// Whether that write may be stored without a sync, because its owner lives and its process defers syncs.
+    pub(super) is_pending_deferred: bool,
     pub(super) limit: Option<u64>,
     pub(super) was_limited: bool,
 }
@@ -149,12 +153,21 @@ impl Model {
 
     pub(super) fn truncate(&mut self, topic: Name, number: i32, end: i64) {
         let partition = self.partition(topic, number);
+        partition.kept_below = partition.kept_below.min(end);
         partition.records.truncate(end as usize);
         partition.batches.retain(|start| *start < end);
         partition.durable = partition.durable.min(end as usize);
         partition.commit = partition.commit.map(|commit| commit.min(end));
         self.jobs
             .retain(|id, _| topic != "q" || id.0 != number || id.1 < end);
+    }
+
+    /// A send has got `offset` after the store has recovered from a failure.
+    pub(super) fn lose_unsynced(&mut self, topic: Name, number: i32, offset: i64) {
+        let partition = self.partition(topic, number);
+        if (partition.durable..partition.records.len()).contains(&(offset as usize)) {
+            self.truncate(topic, number, offset);
+        }
     }
 
     pub(super) fn acknowledge(&mut self, ack: Ack, how: Finished) {

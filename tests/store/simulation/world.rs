@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 
 use klog::TopicKind::{History, Queue, Ring, Table};
-use klog::store::{Delivery, Setting, SimProcess, Start, StoreOptions, Subscription, admin};
+use klog::store::{
+    Delivery, Setting, SimProcess, Start, StoreOptions, SubscribeOptions, Subscription, admin,
+};
 use klog::{Access, CursorOptions, Offset, Store, TopicPartition};
 
 use super::model::{ATTEMPTS, Ack, DEAD, DELAY_MS, Finished, Model, Name, Partition, Rec};
@@ -23,6 +25,8 @@ pub(super) struct Shape {
     pub(super) has_own_limits: bool,
     /// Whether the last process defers its syncs.
     pub(super) has_deferring: bool,
+    /// The process that knows no addition to the protocol.
+    pub(super) old: Option<usize>,
     pub(super) codec: &'static str,
 }
 
@@ -35,16 +39,28 @@ impl Shape {
             limit: *random.pick(&[None, Some(1_500_000), Some(2_500_000)]),
             has_own_limits: random.once_in(4),
             has_deferring: random.once_in(3),
+            old: random.once_in(5).then(|| random.below(PROCESSES)),
             codec: if random.once_in(4) { "lz4" } else { "producer" },
         }
     }
 }
 
+/// A subscription in order.
+pub(super) struct Member {
+    subscription: Subscription,
+    /// The offsets that it must deliver next, by partition.
+    pub(super) next: BTreeMap<i32, i64>,
+    /// Those at which it may continue after a disk failure.
+    pub(super) before_failure: BTreeMap<i32, i64>,
+}
+
 pub(super) struct Process {
-    /// By topic, each with the offsets that it must deliver next.
-    pub(super) members: BTreeMap<Name, (Subscription, BTreeMap<i32, i64>)>,
+    /// By topic.
+    pub(super) members: BTreeMap<Name, Member>,
     pub(super) worker: Option<Subscription>,
     pub(super) unanswered: Vec<(Ack, Delivery)>,
+    /// Whether it defers its syncs and has been through a disk failure.
+    pub(super) may_have_lost_sends: bool,
     pub(super) sim: SimProcess,
 }
 
@@ -124,10 +140,15 @@ impl World {
         options.defer_sync = self.defers(at);
         options.on_warning = Some(|text| assert!(!text.contains("unreadable, so"), "{text}"));
         self.processes[at].get_or_insert_with(|| Process {
-            sim: self.sim.start_with(options),
+            sim: if self.shape.old == Some(at) {
+                self.sim.machine.start_old(&options).unwrap()
+            } else {
+                self.sim.start_with(options)
+            },
             members: BTreeMap::new(),
             worker: None,
             unanswered: Vec::new(),
+            may_have_lost_sends: false,
         })
     }
 
@@ -142,12 +163,35 @@ impl World {
     pub(super) fn end_process(&mut self, at: usize, is_clean: bool) {
         if let Some(process) = self.processes[at].take() {
             if is_clean {
-                process.sim.store().close().unwrap();
+                if let Err(error) = process.sim.store().close() {
+                    assert!(
+                        process.may_have_lost_sends && error.message().contains("may have lost"),
+                        "{error}"
+                    );
+                }
             } else {
                 process.sim.kill();
             }
             self.model.release(at, is_clean);
         }
+    }
+
+    pub(super) fn owner(&self) -> Option<usize> {
+        let is_owner = |process: &Option<Process>| {
+            process
+                .as_ref()
+                .is_some_and(|process| process.sim.is_owner())
+        };
+        self.processes.iter().position(is_owner)
+    }
+
+    /// Closes the subscriptions of a process.
+    pub(super) fn unsubscribe(&mut self, at: usize) {
+        let process = self.process(at);
+        process.members.clear();
+        process.worker = None;
+        process.unanswered.clear();
+        self.model.release(at, true);
     }
 
     pub(super) fn kill_all(&mut self) {
@@ -199,6 +243,7 @@ impl World {
         );
         self.find_letters();
         let (manager, model) = (self.sim.manager(Access::ReadOnly, &[]), &mut self.model);
+        let is_durable = !std::mem::take(&mut model.is_pending_deferred);
         let (pending, mut stored, mut starts) =
             (model.pending.take().unwrap_or_default(), 0, Vec::new());
         for (topic, number) in model.partitions.keys().copied().collect::<Vec<_>>() {
@@ -222,7 +267,7 @@ impl World {
             while let Some(record) = cursor.next_records(1).unwrap().get(0) {
                 let found = Rec::new(record.timestamp.0, record.key, record.value);
                 if pending.records.contains(&(topic, found.clone())) {
-                    model.append(topic, (number, record.offset.0), &found, true);
+                    model.append(topic, (number, record.offset.0), &found, is_durable);
                     stored += 1;
                 }
                 assert_eq!(
@@ -284,16 +329,23 @@ impl World {
                 && self.processes[other]
                     .as_ref()
                     .and_then(|process| process.members.get(topic))
-                    .is_some_and(|(_, next)| !next.is_empty())
+                    .is_some_and(|member| !member.next.is_empty())
         });
         let process = self.processes[at].as_mut().unwrap();
         if !process.members.contains_key(topic) {
-            process
-                .members
-                .insert(topic, (store.named(topic).subscribe("o")?, BTreeMap::new()));
+            let member = Member {
+                subscription: store.named(topic).subscribe_with(
+                    Some("o"),
+                    &SubscribeOptions::default(),
+                    NOW,
+                )?,
+                next: BTreeMap::new(),
+                before_failure: BTreeMap::new(),
+            };
+            process.members.insert(topic, member);
         }
-        let (member, next) = process.members.get_mut(topic).unwrap();
-        let records = unless_empty(member.receive_many(max, NOW))?;
+        let member = process.members.get_mut(topic).unwrap();
+        let records = unless_empty(member.subscription.receive_many(max, NOW))?;
         for record in &records {
             assert!(!is_taken, "two members of {topic} are active");
             self.model.see(topic, record, is_safe);
@@ -301,9 +353,10 @@ impl World {
                 record.offset.0 - record.missed as i64,
                 &mut self.model.partition(topic, record.partition).commit,
             );
-            if let Some(expected) = next.insert(record.partition, record.offset.0 + 1) {
+            let before_failure = member.before_failure.remove(&record.partition);
+            if let Some(expected) = member.next.insert(record.partition, record.offset.0 + 1) {
                 assert_eq!(from, expected, "the order of {topic}-{}", record.partition);
-            } else {
+            } else if before_failure != Some(from) {
                 assert!(
                     (commit[1]..=commit[2]).contains(&from),
                     "{topic}-{} resumes at {from}, and has committed {commit:?}",
@@ -348,25 +401,40 @@ impl World {
         }
     }
 
-    /// Consumes everything, and checks that nothing was skipped.
+    /// Acknowledges all that a process has or can receive now. Returns whether there was anything.
+    fn consume(&mut self, at: usize) -> bool {
+        let jobs = self.take(at, 100).unwrap();
+        self.start(at, jobs);
+        for topic in &TOPICS[..3] {
+            self.receive(at, topic, 1000).unwrap();
+        }
+        let unanswered = std::mem::take(&mut self.process(at).unanswered);
+        for (ack, record) in unanswered.iter().rev() {
+            self.store(at).ack(record.token, NOW).unwrap();
+            self.model.acknowledge(*ack, Finished::Unsynced);
+        }
+        !unanswered.is_empty()
+    }
+
+    /// Consumes everything without a restart of any process, and checks that nothing was skipped or is stuck.
     pub(super) fn finish(&mut self) {
-        (0..PROCESSES).for_each(|at| self.end_process(at, true));
+        while self.sim.machine.delayed() > 0 {
+            self.sim.machine.deliver(0);
+            self.model.blur();
+        }
         let mut idle_rounds = 0;
         while idle_rounds < 4 {
             self.sim.clock.advance(DELAY_MS);
-            let jobs = self.take(0, 100).unwrap();
-            self.start(0, jobs);
-            for topic in &TOPICS[..3] {
-                self.receive(0, topic, 1000).unwrap();
+            let mut is_idle = true;
+            for at in 0..PROCESSES {
+                if at == 0 || self.processes[at].is_some() {
+                    is_idle &= !self.consume(at);
+                }
             }
-            idle_rounds += usize::from(self.process(0).unanswered.is_empty());
-            for (ack, record) in std::mem::take(&mut self.process(0).unanswered)
-                .into_iter()
-                .rev()
-            {
-                self.store(0).ack(record.token, NOW).unwrap();
-                self.model.acknowledge(ack, Finished::Unsynced);
+            if self.shape.has_deferring {
+                self.tick();
             }
+            idle_rounds += usize::from(is_idle);
             if idle_rounds == 2
                 && topic_status(&self.store(0), "q").groups[1]
                     .blocked

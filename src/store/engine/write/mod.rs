@@ -9,15 +9,16 @@ use std::sync::Arc;
 use super::catalog::Topic;
 use super::group::{Finishing, Group, Scope, not_held};
 use super::quota::{self, Share};
+use super::receipts::{PlannedSend, Recorder};
 use super::subscribe::{scope_of, topic_of};
-use super::{Parts, Session};
+use super::{Parts, Session, views};
 use crate::config::TopicKind;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::builder::BatchBuilder;
 use crate::io::Stopwatch;
-use crate::log::{AppendOptions, Log, WriteDurability};
+use crate::log::{AppendOptions, Log, Witness, WriteDurability};
 use crate::manager::WriteBatch;
-use crate::store::protocol::{Reply, Write, outcome_unknown};
+use crate::store::protocol::{Call, Condition, Reply, View, Write, outcome_unknown};
 use crate::store::state::Standing;
 use crate::store::{Message, Position};
 use crate::types::{Offset, TimestampMs};
@@ -44,6 +45,8 @@ struct Chunk<'w> {
 struct Target<'w> {
     topic: Arc<Topic>,
     chunks: Vec<Chunk<'w>>,
+    /// The lane of the records without a key.
+    unkeyed: usize,
     only_deletes: bool,
 }
 
@@ -115,8 +118,22 @@ impl<'w> Target<'w> {
         Ok(Self {
             topic,
             chunks,
+            unkeyed: unkeyed.unwrap_or(0),
             only_deletes,
         })
+    }
+
+    fn plan(&self) -> PlannedSend {
+        let logs = &self.topic.logs;
+        PlannedSend {
+            topic: Arc::clone(&self.topic),
+            unkeyed: logs[self.unkeyed].partition().partition,
+            batches: self
+                .chunks
+                .iter()
+                .map(|chunk| Arc::clone(&logs[chunk.lane]))
+                .collect(),
+        }
     }
 
     fn bytes(&self) -> u64 {
@@ -131,7 +148,21 @@ struct Acks<'a> {
     finishing: Finishing,
 }
 
-pub(super) fn write(parts: &Parts, session: &Arc<Session>, write: &Write) -> Result<Reply> {
+/// What may refuse a write, apart from space.
+struct Checks<'a> {
+    conditions: &'a [Condition],
+    /// It has the views in which the conditions were read.
+    call: Call<'a>,
+    witness: Option<Arc<dyn Witness>>,
+}
+
+pub(super) fn write(
+    parts: &Parts,
+    session: &Arc<Session>,
+    write: &Write,
+    call: Call<'_>,
+    recorder: Option<&Arc<Recorder>>,
+) -> Result<Reply> {
     let (mut targets, mut count) = (Vec::new(), 0);
     for (name, records) in &write.sends {
         targets.push(Target::new(
@@ -141,7 +172,7 @@ pub(super) fn write(parts: &Parts, session: &Arc<Session>, write: &Write) -> Res
         count += records.len();
     }
     let mut groups = BTreeMap::new();
-    for (reader, token) in &write.acks {
+    for (index, (reader, token)) in (write.conditions.len()..).zip(&write.acks) {
         let topic = topic_of(parts, reader)?;
         let slot = topic
             .groups
@@ -150,7 +181,7 @@ pub(super) fn write(parts: &Parts, session: &Arc<Session>, write: &Write) -> Res
             .entry((&reader.topic, &reader.group))
             .or_insert((topic, slot, reader, Vec::new()))
             .3
-            .push(*token);
+            .push((*token, call.view(index)));
     }
     let (mut locked, mut acks): (Vec<_>, _) = (
         groups.values().map(|(_, slot, ..)| slot.lock()).collect(),
@@ -159,8 +190,8 @@ pub(super) fn write(parts: &Parts, session: &Arc<Session>, write: &Write) -> Res
     for ((topic, _, reader, tokens), slot) in groups.values().zip(&mut locked) {
         let scope = scope_of(parts, session, topic, reader)?;
         let (group, mut finishing) = (Group::enter(slot, scope, reader)?, Finishing::new());
-        for &token in tokens {
-            let offsets = match group.standing(token) {
+        for &(token, view) in tokens {
+            let offsets = match group.standing_in(scope, token, view)? {
                 Standing::Held => finishing.entry(token.lane as usize).or_default(),
                 standing => return Err(not_held(scope, token, standing)),
             };
@@ -190,7 +221,13 @@ pub(super) fn write(parts: &Parts, session: &Arc<Session>, write: &Write) -> Res
             e
         }
     };
-    match store(parts, session, write, &targets, &acks, &mut positions).map_err(at_limit) {
+    let checks = Checks {
+        conditions: &write.conditions,
+        call,
+        witness: recorder
+            .map(|recorder| recorder.witness(targets.iter().map(Target::plan).collect())),
+    };
+    match store(parts, session, checks, &targets, &acks, &mut positions).map_err(at_limit) {
         Ok(()) => {}
         Err(e)
             if e.lacks_space() && can_free_space(parts, &e, &targets) && !give_way(&mut acks)? =>
@@ -222,7 +259,7 @@ pub(super) fn write(parts: &Parts, session: &Arc<Session>, write: &Write) -> Res
 fn store(
     parts: &Parts,
     session: &Session,
-    write: &Write,
+    checks: Checks<'_>,
     targets: &[Target<'_>],
     acks: &[Acks<'_>],
     positions: &mut [Position],
@@ -249,13 +286,13 @@ fn store(
             };
         }
     };
-    if let ([Target { topic, chunks, .. }], [], []) = (targets, acks, &write.conditions[..])
+    if let ([Target { topic, chunks, .. }], [], []) = (targets, acks, checks.conditions)
         && let [chunk] = &chunks[..]
     {
         place(
             &topic.logs[chunk.lane],
             chunk,
-            append(parts, session, topic, chunk)?,
+            append(parts, session, topic, chunk, checks.witness.as_deref())?,
         );
         return Ok(());
     }
@@ -271,8 +308,9 @@ fn store(
     for (log, chunk) in chunks() {
         chunk.fill(batch.append(log), now)?;
     }
-    for condition in &write.conditions {
+    for (index, condition) in checks.conditions.iter().enumerate() {
         let topic = parts.catalog.topic(&condition.topic)?;
+        check_not_replaced(&topic, condition, checks.call.view(index))?;
         batch.expect_key(
             topic.table()?,
             &topic.logs[topic.lane_of(&condition.key)],
@@ -288,6 +326,9 @@ fn store(
     {
         group.prepare(*scope, finishing, &mut batch)?;
     }
+    if let Some(witness) = checks.witness {
+        batch.set_witness(witness);
+    }
     parts.manager.write(&mut batch).map_err(unless_stored)?;
     for (item, (log, chunk)) in chunks().enumerate() {
         place(
@@ -301,13 +342,35 @@ fn store(
     Ok(())
 }
 
+/// Fails if the offset of a condition may belong to another record than the one that the caller got.
+fn check_not_replaced(topic: &Topic, condition: &Condition, view: Option<&View>) -> Result<()> {
+    let lane = topic.lane_of(&condition.key).try_into().unwrap_or(u32::MAX);
+    let replaced = views::replaced_from(view, topic, lane)?;
+    let is_recreated = view.is_some_and(|view| view.instance != topic.instance);
+    if is_recreated || condition.offset >= Some(replaced) {
+        let text = format!(
+            "the records of topic {} were replaced after the transaction got a key",
+            topic.name
+        );
+        return Err(Error::new(ErrorKind::KeyMismatch, text));
+    }
+    Ok(())
+}
+
 /// One batch needs no journal.
-fn append(parts: &Parts, session: &Session, topic: &Topic, chunk: &Chunk<'_>) -> Result<Offset> {
+fn append(
+    parts: &Parts,
+    session: &Session,
+    topic: &Topic,
+    chunk: &Chunk<'_>,
+    witness: Option<&dyn Witness>,
+) -> Result<Offset> {
     let (log, mut builder) = (
         &topic.logs[chunk.lane],
         BUILDER.try_with(RefCell::take).unwrap_or_default(),
     );
     let durability = if session.defers_sync {
+        session.note_deferred();
         WriteDurability::PageCache
     } else {
         WriteDurability::Synced
@@ -315,12 +378,13 @@ fn append(parts: &Parts, session: &Session, topic: &Topic, chunk: &Chunk<'_>) ->
     builder.clear();
     chunk.fill(&mut builder, log.now())?;
     let done = log
-        .append_before_sync(
+        .append_witnessed(
             &mut builder,
             &AppendOptions {
                 durability,
                 ..AppendOptions::default()
             },
+            witness,
         )
         .map_err(unless_stored)?;
     if builder.capacity_bytes() <= KEPT_BUILDER_BYTES {

@@ -6,7 +6,8 @@ import java.util.List;
 
 /** A record that a {@link Store} returns. The caller may keep it. An interrupt does not affect its answers, such as {@link #ack}. */
 public final class Message {
-    private static final long ANSWER_TIMEOUT_MS = 30_000;
+    /** An answer waits for the store's owner until its subscription or the store is closed. */
+    private static final long ANSWER_TIMEOUT_MS = -1;
 
     final Store store;
     private final RecordCopy record;

@@ -162,7 +162,7 @@ public final class Topic {
      *
      * @param group null for a plain reader
      * @param options null for the defaults
-     * @param timeout limits the wait for the owner process; null for 30 seconds
+     * @param timeout limits the wait for the owner process; null for no limit
      * @return the subscription, which the caller must close
      */
     public Subscription subscribe(String group, SubscribeOptions options, Duration timeout) {

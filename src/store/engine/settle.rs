@@ -1,0 +1,156 @@
+//! Finds out from its receipt whether a call without a reply has taken effect.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::catalog::{dead_letters_of, log_id};
+use super::group::Group;
+use super::subscribe::{requeued_below, scope_of, topic_of};
+use super::{Parts, Session, admin, views};
+use crate::error::{Error, ErrorKind, Result};
+use crate::format::partitioner::partition_for_key;
+use crate::format::writer_history::WrittenBy;
+use crate::store::protocol::receipt::{Intent, Sent};
+use crate::store::protocol::{Admin, Reply, Request, Write};
+use crate::store::state::Standing;
+use crate::store::{Message, Position};
+use crate::types::{Offset, TopicPartition};
+
+fn no_proof(why: &str) -> Error {
+    Error::new(
+        ErrorKind::OutcomeUnknown,
+        format!("the connection to the owner ended, and {why}"),
+    )
+}
+
+/// Returns the reply of the earlier attempt if that has taken effect durably, and `None` if the request must be executed. Fails
+/// if neither is certain.
+pub(super) fn earlier_reply(
+    parts: &Parts,
+    session: &Arc<Session>,
+    request: &Request,
+    intent: &Intent,
+) -> Result<Option<Reply>> {
+    Ok(match (request, intent) {
+        (Request::Write(write), Intent::Write(sends)) => {
+            let has_records = sends.iter().any(|sent| !sent.appended.is_empty());
+            let is_stored = if has_records {
+                are_stored(parts, write.sends.iter().map(|(topic, _)| topic).zip(sends))?
+            } else {
+                are_finished(parts, session, write)?
+            };
+            let positions = || {
+                let all = write.sends.iter().zip(sends);
+                let lists = all.map(|((_, records), sent)| positions_of(records, sent));
+                Ok(Reply::Stored(lists.collect::<Result<Vec<_>>>()?.concat()))
+            };
+            is_stored.then(positions).transpose()?
+        }
+        (Request::Admin(topic, Admin::Append(..)), Intent::Write(sends)) => {
+            let appended = sends.iter().flat_map(|sent| &sent.appended);
+            let positions = appended.map(|batch| Position {
+                partition: batch.partition,
+                offset: batch.first,
+            });
+            are_stored(parts, [topic].into_iter().zip(sends))?
+                .then(|| Reply::Stored(positions.collect()))
+        }
+        (Request::DeleteTopic(topic), &Intent::DeleteTopic(id, below)) => {
+            let is_deleted = match parts.catalog.logs_of(topic)?.first() {
+                Some(log) if log_id(log)? == id => {
+                    below.is_some_and(|end| log.start_offset() >= end)
+                }
+                _ => true,
+            };
+            is_deleted.then_some(Reply::Done)
+        }
+        (Request::DeleteGroup(topic, group), Intent::Change) => {
+            (!admin::has_group(parts, topic, group)?).then_some(Reply::Done)
+        }
+        (Request::Requeue(topic, group), &Intent::Requeue(end, count)) => {
+            let dead = parts.catalog.topic(&dead_letters_of(topic, group))?;
+            let is_requeued = requeued_below(parts, &dead.logs[0], group)? >= end;
+            is_requeued.then_some(Reply::Count(count))
+        }
+        (Request::Admin(topic, Admin::Reset(group, offsets)), Intent::Change) => {
+            // A second reset would undo what the group has finished since the first.
+            for &(partition, offset) in offsets {
+                let log = parts
+                    .manager
+                    .log(&TopicPartition::new(topic.as_str(), partition))?;
+                if parts.manager.committed_offset(&log, group)? != offset {
+                    return Err(no_proof("the group has other offsets now"));
+                }
+            }
+            None
+        }
+        _ => return Err(no_proof("the receipt does not fit the call")),
+    })
+}
+
+/// A write is atomic, so one topic that still exists decides for all.
+fn are_stored<'a>(
+    parts: &Parts,
+    sends: impl Iterator<Item = (&'a String, &'a Sent)>,
+) -> Result<bool> {
+    let mut verdict = None;
+    for (name, sent) in sends {
+        let topic = parts.catalog.find(name)?;
+        let Some(topic) = topic.filter(|topic| topic.instance == sent.instance) else {
+            continue;
+        };
+        for appended in &sent.appended {
+            let log = parts
+                .manager
+                .log(&TopicPartition::new(&*topic.name, appended.partition))?;
+            let unchanged = views::unchanged_below(&log, appended.writer)?;
+            let Some(unchanged) = unchanged.filter(|_| appended.writer != WrittenBy::Unknown)
+            else {
+                continue;
+            };
+            let is_stored = appended.end <= unchanged;
+            let is_partial = !is_stored && appended.first < unchanged;
+            if is_partial || *verdict.get_or_insert(is_stored) != is_stored {
+                return Err(no_proof("only a part of the write is stored now"));
+            }
+            if is_stored && log.published().durable_offset() < appended.end {
+                log.flush_appended(appended.end)?;
+            }
+        }
+    }
+    verdict.ok_or_else(|| no_proof("its topics or their writer history were deleted since"))
+}
+
+/// The receipt shows that the caller held the records, and a write without records has no other effect than finishing them.
+fn are_finished(parts: &Parts, session: &Session, write: &Write) -> Result<bool> {
+    for (reader, token) in &write.acks {
+        let topic = topic_of(parts, reader)?;
+        let scope = scope_of(parts, session, &topic, reader)?;
+        let slot = topic.groups.slot(scope.group);
+        if Group::enter(&mut slot.lock(), scope, reader)?.standing(*token) != Standing::Finished {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
+fn positions_of(records: &[Message], sent: &Sent) -> Result<Vec<Position>> {
+    let firsts = sent.appended.iter();
+    let mut next: BTreeMap<i32, Offset> = firsts.map(|all| (all.partition, all.first)).collect();
+    let mut positions = Vec::with_capacity(records.len());
+    for record in records {
+        let partition = match &record.key {
+            Some(key) => partition_for_key(key, sent.partitions.cast_signed())?,
+            None => sent.unkeyed,
+        };
+        let offset = next
+            .get_mut(&partition)
+            .ok_or_else(|| no_proof("the receipt does not fit the call"))?;
+        positions.push(Position {
+            partition,
+            offset: *offset,
+        });
+        *offset = offset.saturating_next();
+    }
+    Ok(positions)
+}

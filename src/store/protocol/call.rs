@@ -1,0 +1,93 @@
+//! A request with what revision 1 adds to it: the place for its receipt, and what its caller has read.
+
+use super::Request;
+use crate::format::writer_history::WrittenBy;
+
+/// A request for the owner. The fields after `request` only add checks, so they are left out for an owner of revision 0.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::store) struct Call<'a> {
+    pub(in crate::store) request: &'a Request,
+    pub(in crate::store) ticket: Option<Ticket>,
+    /// What the offsets in the request refer to. A fetch or an answer has one. A write has one for each condition, and then one
+    /// for each acknowledgement.
+    pub(in crate::store) views: &'a [Option<View>],
+    /// Whether the reply to a get or a fetch should have a view.
+    pub(in crate::store) wants_view: bool,
+}
+
+/// A [`Call`] as it was decoded.
+#[derive(Debug)]
+pub(in crate::store) struct OwnedCall {
+    pub(in crate::store) request: Request,
+    pub(in crate::store) ticket: Option<Ticket>,
+    pub(in crate::store) views: Vec<Option<View>>,
+    pub(in crate::store) wants_view: bool,
+}
+
+/// Where the owner writes the [receipt](super::receipt) of a call, in the session file of its client.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::store) struct Ticket {
+    /// No other call of the session has it.
+    pub(in crate::store) id: u64,
+    /// That of the file which the client has locked. A copy of the file proves nothing.
+    pub(in crate::store) inode: u64,
+    pub(in crate::store) position: u64,
+    pub(in crate::store) bytes: u64,
+    /// Whether an earlier attempt has had no reply.
+    pub(in crate::store) is_repeated: bool,
+}
+
+/// Which records a caller has read in a topic. An offset alone does not tell: the topic may have been created again, or an I/O
+/// error may have lost records that were not synced yet.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(in crate::store) struct View {
+    pub(in crate::store) instance: u64,
+    /// Lanes in ascending order, each with the last writer in its history after the read.
+    pub(in crate::store) writers: Vec<(u32, WrittenBy)>,
+}
+
+impl<'a> Call<'a> {
+    /// A call of revision 0.
+    pub(in crate::store) fn of(request: &'a Request) -> Self {
+        Self {
+            request,
+            ticket: None,
+            views: &[],
+            wants_view: false,
+        }
+    }
+
+    pub(in crate::store) fn view(&self, index: usize) -> Option<&'a View> {
+        self.views.get(index)?.as_ref()
+    }
+
+    pub(in crate::store) fn is_plain(&self) -> bool {
+        self.ticket.is_none() && self.views.iter().all(Option::is_none) && !self.wants_view
+    }
+}
+
+impl OwnedCall {
+    pub(in crate::store) fn as_call(&self) -> Call<'_> {
+        Call {
+            request: &self.request,
+            ticket: self.ticket,
+            views: &self.views,
+            wants_view: self.wants_view,
+        }
+    }
+}
+
+impl View {
+    pub(in crate::store) fn writer(&self, lane: u32) -> Option<WrittenBy> {
+        let at = self.writers.binary_search_by_key(&lane, |(lane, _)| *lane);
+        at.ok().map(|at| self.writers[at].1)
+    }
+
+    /// The part that is about one lane.
+    pub(in crate::store) fn of_lane(&self, lane: u32) -> Option<Self> {
+        Some(Self {
+            instance: self.instance,
+            writers: vec![(lane, self.writer(lane)?)],
+        })
+    }
+}

@@ -1,0 +1,311 @@
+//! A store continues after I/O errors, a full disk, a deleted socket and a paused owner.
+
+use std::fs;
+use std::path::Path;
+use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
+
+use klog::TopicKind::{History, Queue, Table};
+use klog::io::sim::{Fault, OpKind};
+use klog::store::{Message, SimMishap, StoreOptions, SubscribeOptions};
+use klog::{CancelToken, ErrorKind, Patience, Store};
+
+use crate::setup::*;
+
+fn fail_syncs(sim: &Sim, path_part: &str, times: u64) {
+    sim.fs.inject(Fault {
+        times,
+        ..Fault::once(OpKind::Sync, path_part, libc::EIO)
+    });
+}
+
+/// Also fails the syncs of directories, without which the store cannot even open.
+fn fail_all_syncs(sim: &Sim) {
+    fail_syncs(sim, "", u64::MAX);
+    sim.fs.inject(Fault {
+        times: u64::MAX,
+        ..Fault::once(OpKind::SyncDir, "", libc::EIO)
+    });
+}
+
+fn deferring() -> StoreOptions {
+    let mut options = recording();
+    options.defer_sync = true;
+    options
+}
+
+#[test]
+fn one_failed_sync_fails_one_send() {
+    let sim = Sim::new();
+    let processes = [sim.start(), sim.start()];
+    processes[0].store().topic("q", Queue).unwrap();
+    for (round, process) in processes.iter().enumerate() {
+        sim.clock.advance(YEAR_MS);
+        let queue = process.store().named("q");
+        send(&queue, "a");
+        fail_syncs(&sim, ".log", 1);
+        fails(
+            queue.send("k", "lost"),
+            ErrorKind::OutcomeUnknown,
+            "cannot sync",
+        );
+        for other in &processes {
+            send(&other.store().named("q"), "b");
+        }
+        assert_eq!(read(&queue).len(), 3 * (round + 1));
+    }
+}
+
+#[test]
+fn while_the_disk_fails_status_does_and_recovery_is_tried_ever_less_often() {
+    let sim = Sim::at("/failing");
+    let process = sim.start_with(recording());
+    let queue = process.store().topic("q", Queue).unwrap();
+    send(&queue, "a");
+    fail_all_syncs(&sim);
+    fails(queue.send("k", "lost"), ErrorKind::OutcomeUnknown, "");
+    let mut attempts_at = Vec::new();
+    for ms in (0..20_000).step_by(50) {
+        sim.fs.start_trace();
+        fails(
+            process.store().status(&Patience::ENDLESS),
+            ErrorKind::KafkaStorage,
+            "cannot sync",
+        );
+        let has_tried = sim
+            .fs
+            .trace()
+            .iter()
+            .any(|op| op.path.ends_with("klog.owner.lock"));
+        attempts_at.extend(has_tried.then_some(ms));
+        sim.clock.advance(50);
+    }
+    assert_eq!(
+        attempts_at,
+        [0, 50, 150, 350, 750, 1550, 3150, 6350, 11_350, 16_350]
+    );
+    fails(
+        queue.send_all(vec![Message::unkeyed("b")], NOW),
+        ErrorKind::KafkaStorage,
+        "is recovering",
+    );
+    sim.fs.clear_faults();
+    sim.clock.advance(5000);
+    send(&queue, "c");
+    assert_eq!(texts(&read(&queue)), "a c");
+    let warnings = warnings_about("/failing");
+    assert!(
+        warnings.len() < 8 && warnings[0].contains("cannot sync"),
+        "{warnings:?}"
+    );
+    assert!(warnings.last().unwrap().contains("has recovered"));
+}
+
+#[test]
+fn work_outlasts_a_failing_disk() {
+    let sim = Sim::at("/working");
+    let process = sim.start_with(recording());
+    let queue = process.store().topic("q", Queue).unwrap();
+    let history = process.store().topic("h", History).unwrap();
+    send(&queue, "a b c");
+    let runs = AtomicUsize::new(0);
+    let mut options = retries(5, 0);
+    options.stop_at_end = true;
+    std::thread::scope(|threads| {
+        let work = threads.spawn(|| {
+            queue.work("w", 1, &options, &CancelToken::default(), |job| {
+                if runs.fetch_add(1, SeqCst) == 1 {
+                    fail_all_syncs(&sim);
+                }
+                Ok(history.send("k", text(job)).map(drop)?)
+            })
+        });
+        eventually(|| warnings_about("/working").len() >= 2);
+        sim.fs.clear_faults();
+        sim.clock.advance(5000);
+        work.join().unwrap().unwrap();
+    });
+    assert_eq!(texts(&read(&history)), "a b c");
+}
+
+#[test]
+fn a_job_whose_acknowledgement_a_failed_sync_has_lost_runs_again() {
+    let sim = Sim::new();
+    let process = sim.start();
+    let queue = process.store().topic("q", Queue).unwrap();
+    send(&queue, "a1 a2 b");
+    let jobs = worker(&queue, &retries(5, 0));
+    let held = drain(&jobs);
+    process.tick();
+    process.store().ack(held[0].token, NOW).unwrap();
+    fail_syncs(&sim, "__consumer_offsets", 1);
+    process.tick();
+    assert_eq!((&*texts(&held), &*texts(&drain(&jobs))), ("a1 b", "a1"));
+    process.store().ack(held[1].token, NOW).unwrap();
+}
+
+#[test]
+fn a_reader_of_lost_deferred_sends_skips_none_of_their_successors() {
+    let sim = Sim::new();
+    let owner = sim.start();
+    let client = sim.start_with(deferring());
+    let table = client.store().topic("t", Table).unwrap();
+    send(&table, "a");
+    let readers = [table.subscribe("g").unwrap(), reader(&table, |_| ())];
+    owner.tick();
+    send(&table, "b1 c1");
+    let received = readers.each_ref().map(drain);
+    let mut values = Vec::new();
+    client
+        .store()
+        .update(NOW, |tx| {
+            values.extend(tx.get(&table, "b", NOW)?);
+            if values.len() == 1 {
+                fail_syncs(&sim, "t-0", 1);
+                owner.tick();
+                send(&owner.store().named("t"), "b2 c2 d2");
+            }
+            Ok::<_, klog::Error>(())
+        })
+        .unwrap();
+    assert_eq!(texts(&values), "b1 b2");
+    fails(
+        client.store().ack(received[0][2].token, NOW),
+        ErrorKind::NotHeld,
+        "",
+    );
+    assert_eq!(
+        readers.each_ref().map(|one| texts(&drain(one))),
+        ["a b2 c2 d2", "b2 c2 d2"]
+    );
+    fails(
+        client.store().close(),
+        ErrorKind::KafkaStorage,
+        "may have lost the sends",
+    );
+}
+
+#[test]
+fn a_log_that_cannot_be_synced_fails_the_status_and_holds_up_no_other_topic() {
+    let sim = Sim::new();
+    let process = sim.start();
+    let queue = process.store().topic("q", Queue).unwrap();
+    let history = process.store().topic("h", History).unwrap();
+    send(&queue, "a");
+    fail_syncs(&sim, "q-0", u64::MAX);
+    fails(queue.send("k", "lost"), ErrorKind::OutcomeUnknown, "");
+    send(&history, "a");
+    fails(process.store().status(NOW), ErrorKind::DirOffline, "q-0");
+    fails(
+        queue.send_all(vec![Message::unkeyed("b")], NOW),
+        ErrorKind::DirOffline,
+        "is recovering",
+    );
+    sim.fs.clear_faults();
+    std::thread::scope(|threads| {
+        threads.spawn(|| send(&queue, "c"));
+        process.tick();
+    });
+    assert_eq!(texts(&read(&queue)), "a c");
+    assert_eq!(topic_status(process.store(), "q").error, None);
+}
+
+#[test]
+fn a_log_that_failed_to_load_in_a_takeover_loads_later() {
+    let sim = Sim::new();
+    let owner = sim.start();
+    let client = sim.start();
+    let queue = client.store().topic("q", Queue).unwrap();
+    send(&queue, "a");
+    let jobs = worker(&queue, &retries(5, 0));
+    owner.kill();
+    sim.fs.inject(Fault::once(
+        OpKind::Read,
+        "q-0/00000000000000000000.log",
+        libc::EIO,
+    ));
+    assert!(topic_status(client.store(), "q").error.is_some());
+    std::thread::scope(|threads| {
+        let receive = threads.spawn(|| jobs.receive(&Patience::ENDLESS));
+        client.tick();
+        assert_eq!(text(&receive.join().unwrap().unwrap()), "a");
+    });
+}
+
+#[test]
+fn an_owner_that_started_on_a_full_disk_serves_others_later() {
+    let sim = Sim::new();
+    send(&sim.start().store().topic("q", Queue).unwrap(), "a");
+    sim.fs.inject(Fault {
+        times: u64::MAX,
+        ..Fault::once(OpKind::Create, "klog.owner.lock", libc::ENOSPC)
+    });
+    let owner = sim.start();
+    sim.fs.clear_faults();
+    fails(
+        sim.machine.start(&recording()).map(drop),
+        ErrorKind::DirLocked,
+        "",
+    );
+    owner.tick();
+    assert_eq!(texts(&read(&sim.start().store().named("q"))), "a");
+}
+
+#[test]
+fn an_owner_replaces_its_deleted_socket_and_locks() {
+    let remove = |dir: &Path, prefix: &str| {
+        for entry in fs::read_dir(dir).unwrap().map(Result::unwrap) {
+            if entry.file_name().to_string_lossy().starts_with(prefix) {
+                fs::remove_file(entry.path()).unwrap();
+            }
+        }
+    };
+    for prefixes in [
+        &["klog.socket"][..],
+        &["klog.session.", "klog.owner.lock", "klog.socket"],
+    ] {
+        let dir = tempfile::tempdir().unwrap();
+        let [owner, client] = [0; 2].map(|_| Store::open(&dir).unwrap());
+        let queue = client.topic("q", Queue).unwrap();
+        for prefix in prefixes {
+            remove(dir.path(), prefix);
+        }
+        eventually(|| dir.path().join("klog.socket").exists());
+        send(&Store::open(&dir).unwrap().named("q"), "a");
+        send(&queue, "b");
+        assert_eq!(texts(&read(&owner.named("q"))), "a b");
+    }
+}
+
+#[test]
+fn only_a_subscription_without_a_timeout_outlasts_a_paused_owner() {
+    let sim = Sim::new();
+    let _owner = sim.start();
+    let client = sim.start_with(recording());
+    let store = client.store();
+    let queue = store.topic("q", Queue).unwrap();
+    send(&queue, "a b");
+    let paused = || {
+        assert_eq!(client.set_mishap(Some(SimMishap::PauseBeforeRead)), None);
+        &Patience::ENDLESS
+    };
+    let member = queue
+        .subscribe_with(Some("g"), &SubscribeOptions::default(), paused())
+        .unwrap();
+    let records = member.receive_many(2, paused()).unwrap();
+    store.ack(records[0].token, paused()).unwrap();
+    store
+        .update(paused(), |tx| tx.ack(records[1].token))
+        .unwrap();
+    assert_eq!(
+        warnings_about("keeps waiting: the call timed out: the owner is paused").len(),
+        1
+    );
+    fails(store.status(paused()), ErrorKind::TimedOut, "");
+    fails(
+        queue.send_all(vec![Message::unkeyed("c")], paused()),
+        ErrorKind::OutcomeUnknown,
+        "",
+    );
+    paused();
+    fails(member.receive(&soon()), ErrorKind::TimedOut, "paused");
+}

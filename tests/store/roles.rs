@@ -1,0 +1,201 @@
+//! It does not matter which process owns a store: closing, salvage, read-only mounts and restores.
+
+use std::io::Write;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::{fs, io};
+
+use klog::TopicKind::{History, Queue};
+use klog::io::{FileSystem, OpenMode};
+use klog::store::{Setting, StoreOptions};
+use klog::{BackupOptions, ErrorKind, Store};
+
+use crate::setup::*;
+use crate::support::child::{Worker, work_dir};
+
+fn salvaging() -> StoreOptions {
+    with(|options: &mut StoreOptions| options.salvage = true)
+}
+
+#[test]
+fn closing_a_client_syncs_its_deferred_sends_and_acknowledgements() {
+    let sim = Sim::new();
+    let _owner = sim.start();
+    let client = sim.start_with(with(|options: &mut StoreOptions| options.defer_sync = true));
+    send(&client.store().topic("q", Queue).unwrap(), "a b c");
+    client.store().close().unwrap();
+    let consumer = sim.start();
+    let member = consumer.store().named("q").subscribe("g").unwrap();
+    consumer
+        .store()
+        .ack(member.receive(NOW).unwrap().token, NOW)
+        .unwrap();
+    consumer.store().close().unwrap();
+    for seed in 0..20 {
+        let process = sim.with_disk(sim.fs.after_power_cut(seed)).start();
+        assert_eq!(
+            texts(&drain(&process.store().named("q").subscribe("g").unwrap())),
+            "b c"
+        );
+    }
+}
+
+#[test]
+fn a_client_has_its_owner_salvage() {
+    let dir = tempfile::tempdir().unwrap();
+    send(
+        &Store::open(&dir).unwrap().topic("q", Queue).unwrap(),
+        "a b c",
+    );
+    let segment = dir.path().join("q-0/00000000000000000000.log");
+    let mut bytes = fs::read(&segment).unwrap();
+    bytes[135] ^= 1;
+    fs::write(segment, bytes).unwrap();
+    fs::remove_file(dir.path().join(".kafka_cleanshutdown")).unwrap();
+    let owner = owner_of(dir.path());
+    let other = Store::open(&dir).unwrap();
+    let first_owner = owner_id(&other);
+    fails(
+        other.topic("q", Queue),
+        ErrorKind::CorruptMessage,
+        "salvage",
+    );
+    let client = Store::open_with(&dir, &salvaging(), &soon()).unwrap();
+    assert_eq!(texts(&read(&other.named("q"))), "a c");
+    assert_eq!(owner_id(&client), first_owner);
+    owner.end();
+}
+
+#[test]
+fn an_older_owner_fails_only_what_it_cannot_do() {
+    let sim = Sim::new();
+    let owner = sim.machine.start_old(&StoreOptions::default()).unwrap();
+    let mut options = salvaging();
+    options.defer_sync = true;
+    let client = sim.start_with(options);
+    send(&client.store().topic("q", Queue).unwrap(), "a b c");
+    client.store().close().unwrap();
+    drop(owner);
+    let segment = Path::new("/data/q-0/00000000000000000000.log");
+    sim.fs
+        .open(segment, OpenMode::ReadWrite)
+        .unwrap()
+        .write_at(b"!", 135)
+        .unwrap();
+    sim.fs
+        .remove_file(Path::new("/data/.kafka_cleanshutdown"))
+        .unwrap();
+    let _owner = sim.machine.start_old(&StoreOptions::default()).unwrap();
+    let refused = sim.machine.start(&salvaging()).map(drop);
+    fails(
+        refused,
+        ErrorKind::Unsupported,
+        "earlier release of klog, which cannot salvage",
+    );
+    send(&sim.start().store().topic("h", History).unwrap(), "a");
+}
+
+#[test]
+fn a_read_only_mount_cannot_write_through_the_socket() {
+    let Some(root) = work_dir() else {
+        let root = tempfile::tempdir().unwrap();
+        return match Worker::start_with_mounts(
+            "roles::a_read_only_mount_cannot_write_through_the_socket",
+            root.path(),
+        ) {
+            Ok(child) => child.end(),
+            Err(why) => drop(writeln!(io::stderr(), "SKIPPED read-only mount: {why}")),
+        };
+    };
+    let owner = Store::open(root.join("data")).unwrap();
+    send(&owner.topic("q", Queue).unwrap(), "a");
+    let line = "mkdir view && mount --bind data view && mount -o remount,bind,ro view";
+    assert!(
+        Command::new("sh")
+            .args(["-c", line])
+            .current_dir(&root)
+            .status()
+            .unwrap()
+            .success()
+    );
+    let view = root.join("view");
+    fails(
+        Store::open(&view),
+        ErrorKind::KafkaStorage,
+        "must open it read-only",
+    );
+    let options = with(|options: &mut StoreOptions| options.read_only = true);
+    let reader = Store::open_with(&view, &options, NOW).unwrap();
+    assert_eq!(texts(&read(&reader.named("q"))), "a");
+}
+
+fn files_below(dir: &Path) -> Vec<(PathBuf, Vec<u8>)> {
+    let mut files = Vec::new();
+    for path in fs::read_dir(dir)
+        .unwrap()
+        .map(|entry| entry.unwrap().path())
+    {
+        if path.is_dir() {
+            files.extend(files_below(&path));
+        } else {
+            files.push((path.clone(), fs::read(path).unwrap()));
+        }
+    }
+    files.sort();
+    files
+}
+
+#[test]
+fn handles_whose_directory_was_replaced_touch_nothing_in_the_new_one() {
+    for restore in [
+        "mv data old && mv backup data",
+        "rm -r data/* && cp -R backup/. data",
+    ] {
+        let root = tempfile::tempdir().unwrap();
+        let dir = root.path().join("data");
+        let owner = Store::open(&dir).unwrap();
+        let client = Store::open(&dir).unwrap();
+        let queue = declare(&owner, "q", Queue, |options| {
+            options.max_bytes = Setting::Limit(100_000)
+        })
+        .unwrap();
+        for _ in 0..60 {
+            queue.send("k", [0; 1000]).unwrap();
+        }
+        owner
+            .backup(
+                root.path().join("backup"),
+                BackupOptions::default(),
+                &soon(),
+            )
+            .unwrap();
+        // Retention would now delete all of them.
+        let member = queue.subscribe("g").unwrap();
+        owner.ack(drain(&member)[59].token, NOW).unwrap();
+        assert!(
+            Command::new("sh")
+                .args(["-c", restore])
+                .current_dir(&root)
+                .status()
+                .unwrap()
+                .success()
+        );
+        let restored = || {
+            let mut files = files_below(&dir);
+            files.retain(|(path, _)| !path.ends_with(".lock"));
+            files
+        };
+        let before = restored();
+        for store in [&client, &owner] {
+            assert!(store.named("q").send("k", "late").is_err());
+            fails(
+                store.topic("new", Queue),
+                ErrorKind::DirOffline,
+                "removed or replaced",
+            );
+        }
+        drop((member, queue, owner, client));
+        assert!(restored() == before, "{restore}");
+        assert_eq!(read(&Store::open(&dir).unwrap().named("q")).len(), 60);
+    }
+}
