@@ -5,7 +5,7 @@ Usage: check.py PROGRAMS ROUNDS. KLOG_SEED repeats a choice of victims.
 Each member sends transfers of 4 KiB with the ids N-NAME until its input ends. It prints "sending ID", and then "sent ID" or
 "unknown ID". It also works on the transfers of all members: it prints "ran ID", and in one transaction moves the amount N
 from account N % 10 to account N / 3 % 10, adds the id to a ledger and acknowledges. If that has an unknown outcome, it prints
-"unknown-transfer ID". Any other error is "failed TEXT".
+"unknown-transfer ID". Any other error is "failed TEXT". The owner's death must not cause an unknown outcome.
 """
 
 from __future__ import annotations
@@ -20,33 +20,38 @@ import tempfile
 import threading
 from collections import Counter, defaultdict
 
-PROGRAMS = sys.argv[1]
-COMMANDS = {
-    "c": [f"{PROGRAMS}/c"],
-    "go": [f"{PROGRAMS}/go"],
-    "java": ["java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:-UsePerfData", f"-Dklog.cache.dir={PROGRAMS}",
-             "-cp", f"{PROGRAMS}/classes", "Member"],
-}
 LANGUAGES = ["c", "c", "go", "java"]
 # A JVM takes longest to start.
 VICTIM_WEIGHTS = [3, 3, 4, 1]
 TIMEOUT_SECONDS = 120
 
 
+def commands_in(programs: str) -> dict[str, list[str]]:
+    return {
+        "c": [f"{programs}/c"],
+        "go": [f"{programs}/go"],
+        "java": ["java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:-UsePerfData", f"-Dklog.cache.dir={programs}",
+                 "-cp", f"{programs}/classes", "Member"],
+    }
+
+
 class Run:
     """The members of one store, and everything that they have printed, by its first word."""
 
-    def __init__(self, directory: str) -> None:
+    def __init__(self, directory: str, commands: dict[str, list[str]], languages: list[str]) -> None:
+        """The first of `commands` also reads the status and reports."""
         self.directory = directory
+        self.commands = commands
+        self.reporter = next(iter(commands))
         self.lines: dict[str, list[str]] = defaultdict(list)
         self.changed = threading.Condition()
         self.readers: list[threading.Thread] = []
         self.numbers = itertools.count()
         self.working: set[int] = set()
-        self.members = [self.start(language) for language in LANGUAGES]
+        self.members = [self.start(language) for language in languages]
 
     def start(self, language: str, name: str = "") -> subprocess.Popen[str]:
-        command = [*COMMANDS[language], self.directory, name or f"{language}{next(self.numbers)}"]
+        command = [*self.commands[language], self.directory, name or f"{language}{next(self.numbers)}"]
         member = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
         self.readers.append(threading.Thread(target=self.read, args=(member, language), daemon=True))
         self.readers[-1].start()
@@ -72,7 +77,8 @@ class Run:
         assert progressed, f"no progress:\n{self.status()}"
 
     def status(self) -> str:
-        done = subprocess.run([*COMMANDS["c"], self.directory, "status"], stdout=subprocess.PIPE, text=True, timeout=TIMEOUT_SECONDS)
+        command = [*self.commands[self.reporter], self.directory, "status"]
+        done = subprocess.run(command, stdout=subprocess.PIPE, text=True, timeout=TIMEOUT_SECONDS)
         assert done.returncode == 0, done.stdout
         return done.stdout
 
@@ -98,20 +104,31 @@ class Run:
             owners[LANGUAGES[victim]] += pids[victim] == owner
             self.end(self.members[victim], kill)
             self.members[victim] = self.start(LANGUAGES[victim])
+        return owners
+
+    def report(self) -> None:
+        """Stops all members, and has another finish the jobs and print the ledger."""
         for member in self.members:
             self.end(member, kill=False)
-        self.members = [self.start("c", "report")]
+        self.members = [self.start(self.reporter, "report")]
         self.end(self.members[0], kill=False)
         for reader in self.readers:
             reader.join()
-        return owners
+
+    def kill_all(self) -> None:
+        for member in self.members:
+            member.kill()
+            member.wait()
+
+    def counts(self) -> str:
+        return ", ".join(f"{len(self.lines[word])} {word}" for word in ("sent", "unknown", "ran", "unknown-transfer", "ledger"))
 
 
 def repeated(ids: list[str]) -> list[str]:
     return [one for one, count in Counter(ids).items() if count > 1]
 
 
-def check(lines: dict[str, list[str]], kill: bool) -> None:
+def check(lines: dict[str, list[str]], kill: bool, has_receipts: bool = True) -> None:
     ledger = set(lines["ledger"])
     assert not lines["failed"], lines["failed"]
     assert not repeated(lines["ledger"]), f"stored or applied twice: {repeated(lines['ledger'])}"
@@ -123,8 +140,9 @@ def check(lines: dict[str, list[str]], kill: bool) -> None:
         balances[amount % 10] -= amount
         balances[amount // 3 % 10] += amount
     assert list(map(int, lines["balance"])) == balances, (lines["balance"], balances)
+    unknown = lines["unknown"] + lines["unknown-transfer"]
+    assert not unknown or kill and not has_receipts, f"unknown outcomes: {unknown}"
     if not kill:
-        assert not lines["unknown"] + lines["unknown-transfer"], "an outcome is unknown after a clean exit"
         assert not repeated(lines["ran"]), f"ran twice: {repeated(lines['ran'])}"
 
 
@@ -135,17 +153,16 @@ def main() -> None:
     random.seed(seed)
     for kill in (True, False):
         with tempfile.TemporaryDirectory() as directory:
-            run = Run(directory)
+            run = Run(directory, commands_in(sys.argv[1]), LANGUAGES)
             try:
                 owners = run.restart_members(rounds, kill)
+                run.report()
             finally:
-                for member in run.members:
-                    member.kill()
-                    member.wait()
+                run.kill_all()
         check(run.lines, kill)
         assert sum(owners.values()) > 0, "the owner was never the victim"
-        counts = ", ".join(f"{len(run.lines[word])} {word}" for word in ("sent", "unknown", "ran", "unknown-transfer", "ledger"))
-        print(f"{rounds} {'kills' if kill else 'clean exits'}, of the owner {dict(owners)}: {counts}", flush=True)
+        print(f"{rounds} {'kills' if kill else 'clean exits'}, of the owner {dict(owners)}: {run.counts()}", flush=True)
 
 
-main()
+if __name__ == "__main__":
+    main()
