@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use super::descriptor::{self, Counted};
 use super::fork::{ParentOnlyFile, PerProcess};
 use super::real::identity_of;
-use super::{FileIdentity, FileLock, owner, parent_of};
+use super::{FileIdentity, FileLock, owner, parent_of, space};
 use crate::error::{Error, ErrorKind, Result};
 
 /// The lock file of a log directory.
@@ -106,7 +106,10 @@ impl Drop for Named {
     fn drop(&mut self) {
         self.guard = None;
         if self.held.file.is_open() && self.held.has_name(&self.path).unwrap_or(false) {
-            let _ = fs::remove_file(&self.path);
+            let is_kept = self.path.ends_with(GUARDED) && space::return_inode(&self.path);
+            if !is_kept {
+                let _ = fs::remove_file(&self.path);
+            }
         }
     }
 }

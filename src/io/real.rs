@@ -265,7 +265,10 @@ impl FileSystem for RealFs {
         if len < held || len == 0 {
             return file.set_len(len);
         }
-        match platform::allocate(&file.file, len) {
+        // XFS wants free space for the whole range, even for the part that has its blocks.
+        let is_dense = file.file.metadata().map_err(fail)?.blocks() * 512 >= held;
+        let start = if is_dense && held < len { held } else { 0 };
+        match platform::allocate(&file.file, start..len) {
             Err(e) if e.raw_os_error() == Some(libc::EOPNOTSUPP) => allocate_by_writing(&file, len),
             allocated => allocated
                 .map_err(fail)

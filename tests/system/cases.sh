@@ -156,6 +156,52 @@ consumer_on_full_xfs() {
     [ "$(stat -c %s m/d/klog.reserve)" -ge 65536 ]
 }
 
+# Takes every block, including those that XFS frees in the background.
+fill_xfs() {
+    local end=0 step=$((1 << 26))
+    sync -f m
+    while ((step >= 4096)); do
+        if fallocate -o $end -l $step m/filler 2>/dev/null; then end=$((end + step)); else step=$((step / 2)); fi
+    done
+}
+free_space_of_store() { # free_space_of_store WAY
+    case $1 in
+    drain | delete_topic | delete_group) c use_store m "$1" ;;
+    delete-records) "$KLOG" delete-records m/d jobs --before end --apply ;;
+    delete-topic) "$KLOG" delete-topic m/d jobs --apply ;;
+    delete-offsets) "$KLOG" groups m/d --group g --topic jobs --delete-offsets --apply ;;
+    cat) [ "$("$KLOG" cat m/d jobs --group g | wc -l)" = 40 ] ;;
+    esac
+    case $1 in
+    drain | cat) echo next | "$KLOG" append m/d jobs --template %v ;;
+    delete_group | delete-offsets) [ "$("$KLOG" config m/d jobs | grep -c -e store.kind -e retention.groups=g)" = 1 ] ;;
+    *) [ "$(find m/d -path '*/jobs-*.log*' -size +0 | wc -l)" = 0 ] ;;
+    esac
+}
+store_on_full_xfs() {
+    truncate -s 300M image
+    mkfs.xfs -q image || skip mkfs.xfs
+    mounted -o loop image m
+    for limit in 0 2097152; do
+        for state in closed killed; do
+            for way in drain delete_topic delete_group delete-records delete-topic delete-offsets cat; do
+                echo "$way in a $state store with the limit $limit"
+                rm -rf m/d m/filler
+                c ${state}_store m $limit
+                fill_xfs
+                free_space_of_store $way
+            done
+        done
+    done
+    # The smallest limit has too few blocks in reserve for a new file. Opening must not use up the reserve's eight files.
+    rm -r m/d m/filler
+    c closed_store m 1048576
+    for _ in $(seq 12); do
+        rm -f m/filler && fill_xfs
+        c use_store m open
+    done
+}
+
 group_file_in_a_lower_layer() {
     mounted -t tmpfs none layers
     log layers/lower/d 10

@@ -1,11 +1,14 @@
 //! File and memory calls of Linux.
 
-use std::ffi::CStr;
+use std::ffi::{CStr, CString};
 use std::fs::File;
 use std::io;
 use std::num::NonZeroUsize;
+use std::ops::Range;
 use std::os::fd::AsRawFd;
+use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::FileExt;
+use std::path::Path;
 
 use once_cell::race::OnceNonZeroUsize;
 
@@ -41,22 +44,44 @@ pub(crate) fn start_write_back(file: &File) -> io::Result<()> {
         })
 }
 
-/// Gives the first `len` bytes their blocks without writing them. EOPNOTSUPP if the file system cannot.
-pub(crate) fn allocate(file: &File, len: u64) -> io::Result<()> {
-    let len = len
-        .try_into()
-        .map_err(|_| io::Error::from_raw_os_error(libc::EFBIG))?;
+/// Gives a range that is not empty its blocks without writing them. EOPNOTSUPP if the file system cannot.
+pub(crate) fn allocate(file: &File, range: Range<u64>) -> io::Result<()> {
+    let too_large = |_| io::Error::from_raw_os_error(libc::EFBIG);
+    let start = range.start.try_into().map_err(too_large)?;
+    let len = (range.end - range.start).try_into().map_err(too_large)?;
     loop {
         // SAFETY: the descriptor is open.
-        match checked(unsafe { libc::fallocate(file.as_raw_fd(), 0, 0, len) }) {
+        match checked(unsafe { libc::fallocate(file.as_raw_fd(), 0, start, len) }) {
             Err(e) if e.kind() == io::ErrorKind::Interrupted => {}
             outcome => return outcome.map(drop),
         }
     }
 }
 
+pub(crate) fn is_xfs(dir: &Path) -> bool {
+    const MAGIC: i128 = 0x5846_5342;
+    let Ok(name) = CString::new(dir.as_os_str().as_bytes()) else {
+        return false;
+    };
+    // SAFETY: all fields are integers, for which zero is valid.
+    let mut found: libc::statfs = unsafe { std::mem::zeroed() };
+    // SAFETY: the name is NUL-terminated, and the kernel writes into a struct of its own type.
+    let status = unsafe { libc::statfs(name.as_ptr(), &raw mut found) };
+    status == 0 && i128::from(found.f_type) == MAGIC
+}
+
+/// Renames a file, but fails if `to` exists.
+pub(crate) fn rename_new(from: &Path, to: &Path) -> io::Result<()> {
+    let name = |path: &Path| CString::new(path.as_os_str().as_bytes());
+    rename(&name(from)?, &name(to)?, libc::RENAME_NOREPLACE)
+}
+
 /// Swaps two names atomically.
 pub(crate) fn exchange(one: &CStr, other: &CStr) -> io::Result<()> {
+    rename(one, other, libc::RENAME_EXCHANGE)
+}
+
+fn rename(one: &CStr, other: &CStr, flags: libc::c_uint) -> io::Result<()> {
     // glibc 2.17 and musl have no wrapper for this call.
     // SAFETY: both strings are NUL-terminated and outlive the call.
     checked(unsafe {
@@ -66,7 +91,7 @@ pub(crate) fn exchange(one: &CStr, other: &CStr) -> io::Result<()> {
             one.as_ptr(),
             libc::AT_FDCWD,
             other.as_ptr(),
-            libc::RENAME_EXCHANGE,
+            flags,
         )
     })
     .map(drop)

@@ -3,7 +3,9 @@
 use std::ffi::CStr;
 use std::fs::File;
 use std::io;
+use std::ops::Range;
 use std::os::fd::AsRawFd;
+use std::path::Path;
 
 use super::checked;
 
@@ -14,8 +16,17 @@ pub(crate) use sync_all as sync_data;
 pub(crate) const O_LARGEFILE: libc::c_int = 0;
 
 /// The caller writes zeros instead.
-pub(crate) fn allocate(_file: &File, _len: u64) -> io::Result<()> {
+pub(crate) fn allocate(_file: &File, _range: Range<u64>) -> io::Result<()> {
     Err(io::Error::from_raw_os_error(libc::EOPNOTSUPP))
+}
+
+pub(crate) fn is_xfs(_dir: &Path) -> bool {
+    false
+}
+
+/// Only XFS needs it.
+pub(crate) fn rename_new(_from: &Path, _to: &Path) -> io::Result<()> {
+    Err(io::Error::from_raw_os_error(libc::ENOTSUP))
 }
 
 /// The standard library uses `F_FULLFSYNC`, which network file systems reject. Only then is `fsync` used.

@@ -25,8 +25,8 @@ pub(super) use chosen::{
     Event, Futex, Notifier, O_PATH, TimedEvent, birth_time, is_standard_closed, next_data,
 };
 pub(super) use os::{
-    O_LARGEFILE, ResidentMemory, allocate, drop_pages, exchange, stack_overhead, start_write_back,
-    sync_all, sync_data,
+    O_LARGEFILE, ResidentMemory, allocate, drop_pages, exchange, is_xfs, rename_new,
+    stack_overhead, start_write_back, sync_all, sync_data,
 };
 
 use std::io;

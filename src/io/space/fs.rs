@@ -107,7 +107,7 @@ impl FileSystem for SpaceFs {
         let Some(space) = space.flatten() else {
             return open();
         };
-        let open = || space.creating(open);
+        let open = || space.creating(Some(path), open);
         let (base, account) = match space.ledger.get() {
             None => (open()?, None),
             Some(ledger) => {
@@ -132,7 +132,7 @@ impl FileSystem for SpaceFs {
         let Some(space) = self.spaces.holding(path) else {
             return self.base.create_dir(path);
         };
-        let create = || space.creating(|| self.base.create_dir(path));
+        let create = || space.creating(None, || self.base.create_dir(path));
         match space.ledger.get() {
             Some(ledger) if ledger.find(path).is_none() => {
                 Self::create(ledger, path, true, create).map(drop)
@@ -190,7 +190,7 @@ impl FileSystem for SpaceFs {
         let lock = || self.base.lock(path);
         self.spaces
             .holding(path)
-            .map_or_else(lock, |space| space.creating(lock))
+            .map_or_else(lock, |space| space.creating(Some(path), lock))
     }
 
     fn is_locked(&self, path: &Path) -> Result<bool> {

@@ -6,7 +6,7 @@
 //! |---|---|---|
 //! | Appends and new logs | Leave the [headroom](budget) | Fail until the reserve is whole again |
 //! | Upkeep: rolls, checkpoints, compaction | Leave the headroom for commits | Fail |
-//! | [Essential](Spaces::essential): commits, markers, configuration, truncation | May reach the limit | Shrink the reserve |
+//! | [Essential](Spaces::essential): commits, markers, configuration, truncation, the roll of a deletion | May reach the limit | Shrink the reserve |
 
 mod budget;
 mod fs;
@@ -27,6 +27,7 @@ pub(crate) use budget::{Budget, Demand, Rank, Request, Usage};
 pub(crate) use fs::SpaceFs;
 use inodes::Inodes;
 pub(crate) use inodes::PREFIX as RESERVE_INODE_PREFIX;
+pub(super) use inodes::return_inode;
 use ledger::Ledger;
 use reserve::Reserve;
 pub(crate) use reserve::{FILE as RESERVE_FILE, borrowing_reserve};
@@ -57,6 +58,11 @@ fn with_essential<T>(is_essential: bool, work: impl FnOnce() -> T) -> T {
     }
     let _restore = Restore(IS_ESSENTIAL.replace(is_essential));
     work()
+}
+
+/// XFS wants far more free blocks for a new file than it then uses.
+fn is_on_xfs(fs: &dyn FileSystem, dir: &Path) -> bool {
+    fs.uses_descriptors() && super::platform::is_xfs(dir)
 }
 
 /// The file system that holds a directory.
@@ -261,9 +267,10 @@ impl Space {
             && !reserve.is_whole()
         {
             refill_before_append(reserve)?;
+            // This runs only until the reserve is whole, which a commit may achieve first.
             self.inodes
                 .get()
-                .filter(|_| !is_essential())
+                .filter(|_| !is_essential() || reserve.is_whole())
                 .inspect(|inodes| inodes.refill());
         }
         match self.ledger.get() {
@@ -399,19 +406,21 @@ impl Space {
         }
     }
 
-    /// As [`Self::writing`], for a call that may create a file or a directory.
-    fn creating<T>(&self, create: impl Fn() -> Result<T>) -> Result<T> {
+    /// As [`Self::writing`], for a call that may create the `file`, or else a directory.
+    fn creating<T>(&self, file: Option<&Path>, create: impl Fn() -> Result<T>) -> Result<T> {
+        let inodes_for = |error: &Error| {
+            let may_draw = is_essential() && reserve::is_disk_full(error);
+            self.inodes.get().filter(|_| may_draw)
+        };
         // The error does not tell whether blocks or inodes are lacking.
-        self.writing(0, || match create() {
-            Err(e)
-                if is_essential()
-                    && reserve::is_disk_full(&e)
-                    && self.inodes.get().is_some_and(Inodes::draw) =>
-            {
-                create()
-            }
+        let created = self.writing(0, || match create() {
+            Err(e) if inodes_for(&e).is_some_and(Inodes::draw_first) => create(),
             outcome => outcome,
-        })
+        });
+        match created {
+            Err(e) if inodes_for(&e).is_some_and(|inodes| inodes.draw_last(file)) => create(),
+            outcome => outcome,
+        }
     }
 
     #[cold]

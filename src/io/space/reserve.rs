@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU8, Ordering::SeqCst};
 
 use parking_lot::Mutex;
 
-use super::Volume;
+use super::{Volume, inodes, is_on_xfs};
 use crate::error::{Error, Result};
 use crate::io::{FileSystem, OpenMode};
 
@@ -16,6 +16,8 @@ pub(crate) const FILE: &str = "klog.reserve";
 /// Enough for a first commit, which creates the offsets log, and for the commits until that is compacted.
 const BLOCKS_MIN: u64 = 32;
 const BYTES_MAX: u64 = 256 << 10;
+/// Also covers the free blocks that XFS wants before it creates a file.
+const XFS_BYTES_MAX: u64 = 512 << 10;
 /// What an append may write beside its batch.
 const ROLL_BLOCKS: u64 = 8;
 
@@ -41,29 +43,32 @@ pub(super) fn is_disk_full(error: &Error) -> bool {
     error.is_no_space() && matches!(error.os_errno(), Some(libc::ENOSPC | libc::EDQUOT))
 }
 
-/// Runs a write of `bytes` in a log directory that another process may own. On a full disk it shrinks the reserve until the write
-/// fits, and returns what is left. It does not touch a reserve that is down to half of the smallest size.
-pub(crate) fn borrowing_reserve(
+/// Runs a write of `bytes` to `file`, which it may create, in a log directory that another process may own. On a full disk it
+/// shrinks the reserve until the write fits, and returns what is left. It takes no blocks from a reserve that is down to half of
+/// the smallest size.
+pub(crate) fn borrowing_reserve<T>(
     fs: &Arc<dyn FileSystem>,
     dir: &Path,
+    file: &Path,
     bytes: u64,
-    write: impl Fn() -> Result<()>,
-) -> Result<()> {
+    write: impl Fn() -> Result<T>,
+) -> Result<T> {
     let mut outcome = write();
-    let is_full = |outcome: &Result<()>| outcome.as_ref().is_err_and(is_disk_full);
+    let is_full = |outcome: &Result<T>| outcome.as_ref().is_err_and(is_disk_full);
     let Some(volume) = is_full(&outcome).then(|| fs.volume(dir)).flatten() else {
         return outcome;
     };
     let reserve = Reserve::new(fs, dir, volume, Some(0));
     let held = reserve.len();
-    if held < reserve.bytes / 2 + bytes {
-        return outcome;
-    }
+    let may_draw = held >= reserve.bytes / 2 + bytes;
     // To create a file, XFS wants far more free blocks than it then uses. The owner may also take the freed space back first.
     for doublings in 0..BLOCKS_MIN {
-        if !is_full(&outcome) || !reserve.draw(bytes << doublings) {
+        if !may_draw || !is_full(&outcome) || !reserve.draw(bytes << doublings) {
             break;
         }
+        outcome = write();
+    }
+    if is_full(&outcome) && inodes::hand_over(&**fs, dir, file) {
         outcome = write();
     }
     while reserve.len() < held
@@ -81,8 +86,14 @@ impl Reserve {
         volume: Volume,
         limit: Option<u64>,
     ) -> Self {
-        let share = volume.bytes.min(limit.unwrap_or(u64::MAX)) / 32;
-        let wanted = share.min(BYTES_MAX).max(BLOCKS_MIN * volume.block_bytes);
+        let space = volume.bytes.min(limit.unwrap_or(u64::MAX));
+        let share = if is_on_xfs(&**fs, dir) {
+            // A new file needs about 200 KiB there, for which even a small limit gives up to an eighth.
+            (space / 32).clamp((space / 8).min(BYTES_MAX), XFS_BYTES_MAX)
+        } else {
+            (space / 32).min(BYTES_MAX)
+        };
+        let wanted = share.max(BLOCKS_MIN * volume.block_bytes);
         let bytes = wanted.min(volume.bytes / 8);
         Self {
             fs: Arc::clone(fs),

@@ -23,7 +23,7 @@ use crate::error::Result;
 use crate::format::epoch_checkpoint;
 use crate::format::names::{FileState, SegmentFile, SegmentFileKind};
 use crate::io::{
-    DirEntry, EntryKind, File, FileIdentity, FileLock, FileSystem, OpenMode, Stat,
+    DirEntry, EntryKind, File, FileIdentity, FileLock, FileSystem, OpenMode, Spaces, Stat,
     remove_file_if_exists, replace_file,
 };
 use crate::types::{TimestampMs, to_usize};
@@ -120,13 +120,19 @@ impl SpilledFiles {
 pub(crate) struct SpillFs {
     disk: Arc<dyn FileSystem>,
     spilled: Arc<SpilledFiles>,
+    spaces: Arc<Spaces>,
 }
 
 impl SpillFs {
     /// The file system for the log in `dir`. The spilled files of an earlier log there are discarded.
     pub(crate) fn new(disk: Arc<dyn FileSystem>, health: &DirHealth, dir: &Path) -> Self {
         let spilled = Arc::clone(&health.shared.spilled);
-        let fs = Self { disk, spilled };
+        let spaces = Arc::clone(health.shared.spaces());
+        let fs = Self {
+            disk,
+            spilled,
+            spaces,
+        };
         fs.discard(dir);
         fs
     }
@@ -216,8 +222,17 @@ impl FileSystem for SpillFs {
     fn open(&self, path: &Path, mode: OpenMode) -> Result<Arc<dyn File>> {
         let file = match self.spilled.get(path) {
             Some(file) => file,
-            None if mode == OpenMode::Read || !is_allowed() || !is_derived(path) => {
-                return self.disk.open(path, mode);
+            None if mode == OpenMode::Read || !is_allowed() => return self.disk.open(path, mode),
+            None if !is_derived(path) => {
+                let is_new_segment =
+                    || kind_of(path) == Some(SegmentFileKind::Log) && self.disk.stat(path).is_err();
+                return match self.disk.open(path, mode) {
+                    // The active segment can be deleted only once it has a successor.
+                    Err(e) if e.is_no_space() && is_new_segment() => {
+                        self.spaces.essential(|| self.disk.open(path, mode))
+                    }
+                    opened => opened,
+                };
             }
             None => match self.disk.open(path, mode) {
                 Ok(file) => {

@@ -11,8 +11,8 @@ use crate::format::incomplete::{self, Incomplete};
 use crate::format::names::{DirKind, SegmentFile, SegmentFileKind, classify_dir};
 use crate::format::{marker, meta_properties, store_file};
 use crate::io::{
-    DirEntry, EntryKind, FileLock, FileSystem, OpenMode, SMALL_FILE_BYTES_MAX, create_dir_all,
-    read_parsed, sync_name,
+    DirEntry, EntryKind, FileLock, FileSystem, OpenMode, SMALL_FILE_BYTES_MAX, borrowing_reserve,
+    create_dir_all, read_parsed, sync_name,
 };
 use crate::log::FindingKind;
 use crate::manager::context::Context;
@@ -73,7 +73,7 @@ pub(in crate::manager) fn open_dirs(
     }
     ensure_any_online(&dirs)?;
     for dir in dirs.iter().filter(|dir| dir.is_online()) {
-        match lock_dir(fs, &dir.path) {
+        match lock_dir(fs, context.disk(), &dir.path) {
             Ok(Some(lock)) => *dir.lock.lock() = Some(dir.health.locked_by(lock)),
             Ok(None) => {
                 return Err(Error::new(
@@ -269,10 +269,15 @@ fn validate(fs: &dyn FileSystem, path: &Path, missing: MissingDir) -> Result<Pat
     fs.canonicalize(path)
 }
 
-/// Locks a log directory. If there is no inode for the lock file, removes an offset index, which loading rebuilds. That is
-/// safe without the lock: a directory that is in use has a lock file.
-fn lock_dir(fs: &dyn FileSystem, dir: &Path) -> Result<Option<Box<dyn FileLock>>> {
-    let lock = || fs.lock(&dir.join(LOCK_FILE));
+/// Locks a log directory. On a full disk the lock file borrows from the reserve. If there is still no inode for it, removes an
+/// offset index, which loading rebuilds. That is safe without the lock: a directory that is in use has a lock file.
+fn lock_dir(
+    fs: &dyn FileSystem,
+    disk: &Arc<dyn FileSystem>,
+    dir: &Path,
+) -> Result<Option<Box<dyn FileLock>>> {
+    let path = dir.join(LOCK_FILE);
+    let lock = || borrowing_reserve(disk, dir, &path, 1, || fs.lock(&path));
     match lock() {
         Err(e) if e.is_no_space() && remove_an_index(fs, dir)? => lock(),
         outcome => outcome,
