@@ -1,5 +1,6 @@
 //! Gives what root creates in another user's directory to that user, so that a broker running as that user can open it.
-//! In a directory of root that a group may write, such as a container's volume, the group gets access instead.
+//! If the directory's group may write it, as in a container's volume or a shared store, the group gets access too, whatever root's
+//! umask is.
 //!
 //! That user controls the names in the directory. Ownership is therefore changed only through a descriptor, and root writes
 //! through a symbolic link only to a file that the user owns.
@@ -86,12 +87,18 @@ fn share(file: &File, gid: u32, access: u32) -> io::Result<()> {
     file.set_permissions(fs::Permissions::from_mode(mode & 0o7777))
 }
 
+fn is_shared(dir: &fs::Metadata) -> bool {
+    dir.mode() & (STICKY | GROUP_WRITE) == GROUP_WRITE
+}
+
 /// A name in a directory of another user, as seen by root.
 struct ForeignEntry<'p> {
     dir: File,
     name: &'p Path,
     uid: u32,
     gid: u32,
+    /// Whether the directory's group may replace its entries.
+    is_shared: bool,
 }
 
 impl<'p> ForeignEntry<'p> {
@@ -104,7 +111,7 @@ impl<'p> ForeignEntry<'p> {
         };
         let parent = Path::new(".").join(parent);
         let found = fs::metadata(&parent)?;
-        if found.uid() == 0 && found.mode() & (STICKY | GROUP_WRITE) != GROUP_WRITE {
+        if found.uid() == 0 && !is_shared(&found) {
             return Ok(None);
         }
         let dir = descriptor::open(None, &parent, O_PATH | O_DIRECTORY)?;
@@ -114,6 +121,7 @@ impl<'p> ForeignEntry<'p> {
             name: name.as_ref(),
             uid: owner.uid(),
             gid: owner.gid(),
+            is_shared: is_shared(&owner),
         }))
     }
 
@@ -137,7 +145,8 @@ impl<'p> ForeignEntry<'p> {
     }
 
     fn give(&self, file: &File) -> io::Result<()> {
-        if self.uid == 0 {
+        // The mode comes first: without CAP_FOWNER, root can change it only while it owns the file.
+        if self.is_shared {
             let access = if file.metadata()?.is_dir() {
                 0o070
             } else {
@@ -145,6 +154,8 @@ impl<'p> ForeignEntry<'p> {
             };
             // A file system without owners rejects this, and needs none.
             let _ = share(file, self.gid, access);
+        }
+        if self.uid == 0 {
             return Ok(());
         }
         match fchown(file, Some(self.uid), Some(self.gid)) {

@@ -126,6 +126,30 @@ root_on_a_group_volume() {
     for name in t-0 u-0; do echo y | as 4242 append d $name --template %v; done
 }
 
+# Root changes a store that one member of the group has created, and another member uses it.
+root_in_a_shared_store() {
+    c closed_store . 0
+    tar -cf store.tar d && exec 4<store.tar
+    group_volume 0
+    cat <&4 >store.tar
+    for umask in 022 077; do
+        rm -r d && tar -xf store.tar
+        chown -R 4242:4243 d && chown 0 d && chmod -R ug+rw d && find d -type d -exec chmod 2775 {} +
+        umask $umask
+        for line in "delete-records d jobs --before end --apply" "config d jobs --set retention.ms=1d" "config d --max-bytes 9M" \
+            "groups d --group h --topic jobs --reset-offsets --to-earliest --apply" "cat d jobs --group c" \
+            "erase d jobs --key k --apply" "truncate d jobs-0 --at 20 --apply" "clean d __consumer_offsets --config klog.unmanaged.topics=manage" \
+            "retain d jobs --config retention.ms=1" \
+            "append d new-0 --create" "recover d" "repair d --apply"; do
+            rm -f d/jobs-1/*.index
+            # shellcheck disable=SC2086 # the line has several arguments
+            as 0 $line </dev/null >/dev/null
+            [ -z "$(find d ! -gid 4243 -o ! -perm -060 -o -type d ! -perm -2070 | tee /dev/stderr)" ]
+            (umask 002 && echo k | as 4244 append d jobs-0 --template %v && echo k:v | as 4244 append d jobs --template %k:%v) >/dev/null
+        done
+    done
+}
+
 consumer_with_a_strict_umask() {
     group_volume 4242
     install -d -o 4242 backup

@@ -54,6 +54,7 @@ cases! {
     clock_set_back
     root_keeps_the_owner
     root_on_a_group_volume
+    root_in_a_shared_store
     consumer_with_a_strict_umask
     consumer_of_many_partitions
     consumer_on_full_xfs
