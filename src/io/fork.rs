@@ -1,7 +1,7 @@
 //! Process-wide state that stays usable in a forked child.
 //!
 //! A child has only the thread that forked, so a lock that another thread held stays locked for ever. A child also shares
-//! its parent's open file descriptions, and with them the directory locks.
+//! its parent's open file descriptions, and with them the directory locks and the space of [deleted files](super::revoked).
 
 use std::cell::RefCell;
 use std::fs;
@@ -12,14 +12,21 @@ use std::os::fd::{AsRawFd, RawFd};
 use std::sync::atomic::{AtomicBool, AtomicPtr, AtomicU64, Ordering::SeqCst};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use super::revoked::Frozen;
+
 static FORKS: AtomicU64 = AtomicU64::new(0);
 
 /// The descriptors of all [`ParentOnlyFile`]s. Unlocking the standard mutex involves no other lock, so a child can do it.
 static PARENT_ONLY: Mutex<Vec<RawFd>> = Mutex::new(Vec::new());
 
 thread_local! {
-    /// Keeps [`PARENT_ONLY`] locked across a fork by this thread.
-    static FORKING: RefCell<Option<MutexGuard<'static, Vec<RawFd>>>> = const { RefCell::new(None) };
+    static FORKING: RefCell<Option<Forking>> = const { RefCell::new(None) };
+}
+
+/// The locks that a thread holds across its fork.
+struct Forking {
+    parent_only: MutexGuard<'static, Vec<RawFd>>,
+    revoked: Frozen,
 }
 
 fn parent_only() -> MutexGuard<'static, Vec<RawFd>> {
@@ -28,7 +35,10 @@ fn parent_only() -> MutexGuard<'static, Vec<RawFd>> {
 
 extern "C" fn before_fork() {
     let _ = FORKING.try_with(|guard| {
-        _ = guard.borrow_mut().get_or_insert_with(parent_only);
+        _ = guard.borrow_mut().get_or_insert_with(|| Forking {
+            parent_only: parent_only(),
+            revoked: Frozen::new(),
+        });
     });
 }
 
@@ -38,8 +48,9 @@ extern "C" fn in_parent() {
 
 extern "C" fn in_child() {
     FORKS.fetch_add(1, SeqCst);
-    if let Ok(Some(mut descriptors)) = FORKING.try_with(RefCell::take) {
-        for fd in descriptors.drain(..) {
+    if let Ok(Some(mut forking)) = FORKING.try_with(RefCell::take) {
+        forking.revoked.revoke_all();
+        for fd in forking.parent_only.drain(..) {
             // SAFETY: the descriptor is open, and its `ParentOnlyFile` does not close it in a child.
             unsafe { libc::close(fd) };
         }
@@ -47,6 +58,7 @@ extern "C" fn in_child() {
 }
 
 /// The number of forks between the first call of [`watch_forks`] and this process.
+#[inline]
 pub(crate) fn forks() -> u64 {
     FORKS.load(SeqCst)
 }
@@ -55,7 +67,7 @@ pub(crate) fn forks() -> u64 {
 pub(crate) fn watch_forks() {
     static IS_INSTALLED: AtomicBool = AtomicBool::new(false);
     if !IS_INSTALLED.load(SeqCst) {
-        // SAFETY: the child's handler uses only atomics, a futex and close. The library is linked never to be unloaded.
+        // SAFETY: the child's handler uses only atomics, a futex and system calls. The library is linked never to be unloaded.
         unsafe { libc::pthread_atfork(Some(before_fork), Some(in_parent), Some(in_child)) };
         IS_INSTALLED.store(true, SeqCst);
     }

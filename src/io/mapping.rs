@@ -7,6 +7,8 @@ use std::ops::Deref;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 
+use super::revoked::RevokedInChild;
+
 /// The most indexes and segments that a process maps: a sixteenth of the default `vm.max_map_count`. Others use pread.
 const MAPPINGS_MAX: usize = 4096;
 
@@ -35,7 +37,7 @@ pub struct Mapping(Inner);
 
 #[derive(Clone, Debug)]
 enum Inner {
-    Mapped(Arc<(memmap2::Mmap, Permit)>),
+    Mapped(Arc<(RevokedInChild<memmap2::Mmap>, Permit)>),
     Heap(Arc<[u8]>),
 }
 
@@ -51,7 +53,7 @@ impl Mapping {
         matches!(self.0, Inner::Mapped(_))
     }
 
-    pub(super) fn from_mmap(map: memmap2::Mmap, permit: Permit) -> Self {
+    pub(super) fn from_mmap(map: RevokedInChild<memmap2::Mmap>, permit: Permit) -> Self {
         Self(Inner::Mapped(Arc::new((map, permit))))
     }
 }

@@ -32,6 +32,7 @@ mod platform;
 mod pool;
 mod read_only;
 mod real;
+mod revoked;
 #[cfg(any(test, feature = "sim"))]
 pub mod sim;
 pub(crate) mod socket;

@@ -15,6 +15,7 @@ use parking_lot::Mutex;
 
 use super::mapping::Permit;
 use super::pin::{self, Pin, PinMemory, PinnedBytes};
+use super::revoked::RevokedInChild;
 use super::window::Window;
 use super::{
     DirEntry, EntryKind, File, FileIdentity, FileLock, FileSystem, Mapping, OpenMode, Permissions,
@@ -29,7 +30,7 @@ pub struct RealFs;
 
 #[derive(Debug)]
 struct RealFile {
-    file: fs::File,
+    file: RevokedInChild<fs::File>,
     /// The name at opening, for messages.
     path: Box<Path>,
     window: Mutex<Option<Box<Window>>>,
@@ -114,7 +115,7 @@ impl File for RealFile {
     /// Avoids `stat`, after which Linux records the exact time of the owner's next write, at the cost of a journal entry.
     fn take_in_growth(&self) -> Result<u64> {
         // No read or write uses the descriptor's position.
-        (&self.file).seek(SeekFrom::End(0)).or_else(|_| self.len())
+        (&*self.file).seek(SeekFrom::End(0)).or_else(|_| self.len())
     }
 
     fn written_from(&self, position: u64) -> Result<Option<u64>> {
@@ -169,11 +170,11 @@ impl File for RealFile {
         // itself never cuts a file that is mapped; readers check the length before they touch a mapping of a file that
         // another process may cut (HC42). The bytes are only ever read as plain bytes, so a concurrent change can give
         // wrong bytes, which checksums find, but no invalid value.
-        let map = unsafe {
+        let map = RevokedInChild::new(|| unsafe {
             memmap2::MmapOptions::new()
                 .len(to_usize(len))
-                .map(&self.file)
-        };
+                .map(&*self.file)
+        });
         map.map(|map| Some(Mapping::from_mmap(map, permit)))
             .map_err(|e| Error::from_io("map", &self.path, &e))
     }
@@ -182,6 +183,7 @@ impl File for RealFile {
         if range.is_empty() {
             return Ok(PinnedBytes::copied(Vec::new()));
         }
+        // A forked child keeps this descriptor and the mapping, because a view is valid until it is closed.
         let fd = OwnedFd::from(
             self.file
                 .try_clone()
@@ -197,7 +199,7 @@ impl File for RealFile {
             let mut options = memmap2::MmapOptions::new();
             options.offset(range.start).len(len);
             // SAFETY: as in `map`; the pin keeps klog from cutting the file below the end of the mapping.
-            match unsafe { options.map(&self.file) } {
+            match unsafe { options.map(&*self.file) } {
                 Ok(map) => return Ok(PinnedBytes::mapped(map, fd, range.start, pin)),
                 Err(e) if e.raw_os_error() == Some(libc::ENOMEM) => {
                     return Err(Error::from_io("map", &self.path, &e));
@@ -256,7 +258,8 @@ impl FileSystem for RealFs {
             return Err(fail(std::io::Error::from_raw_os_error(libc::EFBIG)));
         }
         let file = RealFile {
-            file: owner::open_writable(path, libc::O_CREAT).map_err(fail)?,
+            file: RevokedInChild::new(|| owner::open_writable(path, libc::O_CREAT))
+                .map_err(fail)?,
             path: path.into(),
             window: Mutex::default(),
             _counted: descriptor::Counted::new(),
@@ -277,12 +280,12 @@ impl FileSystem for RealFs {
     }
 
     fn open(&self, path: &Path, mode: OpenMode) -> Result<Arc<dyn File>> {
-        let file = match mode {
+        let file = RevokedInChild::new(|| match mode {
             OpenMode::Read => descriptor::open(None, path, libc::O_RDONLY),
             OpenMode::ReadWrite => owner::open_writable(path, 0),
             OpenMode::Create => owner::open_writable(path, libc::O_CREAT),
             OpenMode::Truncate => owner::open_writable(path, libc::O_CREAT | libc::O_TRUNC),
-        }
+        })
         .map_err(|e| Error::from_io("open", path, &e))?;
         Ok(Arc::new(RealFile {
             file,
@@ -373,7 +376,8 @@ impl FileSystem for RealFs {
 
     fn set_modified(&self, path: &Path, time: TimestampMs) -> Result<()> {
         let fail = |e: std::io::Error| Error::from_io("set the time of", path, &e);
-        let file = descriptor::open(None, path, libc::O_RDONLY).map_err(fail)?;
+        let file =
+            RevokedInChild::new(|| descriptor::open(None, path, libc::O_RDONLY)).map_err(fail)?;
         let time = UNIX_EPOCH + Duration::from_millis(u64::try_from(time.0).unwrap_or(0));
         file.set_modified(time).map_err(fail)
     }

@@ -7,6 +7,7 @@ use std::sync::atomic::{Ordering, fence};
 use memmap2::{MmapOptions, MmapRaw};
 
 use super::mapping::Permit;
+use super::revoked::RevokedInChild;
 use crate::types::to_usize;
 
 /// The size of a mapping. It may reach beyond the end of the file, where it is not touched.
@@ -16,7 +17,7 @@ const WINDOW_BYTES: u64 = 1 << 20;
 pub(super) struct Window {
     range: Range<u64>,
     /// `None` if the range could not be mapped.
-    map: Option<(MmapRaw, Permit)>,
+    map: Option<(RevokedInChild<MmapRaw>, Permit)>,
 }
 
 impl Window {
@@ -33,7 +34,11 @@ impl Window {
             self.move_to(file, position);
         }
         let fits = buf.len() as u64 <= self.range.end - position;
-        let Some((map, _)) = self.map.as_ref().filter(|_| fits) else {
+        let Some((map, _)) = self
+            .map
+            .as_ref()
+            .filter(|(map, _)| fits && !map.is_revoked())
+        else {
             return false;
         };
         let start = to_usize(position - self.range.start);
@@ -62,7 +67,8 @@ impl Window {
         self.map = permit.and_then(|permit| {
             let mut options = MmapOptions::new();
             options.offset(start).len(to_usize(WINDOW_BYTES));
-            Some((options.map_raw(file).ok()?, permit))
+            let map = RevokedInChild::new(|| options.map_raw(file));
+            Some((map.ok()?, permit))
         });
     }
 }

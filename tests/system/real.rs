@@ -62,6 +62,7 @@ cases! {
     group_file_in_a_lower_layer root_does_not_follow_links
     delete_with_held_handle mappings_of_retention closed_standard_descriptors syncs_of_plain_appends follower_expires_producers
     close_in_forked_child open_in_forked_child manager_in_forked_child lock_after_owner_died
+    deleted_segments_in_forked_child inherited_handles_spare_the_childs_files
 }
 
 #[cfg(feature = "portable")]
