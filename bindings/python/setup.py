@@ -22,6 +22,7 @@ from setuptools.command.build_ext import build_ext
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parent.parent
 CC = shlex.split(os.environ.get("CC", "cc"))
+SOURCES = ["native/records.c", "native/cancel.c", "native/fork.c"]
 
 
 def declarations() -> str:
@@ -89,7 +90,7 @@ class BuildNative(build_ext):
 with tempfile.TemporaryDirectory() as scratch:
     setup(
         version=re.findall(r'^version = "(.*)"', (ROOT / "Cargo.toml").read_text(), flags=re.M)[0],
-        ext_modules=[Extension("klog._native", ["native/records.c", "native/cancel.c"], py_limited_api=True)],
+        ext_modules=[Extension("klog._native", SOURCES, py_limited_api=True)],
         cmdclass={"build_ext": BuildNative},
         # A new build directory keeps the files of an earlier build out of the wheel.
         options={"bdist_wheel": {"py_limited_api": "cp310"}, "build": {"build_base": scratch}},

@@ -8,6 +8,7 @@
 #include <structmember.h>
 
 #include "cancel.h"
+#include "fork.h"
 #include "klog.h"
 
 enum { RECEIVE_MAX = 128 };
@@ -334,7 +335,7 @@ int add_record_functions(void) {
     PyObject *module = PyImport_ImportModule("klog._native");
     PyObject *type = module == NULL ? NULL : PyType_FromSpec(&spec);
     int ok = type != NULL && PyModule_AddObjectRef(module, "Fields", type) == 0 && PyModule_AddFunctions(module, functions) == 0 &&
-             PyModule_AddFunctions(module, cancel_functions) == 0;
+             PyModule_AddFunctions(module, cancel_functions) == 0 && add_fork_counter(module);
     if (!ok) {
         PyErr_WriteUnraisable(module);
     }

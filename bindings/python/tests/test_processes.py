@@ -107,3 +107,44 @@ def test_a_signal_lets_the_running_job_finish(jobs, spawn, name):
         store.topic("jobs").work("mail", handle, workers=2, stop=stop)
     """)
     assert child.communicate()[0] == "finished\n" and values(jobs, group="mail") == []
+
+
+# Forks as uWSGI does, without Python's fork hooks, while another thread is reopening or closing a store.
+FORK_IN_C = """
+import asyncio, ctypes, time, klog.aio
+libc = ctypes.PyDLL(None)
+store = klog.open(path)
+jobs = store.topic("jobs", klog.QUEUE)
+jobs.send_many(["a", "b"])
+reader = jobs.subscribe()
+next(reader)
+locked = threading.Event()
+
+def hold_lock():
+    with klog._handle.reopening():
+        locked.set()
+        time.sleep(600)
+
+threading.Thread(target=hold_lock, daemon=True).start()
+locked.wait()
+# Python itself hangs in the child if a thread was waiting for the GIL.
+time.sleep(0.5)
+if libc.fork() == 0:
+    libc.alarm(30)
+    try:
+        next(reader)
+    except klog.ClosedError as error:
+        print(error.status)
+    print({send}.offset)
+    store.close()
+    os._exit(0)
+print(os.wait()[1], jobs.send("d").offset, next(reader).value)
+os._exit(0)
+"""
+
+
+@pytest.mark.parametrize(
+    "send", ["jobs.send('c')", "asyncio.run(klog.aio.Topic(klog.aio.Store(store), 'jobs').send('c'))"]
+)
+def test_a_child_that_was_forked_in_c_reopens_the_store(spawn, send):
+    assert spawn(FORK_IN_C.format(send=send)).communicate() == ("KLOG_ERR_FORKED\n2\n0 3 b'b'\n", "")

@@ -1,5 +1,7 @@
 """A store's handle in one process, and what happens to it at a fork and at exit."""
 
+from __future__ import annotations
+
 import atexit
 import os
 import sys
@@ -11,17 +13,22 @@ from . import _arguments
 from ._calls import request
 from ._errors import Error, check, exiting
 from ._events import Events, logger
-from ._native import ffi, lib
+from ._native import ffi, forks, lib
 
-_open: "weakref.WeakValueDictionary[int, Handle]" = weakref.WeakValueDictionary()
+_open: weakref.WeakValueDictionary[int, Handle] = weakref.WeakValueDictionary()
 
-# Held while a child reopens a store.
-reopening = threading.RLock()
+_reopening: dict[int, threading.RLock] = {}
+
+
+def reopening() -> threading.RLock:
+    """Returns the lock that is held while a store is reopened or closed. A child never gets that of its parent."""
+    return _reopening.setdefault(forks(), threading.RLock())
 
 
 class Handle:
-    is_usable = False
-    is_inherited = False
+    """Nothing here depends on Python's fork hooks, which a server that forks in C does not run."""
+
+    _is_open = False
 
     def __init__(self, path: bytes, flags: int, max_bytes: int, timeout: _arguments.Duration | None) -> None:
         options = _arguments.struct("klog_store_options", flags=flags | lib.KLOG_STORE_EVENTS, max_bytes=max_bytes)
@@ -34,13 +41,23 @@ class Handle:
         except BaseException:
             lib.klog_store_close(self.store, ffi.NULL)
             raise
-        self.is_usable = True
+        self._forks = forks()
+        self._is_open = True
         _open[self.id] = self
         _close_with_child_process()
 
+    @property
+    def is_usable(self) -> bool:
+        return self._is_open and self._forks == forks()
+
+    @property
+    def is_inherited(self) -> bool:
+        return self._is_open and self._forks != forks()
+
     def close(self) -> None:
-        was_open = self.is_usable or self.is_inherited
-        self.is_usable = self.is_inherited = False
+        if self.is_inherited:
+            self.events.abandon()
+        was_open, self._is_open = self._is_open, False
         if was_open:
             try:
                 with suppress(Error):
@@ -63,12 +80,9 @@ def _handles() -> list[Handle]:
 
 
 def _after_fork() -> None:
-    global reopening
-    reopening = threading.RLock()
+    """Releases the descriptors before the child can close them behind their objects. Otherwise `close` does it."""
     for handle in _handles():
         handle.events.abandon()
-        if handle.is_usable:
-            handle.is_usable, handle.is_inherited = False, True
 
 
 def _close_all() -> None:

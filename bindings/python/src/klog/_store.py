@@ -65,7 +65,7 @@ class Store:
 
     def _handle(self) -> Handle:
         if not self._current.is_usable:
-            with _handle.reopening:
+            with _handle.reopening():
                 if self._current.is_inherited:
                     # Without the size limit, which an operator may have changed since.
                     self._current = Background(partial(Handle, bytes(self.path), self._flags, 0), None).result()
@@ -168,7 +168,7 @@ class Store:
 
     def close(self) -> None:
         """Closes the store and its subscriptions. Waiting calls raise ClosedError. Closing again has no effect."""
-        with _handle.reopening:
+        with _handle.reopening():
             self._current.close()
 
     def __enter__(self) -> Store:
