@@ -256,6 +256,7 @@ fn a_change_to_a_stopped_store_applies_no_retention() {
     drop(store);
     site.run("config d jobs --set retention.ms=1", "");
     site.run("config d --max-bytes 9M", "");
+    site.feed("append d users --template=%k:%v", "ada:1\n", 0, "records=1");
     site.run("cat d jobs", "v0");
 }
 
@@ -295,12 +296,18 @@ fn a_running_worker_follows_the_changes() {
 
 #[test]
 fn an_application_waits_for_a_command() {
-    for options in ["", " --config retention.bytes=-1"] {
-        let (site, _) = Site::new();
-        let mut command = site.spawn(
-            &format!("append d users --template=%k:%v{options}"),
+    for (line, input) in [
+        (
+            "users --template=%k:%v --config retention.bytes=-1",
             "ada:1\n",
-        );
+        ),
+        (
+            "users-1 --template=%o:%k:%v --keep-offsets --config retention.bytes=-1",
+            "5:ada:1\n",
+        ),
+    ] {
+        let (site, _) = Site::new();
+        let mut command = site.spawn(&format!("append d {line}"), input);
         while !site.run("cat d users", "").contains("ada") {
             assert!(command.try_wait().unwrap().is_none());
         }
@@ -319,6 +326,39 @@ fn an_application_waits_for_a_command() {
             assert!(command.wait_with_output().unwrap().status.success());
         });
     }
+}
+
+#[test]
+fn an_application_opens_beside_an_append_that_came_first() {
+    let (site, store) = Site::new();
+    store.topic("jobs", TopicKind::Queue).unwrap();
+    drop(store);
+    let mut command = site.spawn("append d jobs --template=%v", "first\n");
+    while !site.run("cat d jobs", "").contains("first") {
+        assert!(command.try_wait().unwrap().is_none());
+    }
+    let patience = Patience::of(Duration::from_secs(30));
+    let store = Store::open_with(site.path("d"), &StoreOptions::default(), &patience).unwrap();
+    let worker = worker(&store, "jobs");
+    let finish = |value: &str| {
+        let job = next(&worker);
+        assert_eq!(job.value.as_deref(), Some(value.as_bytes()));
+        store.ack(job.token, ENDLESS).unwrap();
+    };
+    finish("first");
+    writeln!(command.stdin.as_ref().unwrap(), "second").unwrap();
+    finish("second");
+    let output = command.wait_with_output().unwrap();
+    assert_eq!(
+        output.stdout,
+        b"jobs-0 appended records=2 batches=2 first=0 last=1\n"
+    );
+    assert!(
+        output.status.success() && output.stderr.is_empty(),
+        "{output:?}"
+    );
+    store.named("jobs").send("k", "third").unwrap();
+    finish("third");
 }
 
 #[test]

@@ -66,16 +66,28 @@ fn options() -> StoreOptions {
     options
 }
 
-/// Runs `work` on a store, whether or not an application has it open.
+/// Runs `work` on a store, whether or not an application has it open. Applications wait while it has a stopped store.
 pub(crate) fn change<T>(dir: &Path, work: impl FnOnce(&Store) -> Result<T>) -> Result<T> {
+    run(dir, try_lock(dir)?, work)
+}
+
+/// As [`change`], for work that may never end. It opens a stopped store as an application does, so it lets others in and applies
+/// retention.
+pub(crate) fn share<T>(dir: &Path, work: impl FnOnce(&Store) -> Result<T>) -> Result<T> {
+    unlock();
+    run(dir, false, work)
+}
+
+fn run<T>(dir: &Path, is_alone: bool, work: impl FnOnce(&Store) -> Result<T>) -> Result<T> {
     // This process may become the owner, and then serves the applications.
     memory::lift();
-    let store = if try_lock(dir)? {
+    let store = if is_alone {
         admin::open_alone(memory::files(), dir, options())?
     } else {
         Store::open_with(dir, &options(), &Patience::ENDLESS)?
     };
-    let (done, closed) = (work(&store), allow_full_disk(store.close()));
+    let done = work(&store);
+    let closed = allow_full_disk(store.close());
     done.and_then(|done| closed.map(|()| done))
 }
 

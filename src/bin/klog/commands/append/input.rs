@@ -7,6 +7,9 @@ use std::time::Duration;
 use klog::io::{Clock, SystemClock};
 
 const CHUNK_BYTES: usize = 64 << 10;
+/// Input is short if it ends within this time and this size.
+const SHORT_MS: i64 = 500;
+const SHORT_BYTES: usize = 8 << 20;
 
 pub(crate) struct Input {
     /// On the monotonic clock, in ms. A read that would wait beyond it fails with `TimedOut`, and may be repeated.
@@ -39,15 +42,29 @@ impl Input {
             chunk: Cursor::default(),
         })
     }
+
+    /// Reads ahead to find out whether the input is short. Call it before the first read.
+    pub(crate) fn is_short(&mut self) -> Result<bool> {
+        let deadline = SystemClock.monotonic().0 + SHORT_MS;
+        while self.chunk.get_ref().len() <= SHORT_BYTES && SystemClock.monotonic().0 < deadline {
+            match self.chunks.recv_timeout(time_until(deadline)) {
+                Ok(chunk) => self.chunk.get_mut().append(&mut chunk?),
+                Err(end) => return Ok(end == RecvTimeoutError::Disconnected),
+            }
+        }
+        Ok(false)
+    }
+}
+
+fn time_until(deadline: i64) -> Duration {
+    let left = deadline - SystemClock.monotonic().0;
+    Duration::from_millis(left.try_into().unwrap_or(0))
 }
 
 impl BufRead for Input {
     fn fill_buf(&mut self) -> Result<&[u8]> {
         if self.chunk.fill_buf()?.is_empty() {
-            let timeout = self.deadline.map_or(Duration::MAX, |deadline| {
-                let left = deadline - SystemClock.monotonic().0;
-                Duration::from_millis(left.try_into().unwrap_or(0))
-            });
+            let timeout = self.deadline.map_or(Duration::MAX, time_until);
             match self.chunks.recv_timeout(timeout) {
                 Ok(chunk) => self.chunk = Cursor::new(chunk?),
                 Err(RecvTimeoutError::Timeout) => return Err(ErrorKind::TimedOut.into()),

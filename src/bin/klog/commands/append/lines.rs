@@ -18,7 +18,12 @@ const LINE_BYTES_MAX: u64 = 16 << 20;
 const LINGER_MS: i64 = 1000;
 
 /// Appends all lines. `writers` has one entry for each partition. An error says what was stored, and where to resume.
-pub(super) fn feed(writers: &mut [Writer<'_>], format: &Format, batch_bytes: usize) -> Result<()> {
+pub(super) fn feed(
+    input: Input,
+    writers: &mut [Writer<'_>],
+    format: &Format,
+    batch_bytes: usize,
+) -> Result<()> {
     let mut feeder = Feeder {
         sticky: usize::try_from(SystemClock.now().0).unwrap_or(0) % writers.len(),
         writers,
@@ -27,7 +32,7 @@ pub(super) fn feed(writers: &mut [Writer<'_>], format: &Format, batch_bytes: usi
         due: None,
         line: 0,
     };
-    feeder.run(format).map_err(|e| match e.kind() {
+    feeder.run(input, format).map_err(|e| match e.kind() {
         klog::ErrorKind::OutcomeUnknown => e.context(format_args!(
             "apart from one batch, which `klog cat --last` may show, {}",
             feeder.wind_up()
@@ -49,8 +54,7 @@ struct Feeder<'a, 'w> {
 }
 
 impl Feeder<'_, '_> {
-    fn run(&mut self, format: &Format) -> Result<()> {
-        let mut input = Input::open().map_err(|e| input_error(&e))?;
+    fn run(&mut self, mut input: Input, format: &Format) -> Result<()> {
         let mut text = Vec::new();
         loop {
             self.line += 1;

@@ -7,6 +7,7 @@ mod targets;
 mod writer;
 
 use std::io::Write;
+use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Arc;
 
@@ -23,6 +24,7 @@ use crate::records::Format;
 use crate::verb::{Loads, Verb};
 use crate::{memory, select, store};
 use args::AppendArgs;
+use input::Input;
 use targets::Targets;
 use writer::{Done, Sink, StorePartition, Upkeep, Writer};
 
@@ -48,9 +50,7 @@ fn append(args: &AppendArgs) -> Exit {
         || matches!(format, Format::Raw)
         || !(config.pairs.is_empty() && config.properties.is_empty());
     let done = match store::dir_of(&dirs) {
-        Some(dir) if !needs_logs => store::change(dir, |store| {
-            to_store(store, args, &targets.partitions, &format)
-        })?,
+        Some(dir) if !needs_logs => through_store(dir, args, &targets.partitions, &format)?,
         _ => {
             store::lock(&dirs).map_err(|e| e.context("append with --keep-offsets, --format raw, a configuration or several directories"))?;
             to_logs(args, &targets, format)?
@@ -68,8 +68,26 @@ fn append(args: &AppendArgs) -> Exit {
     Ok(ExitCode::SUCCESS)
 }
 
+/// Keeps applications out of a stopped store only for a short input, which then causes no retention.
+fn through_store(
+    dir: &Path,
+    args: &AppendArgs,
+    partitions: &[TopicPartition],
+    format: &Format,
+) -> Result<Vec<Done>> {
+    let mut input = open_input()?;
+    let is_alone = store::try_lock(dir)? && input.is_short().map_err(|e| input_error(&e))?;
+    let work = |store: &Store| to_store(store, input, args, partitions, format);
+    if is_alone {
+        store::change(dir, work)
+    } else {
+        store::share(dir, work)
+    }
+}
+
 fn to_store(
     store: &Store,
+    input: Input,
     args: &AppendArgs,
     partitions: &[TopicPartition],
     format: &Format,
@@ -99,7 +117,7 @@ fn to_store(
             args,
         ));
     }
-    lines::feed(&mut writers, format, args.batch_bytes)?;
+    lines::feed(input, &mut writers, format, args.batch_bytes)?;
     Ok(writers.iter().map(|writer| writer.done).collect())
 }
 
@@ -166,7 +184,7 @@ fn to_logs(
             Format::Raw => writers[0]
                 .take_raw(&mut std::io::stdin().lock())
                 .map_err(|e| e.context(writers[0].done.sentence())),
-            format => lines::feed(&mut writers, &format, args.batch_bytes),
+            format => lines::feed(open_input()?, &mut writers, &format, args.batch_bytes),
         }?;
         Ok(writers
             .iter()
@@ -195,6 +213,10 @@ fn log_of(manager: &Manager, partition: &TopicPartition, create: bool) -> Result
             e
         }
     })
+}
+
+fn open_input() -> Result<Input> {
+    Input::open().map_err(|e| input_error(&e))
 }
 
 fn input_error(error: &std::io::Error) -> Error {
