@@ -24,6 +24,8 @@ pub(crate) struct TopicSettings {
     pub(crate) protects_size: bool,
     /// Present for the topic of a store. No change of the overrides can contradict it.
     pub(crate) declared: Option<Declared>,
+    /// The groups of a declared topic other than a queue, whose groups are in `klog.retention.groups`. They hold no records.
+    pub(crate) store_groups: Vec<String>,
 }
 
 impl TopicSettings {
@@ -42,6 +44,7 @@ impl TopicSettings {
             protects_age: !overrides.0.has(&RETENTION_MS),
             protects_size: !overrides.0.has(&RETENTION_BYTES),
             declared: None,
+            store_groups: Vec::new(),
         }
     }
 
@@ -77,6 +80,7 @@ impl TopicSettings {
         Self {
             overrides,
             declared: None,
+            store_groups: Vec::new(),
             protects_age: protects(&RETENTION_MS, self.protects_age),
             protects_size: protects(&RETENTION_BYTES, self.protects_size),
         }

@@ -56,6 +56,10 @@ pub(crate) fn write(properties: &LogProperties) -> Vec<u8> {
             lines.push(format!("store.kind={kind}"));
             lines.push(format!("store.partitions={partitions}"));
         }
+        if !settings.store_groups.is_empty() {
+            let groups = escape(&settings.store_groups.join(","));
+            lines.push(format!("store.groups={groups}"));
+        }
         let overrides = &settings.overrides;
         let line = |key| Some(format!("{OVERRIDE}{key}={}", escape(&overrides.get(key)?)));
         lines.extend(overrides.keys().filter_map(line));
@@ -133,6 +137,8 @@ pub(crate) fn parse(content: &[u8]) -> Result<LogProperties> {
             .and_then(|count| count.parse().ok())
             .ok_or_else(|| corrupt("store.partitions is missing or invalid"))?;
         settings.declared = Some(Declared { kind, partitions });
+        let groups = get("store.groups").unwrap_or_default();
+        settings.store_groups = groups.split_terminator(',').map(str::to_owned).collect();
     }
     for line in &lines {
         if let Some(key) = line.key.strip_prefix(OVERRIDE)

@@ -27,6 +27,16 @@ impl Manager {
             .alter_topic_config(topic, Some(declared), set, &[])
     }
 
+    /// The groups that [`Self::set_store_groups`] has stored.
+    pub(crate) fn store_groups(&self, topic: &str) -> Vec<String> {
+        self.topics.store_groups(topic)
+    }
+
+    /// Durably stores the names of a declared topic's groups with its configuration.
+    pub(crate) fn set_store_groups(&self, topic: &str, groups: &[String]) -> Result<()> {
+        self.topics.set_store_groups(topic, groups)
+    }
+
     pub(crate) fn store_limit(&self, dir: &Path, max_bytes: Option<u64>) -> Result<()> {
         self.essential(|| {
             replace_file(

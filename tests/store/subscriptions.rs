@@ -3,8 +3,10 @@
 use std::sync::Mutex;
 use std::time::Duration;
 
-use klog::TopicKind::{History, Queue, Table};
-use klog::store::{Message, Nack, Setting, Start, StoreOptions, admin};
+use klog::TopicKind::{History, Queue, Ring, Table};
+use klog::store::{
+    Message, Nack, Setting, Start, StoreOptions, SubscribeOptions, Subscription, Topic, admin,
+};
 use klog::{CancelToken, ErrorKind, Offset, Patience, Store, TimestampMs};
 
 use crate::setup::*;
@@ -272,4 +274,55 @@ fn the_correction_of_a_commit_leaves_the_group_to_its_member() {
     let record = member.receive(NOW).unwrap();
     drop(owner);
     client.store().ack(record.token, NOW).unwrap();
+}
+
+fn from_latest(topic: &Topic) -> klog::Result<Subscription> {
+    let options = with(|options: &mut SubscribeOptions| options.start = Start::Latest);
+    topic.subscribe_with(Some("g"), &options, NOW)
+}
+
+#[test]
+fn a_group_that_has_lost_its_offsets_skips_no_record() {
+    for kind in [Queue, Ring, History, Table] {
+        let dir = tempfile::tempdir().unwrap();
+        let open = || Store::open_with(dir.path(), &limited(8 << 20), &soon()).unwrap();
+        let store = open();
+        let topic = declare(&store, "q", kind, |options| options.partitions = Some(2)).unwrap();
+        from_latest(&topic).unwrap().close();
+        send(&topic, "a b c d");
+        store.close().unwrap();
+        std::fs::remove_dir_all(dir.path().join("__consumer_offsets-0")).unwrap();
+
+        let store = open();
+        let topic = store.topic("q", kind).unwrap();
+        assert_eq!(drain(&from_latest(&topic).unwrap()).len(), 4, "{kind}");
+        topic.delete_group("g", NOW).unwrap();
+        let recreated = from_latest(&topic).unwrap();
+        send(&topic, "e");
+        assert_eq!(texts(&drain(&recreated)), "e", "{kind}");
+    }
+}
+
+#[test]
+fn a_group_whose_creation_was_interrupted_still_starts_at_the_latest_record() {
+    for kind in [Queue, History] {
+        let sim = Sim::new();
+        let process = sim.start();
+        let store = process.store();
+        let topic = declare(store, "q", kind, |options| options.partitions = Some(2)).unwrap();
+        send(&topic, "a b c d");
+        sim.fs.record_moments();
+        let _member = from_latest(&topic).unwrap();
+        let moments = sim.fs.take_moments();
+        assert!(moments.len() > 2);
+        for (seed, moment) in (0..).zip(moments) {
+            for disk in [moment.after_kill(), moment.after_power_cut(seed)] {
+                let process = sim.with_disk(disk).start();
+                let topic = process.store().named("q");
+                let member = from_latest(&topic).unwrap();
+                send(&topic, "e");
+                assert_eq!(texts(&drain(&member)), "e", "{kind} {seed}");
+            }
+        }
+    }
 }

@@ -100,6 +100,26 @@ impl Topics {
         })
     }
 
+    pub(crate) fn store_groups(&self, topic: &str) -> Vec<String> {
+        let mut topics = self.stored.lock();
+        let known = topics.get_mut(topic);
+        known.map_or_else(Vec::new, |known| known.settings().store_groups)
+    }
+
+    pub(crate) fn set_store_groups(&self, topic: &str, groups: &[String]) -> Result<()> {
+        self.reconfigure_topic(topic, |topics, logs| {
+            self.context.check_owned()?;
+            let Some(known) = topics.get_mut(topic) else {
+                return Ok(());
+            };
+            let settings = TopicSettings {
+                store_groups: groups.to_vec(),
+                ..known.settings()
+            };
+            self.restate(topics, logs, topic, settings)
+        })
+    }
+
     /// Reads the stored configuration again for the topics of those read-only `logs` whose owner has changed it.
     pub(crate) fn reread_changed(&self, logs: &[Arc<Log>]) -> Result<()> {
         // Each partition reports a change of its topic, and its first refresh reports one too. One reading serves them all.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::Parts;
 use super::catalog::{is_internal, log_id, source_of};
-use super::declare::{check_group, set_holding};
+use super::declare::{check_group, listed_groups, set_listed};
 use super::group::{Group, Mode, Scope};
 use super::quota::{self, Share};
 use super::read::distance;
@@ -42,11 +42,9 @@ fn admit(recorder: Option<&Arc<Recorder>>, intent: Intent) -> Result<()> {
 
 pub(super) fn has_group(parts: &Parts, topic: &str, group: &str) -> Result<bool> {
     for log in parts.catalog.logs_of(topic)? {
-        if log
-            .config()
-            .retention_groups
+        if listed_groups(parts, &log)
             .iter()
-            .any(|held| held == group)
+            .any(|listed| listed == group)
             || parts.manager.committed_offset(&log, group)?.is_some()
         {
             return Ok(true);
@@ -151,7 +149,7 @@ fn reset(
     topic.signal.wake();
     if offsets.iter().any(|(_, offset)| offset.is_some()) && topic.kind().is_some() {
         check_group(&topic.name, group)?;
-        set_holding(parts, topic, group, true)?;
+        set_listed(parts, topic, group, true)?;
     }
     for (partition, offset) in offsets {
         let log = manager.log(&TopicPartition::new(&*topic.name, *partition))?;
@@ -166,7 +164,7 @@ fn reset(
         .all(|log| matches!(manager.committed_offset(log, group), Ok(None)))
         && source_of(&topic.name).is_none_or(|(_, own)| own != group)
     {
-        set_holding(parts, topic, group, false)?;
+        set_listed(parts, topic, group, false)?;
         if let Some(dead) = scope
             .dead_letters()?
             .filter(|dead| dead.logs[0].first_unconsumed() == dead.logs[0].end_offset())

@@ -16,6 +16,8 @@ use crate::types::{Offset, TopicPartition};
 const PARTITIONS_MAX: u32 = 1024;
 /// A smaller limit would not hold several segments for each partition.
 const PARTITION_BYTES_MIN: u64 = 16 << 10;
+/// Bounds the configuration file of a topic other than a queue, where short-lived groups cost nothing else and may never be deleted.
+const LISTED_GROUPS_MAX: usize = 100;
 const GROUPS_KEY: &str = "klog.retention.groups";
 /// The keys that cannot break the rules of a kind.
 const KEYS: [&str; 6] = [
@@ -238,38 +240,78 @@ fn create(parts: &Parts, name: &str, declared: Declared, set: &ConfigSet) -> Res
     catalog.topic(name)
 }
 
-/// Makes a queue keep its records for a group, or stop that.
-pub(super) fn set_holding(parts: &Parts, topic: &Topic, group: &str, holds: bool) -> Result<()> {
-    let _no_change = parts.catalog.block_changes();
-    let mut groups = topic.config().retention_groups.clone();
-    if topic.kind() != Some(TopicKind::Queue) || groups.iter().any(|held| held == group) == holds {
-        return Ok(());
+/// The groups that a topic lists in its configuration, which outlasts a loss of the committed offsets.
+pub(super) fn listed_groups(parts: &Parts, log: &Log) -> Vec<String> {
+    let config = log.config();
+    match config.kind() {
+        Some(TopicKind::Queue) | None => config.retention_groups.clone(),
+        Some(_) => parts.manager.store_groups(&log.partition().topic),
     }
-    groups.retain(|held| held != group);
-    groups.extend(holds.then(|| group.to_owned()));
-    let mut set = ConfigSet::topic();
-    set.set(GROUPS_KEY, &groups.join(","))?;
-    parts
-        .manager
-        .alter_topic_config(&topic.name, &set.topic_overrides()?, &[])
 }
 
-/// Durably gives a group a position in each partition. A group exists while it has any.
+/// Adds a group to the list of a declared topic, or removes it. A queue keeps its records for the listed groups.
+pub(super) fn set_listed(parts: &Parts, topic: &Topic, group: &str, is_listed: bool) -> Result<()> {
+    let _no_change = parts.catalog.block_changes();
+    let mut groups = listed_groups(parts, &topic.logs[0]);
+    if groups.iter().any(|listed| listed == group) == is_listed {
+        return Ok(());
+    }
+    groups.retain(|listed| listed != group);
+    groups.extend(is_listed.then(|| group.to_owned()));
+    match topic.kind() {
+        None => Ok(()),
+        Some(TopicKind::Queue) => {
+            let mut set = ConfigSet::topic();
+            set.set(GROUPS_KEY, &groups.join(","))?;
+            parts
+                .manager
+                .alter_topic_config(&topic.name, &set.topic_overrides()?, &[])
+        }
+        Some(_) if is_listed && groups.len() > LISTED_GROUPS_MAX => Ok(()),
+        Some(_) => match parts.manager.set_store_groups(&topic.name, &groups) {
+            // A full disk must not keep consumers out. The next subscription tries again.
+            Err(e) if is_listed && e.lacks_space() => Ok(()),
+            stored => stored,
+        },
+    }
+}
+
+/// Durably gives a group a position in each partition. A group exists while it has any, or is listed.
+///
+/// `start` applies only to a group that is not listed. A listed group without a position has lost it, and restarts at the earliest
+/// record. So a group is listed before it has its positions only if that is where it starts anyway.
 pub(super) fn ensure_group(parts: &Parts, topic: &Topic, group: &str, start: Start) -> Result<()> {
     let _no_change = parts.catalog.block_changes();
-    set_holding(parts, topic, group, true)?;
+    let was_listed = listed_groups(parts, &topic.logs[0])
+        .iter()
+        .any(|listed| listed == group);
+    if start == Start::Earliest {
+        // Retention must not delete the first records meanwhile.
+        set_listed(parts, topic, group, true)?;
+    }
+    let from = if was_listed { Start::Earliest } else { start };
     let mut offsets = None;
     for log in &topic.logs {
         if parts.manager.committed_offset(log, group)?.is_none() {
             offsets = Some(parts.manager.commit_noted(
                 log,
                 group,
-                Some(start_of(log, start)?),
+                Some(start_of(log, from)?),
                 &[],
             )?);
         }
     }
-    offsets.as_deref().map_or(Ok(()), Log::flush)
+    if let Some(offsets) = offsets {
+        offsets.flush()?;
+        if from != start {
+            parts.warnings.warn(format_args!(
+                "group {group} of topic {} exists but lacks a committed offset, so it restarts at the earliest record; \
+                 finished records may be repeated",
+                topic.name
+            ));
+        }
+    }
+    set_listed(parts, topic, group, true)
 }
 
 /// Returns the dead-letter queue of a group, which is created even in a full store, because the workers are what frees space.
