@@ -63,6 +63,8 @@ pub struct BrokerConfig {
     pub verify_on_open: bool,
     /// `klog.on.corruption`.
     pub on_corruption: OnCorruption,
+    /// Whether `klog.on.corruption` is stated. Otherwise the directory of a store is recovered as the store does.
+    pub(crate) states_on_corruption: bool,
     /// `klog.retention.on.roll`.
     pub retention_on_roll: bool,
     /// `klog.dir.max.bytes`; `None` is no limit.
@@ -168,6 +170,7 @@ impl BrokerConfig {
             roll_defer_min_bytes: values.read(&keys::ROLL_DEFER_MIN_BYTES).unsigned_abs(),
             read_mmap: values.read(&keys::READ_MMAP),
             append_mmap: values.read(&keys::APPEND_MMAP),
+            states_on_corruption: values.has(&keys::ON_CORRUPTION),
             on_corruption: OnCorruption::from_name(&values.read(&keys::ON_CORRUPTION))
                 .unwrap_or_default(),
         }

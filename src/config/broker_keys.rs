@@ -231,7 +231,7 @@ keys! {
         "Whether every batch's checksum is verified after loading; corruption is reported, and nothing is truncated.");
     ON_CORRUPTION: String = Key::string("klog.on.corruption", "truncate",
         "What loading does at a corrupt batch: truncate the log there and save the intact batches that this removes, \
-         fail the partition unchanged, or salvage every intact batch.").rule(Rule::OneOf(OnCorruption::NAMES));
+         fail the partition unchanged, or salvage every intact batch. Unless it is stated, a store's partition fails.").rule(Rule::OneOf(OnCorruption::NAMES));
     RETENTION_ON_ROLL: bool = Key::boolean("klog.retention.on.roll", false,
         "Whether retention also runs when the program opens a log and after each roll, in the calling thread, and frees the \
          space at once. Logs that the program has not opened follow at the first roll, tick, full disk or close.");

@@ -5,9 +5,11 @@ use std::path::Path;
 use std::sync::Arc;
 
 use crate::config::{BrokerConfig, OnCorruption};
-use crate::format::names::{DirKind, classify_dir};
+use crate::error::Result;
+use crate::format::names::{CLUSTER_METADATA_TOPIC, DirKind, classify_dir};
 use crate::format::offset_commit::OFFSETS_TOPIC;
-use crate::io::OverlayFs;
+use crate::format::store_file;
+use crate::io::{FileSystem, OverlayFs, exists};
 use crate::types::TopicPartition;
 
 /// How the logs of a manager treat corruption when they load.
@@ -15,8 +17,7 @@ use crate::types::TopicPartition;
 pub(crate) struct CorruptionRules {
     pub(crate) policy: OnCorruption,
     pub(crate) verifies: bool,
-    /// Whether the policy `fail` still truncates bytes that a crash may have torn.
-    pub(crate) truncates_unsynced: bool,
+    pub(crate) store_rule: StoreRule,
     pub(crate) custody: Custody,
     /// Whether corruption fails the load with CANCELLED, whatever the policy is.
     pub(crate) is_spared: bool,
@@ -27,9 +28,26 @@ impl CorruptionRules {
         Self {
             policy: broker.on_corruption,
             verifies: broker.verify_on_open,
-            truncates_unsynced: broker.is_for_store,
+            store_rule: match broker.on_corruption {
+                OnCorruption::Fail if broker.is_for_store => StoreRule::Always,
+                OnCorruption::Truncate if !broker.states_on_corruption => StoreRule::InStores,
+                _ => StoreRule::Never,
+            },
             custody,
             is_spared: false,
+        }
+    }
+
+    /// Whether the [`StoreRule`] takes the place of the policy for the log in `dir`.
+    pub(super) fn follows_store(&self, fs: &dyn FileSystem, dir: &Path) -> Result<bool> {
+        match (self.store_rule, &self.custody, dir.parent()) {
+            (StoreRule::Always, ..) => Ok(true),
+            // A read-only log removes nothing.
+            (StoreRule::InStores, Custody::Quarantine | Custody::DryRun(_), Some(root)) => {
+                let metadata = root.join(format!("{CLUSTER_METADATA_TOPIC}-0"));
+                Ok(exists(fs, &root.join(store_file::FILE))? && !exists(fs, &metadata)?)
+            }
+            _ => Ok(false),
         }
     }
 
@@ -50,6 +68,19 @@ impl CorruptionRules {
             ..*self
         }
     }
+}
+
+/// Where loading truncates only what a crash may have torn, and fails at other corruption. A store has no replica that could
+/// restore the intact records after a corrupt batch.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) enum StoreRule {
+    /// Another policy was chosen.
+    #[default]
+    Never,
+    /// In the directory of a store that no broker has taken over.
+    InStores,
+    /// A store runs the manager.
+    Always,
 }
 
 /// Who keeps the bytes that loading removes.

@@ -361,6 +361,67 @@ fn an_application_opens_beside_an_append_that_came_first() {
     finish("third");
 }
 
+/// A stopped store in which one bit of the second of 20 jobs has flipped. Returns the path and the content of their segment.
+fn with_flipped_bit(is_clean: bool) -> (Site, PathBuf, Vec<u8>) {
+    let (site, store) = Site::new();
+    let jobs = store.topic("jobs", TopicKind::Queue).unwrap();
+    for n in 0..20 {
+        jobs.send("k", format!("job{n:02}")).unwrap();
+    }
+    store.close().unwrap();
+    if !is_clean {
+        for name in [".kafka_cleanshutdown", "recovery-point-offset-checkpoint"] {
+            std::fs::remove_file(site.path("d").join(name)).unwrap();
+        }
+    }
+    let segment = site.path("d/jobs-0/00000000000000000000.log");
+    let mut content = std::fs::read(&segment).unwrap();
+    let at = content.windows(5).position(|bytes| bytes == b"job01");
+    content[at.unwrap()] ^= 1;
+    std::fs::write(&segment, &content).unwrap();
+    (site, segment, content)
+}
+
+#[test]
+fn recovery_by_any_command_keeps_the_jobs_after_a_corrupt_one() {
+    for is_clean in [true, false] {
+        let (site, segment, content) = with_flipped_bit(is_clean);
+        site.refuse("recover d", "run `klog repair --salvage`");
+        for line in [
+            "retain d jobs --config retention.ms=1 --dry-run",
+            "retain d jobs --config retention.ms=1",
+            "clean d jobs --config klog.unmanaged.topics=manage",
+            "truncate d jobs-0 --at 19 --apply",
+            "erase d jobs --key other --apply",
+            "append d jobs-0 --keep-offsets",
+        ] {
+            site.refuse(line, "run `klog repair");
+            assert!(std::fs::read(&segment).unwrap() == content, "{line}");
+        }
+        site.refuse("ls d", "run `klog repair --salvage`");
+        site.run("cat d jobs --skip-corrupt", "job19");
+        site.run("repair d --apply --quarantine q", "salvage_records=1\n");
+        assert_eq!(site.run("cat d jobs", "job19").lines().count(), 19);
+    }
+}
+
+#[test]
+fn a_corrupt_topic_is_truncated_on_request_or_outside_a_store() {
+    for (line, is_store) in [
+        ("repair d --truncate --apply --quarantine q", true),
+        ("recover d --config klog.on.corruption=truncate", true),
+        ("repair d --apply --quarantine q", false),
+        ("recover d", false),
+    ] {
+        let (site, ..) = with_flipped_bit(true);
+        if !is_store {
+            std::fs::remove_file(site.path("d/klog.store")).unwrap();
+        }
+        site.run(line, "");
+        assert_eq!(site.run("cat d jobs", "job00").lines().count(), 1, "{line}");
+    }
+}
+
 #[test]
 fn a_backup_has_the_limit_and_the_work_but_no_socket() {
     let (site, store) = Site::new();

@@ -49,6 +49,7 @@ impl Loader<'_> {
         ) || (has_intact && self.options.shutdown == Shutdown::Clean);
         // Anything else is the torn write of a crash.
         let is_corruption = is_flushed || has_intact;
+        let follows_store = self.rules.follows_store(&**self.fs, self.dir)?;
         match (self.rules.policy, &self.rules.custody) {
             (_, Custody::Repair) => {}
             _ if is_corruption && self.rules.is_spared => {
@@ -58,12 +59,10 @@ impl Loader<'_> {
                 );
                 return Err(Error::new(ErrorKind::Cancelled, text).in_file(&path));
             }
-            (OnCorruption::Fail, _)
-                if self.rules.truncates_unsynced
-                    && !is_flushed
-                    && lost.may_be_torn(&**segment.file())? => {}
-            (OnCorruption::Fail, _) if self.rules.truncates_unsynced => {
-                let advice = "the topic is unchanged; restore a backup, run `klog repair`, or open the store with the option salvage";
+            _ if follows_store && !is_flushed && lost.may_be_torn(&**segment.file())? => {}
+            _ if follows_store => {
+                let advice = "the topic is unchanged; to keep its intact records, run `klog repair --salvage` or open the store with \
+                              the option salvage; or restore a backup";
                 return Err(lost.error(&path).context(advice));
             }
             (OnCorruption::Fail, _) if is_corruption => {

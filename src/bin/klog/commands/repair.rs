@@ -9,6 +9,7 @@ use klog::config::Resolved;
 use klog::error::{Error, Result};
 use klog::io::{Clock, FileSystem, SystemClock};
 use klog::repair::{self, Cost, Fate, Method, Plan};
+use klog::store::admin;
 use klog::types::TopicPartition;
 
 use crate::memory;
@@ -27,8 +28,8 @@ Examples:
 
 /// Print a plan to repair corrupt logs; --apply carries it out.
 ///
-/// A corrupt log is truncated at its first corrupt batch, unless --salvage is given, and its indexes are rebuilt. The plan
-/// shows how many records each choice loses. Removed bytes are first saved in a quarantine directory outside DIR.
+/// A corrupt log is truncated at its first corrupt batch, unless --salvage is given or DIR is a store, and its indexes are
+/// rebuilt. The plan shows how many records each choice loses. Removed bytes are first saved in a quarantine directory outside DIR.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = MANUAL)]
 pub(crate) struct RepairArgs {
@@ -47,6 +48,9 @@ pub(crate) struct RepairArgs {
     /// Drop only the corrupt batches and keep all others at their offsets. Use it when no replica has the records.
     #[arg(long)]
     salvage: bool,
+    /// Truncate at the first corrupt batch even in a store, which loses the intact records after it.
+    #[arg(long, conflicts_with = "salvage")]
+    truncate: bool,
 }
 
 impl Verb for RepairArgs {
@@ -113,7 +117,8 @@ fn repair_dir(
         None => beside(&*fs, dir)?,
     };
     let mut out = crate::output::terminal::stdout();
-    let method = if args.salvage {
+    // No replica can restore what a store loses.
+    let method = if args.salvage || !args.truncate && admin::is_store(dir) {
         Method::Salvage
     } else {
         Method::Truncate
