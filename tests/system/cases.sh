@@ -190,14 +190,14 @@ fill_xfs() {
 }
 free_space_of_store() { # free_space_of_store WAY
     case $1 in
-    drain | delete_topic | delete_group) c use_store m "$1" ;;
+    drain* | delete_topic | delete_group) c use_store m "$1" ;;
     delete-records) "$KLOG" delete-records m/d jobs --before end --apply ;;
     delete-topic) "$KLOG" delete-topic m/d jobs --apply ;;
     delete-offsets) "$KLOG" groups m/d --group g --topic jobs --delete-offsets --apply ;;
     cat) [ "$("$KLOG" cat m/d jobs --group g | wc -l)" = 40 ] ;;
     esac
     case $1 in
-    drain | cat) echo next | "$KLOG" append m/d jobs --template %v ;;
+    drain* | cat) echo next | "$KLOG" append m/d jobs --template %v ;;
     delete_group | delete-offsets) [ "$("$KLOG" config m/d jobs | grep -c -e store.kind -e retention.groups=g)" = 1 ] ;;
     *) [ "$(find m/d -path '*/jobs-*.log*' -size +0 | wc -l)" = 0 ] ;;
     esac
@@ -208,7 +208,7 @@ store_on_full_xfs() {
     mounted -o loop image m
     for limit in 0 2097152; do
         for state in closed killed; do
-            for way in drain delete_topic delete_group delete-records delete-topic delete-offsets cat; do
+            for way in drain drain_as_client delete_topic delete_group delete-records delete-topic delete-offsets cat; do
                 echo "$way in a $state store with the limit $limit"
                 rm -rf m/d m/filler
                 c ${state}_store m $limit

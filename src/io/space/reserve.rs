@@ -43,13 +43,13 @@ pub(super) fn is_disk_full(error: &Error) -> bool {
     error.is_no_space() && matches!(error.os_errno(), Some(libc::ENOSPC | libc::EDQUOT))
 }
 
-/// Runs a write of `bytes` to `file`, which it may create, in a log directory that another process may own. On a full disk it
+/// Runs a write of `bytes`, which may create the regular `file`, in a log directory that another process may own. On a full disk it
 /// shrinks the reserve until the write fits, and returns what is left. It takes no blocks from a reserve that is down to half of
 /// the smallest size.
 pub(crate) fn borrowing_reserve<T>(
     fs: &Arc<dyn FileSystem>,
     dir: &Path,
-    file: &Path,
+    file: Option<&Path>,
     bytes: u64,
     write: impl Fn() -> Result<T>,
 ) -> Result<T> {
@@ -68,7 +68,7 @@ pub(crate) fn borrowing_reserve<T>(
         }
         outcome = write();
     }
-    if is_full(&outcome) && inodes::hand_over(&**fs, dir, file) {
+    if is_full(&outcome) && file.is_some_and(|file| inodes::hand_over(&**fs, dir, file)) {
         outcome = write();
     }
     while reserve.len() < held

@@ -277,7 +277,7 @@ fn lock_dir(
     dir: &Path,
 ) -> Result<Option<Box<dyn FileLock>>> {
     let path = dir.join(LOCK_FILE);
-    let lock = || borrowing_reserve(disk, dir, &path, 1, || fs.lock(&path));
+    let lock = || borrowing_reserve(disk, dir, Some(&path), 1, || fs.lock(&path));
     match lock() {
         Err(e) if e.is_no_space() && remove_an_index(fs, dir)? => lock(),
         outcome => outcome,

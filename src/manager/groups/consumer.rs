@@ -204,7 +204,7 @@ impl Groups {
         })?;
         let with_space = |write: &dyn Fn() -> Result<()>| {
             let root = dir.parent().unwrap_or(&dir);
-            borrowing_reserve(fs, root, &path, FILE_BYTES as u64, write).map_err(|e| match e.os_errno() {
+            borrowing_reserve(fs, root, Some(&path), FILE_BYTES as u64, write).map_err(|e| match e.os_errno() {
                 Some(libc::EACCES | libc::EPERM | libc::EROFS) => {
                     e.context("a consumer needs write access to the partition directory and to its group file")
                 }

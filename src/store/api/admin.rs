@@ -46,6 +46,7 @@ pub fn open_alone(fs: Arc<dyn FileSystem>, dir: &Path, mut options: StoreOptions
 /// Waits while the store in `dir` is changing its owner, or another command has it. After a second it passes `on_wait` a description.
 pub fn find(dir: &Path, on_wait: impl FnOnce(&str)) -> Result<Found> {
     let mut on_wait = Some(on_wait);
+    let fs: Arc<dyn FileSystem> = Arc::new(RealFs);
     let (mut election, waited) = (Election::default(), Stopwatch::start());
     while is_store(dir) {
         if let Some(on_wait) = on_wait.take_if(|_| waited.elapsed().as_secs() > 0) {
@@ -55,7 +56,7 @@ pub fn find(dir: &Path, on_wait: impl FnOnce(&str)) -> Result<Found> {
                 dir.display()
             ));
         }
-        match election.vote(&RealFs, dir, Socket::connect(&dir.join(SOCKET)).map(Some))? {
+        match election.vote(&fs, dir, Socket::connect(&dir.join(SOCKET)).map(Some))? {
             Vote::Connected(_) => return Ok(Found::Running),
             Vote::Won(lock) => return Ok(Found::Stopped(lock)),
             Vote::Undecided => thread::sleep(pause(&waited)),

@@ -12,7 +12,7 @@ use super::owner::Owner;
 use super::{Node, Relinked};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::store_file::{OWNER_LOCK, SOCKET};
-use crate::io::{Deadline, FileLock, FileSystem, Holder, remove_file_if_exists};
+use crate::io::{Deadline, FileLock, FileSystem, Holder, borrowing_reserve, remove_file_if_exists};
 use crate::store::backoff::Backoff;
 use crate::store::engine::Engine;
 use crate::store::{Setting, StoreOptions};
@@ -52,7 +52,7 @@ impl Election {
     /// Takes the result of an attempt to connect, and tries the owner lock if nobody listens.
     pub(in crate::store) fn vote<T>(
         &mut self,
-        fs: &dyn FileSystem,
+        fs: &Arc<dyn FileSystem>,
         dir: &Path,
         connected: Result<Option<T>>,
     ) -> Result<Vote<T>> {
@@ -66,9 +66,10 @@ impl Election {
         let denied = |e: Error| {
             e.because("a user who cannot write the files of a store must open it read-only")
         };
-        match fs.lock(&dir.join(OWNER_LOCK)) {
+        let path = dir.join(OWNER_LOCK);
+        match borrowing_reserve(fs, dir, None, 1, || fs.lock(&path)) {
             Ok(Some(lock)) => {
-                if remove_file_if_exists(fs, &dir.join(SOCKET))? {
+                if remove_file_if_exists(&**fs, &dir.join(SOCKET))? {
                     let settled = Deadline::within(SETTLE / 5);
                     while fs.is_locked(&dir.join(".lock"))? && !settled.has_passed() {
                         crate::io::thread::sleep(Duration::from_millis(1));
@@ -171,7 +172,7 @@ impl Election {
             ..node.options.clone()
         };
         let vote = if node.heals() && self.salvage_lock.is_none() {
-            self.vote(&*host.fs, &host.dir, node.connect(limit))?
+            self.vote(&host.fs, &host.dir, node.connect(limit))?
         } else {
             Vote::Won(self.salvage_lock.take())
         };

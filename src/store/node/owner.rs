@@ -9,7 +9,7 @@ use super::Node;
 use super::link::{Limit, Link, Listener, Outcome};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::store_file::{OWNER_LOCK, SOCKET};
-use crate::io::{Deadline, FileIdentity, FileLock, remove_file_if_exists};
+use crate::io::{Deadline, FileIdentity, FileLock, borrowing_reserve, remove_file_if_exists};
 use crate::store::engine::{Engine, Session};
 use crate::store::protocol::{Call, REVISION};
 
@@ -101,7 +101,13 @@ impl Sharing {
             // Its clients connect again.
             self.listener = None;
             remove_file_if_exists(&*host.fs, &host.dir.join(SOCKET))?;
-            self.listener = Some(node.transport.serve(host, engine)?);
+            let serve = || node.transport.serve(host, engine);
+            // The process that can free a full disk may be another. Borrowing at every inspection could lose the reserve bit by bit.
+            self.listener = Some(if self.has_warned {
+                serve()
+            } else {
+                borrowing_reserve(&host.fs, &host.dir, None, 1, serve)
+            }?);
         }
         Ok(())
     }

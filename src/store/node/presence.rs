@@ -10,7 +10,9 @@ use parking_lot::Mutex;
 
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::store_file::{FILE, session_lock};
-use crate::io::{Clock, FileIdentity, FileLock, FileOperation, FileSystem, FileWatch};
+use crate::io::{
+    Clock, FileIdentity, FileLock, FileOperation, FileSystem, FileWatch, borrowing_reserve,
+};
 use crate::store::protocol::Ticket;
 use crate::types::TimestampMs;
 
@@ -151,7 +153,7 @@ impl Presence {
         }
         let created = if state.held.is_none() || state.missing_since.is_some() {
             // The old file is still open, so the new one gets another inode.
-            self.create()
+            self.create(state.dir.is_none())
                 .map(|held| (state.held, state.missing_since) = (Some(held), None))
         } else {
             Ok(())
@@ -163,10 +165,17 @@ impl Presence {
         created.or_else(|e| if e.lacks_space() { Ok(()) } else { Err(e) })
     }
 
-    fn create(&self) -> Result<Held> {
+    /// Only the first attempt `may_borrow` the reserve of a full disk, which another program could take meanwhile.
+    fn create(&self, may_borrow: bool) -> Result<Held> {
         // The owner locks such a file for a moment to see whether it is stale.
+        let take = || self.fs.lock(&self.path);
         let lock = loop {
-            if let Some(lock) = self.fs.lock(&self.path)? {
+            let taken = if may_borrow {
+                borrowing_reserve(&self.fs, &self.dir, None, 1, take)
+            } else {
+                take()
+            };
+            if let Some(lock) = taken? {
                 break lock;
             }
         };
