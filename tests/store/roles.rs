@@ -156,7 +156,7 @@ fn handles_whose_directory_was_replaced_touch_nothing_in_the_new_one() {
         let owner = Store::open(&dir).unwrap();
         let client = Store::open(&dir).unwrap();
         let queue = declare(&owner, "q", Queue, |options| {
-            options.max_bytes = Setting::Limit(100_000)
+            options.max_bytes = Setting::Limit(100_000);
         })
         .unwrap();
         for _ in 0..60 {

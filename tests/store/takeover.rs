@@ -235,7 +235,7 @@ fn a_failed_write_does_not_claim_the_records_that_took_its_offsets() {
         let owner = sim.start();
         let client = sim.start();
         let topic = declare(client.store(), "h", History, |options| {
-            options.partitions = Some(2)
+            options.partitions = Some(2);
         })
         .unwrap();
         let key_in = |partition| {

@@ -125,6 +125,8 @@ impl Attempts<'_> {
             Outcome::Replied(Ok(Reply::NoReceipt)) => {
                 self.is_repeated = false;
                 self.lacks_receipt = true;
+                // If the session file was deleted, later calls get a new one.
+                let _ = self.node.presence.renew();
                 return Ok(None);
             }
             // The first request has ended the attempt.

@@ -187,9 +187,10 @@ impl Presence {
         })
     }
 
-    /// Sets `bytes` aside for a receipt. Returns `None` without a session file.
+    /// Sets `bytes` aside for a receipt. Returns `None` if there is no session file, and none can be created.
     pub(super) fn reserve(&self, bytes: u64) -> Option<Reservation<'_>> {
-        let inode = self.state.lock().held.as_ref()?.identity.inode;
+        let inode = || Some(self.state.lock().held.as_ref()?.identity.inode);
+        let inode = inode().or_else(|| self.renew().ok().and_then(|()| inode()))?;
         let mut places = self.places.lock();
         let mut position = 0;
         for (&start, &end) in &places.taken {

@@ -298,7 +298,9 @@ impl Link for Remote {
             .0
             .lock()
             .take_if(|_| matches!(outcome, Outcome::Lost(_)));
-        others.into_iter().for_each(|run| run());
+        if let Some(run) = others {
+            run();
+        }
         outcome
     }
 
