@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use klog::ErrorKind;
 use klog::io::sim::{Fault, OpKind};
-use klog::store::{Delivery, Nack, SimMishap, Token};
+use klog::store::{Delivery, Nack, SimMishap, Token, admin};
 
 use super::Run;
 use super::calls::Call;
@@ -168,6 +168,37 @@ impl Run {
         while self.world.receive(at, "q", usize::MAX).unwrap() > 0 {}
     }
 
+    /// Has a process acknowledge jobs whose delivery is synced.
+    fn answer_unsynced(&mut self, at: usize) {
+        self.complete(&Call::Take(3), at);
+        self.world.tick();
+        let unanswered = &mut self.world.process(at).unanswered;
+        let jobs: Vec<_> = unanswered
+            .extract_if(.., |(ack, _)| matches!(ack, Ack::Job(_)))
+            .collect();
+        for (ack, job) in jobs {
+            self.complete(&Call::Answer(ack, job.token, None), at);
+        }
+    }
+
+    /// Gives up a change of the size limit that the owner has started. The next change must prevail.
+    pub(super) fn give_up_limit(&mut self, at: usize) {
+        let store = self.world.store(at);
+        if self.world.shape.old.is_some() || self.world.owner().is_none_or(|owner| owner == at) {
+            return;
+        }
+        store.status(NOW).unwrap();
+        self.world
+            .process(at)
+            .sim
+            .set_mishap(Some(SimMishap::PauseAfterStart));
+        if admin::set_limit(&store, Some(3_000_000)).is_err() {
+            self.note("timeout in set_limit", at);
+        }
+        self.world.process(at).sim.set_mishap(None);
+        self.world.model.was_limited = true;
+    }
+
     /// Starts a fault of the disk, and returns its name.
     fn break_disk(&mut self) -> &'static str {
         let fs = &self.world.sim.fs;
@@ -198,10 +229,16 @@ impl Run {
 
     /// Makes a call while the disk fails or is full, and perhaps the owner dies. Then the power is cut, or the fault passes.
     pub(super) fn fail_inside(&mut self, at: usize) {
-        let loses_received = self.world.defers(at) && self.random.once_in(2);
-        if loses_received {
+        // Unless the fault is aimed at them, it rarely meets records that were used before their sync.
+        let aim = if self.world.defers(at) && self.random.once_in(2) {
             self.receive_unsynced(at);
-        }
+            Some("/q-")
+        } else if self.random.once_in(5) {
+            self.answer_unsynced(at);
+            Some("/__consumer_offsets-")
+        } else {
+            None
+        };
         self.world.prepare_for_failure();
         let call = match self.draw(at) {
             Call::Receive(topic, _) => Call::Receive(topic, usize::MAX),
@@ -209,14 +246,15 @@ impl Run {
         };
         let unknown = call.interrupted(&self.world.model);
         let victim = self.random.once_in(2).then(|| self.doom_owner(at));
-        let fault = if loses_received {
-            self.world
-                .sim
-                .fs
-                .inject(Fault::once(OpKind::Sync, "/q-", libc::EIO));
-            "failed syncs"
-        } else {
-            self.break_disk()
+        let fault = match aim {
+            Some(log) => {
+                self.world
+                    .sim
+                    .fs
+                    .inject(Fault::once(OpKind::Sync, log, libc::EIO));
+                "failed syncs"
+            }
+            None => self.break_disk(),
         };
         let outcome = call.run(&mut self.world, at);
         let is_caller_dead = self.world.process(at).sim.is_dead();
@@ -246,6 +284,28 @@ impl Run {
             self.world.give_back(at, call.answered());
         }
         (0..PROCESSES).for_each(|process| self.world.answer_all(process));
+        self.check_no_job_is_stuck(at);
+    }
+
+    /// Once each worker has asked for work, the store counts only those jobs as running that a worker has.
+    fn check_no_job_is_stuck(&mut self, at: usize) {
+        let mut held = 0;
+        for other in 0..PROCESSES {
+            if self.world.processes[other]
+                .as_ref()
+                .is_some_and(|process| process.worker.is_some())
+            {
+                self.complete(&Call::Take(1), other);
+                let unanswered = self.world.process(other).unanswered.iter();
+                held += unanswered
+                    .filter(|(ack, _)| matches!(ack, Ack::Job(_)))
+                    .count() as u64;
+            }
+        }
+        assert_eq!(
+            topic_status(&self.world.store(at), "q").groups[1].running,
+            held
+        );
     }
 
     /// Updates the model after a call that a fault may have ended. Returns the jobs that it has taken.

@@ -223,7 +223,11 @@ impl Run {
                 world.model.requeue()
             ),
             "limit" => {
-                world.set_limit(*self.random.pick(&[None, Some(1_500_000), Some(2_000_000)]));
+                if self.random.once_in(2) {
+                    self.give_up_limit(at);
+                }
+                let limit = *self.random.pick(&[None, Some(1_500_000), Some(2_000_000)]);
+                self.world.set_limit(at, limit);
             }
             "truncate" => self.truncate(),
             "reset" => self.reset(at),
@@ -312,6 +316,7 @@ fn every_rule_of_the_store_holds() {
         "timeout in send",
         "timeout in transfer",
         "timeout in receive",
+        "timeout in set_limit",
         "late request",
         "broken connection in send",
         "failed syncs in a takeover",

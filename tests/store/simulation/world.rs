@@ -113,7 +113,7 @@ impl World {
             );
         }
         worker(&store.named("q"), &retries(1, 0));
-        world.set_limit(shape.limit);
+        world.set_limit(0, shape.limit);
         world
     }
 
@@ -198,8 +198,8 @@ impl World {
         (0..PROCESSES).for_each(|at| self.end_process(at, false));
     }
 
-    pub(super) fn set_limit(&mut self, limit: Option<u64>) {
-        admin::set_limit(&self.any_store(), limit).unwrap();
+    pub(super) fn set_limit(&mut self, at: usize, limit: Option<u64>) {
+        admin::set_limit(&self.store(at), limit).unwrap();
         (self.model.limit, self.model.was_limited) =
             (limit, self.model.was_limited || limit.is_some());
     }
@@ -441,7 +441,7 @@ impl World {
                     .is_some()
             {
                 self.check_refusal(&super::model::Write::default());
-                self.set_limit(None);
+                self.set_limit(0, None);
             }
         }
         assert!(
