@@ -1,7 +1,7 @@
 //! Ending a call from another thread, or from a signal handler.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use crate::error::{Error, ErrorKind, Result};
 use crate::io::Bell;
@@ -12,20 +12,34 @@ use crate::io::Bell;
 /// calls that carry one token all look again whenever one of them is woken.
 #[derive(Debug, Default)]
 pub struct CancelToken {
-    is_fired: AtomicBool,
+    /// Odd once it is fired. A renewal raises it to the next even number.
+    state: Arc<AtomicU64>,
     bell: Arc<Bell>,
+}
+
+/// Observes a token after the call that carried it, until the token is renewed.
+#[derive(Debug)]
+pub(crate) struct TokenWatch {
+    state: Arc<AtomicU64>,
+    fired: u64,
+}
+
+impl TokenWatch {
+    pub(crate) fn is_fired(&self) -> bool {
+        self.state.load(Ordering::SeqCst) == self.fired
+    }
 }
 
 impl CancelToken {
     /// Ends the calls that carry it, now and later. Takes no lock and allocates nothing: signal handlers may call it.
     pub fn fire(&self) {
-        self.is_fired.store(true, Ordering::SeqCst);
+        self.state.fetch_or(1, Ordering::SeqCst);
         self.bell.ring();
     }
 
     /// CANCELLED once it was fired.
     pub fn check(&self) -> Result<()> {
-        if self.is_fired.load(Ordering::SeqCst) {
+        if self.state.load(Ordering::SeqCst) & 1 == 1 {
             return Err(Error::new(ErrorKind::Cancelled, "the call was cancelled"));
         }
         Ok(())
@@ -38,6 +52,14 @@ impl CancelToken {
 
     /// As new. The caller knows that nobody carries it.
     pub(crate) fn renew(&self) {
-        self.is_fired.store(false, Ordering::SeqCst);
+        let fired = self.state.load(Ordering::SeqCst) | 1;
+        self.state.store(fired + 1, Ordering::SeqCst);
+    }
+
+    pub(super) fn watch(&self) -> TokenWatch {
+        TokenWatch {
+            state: Arc::clone(&self.state),
+            fired: self.state.load(Ordering::SeqCst) | 1,
+        }
     }
 }

@@ -21,6 +21,7 @@ pub(crate) use appender::WeakAppender;
 pub use appender::{Appender, AppenderOptions, AppenderThread, Leftover, Ticket};
 pub use background::Background;
 pub use cancel::CancelToken;
+pub(crate) use cancel::TokenWatch;
 pub use events::{Descriptor, EventOptions, EventStream, Take};
 pub use patience::{Ending, Patience};
 pub(crate) use patience::{Look, wait_for};

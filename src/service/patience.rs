@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use super::cancel::CancelToken;
+use super::cancel::{CancelToken, TokenWatch};
 use super::sleepers::Sleepers;
 use crate::error::{Error, ErrorKind, Result};
 use crate::io::{Bell, Deadline, changes};
@@ -85,6 +85,10 @@ impl<'t> Patience<'t> {
 
     pub(crate) fn notifies(&self) -> bool {
         self.notifies
+    }
+
+    pub(crate) fn watch_token(&self) -> Option<TokenWatch> {
+        self.token.map(CancelToken::watch)
     }
 
     pub(crate) fn deadline(&self) -> Deadline {

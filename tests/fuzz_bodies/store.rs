@@ -171,7 +171,7 @@ pub(super) fn protocol_seeds() -> Vec<Vec<u8>> {
             MEMBER,
             b"\0\x02\0\x06\x10\0",
         ],
-        &[b"\x20"],
+        &[b"\x20\x02\x02q\0\0\0\x04"],
         &[b"\x18\x02q\x02w"],
         &[b"\x0e", WORKER],
         &[b"\x16\x02q\x02g"],

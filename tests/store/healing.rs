@@ -180,8 +180,46 @@ fn a_reader_of_lost_deferred_sends_skips_none_of_their_successors() {
     fails(
         client.store().close(),
         ErrorKind::KafkaStorage,
-        "may have lost the sends",
+        "has lost sends",
     );
+}
+
+#[test]
+fn lost_deferred_sends_are_reported_however_the_connection_ends() {
+    for ending in ["close", "kill", "reconnect"] {
+        let sim = Sim::new();
+        let owner = sim.start();
+        let [client, other] = [0; 2].map(|_| sim.start_with(deferring()));
+        let queue = client.store().topic("q", Queue).unwrap();
+        send(&other.store().named("q"), "a");
+        owner.tick();
+        send(&queue, "lost");
+        fail_syncs(&sim, "q-0/00000000000000000000.log", 1);
+        match ending {
+            "close" => assert!(owner.store().close().is_err()),
+            "kill" => {
+                owner.tick();
+                owner.kill();
+            }
+            _ => {
+                client.set_mishap(Some(SimMishap::BreakBeforeReply));
+                client.store().status(NOW).unwrap();
+                owner.tick();
+            }
+        }
+        send(&queue, "b c");
+        assert_eq!(texts(&read(&queue)), "a b c", "{ending}");
+        if ending == "kill" {
+            client.tick();
+            assert!(!warnings_about("has lost sends").is_empty());
+        }
+        fails(
+            client.store().close(),
+            ErrorKind::KafkaStorage,
+            "has lost sends",
+        );
+        other.store().close().unwrap();
+    }
 }
 
 #[test]
@@ -223,7 +261,7 @@ fn a_log_that_failed_to_load_in_a_takeover_loads_later() {
         "q-0/00000000000000000000.log",
         libc::EIO,
     ));
-    assert!(topic_status(client.store(), "q").error.is_some());
+    fails(client.store().status(NOW), ErrorKind::DirOffline, "q-0");
     std::thread::scope(|threads| {
         let receive = threads.spawn(|| jobs.receive(&Patience::ENDLESS));
         client.tick();
@@ -251,24 +289,24 @@ fn an_owner_that_started_on_a_full_disk_serves_others_later() {
 }
 
 #[test]
-fn an_owner_replaces_its_deleted_socket_and_locks() {
-    let remove = |dir: &Path, prefix: &str| {
-        for entry in fs::read_dir(dir).unwrap().map(Result::unwrap) {
-            if entry.file_name().to_string_lossy().starts_with(prefix) {
-                fs::remove_file(entry.path()).unwrap();
-            }
-        }
+fn deleted_sockets_and_locks_are_created_again() {
+    let files = |dir: &Path, prefix: &str| {
+        let mut entries: Vec<_> = fs::read_dir(dir).unwrap().map(Result::unwrap).collect();
+        entries.retain(|entry| entry.file_name().to_string_lossy().starts_with(prefix));
+        entries
     };
     for prefixes in [
         &["klog.socket"][..],
+        &["klog.session."],
         &["klog.session.", "klog.owner.lock", "klog.socket"],
     ] {
         let dir = tempfile::tempdir().unwrap();
         let [owner, client] = [0; 2].map(|_| Store::open(&dir).unwrap());
         let queue = client.topic("q", Queue).unwrap();
-        for prefix in prefixes {
-            remove(dir.path(), prefix);
+        for entry in prefixes.iter().flat_map(|prefix| files(dir.path(), prefix)) {
+            fs::remove_file(entry.path()).unwrap();
         }
+        eventually(|| files(dir.path(), "klog.session.").len() == 2);
         eventually(|| dir.path().join("klog.socket").exists());
         send(&Store::open(&dir).unwrap().named("q"), "a");
         send(&queue, "b");
@@ -308,4 +346,34 @@ fn only_a_subscription_without_a_timeout_outlasts_a_paused_owner() {
     );
     paused();
     fails(member.receive(&soon()), ErrorKind::TimedOut, "paused");
+}
+
+#[test]
+fn the_answers_of_a_stopped_worker_do_not_outlast_a_paused_owner() {
+    let sim = Sim::new();
+    let _owner = sim.start();
+    let client = sim.start_with(recording());
+    let store = client.store();
+    let queue = store.topic("q", Queue).unwrap();
+    send(&queue, "a b c");
+    let stop = CancelToken::default();
+    let jobs = worker(&queue, &retries(5, 0));
+    let held = jobs.receive_many(3, &NOW.cancelled_by(&stop)).unwrap();
+    let paused = || {
+        assert_eq!(client.set_mishap(Some(SimMishap::PauseBeforeRead)), None);
+        &Patience::ENDLESS
+    };
+    store.ack(held[0].token, paused()).unwrap();
+    stop.fire();
+    fails(
+        store.ack(held[1].token, paused()),
+        ErrorKind::TimedOut,
+        "paused",
+    );
+    fails(
+        store.update(paused(), |tx| tx.ack(held[2].token)),
+        ErrorKind::OutcomeUnknown,
+        "paused",
+    );
+    store.ack(held[1].token, &Patience::ENDLESS).unwrap();
 }

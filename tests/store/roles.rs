@@ -6,9 +6,9 @@ use std::process::Command;
 use std::{fs, io};
 
 use klog::TopicKind::{History, Queue};
-use klog::io::{FileSystem, OpenMode};
-use klog::store::{Setting, StoreOptions};
-use klog::{BackupOptions, ErrorKind, Store};
+use klog::io::{FileSystem, OpenMode, RealFs};
+use klog::store::{Setting, Start, StoreOptions};
+use klog::{BackupOptions, ErrorKind, Offset, Store};
 
 use crate::setup::*;
 use crate::support::child::{Worker, work_dir};
@@ -64,6 +64,21 @@ fn a_client_has_its_owner_salvage() {
     assert_eq!(texts(&read(&other.named("q"))), "a c");
     assert_eq!(owner_id(&client), first_owner);
     owner.end();
+}
+
+#[test]
+fn a_client_has_its_owner_salvage_what_a_read_has_found() {
+    let dir = tempfile::tempdir().unwrap();
+    let owner = Store::open(&dir).unwrap();
+    let queue = owner.topic("q", Queue).unwrap();
+    send(&queue, "a b c");
+    let path = dir.path().join("q-0/00000000000000000000.log");
+    let segment = RealFs.open(&path, OpenMode::ReadWrite).unwrap();
+    segment.write_at(b"!", 135).unwrap();
+    let from_b = reader(&queue, |options| options.start = Start::Offset(Offset(1)));
+    fails(from_b.receive(NOW), ErrorKind::CorruptMessage, "");
+    let client = Store::open_with(&dir, &salvaging(), &soon()).unwrap();
+    assert_eq!(texts(&read(&client.named("q"))), "a c");
 }
 
 #[test]
@@ -137,7 +152,7 @@ fn files_below(dir: &Path) -> Vec<(PathBuf, Vec<u8>)> {
     {
         if path.is_dir() {
             files.extend(files_below(&path));
-        } else {
+        } else if path.is_file() {
             files.push((path.clone(), fs::read(path).unwrap()));
         }
     }
@@ -150,6 +165,8 @@ fn handles_whose_directory_was_replaced_touch_nothing_in_the_new_one() {
     for restore in [
         "mv data old && mv backup data",
         "rm -r data/* && cp -R backup/. data",
+        // As rsync does it without --delete.
+        "cd backup && find . -type f ! -name .lock -exec mv {} ../data/{} ';'",
     ] {
         let root = tempfile::tempdir().unwrap();
         let dir = root.path().join("data");
@@ -182,12 +199,22 @@ fn handles_whose_directory_was_replaced_touch_nothing_in_the_new_one() {
         );
         let restored = || {
             let mut files = files_below(&dir);
-            files.retain(|(path, _)| !path.ends_with(".lock"));
+            let is_lock = |path: &Path| {
+                let name = path.file_name().unwrap().to_str().unwrap();
+                name.ends_with("lock") || name.starts_with("klog.session.")
+            };
+            files.retain(|(path, _)| !is_lock(path));
             files
         };
         let before = restored();
         for store in [&client, &owner] {
+            eventually(|| store.status(NOW).is_err());
             assert!(store.named("q").send("k", "late").is_err());
+            fails(
+                store.verify(&soon()),
+                ErrorKind::DirOffline,
+                "removed or replaced",
+            );
             fails(
                 store.topic("new", Queue),
                 ErrorKind::DirOffline,

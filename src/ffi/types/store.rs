@@ -32,8 +32,8 @@ pub struct klog_txn {
 ///
 /// If another process owns the store, a call waits for its answer up to 2 seconds beyond a positive timeout or a cancellation, and
 /// at most 30 seconds. It then fails with KLOG_ERR_TIMED_OUT or KLOG_ERR_CANCELLED, and a write with KLOG_ERR_OUTCOME_UNKNOWN.
-/// Without a timeout, the calls of a subscription and a commit that acknowledges wait on, with a warning. They also wait while the
-/// store recovers from an I/O error.
+/// Without a timeout, the calls of a subscription and a commit that acknowledges wait on, with a warning, until the subscription is
+/// closed or the token of its latest receive is fired. They also wait while the store recovers from an I/O error.
 #[repr(C)]
 #[derive(Clone, Copy, Debug)]
 pub struct klog_call {

@@ -7,7 +7,6 @@ mod store;
 mod subscription;
 mod topic;
 mod transaction;
-mod unsynced;
 mod work;
 
 pub use store::Store;

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use super::Topic;
 use super::own_sends::OwnSends;
-use super::unsynced::Unsynced;
+use super::subscription::CLOSE_TIMEOUT;
 use crate::backup::BackupOptions;
 use crate::config::TopicKind;
 use crate::error::{ErrorKind, Result};
@@ -29,7 +29,6 @@ pub struct Store(Arc<Handle>);
 struct Handle {
     node: Arc<Node>,
     own_sends: OwnSends,
-    unsynced: Unsynced,
 }
 
 impl Handle {
@@ -41,7 +40,7 @@ impl Handle {
             return Ok(());
         }
         node.members().iter().for_each(|member| member.leave(node));
-        let synced = self.unsynced.sync(node);
+        let synced = node.sync_for_close(CLOSE_TIMEOUT);
         node.close(true).and(synced)
     }
 }
@@ -80,7 +79,6 @@ impl Store {
         Self(Arc::new(Handle {
             node,
             own_sends: OwnSends::default(),
-            unsynced: Unsynced::default(),
         }))
     }
 
@@ -102,22 +100,32 @@ impl Store {
         if let Request::Write(write) = call.request {
             write.check_size()?;
         }
-        let inbox = &self.node().inbox;
-        inbox.wait(SPACE, patience, || {
-            match self.node().call_for(call, None, patience)? {
-                Reply::Stored(positions) => {
-                    if self.node().defers_sync() {
-                        self.0.unsynced.note_send();
-                    }
-                    inbox.note_write(None);
-                    Ok(Attempt::Done(positions))
+        let node = self.node();
+        let call = Call {
+            wants_view: node.defers_sync(),
+            ..call
+        };
+        node.inbox.wait(SPACE, patience, || {
+            let link = node.links();
+            let positions = match (node.call_for(call, None, patience)?, call.request) {
+                (Reply::Stored(positions), _) => positions,
+                (Reply::Deferred(positions, stretch), Request::Write(write)) => {
+                    let sent = write.sends.first().zip(positions.last());
+                    let ((topic, _), last) = sent.ok_or_else(unexpected_reply)?;
+                    node.note_deferred(topic, stretch, last.offset, link);
+                    positions
                 }
-                Reply::Full(refusal) => {
-                    inbox.note_write(Some(&refusal));
-                    Ok(Attempt::Wait(Some(refusal)))
+                (Reply::Full(refusal), _) => {
+                    node.inbox.note_write(Some(&refusal));
+                    return Ok(Attempt::Wait(Some(refusal)));
                 }
-                _ => Err(unexpected_reply()),
+                _ => return Err(unexpected_reply()),
+            };
+            if node.defers_sync() {
+                node.unsynced.note_send();
             }
+            node.inbox.note_write(None);
+            Ok(Attempt::Done(positions))
         })
     }
 
@@ -166,7 +174,7 @@ impl Store {
 
     fn answer(&self, token: Token, nack: Option<Nack>, patience: &Patience<'_>) -> Result<()> {
         let member = self.node().member(token.member)?;
-        self.0.unsynced.note_answer();
+        self.node().unsynced.note_answer();
         member.answer(self.node(), token, nack, patience)
     }
 
@@ -211,7 +219,11 @@ impl Store {
     }
 
     fn run(&self, patience: &Patience<'_>, start: impl FnOnce(&Node) -> Result<Job>) -> Result<()> {
-        let check = || self.node().check_open().and_then(|()| patience.check());
+        let check = || {
+            self.node().check_open()?;
+            self.node().check_directory()?;
+            patience.check()
+        };
         let job = check().and_then(|()| start(self.node()))?;
         loop {
             match job.wait(

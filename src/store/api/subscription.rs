@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use super::holdings::Holdings;
 use super::{Store, Topic};
 use crate::error::{Error, ErrorKind, Result};
-use crate::service::Patience;
+use crate::service::{Patience, TokenWatch};
 use crate::store::engine::Peer;
 use crate::store::node::{Attempt, Node};
 use crate::store::protocol::{
@@ -32,6 +32,8 @@ pub struct Subscription {
 pub(in crate::store) struct Member {
     pub(in crate::store) reader: Arc<Reader>,
     is_closed: AtomicBool,
+    /// The token of its latest receive, which is how a program stops its workers.
+    stop: Mutex<Option<TokenWatch>>,
     /// Held during a request for records, but not while waiting for them.
     state: Mutex<State>,
     /// Which records its progress and its tokens refer to. An answer must not wait for the lock of the state.
@@ -50,6 +52,11 @@ struct State {
 type Consume<'a> = &'a mut dyn FnMut(&mut VecDeque<Delivery>) -> Result<()>;
 
 impl Member {
+    /// Whether its calls must no longer wait for the owner without a limit.
+    pub(in crate::store) fn is_stopping(&self) -> bool {
+        self.is_closed.load(SeqCst) || self.stop.lock().as_ref().is_some_and(TokenWatch::is_fired)
+    }
+
     fn try_receive(
         &self,
         node: &Node,
@@ -76,7 +83,7 @@ impl Member {
                 wants_view: self.reader.options.work.is_none(),
                 ..Call::of(&request)
             };
-            let reply = node.call_for(call, Some(&self.is_closed), patience)?;
+            let reply = node.call_for(call, Some(self), patience)?;
             state.take.confirmed = state.take.serial;
             let (records, progress, view) = match reply {
                 Reply::Records(records, progress) => (records, progress, None),
@@ -111,7 +118,7 @@ impl Member {
             return Ok(());
         };
         let request = Request::Holds(Arc::clone(&self.reader), held);
-        match node.call_for(Call::of(&request), Some(&self.is_closed), patience) {
+        match node.call_for(Call::of(&request), Some(self), patience) {
             Err(e) if e.kind() != ErrorKind::Unsupported => {
                 holdings.tell_again();
                 Err(e)
@@ -142,7 +149,7 @@ impl Member {
             ..Call::of(&request)
         };
         let link = node.links();
-        let reply = node.call_for(call, Some(&self.is_closed), patience);
+        let reply = node.call_for(call, Some(self), patience);
         let is_not_held = reply
             .as_ref()
             .is_err_and(|e| e.kind() == ErrorKind::NotHeld);
@@ -239,6 +246,7 @@ impl Subscription {
             holdings: holds_for_ever.then(|| Holdings::new(store.node().links())),
             reader,
             is_closed: AtomicBool::new(false),
+            stop: Mutex::default(),
             state: Mutex::new(State {
                 progress,
                 ..State::default()
@@ -282,6 +290,7 @@ impl Subscription {
             ));
         }
         let node = self.store.node();
+        *self.member.stop.lock() = patience.watch_token();
         node.inbox.wait(&self.member.reader.topic, patience, || {
             self.member.try_receive(node, max, patience, consume)
         })

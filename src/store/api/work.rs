@@ -32,11 +32,12 @@ impl Topic {
             work: Some(options.work.clone().unwrap_or_default()),
             ..options.clone()
         };
-        let (subscription, failure) = (
-            self.subscribe_with(Some(group), &options, &Patience::ENDLESS)?,
-            Ending::default(),
-        );
+        let failure = Ending::default();
         let patience = Patience::ENDLESS.cancelled_by(stop).ended_by(&failure);
+        let subscription = match self.subscribe_with(Some(group), &options, &patience) {
+            Err(e) if e.kind() == ErrorKind::Cancelled => return Ok(()),
+            subscribed => subscribed?,
+        };
         let run = || work(&subscription, &patience, &handler).inspect_err(|_| failure.come());
         std::thread::scope(|scope| {
             let others: Vec<_> = (1..workers).map(|_| scope.spawn(run)).collect();

@@ -54,11 +54,9 @@ impl Engine {
         })
     }
 
-    /// Fails while a log cannot be recovered because writing to the disk fails.
+    /// Fails while a failing disk keeps a log from loading.
     pub(super) fn check_recovered(&self) -> Result<()> {
-        self.loading_errors()
-            .find(Error::is_disk_failure)
-            .map_or(Ok(()), Err)
+        self.loading_errors().next().map_or(Ok(()), Err)
     }
 
     /// Runs about once a second. Loads the logs that an I/O error or a full disk has kept out, and removes the files of dead clients.
@@ -103,7 +101,9 @@ impl Engine {
         let is_corrupt = |log: &FailedLog| {
             log.error.is_corrupt_data() || log.error.kind() == ErrorKind::CorruptState
         };
-        if self.has_salvaged || !self.parts.manager.failed_logs().iter().any(is_corrupt) {
+        let failed_logs = self.parts.manager.failed_logs();
+        let has_failed_log = !self.has_salvaged && failed_logs.iter().any(is_corrupt);
+        if !has_failed_log && !self.has_met_corruption.load(SeqCst) {
             return Ok(Reply::Done);
         }
         self.wants_salvage.store(true, SeqCst);

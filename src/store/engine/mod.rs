@@ -28,14 +28,14 @@ use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use parking_lot::{Mutex, RwLock};
 
 use super::backoff::Backoff;
-use super::protocol::{Call, Hello, REVISION, Reply, Request, UNSYNCED, outcome_unknown};
+use super::protocol::{Call, Hello, REPLACED, REVISION, Reply, Request, outcome_unknown};
 use crate::error::{Error, ErrorKind, Result};
 use crate::io::{Deadline, FileSystem};
 use crate::log::Log;
 use crate::manager::{Access, Manager, Pass};
 use crate::service::Background;
 
-use catalog::{Catalog, is_internal};
+use catalog::Catalog;
 pub(super) use catalog::{dead_letters_of, source_of};
 pub(super) use open::{Host, Warnings, is_brokers};
 use read::Cursors;
@@ -67,6 +67,8 @@ pub(super) struct Engine {
     /// Whether it was opened with salvage, and whether a client has asked for that.
     has_salvaged: bool,
     wants_salvage: AtomicBool,
+    /// Whether a request has failed because of corrupt data.
+    has_met_corruption: AtomicBool,
     /// Spaces out the attempts to load a log again.
     loading: Mutex<Backoff>,
     background: Mutex<Option<Background>>,
@@ -80,16 +82,14 @@ impl Engine {
 
     /// A session's connection has ended, and none of its requests is running. Its process may be dead.
     pub(super) fn detach(&self, session: &Arc<Session>) {
-        let has_sends = |log: &Arc<Log>| !is_internal(&log.partition().topic);
-        if session.has_deferred()
-            && self.failure().is_some()
-            && self.parts.unsynced().iter().any(has_sends)
-        {
-            session.peer.wake(UNSYNCED);
-        }
         if self.parts.sessions.detach(session) {
             self.parts.catalog.wake_all();
         }
+    }
+
+    /// Tells the clients that the directory was replaced, which they may have no other way to notice.
+    pub(super) fn announce_replacement(&self) {
+        self.parts.sessions.wake_all(REPLACED);
     }
 
     pub(super) fn is_retired(&self) -> bool {
@@ -122,7 +122,12 @@ impl Engine {
                 None
             }
             Ok(Err(e)) if self.passes_on(request, &e) => None,
-            Ok(reply) => Some(reply.map_err(|e| self.while_loading(&e).unwrap_or(e))),
+            Ok(Err(e)) => {
+                self.has_met_corruption
+                    .fetch_or(e.is_corrupt_data(), SeqCst);
+                Some(Err(self.while_loading(&e).unwrap_or(e)))
+            }
+            Ok(reply) => Some(reply),
             Err(_) => {
                 self.has_panicked.store(true, SeqCst);
                 self.retire();
@@ -231,7 +236,10 @@ impl Engine {
             }
             Request::Admin(topic, change) => admin::change(parts, topic, change, recorder),
             Request::Negotiate(revision) => Ok(Reply::Count(REVISION.min(*revision).into())),
-            Request::Sync => parts.sync().map(done),
+            Request::Sync(sends) => {
+                parts.sync()?;
+                views::count_lost(parts, sends).map(Reply::Count)
+            }
             Request::Salvage => self.salvage(),
             Request::SetLimit(limit) => {
                 // A manager's limit is fixed, so the next owner applies it.
@@ -300,15 +308,10 @@ impl Parts {
         self.manager.access() == Access::ReadOnly
     }
 
-    /// The logs with deferred sends or acknowledgements.
-    fn unsynced(&self) -> Vec<Arc<Log>> {
+    /// Syncs the logs with deferred sends or acknowledgements.
+    fn sync(&self) -> Result<()> {
         let mut logs = self.manager.logs();
         logs.retain(|log| log.published().durable_offset() < log.end_offset());
-        logs
-    }
-
-    fn sync(&self) -> Result<()> {
-        let logs = self.unsynced();
         Log::start_flushes(logs.iter());
         logs.iter()
             .try_for_each(|log| match log.flush_appended(log.end_offset()) {

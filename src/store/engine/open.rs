@@ -140,6 +140,7 @@ impl Engine {
             has_panicked: Arc::default(),
             is_for_command: options.is_for_command,
             has_salvaged: options.salvage,
+            has_met_corruption: false.into(),
             wants_salvage: AtomicBool::new(false),
             loading: Mutex::default(),
             background: Mutex::default(),

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
+use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
@@ -44,7 +44,6 @@ pub(in crate::store) struct Session {
     solo: Mutex<(Weak<()>, i64)>,
     /// Its session file with its inode, once a call has needed a receipt.
     file: Mutex<Option<(u64, Arc<dyn File>)>>,
-    has_deferred: AtomicBool,
 }
 
 impl std::fmt::Debug for Session {
@@ -54,15 +53,6 @@ impl std::fmt::Debug for Session {
 }
 
 impl Session {
-    pub(super) fn note_deferred(&self) {
-        self.has_deferred.store(true, SeqCst);
-    }
-
-    /// Whether one of its sends has returned before its sync.
-    pub(super) fn has_deferred(&self) -> bool {
-        self.has_deferred.load(SeqCst)
-    }
-
     pub(super) fn add_member(&self, number: u32) -> Result<()> {
         let mut members = self.members.lock();
         if members.len() >= MEMBERS_MAX {
@@ -137,11 +127,17 @@ impl Sessions {
             members,
             solo: Mutex::default(),
             file: Mutex::default(),
-            has_deferred: AtomicBool::new(false),
         });
         attached.insert(session.id, Arc::clone(&session));
         self.changes.fetch_add(1, SeqCst);
         Some(session)
+    }
+
+    pub(super) fn wake_all(&self, channel: &str) {
+        let sessions: Vec<_> = self.attached.lock().values().cloned().collect();
+        for session in sessions {
+            session.peer.wake(channel);
+        }
     }
 
     /// The session's file. Fails unless that has this inode.

@@ -1,13 +1,14 @@
-//! Describes which records a caller has read, and detects later that some of them were replaced.
+//! Describes which records a caller has read or sent, and detects later that some of them were replaced.
 
 use std::sync::Arc;
 
+use super::Parts;
 use super::catalog::Topic;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::commit_identity::LogIdentity;
 use crate::format::writer_history::WrittenBy;
 use crate::log::Log;
-use crate::store::protocol::View;
+use crate::store::protocol::{DeferredSends, Stretch, View};
 use crate::types::Offset;
 
 pub(super) fn identity(log: &Log) -> Result<Arc<LogIdentity>> {
@@ -54,4 +55,29 @@ pub(super) fn replaced_from(view: Option<&View>, topic: &Topic, lane: u32) -> Re
         return Ok(Offset::MAX);
     };
     Ok(unchanged_below(log, writer)?.unwrap_or(Offset::MAX))
+}
+
+/// Must follow an append to the `lane`.
+pub(super) fn after_append(topic: &Topic, lane: usize) -> Result<Stretch> {
+    Ok(Stretch {
+        instance: topic.instance,
+        lane: lane.try_into().unwrap_or(u32::MAX),
+        writer: last_writer(&topic.logs[lane])?,
+    })
+}
+
+/// Counts the `sends` whose last record is gone or replaced. Those of a deleted topic do not count.
+pub(super) fn count_lost(parts: &Parts, sends: &[DeferredSends]) -> Result<u64> {
+    let mut count = 0;
+    for sent in sends {
+        let topic = parts.catalog.find(&sent.topic)?;
+        let topic = topic.filter(|topic| topic.instance == sent.stretch.instance);
+        let lane = sent.stretch.lane as usize;
+        let Some(log) = topic.as_ref().and_then(|topic| topic.logs.get(lane)) else {
+            continue;
+        };
+        let kept_below = unchanged_below(log, sent.stretch.writer)?;
+        count += u64::from(sent.last >= kept_below.unwrap_or_else(|| log.end_offset()));
+    }
+    Ok(count)
 }

@@ -1,6 +1,5 @@
 //! One call of a handle: it goes to the present owner, and to the next one if that has not executed it.
 
-use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
@@ -11,6 +10,7 @@ use super::{Node, PAUSE_MAX, Relinked, pause};
 use crate::error::{Error, ErrorKind, Result};
 use crate::io::{Stopwatch, thread};
 use crate::service::Patience;
+use crate::store::api::Member;
 use crate::store::protocol::{Call, Reply, Request, outcome_unknown, receipt};
 
 /// How often a call repeats a request that lacks disk space, descriptors or a log.
@@ -42,14 +42,14 @@ impl Node {
         self.call_for(Call::of(request), None, patience)
     }
 
-    /// As [`Self::call`], with views. `is_closed` is that of the subscription that waits for it.
+    /// As [`Self::call`], with views. `member` is the subscription that waits for it.
     pub(in crate::store) fn call_for(
         &self,
         call: Call<'_>,
-        is_closed: Option<&AtomicBool>,
+        member: Option<&Member>,
         patience: &Patience<'_>,
     ) -> Result<Reply> {
-        let keeps_waiting = |why: &Error| self.keeps_waiting(is_closed, why);
+        let keeps_waiting = |why: &Error| self.keeps_waiting(call.request, member, why);
         let mut limit = Limit::new(patience);
         if call.request.is_for_subscription() && self.heals() {
             limit = limit.renewed_by(&keeps_waiting);
@@ -79,9 +79,15 @@ impl Node {
     }
 
     /// Whether a subscription without a timeout should wait on, which is reported.
-    fn keeps_waiting(&self, is_closed: Option<&AtomicBool>, why: &Error) -> bool {
-        let is_wanted =
-            self.check_open().is_ok() && !is_closed.is_some_and(|closed| closed.load(SeqCst));
+    fn keeps_waiting(&self, request: &Request, member: Option<&Member>, why: &Error) -> bool {
+        let is_stopping = match request {
+            Request::Write(write) => write.acks.iter().any(|(reader, _)| {
+                let member = self.member(reader.id).ok();
+                member.is_none_or(|member| member.is_stopping())
+            }),
+            _ => member.is_some_and(Member::is_stopping),
+        };
+        let is_wanted = self.check_open().is_ok() && !is_stopping;
         if is_wanted {
             self.inbox.note_wait(why);
         }
@@ -125,8 +131,6 @@ impl Attempts<'_> {
             Outcome::Replied(Ok(Reply::NoReceipt)) => {
                 self.is_repeated = false;
                 self.lacks_receipt = true;
-                // If the session file was deleted, later calls get a new one.
-                let _ = self.node.presence.renew();
                 return Ok(None);
             }
             // The first request has ended the attempt.

@@ -15,7 +15,7 @@ use crate::log::escape;
 use crate::service::{Ending, Look, Patience, Sleepers, wait_for};
 use crate::store::StoreOptions;
 use crate::store::engine::Peer;
-use crate::store::protocol::{SPACE, UNSYNCED};
+use crate::store::protocol::{REPLACED, SPACE};
 
 /// Further warnings are dropped while this many events wait.
 const EVENTS_MAX: usize = 1000;
@@ -23,8 +23,6 @@ const EVENTS_MAX: usize = 1000;
 const STALL: Duration = Duration::from_secs(10);
 /// The time between two warnings that its subscriptions wait for the owner.
 const WAIT_WARNINGS: Duration = Duration::from_secs(25);
-const UNSYNCED_TEXT: &str =
-    "a disk failure may have lost the sends that were not synced yet, because of defer_sync";
 
 /// One try of a call that may have to wait.
 pub(in crate::store) enum Attempt<T> {
@@ -46,7 +44,8 @@ pub(in crate::store) struct Inbox {
     stalled_at: Mutex<Option<Deadline>>,
     /// Until when no other wait of a subscription is reported.
     quiet_until: Mutex<Deadline>,
-    has_lost_sends: AtomicBool,
+    /// Whether an owner has reported that the directory was replaced.
+    is_replaced: AtomicBool,
 }
 
 /// The calls that wait for one topic, or for space.
@@ -80,9 +79,8 @@ impl Events {
 
 impl Peer for Inbox {
     fn wake(&self, name: &str) {
-        if name == UNSYNCED {
-            self.has_lost_sends.store(true, SeqCst);
-            return self.warn(UNSYNCED_TEXT);
+        if name == REPLACED {
+            return self.is_replaced.store(true, SeqCst);
         }
         self.wakes.ring();
         let Some(channel) = self.channels.lock().get(name).cloned() else {
@@ -126,7 +124,7 @@ impl Inbox {
             events,
             stalled_at: Mutex::default(),
             quiet_until: Mutex::new(Deadline::AT_ONCE),
-            has_lost_sends: AtomicBool::new(false),
+            is_replaced: AtomicBool::new(false),
         }))
     }
 
@@ -165,12 +163,8 @@ impl Inbox {
         }
     }
 
-    /// Fails once if a deferred send may have been lost since the handle was opened.
-    pub(super) fn check_deferred_sends(&self) -> Result<()> {
-        if self.has_lost_sends.swap(false, SeqCst) {
-            return Err(Error::new(ErrorKind::KafkaStorage, UNSYNCED_TEXT));
-        }
-        Ok(())
+    pub(super) fn is_replaced(&self) -> bool {
+        self.is_replaced.load(SeqCst)
     }
 
     /// The owner has gone, and with it all promises to wake this handle.

@@ -12,6 +12,8 @@ use crate::service::Patience;
 use crate::store::engine::{Engine, Host};
 use crate::store::protocol::{Call, Hello, REVISION, Reply, Request, unexpected_reply};
 
+/// How often a handle checks its session file, and the owner also its socket and its logs.
+pub(super) const INSPECTION: Duration = Duration::from_secs(1);
 /// An owner that takes longer to reply counts as hanging.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a call still waits for its reply after its timeout or cancellation, so that its outcome is known.
@@ -41,9 +43,11 @@ pub(in crate::store) trait Link: Send + Sync {
     /// Keeps an abandoned request from taking effect after a later one, by ending the connection. The owner then refuses its
     /// changes, and serves the next connection only once its requests have ended. The other calls are repeated.
     fn give_up(&self) {}
-    /// Runs the owner's upkeep, and returns when more is due.
-    fn maintain(&self, _node: &Node, _is_forced: bool) -> Deadline {
-        Deadline::NEVER
+    /// Runs the handle's upkeep, and returns when more is due. A client only keeps its session file.
+    fn maintain(&self, node: &Node, _is_forced: bool) -> Deadline {
+        // The next inspection tries again.
+        let _ = node.presence.renew();
+        Deadline::within(INSPECTION)
     }
     /// The owner lock, if this process must also own the next engine, to salvage.
     fn take_lock_for_salvage(&self) -> Option<Box<dyn FileLock>> {

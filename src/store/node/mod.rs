@@ -11,6 +11,7 @@ mod presence;
 mod server;
 #[cfg(feature = "sim")]
 pub(super) mod sim;
+mod unsynced;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::SeqCst};
@@ -39,6 +40,7 @@ pub(super) use inbox::{Attempt, Inbox};
 use link::{Limit, Link};
 pub(super) use link::{Sockets, Transport};
 use presence::Presence;
+use unsynced::Unsynced;
 
 /// The pauses between attempts to find an owner grow with the time waited.
 const PAUSE_MIN: Duration = Duration::from_micros(250);
@@ -50,6 +52,7 @@ pub(super) struct Node {
     /// The file system without that check.
     pub(super) disk: Arc<dyn FileSystem>,
     pub(super) inbox: Arc<Inbox>,
+    pub(super) unsynced: Unsynced,
     options: StoreOptions,
     transport: Box<dyn Transport>,
     warnings: Arc<Warnings>,
@@ -119,6 +122,7 @@ impl Node {
             warnings: Arc::new(Warnings(Box::new(move |text| receiver.warn(text)))),
             session,
             forks: forks(),
+            unsynced: Unsynced::default(),
             link: RwLock::default(),
             links: AtomicU64::new(0),
             election: Mutex::default(),
@@ -262,8 +266,12 @@ impl Node {
 
     /// Returns `None` if there is no owner.
     fn maintain(&self, is_forced: bool) -> Option<Deadline> {
-        let link = self.link().filter(|link| link.is_up())?;
-        Some(link.maintain(self, is_forced))
+        let next = self
+            .link()
+            .filter(|link| link.is_up())?
+            .maintain(self, is_forced);
+        self.confirm_sends_if_due();
+        Some(next)
     }
 
     /// Tries once to replace a link that is down.
@@ -276,6 +284,9 @@ impl Node {
             return Ok(Relinked::Up);
         }
         self.unlink(&mut election);
+        if self.inbox.is_replaced() {
+            self.presence.note_replaced();
+        }
         election.find_again(self, limit)
     }
 
@@ -331,6 +342,7 @@ impl Node {
         }
         self.links.fetch_add(1, SeqCst);
         *self.link.write() = Some(link);
+        self.unsynced.note_link();
         self.host.bell.ring();
         Relinked::Up
     }
@@ -354,6 +366,11 @@ impl Node {
             .ending
             .check()
             .map_err(|_| Error::new(ErrorKind::Closed, "the store is closed"))
+    }
+
+    /// Fails if the directory was removed or replaced.
+    pub(super) fn check_directory(&self) -> Result<()> {
+        self.presence.check()
     }
 
     /// Numbers a subscription. One with a group counts as open, also for later owners, until [`Self::remove_member`].
@@ -416,6 +433,6 @@ impl Node {
         let link = self.link.write().take();
         let closed = link.map_or(Ok(()), |link| link.close(is_clean));
         self.presence.end();
-        closed.and(self.inbox.check_deferred_sends())
+        closed
     }
 }

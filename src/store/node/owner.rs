@@ -6,21 +6,21 @@ use std::time::Duration;
 use parking_lot::Mutex;
 
 use super::Node;
-use super::link::{Limit, Link, Listener, Outcome};
+use super::link::{INSPECTION, Limit, Link, Listener, Outcome};
+use super::presence::Presence;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::store_file::{OWNER_LOCK, SOCKET};
 use crate::io::{Deadline, FileIdentity, FileLock, borrowing_reserve, remove_file_if_exists};
 use crate::store::engine::{Engine, Session};
 use crate::store::protocol::{Call, REVISION};
 
-/// How often the owner checks its directory, its socket and its logs.
-const INSPECTION: Duration = Duration::from_secs(1);
 /// Another process holds the owner lock only until it finds the directory locked.
 const LOCK_RETRY: Duration = Duration::from_millis(20);
 
 pub(super) struct Owner {
     engine: Arc<Engine>,
     session: Arc<Session>,
+    presence: Arc<Presence>,
     sharing: Mutex<Sharing>,
 }
 
@@ -133,10 +133,12 @@ impl Owner {
             has_warned: false,
             next_inspection: Deadline::within(INSPECTION),
         };
+        node.presence.set_owner(node.heals());
         sharing.restore(node, &engine);
         Ok(Arc::new(Self {
             engine,
             session,
+            presence: Arc::clone(&node.presence),
             sharing: Mutex::new(sharing),
         }))
     }
@@ -203,10 +205,14 @@ impl Link for Owner {
 
     fn close(&self, is_clean: bool) -> Result<()> {
         self.engine.retire();
+        if self.presence.check().is_err() {
+            self.engine.announce_replacement();
+        }
         let mut sharing = self.sharing.lock();
         sharing.listener = None;
         self.engine.detach(&self.session);
         let closed = self.engine.close(is_clean);
+        self.presence.set_owner(false);
         sharing.lock = None;
         closed
     }

@@ -1,6 +1,7 @@
 //! A handle's session file. Its lock proves to any owner that the process lives, and it holds the receipts of the handle's calls.
 //!
 //! It also ties the handle to its directory. A restore puts other files at the same paths, and none of them is this file.
+//! A restore that deletes nothing leaves this file, but replaces `klog.store`. Only the owner can tell that from its own change.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -38,6 +39,8 @@ struct State {
     /// The inode of the directory and the identity of `klog.store`, as of the last renewal.
     dir: Option<u64>,
     marker: Option<FileIdentity>,
+    /// The identity of `klog.store` while this handle is the owner and has not replaced that file.
+    owned_marker: Option<FileIdentity>,
     is_replaced: bool,
 }
 
@@ -102,6 +105,9 @@ impl Presence {
 
     fn check_state(&self, state: &mut State) -> Result<()> {
         let held = state.held.as_ref().map(|held| held.identity);
+        if let Some(marker) = state.owned_marker {
+            state.is_replaced |= self.differs(&self.dir.join(FILE), |found| found == marker);
+        }
         if !state.is_replaced
             && held.is_none_or(|held| self.differs(&self.path, |found| found == held))
         {
@@ -129,6 +135,16 @@ impl Presence {
             self.dir.display()
         );
         Err(Error::new(ErrorKind::DirOffline, text).in_file(&self.dir))
+    }
+
+    pub(super) fn note_replaced(&self) {
+        self.state.lock().is_replaced = true;
+    }
+
+    /// While this handle is the owner, no other process changes `klog.store`.
+    pub(super) fn set_owner(&self, is_owner: bool) {
+        let found = is_owner.then(|| self.fs.stat(&self.dir.join(FILE)).ok());
+        self.state.lock().owned_marker = found.flatten().map(|found| found.identity);
     }
 
     /// As [`Self::check`]. Returns false while the session file has just gone missing, and no recovery should start.
@@ -187,10 +203,9 @@ impl Presence {
         })
     }
 
-    /// Sets `bytes` aside for a receipt. Returns `None` if there is no session file, and none can be created.
+    /// Sets `bytes` aside for a receipt. Returns `None` if there is no session file.
     pub(super) fn reserve(&self, bytes: u64) -> Option<Reservation<'_>> {
-        let inode = || Some(self.state.lock().held.as_ref()?.identity.inode);
-        let inode = inode().or_else(|| self.renew().ok().and_then(|()| inode()))?;
+        let inode = self.state.lock().held.as_ref()?.identity.inode;
         let mut places = self.places.lock();
         let mut position = 0;
         for (&start, &end) in &places.taken {
@@ -221,7 +236,12 @@ impl Presence {
 }
 
 impl FileWatch for Presence {
-    fn before(&self, _: FileOperation, _: &Path) -> Result<()> {
-        self.check()
+    fn before(&self, operation: FileOperation, path: &Path) -> Result<()> {
+        self.check()?;
+        // The new `klog.store` has a temporary name until then. The owner retires after the change.
+        if operation == FileOperation::Rename && path.file_stem() == Some(FILE.as_ref()) {
+            self.set_owner(false);
+        }
+        Ok(())
     }
 }

@@ -2,6 +2,7 @@
 
 use super::Request;
 use crate::format::writer_history::WrittenBy;
+use crate::types::Offset;
 
 /// A request for the owner. The fields after `request` only add checks, so they are left out for an owner of revision 0.
 #[derive(Clone, Copy, Debug)]
@@ -11,7 +12,7 @@ pub(in crate::store) struct Call<'a> {
     /// What the offsets in the request refer to. A fetch or an answer has one. A write has one for each condition, and then one
     /// for each acknowledgement.
     pub(in crate::store) views: &'a [Option<View>],
-    /// Whether the reply to a get or a fetch should have a view.
+    /// Whether the reply to a get, a fetch or a deferred send should say which records it is about.
     pub(in crate::store) wants_view: bool,
 }
 
@@ -44,6 +45,22 @@ pub(in crate::store) struct View {
     pub(in crate::store) instance: u64,
     /// Lanes in ascending order, each with the last writer in its history after the read.
     pub(in crate::store) writers: Vec<(u32, WrittenBy)>,
+}
+
+/// The records that one writer has appended to one partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(in crate::store) struct Stretch {
+    pub(in crate::store) instance: u64,
+    pub(in crate::store) lane: u32,
+    pub(in crate::store) writer: WrittenBy,
+}
+
+/// The deferred sends of a handle in one stretch. A failure loses only the end of a log, so the last record stands for all.
+#[derive(Clone, Debug)]
+pub(in crate::store) struct DeferredSends {
+    pub(in crate::store) topic: String,
+    pub(in crate::store) stretch: Stretch,
+    pub(in crate::store) last: Offset,
 }
 
 impl<'a> Call<'a> {

@@ -18,7 +18,7 @@ use crate::format::group_notes::MemberId;
 use crate::format::uuid::Uuid;
 use crate::types::Offset;
 
-pub(super) use call::{Call, OwnedCall, Ticket, View};
+pub(super) use call::{Call, DeferredSends, OwnedCall, Stretch, Ticket, View};
 
 /// Processes of two versions refuse each other, so it never changes. Additions raise [`REVISION`].
 pub(super) const VERSION: u32 = 1;
@@ -29,8 +29,8 @@ pub(super) const REVISION: u32 = 1;
 pub(super) const REQUEST_BYTES_MAX: usize = 32 << 20;
 /// What a session is woken with when space may be free. Otherwise it is woken with the name of a topic.
 pub(super) const SPACE: &str = "";
-/// What a session is woken with if an I/O error may have lost its deferred sends. No topic has this name.
-pub(super) const UNSYNCED: &str = "!unsynced";
+/// What a session is woken with if the owner's directory was replaced. No topic has this name.
+pub(super) const REPLACED: &str = "!replaced";
 
 /// The owner's first frame. `version` stays its first field.
 #[derive(Debug)]
@@ -150,9 +150,9 @@ pub(super) enum Request {
     Admin(String, Admin),
     /// A client's first request, with its revision. The reply counts the connection's. An owner of revision 0 refuses it.
     Negotiate(u32),
-    /// Makes all deferred sends and acknowledgements durable.
-    Sync,
-    /// If a log has failed to load because it is corrupt, recovers the files again with salvage.
+    /// Makes all deferred sends and acknowledgements durable. The reply counts the listed sends that a disk failure has lost.
+    Sync(Vec<DeferredSends>),
+    /// If loading or reading a log has found corruption, recovers the files again with salvage.
     Salvage,
     /// The lanes and offsets of all the records that a worker has not answered. It does not hold any other.
     Holds(Arc<Reader>, Vec<(u32, Offset)>),
@@ -181,13 +181,15 @@ pub(super) enum Reply {
     RecordsIn(Vec<Delivery>, Progress, View),
     /// The call was not executed, because its receipt cannot be written. It may be repeated without a ticket.
     NoReceipt,
+    /// As `Stored`, for a call that wants a view and whose records are not synced yet.
+    Deferred(Vec<Position>, Stretch),
 }
 
 impl Request {
     /// The revision that an owner needs for it, and what an earlier one cannot do.
     pub(super) fn addition(&self) -> Option<(u32, &'static str)> {
         match self {
-            Self::Sync => Some((1, "sync on request")),
+            Self::Sync(_) => Some((1, "sync on request")),
             Self::Salvage => Some((1, "salvage for another process")),
             Self::Holds(..) => Some((1, "take back the records whose answers were lost")),
             _ => None,
@@ -211,7 +213,7 @@ impl Request {
     pub(super) fn awaits_recovery(&self) -> bool {
         !matches!(
             self,
-            Self::Status | Self::Metrics | Self::Leave(_) | Self::Sync
+            Self::Status | Self::Metrics | Self::Leave(_) | Self::Sync(_)
         )
     }
 

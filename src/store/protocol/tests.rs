@@ -285,9 +285,19 @@ fn the_additions_of_revision_1_keep_their_bytes() {
         instance: 74,
         writers: (75..).zip(writers).collect(),
     };
+    let stretch = Stretch {
+        instance: 88,
+        lane: 89,
+        writer: WrittenBy::Creator,
+    };
+    let sends = DeferredSends {
+        topic: "jobs".into(),
+        stretch,
+        last: Offset(90),
+    };
     let requests = [
         ("negotiate", Request::Negotiate(1)),
-        ("sync", Request::Sync),
+        ("sync", Request::Sync(vec![sends])),
         ("salvage", Request::Salvage),
         (
             "holds",
@@ -316,6 +326,7 @@ fn the_additions_of_revision_1_keep_their_bytes() {
             Reply::RecordsIn(vec![delivery()], progress(), view),
         ),
         ("no-receipt", Reply::NoReceipt),
+        ("deferred", Reply::Deferred(vec![POSITION], stretch)),
     ];
     check("revision-1/reply", replies.into());
     let intents = [

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use super::receipt::{Appended, Intent, Sent};
 use super::{
-    Admin, Call, Condition, Greeting, Hello, OwnedCall, Place, Progress, Reader, Reply, Request,
-    Response, Take, Ticket, View, Write,
+    Admin, Call, Condition, DeferredSends, Greeting, Hello, OwnedCall, Place, Progress, Reader,
+    Reply, Request, Response, Stretch, Take, Ticket, View, Write,
 };
 use crate::config::TopicKind;
 use crate::error::{Error, ErrorKind, Result};
@@ -312,6 +312,8 @@ structs! {
     Write { sends, conditions, acks }
     Ticket { id, inode, position, bytes, is_repeated }
     View { instance, writers }
+    Stretch { instance, lane, writer }
+    DeferredSends { topic, stretch, last }
     Sent { instance, partitions, unkeyed, appended }
     Appended { partition, first, end, writer }
     Message { key, value, headers, timestamp }
@@ -337,11 +339,11 @@ enums! {
     Request {
         0 Declare(a, b, c), 1 Write(a), 2 Get(a, b), 3 Join(a), 4 Fetch(a, b), 5 Take(a, b), 6 Answer(a, b, c), 7 Leave(a),
         8 Status, 9 Metrics, 10 DeleteTopic(a), 11 DeleteGroup(a, b), 12 Requeue(a, b), 13 SetLimit(a), 14 Admin(a, b),
-        15 Negotiate(a), 16 Sync, 17 Salvage, 18 Holds(a, b),
+        15 Negotiate(a), 16 Sync(a), 17 Salvage, 18 Holds(a, b),
     }
     Reply {
         0 Done, 1 Empty, 2 Full(a), 3 Reset, 4 Stored(a), 5 Found(a), 6 Joined(a, b), 7 Records(a, b), 8 Status(a), 9 Text(a),
-        10 Count(a), 11 FoundIn(a, b), 12 RecordsIn(a, b, c), 13 NoReceipt,
+        10 Count(a), 11 FoundIn(a, b), 12 RecordsIn(a, b, c), 13 NoReceipt, 14 Deferred(a, b),
     }
     WrittenBy { 0 Creator, 1 Writer(a), 2 Unknown }
     Intent { 0 Write(a), 1 DeleteTopic(a, b), 2 Requeue(a, b), 3 Change }

@@ -165,7 +165,7 @@ impl World {
             if is_clean {
                 if let Err(error) = process.sim.store().close() {
                     assert!(
-                        process.may_have_lost_sends && error.message().contains("may have lost"),
+                        process.may_have_lost_sends && error.message().contains("has lost sends"),
                         "{error}"
                     );
                 }

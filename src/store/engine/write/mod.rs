@@ -253,7 +253,27 @@ pub(super) fn write(
     if !acks.is_empty() || targets.iter().any(|target| target.only_deletes) {
         parts.upkeep.space_changed();
     }
-    Ok(Reply::Stored(positions))
+    let deferred = only_batch(&targets, &acks, &write.conditions);
+    let Some((topic, chunk)) = deferred.filter(|_| session.defers_sync && call.wants_view) else {
+        return Ok(Reply::Stored(positions));
+    };
+    match views::after_append(topic, chunk.lane) {
+        Ok(stretch) => Ok(Reply::Deferred(positions, stretch)),
+        Err(_) if topic.logs[chunk.lane].is_deleted() => Ok(Reply::Stored(positions)),
+        Err(e) => Err(outcome_unknown(e)),
+    }
+}
+
+/// The batch of a write that consists of nothing else. Only such a write needs no journal, and can defer its sync.
+fn only_batch<'t, 'w>(
+    targets: &'t [Target<'w>],
+    acks: &[Acks<'_>],
+    conditions: &[Condition],
+) -> Option<(&'t Topic, &'t Chunk<'w>)> {
+    match (targets, acks, conditions) {
+        ([Target { topic, chunks, .. }], [], []) if chunks.len() == 1 => Some((topic, &chunks[0])),
+        _ => None,
+    }
 }
 
 fn store(
@@ -286,9 +306,7 @@ fn store(
             };
         }
     };
-    if let ([Target { topic, chunks, .. }], [], []) = (targets, acks, checks.conditions)
-        && let [chunk] = &chunks[..]
-    {
+    if let Some((topic, chunk)) = only_batch(targets, acks, checks.conditions) {
         place(
             &topic.logs[chunk.lane],
             chunk,
@@ -357,7 +375,6 @@ fn check_not_replaced(topic: &Topic, condition: &Condition, view: Option<&View>)
     Ok(())
 }
 
-/// One batch needs no journal.
 fn append(
     parts: &Parts,
     session: &Session,
@@ -370,7 +387,6 @@ fn append(
         BUILDER.try_with(RefCell::take).unwrap_or_default(),
     );
     let durability = if session.defers_sync {
-        session.note_deferred();
         WriteDurability::PageCache
     } else {
         WriteDurability::Synced

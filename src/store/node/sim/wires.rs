@@ -54,7 +54,6 @@ struct Line {
 
 struct End {
     inbox: Arc<Inbox>,
-    owner: Arc<Life>,
     has_ended: AtomicBool,
     /// Whether the next check belongs to a request that started before the end.
     is_starting: AtomicBool,
@@ -62,10 +61,7 @@ struct End {
 
 impl Peer for End {
     fn wake(&self, channel: &str) {
-        // The engine of a dead process sees its death as a disk failure, and must not report that.
-        if !self.owner.is_dead() {
-            self.inbox.wake(channel);
-        }
+        self.inbox.wake(channel);
     }
 
     fn is_remote(&self) -> bool {
@@ -161,7 +157,6 @@ impl Transport for Wires {
         };
         let end = Arc::new(End {
             inbox: Arc::clone(inbox),
-            owner: Arc::clone(&owner),
             has_ended: AtomicBool::new(false),
             is_starting: AtomicBool::new(false),
         });
