@@ -3,6 +3,7 @@ import functools
 import inspect
 import random
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 
 import pytest
 from support import BLOCK, drain, full_queue, values, waiters
@@ -78,6 +79,18 @@ async def test_waits_hold_no_thread_and_end_at_a_timeout_a_cancellation_or_a_clo
     assert waiters(store) == 0
     with pytest.raises(klog.ClosedError):
         await asyncio.gather(tail.receive(), wrapped.close())
+
+
+@in_loop
+async def test_a_cancelled_write_takes_no_effect_after_a_later_one(store):
+    config = {"compression.type": "gzip", "compression.gzip.level": 9}
+    table = await aio.Store(store).topic("slow", klog.TABLE, config=config)
+    slow_to_compress = bytes(random.Random(1).choices(b"ab", k=100_000))
+    with suppress(asyncio.TimeoutError):
+        await asyncio.wait_for(table.send(slow_to_compress, key="k"), 0.02)
+    await table.send("new", key="k")
+    await asyncio.get_running_loop().shutdown_default_executor()
+    assert store.topic("slow").get("k") == b"new"
 
 
 @in_loop

@@ -1,13 +1,17 @@
 """Ctrl-C and timeouts while the owner is stopped. The calls of a test run at once."""
 
+import asyncio
 import os
 import signal
+import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from support import values
 
 import klog
+from klog import aio
 
 # Less than the 30 seconds after which a call gives up by itself.
 GUARD_SECONDS = 25
@@ -18,6 +22,11 @@ def owner(spawn):
     child = spawn("store = klog.open(path); print('open'); input()")
     assert child.stdout.readline() == "open\n"
     return child
+
+
+def pause(owner):
+    owner.send_signal(signal.SIGSTOP)
+    os.waitpid(owner.pid, os.WUNTRACED)
 
 
 def interrupt(spawn, owner, calls, handler="signal.default_int_handler"):
@@ -42,8 +51,7 @@ def interrupt(spawn, owner, calls, handler="signal.default_int_handler"):
 
     children = [start(*each) for each in enumerate(calls)]
     assert lines(children) == ["ready"] * len(calls)
-    owner.send_signal(signal.SIGSTOP)
-    os.waitpid(owner.pid, os.WUNTRACED)
+    pause(owner)
     for child in children:
         print(file=child.stdin, flush=True)
     assert lines(children) == ["calling"] * len(calls)
@@ -109,7 +117,52 @@ def test_a_timeout_also_limits_the_last_request_of_a_call(path, pool, owner):
         table = store.topic("table", klog.TABLE)
         receive = pool.submit(table.subscribe().receive, 0.5)
         time.sleep(0.2)  # Lets it begin to wait for a record.
-        owner.send_signal(signal.SIGSTOP)
-        os.waitpid(owner.pid, os.WUNTRACED)
+        pause(owner)
         update = pool.submit(store.update, lambda tx: tx.get(table, "k"), timeout=0.05)
         assert [type(call.exception(GUARD_SECONDS)) for call in (receive, update)] == [klog.TimedOutError] * 2
+
+
+def test_stopped_work_and_timed_receives_end(path, owner):
+    with klog.open(path) as store, ThreadPoolExecutor(5) as threads:
+        jobs = store.topic("jobs", klog.QUEUE)
+        jobs.send("a")
+        reader = jobs.subscribe()
+        has_job, stop = threading.Event(), threading.Event()
+        running = threads.submit(jobs.work, "g", lambda job: (has_job.set(), stop.wait()), stop=stop)
+        assert has_job.wait(GUARD_SECONDS)
+        pause(owner)
+        try:
+            joining = threads.submit(jobs.work, "other", print, stop=stop)
+            endless = threads.submit(reader.receive)
+            time.sleep(0.2)  # Lets it reach the library.
+            timed = threads.submit(reader.receive, 0.05)
+            stop.set()
+            assert joining.result(GUARD_SECONDS) is None
+            assert isinstance(timed.exception(GUARD_SECONDS), klog.TimedOutError)
+            assert isinstance(running.exception(90), klog.TimedOutError)
+        finally:
+            owner.send_signal(signal.SIGCONT)
+        assert endless.result(GUARD_SECONDS).value == b"a"
+
+
+def test_tasks_that_wait_for_the_owner_leave_the_executor_to_others(path, owner):
+    async def main(store):
+        asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor(1))
+        jobs = await store.topic("jobs", klog.QUEUE)
+        readers = [await jobs.subscribe() for _ in range(40)]
+        pause(owner)
+        waiting = asyncio.gather(*(reader.receive() for reader in readers), return_exceptions=True)
+        stop = asyncio.Event()
+        work = asyncio.create_task(jobs.work("g", print, stop=stop))
+        await asyncio.sleep(0.2)  # Lets them reach the library.
+        assert await asyncio.to_thread(str, 1) == "1"
+        with pytest.raises(klog.TimedOutError):
+            await readers[-1].receive(0.05)
+        stop.set()
+        await work
+        owner.send_signal(signal.SIGCONT)
+        await jobs.send("a")
+        assert [message.value for message in await waiting] == [b"a"] * 40
+
+    with klog.open(path) as store:
+        asyncio.run(asyncio.wait_for(main(aio.Store(store)), GUARD_SECONDS))

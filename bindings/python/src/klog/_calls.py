@@ -1,16 +1,26 @@
 """Calls that may wait for the store's owner. Ctrl-C cancels those of the main thread, and a Token those of others."""
 
+import math
 import os
 import threading
+import time
 from collections.abc import Callable
 from typing import TypeVar
 
 from . import _native
 from ._arguments import Duration, timeout_ms
-from ._errors import check, convert, new_error
+from ._errors import check, convert, error, new_error
 from ._native import ffi, lib
 
 T = TypeVar("T")
+
+# How long the library waits for the owner after a timeout, and with a timeout of 0.
+_GRACE_SECONDS = 2
+_REPLY_SECONDS = 30
+_TOKEN_POLL_SECONDS = 0.1
+
+# Its `token` is that of the thread's calls.
+_thread = threading.local()
 
 if not lib.add_record_functions():
     raise ImportError("cannot initialize klog._native")
@@ -23,6 +33,7 @@ class Token:
     """A cancelled call raises Cancelled, or OutcomeUnknownError if it has submitted a write."""
 
     _id = 0
+    is_cancelled = False
 
     def __init__(self) -> None:
         out = ffi.new("klog_cancel *")
@@ -31,13 +42,17 @@ class Token:
 
     def run(self, function: Callable[..., T], *args: object) -> T:
         """Gives this token to the calls that `function` makes on this thread."""
+        outer = getattr(_thread, "token", None)
         previous = _native.set_token(self._id)
         try:
+            _thread.token = self
             return function(*args)
         finally:
+            _thread.token = outer
             _native.set_token(previous)
 
     def cancel(self) -> None:
+        self.is_cancelled = True
         lib.klog_cancel_fire([self._id])
 
     def __del__(self) -> None:
@@ -61,3 +76,15 @@ def request(
     """Like `request_once`, but continues if the signal's handler raises no exception."""
     while not request_once(function, args, timeout_ms(timeout), out):
         pass
+
+
+def acquire(lock: "threading.RLock", limit_ms: int) -> None:
+    """Takes a lock that other threads hold during their calls. It waits no longer than a call waits for the owner."""
+    seconds = math.inf if limit_ms < 0 else limit_ms / 1000 + _GRACE_SECONDS if limit_ms else _REPLY_SECONDS
+    deadline = time.monotonic() + seconds
+    token: Token | None = getattr(_thread, "token", None)
+    while not lock.acquire(timeout=_TOKEN_POLL_SECONDS):
+        if token and token.is_cancelled:
+            raise error(lib.KLOG_ERR_CANCELLED, "the call was cancelled")
+        if time.monotonic() > deadline:
+            raise error(lib.KLOG_ERR_TIMED_OUT, "the call timed out: the store's owner has not answered another thread")

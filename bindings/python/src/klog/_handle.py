@@ -7,6 +7,7 @@ import os
 import sys
 import threading
 import weakref
+from concurrent.futures import Executor
 from contextlib import suppress
 
 from . import _arguments
@@ -29,6 +30,8 @@ class Handle:
     """Nothing here depends on Python's fork hooks, which a server that forks in C does not run."""
 
     _is_open = False
+    # The threads of asyncio's calls that wait for the owner without a limit. They end once this is dropped.
+    executor: Executor | None = None
 
     def __init__(self, path: bytes, flags: int, max_bytes: int, timeout: _arguments.Duration | None) -> None:
         options = _arguments.struct("klog_store_options", flags=flags | lib.KLOG_STORE_EVENTS, max_bytes=max_bytes)
@@ -69,6 +72,7 @@ class Handle:
         try:
             check(lib.klog_store_close, self.store)
         finally:
+            self.executor = None
             self.events.stop()
 
     def __del__(self) -> None:

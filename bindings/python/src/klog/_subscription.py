@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Generic, Literal, TypeAlias, TypeVar
 
 from . import _arguments, _native
 from ._arguments import Duration
-from ._calls import request
+from ._calls import acquire, request
 from ._errors import EndError, error
 from ._native import ffi, lib
 from ._records import Message, StoredRecord
@@ -77,7 +77,7 @@ class Receiver(Generic[M]):
         self.ready: deque[M] = deque()
         self._class = cls
         self._is_plain = group is None
-        self._filling = threading.Lock()
+        self._filling = threading.RLock()
         out = ffi.new("klog_subscription *")
         names = topic._names("" if group is None else group)
         request(lib.klog_store_subscribe, self.handle.store, *names, options, timeout=timeout, out=(out,))
@@ -98,10 +98,17 @@ class Receiver(Generic[M]):
             return None
 
     def fill(self, timeout_ms: int) -> None:
-        # The lock keeps the records in order.
-        with self._filling:
+        # The lock keeps the records in order. Only its holder can release it, wherever Ctrl-C interrupts.
+        try:
+            if not self._filling.acquire(blocking=False):
+                acquire(self._filling, timeout_ms)
             if not self.ready:
                 _native.receive(self._open_id(), self._is_plain, self._class, self.topic, self.ready, timeout_ms)
+        finally:
+            try:  # noqa: SIM105 - Ctrl-C could interrupt `suppress` before the release.
+                self._filling.release()
+            except RuntimeError:
+                pass
 
     def take(self, timeout_ms: int) -> M:
         while (message := self.pop()) is None:

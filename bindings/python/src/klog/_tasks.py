@@ -1,16 +1,20 @@
-"""Waits and workers for asyncio. Each try of a call uses a thread of the loop's executor; a wait uses none."""
+"""Waits and workers for asyncio. Each try of a call uses a thread; a wait for records or space uses none."""
 
 import asyncio
 import inspect
-from collections.abc import Awaitable, Callable
+import threading
+from collections.abc import Awaitable, Callable, Coroutine
+from concurrent.futures import Executor, ThreadPoolExecutor
 from contextlib import suppress
+from contextvars import copy_context
 from functools import partial
-from typing import ParamSpec, TypeVar
+from typing import Any, ParamSpec, TypeVar
 
 from ._background import Background
 from ._calls import Token
 from ._errors import WouldBlock
 from ._events import Events, tries, work_is_stopping
+from ._handle import Handle
 from ._subscription import M, Receiver
 from ._work import Jobs, answer, require_finished
 
@@ -18,16 +22,62 @@ T = TypeVar("T")
 P = ParamSpec("P")
 
 
+def executor_for(handle: Handle, timeout: object) -> Executor | None:
+    """Chooses the threads for a call of a subscription. `None` is the loop's executor.
+
+    Without a timeout, such a call waits for as long as the owner hangs, and must not hold up any other kind of call.
+    """
+    if timeout is not None or not handle.is_usable:
+        return None
+    executor = handle.executor or ThreadPoolExecutor(thread_name_prefix="klog-subscriptions")
+    handle.executor = executor
+    return executor
+
+
 async def call(function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
-    """Like `asyncio.to_thread`, but a cancellation also frees the thread, for which `asyncio.run` waits."""
+    return await call_on(None, partial(function, *args, **kwargs))
+
+
+async def call_on(executor: Executor | None, function: Callable[[], T]) -> T:
+    """Like `run_in_executor`, but a cancellation ends the call first, so that it cannot take effect after the task's next."""
     token = Token()
+    # Taken by the thread or by the cancellation, whichever comes first.
+    start = threading.Lock()
+
+    def run() -> T:
+        if not start.acquire(blocking=False):
+            raise asyncio.CancelledError
+        return token.run(function)
+
+    future = asyncio.get_running_loop().run_in_executor(executor, copy_context().run, run)
     try:
-        return await asyncio.to_thread(token.run, partial(function, *args, **kwargs))
-    finally:
+        await asyncio.wait([future])
+    except asyncio.CancelledError:
         token.cancel()
+        has_started = not start.acquire(blocking=False)
+        while has_started and not future.done():
+            with suppress(asyncio.CancelledError):
+                await asyncio.wait([future])
+        # This also keeps asyncio from logging the exception of a call that has ended.
+        future.cancel()
+        raise
+    except BaseException:
+        token.cancel()
+        raise
+    return future.result()
 
 
-async def wait(events: Events, subject: str, attempt: Callable[[int], T], timeout_ms: int) -> T:
+async def close(function: Callable[[], None]) -> None:
+    """Closing ends the calls that may occupy every thread of an executor. A cancellation does not stop it."""
+    executor = ThreadPoolExecutor(1, "klog-close")
+    closing = asyncio.get_running_loop().run_in_executor(executor, function)
+    executor.shutdown(wait=False)
+    await asyncio.shield(closing)
+
+
+async def wait(
+    events: Events, subject: str, attempt: Callable[[int], T], timeout_ms: int, executor: Executor | None = None
+) -> T:
     """Like `Events.wait`."""
     loop, woken, schedule = asyncio.get_running_loop(), asyncio.Event(), tries(subject, timeout_ms)
 
@@ -40,7 +90,7 @@ async def wait(events: Events, subject: str, attempt: Callable[[int], T], timeou
             limit, pause = next(schedule)
             woken.clear()
             with suppress(WouldBlock):
-                return await call(attempt, limit)
+                return await call_on(executor, partial(attempt, limit))
             timer = loop.call_later(pause, woken.set)
             try:
                 await woken.wait()
@@ -59,20 +109,33 @@ async def resolve(value: Awaitable[T] | T) -> T:
     return await value if inspect.isawaitable(value) else value
 
 
+async def unless_stopped(coroutine: Coroutine[Any, Any, T], stop: asyncio.Event) -> T | None:
+    task = asyncio.create_task(coroutine)
+    stopped = asyncio.create_task(stop.wait())
+    try:
+        await asyncio.wait([task, stopped], return_when=asyncio.FIRST_COMPLETED)
+    finally:
+        stopped.cancel()
+        if task.cancel():
+            await asyncio.wait([task])
+    return None if task.cancelled() else task.result()
+
+
 async def run(receiver: Receiver[M], handler: Callable[[M], object], workers: int, stop: asyncio.Event) -> None:
     jobs = Jobs(receiver, stop)
+    executor = executor_for(receiver.handle, None)
 
     async def work() -> None:
         # A task that a handler starts inherits this, and may outlive the work.
         work_is_stopping.set(lambda: jobs.is_stopping() and not all(task.done() for task in tasks))
-        while job := await wait(receiver.handle.events, receiver.topic.name, jobs.claim, -1):
+        while job := await wait(receiver.handle.events, receiver.topic.name, jobs.claim, -1, executor):
             try:
                 outcome = await resolve(handler(job))
             except Exception as failure:
-                await call(answer, job, failure)
+                await call_on(executor, partial(answer, job, failure))
             else:
                 require_finished(outcome)
-                await call(answer, job, None)
+                await call_on(executor, partial(answer, job, None))
 
     stopped = asyncio.create_task(stop.wait())
     tasks = [asyncio.create_task(work()) for _ in range(workers)]

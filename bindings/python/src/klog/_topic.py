@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from contextlib import closing
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -120,8 +119,7 @@ class Topic:
         """
         _work.check_arguments(handler, workers)
         options = Options(start, stop_at_end, skip_corrupt, True, attempts, delays, time_limit)
-        with closing(Receiver(self, group, options, Message, None)) as receiver:
-            _work.run(receiver, handler, workers, stop)
+        _work.run(partial(Receiver, self, group, options, Message), handler, workers, stop)
 
     def dead_letters(self, group: str) -> Topic:
         """Returns the queue of the records that the group's workers gave up on."""

@@ -3,11 +3,13 @@
 import inspect
 import threading
 from collections.abc import Callable
-from concurrent.futures import Future
+from concurrent.futures import Future, wait
+from contextlib import closing
 from queue import Empty, SimpleQueue
 from typing import Generic, Protocol
 
 from . import _arguments
+from ._background import Background
 from ._calls import Token
 from ._errors import Cancelled, EndError, FullError, NotHeldError
 from ._events import SPACE, logger, work_is_stopping
@@ -95,7 +97,34 @@ def _handle(handler: Callable[[Message], object], job: Message) -> None:
         answer(job, None)
 
 
-def run(receiver: Receiver[Message], handler: Callable[[Message], object], workers: int, stop: Flag | None) -> None:
+def run(
+    subscribe: Callable[[_arguments.Duration | None], Receiver[Message]],
+    handler: Callable[[Message], object],
+    workers: int,
+    stop: Flag | None,
+) -> None:
+    """`subscribe` takes a timeout."""
+    receiver = subscribe(None) if stop is None else _result_unless_stopped(Background(subscribe, None), stop)
+    if receiver:
+        with closing(receiver):
+            _supervise(receiver, handler, workers, stop)
+
+
+def _result_unless_stopped(call: Background[Receiver[Message]], stop: Flag) -> Receiver[Message] | None:
+    try:
+        while not wait([call.future], _STOP_POLL_SECONDS).done:
+            if stop.is_set():
+                call.cancel()
+        return call.result()
+    except Cancelled:
+        return None
+    finally:
+        call.cancel()
+
+
+def _supervise(
+    receiver: Receiver[Message], handler: Callable[[Message], object], workers: int, stop: Flag | None
+) -> None:
     """The calling thread only supervises, so that Ctrl-C interrupts no handler."""
     jobs = Jobs(receiver, stop)
     failures: list[BaseException] = []

@@ -1,7 +1,8 @@
 """The store for asyncio. Each class and method matches the one of its name in `klog`, which documents it.
 
 Waits for records and space hold no thread, and can be cancelled. A cancelled receive loses no record. A write that is
-cancelled while it is being stored may still complete; with `timeout` the outcome is always reported.
+cancelled while it is being stored may still complete, but not after the task's next call; with `timeout` the outcome
+is always reported.
 """
 
 from __future__ import annotations
@@ -97,14 +98,16 @@ class Store:
         tx = _transaction.Transaction(self._store, timeout)
         try:
             while True:
+                wrapped = Transaction(tx)
                 try:
-                    result: _T = await _tasks.resolve(function(Transaction(tx)))
+                    result: _T = await _tasks.resolve(function(wrapped))
                 except Exception:
                     if await _tasks.call(tx._discard):
                         raise
                 else:
                     _work.require_finished(result)
-                    if await _tasks.wait(handle.events, SPACE, tx._commit, tx._left_ms()):
+                    executor = _tasks.executor_for(handle, timeout) if wrapped._has_acks else None
+                    if await _tasks.wait(handle.events, SPACE, tx._commit, tx._left_ms(), executor):
                         return result
                 tx._check_deadline()
         finally:
@@ -128,17 +131,13 @@ class Store:
         await _tasks.result(Background(self._store._verify, timeout))
 
     async def close(self) -> None:
-        await _close(self._store.close)
+        await _tasks.close(self._store.close)
 
     async def __aenter__(self) -> Store:
         return self
 
     async def __aexit__(self, *exception: object) -> None:
         await self.close()
-
-
-async def _close(close: Callable[[], None]) -> None:
-    await asyncio.shield(asyncio.get_running_loop().run_in_executor(None, close))
 
 
 class Topic:
@@ -194,7 +193,8 @@ class Topic:
         return _Opening(opened())
 
     async def _receiver(self, group: str | None, options: Options, timeout: Duration | None) -> Receiver[Message]:
-        return await _tasks.call(lambda: Receiver(self._topic, group, options, Message, timeout))
+        executor = _tasks.executor_for(await self.store._handle(), timeout)
+        return await _tasks.call_on(executor, lambda: Receiver(self._topic, group, options, Message, timeout))
 
     async def work(
         self,
@@ -215,11 +215,14 @@ class Topic:
         if not isinstance(stop, asyncio.Event | None):
             raise TypeError(f"stop must be an asyncio.Event, not {type(stop)}")
         options = Options(start, stop_at_end, skip_corrupt, True, attempts, delays, time_limit)
-        receiver = await self._receiver(group, options, None)
+        stop = stop or asyncio.Event()
+        receiver = await _tasks.unless_stopped(self._receiver(group, options, None), stop)
+        if receiver is None:
+            return
         try:
-            await _tasks.run(receiver, handler, workers, stop or asyncio.Event())
+            await _tasks.run(receiver, handler, workers, stop)
         finally:
-            await _close(receiver.close)
+            await _tasks.close(receiver.close)
 
     def dead_letters(self, group: str) -> Topic:
         return Topic(self.store, self._topic.dead_letters(group).name)
@@ -236,17 +239,21 @@ class Message(StoredRecord):
 
     __slots__ = ()
 
+    async def _answer(self, function: Callable[[Duration | None], None], timeout: Duration | None) -> None:
+        executor = _tasks.executor_for(self._topic.store._current, timeout)
+        await _tasks.call_on(executor, partial(function, timeout))
+
     async def ack(self, *, timeout: Duration | None = None) -> None:
-        await _tasks.call(self._ack, timeout)
+        await self._answer(self._ack, timeout)
 
     async def retry(self, reason: str = "", *, timeout: Duration | None = None) -> None:
-        await _tasks.call(self._nack, lib.KLOG_NACK_RETRY, reason, 0, timeout)
+        await self._answer(partial(self._nack, lib.KLOG_NACK_RETRY, reason, 0), timeout)
 
     async def reject(self, reason: str = "", *, timeout: Duration | None = None) -> None:
-        await _tasks.call(self._nack, lib.KLOG_NACK_REJECT, reason, 0, timeout)
+        await self._answer(partial(self._nack, lib.KLOG_NACK_REJECT, reason, 0), timeout)
 
     async def postpone(self, delay: Duration, *, timeout: Duration | None = None) -> None:
-        await _tasks.call(self._nack, lib.KLOG_NACK_POSTPONE, "", delay, timeout)
+        await self._answer(partial(self._nack, lib.KLOG_NACK_POSTPONE, "", delay), timeout)
 
 
 class Subscription:
@@ -259,11 +266,13 @@ class Subscription:
         receiver, limit, started = self._receiver, timeout_ms(timeout), time.monotonic()
         # Only the task takes the record, so that it stays in the receiver after a cancellation.
         while (message := receiver.pop()) is None:
-            await _tasks.wait(receiver.handle.events, receiver.topic.name, receiver.fill, left_ms(limit, started))
+            executor = _tasks.executor_for(receiver.handle, timeout)
+            left = left_ms(limit, started)
+            await _tasks.wait(receiver.handle.events, receiver.topic.name, receiver.fill, left, executor)
         return message
 
     async def close(self) -> None:
-        await _close(self._receiver.close)
+        await _tasks.close(self._receiver.close)
 
     def __aiter__(self) -> Subscription:
         return self
@@ -287,6 +296,7 @@ class Transaction:
     def __init__(self, tx: _transaction.Transaction) -> None:
         self._tx = tx
         self._getting = asyncio.Lock()
+        self._has_acks = False
 
     async def get(self, topic: Topic, key: Data) -> bytes | None:
         record = await self.get_record(topic, key)
@@ -312,6 +322,7 @@ class Transaction:
 
     def ack(self, message: Message) -> None:
         self._tx.ack(message)
+        self._has_acks = True
 
 
 def _unwrap(topic: Topic) -> _topic.Topic:
