@@ -110,8 +110,10 @@ public:
                       const Cancel *cancel = nullptr) const {
         if (workers < 1) return detail::invalid_argument("work needs at least one worker");
         options.flags |= KLOG_SUBSCRIBE_WORK;
-        auto jobs = subscribe(group, options);
-        if (!jobs) return jobs.error();
+        CallOptions waiting;
+        waiting.cancel = cancel;
+        auto jobs = subscribe(group, options, waiting);
+        if (!jobs) return jobs.status() == KLOG_ERR_CANCELLED ? Result<void>() : jobs.error();
         return detail::Workers<Handler>(*jobs, handler, cancel).run(workers);
     }
 

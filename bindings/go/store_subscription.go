@@ -54,6 +54,8 @@ type Subscription struct {
 	c     C.klog_subscription
 	// One receiver waits at a time, so that a record does not wake every worker.
 	turn chan struct{}
+	// The token of all receives of a Work. Once it is fired, answers no longer wait for the owner without a limit.
+	stop C.klog_cancel
 }
 
 // Subscribe reads the topic from the position of a group, which is created if necessary. A group has one active member,
@@ -93,6 +95,21 @@ func (t *Topic) Subscribe(ctx context.Context, group string, opts *SubscribeOpti
 	}
 }
 
+// stopWith makes ctx end the receives, and limit the answers, until release is called.
+func (s *Subscription) stopWith(ctx context.Context) (release func(), failed error) {
+	var token C.klog_cancel
+	err := cError()
+	if status := C.klog_cancel_create(&token, &err); status != C.KLOG_OK {
+		return nil, newError(status, &err)
+	}
+	s.stop = token
+	forget := context.AfterFunc(ctx, func() { C.klog_cancel_fire(token) })
+	return func() {
+		forget()
+		C.klog_cancel_close(token)
+	}, nil
+}
+
 // Receive waits for the next record until ctx is done. With StopAtEnd it returns io.EOF after the last one.
 func (s *Subscription) Receive(ctx context.Context) (*Message, error) {
 	if err := acquire(ctx, s.turn); err != nil {
@@ -102,6 +119,9 @@ func (s *Subscription) Receive(ctx context.Context) (*Message, error) {
 	r, events := messageReaders.Get().(*messageReader), s.topic.store.events
 	defer messageReaders.Put(r)
 	_, err := events.await(ctx, s.topic.name, events.receives, r.fitting(func(call *C.klog_call, err *C.klog_error) C.klog_status {
+		if s.stop.id != 0 {
+			call.cancel = s.stop
+		}
 		return C.klog_subscription_receive_packed(s.c, call, &r.delivery, 1, unsafe.Pointer(&r.buf[0]), C.size_t(len(r.buf)), err)
 	}))
 	if errors.Is(err, statusEnd) {

@@ -42,6 +42,11 @@ func (t *Topic) Work(ctx context.Context, group string, workers int, handler Han
 	defer jobs.Close()
 	work, stop := context.WithCancel(ctx)
 	defer stop()
+	release, err := jobs.stopWith(work)
+	if err != nil {
+		return err
+	}
+	defer release()
 	failures := make([]error, workers)
 	var running sync.WaitGroup
 	running.Add(workers)

@@ -114,7 +114,7 @@ final class StoreEvents {
     }
 
     /** Repeats a call after each signal until it does not block. The end of stop, which may be null, acts like the deadline. */
-    <T> T await(Signal signal, Signal stop, Deadline deadline, StoreCall call, Output<T> output) throws InterruptedException {
+    <T> T await(Signal signal, CancelToken stop, Deadline deadline, StoreCall call, Output<T> output) throws InterruptedException {
         StoreCall.checkInterrupt();
         String blocker = null;
         for (;;) {
@@ -124,11 +124,14 @@ final class StoreEvents {
             try {
                 Frame frame = Frame.take();
                 try {
-                    long timeoutMs = stop != null && stop.hasEnded() ? 0 : deadline.leftMs();
+                    long timeoutMs = stop != null && stop.signal.hasEnded() ? 0 : deadline.leftMs();
                     // A timeout of 0 would give a hung owner 30 more seconds.
                     boolean isLast = timeoutMs == 0 && blocker != null;
-                    int status = Interruption.call(call, frame, isLast ? 1 : timeoutMs, isLast ? 0 : Layout.CALL_NOTIFY,
-                            signal == space ? null : stop);
+                    long limitMs = isLast ? 1 : timeoutMs;
+                    int flags = isLast ? 0 : Layout.CALL_NOTIFY;
+                    // Once the token of a worker's receive is fired, its answers no longer wait for the owner without a limit.
+                    int status = stop == null || signal == space ? Interruption.call(call, frame, limitMs, flags, null)
+                            : call.with(Library.calls(), frame, StoreCall.in(frame, limitMs, CancelToken.id(stop), flags));
                     if (status == Status.CANCELLED.code()) {
                         StoreCall.checkInterrupt();
                     }
@@ -139,7 +142,7 @@ final class StoreEvents {
                 } finally {
                     frame.give();
                 }
-                park(woken, stop == null ? signal : stop, deadline);
+                park(woken, stop == null ? signal : stop.signal, deadline);
             } catch (InterruptedException interrupted) {
                 if (signal == space && blocker != null) {
                     interrupted.initCause(Failure.full(blocker));

@@ -37,14 +37,16 @@ public final class Subscription implements Iterable<Message>, AutoCloseable {
         return receive(Deadline.in(timeout), null);
     }
 
-    Message receive(Deadline deadline, Signal stop) throws InterruptedException {
+    Message receive(Deadline deadline, CancelToken stop) throws InterruptedException {
         MessageReader reader = new MessageReader(store, (frame, call, out, buffer) ->
                 Library.calls().subscriptionReceivePacked(handle.id, call, out, 1, buffer.address, buffer.capacity(), frame.error()));
         return store.events.await(records, stop, deadline, reader, (status, frame) -> {
             // Any other timeout means that the owner does not answer, which must not look like the end.
             boolean gaveUp = (status == Status.TIMED_OUT.code() || status == Status.CANCELLED.code())
-                    && (deadline.passed() || stop != null && stop.hasEnded());
-            if (status != Status.END.code() && !gaveUp) {
+                    && (deadline.passed() || stop != null && stop.signal.hasEnded());
+            // The token is fired before its signal ends.
+            boolean isStopped = status == Status.CANCELLED.code() && stop != null;
+            if (status != Status.END.code() && !gaveUp && !isStopped) {
                 frame.check(status);
             }
             return reader.message;

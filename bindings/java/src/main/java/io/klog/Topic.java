@@ -1,5 +1,6 @@
 package io.klog;
 
+import io.klog.errors.KlogCancelledException;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
@@ -166,14 +167,25 @@ public final class Topic {
      * @return the subscription, which the caller must close
      */
     public Subscription subscribe(String group, SubscribeOptions options, Duration timeout) {
-        return subscribe(group, options, 0, timeout);
+        StoreCall join = join(group, options, 0);
+        return new Subscription(this, Call.number((calls, frame) -> join.with(calls, frame, StoreCall.in(frame, timeout))));
     }
 
-    private Subscription subscribe(String group, SubscribeOptions options, int flags, Duration timeout) {
+    private StoreCall join(String group, SubscribeOptions options, int flags) {
         SubscribeOptions with = options == null ? new SubscribeOptions() : options;
-        return new Subscription(this, Call.number((calls, frame) -> calls.storeSubscribe(store.handle.id, frame.put(name), frame.length(),
-                frame.put(group == null ? "" : group), frame.length(), with.in(frame, flags), StoreCall.in(frame, timeout), frame.number(),
-                frame.error())));
+        return (calls, frame, call) -> calls.storeSubscribe(store.handle.id, frame.put(name), frame.length(),
+                frame.put(group == null ? "" : group), frame.length(), with.in(frame, flags), call, frame.number(), frame.error());
+    }
+
+    /** Returns null if cancel has ended first. */
+    private Subscription subscribeWorkers(String group, SubscribeOptions options, Signal cancel) throws InterruptedException {
+        StoreCall join = join(group, options, Layout.SUBSCRIBE_WORK);
+        try {
+            return new Subscription(this, Call.number((calls, frame) -> Interruption.call(join, frame, -1, 0, cancel)));
+        } catch (KlogCancelledException cancelled) {
+            StoreCall.checkInterrupt();
+            return null;
+        }
     }
 
     /**
@@ -221,8 +233,11 @@ public final class Topic {
         if (workers < 1) {
             throw new IllegalArgumentException("workers is " + workers + "; it must be at least 1");
         }
-        try (Subscription jobs = subscribe(group, options, Layout.SUBSCRIBE_WORK, null)) {
-            new Workers(jobs, handler, cancel == null ? new Signal() : cancel.signal).run("klog-" + name + "-" + group, workers);
+        Signal cancelled = cancel == null ? new Signal() : cancel.signal;
+        try (CancelToken stop = new CancelToken(); Subscription jobs = subscribeWorkers(group, options, cancelled)) {
+            if (jobs != null) {
+                new Workers(jobs, handler, cancelled, stop).run("klog-" + name + "-" + group, workers);
+            }
         }
     }
 

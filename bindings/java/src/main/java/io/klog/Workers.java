@@ -11,8 +11,8 @@ import java.util.logging.Level;
 
 /** The threads of one call of {@link Topic#work}. When one ends, all do. */
 final class Workers {
-    /** On a worker's thread, the signal that ends when its workers stop. */
-    static final ThreadLocal<Signal> STOP = new ThreadLocal<>();
+    /** On a worker's thread, the token that is cancelled when its workers stop. */
+    static final ThreadLocal<CancelToken> STOP = new ThreadLocal<>();
     private static final Duration FULL_STORE_DELAY = Duration.ofMillis(100);
     /** A chain of causes can be circular. */
     private static final int MAX_CAUSES = 16;
@@ -20,22 +20,23 @@ final class Workers {
     private final Subscription jobs;
     private final Topic.Handler handler;
     private final Signal cancel;
-    private final Signal stop = new Signal();
+    private final CancelToken stop;
     /** One worker waits at a time, so that a record does not wake them all. */
     private final ReentrantLock turn = new ReentrantLock();
     private final AtomicReference<Throwable> failure = new AtomicReference<>();
 
-    Workers(Subscription jobs, Topic.Handler handler, Signal cancel) {
+    Workers(Subscription jobs, Topic.Handler handler, Signal cancel, CancelToken stop) {
         this.jobs = jobs;
         this.handler = handler;
         this.cancel = cancel;
+        this.stop = stop;
     }
 
     void run(String name, int count) throws InterruptedException {
         StoreCall.checkInterrupt();
         List<Thread> threads = new ArrayList<>();
         CountDownLatch stopping = new CountDownLatch(1);
-        stop.add(stopping);
+        stop.signal.add(stopping);
         cancel.add(stopping);
         try {
             for (int i = 0; i < count; i++) {
@@ -45,7 +46,7 @@ final class Workers {
             stopping.await();
         } finally {
             cancel.remove(stopping);
-            stop.end();
+            stop.cancel();
             threads.forEach(thread -> StoreCall.join(thread, () -> { }));
         }
         if (failure.get() != null) {
@@ -54,7 +55,7 @@ final class Workers {
     }
 
     private boolean isStopping() {
-        return stop.hasEnded() || cancel.hasEnded();
+        return stop.signal.hasEnded() || cancel.hasEnded();
     }
 
     private void work() {
@@ -66,7 +67,7 @@ final class Workers {
         } catch (RuntimeException | Error failed) {
             failure.compareAndSet(null, failed);
         } finally {
-            stop.end();
+            stop.cancel();
         }
     }
 

@@ -49,30 +49,55 @@ class HungOwnerTest {
         return thread;
     }
 
-    @Test
-    void anInterruptOrATimeoutEndsACall(@TempDir Path dir) throws Exception {
+    private static Process startOwner(Path dir) throws Exception {
         Process owner = new ProcessBuilder(Here.javaCommand("-cp", Here.jar() + ":" + System.getProperty("klog.test.classes"),
                 Owner.class.getName(), dir.toString())).start();
         assertEquals("open", owner.inputReader().readLine());
-        try (Store store = Store.open(dir)) {
+        return owner;
+    }
+
+    private static void pause(Process owner, Store store) throws Exception {
+        assertEquals(0, Here.run(List.of("sh", "-c", "kill -STOP " + owner.pid())).status());
+        // The signal takes a moment to stop every thread.
+        assertThrows(KlogException.class, () -> {
+            for (;;) {
+                store.status(Duration.ofMillis(50));
+            }
+        });
+    }
+
+    @Test
+    void theLastAnswerOfStoppedWorkersTimesOut(@TempDir Path dir) throws Exception {
+        Process owner = startOwner(dir);
+        try (Store store = Store.open(dir); CancelToken stop = new CancelToken()) {
+            Topic topic = store.topic("t", TopicKind.QUEUE);
+            topic.send("k", "v");
+            expect("TIMED_OUT", () -> topic.work("g", 1, job -> {
+                pause(owner, store);
+                stop.cancel();
+            }, null, stop));
+            assertEquals(expected.get(0), outcomes.get(0).get(90, TimeUnit.SECONDS));
+        } finally {
+            owner.destroyForcibly().waitFor();
+        }
+    }
+
+    @Test
+    void anInterruptOrATimeoutEndsACall(@TempDir Path dir) throws Exception {
+        Process owner = startOwner(dir);
+        try (Store store = Store.open(dir); CancelToken stop = new CancelToken()) {
             Topic topic = store.topic("t", TopicKind.HISTORY);
             Subscription from = topic.subscribe(null);
             Subscription worker = topic.subscribe(null);
-            Signal stop = new Signal();
             Subscription early = topic.subscribe(null);
             expect("returned", () -> early.receive(Duration.ofSeconds(1)));
             Thread.sleep(200);
-            assertEquals(0, Here.run(List.of("sh", "-c", "kill -STOP " + owner.pid())).status());
-            // The signal takes a moment to stop every thread.
-            assertThrows(KlogException.class, () -> {
-                for (;;) {
-                    store.status(Duration.ofMillis(50));
-                }
-            });
+            pause(owner, store);
             List<Thread> interrupted = List.of(expect("InterruptedException", from::receive),
                     expect("OUTCOME_UNKNOWN, interrupted", () -> topic.send("k", "v")),
                     expect("OUTCOME_UNKNOWN, interrupted", () -> store.update(tx -> tx.send(topic, "k", "v"))));
             expect("returned", () -> worker.receive(Deadline.in(null), stop));
+            expect("returned", () -> topic.work("g", 1, job -> { }, null, stop));
             Duration brief = Duration.ofMillis(50);
             expect("TIMED_OUT", () -> store.topic("u", TopicKind.QUEUE, null, brief));
             expect("TIMED_OUT", () -> store.status(brief));
@@ -86,7 +111,7 @@ class HungOwnerTest {
             // Lets the calls reach the library.
             Thread.sleep(1000);
             interrupted.forEach(Thread::interrupt);
-            stop.end();
+            stop.cancel();
             CompletableFuture.allOf(outcomes.toArray(CompletableFuture<?>[]::new)).get(GUARD_SECONDS, TimeUnit.SECONDS);
             assertEquals(expected, outcomes.stream().map(CompletableFuture::join).toList());
         } finally {
