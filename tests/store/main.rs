@@ -13,10 +13,13 @@
 mod support;
 
 mod endurance;
+mod expiry;
 mod formats;
+mod handlers;
 mod healing;
 mod limits;
 mod processes;
+mod progress;
 mod protocol;
 mod roles;
 mod setup;

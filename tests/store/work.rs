@@ -139,7 +139,7 @@ fn a_job_that_kills_its_process_takes_no_neighbour_with_it() {
         (
             3,
             ["a", "b", "c", "d", "e"]
-                .map(|job| (job.to_owned(), 2))
+                .map(|job| (job.to_owned(), 3))
                 .to_vec()
         )
     );
@@ -276,7 +276,7 @@ fn in_a_full_store_dead_letters_use_the_reserve_and_then_wait() {
     }
     let status = group_status(store);
     assert!(
-        status.dead > 0 && status.dead + status.waiting == count,
+        status.dead == count && (1..count).contains(&(read(&topic.dead_letters("w")).len() as u64)),
         "{status:?}"
     );
     assert!(

@@ -11,7 +11,7 @@ use super::holdings::Holdings;
 use super::{Store, Topic};
 use crate::error::{Error, ErrorKind, Result};
 use crate::service::{Patience, TokenWatch};
-use crate::store::engine::Peer;
+use crate::store::engine::{MaxAge, Peer};
 use crate::store::node::{Attempt, Node};
 use crate::store::protocol::{
     Call, Progress, Reader, Reply, Request, Take, View, unexpected_reply,
@@ -47,6 +47,34 @@ struct State {
     ready: VecDeque<Delivery>,
     progress: Progress,
     take: Take,
+    /// That of the topic when `ready` was fetched.
+    max_age_ms: Option<i64>,
+}
+
+impl State {
+    /// Has the next fetch start at the records that were read ahead. The lane of a record is what `lane_of` returns.
+    fn unread(&mut self, lane_of: impl Fn(&Delivery) -> u32) {
+        for record in self.ready.drain(..).rev() {
+            let mut places = self.progress.places.iter_mut();
+            if let Some(place) = places.find(|place| place.lane == lane_of(&record)) {
+                place.offset = record.offset;
+                place.missed = record.missed;
+            }
+        }
+    }
+
+    /// Leaves it to the owner to skip and count the records that have expired since they were read ahead.
+    fn unread_if_expired(&mut self, node: &Node, max: usize) {
+        let Some(length_ms) = self.max_age_ms else {
+            return;
+        };
+        let max_age = MaxAge::at(node.host.clock.now(), length_ms);
+        let mut next = self.ready.iter().take(max);
+        if next.any(|record| max_age.has_passed(record.timestamp)) {
+            // A topic with a kind has all its partitions.
+            self.unread(|record| record.partition.cast_unsigned());
+        }
+    }
 }
 
 type Consume<'a> = &'a mut dyn FnMut(&mut VecDeque<Delivery>) -> Result<()>;
@@ -69,6 +97,7 @@ impl Member {
         if self.is_closed.load(SeqCst) {
             return Err(Error::new(ErrorKind::Closed, "the subscription is closed"));
         }
+        state.unread_if_expired(node, max);
         while state.ready.is_empty() {
             self.tell_holdings(node, patience)?;
             (state.take.serial, state.take.max) =
@@ -87,7 +116,10 @@ impl Member {
             state.take.confirmed = state.take.serial;
             let (records, progress, view) = match reply {
                 Reply::Records(records, progress) => (records, progress, None),
-                Reply::RecordsIn(records, progress, view) => (records, progress, Some(view)),
+                Reply::RecordsIn(records, progress, view, max_age_ms) => {
+                    state.max_age_ms = max_age_ms;
+                    (records, progress, Some(view))
+                }
                 Reply::Empty
                     if self
                         .holdings
@@ -174,16 +206,7 @@ impl Member {
         }
         let state = &mut *self.state.lock();
         if state.progress.epoch == refused.serial {
-            for record in state.ready.drain(..).rev() {
-                if let Some(place) = state
-                    .progress
-                    .places
-                    .iter_mut()
-                    .find(|place| place.lane == record.token.lane)
-                {
-                    (place.offset, place.missed) = (record.offset, record.missed);
-                }
-            }
+            state.unread(|record| record.token.lane);
         }
     }
 

@@ -1,7 +1,12 @@
 //! Runs a handler on several workers.
 
+use std::iter::successors;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::mpsc::{Receiver, Sender, channel};
+use std::thread::{Scope, ScopedJoinHandle};
 use std::time::Duration;
+
+use parking_lot::Mutex;
 
 use super::{Subscription, Topic};
 use crate::error::{Error, ErrorKind, Result};
@@ -9,14 +14,24 @@ use crate::service::{CancelToken, Ending, Patience};
 use crate::store::{Delivery, Nack, SubscribeOptions};
 
 const FULL_DELAY: Duration = Duration::from_millis(100);
+/// How long after its time limit a handler counts as hung.
+const HUNG_AFTER: Duration = Duration::from_secs(1);
+/// So many more handlers than there are workers may hang.
+const EXTRA_HUNG_MAX: usize = 16;
+/// A chain of sources can be circular.
+const SOURCES_MAX: usize = 16;
 
 type Handled = std::result::Result<(), Box<dyn std::error::Error>>;
 
 impl Topic {
     /// Runs `handler` for the records of a group, on `workers` threads. Returning acknowledges the record, unless the handler has
-    /// answered it. An error or a panic retries it, and a full store postpones it.
+    /// answered it. An error or a panic retries it. A full store, or a cancellation by `stop`, postpones it, also as the source of
+    /// another error.
     ///
     /// Once `stop` is fired, the running jobs finish and the call succeeds.
+    ///
+    /// A handler that still runs a second after its time limit is hung, and another thread replaces it. If 16 more handlers hang
+    /// than there are workers, the work ends with a warning and TIMED_OUT. The call returns only after every handler has.
     pub fn work(
         &self,
         group: &str,
@@ -28,8 +43,10 @@ impl Topic {
         if workers == 0 {
             return Err(Error::invalid_argument("work needs at least 1 worker"));
         }
+        let policy = options.work.clone().unwrap_or_default();
+        let time_limit = policy.time_limit;
         let options = SubscribeOptions {
-            work: Some(options.work.clone().unwrap_or_default()),
+            work: Some(policy),
             ..options.clone()
         };
         let failure = Ending::default();
@@ -38,52 +55,145 @@ impl Topic {
             Err(e) if e.kind() == ErrorKind::Cancelled => return Ok(()),
             subscribed => subscribed?,
         };
-        let run = || work(&subscription, &patience, &handler).inspect_err(|_| failure.come());
+        let answer_for = |job: &Delivery| answer_of(&handler, job, stop);
         std::thread::scope(|scope| {
-            let others: Vec<_> = (1..workers).map(|_| scope.spawn(run)).collect();
-            others
-                .into_iter()
-                .filter_map(|thread| thread.join().ok())
-                .fold(run(), Result::and)
+            let crew = Crew {
+                topic: self,
+                subscription: &subscription,
+                answer_for: &answer_for,
+                time_limit,
+                scope,
+                hung: Mutex::default(),
+                hung_max: workers.saturating_add(EXTRA_HUNG_MAX),
+            };
+            let run = || crew.work(&patience).inspect_err(|_| failure.come());
+            std::thread::scope(|inner| {
+                let others: Vec<_> = (1..workers).map(|_| inner.spawn(run)).collect();
+                others
+                    .into_iter()
+                    .filter_map(|thread| thread.join().ok())
+                    .fold(run(), Result::and)
+            })
         })
     }
 }
 
-fn work(
-    subscription: &Subscription,
-    patience: &Patience<'_>,
+/// Runs the handler. `None` acknowledges.
+fn answer_of(
     handler: &dyn Fn(&Delivery) -> Handled,
-) -> Result<()> {
-    let (store, endless) = (&subscription.store, &Patience::ENDLESS);
-    loop {
-        let job = match subscription.receive(patience) {
-            Err(e) if e.kind() == ErrorKind::End || patience.check().is_err() => return Ok(()),
-            received => received?,
-        };
-        let answered = match catch_unwind(AssertUnwindSafe(|| handler(&job))) {
-            Ok(Ok(())) => store.ack(job.token, endless),
-            Ok(Err(e)) if e.downcast_ref().is_some_and(Error::lacks_space) => {
-                store.nack(job.token, Nack::Postpone(FULL_DELAY), endless)
-            }
-            Ok(Err(e)) => store.nack(job.token, Nack::Retry(e.to_string()), endless),
-            Err(panic) => {
-                let text = panic
-                    .downcast_ref::<&str>()
-                    .copied()
-                    .or_else(|| panic.downcast_ref().map(String::as_str));
-                store.nack(
-                    job.token,
-                    Nack::Retry(format!("panic: {}", text.unwrap_or_default())),
-                    endless,
-                )
-            }
-        };
-        answered.or_else(|e| {
-            if e.kind() == ErrorKind::NotHeld {
-                Ok(())
+    job: &Delivery,
+    stop: &CancelToken,
+) -> Option<Nack> {
+    let error = match catch_unwind(AssertUnwindSafe(|| handler(job))) {
+        Ok(handled) => handled.err()?,
+        Err(panic) => {
+            let text = panic
+                .downcast_ref::<&str>()
+                .copied()
+                .or_else(|| panic.downcast_ref().map(String::as_str));
+            return Some(Nack::Retry(format!("panic: {}", text.unwrap_or_default())));
+        }
+    };
+    let mut sources = successors(Some(&*error), |error| error.source()).take(SOURCES_MAX);
+    let own = sources.find_map(|source| source.downcast_ref::<Error>());
+    Some(match own {
+        Some(own) if own.lacks_space() => Nack::Postpone(FULL_DELAY),
+        Some(own) if own.kind() == ErrorKind::Cancelled && stop.check().is_err() => {
+            Nack::Postpone(Duration::ZERO)
+        }
+        _ => Nack::Retry(error.to_string()),
+    })
+}
+
+/// What the workers of one call share.
+struct Crew<'scope, 'env> {
+    topic: &'env Topic,
+    subscription: &'env Subscription,
+    answer_for: &'env (dyn Fn(&Delivery) -> Option<Nack> + Sync),
+    time_limit: Option<Duration>,
+    scope: &'scope Scope<'scope, 'env>,
+    hung: Mutex<Vec<ScopedJoinHandle<'scope, ()>>>,
+    hung_max: usize,
+}
+
+/// A thread that runs the handler for one worker, which can thus leave it at a time limit.
+struct Runner<'scope> {
+    jobs: Sender<Delivery>,
+    answers: Receiver<Option<Nack>>,
+    thread: ScopedJoinHandle<'scope, ()>,
+}
+
+impl<'scope> Crew<'scope, '_> {
+    fn work(&self, patience: &Patience<'_>) -> Result<()> {
+        let store = &self.subscription.store;
+        let mut idle_runner = None;
+        loop {
+            let job = match self.subscription.receive(patience) {
+                Err(e) if e.kind() == ErrorKind::End || patience.check().is_err() => return Ok(()),
+                received => received?,
+            };
+            let token = job.token;
+            let answer = if let Some(limit) = self.time_limit {
+                let runner = idle_runner.take().unwrap_or_else(|| self.start_runner());
+                let name = format!(
+                    "offset {} of {}-{}",
+                    job.offset, self.topic.name, job.partition
+                );
+                // The runner ends only once its sender is dropped.
+                let _ = runner.jobs.send(job);
+                let Ok(answer) = runner
+                    .answers
+                    .recv_timeout(limit.saturating_add(HUNG_AFTER))
+                else {
+                    self.abandon(runner, &name)?;
+                    continue;
+                };
+                idle_runner = Some(runner);
+                answer
             } else {
-                Err(e)
+                (self.answer_for)(&job)
+            };
+            let answered = match answer {
+                None => store.ack(token, &Patience::ENDLESS),
+                Some(nack) => store.nack(token, nack, &Patience::ENDLESS),
+            };
+            match answered {
+                Err(e) if e.kind() != ErrorKind::NotHeld => return Err(e),
+                _ => {}
             }
-        })?;
+        }
+    }
+
+    fn start_runner(&self) -> Runner<'scope> {
+        let (jobs, received) = channel::<Delivery>();
+        let (answered, answers) = channel();
+        let answer_for = self.answer_for;
+        let thread = self.scope.spawn(move || {
+            for job in received {
+                // The worker has left if the time limit has passed.
+                let _ = answered.send(answer_for(&job));
+            }
+        });
+        Runner {
+            jobs,
+            answers,
+            thread,
+        }
+    }
+
+    /// Fails if too many handlers hang.
+    fn abandon(&self, runner: Runner<'scope>, job: &str) -> Result<()> {
+        let mut hung = self.hung.lock();
+        hung.retain(|thread| !thread.is_finished());
+        hung.push(runner.thread);
+        if hung.len() < self.hung_max {
+            return Ok(());
+        }
+        let text = format!(
+            "the work ends, because {} handlers have not returned after their time limit; the last runs the job at {job}",
+            hung.len()
+        );
+        self.topic.store.node().inbox.warn_throttled("hung", &text);
+        Err(Error::new(ErrorKind::TimedOut, text))
     }
 }

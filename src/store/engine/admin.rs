@@ -217,8 +217,13 @@ pub(super) fn requeue(
         return Ok(0);
     };
     let letters = work.dead_letters();
-    let count = distance(letters.start, letters.end);
-    admit(recorder, Intent::Requeue(letters.end, count))?;
+    let count = distance(letters.start, letters.end) + work.jobs.failed().len() as u64;
+    let intent = if letters.is_empty() {
+        Intent::Change
+    } else {
+        Intent::Requeue(letters.end, count)
+    };
+    admit(recorder, intent)?;
     work.requeue(scope).map(|()| count)
 }
 

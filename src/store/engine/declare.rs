@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use super::Parts;
 use super::catalog::{Topic, dead_letters_of, is_internal, source_of};
-use super::read::start_of;
+use super::read::{distance, start_of};
+use super::{Parts, Session};
 use crate::config::{ConfigSet, Declared, TopicKind};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::names::check_topic;
@@ -53,6 +53,7 @@ pub(super) fn check_group(topic: &str, group: &str) -> Result<()> {
 
 pub(super) fn declare(
     parts: &Parts,
+    session: &Session,
     name: &str,
     kind: Option<TopicKind>,
     options: &TopicOptions,
@@ -110,7 +111,7 @@ pub(super) fn declare(
     options
         .groups
         .iter()
-        .try_for_each(|group| ensure_group(parts, &topic, group, Start::Earliest))
+        .try_for_each(|group| ensure_group(parts, session, &topic, group, Start::Earliest))
 }
 
 /// Checks the options, and returns the overrides to set.
@@ -280,7 +281,13 @@ pub(super) fn set_listed(parts: &Parts, topic: &Topic, group: &str, is_listed: b
 ///
 /// `start` applies only to a group that is not listed. A listed group without a position has lost it, and restarts at the earliest
 /// record. So a group is listed before it has its positions only if that is where it starts anyway.
-pub(super) fn ensure_group(parts: &Parts, topic: &Topic, group: &str, start: Start) -> Result<()> {
+pub(super) fn ensure_group(
+    parts: &Parts,
+    session: &Session,
+    topic: &Topic,
+    group: &str,
+    start: Start,
+) -> Result<()> {
     let _no_change = parts.catalog.block_changes();
     let was_listed = listed_groups(parts, &topic.logs[0])
         .iter()
@@ -309,9 +316,33 @@ pub(super) fn ensure_group(parts: &Parts, topic: &Topic, group: &str, start: Sta
                  finished records may be repeated",
                 topic.name
             ));
+        } else if start == Start::Earliest && topic.kind() == Some(TopicKind::Queue) {
+            warn_of_finished(parts, session, topic, group)?;
         }
     }
     set_listed(parts, topic, group, true)
+}
+
+/// A new group may be an old one under another name, whose jobs would silently run again.
+fn warn_of_finished(parts: &Parts, session: &Session, topic: &Topic, group: &str) -> Result<()> {
+    let mut count = 0;
+    for log in &topic.logs {
+        let mut furthest = log.start_offset();
+        for other in listed_groups(parts, log) {
+            let committed = parts.manager.committed_offset(log, &other)?;
+            furthest = furthest.max(committed.unwrap_or(furthest));
+        }
+        count += distance(log.start_offset(), furthest);
+    }
+    if count > 0 {
+        let text = format_args!(
+            "the new group {group} of topic {} starts with {count} records that other groups have finished; \
+             to skip those, delete the group and create it at a later start",
+            topic.name
+        );
+        session.warn("new-group", text);
+    }
+    Ok(())
 }
 
 /// Returns the dead-letter queue of a group, which is created even in a full store, because the workers are what frees space.

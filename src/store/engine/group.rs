@@ -16,7 +16,7 @@ use crate::format::group_notes::{ACTIVE, Active, MemberId, Note};
 use crate::log::Log;
 use crate::manager::{Noted, WriteBatch};
 use crate::store::protocol::{Reader, View, random_id};
-use crate::store::state::{Standing, Turn};
+use crate::store::state::{Now, Standing, Turn};
 use crate::store::{Retries, Token};
 use crate::types::Offset;
 
@@ -64,6 +64,10 @@ impl Scope<'_> {
             self.parts.upkeep.space_changed();
         }
         Ok(offsets)
+    }
+
+    pub(super) fn now(self) -> Now {
+        Now::of(&**self.parts.manager.clock())
     }
 
     pub(super) fn wake_within(self, time: Duration) {
@@ -229,12 +233,19 @@ impl Group {
         Ok(group)
     }
 
-    /// Runs the timers, and takes back what the members that have gone were holding.
+    /// Takes back what the members that have gone were holding, and runs the timers.
     fn update(&mut self, scope: Scope<'_>, policy: Option<&Retries>) -> Result<()> {
-        if let (Mode::Parallel(work), Some(policy)) = (&mut self.mode, policy) {
-            work.jobs
-                .set_time(scope.parts.manager.clock().now().0, policy);
+        if let Mode::Parallel(work) = &mut self.mode {
+            work.jobs.set_time(scope.now());
         }
+        self.remove_gone(scope, policy)?;
+        if let (Mode::Parallel(work), Some(policy)) = (&mut self.mode, policy) {
+            work.jobs.run_timers(policy);
+        }
+        Ok(())
+    }
+
+    fn remove_gone(&mut self, scope: Scope<'_>, policy: Option<&Retries>) -> Result<()> {
         let sessions = &scope.parts.sessions;
         let mut checked = Some(sessions.changes());
         if self.checked == checked {

@@ -3,10 +3,12 @@
 //! **Lock order**, outermost first: the gate, the groups by topic and name, the catalog, a topic's quota or table, the manager's locks.
 
 mod admin;
+mod alerts;
 mod catalog;
 mod declare;
 mod group;
 mod heal;
+mod letters;
 mod open;
 mod quota;
 mod read;
@@ -39,6 +41,7 @@ use catalog::Catalog;
 pub(super) use catalog::{dead_letters_of, source_of};
 pub(super) use open::{Host, Warnings, is_brokers};
 use read::Cursors;
+pub(super) use read::MaxAge;
 use receipts::{ReceiptPlace, Recorder};
 use sessions::Sessions;
 pub(super) use sessions::{Peer, Session};
@@ -195,7 +198,7 @@ impl Engine {
         let done = |()| Reply::Done;
         match call.request {
             Request::Declare(topic, kind, options) => {
-                declare::declare(parts, topic, *kind, options).map(done)
+                declare::declare(parts, session, topic, *kind, options).map(done)
             }
             Request::Write(write) => write::write(parts, session, write, call, recorder),
             Request::Get(topic, key) => {
@@ -204,7 +207,7 @@ impl Engine {
                 if !call.wants_view {
                     return Ok(Reply::Found(found));
                 }
-                let view = views::after_read(&topic, [topic.lane_of(key)].into_iter())?;
+                let view = views::after_read(parts, &topic, [topic.lane_of(key)].into_iter())?;
                 Ok(Reply::FoundIn(found, view))
             }
             Request::Join(reader) => subscribe::join(parts, session, reader),

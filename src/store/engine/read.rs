@@ -10,7 +10,7 @@ use crate::error::{ErrorKind, Result};
 use crate::log::{Cursor, CursorOptions, Isolation, Log, TimeTarget};
 use crate::store::protocol::Place;
 use crate::store::{Delivery, Start};
-use crate::types::Offset;
+use crate::types::{Offset, TimestampMs};
 
 const CURSORS_MAX: usize = 32;
 
@@ -25,6 +25,37 @@ pub(super) struct Bounds {
     pub(super) end: Offset,
     pub(super) records: usize,
     pub(super) skips_corrupt: bool,
+    pub(super) max_age: MaxAge,
+}
+
+/// A topic's `max_age` at one moment. Retention deletes only whole segments, and only from time to time, so reads apply it too.
+#[derive(Clone, Copy, Debug, Default)]
+pub(in crate::store) struct MaxAge {
+    /// The lowest timestamp that has not expired.
+    oldest_ms: i64,
+}
+
+impl MaxAge {
+    /// A topic without a kind has Kafka's retention, which hides no record.
+    pub(super) fn length_ms(log: &Log) -> Option<i64> {
+        let config = log.config();
+        config.kind().and(config.retention_ms)
+    }
+
+    pub(super) fn of(log: &Log) -> Self {
+        Self::length_ms(log).map_or_else(Self::default, |length_ms| Self::at(log.now(), length_ms))
+    }
+
+    pub(in crate::store) fn at(now: TimestampMs, length_ms: i64) -> Self {
+        Self {
+            oldest_ms: now.0.saturating_sub(length_ms),
+        }
+    }
+
+    /// A negative timestamp stands for none.
+    pub(in crate::store) fn has_passed(self, timestamp: Option<i64>) -> bool {
+        timestamp.is_some_and(|time| (0..self.oldest_ms).contains(&time))
+    }
 }
 
 pub(super) fn distance(from: Offset, to: Offset) -> u64 {
@@ -46,6 +77,21 @@ fn pass_gaps(log: &Log, place: &mut Place, next: Offset, read: &mut Vec<Delivery
         place.offset = lost.start;
     }
     Ok(())
+}
+
+/// Removes the expired records from `from` on, which count as missed. As that count precedes a record, a read ends before them.
+fn pass_expired(max_age: MaxAge, place: &mut Place, read: &mut Vec<Delivery>, from: usize) {
+    let is_expired = |record: &Delivery| max_age.has_passed(record.timestamp);
+    let leading = read[from..]
+        .iter()
+        .take_while(|record| is_expired(record))
+        .count();
+    read.drain(from..from + leading);
+    place.missed = place.missed.saturating_add(leading as u64);
+    if let Some(at) = read[from..].iter().position(is_expired) {
+        place.offset = read[from + at].offset;
+        read.truncate(from + at);
+    }
 }
 
 impl Cursors {
@@ -97,6 +143,7 @@ impl Cursors {
                         pass_gaps(log, place, next, &mut read)?;
                         out.append(&mut read);
                     }
+                    pass_expired(bounds.max_age, place, out, before);
                 }
                 Err(e) => match e.resume_offset().map(Offset) {
                     Some(resume) if e.is_log_truncation() => {
@@ -119,7 +166,7 @@ impl Cursors {
         Ok(())
     }
 
-    /// Returns `None` if the record was deleted or compacted.
+    /// Returns `None` if the record was deleted or compacted. It may be expired.
     pub(super) fn read_one(
         &self,
         log: &Arc<Log>,
@@ -139,6 +186,7 @@ impl Cursors {
                 end,
                 records: 1,
                 skips_corrupt,
+                max_age: MaxAge::default(),
             },
             &mut found,
         )?;
@@ -218,5 +266,17 @@ pub(super) fn get(topic: &Topic, session: &Session, key: &[u8]) -> Result<Option
     if !session.defers_sync && !log.is_followed() && log.published().durable_offset() < needed {
         log.flush_appended(needed)?;
     }
-    Ok(found)
+    Ok(found.filter(|found| !MaxAge::of(log).has_passed(found.timestamp)))
+}
+
+/// The offset of a key's latest record, if a get no longer returns that.
+pub(super) fn expired_offset(topic: &Topic, key: &[u8]) -> Result<Option<Offset>> {
+    let log = &topic.logs[topic.lane_of(key)];
+    if MaxAge::length_ms(log).is_none() {
+        return Ok(None);
+    }
+    let found = topic.table()?.get(key)?;
+    let record = found.as_ref().map(|found| found.record());
+    let expired = record.filter(|record| MaxAge::of(log).has_passed(Some(record.timestamp.0)));
+    Ok(expired.map(|record| record.offset))
 }

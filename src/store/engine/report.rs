@@ -4,14 +4,13 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::Parts;
+use super::alerts::blocker;
 use super::catalog::source_of;
 use super::group::{Group, Mode, Scope};
 use super::read::distance;
 use super::sessions::Liveness;
-use super::work::Work;
 use crate::error::Result;
 use crate::format::group_notes::{MemberId, Phase};
-use crate::io::Request;
 use crate::log::Log;
 use crate::manager::{GroupOffset, read_stored_limit};
 use crate::store::{GroupStatus, Status, TopicStatus};
@@ -138,11 +137,12 @@ fn describe_group(scope: Scope<'_>, group: &Group) -> GroupStatus {
                             status.running += 1;
                         }
                         Phase::Delayed(timer) if timer.due_ms > now => status.delayed += 1,
+                        Phase::Failed => status.dead += 1,
                         _ => status.waiting += 1,
                     }
                 }
             }
-            status.dead = distance(work.dead_letters().start, work.dead_letters().end);
+            status.dead += distance(work.dead_letters().start, work.dead_letters().end);
             status.blocked = blocker(scope, work);
         }
     }
@@ -160,47 +160,4 @@ fn add_lag(scope: Scope<'_>, status: &mut GroupStatus, log: &Arc<Log>, first: Of
             .map(|time| log.now().0.saturating_sub(time).max(0).unsigned_abs());
         status.oldest_age_ms = status.oldest_age_ms.max(age);
     }
-}
-
-fn blocker(scope: Scope<'_>, work: &Work) -> Option<String> {
-    if let Some((lane, offset)) = work.jobs.failed().keys().next() {
-        let why = work
-            .refusal()
-            .map_or("it waits for space and a worker", |error| error.message());
-        return Some(format!(
-            "offset {offset} of {} cannot become a dead letter yet: {why}",
-            work.lanes().nth(*lane)?.1.partition()
-        ));
-    }
-    let (lane, log, _) = work
-        .lanes()
-        .max_by_key(|(lane, ..)| lane.next() - lane.first_unfinished())?;
-    let first = lane
-        .jobs()
-        .next()
-        .filter(|_| work.jobs.next_ready().is_none())?;
-    let is_full =
-        scope.parts.manager.usage().is_some_and(|usage| {
-            usage.shortfall(&Request::of(3 * usage.budget.segment_bytes())) > 0
-        }) || scope
-            .topic
-            .config()
-            .retention_bytes
-            .is_some_and(|limit| scope.topic.bytes() > limit / 8 * 7);
-    let why = if work.window(scope) == 0 {
-        format!("{} records are unfinished", work.jobs.unfinished())
-    } else if is_full
-        && scope.topic.kind() == Some(crate::config::TopicKind::Queue)
-        && work.lanes().all(|(lane, _, end)| lane.next() >= end)
-    {
-        "the queue is full".to_owned()
-    } else {
-        return None;
-    };
-    Some(format!(
-        "{why}, and the first unfinished record is offset {} of {}, after {} attempts",
-        first.offset,
-        log.partition(),
-        first.attempts
-    ))
 }

@@ -12,7 +12,7 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::format::group_notes::MemberId;
 use crate::format::store_file::{is_session_lock, session_lock};
 use crate::io::{File, FileSystem, OpenMode};
-use crate::store::protocol::Hello;
+use crate::store::protocol::{Hello, WARNING};
 use crate::types::TimestampMs;
 
 const MEMBERS_MAX: usize = 4096;
@@ -53,6 +53,11 @@ impl std::fmt::Debug for Session {
 }
 
 impl Session {
+    /// Has its handle log a warning. The handle bounds the rate of each `kind`, which is one word.
+    pub(super) fn warn(&self, kind: &str, text: impl std::fmt::Display) {
+        self.peer.wake(&format!("{WARNING}{kind} {text}"));
+    }
+
     pub(super) fn add_member(&self, number: u32) -> Result<()> {
         let mut members = self.members.lock();
         if members.len() >= MEMBERS_MAX {

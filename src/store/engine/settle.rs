@@ -72,6 +72,8 @@ pub(super) fn earlier_reply(
             let is_requeued = requeued_below(parts, &dead.logs[0], group)? >= end;
             is_requeued.then_some(Reply::Count(count))
         }
+        // It had no letter to put back. The dead jobs that it has requeued in place are no longer dead.
+        (Request::Requeue(..), Intent::Change) => None,
         (Request::Admin(topic, Admin::Reset(group, offsets)), Intent::Change) => {
             // A second reset would undo what the group has finished since the first.
             for &(partition, offset) in offsets {

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use super::catalog::{Topic, source_of};
 use super::declare::{check_group, check_work_group, ensure_group};
 use super::group::{Group, Mode, Scope, not_held};
-use super::read::{Bounds, start_of, visible_end};
-use super::{Parts, Session, views};
+use super::read::{Bounds, MaxAge, start_of, visible_end};
+use super::{Parts, Session, alerts, views};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::group_notes::{HEAD, Head};
 use crate::log::Log;
@@ -118,7 +118,7 @@ pub(super) fn join(parts: &Parts, session: &Session, reader: &Reader) -> Result<
         let scope = scope_of(parts, session, &topic, reader)?;
         let slot = topic.groups.slot(scope.group);
         let mut slot = slot.lock();
-        ensure_group(parts, &topic, scope.group, options.start)?;
+        ensure_group(parts, session, &topic, scope.group, options.start)?;
         claim_turn(
             Group::enter(&mut slot, scope, reader)?,
             scope,
@@ -217,6 +217,7 @@ pub(super) fn fetch(
             end: visible_end(log, session),
             records: TURN_RECORDS,
             skips_corrupt: reader.options.skip_corrupt,
+            max_age: MaxAge::of(log),
         };
         failure = parts.cursors.read(log, place, bounds, &mut records).err();
         for record in &mut records[count..] {
@@ -239,8 +240,13 @@ pub(super) fn fetch(
     progress.places.rotate_left(visited);
     // A reader that starts at the log end offset needs a view before its first record.
     if call.wants_view && (has_moved || call.view(0).is_none()) {
-        let view = views::after_read(&topic, 0..topic.logs.len())?;
-        return Ok(Reply::RecordsIn(records, progress, view));
+        let view = views::after_read(parts, &topic, 0..topic.logs.len())?;
+        return Ok(Reply::RecordsIn(
+            records,
+            progress,
+            view,
+            MaxAge::length_ms(&topic.logs[0]),
+        ));
     }
     match failure {
         _ if has_moved => Ok(Reply::Records(records, progress)),
@@ -283,7 +289,15 @@ pub(super) fn take(
     if latest != Some(take.confirmed) {
         work.jobs.release(reader.id, take.confirmed);
     }
-    match work.take(scope, session, reader, policy, take)? {
+    let taken = work.take(scope, session, reader, policy, take);
+    alerts::report_failures(scope, session, work);
+    alerts::report_blockage(
+        scope,
+        session,
+        work,
+        taken.as_ref().is_ok_and(Vec::is_empty),
+    );
+    match taken? {
         records if records.is_empty() => wait(parts, &topic, session, version),
         records => Ok(Reply::Records(records, Progress::default())),
     }
@@ -302,6 +316,9 @@ pub(super) fn answer(
     let slot = topic.groups.slot(scope.group);
     let mut slot = slot.lock();
     let group = Group::enter(&mut slot, scope, reader)?;
+    if let Mode::Parallel(work) = &mut group.mode {
+        alerts::report_failures(scope, session, work);
+    }
     let (lane, offset) = (token.lane as usize, Offset(token.offset));
     match (
         group.standing_in(scope, token, view)?,
@@ -327,8 +344,10 @@ pub(super) fn answer(
         }
         (Standing::Held, Mode::Parallel(work), Some(nack), Some(policy)) => {
             work.jobs.nack((lane, offset), nack, policy);
+            alerts::report_failures(scope, session, work);
             topic.signal.wake();
-            work.bury(scope).and(work.store(scope))?;
+            work.bury(scope, reader.options.skip_corrupt)
+                .and(work.store(scope))?;
         }
         (standing, ..) => return Err(not_held(scope, token, standing)),
     }
@@ -372,6 +391,7 @@ pub(super) fn leave(parts: &Parts, session: &Session, reader: &Reader) -> Result
     let group = Group::open(&mut slot, scope, reader.options.work.as_ref())?;
     let mut is_needed = group.members().next().is_some();
     if let Mode::Parallel(work) = &mut group.mode {
+        alerts::report_failures(scope, session, work);
         work.store(scope)?;
         // The errors of these records are not stored yet.
         is_needed |= !work.jobs.failed().is_empty();

@@ -35,8 +35,13 @@ pub(super) fn unchanged_below(log: &Log, writer: WrittenBy) -> Result<Option<Off
 }
 
 /// Must follow the read of the `lanes`.
-pub(super) fn after_read(topic: &Topic, lanes: impl Iterator<Item = usize>) -> Result<View> {
-    let writers = lanes.map(|lane| {
+pub(super) fn after_read(
+    parts: &Parts,
+    topic: &Topic,
+    lanes: impl Iterator<Item = usize>,
+) -> Result<View> {
+    // A read-only log would read its writer history for each view.
+    let writers = lanes.filter(|_| !parts.is_read_only()).map(|lane| {
         Ok((
             lane.try_into().unwrap_or(u32::MAX),
             last_writer(&topic.logs[lane])?,

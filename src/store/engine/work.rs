@@ -4,9 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::Session;
+use super::alerts::Blockage;
 use super::catalog::Topic;
 use super::group::{RECHECK, Scope};
-use super::read::{Bounds, visible_end};
+use super::letters::{dead_letter, restore_identity};
+use super::read::{Bounds, MaxAge, visible_end};
 use super::views::identity;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::group_notes::{HEAD, MemberId, Phase};
@@ -14,8 +16,8 @@ use crate::io::{Rank, Request};
 use crate::log::Log;
 use crate::manager::{Noted, WriteBatch};
 use crate::store::protocol::{Place, Reader, Take};
-use crate::store::state::{JobId, Jobs, Lane, PAGE_JOBS};
-use crate::store::{Delivery, Message, Retries, Token};
+use crate::store::state::{JobId, Jobs, Lane, PAGE_JOBS, Summary};
+use crate::store::{Delivery, Retries, Token};
 use crate::types::{Offset, TimestampMs, to_usize};
 
 const UNFINISHED_MAX: usize = 10_000;
@@ -31,6 +33,7 @@ pub(super) struct Work {
     pub(super) jobs: Jobs,
     /// Whether a full store has made a job run again.
     pub(super) has_given_way: bool,
+    pub(super) blockage: Blockage,
     /// The partitions, and then the dead-letter queue.
     logs: Vec<Arc<Log>>,
     dead: Arc<Topic>,
@@ -60,7 +63,8 @@ impl Work {
             .cloned()
             .collect();
         noted.push(scope.parts.manager.noted(&dead.logs[0], scope.group)?);
-        let (mut lanes, mut keys) = (Vec::new(), Vec::new());
+        let mut lanes = Vec::new();
+        let mut summaries = Vec::new();
         for (log, Noted { position, notes }) in logs.iter().zip(noted) {
             let committed = position.unwrap_or(log.start_offset());
             let lane = Lane::load(committed, &notes, &*identity(log)?, log.end_offset());
@@ -75,12 +79,12 @@ impl Work {
                 } else {
                     None
                 };
-                keys.push(record.as_ref().and_then(Jobs::hash));
+                summaries.push(record.as_ref().map(Summary::of).unwrap_or_default());
             }
             lanes.push(lane);
         }
         Ok(Box::new(Self {
-            jobs: Jobs::new(lanes, &keys),
+            jobs: Jobs::new(lanes, &summaries, scope.now()),
             logs,
             dead,
             next_lane: 0,
@@ -89,6 +93,7 @@ impl Work {
             refusal: None,
             is_awaited: false,
             has_given_way: false,
+            blockage: Blockage::default(),
         }))
     }
 
@@ -113,6 +118,11 @@ impl Work {
             .map(|(at, (lane, log))| (lane, log, self.end_of(at)))
     }
 
+    /// Where a job's record is, for a message.
+    pub(super) fn place_of(&self, (lane, offset): JobId) -> String {
+        format!("offset {offset} of {}", self.logs[lane].partition())
+    }
+
     fn end_of(&self, lane: usize) -> Offset {
         if lane + 1 == self.logs.len() {
             self.jobs.lanes()[lane].requeued()
@@ -127,14 +137,46 @@ impl Work {
         self.end_of(self.logs.len() - 1).max(log.start_offset())..log.end_offset()
     }
 
-    /// Durably puts the dead letters back.
+    /// Durably puts the dead letters back, and the dead jobs for whose letters there was no space.
     pub(super) fn requeue(&mut self, scope: Scope<'_>) -> Result<()> {
-        let lane = self.logs.len() - 1;
+        self.jobs.requeue_failed();
+        self.refusal = None;
         self.jobs
-            .advance_lane(lane, Offset::ZERO, self.dead_letters().end);
+            .advance_lane(self.logs.len() - 1, Offset::ZERO, self.dead_letters().end);
         scope.topic.signal.wake();
-        self.store_lane(scope, lane, &[])?
-            .map_or(Ok(()), |offsets| offsets.flush())
+        // The dead-letter queue comes last, so its state proves that all is stored.
+        let mut offsets = None;
+        for lane in 0..self.logs.len() {
+            offsets = self.store_lane(scope, lane, &[])?.or(offsets);
+        }
+        offsets.map_or(Ok(()), |offsets| offsets.flush())
+    }
+
+    /// Finishes the jobs at the start of each lane whose records are deleted or too old. A running job is left to its worker.
+    fn drop_deleted(&mut self, scope: Scope<'_>) {
+        for (lane, log) in self.logs.iter().enumerate() {
+            let start = log.start_offset();
+            let max_age = MaxAge::of(log);
+            let is_gone = |offset| {
+                offset < start || max_age.has_passed(self.jobs.summary((lane, offset)).timestamp)
+            };
+            let gone: Vec<_> = self.jobs.lanes()[lane]
+                .jobs()
+                .take_while(|job| is_gone(job.offset))
+                .filter(|job| !matches!(job.phase, Phase::Held { .. }))
+                .map(|job| job.offset)
+                .collect();
+            for offset in gone {
+                self.missed += u64::from(is_missed_if_gone(scope, lane, log));
+                self.jobs.finish((lane, offset));
+            }
+        }
+    }
+
+    /// Whether every record is finished or dead.
+    fn is_done(&self) -> bool {
+        self.jobs.unfinished() == self.jobs.failed().len()
+            && self.lanes().all(|(lane, _, end)| lane.next() >= end)
     }
 
     pub(super) fn refusal(&self) -> Option<&Error> {
@@ -169,7 +211,8 @@ impl Work {
         policy: &Retries,
         take: Take,
     ) -> Result<Vec<Delivery>> {
-        self.bury(scope)?;
+        self.drop_deleted(scope);
+        self.bury(scope, reader.options.skip_corrupt)?;
         self.release_solos();
         let (mut taken, mut bytes) = (Vec::new(), 0);
         while taken.len() < take.max as usize && bytes < REPLY_BYTES {
@@ -186,6 +229,9 @@ impl Work {
                 offset: id.1.0,
                 serial: take.serial,
             };
+            if id.0 == scope.topic.logs.len() {
+                restore_identity(&mut record);
+            }
             bytes += record.bytes();
             taken.push(record);
         }
@@ -193,11 +239,7 @@ impl Work {
             .inspect_err(|_| self.jobs.release(reader.id, take.confirmed))?;
         match taken.first_mut() {
             Some(first) => first.missed = std::mem::take(&mut self.missed),
-            None if reader.options.stop_at_end
-                && self
-                    .lanes()
-                    .all(|(lane, _, end)| lane.first_unfinished() >= end) =>
-            {
+            None if reader.options.stop_at_end && self.is_done() => {
                 scope.topic.signal.wake();
                 return Err(Error::new(ErrorKind::End, "no record is unfinished"));
             }
@@ -213,26 +255,28 @@ impl Work {
         skips_corrupt: bool,
     ) -> Result<Option<(JobId, Delivery)>> {
         loop {
-            let Some((id @ (lane, offset), is_suspect)) = self.jobs.next_ready() else {
-                if self.read_ahead(scope, session, skips_corrupt)? {
+            let Some((id @ (lane, offset), is_suspect)) = self.jobs.choose(session.id) else {
+                let is_held_up = self.jobs.suspect_holding_up(session.id).is_some();
+                self.is_awaited |= is_held_up;
+                if !is_held_up && self.read_ahead(scope, session, skips_corrupt)? {
                     continue;
                 }
                 return Ok(None);
             };
             let log = &self.logs[lane];
             // A session that defers syncs may have read the record ahead.
-            if offset >= visible_end(log, session) || !self.jobs.may_start(session.id, is_suspect) {
+            if offset >= visible_end(log, session) {
                 return Ok(None);
             }
             let is_deleted = offset < log.start_offset();
             let cached = self.jobs.take_record(id).filter(|_| !is_deleted);
-            let Some(record) = cached.map_or_else(
+            let record = cached.map_or_else(
                 || scope.parts.cursors.read_one(log, offset, skips_corrupt),
                 |record| Ok(Some(record)),
-            )?
+            )?;
+            let Some(record) = record.filter(|found| !MaxAge::of(log).has_passed(found.timestamp))
             else {
-                self.missed +=
-                    u64::from(log.config().cleanup_policy.delete && lane < scope.topic.logs.len());
+                self.missed += u64::from(is_missed_if_gone(scope, lane, log));
                 self.jobs.finish(id);
                 continue;
             };
@@ -277,6 +321,7 @@ impl Work {
                     end: visible_end(log, session),
                     records,
                     skips_corrupt,
+                    max_age: MaxAge::of(log),
                 },
                 &mut read,
             ) {
@@ -313,10 +358,8 @@ impl Work {
 
     /// Stores all changes, and sets the timer. What a failure leaves is stored with the next change.
     pub(super) fn store(&mut self, scope: Scope<'_>) -> Result<()> {
-        if let Some(due) = self.jobs.next_timer_ms() {
-            let left = due
-                .saturating_sub(scope.parts.manager.clock().now().0)
-                .clamp(1, TIMER_MS_MAX);
+        if let Some(left) = self.jobs.next_timer_ms(scope.now()) {
+            let left = left.clamp(1, TIMER_MS_MAX);
             scope.wake_within(Duration::from_millis(left.unsigned_abs()));
         }
         (0..self.logs.len()).try_for_each(|lane| self.store_lane(scope, lane, &[]).map(drop))
@@ -368,8 +411,8 @@ impl Work {
         }
     }
 
-    /// Moves the failed records to the dead-letter queue. Those for which there is no space stay unfinished.
-    pub(super) fn bury(&mut self, scope: Scope<'_>) -> Result<()> {
+    /// Moves the dead jobs to the dead-letter queue. Those for which there is no space stay in their lanes.
+    pub(super) fn bury(&mut self, scope: Scope<'_>, skips_corrupt: bool) -> Result<()> {
         if self.jobs.failed().is_empty() {
             return Ok(());
         }
@@ -380,7 +423,7 @@ impl Work {
             for id in self.jobs.failed().keys().copied().collect::<Vec<_>>() {
                 // Only the first record of a lane advances its commit, and so may use the reserve.
                 if self.refusal.is_none() || self.jobs.is_first_of_lane(id) {
-                    match self.bury_one(scope, id) {
+                    match self.bury_one(scope, id, skips_corrupt) {
                         Err(e) if e.lacks_space() || e.kind() == ErrorKind::RecordListTooLarge => {
                             self.refusal = Some((e, now));
                         }
@@ -395,12 +438,18 @@ impl Work {
         Ok(())
     }
 
-    fn bury_one(&mut self, scope: Scope<'_>, id @ (lane, offset): JobId) -> Result<()> {
+    fn bury_one(
+        &mut self,
+        scope: Scope<'_>,
+        id @ (lane, offset): JobId,
+        skips_corrupt: bool,
+    ) -> Result<()> {
         let Some(record) = scope
             .parts
             .cursors
-            .read_one(&self.logs[lane], offset, false)?
+            .read_one(&self.logs[lane], offset, skips_corrupt)?
         else {
+            self.missed += u64::from(is_missed_if_gone(scope, lane, &self.logs[lane]));
             return self.store_lane(scope, lane, &[offset]).map(drop);
         };
         let attempts = self.jobs.get(id).map_or(0, |job| job.attempts);
@@ -428,28 +477,7 @@ impl Work {
     }
 }
 
-/// Adds the headers. A dead letter that fails again has no `origin`, and keeps its first one.
-fn dead_letter(record: Delivery, origin: Option<&str>, attempts: u32, reason: &str) -> Message {
-    let mut added = Vec::new();
-    if let Some(topic) = origin {
-        added.extend([
-            ("klog.topic", topic.to_owned()),
-            ("klog.partition", record.partition.to_string()),
-            ("klog.offset", record.offset.to_string()),
-        ]);
-    }
-    added.extend([
-        ("klog.attempts", attempts.to_string()),
-        ("klog.error", reason.to_owned()),
-    ]);
-    let mut letter = record.message;
-    letter
-        .headers
-        .retain(|(key, _)| added.iter().all(|(name, _)| name.as_bytes() != key));
-    letter.headers.extend(
-        added
-            .into_iter()
-            .map(|(name, value)| (name.into(), Some(value.into()))),
-    );
-    letter
+/// Compaction loses nothing, and dead letters are deleted only on request.
+fn is_missed_if_gone(scope: Scope<'_>, lane: usize, log: &Log) -> bool {
+    log.config().cleanup_policy.delete && lane < scope.topic.logs.len()
 }

@@ -56,11 +56,7 @@ impl Node {
         }
         let mut attempts = Attempts {
             node: self,
-            call: Call {
-                // A read-only log would read its writer history for each view.
-                wants_view: call.wants_view && !self.options.read_only,
-                ..call
-            },
+            call,
             patience,
             is_repeated: false,
             reservation: None,

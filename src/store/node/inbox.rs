@@ -9,13 +9,14 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
+use super::throttle::Throttle;
 use crate::error::{Error, ErrorKind, Result};
 use crate::io::{Bell, Deadline, EventFd};
 use crate::log::escape;
 use crate::service::{Ending, Look, Patience, Sleepers, wait_for};
 use crate::store::StoreOptions;
 use crate::store::engine::Peer;
-use crate::store::protocol::{REPLACED, SPACE};
+use crate::store::protocol::{REPLACED, SPACE, WARNING};
 
 /// Further warnings are dropped while this many events wait.
 const EVENTS_MAX: usize = 1000;
@@ -44,6 +45,7 @@ pub(in crate::store) struct Inbox {
     stalled_at: Mutex<Option<Deadline>>,
     /// Until when no other wait of a subscription is reported.
     quiet_until: Mutex<Deadline>,
+    throttle: Mutex<Throttle>,
     /// Whether an owner has reported that the directory was replaced.
     is_replaced: AtomicBool,
 }
@@ -81,6 +83,12 @@ impl Peer for Inbox {
     fn wake(&self, name: &str) {
         if name == REPLACED {
             return self.is_replaced.store(true, SeqCst);
+        }
+        if let Some((kind, text)) = name
+            .strip_prefix(WARNING)
+            .and_then(|rest| rest.split_once(' '))
+        {
+            return self.warn_throttled(kind, text);
         }
         self.wakes.ring();
         let Some(channel) = self.channels.lock().get(name).cloned() else {
@@ -124,6 +132,7 @@ impl Inbox {
             events,
             stalled_at: Mutex::default(),
             quiet_until: Mutex::new(Deadline::AT_ONCE),
+            throttle: Mutex::default(),
             is_replaced: AtomicBool::new(false),
         }))
     }
@@ -134,6 +143,21 @@ impl Inbox {
             (None, Some(receive)) => receive(text),
             // A program may have closed standard error.
             (None, None) => _ = std::io::stderr().write_all(format!("klog: {text}\n").as_bytes()),
+        }
+    }
+
+    pub(in crate::store) fn warn_throttled(&self, kind: &str, text: &str) {
+        let is_admitted = self.throttle.lock().admit(kind, text);
+        if is_admitted {
+            self.warn(text);
+        }
+    }
+
+    /// Reports how many warnings were omitted. The handle's thread calls it at least once a second.
+    pub(super) fn report_omitted(&self, is_forced: bool) {
+        let summaries = self.throttle.lock().end_periods(is_forced);
+        for summary in summaries {
+            self.warn(&summary);
         }
     }
 
@@ -178,6 +202,7 @@ impl Inbox {
     }
 
     pub(super) fn close(&self) {
+        self.report_omitted(true);
         self.ending.come();
         self.wake_all();
         if let Some(events) = &self.events {

@@ -11,6 +11,7 @@ mod presence;
 mod server;
 #[cfg(feature = "sim")]
 pub(super) mod sim;
+mod throttle;
 mod unsynced;
 
 use std::collections::BTreeMap;
@@ -271,6 +272,7 @@ impl Node {
             .filter(|link| link.is_up())?
             .maintain(self, is_forced);
         self.confirm_sends_if_due();
+        self.inbox.report_omitted(is_forced);
         Some(next)
     }
 

@@ -31,6 +31,8 @@ pub(super) const REQUEST_BYTES_MAX: usize = 32 << 20;
 pub(super) const SPACE: &str = "";
 /// What a session is woken with if the owner's directory was replaced. No topic has this name.
 pub(super) const REPLACED: &str = "!replaced";
+/// What precedes the kind and the text of a warning for a session. A handle of revision 0 ignores both of these wake-ups.
+pub(super) const WARNING: &str = "!warning ";
 
 /// The owner's first frame. `version` stays its first field.
 #[derive(Debug)]
@@ -177,8 +179,8 @@ pub(super) enum Reply {
     Count(u64),
     /// As `Found`, for a call that wants a view.
     FoundIn(Option<Delivery>, View),
-    /// As `Records`, for a call that wants a view.
-    RecordsIn(Vec<Delivery>, Progress, View),
+    /// As `Records`, for a call that wants a view. The last field is the topic's `max_age` in milliseconds.
+    RecordsIn(Vec<Delivery>, Progress, View, Option<i64>),
     /// The call was not executed, because its receipt cannot be written. It may be repeated without a ticket.
     NoReceipt,
     /// As `Stored`, for a call that wants a view and whose records are not synced yet.

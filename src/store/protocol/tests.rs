@@ -323,7 +323,7 @@ fn the_additions_of_revision_1_keep_their_bytes() {
         ("found", Reply::FoundIn(Some(delivery()), view.clone())),
         (
             "records",
-            Reply::RecordsIn(vec![delivery()], progress(), view),
+            Reply::RecordsIn(vec![delivery()], progress(), view, Some(91)),
         ),
         ("no-receipt", Reply::NoReceipt),
         ("deferred", Reply::Deferred(vec![POSITION], stretch)),

@@ -343,7 +343,7 @@ enums! {
     }
     Reply {
         0 Done, 1 Empty, 2 Full(a), 3 Reset, 4 Stored(a), 5 Found(a), 6 Joined(a, b), 7 Records(a, b), 8 Status(a), 9 Text(a),
-        10 Count(a), 11 FoundIn(a, b), 12 RecordsIn(a, b, c), 13 NoReceipt, 14 Deferred(a, b),
+        10 Count(a), 11 FoundIn(a, b), 12 RecordsIn(a, b, c, d), 13 NoReceipt, 14 Deferred(a, b),
     }
     WrittenBy { 0 Creator, 1 Writer(a), 2 Unknown }
     Intent { 0 Write(a), 1 DeleteTopic(a, b), 2 Requeue(a, b), 3 Change }

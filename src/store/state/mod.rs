@@ -4,7 +4,7 @@ mod jobs;
 mod lane;
 mod turn;
 
-pub(super) use jobs::{JobId, Jobs};
+pub(super) use jobs::{JobId, Jobs, Now, Summary, TIME_LIMIT_PASSED};
 pub(super) use lane::{Lane, PAGE_JOBS};
 pub(super) use turn::Turn;
 

@@ -1,6 +1,6 @@
 //! Three processes use a queue, a ring, a history and a table at random, through kills, changes of the owner, delayed requests,
-//! timeouts, I/O errors, full disks, power cuts, truncations, resets, restores and changes of the limit. After the faults, the same
-//! processes must finish all work.
+//! timeouts, I/O errors, full disks, power cuts, truncations, resets, restores and changes of the limit. No worker may be idle
+//! beside a due job. After the faults, the same processes must finish all work.
 //!
 //! `KLOG_SEED` is the first seed, and `KLOG_SEEDS` their number.
 
@@ -86,7 +86,11 @@ impl Run {
 
     fn complete(&mut self, call: &Call, at: usize) {
         let jobs = call.run(&mut self.world, at).unwrap();
+        let is_idle = jobs.is_empty() && matches!(call, Call::Take(_));
         self.world.start(at, jobs);
+        if is_idle {
+            self.world.check_progress(at);
+        }
         if matches!(call, Call::Tick) {
             self.world.tick();
         }
@@ -218,10 +222,9 @@ impl Run {
                 world.tick();
                 world.audit(false);
             }
-            "requeue" => assert_eq!(
-                store.named("q").requeue("w", NOW).unwrap(),
-                world.model.requeue()
-            ),
+            "requeue" => world
+                .model
+                .requeue(store.named("q").requeue("w", NOW).unwrap()),
             "limit" => {
                 if self.random.once_in(2) {
                     self.give_up_limit(at);
@@ -311,6 +314,7 @@ fn every_rule_of_the_store_holds() {
         .flat_map(|fault| ["send", "transfer", "take"].map(|call| format!("{fault} in {call}")));
     let others = [
         "refusal",
+        "idle worker",
         "error",
         "error with unknown outcome",
         "timeout in send",

@@ -73,6 +73,16 @@ pub(super) struct Job {
     pub(super) is_rejected: bool,
     /// Whether changes of its attempts and its delay may have been lost, or made unseen.
     pub(super) is_vague: bool,
+    /// Whether it may have been dead while a full store had no space for its letter. It has then left the order of its key.
+    pub(super) may_be_unmoved: bool,
+}
+
+impl Job {
+    fn may_be_dead(&self) -> bool {
+        self.finished <= Finished::Maybe
+            && self.holder.is_none()
+            && (self.is_rejected || self.attempts >= ATTEMPTS || self.is_vague)
+    }
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -272,8 +282,10 @@ impl Model {
             .iter()
             .filter(|(_, other)| job.key.is_some() && other.key == job.key)
         {
-            let is_overtaken =
-                other_id.0 == id.0 && other_id.1 < id.1 && other.finished == Finished::No;
+            let is_overtaken = other_id.0 == id.0
+                && other_id.1 < id.1
+                && other.finished == Finished::No
+                && !other.may_be_unmoved;
             assert!(
                 !is_overtaken && other.holder.is_none(),
                 "{id:?} runs before the end of {other_id:?}: {other:?}"
@@ -286,6 +298,7 @@ impl Model {
                 key: job.key,
                 holder: Some(process),
                 attempts: record.attempt,
+                may_be_unmoved: job.may_be_unmoved,
                 ..Job::default()
             },
         );
@@ -300,15 +313,45 @@ impl Model {
         let job = open
             .min_by_key(|job| job.finished)
             .unwrap_or_else(|| panic!("{letter:?} is finished, and became a dead letter"));
-        assert!(
-            job.holder.is_none() && (job.is_rejected || job.attempts >= ATTEMPTS || job.is_vague),
-            "{job:?} became a dead letter"
-        );
+        assert!(job.may_be_dead(), "{job:?} became a dead letter");
         job.finished = Finished::Yes;
         self.letters.push(letter);
     }
 
-    pub(super) fn requeue(&mut self) -> u64 {
+    /// The store has counted `dead` jobs. Returns how many of those are not in the dead-letter queue.
+    pub(super) fn find_unmoved(&mut self, dead: u64) -> usize {
+        let unmoved = (dead as usize)
+            .checked_sub(self.letters.len() - self.requeued)
+            .unwrap();
+        let candidates: Vec<_> = self
+            .jobs
+            .values_mut()
+            .filter(|job| job.may_be_dead())
+            .collect();
+        let rejected = candidates
+            .iter()
+            .filter(|job| job.is_rejected && !job.is_vague);
+        assert!(
+            (rejected.count()..=candidates.len()).contains(&unmoved),
+            "{unmoved} dead jobs have no letter: {candidates:?}"
+        );
+        for job in candidates {
+            job.may_be_unmoved |= unmoved > 0;
+        }
+        unmoved
+    }
+
+    /// The store has put `count` jobs back.
+    pub(super) fn requeue(&mut self, count: u64) {
+        if self.find_unmoved(count) > 0 {
+            super::count("requeue of dead jobs without a letter");
+            for job in self.jobs.values_mut().filter(|job| job.may_be_dead()) {
+                job.is_vague |= !job.is_rejected;
+                job.is_rejected = false;
+                job.attempts = 0;
+                job.not_before = 0;
+            }
+        }
         let first = std::mem::replace(&mut self.requeued, self.letters.len());
         for (offset, letter) in (0..).zip(&self.letters).skip(first) {
             self.jobs.insert(
@@ -320,7 +363,32 @@ impl Model {
                 },
             );
         }
-        (self.requeued - first) as u64
+    }
+
+    /// A job that is certain to be due, and to be the first unfinished one of its key.
+    pub(super) fn due_job(&self, now: i64) -> Option<JobId> {
+        let is_due = |id: &JobId, job: &Job| {
+            let is_durable =
+                id.0 == DEAD || (id.1 as usize) < self.partitions[&("q", id.0)].durable;
+            is_durable
+                && job.finished == Finished::No
+                && job.holder.is_none()
+                && !job.may_be_dead()
+                && now >= job.not_before
+        };
+        let is_first = |id: &JobId, job: &Job| {
+            self.jobs.iter().all(|(other_id, other)| {
+                let is_later = other_id.0 == id.0 && other_id.1 > id.1 && !job.may_be_unmoved;
+                other_id == id
+                    || job.key.is_none()
+                    || other.key != job.key
+                    || other.finished > Finished::Maybe
+                    || is_later
+            })
+        };
+        let mut jobs = self.jobs.iter();
+        jobs.find(|(id, job)| is_due(id, job) && is_first(id, job))
+            .map(|(id, _)| *id)
     }
 
     /// The first offset of the queue that a group has certainly not finished, or possibly not.

@@ -228,6 +228,21 @@ impl World {
         }
     }
 
+    /// A worker has found no job. None may be due, unless the status names one of the manual's exceptions.
+    pub(super) fn check_progress(&mut self, at: usize) {
+        super::count("idle worker");
+        let Some(id) = self.model.due_job(self.sim.now().0) else {
+            return;
+        };
+        let status = topic_status(&self.store(at), "q").groups.remove(1);
+        let why = status.blocked.as_deref().unwrap_or_default();
+        assert!(
+            why.contains("must run alone") || why.contains("records are unfinished"),
+            "{id:?} is due, and a worker is idle: {status:?}"
+        );
+        super::count("exception to progress");
+    }
+
     /// Compares the files with the model, and settles a pending write.
     pub(super) fn audit(&mut self, may_have_lost: bool) {
         let store = self.any_store();
@@ -384,15 +399,38 @@ impl World {
     /// Checks what [`Self::take`] has returned.
     pub(super) fn start(&mut self, at: usize, jobs: Vec<Delivery>) {
         self.find_letters();
+        if self.model.was_limited && !jobs.is_empty() {
+            let dead = topic_status(&self.any_store(), "q").groups[1].dead;
+            self.model.find_unmoved(dead);
+        }
         for job in jobs {
-            let id = (
-                if job.headers.is_empty() {
-                    job.partition
-                } else {
-                    DEAD
-                },
-                job.offset.0,
-            );
+            let origin = (job.partition, job.offset.0);
+            let id = if job.headers.is_empty() {
+                origin
+            } else {
+                let record = Rec::of(&job);
+                assert_eq!(
+                    self.model
+                        .partition("q", origin.0)
+                        .records
+                        .get(origin.1 as usize)
+                        .filter(|first| first.id <= record.id)
+                        .unwrap_or(&record),
+                    &record
+                );
+                let letters = self.model.letters[..self.model.requeued].iter();
+                let offsets = (0..)
+                    .zip(letters)
+                    .filter(|(_, letter)| letter.id == record.id);
+                let ids = offsets.map(|(offset, _)| (DEAD, offset));
+                ids.min_by_key(|id| {
+                    self.model
+                        .jobs
+                        .get(id)
+                        .map_or(Finished::Yes, |job| job.finished)
+                })
+                .unwrap()
+            };
             if id.0 != DEAD {
                 self.model.see("q", &job, !self.defers(at));
             }

@@ -154,7 +154,7 @@ pub(super) fn give_way(acks: &mut [Acks<'_>]) -> Result<bool> {
         let Mode::Parallel(work) = &mut group.mode else {
             continue;
         };
-        work.bury(*scope)?;
+        work.bury(*scope, false)?;
         let own = || {
             finishing
                 .iter()

@@ -11,7 +11,7 @@ use super::group::{Finishing, Group, Scope, not_held};
 use super::quota::{self, Share};
 use super::receipts::{PlannedSend, Recorder};
 use super::subscribe::{scope_of, topic_of};
-use super::{Parts, Session, views};
+use super::{Parts, Session, read, views};
 use crate::config::TopicKind;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::builder::BatchBuilder;
@@ -329,11 +329,15 @@ fn store(
     for (index, condition) in checks.conditions.iter().enumerate() {
         let topic = parts.catalog.topic(&condition.topic)?;
         check_not_replaced(&topic, condition, checks.call.view(index))?;
+        let expected = match condition.offset {
+            None => read::expired_offset(&topic, &condition.key)?,
+            found => found,
+        };
         batch.expect_key(
             topic.table()?,
             &topic.logs[topic.lane_of(&condition.key)],
             &condition.key,
-            condition.offset,
+            expected,
         );
     }
     for Acks {

@@ -1,0 +1,124 @@
+//! `max_age` holds for receives and gets before retention has deleted anything.
+
+use klog::Store;
+use klog::TopicKind::{self, History, Queue, Table};
+use klog::store::{Delivery, Message, Nack, Setting, StoreOptions, Topic};
+
+use crate::setup::*;
+
+const MAX_AGE_MS: i64 = 60_000;
+
+fn expiring(store: &Store, name: &str, kind: TopicKind) -> Topic {
+    declare(store, name, kind, |options| {
+        options.max_age_ms = Setting::Limit(MAX_AGE_MS as u64)
+    })
+    .unwrap()
+}
+
+fn with_missed(records: &[Delivery]) -> Vec<(&str, u64)> {
+    records
+        .iter()
+        .map(|record| (text(record), record.missed))
+        .collect()
+}
+
+#[test]
+fn every_kind_of_subscription_counts_expired_records_as_missed() {
+    let sim = Sim::new();
+    let process = sim.start();
+    let queue = expiring(process.store(), "q", Queue);
+    let records = "OOaObcOd".chars().map(|letter| {
+        let mut record = Message::unkeyed(letter.to_string());
+        record.timestamp = Some(sim.now().0 - MAX_AGE_MS - i64::from(letter == 'O'));
+        record
+    });
+    queue.send_all(records.collect(), NOW).unwrap();
+    let viewer = sim.start_with(with(|options: &mut StoreOptions| options.read_only = true));
+    let subscriptions = [
+        reader(&queue, |_| ()),
+        reader(&viewer.store().named("q"), |_| ()),
+        queue.subscribe("g").unwrap(),
+        worker(&queue, &retries(1, 0)),
+    ];
+    for subscription in subscriptions {
+        let records: Vec<_> = std::iter::from_fn(|| subscription.receive(NOW).ok()).collect();
+        assert_eq!(
+            with_missed(&records),
+            [("a", 2), ("b", 1), ("c", 0), ("d", 1)]
+        );
+    }
+}
+
+#[test]
+fn a_record_that_expires_after_it_was_read_ahead_is_not_delivered() {
+    let sim = Sim::new();
+    let process = sim.start();
+    let queue = expiring(process.store(), "q", Queue);
+    send(&queue, "a b c");
+    sim.clock.advance(MAX_AGE_MS);
+    send(&queue, "d");
+    let subscriptions = [
+        reader(&queue, |_| ()),
+        queue.subscribe("g").unwrap(),
+        worker(&queue, &retries(1, 0)),
+    ];
+    for subscription in &subscriptions {
+        assert_eq!(text(&subscription.receive(NOW).unwrap()), "a");
+    }
+    sim.clock.advance(1);
+    for subscription in &subscriptions {
+        assert_eq!(with_missed(&drain(subscription)), [("d", 2)]);
+    }
+}
+
+#[test]
+fn an_expired_job_releases_its_key() {
+    let sim = Sim::new();
+    let process = sim.start();
+    let queue = expiring(process.store(), "q", Queue);
+    send(&queue, "a1");
+    let jobs = worker(&queue, &retries(5, 3_600_000));
+    let job = jobs.receive(NOW).unwrap();
+    process
+        .store()
+        .nack(job.token, Nack::Retry(String::new()), NOW)
+        .unwrap();
+    sim.clock.advance(MAX_AGE_MS);
+    send(&queue, "a2");
+    assert_eq!(drain(&jobs), []);
+    sim.clock.advance(1);
+    assert_eq!(with_missed(&drain(&jobs)), [("a2", 1)]);
+}
+
+#[test]
+fn an_expired_key_is_absent_for_a_get_and_for_its_condition() {
+    for kind in [Table, History] {
+        let sim = Sim::new();
+        let process = sim.start();
+        let topic = expiring(process.store(), "t", kind);
+        send(&topic, "a1");
+        sim.clock.advance(MAX_AGE_MS);
+        assert!(topic.get("a", NOW).unwrap().is_some());
+        sim.clock.advance(1);
+        let mut seen = Vec::new();
+        let updated = process.store().update(NOW, |tx| {
+            assert!(seen.len() < 3);
+            seen.push(tx.get(&topic, "a", NOW)?.map(|found| found.offset.0));
+            if seen.len() == 1 {
+                send(&topic, "a2");
+                sim.clock.advance(MAX_AGE_MS);
+            } else {
+                sim.clock.advance(1);
+            }
+            Ok::<_, klog::Error>(())
+        });
+        assert_eq!((updated.is_ok(), seen), (true, vec![None, Some(1)]));
+        let mut has_run = false;
+        let inserted = process.store().update(NOW, |tx| {
+            assert_eq!(tx.get(&topic, "a", NOW)?, None);
+            assert!(!std::mem::replace(&mut has_run, true));
+            tx.send(&topic, "a", "a3")
+        });
+        inserted.unwrap();
+    }
+}

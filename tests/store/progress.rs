@@ -1,0 +1,272 @@
+//! One dead process, dead job or deleted record holds up no other job, and no failure is silent.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering::SeqCst};
+use std::time::Duration;
+
+use klog::TopicKind::Queue;
+use klog::io::{FileSystem, OpenMode};
+use klog::store::{Message, Nack, Position, SimMachine, SubscribeOptions, admin};
+use klog::{Clock, ErrorKind, Offset, SimFs, TimestampMs};
+
+use crate::setup::*;
+
+fn limited_to(seconds: u64, attempts: u32) -> SubscribeOptions {
+    let mut options = retries(attempts, 0);
+    options.work.as_mut().unwrap().time_limit = Some(Duration::from_secs(seconds));
+    options
+}
+
+/// Starts a process that receives all it can, and kills it.
+fn kill_a_worker(sim: &Sim, options: &SubscribeOptions) -> String {
+    let process = sim.start();
+    let jobs = worker(&process.store().named("q"), options);
+    let held = drain(&jobs);
+    process.kill();
+    texts(&held)
+}
+
+#[test]
+fn the_jobs_of_a_killed_process_run_in_parallel_again() {
+    let sim = Sim::new();
+    let owner = sim.start();
+    let queue = owner.store().topic("q", Queue).unwrap();
+    send(&queue, "a b c");
+    kill_a_worker(&sim, &retries(5, 60_000));
+    send(&queue, "d");
+    let held = drain(&worker(&queue, &retries(5, 60_000)));
+    let attempts: Vec<_> = held.iter().map(|job| (text(job), job.attempt)).collect();
+    assert_eq!(attempts, [("a", 2), ("b", 2), ("c", 2), ("d", 1)]);
+}
+
+#[test]
+fn jobs_that_run_alone_hold_up_only_one_process() {
+    let sim = Sim::new();
+    let processes = [0; 2].map(|_| sim.start());
+    let stores = processes.each_ref().map(|process| process.store());
+    let queue = stores[0].topic("q", Queue).unwrap();
+    let options = retries(5, 0);
+    let workers = stores.map(|store| worker(&store.named("q"), &options));
+    send(&queue, "x y");
+    let busy = workers.each_ref().map(|jobs| jobs.receive(NOW).unwrap());
+    send(&queue, "a b");
+    for _ in 0..2 {
+        assert_eq!(kill_a_worker(&sim, &options), "a b");
+    }
+    send(&queue, "c");
+    assert_eq!(
+        workers.each_ref().map(|jobs| texts(&drain(jobs))),
+        ["", "c"]
+    );
+    let why = group_status(stores[0]).blocked.unwrap();
+    assert!(why.contains("offset 2 of q-0 must run alone"), "{why}");
+    stores[0].ack(busy[0].token, NOW).unwrap();
+    for suspect in ["a", "b"] {
+        send(&queue, &format!("n{suspect}").to_uppercase()[1..]);
+        let held = workers.each_ref().map(drain);
+        assert_eq!(
+            held.each_ref().map(|jobs| texts(jobs)),
+            [suspect.to_owned(), suspect.to_uppercase()]
+        );
+        stores[0].ack(held[0][0].token, NOW).unwrap();
+    }
+    assert_eq!(group_status(stores[0]).blocked, None);
+}
+
+#[test]
+fn a_death_makes_no_dead_letter_of_a_neighbour_whose_time_limit_has_passed() {
+    let sim = Sim::new();
+    send(&sim.start().store().topic("q", Queue).unwrap(), "poison a");
+    let options = limited_to(2, 1);
+    for running in ["poison a", "poison"] {
+        assert_eq!(kill_a_worker(&sim, &options), running);
+        sim.clock.advance(3000);
+    }
+    let queue = sim.start().store().named("q");
+    assert_eq!(texts(&drain(&worker(&queue, &options))), "a");
+    assert_eq!(texts(&read(&queue.dead_letters("w"))), "poison");
+}
+
+#[derive(Debug, Default)]
+struct SteppedClock {
+    monotonic_ms: AtomicI64,
+    step_ms: AtomicI64,
+}
+
+impl Clock for SteppedClock {
+    fn now(&self) -> TimestampMs {
+        TimestampMs(50 * YEAR_MS + self.monotonic().0 + self.step_ms.load(SeqCst))
+    }
+
+    fn monotonic(&self) -> TimestampMs {
+        TimestampMs(self.monotonic_ms.load(SeqCst))
+    }
+}
+
+#[test]
+fn a_step_of_the_clock_does_not_change_a_time_limit() {
+    for step_ms in [-3_600_000, 3_600_000] {
+        let clock = Arc::new(SteppedClock::default());
+        let machine = SimMachine::new(Arc::new(SimFs::new()), clock.clone(), "/data");
+        let process = machine.start(&recording()).unwrap();
+        let queue = process.store().topic("q", Queue).unwrap();
+        send(&queue, "a");
+        let jobs = worker(&queue, &limited_to(5, 5));
+        jobs.receive(NOW).unwrap();
+        clock.step_ms.store(step_ms, SeqCst);
+        clock.monotonic_ms.store(4999, SeqCst);
+        assert_eq!(drain(&jobs), []);
+        clock.monotonic_ms.store(5000, SeqCst);
+        assert_eq!(jobs.receive(NOW).unwrap().attempt, 2);
+    }
+}
+
+#[test]
+fn one_requeue_ends_an_outage_that_has_filled_the_store() {
+    let process = Sim::new().start_with(limited(1 << 20));
+    let store = process.store();
+    let queue = store.topic("q", Queue).unwrap();
+    let mut sent = 0;
+    while queue
+        .send_all(vec![Message::new("k", [b'x'; 200]); 50], NOW)
+        .is_ok()
+    {
+        sent += 50;
+    }
+    let jobs = worker(&queue, &retries(1, 0));
+    while let Ok(job) = jobs.receive(NOW) {
+        store
+            .nack(job.token, Nack::Retry("down; ".repeat(80)), NOW)
+            .unwrap();
+    }
+    let dead = group_status(store).dead;
+    assert!(dead > read(&queue.dead_letters("w")).len() as u64);
+    assert_eq!(queue.requeue("w", NOW).unwrap(), dead);
+    let mut done = Vec::new();
+    while let Ok(job) = jobs.receive(NOW) {
+        store.ack(job.token, NOW).unwrap();
+        done.push(job.offset.0);
+    }
+    done.sort_unstable();
+    assert_eq!(done, (0..sent).collect::<Vec<_>>());
+    send(&queue, "a");
+}
+
+#[test]
+fn a_deleted_job_releases_its_key() {
+    both(|store, _| {
+        let queue = store.topic("q", Queue).unwrap();
+        send(&queue, "a1 b1 a2 b2");
+        let jobs = worker(&queue, &retries(5, 3_600_000));
+        let held = drain(&jobs);
+        store
+            .nack(held[0].token, Nack::Retry(String::new()), NOW)
+            .unwrap();
+        let below = Position {
+            partition: 0,
+            offset: Offset(2),
+        };
+        admin::delete_records(&queue, vec![below]).unwrap();
+        let next = drain(&jobs);
+        assert_eq!((&*texts(&next), next[0].missed), ("a2", 1));
+        store.update(NOW, |tx| tx.ack(held[1].token)).unwrap();
+        assert_eq!(texts(&drain(&jobs)), "b2");
+    });
+}
+
+#[test]
+fn a_corrupt_dead_job_is_skipped_on_request() {
+    let sim = Sim::new();
+    let process = sim.start();
+    let queue = process.store().topic("q", Queue).unwrap();
+    send(&queue, "a1 a2");
+    let mut options = retries(1, 0);
+    options.skip_corrupt = true;
+    let jobs = worker(&queue, &options);
+    let job = jobs.receive(NOW).unwrap();
+    let path = Path::new("/data/q-0/00000000000000000000.log");
+    let segment = sim.fs.open(path, OpenMode::ReadWrite).unwrap();
+    segment.write_at(b"!", 68).unwrap();
+    process
+        .store()
+        .nack(job.token, Nack::Reject(String::new()), NOW)
+        .unwrap();
+    let next = jobs.receive(NOW).unwrap();
+    assert_eq!((text(&next), next.missed), ("a2", 1));
+}
+
+#[test]
+fn failures_are_logged_by_the_worker_at_a_bounded_rate() {
+    let sim = Sim::new();
+    let _owner = sim.start();
+    let client = sim.start_with(recording());
+    let store = client.store();
+    let queue = store.topic("noisy", Queue).unwrap();
+    queue
+        .send_all(vec![Message::unkeyed("v"); 30], NOW)
+        .unwrap();
+    let jobs = worker(&queue, &limited_to(1, 2));
+    for job in &drain(&jobs)[1..] {
+        store
+            .nack(job.token, Nack::Retry("no route".into()), NOW)
+            .unwrap();
+    }
+    sim.clock.advance(1000);
+    let again = jobs.receive(NOW).unwrap();
+    store
+        .nack(again.token, Nack::Retry("gone".into()), NOW)
+        .unwrap();
+    client.tick();
+    let warnings = warnings_about("noisy-0");
+    assert_eq!(
+        warnings[9..],
+        [
+            "group w: attempt 1 of the job at offset 10 of noisy-0 failed: no route",
+            "group w: attempt 1 of the job at offset 0 of noisy-0 failed: the time limit passed",
+            "group w: attempt 2 of the job at offset 0 of noisy-0 failed, so it is a dead letter: gone",
+            "19 similar warnings were omitted; the last: group w: attempt 1 of the job at offset 29 of noisy-0 failed: no route",
+        ]
+    );
+}
+
+#[test]
+fn a_blocked_group_is_logged_once_a_minute() {
+    let sim = Sim::new();
+    let process = sim.start_with(recording());
+    let queue = process.store().topic("stuck", Queue).unwrap();
+    send(&queue, "a b");
+    let options = retries(1, 0);
+    let victim = sim.start();
+    let lost = worker(&victim.store().named("stuck"), &options);
+    lost.receive(NOW).unwrap();
+    victim.kill();
+    let jobs = worker(&queue, &options);
+    assert_eq!(texts(&drain(&jobs)), "a");
+    for (ms, count) in [(9999, 0), (1, 1), (59_999, 1), (1, 2)] {
+        sim.clock.advance(ms);
+        fails(jobs.receive(NOW), ErrorKind::TimedOut, "");
+        assert_eq!(
+            warnings_about("group w of topic stuck is blocked").len(),
+            count
+        );
+    }
+}
+
+#[test]
+fn a_new_group_is_warned_of_the_records_that_others_have_finished() {
+    let process = Sim::new().start_with(recording());
+    let queue = process.store().topic("renamed", Queue).unwrap();
+    send(&queue, "a b c");
+    let old = queue.subscribe("mail").unwrap();
+    process.store().ack(drain(&old)[1].token, NOW).unwrap();
+    for _ in 0..2 {
+        assert_eq!(texts(&drain(&queue.subscribe("mailer").unwrap())), "a b c");
+    }
+    let warnings = warnings_about("topic renamed");
+    assert!(
+        warnings.len() == 1
+            && warnings[0].contains("mailer of topic renamed starts with 2 records"),
+        "{warnings:?}"
+    );
+}
