@@ -103,7 +103,10 @@ public:
      * after the last attempt makes it a dead letter. The handler may also answer itself, with Message or Tx::ack.
      *
      * When cancel fires, the running jobs finish and the call succeeds. A handler that may wait for space should pass cancel
-     * to that call. Failing because of cancel or a full store costs no attempt.
+     * to that call. Failing because of cancel or a full store costs no attempt, also in a nested exception.
+     *
+     * A handler that still runs a second after its time limit is hung, and another thread replaces it. If 16 more handlers hang
+     * than there are workers, the work ends with a warning and KLOG_ERR_TIMED_OUT. The call returns only after every handler has.
      */
     template <class Handler>
     Result<void> work(std::string_view group, int workers, Handler &&handler, SubscribeOptions options = {},
@@ -114,7 +117,7 @@ public:
         waiting.cancel = cancel;
         auto jobs = subscribe(group, options, waiting);
         if (!jobs) return jobs.status() == KLOG_ERR_CANCELLED ? Result<void>() : jobs.error();
-        return detail::Workers<Handler>(*jobs, handler, cancel).run(workers);
+        return detail::Workers<Handler>(*jobs, name_, handler, cancel, options.time_limit).run(workers);
     }
 
     /** The queue of the records that a group's workers gave up on. Headers give each record's origin and last error. */

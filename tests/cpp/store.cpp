@@ -1,4 +1,4 @@
-/* What the C++ header adds to the store, with and without exceptions. Usage: store DIR */
+/* What the C++ header adds to the store, with and without exceptions. Usage: store DIR OUTCOMES */
 #include "klog.hpp"
 
 #include <poll.h>
@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #include <cstdio>
+#include <fstream>
 #include <future>
 #include <stdexcept>
 
@@ -135,6 +136,73 @@ void work_answers_each_result(const klog::Store &store) {
     CHECK(must(jobs.requeue("g")) == 2);
 }
 
+klog::Result<void> fail_wrapped(klog_status status) {
+#if defined(__cpp_exceptions)
+    try {
+        throw klog::Error(status);
+    } catch (const klog::Error &) {
+        std::throw_with_nested(std::runtime_error("cannot save the order"));
+    }
+#else
+    return klog::Error(status);
+#endif
+}
+
+klog::Result<void> end_as(const std::string &name, const klog::Store &store, const klog::Message &job) {
+    if (name == "return") return {};
+    if (name == "fail") return fail(KLOG_ERR_BUG);
+    if (name == "full") return fail(KLOG_ERR_LOG_FULL);
+    if (name == "wrapped-full") return fail_wrapped(KLOG_ERR_NO_SPACE);
+    if (name == "wrapped-failure") return fail_wrapped(KLOG_ERR_BUSY);
+    if (name == "stray-cancellation") return fail_wrapped(KLOG_ERR_CANCELLED);
+    if (name == "retry") return job.retry("");
+    if (name == "reject") return job.reject("");
+    if (name == "postpone") return job.postpone({});
+    if (name == "transaction") return store.update([&](klog::Tx &tx) { tx.ack(job); });
+#if defined(__cpp_exceptions)
+    throw 1; // NOLINT(hicpp-exception-baseclass): a handler may throw anything
+#else
+    return klog::Error(KLOG_ERR_PANIC);
+#endif
+}
+
+void each_outcome_has_the_effect_in_the_table(const klog::Store &store, const path &table, std::chrono::milliseconds time_limit) {
+    auto jobs = queue(store, "outcomes", {});
+    Attempts expected;
+    std::ifstream lines(table);
+    for (std::string name, rest; lines >> name && std::getline(lines >> std::ws, rest);) {
+        if (name == "#") continue;
+        expected[name] = rest;
+        must(jobs.send(std::nullopt, name));
+    }
+    std::mutex mutex;
+    Attempts runs;
+    const auto handler = [&](const klog::Message &job) {
+        const std::lock_guard<std::mutex> lock(mutex);
+        const std::string name(job.value_text());
+        const bool first = (runs[name] += std::to_string(job.attempt())).size() == 1;
+        return end_as(first ? name : "return", store, job);
+    };
+    must(jobs.work("g", 4, handler, {KLOG_SUBSCRIBE_STOP_AT_END, KLOG_START_EARLIEST, 0, 2, {0ms}, time_limit}));
+    CHECK(!runs.empty() && runs == expected);
+    std::string events;
+    while (events.find("of outcomes-0 failed, so it is a dead letter") == std::string::npos) events += must(store.events({60s}));
+}
+
+void hung_handlers_are_replaced_up_to_a_bound(const klog::Store &store) {
+    auto jobs = queue(store, "hanging", {});
+    for (int n = 0; n < 50; ++n) must(jobs.send(std::nullopt, "v"));
+    std::atomic<int> started{0};
+    // The work closes its subscription when it fails.
+    const auto hang = [&](const klog::Message &) {
+        ++started;
+        while (must(store.status()).topics.at("hanging").groups.at("g").members > 0) std::this_thread::sleep_for(200ms);
+    };
+    const auto worked = jobs.work("g", 16, hang, {0, KLOG_START_EARLIEST, 0, 1, {0ms}, 10ms});
+    CHECK(worked.status() == KLOG_ERR_TIMED_OUT && worked.error().message().find("of hanging-0") != std::string::npos);
+    CHECK(started >= 32 && started < 48);
+}
+
 void cancelled_work_finishes_its_running_jobs(const klog::Store &store) {
     auto jobs = queue(store, "stopped", {"finish", "abort", "later"});
     auto cancel = must(klog::Cancel::create());
@@ -178,10 +246,10 @@ void a_close_ends_the_waiting_workers(klog::Store &store) {
 } // namespace
 
 int main(int argc, char **argv) { // NOLINT(bugprone-exception-escape): an exception fails the test
-    CHECK(argc > 1);
+    CHECK(argc > 2);
     const path dir = argv[1];
     auto store = must(klog::Store::open(dir / "data", {KLOG_STORE_EVENTS, 64 << 20}));
-    if (argc > 2) {
+    if (std::string_view(argv[2]) == "send") {
         queue(store, "shared", {"from the child"});
         return 0;
     }
@@ -189,6 +257,8 @@ int main(int argc, char **argv) { // NOLINT(bugprone-exception-escape): an excep
     a_backup_keeps_the_settings(store, dir / "backup");
     an_update_runs_again_after_a_conflict(store);
     work_answers_each_result(store);
+    for (const auto time_limit : {0ms, 3600000ms}) each_outcome_has_the_effect_in_the_table(store, argv[2], time_limit);
+    hung_handlers_are_replaced_up_to_a_bound(store);
     cancelled_work_finishes_its_running_jobs(store);
     a_second_process_wakes_an_event_loop(store, argv[0], dir);
     a_close_ends_the_waiting_workers(store);

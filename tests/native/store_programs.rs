@@ -61,7 +61,8 @@ fn the_readme_programs_resume_after_their_acknowledgement() {
 fn run_cpp_store(flags: &[&str]) {
     let scratch = scratch();
     let source = Path::new(ROOT).join("tests/cpp/store.cpp");
-    run(Command::new(compile(scratch.path(), &source, flags)).arg(scratch.path()));
+    let outcomes = Path::new(ROOT).join("tests/data/handler-outcomes.txt");
+    run(Command::new(compile(scratch.path(), &source, flags)).args([scratch.path(), &outcomes]));
 }
 
 #[test]

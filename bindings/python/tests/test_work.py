@@ -42,7 +42,7 @@ def test_failures_become_dead_letters_that_can_be_put_back(store, jobs, caplog):
     assert list(attempts.values()) == [[1, 2, 3], [1, 2], [1], [1, 1], [1, 1], [1], [1]]
     dead = {letter.value: letter for letter in jobs.dead_letters("mail").subscribe(stop_at_end=True)}
     assert dead.keys() == {b"raise", b"reject"} and dead[b"raise"].header("klog.error") == b"OSError: no route"
-    assert caplog.text.count("Traceback") == 3
+    assert caplog.text.count("Traceback") == 1
     assert store.status().topics["jobs"].groups["mail"].dead == jobs.requeue("mail") == 2
     jobs.work("mail", lambda job: dead.pop(job.value), stop_at_end=True)
     assert not dead
@@ -55,15 +55,15 @@ def test_stopping_finishes_the_running_job_and_starts_no_other(jobs):
     assert values(jobs, group="mail") == [b"b"]
 
 
-def test_a_handler_that_exits_or_does_not_run_leaves_its_job(jobs):
+def test_a_handler_that_exits_costs_an_attempt_and_one_that_does_not_run_none(jobs):
     async def asynchronous(job):
         pass
 
     jobs.send("a")
     for handler, raised in (asynchronous, TypeError), (sys.exit, SystemExit):
         with pytest.raises(raised):
-            jobs.work("mail", handler, workers=2)
-    assert jobs.subscribe("mail", work=True).receive().attempt == 1
+            jobs.work("mail", handler, workers=2, delays=[0.2])
+    assert jobs.subscribe("mail", work=True).receive().attempt == 2
 
 
 def test_a_job_returns_after_its_time_limit(jobs):

@@ -30,7 +30,7 @@ class Handle:
     """Nothing here depends on Python's fork hooks, which a server that forks in C does not run."""
 
     _is_open = False
-    # The threads of asyncio's calls that wait for the owner without a limit. They end once this is dropped.
+    # The threads of asyncio's calls that wait for the owner without a limit.
     executor: Executor | None = None
 
     def __init__(self, path: bytes, flags: int, max_bytes: int, timeout: _arguments.Duration | None) -> None:
@@ -60,6 +60,7 @@ class Handle:
     def close(self) -> None:
         if self.is_inherited:
             self.events.abandon()
+            self.executor = None
         was_open, self._is_open = self._is_open, False
         if was_open:
             try:
@@ -72,7 +73,8 @@ class Handle:
         try:
             check(lib.klog_store_close, self.store)
         finally:
-            self.executor = None
+            if self.executor:
+                self.executor.shutdown(wait=False)
             self.events.stop()
 
     def __del__(self) -> None:

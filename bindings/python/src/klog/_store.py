@@ -16,10 +16,10 @@ from ._errors import error
 from ._events import SPACE
 from ._handle import Handle
 from ._native import lib
+from ._outcomes import require_finished
 from ._status import Kind, Status
 from ._topic import Topic
 from ._transaction import Transaction
-from ._work import require_finished
 
 T = TypeVar("T")
 

@@ -72,6 +72,8 @@ class Receiver(Generic[M]):
             delay_count=len(delays),
             **_start(given.start),
         )
+        # In seconds.
+        self.time_limit: float | None = options.time_limit_ms / 1000 or None
         self.topic = topic
         self.handle = topic.store._handle()
         self.ready: deque[M] = deque()

@@ -15,8 +15,9 @@ from ._calls import Token
 from ._errors import WouldBlock
 from ._events import Events, tries, work_is_stopping
 from ._handle import Handle
+from ._outcomes import HUNG_AFTER_SECONDS, Outcome, Outcomes
 from ._subscription import M, Receiver
-from ._work import Jobs, answer, require_finished
+from ._work import Jobs
 
 T = TypeVar("T")
 P = ParamSpec("P")
@@ -49,7 +50,12 @@ async def call_on(executor: Executor | None, function: Callable[[], T]) -> T:
             raise asyncio.CancelledError
         return token.run(function)
 
-    future = asyncio.get_running_loop().run_in_executor(executor, copy_context().run, run)
+    loop = asyncio.get_running_loop()
+    try:
+        future = loop.run_in_executor(executor, copy_context().run, run)
+    except RuntimeError:
+        # The store has closed its executor, and the call reports that.
+        future = loop.run_in_executor(None, copy_context().run, run)
     try:
         await asyncio.wait([future])
     except asyncio.CancelledError:
@@ -121,21 +127,48 @@ async def unless_stopped(coroutine: Coroutine[Any, Any, T], stop: asyncio.Event)
     return None if task.cancelled() else task.result()
 
 
+async def _handle(handler: Callable[[M], object], job: M) -> Outcome:
+    try:
+        return Outcome(result=await resolve(handler(job)))
+    except GeneratorExit:
+        raise
+    except BaseException as failure:
+        return Outcome(failure=failure)
+
+
+async def _finish(running: asyncio.Task[Outcome], time_limit: float | None) -> Outcome | None:
+    """Waits for a handler, and cancels it at its time limit. Returns None if it hangs.
+
+    The handler has a task of its own, so that a stray cancellation there cannot be mistaken for that of the work.
+    """
+    try:
+        await asyncio.wait([running], timeout=time_limit)
+        if running.cancel():
+            await asyncio.wait([running], timeout=HUNG_AFTER_SECONDS)
+    except asyncio.CancelledError:
+        running.cancel()
+        await asyncio.wait([running], timeout=None if time_limit is None else HUNG_AFTER_SECONDS)
+        raise
+    if running.cancelled():
+        return Outcome(failure=asyncio.CancelledError())
+    return running.result() if running.done() else None
+
+
 async def run(receiver: Receiver[M], handler: Callable[[M], object], workers: int, stop: asyncio.Event) -> None:
     jobs = Jobs(receiver, stop)
+    outcomes = Outcomes(workers, jobs.is_stopping)
     executor = executor_for(receiver.handle, None)
 
     async def work() -> None:
         # A task that a handler starts inherits this, and may outlive the work.
         work_is_stopping.set(lambda: jobs.is_stopping() and not all(task.done() for task in tasks))
         while job := await wait(receiver.handle.events, receiver.topic.name, jobs.claim, -1, executor):
-            try:
-                outcome = await resolve(handler(job))
-            except Exception as failure:
-                await call_on(executor, partial(answer, job, failure))
+            running = asyncio.create_task(_handle(handler, job))
+            outcome = await _finish(running, receiver.time_limit)
+            if outcome is None:
+                outcomes.abandon(job, running.done)
             else:
-                require_finished(outcome)
-                await call_on(executor, partial(answer, job, None))
+                await call_on(executor, partial(outcomes.answer, job, outcome))
 
     stopped = asyncio.create_task(stop.wait())
     tasks = [asyncio.create_task(work()) for _ in range(workers)]

@@ -109,13 +109,15 @@ class Topic:
     ) -> None:
         """Runs `handler` for each record, on `workers` threads. Records with one key run one at a time, in order.
 
-        Returning acknowledges the record. An exception is logged and retries it; FullError costs no attempt.
+        Returning acknowledges the record. An exception is logged and retries it; SystemExit then ends the call.
+        FullError costs no attempt, also as the cause of another exception.
 
         stop: an Event that ends the call. Like Ctrl-C, it lets the running jobs finish.
         stop_at_end: return once no record is unfinished.
         attempts: how often a record is tried before it becomes a dead letter [default: 5].
         delays: the delay after each failed attempt; the last one repeats [default: 1 s, 10 s, 2 min, 15 min].
-        time_limit: how long an attempt may take before it counts as failed. The handler is not interrupted.
+        time_limit: how long an attempt may take before it counts as failed. A second later another thread
+            replaces the handler. If 16 more handlers hang than there are workers, the call raises TimedOutError.
         """
         _work.check_arguments(handler, workers)
         options = Options(start, stop_at_end, skip_corrupt, True, attempts, delays, time_limit)

@@ -1,23 +1,22 @@
 """The loop around a handler."""
 
-import inspect
 import threading
 from collections.abc import Callable
 from concurrent.futures import Future, wait
 from contextlib import closing
+from contextvars import copy_context
 from queue import Empty, SimpleQueue
 from typing import Generic, Protocol
 
 from . import _arguments
 from ._background import Background
 from ._calls import Token
-from ._errors import Cancelled, EndError, FullError, NotHeldError
-from ._events import SPACE, logger, work_is_stopping
-from ._native import lib
-from ._records import Message, StoredRecord
+from ._errors import Cancelled, EndError
+from ._events import SPACE, work_is_stopping
+from ._outcomes import HUNG_AFTER_SECONDS, Outcome, Outcomes
+from ._records import Message
 from ._subscription import M, Receiver
 
-_FULL_DELAY_SECONDS = 0.1
 _STOP_POLL_SECONDS = 0.05
 
 
@@ -32,32 +31,6 @@ def check_arguments(handler: object, workers: int) -> None:
         raise TypeError(f"handler must be callable, not {type(handler).__name__}")
     if not _arguments.positive(workers, "workers"):
         raise TypeError("workers must be int, not None")
-
-
-def require_finished(result: object) -> None:
-    """Refuses the result of a function whose body has not run, or continues elsewhere."""
-    if inspect.iscoroutine(result) or inspect.isgenerator(result):
-        result.close()
-    elif isinstance(result, Future) or inspect.isawaitable(result):
-        raise TypeError(f"the function returned {result!r}, which may be unfinished; wait for its result")
-    elif not inspect.isasyncgen(result):
-        return
-    raise TypeError(f"the function returned {result!r} instead of running; async functions need klog.aio")
-
-
-def answer(job: StoredRecord, failure: BaseException | None) -> None:
-    """Reports how the handler ended."""
-    try:
-        if failure is None:
-            job._ack()
-        elif isinstance(failure, FullError):
-            job._nack(lib.KLOG_NACK_POSTPONE, "", _FULL_DELAY_SECONDS)
-        else:
-            place = job._topic.name, job.partition, job.offset
-            logger.warning("%s-%d, offset %d: attempt %d failed", *place, job.attempt, exc_info=failure)
-            job._nack(lib.KLOG_NACK_RETRY, f"{type(failure).__name__}: {failure}", 0)
-    except NotHeldError:
-        pass  # The handler has answered, or its time limit has passed.
 
 
 class Jobs(Generic[M]):
@@ -86,15 +59,58 @@ class Jobs(Generic[M]):
         self._receiver.handle.events.wake(SPACE)
 
 
-def _handle(handler: Callable[[Message], object], job: Message) -> None:
+def _handle(handler: Callable[[Message], object], job: Message) -> Outcome:
     try:
-        result = handler(job)
-    except Exception as failure:
-        answer(job, failure)
-    else:
-        if result is not None:
-            require_finished(result)
-        answer(job, None)
+        return Outcome(result=handler(job))
+    except BaseException as failure:
+        return Outcome(failure=failure)
+
+
+class _Runner:
+    """A thread that runs the handler for one worker, which can thus leave it at a time limit."""
+
+    def __init__(self, handler: Callable[[Message], object]) -> None:
+        self._handler = handler
+        self._jobs: SimpleQueue[tuple[Message, Future[Outcome]] | None] = SimpleQueue()
+        name = threading.current_thread().name + "-handler"
+        threading.Thread(target=copy_context().run, args=[self._run], name=name, daemon=True).start()
+
+    def _run(self) -> None:
+        for job, outcome in iter(self._jobs.get, None):
+            outcome.set_result(_handle(self._handler, job))
+
+    def submit(self, job: Message) -> Future[Outcome]:
+        outcome: Future[Outcome] = Future()
+        self._jobs.put((job, outcome))
+        return outcome
+
+    def close(self) -> None:
+        """Lets the thread end after its job."""
+        self._jobs.put(None)
+
+
+def _work(
+    next_job: Callable[[], Message | None],
+    handler: Callable[[Message], object],
+    outcomes: Outcomes,
+    time_limit: float | None,
+) -> None:
+    if time_limit is None:
+        while job := next_job():
+            outcomes.answer(job, _handle(handler, job))
+        return
+    runner = _Runner(handler)
+    try:
+        while job := next_job():
+            running = runner.submit(job)
+            if wait([running], min(time_limit + HUNG_AFTER_SECONDS, threading.TIMEOUT_MAX)).done:
+                outcomes.answer(job, running.result())
+            else:
+                runner.close()
+                outcomes.abandon(job, running.done)
+                runner = _Runner(handler)
+    finally:
+        runner.close()
 
 
 def run(
@@ -127,14 +143,17 @@ def _supervise(
 ) -> None:
     """The calling thread only supervises, so that Ctrl-C interrupts no handler."""
     jobs = Jobs(receiver, stop)
+    outcomes = Outcomes(workers, jobs.is_stopping)
     failures: list[BaseException] = []
     ended: SimpleQueue[None] = SimpleQueue()
+
+    def next_job() -> Message | None:
+        return receiver.handle.events.wait(receiver.topic.name, jobs.claim, -1)
 
     def work() -> None:
         work_is_stopping.set(jobs.is_stopping)
         try:
-            while job := receiver.handle.events.wait(receiver.topic.name, jobs.claim, -1):
-                _handle(handler, job)
+            _work(next_job, handler, outcomes, receiver.time_limit)
         except BaseException as failure:
             failures.append(failure)
         ended.put(None)

@@ -20,6 +20,7 @@ from ._errors import EndError
 from ._events import SPACE, left_ms
 from ._handle import Handle
 from ._native import lib
+from ._outcomes import require_finished
 from ._records import Data, Headers, Position, Record, Records, StoredRecord, rows
 from ._status import Kind, Status
 from ._subscription import Options, Receiver, Start
@@ -105,7 +106,7 @@ class Store:
                     if await _tasks.call(tx._discard):
                         raise
                 else:
-                    _work.require_finished(result)
+                    require_finished(result)
                     executor = _tasks.executor_for(handle, timeout) if wrapped._has_acks else None
                     if await _tasks.wait(handle.events, SPACE, tx._commit, tx._left_ms(), executor):
                         return result
@@ -210,7 +211,10 @@ class Topic:
         delays: Sequence[Duration] | None = None,
         time_limit: Duration | None = None,
     ) -> None:
-        """The workers are tasks. Cancelling lets the running jobs finish; cancelling again cancels them."""
+        """The workers are tasks. Cancelling lets the running jobs finish; cancelling again cancels them.
+
+        A handler is also cancelled at its `time_limit`.
+        """
         _work.check_arguments(handler, workers)
         if not isinstance(stop, asyncio.Event | None):
             raise TypeError(f"stop must be an asyncio.Event, not {type(stop)}")

@@ -86,11 +86,15 @@ final class Failure {
 
     /** Of a write that gave up waiting for space. */
     static KlogException full(String message) {
+        return retriable(Status.LOG_FULL, message);
+    }
+
+    static KlogException retriable(Status status, String message) {
         KlogException.Details details = new KlogException.Details();
-        details.status = Status.LOG_FULL;
+        details.status = status;
         details.flags = Layout.ERRF_RETRIABLE;
         details.message = message;
-        return make(name(details, Status.LOG_FULL.code()));
+        return make(name(details, status.code()));
     }
 
     private static KlogException.Details name(KlogException.Details details, int status) {

@@ -9,7 +9,7 @@ public final class SubscribeOptions {
     private int start = Layout.START_EARLIEST;
     private long startAt;
     private int attempts;
-    private long timeLimitMs;
+    long timeLimitMs;
     private long[] delaysMs = {};
 
     /** Creates the defaults. */

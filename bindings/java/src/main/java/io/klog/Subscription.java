@@ -6,11 +6,13 @@ import java.util.NoSuchElementException;
 
 /** Receives the records of a {@link Topic}. */
 public final class Subscription implements Iterable<Message>, AutoCloseable {
+    final String topicName;
     private final Store store;
     private final Signal records;
     private final Handle handle;
 
     Subscription(Topic topic, long id) {
+        topicName = topic.name();
         store = topic.store;
         records = store.events.records(topic.name());
         handle = new Handle(this, id, store.subscriptions, subscription -> Library.calls().subscriptionClose(subscription));

@@ -192,8 +192,11 @@ public final class Topic {
      * Runs a handler for each record, on new threads, until the calling thread is interrupted. Other processes may work in the
      * same group. Records with one key run one at a time and in order.
      *
-     * <p>Running jobs are finished, not interrupted; only their waits for space end. A handler's exceptions are logged to {@code
-     * io.klog} at the level FINE.
+     * <p>Running jobs are finished, not interrupted; only their waits for space end. Failed attempts are logged to {@code
+     * io.klog} at a bounded rate, and the first exception of each class with its stack trace.
+     *
+     * <p>A handler is interrupted at its {@link SubscribeOptions#timeLimit}. If it still runs a second later, another thread replaces
+     * it. If 16 more handlers hang than there are workers, the call fails with {@link Status#TIMED_OUT}.
      *
      * @param group the group
      * @param workers the number of threads
@@ -236,7 +239,8 @@ public final class Topic {
         Signal cancelled = cancel == null ? new Signal() : cancel.signal;
         try (CancelToken stop = new CancelToken(); Subscription jobs = subscribeWorkers(group, options, cancelled)) {
             if (jobs != null) {
-                new Workers(jobs, handler, cancelled, stop).run("klog-" + name + "-" + group, workers);
+                long timeLimitMs = options == null ? 0 : options.timeLimitMs;
+                new Workers(jobs, handler, cancelled, stop, timeLimitMs).run("klog-" + name + "-" + group, workers);
             }
         }
     }

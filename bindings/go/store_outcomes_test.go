@@ -1,0 +1,103 @@
+package klog_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"runtime"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	klog "klog/bindings/go"
+)
+
+func endAs(name string, store *klog.Store, job *klog.Message) error {
+	switch name {
+	case "return":
+		return nil
+	case "fail":
+		return errors.New("no route")
+	case "full":
+		return klog.ErrLogFull
+	case "wrapped-full":
+		return fmt.Errorf("cannot save the order: %w", klog.ErrNoSpace)
+	case "wrapped-failure":
+		return fmt.Errorf("cannot save the order: %w", klog.ErrBusy)
+	case "stray-cancellation":
+		return context.Canceled
+	case "retry":
+		return job.Retry("")
+	case "reject":
+		return job.Reject("")
+	case "postpone":
+		return job.Postpone(0)
+	case "transaction":
+		return store.Update(ctx, func(tx *klog.Tx) error { return tx.Ack(job) })
+	default:
+		panic(name)
+	}
+}
+
+func TestEachOutcomeOfAHandlerHasTheEffectInTheTable(t *testing.T) {
+	expected := map[string]string{}
+	for _, line := range strings.Split(string(must[[]byte](t)(os.ReadFile("../../tests/data/handler-outcomes.txt"))), "\n") {
+		if name, attempts, _ := strings.Cut(line, " "); name != "#" && name != "" {
+			expected[name] = attempts
+		}
+	}
+	for _, timeLimit := range []time.Duration{0, time.Hour} {
+		output := captureLog(t)
+		store := storeAt(t, t.TempDir(), nil)
+		jobs := topicOf(t, store, "jobs", klog.KindQueue, slices.Collect(maps.Keys(expected))...)
+		var mu sync.Mutex
+		runs := map[string]string{}
+		expectError(t, jobs.Work(within(t), "g", 4, func(_ context.Context, job *klog.Message) error {
+			mu.Lock()
+			defer mu.Unlock()
+			name := string(job.Value)
+			if runs[name] += strconv.Itoa(job.Attempt); len(runs[name]) > 1 {
+				return nil
+			}
+			return endAs(name, store, job)
+		}, &klog.SubscribeOptions{Attempts: 2, Delays: []time.Duration{0}, TimeLimit: timeLimit, StopAtEnd: true}), nil)
+		expectEqual(t, fmt.Sprint(runs), fmt.Sprint(expected))
+		expectError(t, store.Close(), nil)
+		output.expect(t, "failed: no route", 1)
+		output.expect(t, "so it is a dead letter", 1)
+	}
+}
+
+func TestAHandlerThatEndsItsGoroutineCostsAnAttempt(t *testing.T) {
+	captureLog(t)
+	for _, timeLimit := range []time.Duration{0, time.Hour} {
+		jobs := topicOf(t, storeAt(t, t.TempDir(), nil), "jobs", klog.KindQueue, "a")
+		err := jobs.Work(within(t), "g", 1, func(context.Context, *klog.Message) error {
+			runtime.Goexit()
+			return nil
+		}, &klog.SubscribeOptions{Attempts: 1, TimeLimit: timeLimit})
+		expectEqual(t, strings.Contains(fmt.Sprint(err), "Goexit"), true)
+		expectEqual(t, unread(t, jobs.DeadLetters("g"), ""), "a")
+	}
+}
+
+func TestHungHandlersAreReplacedUpToABound(t *testing.T) {
+	captureLog(t)
+	jobs := topicOf(t, storeAt(t, t.TempDir(), nil), "jobs", klog.KindQueue, slices.Repeat([]string{"v"}, 50)...)
+	released := make(chan struct{})
+	defer close(released)
+	var count atomic.Int64
+	err := jobs.Work(within(t), "g", 16, func(context.Context, *klog.Message) error {
+		count.Add(1)
+		<-released
+		return nil
+	}, &klog.SubscribeOptions{Attempts: 1, TimeLimit: 10 * time.Millisecond})
+	expectError(t, err, klog.ErrTimedOut)
+	expectEqual(t, strings.Contains(err.Error(), "of jobs-0") && count.Load() >= 32 && count.Load() < 48, true)
+}

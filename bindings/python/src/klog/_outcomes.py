@@ -1,0 +1,104 @@
+"""What the outcome of a handler does to its job, and what happens to a handler that hangs."""
+
+import asyncio
+import inspect
+import logging
+from collections.abc import Callable, Iterator
+from concurrent.futures import Future
+
+from ._errors import Cancelled, FullError, NotHeldError, error
+from ._events import logger
+from ._native import lib
+from ._records import StoredRecord
+
+_FULL_DELAY_SECONDS = 0.1
+# How long after its time limit a handler counts as hung.
+HUNG_AFTER_SECONDS = 1
+# So many more handlers than there are workers may hang.
+_EXTRA_HUNG_MAX = 16
+# A chain of causes can be circular.
+_CAUSES_MAX = 16
+
+
+def require_finished(result: object) -> None:
+    """Refuses the result of a function whose body has not run, or continues elsewhere."""
+    if inspect.iscoroutine(result) or inspect.isgenerator(result):
+        result.close()
+    elif isinstance(result, Future) or inspect.isawaitable(result):
+        raise TypeError(f"the function returned {result!r}, which may be unfinished; wait for its result")
+    elif not inspect.isasyncgen(result):
+        return
+    raise TypeError(f"the function returned {result!r} instead of running; async functions need klog.aio")
+
+
+def _causes(failure: BaseException | None) -> Iterator[BaseException]:
+    for _ in range(_CAUSES_MAX):
+        if failure is None:
+            return
+        yield failure
+        failure = failure.__cause__
+
+
+def _place(job: StoredRecord) -> str:
+    return f"offset {job.offset} of {job._topic.name}-{job.partition}"
+
+
+class Outcome:
+    """How one run of a handler has ended."""
+
+    def __init__(self, result: object = None, failure: BaseException | None = None) -> None:
+        self.result = result
+        self.failure = failure
+
+
+class Outcomes:
+    """Answers the jobs of one call of `work`."""
+
+    def __init__(self, workers: int, is_stopping: Callable[[], bool]) -> None:
+        self._is_stopping = is_stopping
+        self._hung_max = workers + _EXTRA_HUNG_MAX
+        # Each returns whether its handler has ended.
+        self._hung: set[Callable[[], bool]] = set()
+        self._traced: set[type] = set()
+
+    def answer(self, job: StoredRecord, outcome: Outcome) -> None:
+        """Raises what must end the work, such as SystemExit, once it has cost the job an attempt."""
+        failure = outcome.failure
+        if isinstance(failure, KeyboardInterrupt):
+            raise failure
+        if outcome.result is not None:
+            require_finished(outcome.result)
+        try:
+            if failure is None:
+                job._ack()
+            else:
+                self._nack(job, failure)
+        except NotHeldError:
+            pass  # The handler has answered, or its time limit has passed.
+        if failure is not None and not isinstance(failure, Exception | asyncio.CancelledError):
+            raise failure
+
+    def _nack(self, job: StoredRecord, failure: BaseException) -> None:
+        causes = list(_causes(failure))
+        if any(isinstance(cause, FullError) for cause in causes):
+            job._nack(lib.KLOG_NACK_POSTPONE, "", _FULL_DELAY_SECONDS)
+        elif self._is_stopping() and any(isinstance(cause, Cancelled) for cause in causes):
+            job._nack(lib.KLOG_NACK_POSTPONE, "", 0)
+        else:
+            # The library logs each failed attempt at a bounded rate, but has no traceback.
+            level = logging.DEBUG if type(failure) in self._traced else logging.WARNING
+            self._traced.add(type(failure))
+            place = job._topic.name, job.partition, job.offset
+            logger.log(level, "%s-%d, offset %d: attempt %d failed", *place, job.attempt, exc_info=failure)
+            job._nack(lib.KLOG_NACK_RETRY, f"{type(failure).__name__}: {failure}", 0)
+
+    def abandon(self, job: StoredRecord, has_ended: Callable[[], bool]) -> None:
+        """Counts a handler as hung. Raises TimedOutError if too many are."""
+        self._hung.add(has_ended)
+        self._hung -= {other for other in self._hung.copy() if other()}
+        if len(self._hung) >= self._hung_max:
+            raise error(
+                lib.KLOG_ERR_TIMED_OUT,
+                f"the work ends, because {len(self._hung)} handlers have not returned after their time limit; "
+                f"the last runs the job at {_place(job)}",
+            )

@@ -1,0 +1,90 @@
+"""What `work` does with a handler that fails or hangs, on threads and in asyncio."""
+
+import asyncio
+import threading
+from collections import defaultdict
+from contextlib import suppress
+
+import pytest
+from support import BLOCK, ROOT, full_queue, until, values
+
+import klog
+from klog import aio
+
+LINES = (ROOT / "tests/data/handler-outcomes.txt").read_text().splitlines()
+EXPECTED = dict(line.split() for line in LINES if not line.startswith("#"))
+
+
+def end_as(name, job, store, full):
+    match name:
+        case "fail":
+            raise OSError("no route")
+        case "crash":
+            raise RecursionError
+        case "full":
+            full.send(BLOCK, timeout=0)
+        case "wrapped-full" | "wrapped-failure":
+            try:
+                end_as("full", job, store, full) if name == "wrapped-full" else store.topic("absent")
+            except klog.Error as error:
+                raise RuntimeError("cannot save the order") from error
+        case "stray-cancellation":
+            raise asyncio.CancelledError
+        case "retry" | "reject":
+            return getattr(job, name)()
+        case "postpone":
+            return job.postpone(0)
+        case "transaction":
+            store.update(lambda tx: tx.ack(job))
+        case _:
+            assert name == "return"
+
+
+def work(form, jobs, handler, **options):
+    if form == "threads":
+        return jobs.work("mail", handler, **options)
+    return asyncio.run(aio.Topic(aio.Store(jobs.store), jobs.name).work("mail", handler, **options))
+
+
+@pytest.mark.parametrize("form", ["threads", "asyncio"])
+def test_each_outcome_has_the_effect_in_the_table(store, jobs, caplog, form):
+    jobs.send_many(list(EXPECTED))
+    full, runs = full_queue(store), defaultdict(str)
+
+    def handle(job):
+        name = job.value.decode()
+        runs[name] += str(job.attempt)
+        return end_as(name if len(runs[name]) == 1 else "return", job, store, full)
+
+    work(form, jobs, handle, workers=4, attempts=2, delays=[0], stop_at_end=True)
+    assert runs == EXPECTED
+    until(lambda: "failed: OSError: no route" in caplog.text and "dead letter" in caplog.text)
+
+
+def test_a_task_is_cancelled_at_its_time_limit(jobs, caplog):
+    jobs.send("a")
+    work("asyncio", jobs, lambda job: asyncio.Event().wait(), attempts=2, delays=[0], time_limit=0.02, stop_at_end=True)
+    assert values(jobs.dead_letters("mail")) == [b"a"]
+    until(lambda: caplog.text.count("the time limit passed") == 2)
+
+
+@pytest.mark.parametrize("form", ["threads", "asyncio"])
+def test_hung_handlers_are_replaced_up_to_a_bound(path, form):
+    released, started = threading.Event(), []
+
+    async def ignore_one_cancellation():
+        with suppress(asyncio.CancelledError):
+            await asyncio.Event().wait()
+        await asyncio.Event().wait()
+
+    def hang(job):
+        started.append(job)
+        return released.wait() if form == "threads" else ignore_one_cancellation()
+
+    with klog.open(path) as store:
+        jobs = store.topic("jobs", klog.QUEUE)
+        jobs.send_many(["v"] * 100)
+        with pytest.raises(klog.TimedOutError, match=r"handlers have not returned.*offset \d+ of jobs-0"):
+            work(form, jobs, hang, workers=16, attempts=1, time_limit=0.01)
+    released.set()
+    assert 32 <= len(started) < 48
