@@ -1,6 +1,7 @@
-/* The store beside SQLite at equal durability. Usage: store DIR [send|receive|transfer|get|work|processes|takeover|delivery|memory] */
+/* The store beside SQLite at equal durability. Usage: store DIR [send|receive|transfer|get|work|processes|takeover|delivery|memory|waiting] */
 #include "events.h"
 
+#include <malloc.h>
 #include <pthread.h>
 #include <signal.h>
 #include <sys/mman.h>
@@ -9,7 +10,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-enum { THREADS = 16, PROCESSES = 4, SENDS = 1000, BACKLOG = 20000, KEYS = 100000, DELIVERIES = 201 };
+enum { THREADS = 16, PROCESSES = 4, SENDS = 1000, BACKLOG = 20000, KEYS = 100000, WAITING = 1000000, DELIVERIES = 201 };
 
 static const char *root;
 static char dir[4096], db_name[32];
@@ -358,10 +359,56 @@ static double peak_kib(int count) {
 
 static void memory(void) { add_round("KiB for a backlog of 1,000,000 / 100,000", 0.8, peak_kib(10 * KEYS), peak_kib(KEYS)); }
 
+static double heap_bytes(void) {
+    const struct mallinfo2 heap = mallinfo2();
+    return (double)(heap.uordblks + heap.hblkhd);
+}
+
+/* Sends jobs with one key, or each with its own, and postpones all that can run. */
+static void send_waiting(klog_subscription jobs, int is_one_key) {
+    static klog_record batch[SENDS];
+    static int keys[SENDS];
+    for (int first = 0; first < WAITING; first += SENDS) {
+        for (int n = 0; n < SENDS; n++) {
+            keys[n] = is_one_key ? 0 : first + n;
+            batch[n] = (klog_record){.key = &keys[n], .key_len = sizeof *keys, .value = "job", .value_len = 3};
+        }
+        send_events("q", batch, SENDS);
+    }
+    const klog_call at_once = {0};
+    for (klog_message job; klog_subscription_receive(jobs, &at_once, &job, 1, NULL, &err) == KLOG_OK;) {
+        OK(klog_store_nack(store, &job.delivery, KLOG_NACK_POSTPONE, 86400000, "", 0, NULL, &err));
+    }
+}
+
+static double job_ns(klog_subscription jobs) {
+    double time;
+    for (int n = 0; n < 5 * BACKLOG; n += 100) {
+        send_events("q", &events[n % (EVENTS - 100)], 100);
+    }
+    MEASURE(time, 5 * BACKLOG, ack(receive(jobs)));
+    return time;
+}
+
+static void waiting(void) {
+    static const char *const rates[] = {"a job beside a million delayed ones / alone", "a job beside a million of one key / alone"};
+    static const char *const sizes[] = {"bytes per delayed job / 100", "bytes per job of one key / 100"};
+    for (int is_one_key = 0; is_one_key < 2; is_one_key++) {
+        begin("off");
+        klog_subscription jobs = subscribe("w", KLOG_SUBSCRIBE_WORK);
+        const double alone = job_ns(jobs), before = heap_bytes();
+        send_waiting(jobs, is_one_key);
+        add_round(sizes[is_one_key], 1, (heap_bytes() - before) / WAITING, 100);
+        add_round(rates[is_one_key], 0.7, job_ns(jobs), alone);
+        end();
+    }
+}
+
 int main(int argc, char **argv) {
     static const part parts[] = {{"memory", memory, 1}, {"send", sends, 5}, {"receive", receives, 5},
                                  {"transfer", transfers, 5}, {"get", table_gets, 3}, {"work", work, 5},
-                                 {"processes", processes, 5}, {"takeover", takeover, 5}, {"delivery", delivery, 5}};
+                                 {"processes", processes, 5}, {"takeover", takeover, 5}, {"delivery", delivery, 5},
+                                 {"waiting", waiting, 3}};
     root = argv[1];
     samples = mmap(NULL, sizeof *samples * 4 * SENDS * PROCESSES, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
     run_parts(parts, sizeof parts / sizeof *parts, argc, argv);

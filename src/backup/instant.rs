@@ -6,6 +6,9 @@
 //!
 //! The log start offsets are read before the ends, and the files are opened right after them. A processor may thus delete the
 //! records that an excluded write has consumed: the copy still has them.
+//!
+//! A store's queue loses finished records in the middle too. So its segments are listed before anything else, and the copy counts
+//! only if the cleaner has rewritten none of them since.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -13,10 +16,10 @@ use std::path::{Path, PathBuf};
 use super::{Run, is_offsets};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::journal::{self, Content, FILE_BYTES_MAX, Part};
-use crate::format::marker;
 use crate::format::names::SegmentFileKind;
-use crate::inspect::view::{Bound, holders, partitions};
-use crate::io::{FileIdentity, FileSystem, OpenMode, read_parsed};
+use crate::format::{marker, store_file};
+use crate::inspect::view::{Bound, Listing, holders, partitions};
+use crate::io::{FileIdentity, FileSystem, OpenMode, exists, read_parsed};
 use crate::segment::path_of;
 use crate::types::{Offset, TopicPartition};
 
@@ -25,6 +28,8 @@ const LOGS_PER_READ: usize = 64;
 const ATTEMPTS_MAX: usize = 20;
 /// How often the instant is chosen again because a segment was removed before it was opened.
 const INSTANTS_MAX: usize = 5;
+/// The same for a segment that was compacted, which a busy queue does far more often.
+const COMPACTIONS_MAX: usize = 50;
 
 pub(super) type Bounds = BTreeMap<TopicPartition, Bound>;
 
@@ -152,13 +157,54 @@ fn is_stored(fs: &dyn FileSystem, dir: &Path, part: &Part<'_>) -> Result<bool> {
 }
 
 impl Run<'_> {
+    /// Must precede reading the committed offsets. A log that changes meanwhile gets an empty listing, which proves nothing.
+    pub(super) fn list_stores(&mut self) -> Result<()> {
+        for dir in &self.selection.dirs {
+            if exists(&*self.fs, &dir.join(store_file::FILE))? {
+                for log in partitions(&*self.fs, std::slice::from_ref(dir))? {
+                    let listing = Listing::read(&*self.fs, &dir.join(log.to_string()));
+                    self.listings.insert(log, listing.unwrap_or_default());
+                }
+            }
+        }
+        self.listings.retain(|log, _| !is_offsets(log));
+        Ok(())
+    }
+
+    /// Whether a running store may have compacted a queue, which leaves the same mark as an atomic write.
+    pub(super) fn may_compact_queues(&self) -> Result<bool> {
+        for (source, dir) in self.sources.iter().zip(&self.selection.dirs) {
+            if !self.listings.is_empty()
+                && source.live.is_live()?
+                && exists(&*self.fs, &dir.join(journal::USED_FILE))?
+            {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    fn is_held_compacted(&self) -> Result<bool> {
+        for (log, listing) in &self.listings {
+            for source in &self.sources {
+                if source.live.is_held_compacted_since(log, listing)? {
+                    return Ok(true);
+                }
+            }
+        }
+        Ok(false)
+    }
+
     /// Chooses the instant that the copies show, and holds the files of the logs.
     pub(super) fn fix_instant(&mut self) -> Result<()> {
         let mut shortened = Vec::new();
-        for _ in 0..INSTANTS_MAX {
+        for attempt in 1..=COMPACTIONS_MAX {
             shortened = self.try_instant()?;
-            if shortened.is_empty() {
+            if (shortened.is_empty() || attempt >= INSTANTS_MAX) && !self.is_held_compacted()? {
                 break;
+            }
+            if attempt < COMPACTIONS_MAX {
+                self.list_stores()?;
             }
         }
         for (from, partition) in shortened {

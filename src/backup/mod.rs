@@ -13,7 +13,7 @@ mod order;
 mod stage;
 mod target;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -26,7 +26,7 @@ use crate::format::incomplete::{self, Incomplete};
 use crate::format::names::{DirKind, classify_dir, parse_topic_partition};
 use crate::format::offset_commit::OFFSETS_TOPIC;
 use crate::format::{meta_properties, store_file};
-use crate::inspect::view::{Base, LiveDir, holders, partitions};
+use crate::inspect::view::{Base, Listing, LiveDir, holders, partitions};
 use crate::inspect::{Selection, ensure_is_dir, is_within};
 use crate::io::{EntryKind, FileSystem, absolute, exists};
 use crate::log::{Finding, FindingKind, check_link};
@@ -278,6 +278,10 @@ struct Run<'a> {
     owners: Vec<Owner>,
     /// Where the copies end, for as long as all of them can.
     bounds: Option<Bounds>,
+    /// The segments of a store's logs from before the committed offsets were read.
+    listings: BTreeMap<TopicPartition, Listing>,
+    /// Whether a queue was compacted after that, and so may lack a record that those offsets show as unfinished.
+    is_overtaken: bool,
     /// Whether a source has ever had an atomic write, as of the last staged log.
     has_atomic_writes: bool,
     has_failed: bool,
@@ -336,6 +340,8 @@ impl<'a> Run<'a> {
             has_failed: false,
             owners,
             bounds: None,
+            listings: BTreeMap::new(),
+            is_overtaken: false,
             done: Backup {
                 findings,
                 ..Backup::default()
@@ -393,9 +399,12 @@ impl<'a> Run<'a> {
     /// Copies the logs. Returns false if another round is needed.
     fn finish(&mut self, has_owner_changed: bool) -> Result<bool> {
         self.report_sources()?;
-        let may_split = self.owners.iter().any(|owner| owner.writes_atomically);
-        if self.selection.only.len() != 1 && (may_split || has_owner_changed) {
-            self.fix_instant()?;
+        if self.selection.only.len() != 1 {
+            self.list_stores()?;
+            let may_split = self.owners.iter().any(|owner| owner.writes_atomically);
+            if may_split || has_owner_changed || self.may_compact_queues()? {
+                self.fix_instant()?;
+            }
         }
         let is_atomic = self.copy_logs()?;
         if self.selection.only.is_empty() {
@@ -442,7 +451,10 @@ impl<'a> Run<'a> {
     /// Whether the logs that were staged so far split no atomic write.
     fn is_one_instant(&self) -> bool {
         let is_quiet = |owner: &Owner| !owner.writes_atomically && owner.is_unchanged(&*self.fs);
-        self.selection.only.len() == 1 || self.bounds.is_some() || self.owners.iter().all(is_quiet)
+        let has_ends = self.selection.only.len() == 1
+            || self.bounds.is_some()
+            || self.owners.iter().all(is_quiet);
+        has_ends && !self.is_overtaken
     }
 
     /// Stages a log from whichever directory holds it. Returns the index of its target, or `None` if it has failed or was

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use super::compare::{Existing, Layout, Part, Prefix, Verified};
 use super::target::{STAGED, TAIL, Target};
 use super::{Copied, OVERWRITE, Run, kraft};
-use crate::config::{LogConfig, OnCorruption, Resolved};
+use crate::config::{LogConfig, OnCorruption, Resolved, TopicKind};
 use crate::error::{Error, Result};
 use crate::format::commit_identity::CommitIdentity;
 use crate::format::epoch_checkpoint::EpochEntry;
@@ -15,7 +15,7 @@ use crate::format::names::{CLUSTER_METADATA_TOPIC, SegmentFileKind};
 use crate::format::uuid::Uuid;
 use crate::format::writer_history::{WriterHistory, WrittenBy};
 use crate::format::{epoch_checkpoint, partition_metadata, snapshot};
-use crate::inspect::view::View;
+use crate::inspect::view::{Listing, View};
 use crate::io::{
     Audience, FileIdentity, FileSystem, ManualClock, OverlayFs, SMALL_FILE_BYTES_MAX, copy_to_file,
     exists, open_bounded, read_parsed,
@@ -141,6 +141,15 @@ impl Run<'_> {
                         }
                         let staged = load(view, partition, &mut self.topics, self.config)
                             .and_then(|(log, notes)| Ok((stager.attempt(view, &log)?, notes)));
+                        let is_queue = staged
+                            .as_ref()
+                            .is_ok_and(|(log, _)| log.config.kind() == Some(TopicKind::Queue));
+                        if is_queue && !self.listings.is_empty() {
+                            let none = Listing::default();
+                            self.is_overtaken |= view.is_compacted_since(
+                                self.listings.get(partition).unwrap_or(&none),
+                            )?;
+                        }
                         view.check().inspect_err(|_| stager.forget()).and(staged)
                     })
             },

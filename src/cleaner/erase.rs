@@ -88,7 +88,10 @@ impl<'a> Eraser<'a> {
             while let Some(scanned) = source.next()? {
                 let batch = source.reader.bytes_of(&scanned);
                 records += batch
-                    .and_then(|batch| self.rewriter.find_key(&batch, self.key))
+                    .and_then(|batch| {
+                        self.rewriter
+                            .find(&batch, |record| record.key == Some(self.key))
+                    })
                     .map_err(|e| source.name.put_on(e, &scanned))?;
             }
             if records > before {
@@ -114,7 +117,7 @@ impl<'a> Eraser<'a> {
             let batch = source.reader.bytes_of(&scanned).map_err(locate)?;
             let bytes = self
                 .rewriter
-                .without_key(&batch, self.key)
+                .without(&batch, |record| record.key == Some(self.key))
                 .map_err(locate)?;
             let marker =
                 aborted.binary_search_by_key(&scanned.header.last_offset, |txn| txn.last_offset);

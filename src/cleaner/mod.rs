@@ -16,6 +16,7 @@ pub mod grouping;
 pub mod offset_map;
 mod output;
 pub mod pass;
+pub(crate) mod queue;
 mod rewrite;
 mod source;
 pub(crate) mod split;

@@ -16,6 +16,10 @@ use crate::format::decoder::{InnerRule, RecordDecoder};
 use crate::format::record::{Record, RecordParts};
 use crate::types::{LeaderEpoch, Offset, ProducerId, TimestampMs};
 
+const BATCH_HEADER_BYTES: usize = 61;
+/// What a record takes besides its key, value and headers.
+const RECORD_BYTES_MIN: usize = 7;
+
 /// Filters batches one after the other, in memory that is used again.
 pub(super) struct Rewriter {
     decoder: RecordDecoder,
@@ -211,8 +215,12 @@ impl Rewriter {
         }
     }
 
-    /// Counts the data records of a batch that have this key, and notes that all others are kept.
-    pub(super) fn find_key(&mut self, batch: &Batch<'_>, key: &[u8]) -> Result<u64> {
+    /// Counts the data records of a batch that match, and notes that all others are kept.
+    pub(super) fn find(
+        &mut self,
+        batch: &Batch<'_>,
+        mut matches: impl FnMut(&Record<'_>) -> bool,
+    ) -> Result<u64> {
         self.judged.clear();
         self.verdicts.clear();
         if batch.header().attributes.is_control() {
@@ -221,16 +229,42 @@ impl Rewriter {
         let mut found = 0;
         self.decoder.begin(batch)?;
         while let Some(record) = self.decoder.next(batch)? {
-            let has_key = record.key == Some(key);
-            found += u64::from(has_key);
-            self.verdicts.push(!has_key);
+            let is_found = matches(&record);
+            found += u64::from(is_found);
+            self.verdicts.push(!is_found);
         }
         Ok(found)
     }
 
-    /// The bytes of a batch without the records that have this key.
-    pub(super) fn without_key<'a>(&'a mut self, batch: &Batch<'a>, key: &[u8]) -> Result<&'a [u8]> {
-        let (header, found) = (batch.header(), self.find_key(batch, key)?);
+    /// About how many bytes of a batch the records at the matching offsets take.
+    pub(super) fn share_of(
+        &mut self,
+        batch: &Batch<'_>,
+        matches: impl Fn(Offset) -> bool,
+    ) -> Result<u64> {
+        let mut all = 0;
+        let mut matching = 0;
+        self.find(batch, |record| {
+            let fields = record
+                .headers
+                .map(|header| header.key.len() + header.value.map_or(0, <[u8]>::len));
+            let content = [record.key, record.value].map(|part| part.map_or(0, <[u8]>::len));
+            let bytes = (RECORD_BYTES_MIN + fields.chain(content).sum::<usize>()) as u128;
+            all += bytes;
+            matching += if matches(record.offset) { bytes } else { 0 };
+            false
+        })?;
+        let body = batch.bytes().len().saturating_sub(BATCH_HEADER_BYTES) as u128;
+        Ok((body * matching / all.max(1)).try_into().unwrap_or(0))
+    }
+
+    /// The bytes of a batch without the data records that match.
+    pub(super) fn without<'a>(
+        &'a mut self,
+        batch: &Batch<'a>,
+        matches: impl FnMut(&Record<'_>) -> bool,
+    ) -> Result<&'a [u8]> {
+        let (header, found) = (batch.header(), self.find(batch, matches)?);
         if found == 0 {
             return Ok(batch.bytes());
         }

@@ -1,18 +1,24 @@
 //! *Notes*: what a store keeps about a group in one partition, beside its committed offset. They are records of klog's own type in
 //! `__consumer_offsets`, which a broker ignores. docs/format.md describes them.
 
-use super::commit_identity::CommitIdentity;
+use std::collections::BTreeMap;
+
+use super::commit_identity::{CommitIdentity, LogIdentity};
 use super::varint::{read_varlong, write_varlong};
 use crate::types::Offset;
 
 const VERSION: u8 = 1;
+/// klog 0.4.0 takes a note of this version for an absent [`Active`] member.
+const EXTRAS_VERSION: u8 = 2;
 
 /// The number of the [`Head`]. It is valid only directly after the group's latest commit.
 pub(crate) const HEAD: u16 = 0;
-/// The number of the [`Active`] member.
+/// The number of the [`Active`] member of an ordered group, or of the [`Extras`] of a parallel one.
 pub(crate) const ACTIVE: u16 = 1;
 /// The number of the first page of [`Job`]s.
 pub(crate) const FIRST_PAGE: u16 = 2;
+/// The most jobs in one page.
+pub(crate) const PAGE_JOBS: usize = 16;
 
 /// The number of a note and its new value. `None` deletes it.
 pub(crate) type Note = (u16, Option<Vec<u8>>);
@@ -31,6 +37,15 @@ pub(crate) struct Active {
     pub(crate) member: MemberId,
     /// Random. It changes with each activation, and so voids earlier deliveries.
     pub(crate) epoch: u64,
+}
+
+/// What a parallel group can lose without repeating or skipping a record. It is in the first partition.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Extras {
+    /// What the next delivery reports.
+    pub(crate) missed: u64,
+    /// The lanes and offsets of the jobs whose process has died once.
+    pub(crate) died: Vec<(usize, Offset)>,
 }
 
 /// How far a parallel group has read.
@@ -145,7 +160,36 @@ impl Active {
     }
 }
 
+impl Extras {
+    /// Returns `None` if there is nothing to store.
+    pub(crate) fn write(&self) -> Option<Vec<u8>> {
+        let mut out = vec![EXTRAS_VERSION];
+        put(&mut out, &[self.missed.cast_signed()]);
+        for (lane, offset) in &self.died {
+            put(&mut out, &[i64::try_from(*lane).unwrap_or(0), offset.0]);
+        }
+        (*self != Self::default()).then_some(out)
+    }
+
+    pub(crate) fn parse(value: &[u8]) -> Option<Self> {
+        let mut fields = Reader(value.strip_prefix(&[EXTRAS_VERSION])?);
+        let missed = fields.long()?.try_into().ok()?;
+        let mut died = Vec::new();
+        while !fields.0.is_empty() {
+            died.push((fields.long()?.try_into().ok()?, Offset(fields.long()?)));
+        }
+        Some(Self { missed, died })
+    }
+}
+
 impl Head {
+    /// The offset up to which the notes still describe the log, which may have lost or replaced records since.
+    pub(crate) fn valid_below(&self, committed: Offset, log: &LogIdentity, end: Offset) -> Offset {
+        let identity = self.identity.as_ref();
+        let unchanged = identity.and_then(|then| then.valid_below(log, self.next));
+        unchanged.unwrap_or(committed).min(end).max(committed)
+    }
+
     pub(crate) fn write(&self) -> Vec<u8> {
         let mut out = begin(&[self.next.0, self.requeued.0, self.digest.cast_signed()]);
         if let Some(identity) = &self.identity {
@@ -176,7 +220,7 @@ impl Head {
 }
 
 /// Returns `None` for an empty page.
-pub(crate) fn write_page<'j>(jobs: impl Iterator<Item = &'j Job>) -> Option<Vec<u8>> {
+pub(crate) fn write_page(jobs: impl Iterator<Item = Job>) -> Option<Vec<u8>> {
     let (mut out, mut previous) = (begin(&[]), Offset::ZERO);
     for job in jobs {
         let (tag, timer) = match job.phase {
@@ -240,4 +284,48 @@ pub(crate) fn parse_page(value: &[u8]) -> Option<Vec<Job>> {
         });
     }
     Some(jobs)
+}
+
+/// Passes each job to `each` with its *slot*, its place in the sequence of all pages. Returns `None` unless the notes are whole
+/// and belong to the `committed` offset; the jobs are void then.
+pub(crate) fn read_jobs(
+    committed: Offset,
+    notes: &BTreeMap<u16, Vec<u8>>,
+    mut each: impl FnMut(usize, Job),
+) -> Option<Head> {
+    let head = Head::parse(notes.get(&HEAD)?)?;
+    let mut sum = 0_u64;
+    let mut first = head.next;
+    for (number, value) in notes.range(FIRST_PAGE..) {
+        let jobs = parse_page(value).filter(|jobs| jobs.len() <= PAGE_JOBS)?;
+        for (slot, job) in (usize::from(number - FIRST_PAGE) * PAGE_JOBS..).zip(jobs) {
+            if job.offset >= head.next {
+                return None;
+            }
+            sum = sum.wrapping_add(digest(job.offset));
+            first = first.min(job.offset);
+            each(slot, job);
+        }
+    }
+    (sum == head.digest && first == committed).then_some(head)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn extras_keep_their_bytes_and_are_no_active_member() {
+        let extras = Extras {
+            missed: 5,
+            died: vec![(1, Offset(64))],
+        };
+        let bytes = [2, 10, 2, 0x80, 1];
+        assert_eq!(extras.write().as_deref(), Some(&bytes[..]));
+        assert_eq!(
+            (Extras::parse(&bytes), Active::parse(&bytes)),
+            (Some(extras), None)
+        );
+        assert_eq!(Extras::parse(&bytes[..4]), None);
+    }
 }

@@ -25,7 +25,7 @@ pub(crate) mod view;
 pub use batch_text::Print;
 pub use disk_use::{FileUse, Taken, disk_use};
 pub use dump::{DumpOptions, dump, log_text};
-pub use groups::{group_file, has_consumer, holding_groups};
+pub use groups::{compacted_below, group_file, has_consumer, holding_groups};
 pub use level::check_level;
 pub use list::{LogLine, list_logs};
 pub use preview::{explain_retention, preview};

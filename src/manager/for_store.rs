@@ -1,14 +1,16 @@
 //! The methods of [`Manager`] that only a store calls.
 
+use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 
 use super::cleaning::Work;
 use super::compaction::Roll;
 use super::groups::Noted;
+use super::queues::choose;
 use super::{CreateOptions, Manager};
 use crate::config::{Declared, TopicOverrides};
-use crate::error::Result;
+use crate::error::{ErrorKind, Result};
 use crate::format::group_notes::Note;
 use crate::format::store_file;
 use crate::io::{Usage, replace_file};
@@ -124,6 +126,25 @@ impl Manager {
             Err(e) if e.is_corrupt_data() => Ok(false),
             split => split.map(|()| first().is_none_or(|(_, now)| now < bytes)),
         }
+    }
+
+    /// Compacts one segment of a queue at its own limit, if that is cheap or all together free `worthwhile` bytes. Returns whether
+    /// the log has shrunk.
+    pub(crate) fn compact_queue(&self, log: &Log, worthwhile: u64) -> Result<bool> {
+        let queues = self.reclaim.queues();
+        let all = queues.survey(log)?;
+        let Some(((), chosen)) = choose(all.iter().map(|sparse| ((), *sparse)), worthwhile) else {
+            return Ok(false);
+        };
+        match queues.compact(log, &self.begin_upkeep(log)?, chosen) {
+            Err(e) if e.is_corrupt_data() || e.kind() == ErrorKind::CleanAborted => Ok(false),
+            compacted => compacted,
+        }
+    }
+
+    /// The records of a log at `offsets`. A queue's count excludes those that compaction has removed.
+    pub(crate) fn count_records(&self, log: &Log, offsets: Range<Offset>) -> Result<u64> {
+        self.reclaim.queues().count_records(log, offsets)
     }
 
     fn begin_upkeep<'a>(&'a self, log: &'a Log) -> Result<Work<'a>> {

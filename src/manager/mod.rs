@@ -27,6 +27,7 @@ mod groups;
 mod lifecycle;
 mod on_roll;
 mod opening;
+mod queues;
 mod reclaim;
 mod registry;
 mod report;
@@ -71,6 +72,7 @@ use lifecycle::Lifecycle;
 pub use lifecycle::{Adopted, CreateOptions};
 use on_roll::OnRoll;
 pub use opening::{DirOpening, LogOpening, OpenProgress};
+use queues::Queues;
 use reclaim::Reclaim;
 pub(crate) use reclaim::keeper_of;
 use registry::Registry;
@@ -285,7 +287,7 @@ impl Manager {
         lifecycle.admit_loaded(&mut report)?;
         let compaction = Arc::new(Compaction::new(&lower, &topics, &retention));
         Ok(Self {
-            reclaim: Reclaim::new(&lower, &topics, &compaction),
+            reclaim: Reclaim::new(&lower, &topics, &compaction, Queues::new(&lower, &groups)),
             compaction,
             context: lower.context,
             report,

@@ -133,7 +133,8 @@ impl Manager {
         match task {
             Task::Retention => {
                 self.reclaim.on_roll().retain_unopened(None);
-                self.retention.retain_all(Pass::Apply).map(drop)
+                let retained = self.retention.retain_all(Pass::Apply).map(drop);
+                retained.and(self.reclaim.queues().compact_in_background(&self.logs()))
             }
             Task::Flusher => for_each(self.logs(), |log| log.flush_if_due()),
             Task::Checkpoint | Task::HighWatermarks => {

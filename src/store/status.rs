@@ -52,7 +52,7 @@ pub struct GroupStatus {
     pub name: String,
     /// Its open subscriptions.
     pub members: u64,
-    /// The offsets from its first unfinished record to the end.
+    /// The records from its first unfinished one to the end.
     pub lag: u64,
     /// The unfinished records that are neither running nor delayed.
     pub waiting: u64,

@@ -57,3 +57,33 @@ fn the_documented_push_serves_a_group_of_an_outbox() {
     site.wait_for(&mut push, position, "\"current_offset\":2,");
     site.assert_committed("outbox-0", "before after");
 }
+
+#[test]
+fn the_unsent_jobs_that_compaction_has_removed_count_as_deleted() {
+    let site = Site::new();
+    let store = Store::open(site.path("d")).unwrap();
+    let worker = jobs::worker(&store, "sparse");
+    store.named("sparse").send("k", "first").unwrap();
+    store
+        .ack(jobs::next(&worker).token, &Patience::ENDLESS)
+        .unwrap();
+    site.run("push d sparse -b --create");
+    let left = jobs::pass_stuck_jobs(&store, "sparse");
+    site.expect(
+        "push d sparse -b",
+        1,
+        "were deleted locally before they were pushed; --continue-after deleted",
+    );
+    site.assert_committed("sparse-0", "first stuck");
+    site.expect(
+        "push d sparse -b --continue-after deleted",
+        0,
+        "continuing with the others",
+    );
+    site.assert_committed("sparse-0", &format!("first {}", left.join(" ")));
+    site.expect(
+        "groups d --group mail --topic sparse --reset-offsets --to-earliest",
+        0,
+        "only the others are replayed",
+    );
+}

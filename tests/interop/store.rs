@@ -11,7 +11,9 @@ use crate::support::{jobs, tree};
 #[test]
 fn a_stock_consumer_resumes_the_work_of_a_killed_store() {
     if let Some(dir) = child::work_dir() {
-        let _worker = jobs::half_done(&Store::open(dir).unwrap(), "jobs");
+        let store = Store::open(dir).unwrap();
+        let _worker = jobs::half_done(&store, "jobs");
+        jobs::pass_stuck_jobs(&store, "sparse");
         child::say("working");
         return child::wait_for_the_end();
     }
@@ -36,6 +38,7 @@ fn a_stock_consumer_resumes_the_work_of_a_killed_store() {
     );
     broker.create("jobs", 1, &[]);
     broker.create("jobs.dead.mail", 1, &[]);
+    broker.create("sparse", 1, &[]);
     assert_eq!(broker.lines(&["position", "mail", "jobs-0"]), ["none"]);
     broker.lines(&["stop"]);
     drop(broker);
@@ -45,7 +48,12 @@ fn a_stock_consumer_resumes_the_work_of_a_killed_store() {
     {
         std::fs::remove_dir_all(dir.join(name)).unwrap();
     }
-    for log in ["jobs-0", "jobs.dead.mail-0", "__consumer_offsets-0"] {
+    for log in [
+        "jobs-0",
+        "jobs.dead.mail-0",
+        "sparse-0",
+        "__consumer_offsets-0",
+    ] {
         let run = klog([
             "adopt",
             source.path().to_str().unwrap(),
@@ -62,5 +70,8 @@ fn a_stock_consumer_resumes_the_work_of_a_killed_store() {
         broker.consume("jobs.dead.mail-0", Wants::Committed)[0].value,
         "v1"
     );
+    let compacted = broker.consume("sparse-0", Wants::Committed);
+    let stuck = compacted.iter().filter(|record| record.value == "stuck");
+    assert!(stuck.count() == 2 && compacted.len() < 100);
     broker.stop();
 }

@@ -72,9 +72,14 @@ const OWNERS: [Owner; 2] = [
                 "context registry dirs cleaning unattended on_roll topics retention",
             ),
             (
+                "queues",
+                "Queues",
+                "context dirs cleaning groups compaction",
+            ),
+            (
                 "reclaim",
                 "Reclaim",
-                "context registry dirs cleaning on_roll topics compaction",
+                "context registry dirs cleaning on_roll topics compaction queues",
             ),
             (
                 "lifecycle",

@@ -12,6 +12,7 @@
 #[path = "../support/mod.rs"]
 mod support;
 
+mod compaction;
 mod endurance;
 mod expiry;
 mod formats;

@@ -270,3 +270,121 @@ fn a_new_group_is_warned_of_the_records_that_others_have_finished() {
         "{warnings:?}"
     );
 }
+
+#[test]
+fn a_million_jobs_of_one_key_hold_up_no_other() {
+    let sim = Sim::new();
+    let process = sim.start();
+    let queue = process.store().topic("q", Queue).unwrap();
+    for count in [100_000; 10].into_iter().chain([39_999]) {
+        queue
+            .send_all(vec![Message::new("a", "a"); count], NOW)
+            .unwrap();
+    }
+    send(&queue, "b c");
+    assert_eq!(texts(&drain(&worker(&queue, &retries(5, 0)))), "a b");
+    process.kill();
+    let process = sim.start();
+    let queue = process.store().named("q");
+    let jobs = worker(&queue, &retries(5, 0));
+    let held = drain(&jobs);
+    assert_eq!(texts(&held), "a b");
+    let why = group_status(process.store()).blocked.unwrap();
+    assert!(why.starts_with("1040000 records are unfinished"), "{why}");
+    process.store().ack(held[1].token, NOW).unwrap();
+    assert_eq!(texts(&drain(&jobs)), "c");
+    queue.delete_group("w", NOW).unwrap();
+}
+
+#[test]
+fn a_restart_reads_the_backlog_once() {
+    let sim = Sim::new();
+    let process = sim.start();
+    let queue = process.store().topic("q", Queue).unwrap();
+    let records = (0..9000).map(|key: u32| Message::new(key.to_be_bytes(), [0; 100]));
+    queue.send_all(records.collect(), NOW).unwrap();
+    let jobs = worker(&queue, &retries(5, 1000));
+    for job in drain(&jobs) {
+        process
+            .store()
+            .nack(job.token, Nack::Retry(String::new()), NOW)
+            .unwrap();
+    }
+    drop(jobs);
+    let bytes = topic_status(process.store(), "q").bytes;
+    sim.clock.advance(1000);
+    let before = sim.fs.counts().bytes_read;
+    let jobs = worker(&queue, &retries(5, 0));
+    assert!(sim.fs.counts().bytes_read - before < 2 * bytes);
+    assert_eq!(drain(&jobs).len(), 9000);
+    assert!(sim.fs.counts().bytes_read - before < 4 * bytes);
+}
+
+#[test]
+fn a_first_death_after_a_failure_lets_the_jobs_run_in_parallel() {
+    let sim = Sim::new();
+    let options = retries(5, 0);
+    let process = sim.start();
+    let queue = process.store().topic("q", Queue).unwrap();
+    send(&queue, "a b");
+    let jobs = worker(&queue, &options);
+    for job in drain(&jobs) {
+        process
+            .store()
+            .nack(job.token, Nack::Retry(String::new()), NOW)
+            .unwrap();
+    }
+    process.kill();
+    let running = [0; 3].map(|_| kill_a_worker(&sim, &options));
+    assert_eq!(running, ["a b", "a b", "a"]);
+}
+
+#[test]
+fn the_count_of_missed_jobs_survives_a_restart() {
+    let sim = Sim::new();
+    let queue = sim.start().store().topic("q", Queue).unwrap();
+    send(&queue, "a b c");
+    let jobs = worker(&queue, &retries(5, 0));
+    let below = Position {
+        partition: 0,
+        offset: Offset(3),
+    };
+    admin::delete_records(&queue, vec![below]).unwrap();
+    assert_eq!(drain(&jobs), []);
+    drop((jobs, queue));
+    for missed in [3, 0] {
+        let queue = sim.start().store().named("q");
+        send(&queue, "d");
+        assert_eq!(
+            worker(&queue, &retries(5, 0)).receive(NOW).unwrap().missed,
+            missed
+        );
+    }
+}
+
+#[test]
+fn discarding_dead_letters_spares_the_requeued_ones() {
+    for has_worker in [false, true] {
+        let process = Sim::new().start();
+        let store = process.store();
+        let queue = store.topic("q", Queue).unwrap();
+        send(&queue, "a b c");
+        let jobs = worker(&queue, &retries(1, 0));
+        for job in drain(&jobs) {
+            if text(&job) == "c" {
+                assert_eq!(queue.requeue("w", NOW).unwrap(), 2);
+            }
+            store
+                .nack(job.token, Nack::Reject(String::new()), NOW)
+                .unwrap();
+        }
+        let _jobs = has_worker.then_some(jobs);
+        store.delete_topic("q.dead.w", NOW).unwrap();
+        assert_eq!(
+            (group_status(store).dead, queue.requeue("w", NOW).unwrap()),
+            (0, 0)
+        );
+        assert_eq!(read(&queue.dead_letters("w")), []);
+        assert_eq!(texts(&drain(&worker(&queue, &retries(1, 0)))), "a b");
+    }
+}

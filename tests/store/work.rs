@@ -245,11 +245,11 @@ fn a_handler_runs_on_all_workers_and_its_failures_are_retried() {
 }
 
 #[test]
-fn ten_thousand_unfinished_records_block_the_group() {
-    let process = Sim::new().start();
+fn under_a_limit_one_unfinished_record_per_kb_blocks_the_group() {
+    let process = Sim::new().start_with(limited(4_000_000));
     let (store, topic) = (process.store(), process.store().topic("q", Queue).unwrap());
     topic
-        .send_all(vec![Message::new("a", "a"); 10_000], NOW)
+        .send_all(vec![Message::new("a", "a"); 4000], NOW)
         .unwrap();
     send(&topic, "b");
     let jobs = worker(&topic, &retries(5, 0));
@@ -257,7 +257,7 @@ fn ten_thousand_unfinished_records_block_the_group() {
     assert!(
         first.len() == 1
             && group_status(store).blocked.unwrap().contains(
-                "10000 records are unfinished, and the first unfinished record is offset 0 of q-0"
+                "4000 records are unfinished, and the first unfinished record is offset 0 of q-0"
             )
     );
     store.ack(first[0].token, NOW).unwrap();
@@ -407,28 +407,4 @@ fn transactions_drain_a_store_that_another_topic_has_filled() {
             })
             .unwrap_or_else(|e| panic!("job {number}: {e}"));
     }
-}
-
-#[test]
-fn a_refusal_and_the_status_name_the_retry_that_holds_the_space() {
-    let process = Sim::new().start_with(limited(4 << 20));
-    let (store, topic) = (process.store(), process.store().topic("q", Queue).unwrap());
-    fill(&topic);
-    let workers = worker(&topic, &retries(5, 60_000));
-    let jobs = drain(&workers);
-    retry(store, &jobs[0]);
-    for job in &jobs[1..] {
-        store.ack(job.token, NOW).unwrap();
-    }
-    fails(
-        topic.send_all(numbered(0), NOW),
-        ErrorKind::LogFull,
-        "offset 0 of q-0 is retried in 60 s",
-    );
-    assert!(
-        group_status(store)
-            .blocked
-            .unwrap()
-            .contains("the queue is full")
-    );
 }

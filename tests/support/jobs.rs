@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use klog::store::{Delivery, Nack, Retries, SubscribeOptions, Subscription};
+use klog::store::{
+    Delivery, Message, Nack, Retries, Setting, SubscribeOptions, Subscription, TopicOptions,
+};
 use klog::{Patience, Store, TopicKind};
 
 pub(crate) fn worker(store: &Store, topic: &str) -> Subscription {
@@ -39,4 +41,37 @@ pub(crate) fn half_done(store: &Store, topic: &str) -> Subscription {
         .unwrap();
     store.ack(tokens[4], endless).unwrap();
     worker
+}
+
+/// Passes several times its limit through a queue, so that it is compacted. For group `mail`, the two jobs `stuck` stay delayed,
+/// the first at the offset after the present ones. Returns the values that are left.
+pub(crate) fn pass_stuck_jobs(store: &Store, topic: &str) -> Vec<String> {
+    let endless = &Patience::ENDLESS;
+    let mut options = TopicOptions::default();
+    options.max_bytes = Setting::Limit(64 << 10);
+    let queue = store
+        .declare(topic, Some(TopicKind::Queue), &options, endless)
+        .unwrap();
+    let worker = worker(store, topic);
+    for round in 0..100 {
+        let first = if round % 50 == 0 { "stuck" } else { "done" };
+        let records = [first.to_owned(), "x".repeat(2000)].map(Message::unkeyed);
+        queue.send_all(records.into(), &Patience::NONE).unwrap();
+        for job in [next(&worker), next(&worker)] {
+            if job.value.as_deref() == Some(b"stuck") {
+                store
+                    .nack(job.token, Nack::Postpone(Duration::from_hours(1)), endless)
+                    .unwrap();
+            } else {
+                store.ack(job.token, endless).unwrap();
+            }
+        }
+    }
+    let reader = queue
+        .subscribe_with(None, &SubscribeOptions::default(), endless)
+        .unwrap();
+    let records = std::iter::from_fn(|| reader.receive(&Patience::NONE).ok());
+    records
+        .map(|record| String::from_utf8(record.message.value.unwrap()).unwrap())
+        .collect()
 }

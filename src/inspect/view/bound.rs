@@ -19,6 +19,16 @@ pub(crate) struct Bound {
     pub(crate) end: (Offset, u64),
 }
 
+/// The segments that a log had at one instant.
+#[derive(Default)]
+pub(crate) struct Listing(BTreeMap<Offset, FileIdentity>);
+
+impl Listing {
+    pub(crate) fn read(fs: &dyn FileSystem, dir: &Path) -> Result<Self> {
+        segments(fs, dir).map(Self)
+    }
+}
+
 fn segments(fs: &dyn FileSystem, dir: &Path) -> Result<BTreeMap<Offset, FileIdentity>> {
     let mut found = BTreeMap::new();
     for entry in fs.list(dir)? {
@@ -58,6 +68,13 @@ impl Bound {
 }
 
 impl View<'_> {
+    /// Whether the cleaner may have rewritten a segment after the `earlier` listing.
+    pub(crate) fn is_compacted_since(&self, earlier: &Listing) -> Result<bool> {
+        let now = segments(&*self.files, &self.dir)?;
+        let mut cleaned = now.range(..self.facts.first_dirty.unwrap_or(Offset::NONE));
+        Ok(cleaned.any(|(base, file)| earlier.0.get(base) != Some(file)))
+    }
+
     /// Hides what was appended after `bound`. Returns false, and hides nothing, if the rest would not be a state that the log has
     /// had: it was moved or truncated, or retention or compaction have acted on later records.
     pub(crate) fn end_at(&mut self, bound: &Bound) -> Result<bool> {

@@ -21,7 +21,7 @@ use crate::log::settle_swaps;
 use crate::manager::{ForeignCheckpoint, has_moved};
 use crate::types::{Offset, TopicPartition};
 
-pub(crate) use bound::Bound;
+pub(crate) use bound::{Bound, Listing};
 pub(crate) use files::{Base, Files};
 use lineage::Lineage;
 
@@ -101,6 +101,16 @@ impl<'a> LiveDir<'a> {
         let is_whole = first_base(&*view.files, &dir)? <= start;
         self.held.insert(dir, view);
         Ok(is_whole)
+    }
+
+    /// As [`View::is_compacted_since`], for the view that [`Self::hold`] has taken.
+    pub(crate) fn is_held_compacted_since(
+        &self,
+        partition: &TopicPartition,
+        earlier: &Listing,
+    ) -> Result<bool> {
+        let view = self.held.get(&self.path.join(partition.to_string()));
+        view.map_or(Ok(false), |view| view.is_compacted_since(earlier))
     }
 
     pub(crate) fn release_held(&mut self) {

@@ -22,7 +22,7 @@ fn unthrottled() -> CleanOptions<'static> {
 
 impl Compaction {
     /// Under a size limit, waits until no other rewrite uses the headroom. The offsets log has headroom of its own.
-    pub(super) fn take_headroom(
+    pub(in crate::manager) fn take_headroom(
         log: &Log,
         work: &Work<'_>,
         cancel: Option<CancelCheck<'_>>,

@@ -15,6 +15,7 @@ mod consumer;
 mod files;
 mod fold;
 mod locked;
+mod needed;
 mod notes;
 mod position;
 mod shard;
@@ -262,25 +263,7 @@ impl Groups {
 
     pub(super) fn noted(&self, log: &Log, group: &str) -> Result<Noted> {
         self.check_consumer(log, group)?;
-        let mut state = self.store.lock();
-        let position = state.position(log, group)?;
-        if state.is_empty() {
-            return Ok(Noted {
-                position,
-                ..Noted::default()
-            });
-        }
-        let is_in_file = state.file_position(log, group)?.is_some();
-        let (_, shard) = state.home(group)?;
-        let commit = shard
-            .get(log.partition(), group)
-            .filter(|entry| !is_in_file && Some(entry.commit.offset) == position);
-        Ok(Noted {
-            position,
-            notes: shard
-                .notes()
-                .read(log.partition(), group, commit.map(|entry| entry.at)),
-        })
+        self.store.lock().noted(log, group)
     }
 
     /// Appends notes, after a commit if there is an offset. Returns the offsets log, and whether the caller should compact it.

@@ -6,8 +6,9 @@ use std::sync::{Arc, Weak};
 
 use super::notes::{self, Notes};
 use super::position::Consumed;
+use crate::config::LogConfig;
 use crate::error::{Error, Result};
-use crate::format::builder::BatchBuilder;
+use crate::format::builder::{BatchBuilder, BatchOptions};
 use crate::format::commit_identity::CommitIdentity;
 use crate::format::control;
 use crate::format::group_notes::{ACTIVE, Note};
@@ -27,6 +28,9 @@ pub(super) const LOCAL: Header<'static> = Header {
 const COMMIT_BYTES: usize = 76;
 /// The same for a note, which usually shares its batch.
 const NOTE_BYTES: usize = 32;
+
+/// A larger batch may exceed `max.message.bytes`.
+const LARGE_BATCH_BYTES: usize = 512 << 10;
 
 /// A log with more segments, of this size on average at most, was rolled by time. Compaction merges them.
 const SMALL_SEGMENTS_MAX: usize = 8;
@@ -431,7 +435,16 @@ impl Shard {
             time,
             &mut self.scratch,
         )?;
-        let done = log.append_at(&mut self.builder, &AppendOptions::default(), time)?;
+        let options = AppendOptions::default();
+        let done = if self.builder.uncompressed_bytes() > LARGE_BATCH_BYTES {
+            // The notes of a million jobs may change together, and only one batch is atomic.
+            let mut config = LogConfig::clone(&log.config());
+            config.max_message_bytes = u32::MAX;
+            let batch = self.builder.finish(&BatchOptions::default())?;
+            log.append_batches_under(&config, batch, &options, None)?
+        } else {
+            log.append_at(&mut self.builder, &options, time)?
+        };
         // Otherwise the program has appended to the log itself, and the next replay finds both.
         if done.first_offset.0 == self.next {
             if commits {

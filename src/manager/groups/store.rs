@@ -9,10 +9,10 @@ use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
 
-use super::GroupOffset;
 use super::files::Files;
 use super::position::Consumed;
 use super::shard::Shard;
+use super::{GroupOffset, Noted};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::group_file::Slot;
 use crate::format::offset_commit::{Metadata, OFFSETS_TOPIC};
@@ -203,6 +203,27 @@ impl State {
             Some((position, _)) => Ok(position),
             None => self.logged_position(log, group),
         }
+    }
+
+    pub(super) fn noted(&mut self, log: &Log, group: &str) -> Result<Noted> {
+        let position = self.position(log, group)?;
+        if self.is_empty() {
+            return Ok(Noted {
+                position,
+                ..Noted::default()
+            });
+        }
+        let is_in_file = self.file_position(log, group)?.is_some();
+        let (_, shard) = self.home(group)?;
+        let commit = shard
+            .get(log.partition(), group)
+            .filter(|entry| !is_in_file && Some(entry.commit.offset) == position);
+        Ok(Noted {
+            position,
+            notes: shard
+                .notes()
+                .read(log.partition(), group, commit.map(|entry| entry.at)),
+        })
     }
 
     /// The position in a group's file and its commit, or `None` if `__consumer_offsets` decides.

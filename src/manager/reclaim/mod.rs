@@ -21,6 +21,7 @@ use super::compaction::Compaction;
 use super::context::Context;
 use super::dirs::{Dirs, LogDir};
 use super::on_roll::{FreeSpace, OnRoll};
+use super::queues::Queues;
 use super::registry::Registry;
 use super::topics::Topics;
 use crate::error::{Error, ErrorKind, Result};
@@ -117,6 +118,7 @@ pub(super) struct Reclaim {
     on_roll: Arc<OnRoll>,
     topics: Arc<Topics>,
     compaction: Arc<Compaction>,
+    queues: Queues,
 }
 
 impl Reclaim {
@@ -124,6 +126,7 @@ impl Reclaim {
         lower: &LowerParts,
         topics: &Arc<Topics>,
         compaction: &Arc<Compaction>,
+        queues: Queues,
     ) -> Arc<Self> {
         let reclaim = Arc::new(Self {
             memory: Mutex::default(),
@@ -134,9 +137,14 @@ impl Reclaim {
             on_roll: Arc::clone(&lower.on_roll),
             topics: Arc::clone(topics),
             compaction: Arc::clone(compaction),
+            queues,
         });
         lower.on_roll.link_reclaim(Arc::downgrade(&reclaim) as _);
         reclaim
+    }
+
+    pub(super) fn queues(&self) -> &Queues {
+        &self.queues
     }
 
     pub(super) fn on_roll(&self) -> &OnRoll {
@@ -319,6 +327,9 @@ impl Reclaim {
         }
         if has_limit {
             survey.find_spent();
+            if survey.state.below(survey.state.spent_below).is_empty() {
+                survey.state.sparse = self.queues.survey(log)?;
+            }
         }
         let Some(budget) = call.dir().and(log.budget()) else {
             return Ok(());
@@ -357,7 +368,12 @@ impl Reclaim {
             if matches!(step, Step::DeleteOldest(_)) && call.is_met() {
                 break;
             }
-            match self.take_step(log, &state.logs[at], step, memory) {
+            let mut take = || self.take_step(log, &state.logs[at], step, memory);
+            let taken = match (call.shortage, step) {
+                (Shortage::Disk, Step::CompactQueue(_)) => log.essential(take),
+                _ => take(),
+            };
+            match taken {
                 Ok(true) => call.has_acted = true,
                 Ok(false) => *call.idle_steps.entry(log.partition().clone()).or_default() += 1,
                 // The next plan waits for the other thread.
@@ -375,6 +391,11 @@ impl Reclaim {
                         "cannot split a segment of {} to keep to klog.dir.max.bytes",
                         log.partition()
                     )));
+                }
+                // A full disk has no space for the rewrite, which is no fault of the log.
+                Err(e) if matches!(step, Step::CompactQueue(..)) && e.lacks_space() => {
+                    call.idle_steps
+                        .insert(log.partition().clone(), IDLE_STEPS_MAX);
                 }
                 // The cleaner has reported it, and the log can still lose whole segments.
                 Err(_)

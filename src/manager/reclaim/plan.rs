@@ -9,7 +9,11 @@ use std::collections::{BTreeMap, BinaryHeap};
 use super::state::{LogState, SegmentState, State};
 use crate::io::{Budget, Rank, Request, Usage};
 use crate::manager::cleaning::Availability;
+use crate::manager::queues::{Sparse, choose};
 use crate::types::Offset;
+
+/// The most that a rewrite may take from the reserve of a full disk.
+const RESERVED_REWRITE_BYTES: u64 = 256 << 10;
 
 /// What to do with one log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -23,6 +27,8 @@ pub(super) enum Step {
     /// Split the segment with this base offset near a position.
     Split(Offset, u64),
     Compact,
+    /// Remove the finished records from a segment of a queue.
+    CompactQueue(Sparse),
     TrimZeros,
     DropSnapshots,
 }
@@ -48,10 +54,14 @@ fn run(steps: impl IntoIterator<Item = (usize, Step)>) -> Option<Plan> {
     (!steps.is_empty()).then_some(Plan::Run(steps))
 }
 
-/// Plans for a full disk, or for a log at its own limit. Nothing is rewritten and no unread record is deleted: a full disk has no
-/// space for a rewrite, and another process may take whatever is freed.
+/// Plans for a full disk, or for a log at its own limit. No unread record is deleted, because another process may take whatever is
+/// freed. Only a segment with few unfinished jobs is rewritten, because a full disk has no space for more.
 pub(super) fn without_headroom(state: &State) -> Plan {
+    let small = state
+        .sparse()
+        .filter(|(_, sparse)| sparse.bytes - sparse.finished <= RESERVED_REWRITE_BYTES);
     free_of_charge(state, 1)
+        .or_else(|| compact_queue(small, u64::MAX))
         .or_else(|| state.has_busy_log().then_some(Plan::Wait))
         .unwrap_or_else(|| Plan::Refuse(state.explain(0)))
 }
@@ -71,8 +81,10 @@ pub(super) fn at_limit(state: &State, usage: Usage, request: &Request) -> Plan {
         // The files of a running rewrite inflate the gap.
         .or_else(|| state.is_rewriting.then_some(Plan::Wait))
         .or_else(|| planner.drop_snapshots(budget.segment_bytes() / 2))
+        .or_else(|| compact_queue(state.sparse(), u64::MAX))
         .or_else(|| planner.compact_grown())
         .or_else(|| planner.split_spent(false))
+        .or_else(|| compact_queue(state.sparse(), budget.limit / 8))
         .or_else(|| planner.delete_oldest())
         .or_else(|| planner.split_spent(request.rank != Rank::Plain))
         // A consumer that writes to a table would otherwise compact it for each record.
@@ -104,6 +116,13 @@ fn free_of_charge(state: &State, wanted: u64) -> Option<Plan> {
         .or_else(|| delete_spent(state, wanted))
         .or_else(|| each(Step::TrimZeros, |log| log.slack.zeros > 0))
         .or_else(|| state.has_future.then_some(Plan::DropFuture))
+}
+
+fn compact_queue(
+    all: impl Iterator<Item = (usize, Sparse)> + Clone,
+    worthwhile: u64,
+) -> Option<Plan> {
+    run(choose(all, worthwhile).map(|(at, sparse)| (at, Step::CompactQueue(sparse))))
 }
 
 fn delete_spent(state: &State, wanted: u64) -> Option<Plan> {

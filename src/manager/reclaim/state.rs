@@ -7,6 +7,7 @@ use std::fmt;
 use crate::format::names::QUARANTINE_DIR;
 use crate::log::Slack;
 use crate::manager::cleaning::Availability;
+use crate::manager::queues::Sparse;
 use crate::types::{Offset, TopicPartition};
 
 #[derive(Debug)]
@@ -37,6 +38,8 @@ pub(super) struct LogState {
     pub(super) is_compacted: bool,
     /// Present if the planner may compact the log.
     pub(super) table: Option<Table>,
+    /// The segments of a queue that compaction would shrink. Not known while whole segments can be deleted.
+    pub(super) sparse: Vec<Sparse>,
     pub(super) keeper: Keeper,
 }
 
@@ -137,6 +140,12 @@ impl State {
             .iter()
             .enumerate()
             .filter(|(_, log)| log.availability == Availability::Free)
+    }
+
+    /// The sparse segments of those logs.
+    pub(super) fn sparse(&self) -> impl Iterator<Item = (usize, Sparse)> + Clone {
+        self.free()
+            .flat_map(|(at, log)| log.sparse.iter().map(move |sparse| (at, *sparse)))
     }
 
     pub(super) fn has_busy_log(&self) -> bool {

@@ -79,6 +79,10 @@ impl Reclaim {
                     compact()
                 }
             }
+            Step::CompactQueue(sparse) => match self.queues.compact(log, &work, sparse) {
+                Err(e) if e.is_corrupt_data() => Ok(false),
+                compacted => compacted,
+            },
             Step::TrimZeros => log.spilling(|| log.trim_zeros()).map(|()| true),
             Step::DropSnapshots => {
                 // A deletion waits for this work while it holds the swap lock.

@@ -68,6 +68,7 @@ impl<'a> Survey<'a> {
             deletable_below: Offset::NONE,
             is_compacted: config.cleanup_policy.compact,
             table: None,
+            sparse: Vec::new(),
             keeper,
         };
         Self {

@@ -3,12 +3,13 @@
 use std::sync::Arc;
 
 use super::Parts;
-use super::catalog::{is_internal, log_id, source_of};
+use super::catalog::{Topic, is_internal, log_id, source_of};
 use super::declare::{check_group, listed_groups, set_listed};
 use super::group::{Group, Mode, Scope};
 use super::quota::{self, Share};
 use super::read::distance;
 use super::receipts::{PlannedSend, Recorder};
+use super::work::Work;
 use crate::config::{ConfigSet, TopicKind};
 use crate::error::{Error, ErrorKind, Result};
 use crate::log::{AppendOptions, WriteDurability};
@@ -68,6 +69,18 @@ pub(super) fn delete_topic(
     name: &str,
     recorder: Option<&Arc<Recorder>>,
 ) -> Result<()> {
+    if let Some((source, group)) = source_of(name)
+        && has_group(parts, source, group)?
+        && let Some(dead) = parts.catalog.find(name)?
+    {
+        let topic = parts.catalog.topic(source)?;
+        let scope = Scope {
+            parts,
+            topic: &topic,
+            group,
+        };
+        return discard_dead(scope, dead, recorder);
+    }
     let (catalog, _no_change) = (&parts.catalog, parts.catalog.block_changes());
     let logs = catalog.logs_of(name)?;
     let Some(first) = logs.first().filter(|_| !is_internal(name)) else {
@@ -76,38 +89,62 @@ pub(super) fn delete_topic(
             format!("there is no topic {name} to delete"),
         ));
     };
-    let only_records =
-        source_of(name).map_or(Ok(false), |(topic, group)| has_group(parts, topic, group))?;
-    let end = first.end_offset();
-    admit(
-        recorder,
-        Intent::DeleteTopic(log_id(first)?, only_records.then_some(end)),
-    )?;
-    if only_records {
-        parts.manager.delete_records(first, end)?;
-        // Otherwise retention frees the space.
-        let _ = parts.manager.remove_segments_below(first, end);
-    } else {
-        // These come first, so that a later topic of this name cannot inherit them.
-        for dead in catalog
-            .names()
-            .iter()
-            .filter(|other| source_of(other).is_some_and(|(topic, _)| topic == name))
+    admit(recorder, Intent::DeleteTopic(log_id(first)?, None))?;
+    // These come first, so that a later topic of this name cannot inherit them.
+    for dead in catalog
+        .names()
+        .iter()
+        .filter(|other| source_of(other).is_some_and(|(topic, _)| topic == name))
+    {
+        if catalog
+            .find(dead)?
+            .is_some_and(|dead| dead.kind().is_some())
         {
-            if catalog
-                .find(dead)?
-                .is_some_and(|dead| dead.kind().is_some())
-            {
-                catalog.delete(dead)?;
-            }
+            catalog.delete(dead)?;
         }
-        catalog.delete(name)?;
     }
+    catalog.delete(name)?;
+    release_space(parts);
+    Ok(())
+}
+
+/// Discards the dead jobs of a group that exists. The letters that it has requeued stay, and so does their queue.
+fn discard_dead(
+    scope: Scope<'_>,
+    dead: Arc<Topic>,
+    recorder: Option<&Arc<Recorder>>,
+) -> Result<()> {
+    let manager = &scope.parts.manager;
+    let slot = scope.topic.groups.slot(scope.group);
+    let mut slot = slot.lock();
+    let log = Arc::clone(&dead.logs[0]);
+    let end = log.end_offset();
+    admit(recorder, Intent::DeleteTopic(log_id(&log)?, Some(end)))?;
+    let needed = match slot.as_mut().map(|group| &mut group.mode) {
+        Some(Mode::Parallel(work)) => work
+            .discard_failed(scope)
+            .and_then(|()| work.discard_letters(scope, end)),
+        _ if dead.kind().is_none() => Ok(end),
+        _ => {
+            let mut work = Work::load(scope, scope.noted()?, dead, false)?;
+            if slot.is_none() && !work.jobs.failed().is_empty() {
+                work.discard_failed(scope)?;
+            }
+            work.discard_letters(scope, end)
+        }
+    }?;
+    manager.delete_records(&log, needed)?;
+    // Otherwise retention frees the space.
+    let _ = manager.remove_segments_below(&log, needed);
+    release_space(scope.parts);
+    Ok(())
+}
+
+fn release_space(parts: &Parts) {
     parts.cursors.clear();
     // Otherwise the background work or the next start removes the files.
     let _ = parts.manager.remove_deleted();
     parts.upkeep.space_changed();
-    Ok(())
 }
 
 pub(super) fn delete_group(

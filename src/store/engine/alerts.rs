@@ -7,8 +7,6 @@ use std::time::Duration;
 use super::Session;
 use super::group::Scope;
 use super::work::Work;
-use crate::config::TopicKind;
-use crate::io::Request;
 use crate::store::state::TIME_LIMIT_PASSED;
 
 /// A group that is blocked for this long is reported, and again after each interval.
@@ -58,12 +56,12 @@ pub(super) fn report_blockage(scope: Scope<'_>, session: &Session, work: &mut Wo
     scope.wake_within(Duration::from_millis(due_ms.abs_diff(now_ms)));
 }
 
-/// All reasons for which jobs, or their senders, wait for another job.
+/// All reasons for which jobs wait for another job.
 pub(super) fn blocker(scope: Scope<'_>, work: &Work) -> Option<String> {
     let reasons = [
         unmoved_letter(work),
         suspect(work),
-        first_unfinished(scope, work),
+        full_window(scope, work),
     ];
     let reasons: Vec<_> = reasons.into_iter().flatten().collect();
     (!reasons.is_empty()).then(|| reasons.join("; "))
@@ -92,7 +90,7 @@ fn suspect(work: &Work) -> Option<String> {
     ))
 }
 
-fn first_unfinished(scope: Scope<'_>, work: &Work) -> Option<String> {
+fn full_window(scope: Scope<'_>, work: &Work) -> Option<String> {
     let (lane, log, _) = work
         .lanes()
         .max_by_key(|(lane, ..)| lane.next() - lane.first_unfinished())?;
@@ -100,27 +98,13 @@ fn first_unfinished(scope: Scope<'_>, work: &Work) -> Option<String> {
         .jobs()
         .next()
         .filter(|_| work.jobs.next_ready().is_none())?;
-    let why = if work.window(scope) == 0 {
-        format!("{} records are unfinished", work.jobs.unfinished())
-    } else if scope.topic.kind() == Some(TopicKind::Queue)
-        && work.lanes().all(|(lane, _, end)| lane.next() >= end)
-        && is_full(scope)
-    {
-        "the queue is full".to_owned()
-    } else {
-        return None;
-    };
-    Some(format!(
-        "{why}, and the first unfinished record is offset {} of {}, after {} attempts",
-        first.offset,
-        log.partition(),
-        first.attempts
-    ))
-}
-
-fn is_full(scope: Scope<'_>) -> bool {
-    let usage = scope.parts.manager.usage();
-    let own_limit = scope.topic.config().retention_bytes;
-    usage.is_some_and(|usage| usage.shortfall(&Request::of(3 * usage.budget.segment_bytes())) > 0)
-        || own_limit.is_some_and(|limit| scope.topic.bytes() > limit / 8 * 7)
+    (work.window(scope) == 0).then(|| {
+        format!(
+            "{} records are unfinished, and the first unfinished record is offset {} of {}, after {} attempts",
+            work.jobs.unfinished(),
+            first.offset,
+            log.partition(),
+            first.attempts
+        )
+    })
 }

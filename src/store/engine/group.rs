@@ -86,7 +86,7 @@ impl Scope<'_> {
         }
     }
 
-    fn noted(self) -> Result<Vec<Noted>> {
+    pub(super) fn noted(self) -> Result<Vec<Noted>> {
         self.topic
             .logs
             .iter()
@@ -170,7 +170,7 @@ impl Group {
                 .into_iter()
                 .map(|member| (member, None))
                 .collect(),
-            Mode::Parallel(work) => work.holders().map(|member| (member, None)).collect(),
+            Mode::Parallel(work) => work.jobs.holders().map(|member| (member, None)).collect(),
         };
         Self {
             mode,

@@ -10,6 +10,7 @@ mod group;
 mod heal;
 mod letters;
 mod open;
+mod prefetch;
 mod quota;
 mod read;
 mod receipts;

@@ -150,6 +150,12 @@ fn free(
             return Ok(true);
         }
     }
+    let worthwhile = topic.config().retention_bytes.unwrap_or(0) / 8 / topic.logs.len() as u64;
+    for log in topic.logs.iter().filter(|_| kind == TopicKind::Queue) {
+        if run(log, &|| manager.compact_queue(log, worthwhile))? {
+            return Ok(true);
+        }
+    }
     Ok(false)
 }
 

@@ -1,5 +1,6 @@
 //! Reads records for subscriptions and gets. The owner keeps nothing for a reader, apart from a few cursors that all share.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
@@ -9,6 +10,7 @@ use super::catalog::Topic;
 use crate::error::{ErrorKind, Result};
 use crate::log::{Cursor, CursorOptions, Isolation, Log, TimeTarget};
 use crate::store::protocol::Place;
+use crate::store::state::KeyHash;
 use crate::store::{Delivery, Start};
 use crate::types::{Offset, TimestampMs};
 
@@ -50,6 +52,10 @@ impl MaxAge {
         Self {
             oldest_ms: now.0.saturating_sub(length_ms),
         }
+    }
+
+    pub(super) fn oldest(self) -> TimestampMs {
+        TimestampMs(self.oldest_ms)
     }
 
     /// A negative timestamp stands for none.
@@ -173,24 +179,34 @@ impl Cursors {
         offset: Offset,
         skips_corrupt: bool,
     ) -> Result<Option<Delivery>> {
-        let (end, mut found) = (offset.saturating_next().min(log.end_offset()), Vec::new());
-        self.read(
-            log,
-            &mut Place {
-                lane: 0,
-                offset,
-                end,
-                missed: 0,
-            },
-            Bounds {
-                end,
-                records: 1,
-                skips_corrupt,
-                max_age: MaxAge::default(),
-            },
-            &mut found,
-        )?;
-        Ok(found.pop())
+        Ok(self
+            .read_range(log, offset..offset.saturating_next(), skips_corrupt)?
+            .pop())
+    }
+
+    /// The first records in a range, as many as one read yields. They may be expired.
+    pub(super) fn read_range(
+        &self,
+        log: &Arc<Log>,
+        offsets: Range<Offset>,
+        skips_corrupt: bool,
+    ) -> Result<Vec<Delivery>> {
+        let end = offsets.end.min(log.end_offset());
+        let mut place = Place {
+            lane: 0,
+            offset: offsets.start,
+            end,
+            missed: 0,
+        };
+        let bounds = Bounds {
+            end,
+            records: usize::MAX,
+            skips_corrupt,
+            max_age: MaxAge::default(),
+        };
+        let mut found = Vec::new();
+        self.read(log, &mut place, bounds, &mut found)
+            .map(|()| found)
     }
 
     fn take(&self, log: &Arc<Log>, offset: Offset) -> Box<Cursor> {
@@ -222,6 +238,45 @@ impl Cursors {
     pub(super) fn clear(&self) {
         self.0.lock().clear();
     }
+}
+
+/// The keys of the records at ascending `offsets`, in one forward scan. A missing record has none; it fails when it is delivered.
+pub(super) fn read_keys(
+    log: &Arc<Log>,
+    offsets: impl Iterator<Item = Offset>,
+) -> Result<Vec<KeyHash>> {
+    let mut offsets = offsets.peekable();
+    let mut keys = Vec::new();
+    let mut cursor = log.cursor(log.start_offset(), CursorOptions::default());
+    while let Some(wanted) = offsets.peek().copied() {
+        let from = wanted.max(log.start_offset());
+        if cursor.position() < from && !cursor.has_read_ahead() {
+            cursor.seek(from);
+        }
+        let position = cursor.position();
+        let passed = match cursor.next_records(1024) {
+            Ok(records) if records.is_empty() => Offset::MAX,
+            Ok(records) => {
+                for record in records.iter() {
+                    while let Some(offset) = offsets.next_if(|offset| *offset <= record.offset) {
+                        keys.push(KeyHash::of(record.key.filter(|_| offset == record.offset)));
+                    }
+                }
+                continue;
+            }
+            Err(e) => match e.resume_offset().map(Offset).max(Some(log.start_offset())) {
+                Some(resume) if resume > position => {
+                    cursor.seek(resume);
+                    resume
+                }
+                _ => return Err(e),
+            },
+        };
+        while offsets.next_if(|offset| *offset < passed).is_some() {
+            keys.push(KeyHash::default());
+        }
+    }
+    Ok(keys)
 }
 
 /// The offset below which a session may see records.

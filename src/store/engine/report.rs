@@ -65,7 +65,7 @@ fn describe_topic(
     status.records = topic
         .logs
         .iter()
-        .map(|log| distance(log.start_offset(), log.end_offset()))
+        .map(|log| count(parts, log, log.start_offset(), log.end_offset()))
         .sum();
     if status.kind.is_some() {
         (status.max_bytes, status.max_age_ms) = (
@@ -129,7 +129,7 @@ fn describe_group(scope: Scope<'_>, group: &Group) -> GroupStatus {
         Mode::Parallel(work) => {
             for (lane, log, end) in work.lanes() {
                 add_lag(scope, &mut status, log, lane.first_unfinished(), end);
-                status.waiting += distance(lane.next().max(log.start_offset()), end);
+                status.waiting += count(scope.parts, log, lane.next().max(log.start_offset()), end);
                 let now = log.now().0;
                 for job in lane.jobs() {
                     match job.phase {
@@ -149,9 +149,15 @@ fn describe_group(scope: Scope<'_>, group: &Group) -> GroupStatus {
     status
 }
 
+/// If a segment cannot be read, all its offsets count.
+fn count(parts: &Parts, log: &Log, from: Offset, to: Offset) -> u64 {
+    let records = parts.manager.count_records(log, from..to);
+    records.unwrap_or_else(|_| distance(from, to))
+}
+
 fn add_lag(scope: Scope<'_>, status: &mut GroupStatus, log: &Arc<Log>, first: Offset, end: Offset) {
     let first = first.max(log.start_offset());
-    status.lag += distance(first, end);
+    status.lag += count(scope.parts, log, first, end);
     if first < end
         && let Ok(Some(record)) = scope.parts.cursors.read_one(log, first, true)
     {

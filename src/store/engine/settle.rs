@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::catalog::{dead_letters_of, log_id};
+use super::catalog::{dead_letters_of, log_id, source_of};
 use super::group::Group;
 use super::subscribe::{requeued_below, scope_of, topic_of};
 use super::{Parts, Session, admin, views};
@@ -58,7 +58,10 @@ pub(super) fn earlier_reply(
         (Request::DeleteTopic(topic), &Intent::DeleteTopic(id, below)) => {
             let is_deleted = match parts.catalog.logs_of(topic)?.first() {
                 Some(log) if log_id(log)? == id => {
-                    below.is_some_and(|end| log.start_offset() >= end)
+                    let skipped =
+                        source_of(topic).map(|(_, group)| requeued_below(parts, log, group));
+                    let start = skipped.transpose()?.max(Some(log.start_offset()));
+                    below.is_some() && start >= below
                 }
                 _ => true,
             };

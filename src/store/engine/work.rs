@@ -8,23 +8,29 @@ use super::alerts::Blockage;
 use super::catalog::Topic;
 use super::group::{RECHECK, Scope};
 use super::letters::{dead_letter, restore_identity};
-use super::read::{Bounds, MaxAge, visible_end};
+use super::prefetch::Prefetch;
+use super::read::{Bounds, MaxAge, read_keys, start_of, visible_end};
 use super::views::identity;
 use crate::error::{Error, ErrorKind, Result};
-use crate::format::group_notes::{HEAD, MemberId, Phase};
+use crate::format::group_notes::{ACTIVE, Extras, HEAD, PAGE_JOBS, Phase};
 use crate::io::{Rank, Request};
 use crate::log::Log;
 use crate::manager::{Noted, WriteBatch};
 use crate::store::protocol::{Place, Reader, Take};
-use crate::store::state::{JobId, Jobs, Lane, PAGE_JOBS, Summary};
-use crate::store::{Delivery, Retries, Token};
+use crate::store::state::{JobId, Jobs, KeyHash, LANES_MAX, Lane};
+use crate::store::{Delivery, Retries, Start, Token};
 use crate::types::{Offset, TimestampMs, to_usize};
 
-const UNFINISHED_MAX: usize = 10_000;
+/// A million jobs may wait while others run. The pages of one lane hold a little more.
+const UNFINISHED_MAX: usize = 1_040_000;
 /// The notes of unfinished records use the headroom for commits. Under a limit each counts for this many bytes of it.
 const LIMIT_PER_JOB: u64 = 1000;
 /// This many may be unfinished even when that headroom is in use.
 const UNFINISHED_MIN: usize = 256;
+/// Each read that finds no job for an idle worker is twice as long as the one before, up to this.
+const READ_RECORDS_MAX: usize = 1024;
+/// How far a read of one job's record looks for those of other jobs.
+const PREFETCH_RECORDS: usize = 256;
 const REPLY_BYTES: usize = 1 << 20;
 /// Timers follow the wall clock, which may be set.
 const TIMER_MS_MAX: i64 = 1000;
@@ -37,9 +43,14 @@ pub(super) struct Work {
     /// The partitions, and then the dead-letter queue.
     logs: Vec<Arc<Log>>,
     dead: Arc<Topic>,
+    prefetch: Prefetch,
     next_lane: usize,
+    /// In each lane, the offset and the timestamp of the job that was last checked for expiry.
+    oldest: Vec<(Offset, Option<i64>)>,
     /// What the next delivery reports.
     missed: u64,
+    /// As they were last stored.
+    extras: Extras,
     /// The running suspects, each with the claim on its session.
     solos: Vec<(JobId, Arc<()>)>,
     /// Why a dead letter could not be stored, and when on the monotonic clock.
@@ -63,8 +74,19 @@ impl Work {
             .cloned()
             .collect();
         noted.push(scope.parts.manager.noted(&dead.logs[0], scope.group)?);
+        if logs.len() > LANES_MAX {
+            let text = format!(
+                "topic {} has too many partitions for workers; subscribe in order",
+                scope.topic.name
+            );
+            return Err(Error::new(ErrorKind::InvalidPartitions, text));
+        }
+        let extras = noted[0]
+            .notes
+            .get(&ACTIVE)
+            .and_then(|note| Extras::parse(note));
+        let extras = extras.unwrap_or_default();
         let mut lanes = Vec::new();
-        let mut summaries = Vec::new();
         for (log, Noted { position, notes }) in logs.iter().zip(noted) {
             let committed = position.unwrap_or(log.start_offset());
             let lane = Lane::load(committed, &notes, &*identity(log)?, log.end_offset());
@@ -72,40 +94,28 @@ impl Work {
                 scope.parts.warnings.warn(format_args!("{}: the work state of group {} is unreadable, so the records from offset {committed} are delivered again", log.partition(), scope.group));
             }
             let lane = lane.unwrap_or_else(|| Lane::new(committed, &notes));
-            for job in lane.jobs() {
-                // A corrupt record fails when it is delivered.
-                let record = if will_run {
-                    scope.parts.cursors.read_one(log, job.offset, true)?
-                } else {
-                    None
-                };
-                summaries.push(record.as_ref().map(Summary::of).unwrap_or_default());
-            }
-            lanes.push(lane);
+            let keys = if will_run {
+                read_keys(log, lane.offsets())?
+            } else {
+                lane.offsets().map(|_| KeyHash::default()).collect()
+            };
+            lanes.push((lane, keys));
         }
         Ok(Box::new(Self {
-            jobs: Jobs::new(lanes, &summaries, scope.now()),
+            jobs: Jobs::new(lanes, &extras.died, scope.now()),
+            prefetch: Prefetch::default(),
+            oldest: vec![(Offset::NONE, None); logs.len()],
             logs,
             dead,
             next_lane: 0,
-            missed: 0,
+            missed: extras.missed,
+            extras,
             solos: Vec::new(),
             refusal: None,
             is_awaited: false,
             has_given_way: false,
             blockage: Blockage::default(),
         }))
-    }
-
-    pub(super) fn holders(&self) -> impl Iterator<Item = MemberId> {
-        self.jobs
-            .lanes()
-            .iter()
-            .flat_map(Lane::jobs)
-            .filter_map(|job| match job.phase {
-                Phase::Held { member, .. } => Some(member),
-                _ => None,
-            })
     }
 
     /// Each lane with its log, and the offset up to which the group works on it.
@@ -152,25 +162,84 @@ impl Work {
         offsets.map_or(Ok(()), |offsets| offsets.flush())
     }
 
+    /// Durably skips the dead letters below `end` that were not put back. Returns the first letter that the group still needs.
+    pub(super) fn discard_letters(&mut self, scope: Scope<'_>, end: Offset) -> Result<Offset> {
+        let lane = self.logs.len() - 1;
+        let log = &self.logs[lane];
+        loop {
+            let state = &self.jobs.lanes()[lane];
+            let unread = state.next()..state.requeued().min(state.next() + 1024);
+            if unread.is_empty() {
+                break;
+            }
+            if self.jobs.unfinished() >= UNFINISHED_MAX {
+                let text = format!(
+                    "group {} has too many unfinished jobs; discard its dead letters once the requeued ones have run",
+                    scope.group
+                );
+                return Err(Error::new(ErrorKind::Busy, text));
+            }
+            let read = scope.parts.cursors.read_range(log, unread.clone(), true)?;
+            for letter in &read {
+                self.jobs
+                    .admit((lane, letter.offset), KeyHash::of(letter.key.as_deref()));
+            }
+            let next = read.last().map_or(unread.end, |last| last.offset.next());
+            self.jobs.advance_lane(lane, next, Offset::ZERO);
+        }
+        self.jobs.advance_lane(lane, end, end);
+        self.store_lane(scope, lane, &[])?
+            .map_or(Ok(()), |offsets| offsets.flush())?;
+        Ok(self.jobs.lanes()[lane].first_unfinished())
+    }
+
+    /// Finishes the dead jobs for whose letters there was no space.
+    pub(super) fn discard_failed(&mut self, scope: Scope<'_>) -> Result<()> {
+        for id in self.jobs.failed().keys().copied().collect::<Vec<_>>() {
+            self.jobs.finish(id);
+        }
+        self.refusal = None;
+        self.store(scope)
+    }
+
     /// Finishes the jobs at the start of each lane whose records are deleted or too old. A running job is left to its worker.
-    fn drop_deleted(&mut self, scope: Scope<'_>) {
-        for (lane, log) in self.logs.iter().enumerate() {
-            let start = log.start_offset();
-            let max_age = MaxAge::of(log);
-            let is_gone = |offset| {
-                offset < start || max_age.has_passed(self.jobs.summary((lane, offset)).timestamp)
-            };
+    fn drop_deleted(&mut self, scope: Scope<'_>) -> Result<()> {
+        for lane in 0..self.logs.len() {
+            let start = self.logs[lane]
+                .start_offset()
+                .max(self.expired_below(scope, lane)?);
             let gone: Vec<_> = self.jobs.lanes()[lane]
                 .jobs()
-                .take_while(|job| is_gone(job.offset))
+                .take_while(|job| job.offset < start)
                 .filter(|job| !matches!(job.phase, Phase::Held { .. }))
                 .map(|job| job.offset)
                 .collect();
             for offset in gone {
-                self.missed += u64::from(is_missed_if_gone(scope, lane, log));
+                self.missed += u64::from(is_missed_if_gone(scope, lane, &self.logs[lane]));
                 self.jobs.finish((lane, offset));
             }
         }
+        Ok(())
+    }
+
+    /// Looks only if the first job that does not run is delayed or dead. A waiting one is checked when it is delivered.
+    fn expired_below(&mut self, scope: Scope<'_>, lane: usize) -> Result<Offset> {
+        let log = &self.logs[lane];
+        let mut jobs = self.jobs.lanes()[lane].jobs();
+        let first = MaxAge::length_ms(log)
+            .and_then(|_| jobs.find(|job| !matches!(job.phase, Phase::Held { .. })));
+        let Some(first) = first.filter(|job| job.phase != Phase::Waiting) else {
+            return Ok(Offset::NONE);
+        };
+        if self.oldest[lane].0 != first.offset {
+            let record = scope.parts.cursors.read_one(log, first.offset, true)?;
+            self.oldest[lane] = (first.offset, record.and_then(|record| record.timestamp));
+        }
+        let max_age = MaxAge::of(log);
+        if !max_age.has_passed(self.oldest[lane].1) {
+            return Ok(Offset::NONE);
+        }
+        Ok(start_of(log, Start::Time(max_age.oldest()))?.max(first.offset.next()))
     }
 
     /// Whether every record is finished or dead.
@@ -211,7 +280,7 @@ impl Work {
         policy: &Retries,
         take: Take,
     ) -> Result<Vec<Delivery>> {
-        self.drop_deleted(scope);
+        self.drop_deleted(scope)?;
         self.bury(scope, reader.options.skip_corrupt)?;
         self.release_solos();
         let (mut taken, mut bytes) = (Vec::new(), 0);
@@ -235,10 +304,17 @@ impl Work {
             bytes += record.bytes();
             taken.push(record);
         }
-        self.store(scope)
-            .inspect_err(|_| self.jobs.release(reader.id, take.confirmed))?;
+        let missed = if taken.is_empty() {
+            0
+        } else {
+            std::mem::take(&mut self.missed)
+        };
+        self.store(scope).inspect_err(|_| {
+            self.missed += missed;
+            self.jobs.release(reader.id, take.confirmed);
+        })?;
         match taken.first_mut() {
-            Some(first) => first.missed = std::mem::take(&mut self.missed),
+            Some(first) => first.missed = missed,
             None if reader.options.stop_at_end && self.is_done() => {
                 scope.topic.signal.wake();
                 return Err(Error::new(ErrorKind::End, "no record is unfinished"));
@@ -254,26 +330,23 @@ impl Work {
         session: &Session,
         skips_corrupt: bool,
     ) -> Result<Option<(JobId, Delivery)>> {
+        let mut records = PAGE_JOBS;
         loop {
             let Some((id @ (lane, offset), is_suspect)) = self.jobs.choose(session.id) else {
                 let is_held_up = self.jobs.suspect_holding_up(session.id).is_some();
                 self.is_awaited |= is_held_up;
-                if !is_held_up && self.read_ahead(scope, session, skips_corrupt)? {
+                if !is_held_up && self.read_ahead(scope, session, records, skips_corrupt)? {
+                    records = READ_RECORDS_MAX.min(2 * records);
                     continue;
                 }
                 return Ok(None);
             };
-            let log = &self.logs[lane];
             // A session that defers syncs may have read the record ahead.
-            if offset >= visible_end(log, session) {
+            if offset >= visible_end(&self.logs[lane], session) {
                 return Ok(None);
             }
-            let is_deleted = offset < log.start_offset();
-            let cached = self.jobs.take_record(id).filter(|_| !is_deleted);
-            let record = cached.map_or_else(
-                || scope.parts.cursors.read_one(log, offset, skips_corrupt),
-                |record| Ok(Some(record)),
-            )?;
+            let record = self.record_of(scope, id, skips_corrupt)?;
+            let log = &self.logs[lane];
             let Some(record) = record.filter(|found| !MaxAge::of(log).has_passed(found.timestamp))
             else {
                 self.missed += u64::from(is_missed_if_gone(scope, lane, log));
@@ -292,15 +365,55 @@ impl Work {
         }
     }
 
-    /// Reads a page of records from the next lane that has any. Returns whether one had.
+    /// Returns `None` if the record is gone.
+    fn record_of(
+        &mut self,
+        scope: Scope<'_>,
+        id @ (lane, offset): JobId,
+        skips_corrupt: bool,
+    ) -> Result<Option<Delivery>> {
+        let log = &self.logs[lane];
+        if let Some(record) = self
+            .prefetch
+            .take(id)
+            .filter(|_| offset >= log.start_offset())
+        {
+            return Ok(Some(record));
+        }
+        // A retry is alone, unless many jobs have failed together.
+        let has_neighbours = self.jobs.has_ready_after(id, PREFETCH_RECORDS)
+            || self.jobs.get(id).is_some_and(|job| job.attempts == 0);
+        let count = if has_neighbours { PREFETCH_RECORDS } else { 1 };
+        let end = self.jobs.lanes()[lane]
+            .next()
+            .min(offset + i64::try_from(count).unwrap_or(1));
+        let read = scope
+            .parts
+            .cursors
+            .read_range(log, offset..end, skips_corrupt);
+        let read = match read {
+            // A later record may be the corrupt one.
+            Err(_) if count > 1 => return scope.parts.cursors.read_one(log, offset, skips_corrupt),
+            read => read?,
+        };
+        let unfinished = read
+            .into_iter()
+            .filter(|record| self.jobs.get((lane, record.offset)).is_some());
+        self.prefetch.add(lane, unfinished);
+        Ok(self.prefetch.take(id))
+    }
+
+    /// Reads up to so many `records` from the next lane that has any. Returns whether one had.
     fn read_ahead(
         &mut self,
         scope: Scope<'_>,
         session: &Session,
+        records: usize,
         skips_corrupt: bool,
     ) -> Result<bool> {
-        let (records, mut read, mut failure) =
-            (self.window(scope).min(PAGE_JOBS), Vec::new(), Ok(false));
+        let records = self.window(scope).min(records);
+        let mut read = Vec::new();
+        let mut failure = Ok(false);
         if records == 0 {
             self.is_awaited = true;
             scope.wake_within(RECHECK * 10);
@@ -338,9 +451,11 @@ impl Work {
             };
             self.jobs.advance_lane(lane, place.offset, Offset::ZERO);
             if !read.is_empty() {
-                for record in read {
-                    self.jobs.admit(lane, record);
+                for record in &read {
+                    self.jobs
+                        .admit((lane, record.offset), KeyHash::of(record.key.as_deref()));
                 }
+                self.prefetch.add(lane, read);
                 self.next_lane = lane + 1;
                 return Ok(true);
             }
@@ -361,6 +476,16 @@ impl Work {
         if let Some(left) = self.jobs.next_timer_ms(scope.now()) {
             let left = left.clamp(1, TIMER_MS_MAX);
             scope.wake_within(Duration::from_millis(left.unsigned_abs()));
+        }
+        if self.missed != self.extras.missed
+            || !self.jobs.died().eq(self.extras.died.iter().copied())
+        {
+            let extras = Extras {
+                missed: self.missed,
+                died: self.jobs.died().collect(),
+            };
+            scope.store(&self.logs[0], None, &[(ACTIVE, extras.write())])?;
+            self.extras = extras;
         }
         (0..self.logs.len()).try_for_each(|lane| self.store_lane(scope, lane, &[]).map(drop))
     }

@@ -1,100 +1,57 @@
 //! A parallel group: which record runs next, and what an answer, a death or a timer does to it.
 
-use std::collections::hash_map::Entry;
-use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
-use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
-use std::time::Duration;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
+use super::keys::{KeyHash, Keys, Place};
+use super::timers::{Now, Timers};
 use super::{Lane, Standing};
-use crate::format::group_notes::{Job, MemberId, Phase, Timer};
-use crate::io::Clock;
-use crate::store::{Delivery, Nack, Retries, Token};
+use crate::format::group_notes::{Job, MemberId, Phase};
+use crate::store::{Nack, Retries, Token};
 use crate::types::Offset;
 
-/// The records that were read ahead stay in memory up to this size. The others are read again.
-const CACHED_BYTES_MAX: usize = 2 << 20;
 const REASON_BYTES_MAX: usize = 512;
 pub(in crate::store) const TIME_LIMIT_PASSED: &str = "the time limit passed";
 const PROCESS_DIED: &str = "the worker's process died";
+/// If more jobs have died once, the others run alone only after their last attempt.
+const DIED_MAX: usize = 1024;
+const REASON_LOST: &str = "unknown: the store was restarted";
 
 /// The index of a lane, and an offset.
 pub(in crate::store) type JobId = (usize, Offset);
-
-/// Delays follow the wall clock, and time limits the monotonic one.
-#[derive(Clone, Copy, Debug, Default)]
-pub(in crate::store) struct Now {
-    wall_ms: i64,
-    monotonic_ms: i64,
-}
-
-impl Now {
-    pub(in crate::store) fn of(clock: &dyn Clock) -> Self {
-        Self {
-            wall_ms: clock.now().0,
-            monotonic_ms: clock.monotonic().0,
-        }
-    }
-}
 
 /// An attempt that has failed.
 #[derive(Debug)]
 pub(in crate::store) struct Failure {
     pub(in crate::store) id: JobId,
     pub(in crate::store) attempt: u32,
-    pub(in crate::store) reason: String,
+    pub(in crate::store) reason: Arc<str>,
     /// Whether no other attempt follows.
     pub(in crate::store) is_final: bool,
-}
-
-/// What is not stored about a job.
-#[derive(Debug)]
-struct Facts {
-    summary: Summary,
-    /// Whether another job has the turn of its key.
-    is_blocked: bool,
-    /// Rises with the offsets of a lane.
-    order: u64,
-    /// When the time limit of its attempt passes, on the monotonic clock.
-    limit_ms: i64,
-    record: Option<Box<Delivery>>,
-}
-
-/// What a job keeps of its record.
-#[derive(Clone, Copy, Debug, Default)]
-pub(in crate::store) struct Summary {
-    /// A hash. Records whose keys collide merely wait for each other.
-    key: Option<u64>,
-    pub(in crate::store) timestamp: Option<i64>,
-}
-
-impl Summary {
-    pub(in crate::store) fn of(record: &Delivery) -> Self {
-        let hasher = BuildHasherDefault::<DefaultHasher>::new();
-        Self {
-            key: record.key.as_ref().map(|key| hasher.hash_one(key)),
-            timestamp: record.timestamp,
-        }
-    }
 }
 
 #[derive(Debug, Default)]
 pub(in crate::store) struct Jobs {
     lanes: Vec<Lane>,
-    facts: BTreeMap<JobId, Facts>,
-    /// For each key whose turn a job has, the jobs that wait for that one. A dead job neither has a turn nor waits.
-    blocked: HashMap<u64, VecDeque<JobId>>,
-    /// Suspects come first.
-    ready: BTreeSet<(bool, u64, JobId)>,
-    delays: BTreeSet<(i64, JobId)>,
-    limits: BTreeSet<(i64, JobId)>,
+    unfinished: usize,
+    /// A dead job neither has the turn of its key nor waits for it.
+    keys: Keys,
+    timers: Timers,
+    /// The waiting jobs that have the turn of their key: the suspects, and the others.
+    suspects: BTreeSet<JobId>,
+    ready: BTreeSet<JobId>,
+    /// The lanes take turns, starting at this one.
+    next_lane: usize,
     held: BTreeSet<(MemberId, JobId)>,
     /// The dead jobs that are not in the dead-letter queue yet, with their last errors.
-    failed: BTreeMap<JobId, String>,
+    failed: BTreeMap<JobId, Arc<str>>,
+    /// Jobs whose process has died once.
+    died: BTreeSet<JobId>,
     /// The only session that suspects hold up: it runs one, or finishes its other jobs to do so.
     solo_session: Option<u64>,
     unreported: Vec<Failure>,
-    next_order: u64,
-    cached_bytes: usize,
+    /// Equal errors in a row share their text.
+    last_reason: Arc<str>,
     now: Now,
 }
 
@@ -106,31 +63,62 @@ fn toggle<T: Ord>(set: &mut BTreeSet<T>, element: T, is_in: bool) {
     }
 }
 
-fn shortened(reason: &str) -> String {
-    reason[..reason.floor_char_boundary(REASON_BYTES_MAX)].to_owned()
-}
-
 impl Jobs {
-    /// `summaries` has one for each job of the lanes, in their order.
-    pub(in crate::store) fn new(lanes: Vec<Lane>, summaries: &[Summary], now: Now) -> Self {
-        let all = lanes
-            .iter()
-            .enumerate()
-            .flat_map(|(at, lane)| lane.jobs().map(move |job| (at, *job)));
-        let mut all: Vec<_> = all.zip(0..).zip(summaries).collect();
-        // A dead letter that was put back may have started before a record of its key in another lane.
-        all.sort_by_key(|(((_, job), _), _)| job.phase == Phase::Waiting && job.attempts == 0);
+    /// Takes each lane with the keys of its jobs, in the order of their offsets.
+    pub(in crate::store) fn new(
+        lanes: Vec<(Lane, Vec<KeyHash>)>,
+        died: &[JobId],
+        now: Now,
+    ) -> Self {
         let mut jobs = Self {
-            lanes,
-            next_order: all.len() as u64,
+            last_reason: REASON_LOST.into(),
             now,
             ..Self::default()
         };
-        for (((lane, job), order), summary) in all {
-            jobs.enter((lane, job.offset), *summary, order, None);
+        for (at, (lane, keys)) in lanes.into_iter().enumerate() {
+            for (slot, key) in lane.slots().zip(keys) {
+                jobs.keys.set(Place::new(at, slot), key);
+            }
+            jobs.unfinished += lane.len();
+            jobs.lanes.push(lane);
         }
-        jobs.shorten_delays();
+        // A requeued job may have started before an earlier one of its key. One that runs must get the turn.
+        let mut places = jobs.places();
+        places.sort_by_key(
+            |place| match jobs.at(*place).map(|job| (job.phase, job.attempts)) {
+                Some((Phase::Held { .. }, _)) => 0,
+                Some((Phase::Waiting, 0)) => 2,
+                _ => 1,
+            },
+        );
+        for place in places {
+            if jobs.at(place).is_some_and(|job| job.phase != Phase::Failed) {
+                jobs.keys.join(place);
+            }
+            jobs.index(place, true);
+        }
+        jobs.died = died
+            .iter()
+            .copied()
+            .filter(|id| jobs.get(*id).is_some())
+            .collect();
+        jobs.rebuild_delays();
         jobs
+    }
+
+    fn places(&self) -> Vec<Place> {
+        let lanes = self.lanes.iter().enumerate();
+        lanes
+            .flat_map(|(at, lane)| lane.slots().map(move |slot| Place::new(at, slot)))
+            .collect()
+    }
+
+    fn place_of(&self, (lane, offset): JobId) -> Option<Place> {
+        Some(Place::new(lane, self.lanes.get(lane)?.slot_of(offset)?))
+    }
+
+    fn at(&self, place: Place) -> Option<Job> {
+        self.lanes[place.lane()].at(place.slot())
     }
 
     pub(in crate::store) fn lanes(&self) -> &[Lane] {
@@ -138,14 +126,14 @@ impl Jobs {
     }
 
     pub(in crate::store) fn unfinished(&self) -> usize {
-        self.facts.len()
+        self.unfinished
     }
 
-    pub(in crate::store) fn get(&self, (lane, offset): JobId) -> Option<Job> {
-        self.lanes.get(lane)?.get(offset)
+    pub(in crate::store) fn get(&self, id: JobId) -> Option<Job> {
+        self.at(self.place_of(id)?)
     }
 
-    pub(in crate::store) fn failed(&self) -> &BTreeMap<JobId, String> {
+    pub(in crate::store) fn failed(&self) -> &BTreeMap<JobId, Arc<str>> {
         &self.failed
     }
 
@@ -153,18 +141,13 @@ impl Jobs {
         self.lanes[lane].first_unfinished() == offset
     }
 
-    pub(in crate::store) fn summary(&self, id: JobId) -> Summary {
-        self.facts[&id].summary
-    }
-
     /// How long it is until the next delay or time limit ends.
     pub(in crate::store) fn next_timer_ms(&self, now: Now) -> Option<i64> {
-        let left = |timers: &BTreeSet<(i64, JobId)>, now_ms| {
-            timers.first().map(|(due, _)| due.saturating_sub(now_ms))
-        };
-        let delay = left(&self.delays, now.wall_ms);
-        let limit = left(&self.limits, now.monotonic_ms);
-        delay.into_iter().chain(limit).min()
+        self.timers.next_ms(now)
+    }
+
+    pub(in crate::store) fn died(&self) -> impl Iterator<Item = JobId> {
+        self.died.iter().copied()
     }
 
     /// The failures since the last call.
@@ -173,19 +156,12 @@ impl Jobs {
     }
 
     /// Adds a record that was read at the end of a lane.
-    pub(in crate::store) fn admit(&mut self, lane: usize, record: Delivery) {
-        let offset = record.offset;
-        let summary = Summary::of(&record);
-        self.lanes[lane].put(Job {
-            offset,
-            attempts: 0,
-            is_suspect: false,
-            phase: Phase::Waiting,
-        });
-        let record = (self.cached_bytes < CACHED_BYTES_MAX).then(|| Box::new(record));
-        self.cached_bytes += record.as_ref().map_or(0, |record| record.bytes());
-        self.enter((lane, offset), summary, self.next_order, record);
-        self.next_order += 1;
+    pub(in crate::store) fn admit(&mut self, (lane, offset): JobId, key: KeyHash) {
+        let place = Place::new(lane, self.lanes[lane].push(offset));
+        self.unfinished += 1;
+        self.keys.set(place, key);
+        self.keys.join(place);
+        self.index(place, true);
     }
 
     /// Raises how far a lane was read, and how far its dead letters are put back.
@@ -193,122 +169,84 @@ impl Jobs {
         self.lanes[lane].advance(next, requeued);
     }
 
-    fn enter(&mut self, id: JobId, summary: Summary, order: u64, record: Option<Box<Delivery>>) {
-        let facts = Facts {
-            summary,
-            is_blocked: false,
-            order,
-            limit_ms: 0,
-            record,
-        };
-        self.facts.insert(id, facts);
-        if self.get(id).is_some_and(|job| job.phase != Phase::Failed) {
-            self.join_key(id);
-        }
-        self.index(id, true);
-    }
-
-    /// Gives a job the turn of its key, or lets it wait for that. It must not be in `ready`.
-    fn join_key(&mut self, id: JobId) {
-        let Some(facts) = self.facts.get_mut(&id) else {
-            return;
-        };
-        facts.is_blocked = facts.summary.key.is_some_and(|key| {
-            let waiting = self.blocked.entry(key);
-            let waiting = waiting.and_modify(|waiting| waiting.push_back(id));
-            !waiting.or_default().is_empty()
-        });
-    }
-
-    /// Undoes [`Self::join_key`], and passes the turn on if the job had it.
-    fn leave_key(&mut self, id: JobId) {
-        let facts = &self.facts[&id];
-        let Some(Entry::Occupied(mut waiting)) =
-            facts.summary.key.map(|key| self.blocked.entry(key))
-        else {
-            return;
-        };
-        if facts.is_blocked {
-            waiting.get_mut().retain(|other| *other != id);
-        } else if let Some(next) = waiting.get_mut().pop_front() {
-            self.facts
-                .entry(next)
-                .and_modify(|facts| facts.is_blocked = false);
-            if self
-                .get(next)
+    /// Passes the turn of a job's key on, if it had that.
+    fn leave_key(&mut self, place: Place) {
+        let next = self.keys.leave(place);
+        if let Some(next) = next.filter(|next| {
+            self.at(*next)
                 .is_some_and(|job| job.phase == Phase::Waiting)
-            {
-                self.index(next, true);
-            }
-        } else {
-            waiting.remove();
+        }) {
+            self.index(next, true);
         }
     }
 
     /// Adds a job to the set of its phase, or removes it.
-    fn index(&mut self, id: JobId, is_in: bool) {
-        let Some(job) = self.get(id) else { return };
+    fn index(&mut self, place: Place, is_in: bool) {
+        let Some(job) = self.at(place) else { return };
+        let id = (place.lane(), job.offset);
         match job.phase {
             Phase::Waiting => {
-                let facts = &self.facts[&id];
-                toggle(
-                    &mut self.ready,
-                    (!job.is_suspect, facts.order, id),
-                    is_in && !facts.is_blocked,
-                );
+                let set = if job.is_suspect {
+                    &mut self.suspects
+                } else {
+                    &mut self.ready
+                };
+                toggle(set, id, is_in && self.keys.has_turn(place));
             }
-            Phase::Delayed(timer) => toggle(&mut self.delays, (timer.due_ms, id), is_in),
+            Phase::Delayed(timer) if is_in => self.timers.add_delay(place, timer.due_ms),
+            Phase::Delayed(_) => {}
             Phase::Held { member, limit, .. } => {
                 toggle(&mut self.held, (member, id), is_in);
                 if is_in && job.is_suspect {
                     self.solo_session = Some(member.session);
                 }
-                if let Some((timer, facts)) = limit.zip(self.facts.get_mut(&id)) {
-                    if is_in {
-                        // Only the wall time is stored, for the next owner.
-                        let left = timer
-                            .due_ms
-                            .saturating_sub(self.now.wall_ms)
-                            .min(timer.length_ms);
-                        facts.limit_ms = self.now.monotonic_ms.saturating_add(left);
-                    }
-                    toggle(&mut self.limits, (facts.limit_ms, id), is_in);
+                match limit {
+                    Some(timer) if is_in => self.timers.add_limit(place, timer, self.now),
+                    _ => self.timers.remove_limit(place),
                 }
             }
-            Phase::Failed if is_in => {
-                _ = self
-                    .failed
-                    .entry(id)
-                    .or_insert_with(|| "unknown: the store was restarted".to_owned());
-            }
+            Phase::Failed if is_in => _ = self.failed.insert(id, Arc::clone(&self.last_reason)),
             Phase::Failed => _ = self.failed.remove(&id),
         }
     }
 
+    /// Changes a job in memory only.
+    fn set(&mut self, place: Place, job: Job) {
+        self.index(place, false);
+        self.lanes[place.lane()].set(place.slot(), job);
+        self.index(place, true);
+    }
+
     fn change(&mut self, id: JobId, change: impl FnOnce(&mut Job)) {
-        let Some(mut job) = self.get(id) else { return };
-        self.index(id, false);
-        change(&mut job);
-        self.lanes[id.0].put(job);
-        self.index(id, true);
+        let place = self.place_of(id);
+        if let Some((place, mut job)) = place.and_then(|place| Some((place, self.at(place)?))) {
+            change(&mut job);
+            self.set(place, job);
+            self.lanes[id.0].note_change(place.slot());
+        }
     }
 
     /// Removes a job, and unblocks the next one of its key.
     pub(in crate::store) fn finish(&mut self, id: JobId) {
-        let Some(job) = self.get(id) else { return };
-        self.take_record(id);
-        self.index(id, false);
-        if job.phase != Phase::Failed {
-            self.leave_key(id);
+        let Some(place) = self.place_of(id) else {
+            return;
+        };
+        let is_dead = self.failed.contains_key(&id);
+        self.index(place, false);
+        if !is_dead {
+            self.leave_key(place);
         }
         self.lanes[id.0].remove(id.1);
-        self.facts.remove(&id);
+        self.died.remove(&id);
+        self.unfinished -= 1;
     }
 
     /// Gives the dead jobs that are still in their lanes new attempts.
     pub(in crate::store) fn requeue_failed(&mut self) {
         for id in std::mem::take(&mut self.failed).into_keys() {
-            self.join_key(id);
+            self.place_of(id)
+                .into_iter()
+                .for_each(|place| self.keys.join(place));
             self.change(id, |job| {
                 job.attempts = 0;
                 job.is_suspect = false;
@@ -325,27 +263,37 @@ impl Jobs {
         self.lanes[lane].mark_stored();
     }
 
-    pub(in crate::store) fn take_record(&mut self, id: JobId) -> Option<Delivery> {
-        let record = self.facts.get_mut(&id)?.record.take()?;
-        self.cached_bytes -= record.bytes();
-        Some(*record)
+    /// Whether another job is ready within so many `offsets` after this one.
+    pub(in crate::store) fn has_ready_after(&self, (lane, offset): JobId, offsets: usize) -> bool {
+        let end = offset + i64::try_from(offsets).unwrap_or(1);
+        self.ready
+            .range((lane, offset.next())..=(lane, end))
+            .next()
+            .is_some()
+    }
+
+    fn next_plain(&self) -> Option<JobId> {
+        let later = self.ready.range((self.next_lane, Offset::NONE)..).next();
+        later.or(self.ready.first()).copied()
     }
 
     /// The first job that is ready, and whether it is a suspect.
     pub(in crate::store) fn next_ready(&self) -> Option<(JobId, bool)> {
-        self.ready.first().map(|(is_plain, _, id)| (*id, !is_plain))
+        let suspect = self.suspects.first().map(|id| (*id, true));
+        suspect.or_else(|| Some((self.next_plain()?, false)))
     }
 
     /// The jobs that the members of a session hold.
-    pub(in crate::store) fn held_in(
-        &self,
-        session: u64,
-    ) -> impl Iterator<Item = (MemberId, JobId)> {
+    fn held_in(&self, session: u64) -> impl Iterator<Item = (MemberId, JobId)> {
         let from = self
             .held
             .range((MemberId { session, number: 0 }, (0, Offset::NONE))..);
         from.copied()
             .take_while(move |(member, _)| member.session == session)
+    }
+
+    pub(in crate::store) fn holders(&self) -> impl Iterator<Item = MemberId> {
+        self.held.iter().map(|(member, _)| *member)
     }
 
     /// One of the jobs that run in a session. A suspect would be the only one.
@@ -357,8 +305,8 @@ impl Jobs {
     ///
     /// A suspect runs alone in its session, so that another death proves its fault. Meanwhile the other sessions run the other jobs.
     pub(in crate::store) fn choose(&mut self, session: u64) -> Option<(JobId, bool)> {
-        let own = self.running_in(session);
         let (first, is_suspect) = self.next_ready()?;
+        let own = self.running_in(session);
         if own.is_some_and(|job| job.is_suspect) {
             return None;
         }
@@ -370,30 +318,23 @@ impl Jobs {
             self.solo_session = Some(session);
             return own.is_none().then_some((first, true));
         }
-        let mut plain = self.ready.range((true, 0, (0, Offset::NONE))..);
-        plain.next().map(|(_, _, id)| (*id, false))
+        Some((self.next_plain()?, false))
     }
 
     /// The suspect that keeps a session from starting other jobs, after [`Self::choose`].
     pub(in crate::store) fn suspect_holding_up(&self, session: u64) -> Option<JobId> {
         let running = self.held_in(session).next().map(|(_, id)| id);
         let running = running.filter(|id| self.get(*id).is_some_and(|job| job.is_suspect));
-        let waiting = self.next_ready().filter(|(_, is_suspect)| *is_suspect);
-        let waiting = waiting.filter(|_| self.solo_session == Some(session));
-        running.or(waiting.map(|(id, _)| id))
+        let waiting = self
+            .suspects
+            .first()
+            .filter(|_| self.solo_session == Some(session));
+        running.or(waiting.copied())
     }
 
     /// The suspect that holds up a session, if any does.
     pub(in crate::store) fn suspect(&self) -> Option<JobId> {
         self.suspect_holding_up(self.solo_session?)
-    }
-
-    fn timer(&self, length: Duration) -> Timer {
-        let length_ms = length.as_millis().try_into().unwrap_or(i64::MAX);
-        Timer {
-            due_ms: self.now.wall_ms.saturating_add(length_ms),
-            length_ms,
-        }
     }
 
     /// Starts an attempt, and returns its number.
@@ -404,17 +345,17 @@ impl Jobs {
         serial: u64,
         policy: &Retries,
     ) -> u32 {
-        let (limit, mut attempt) = (policy.time_limit.map(|limit| self.timer(limit)), 0);
+        let limit = policy.time_limit.map(|limit| self.now.timer(limit));
+        let mut attempt = 0;
+        self.next_lane = id.0 + 1;
         self.change(id, |job| {
             attempt = job.attempts.saturating_add(1);
-            (job.attempts, job.phase) = (
-                attempt,
-                Phase::Held {
-                    member,
-                    serial,
-                    limit,
-                },
-            );
+            job.attempts = attempt;
+            job.phase = Phase::Held {
+                member,
+                serial,
+                limit,
+            };
         });
         attempt
     }
@@ -444,7 +385,7 @@ impl Jobs {
         match nack {
             Nack::Retry(reason) => self.retry(id, reason, policy),
             Nack::Reject(reason) => self.reject(id, reason),
-            Nack::Postpone(delay) => self.refund(id, Phase::Delayed(self.timer(*delay))),
+            Nack::Postpone(delay) => self.refund(id, Phase::Delayed(self.now.timer(*delay))),
         }
     }
 
@@ -461,22 +402,27 @@ impl Jobs {
         }
         self.note_failure(id, reason, false);
         let delay = policy.delays.iter().take(attempts as usize).next_back();
-        let timer = self.timer(delay.copied().unwrap_or_default());
+        let timer = self.now.timer(delay.copied().unwrap_or_default());
         self.change(id, |job| job.phase = Phase::Delayed(timer));
     }
 
     fn reject(&mut self, id: JobId, reason: &str) {
         self.note_failure(id, reason, true);
-        self.failed.insert(id, shortened(reason));
         self.change(id, |job| job.phase = Phase::Failed);
-        self.leave_key(id);
+        self.place_of(id)
+            .into_iter()
+            .for_each(|place| self.leave_key(place));
     }
 
     fn note_failure(&mut self, id: JobId, reason: &str, is_final: bool) {
+        let reason = &reason[..reason.floor_char_boundary(REASON_BYTES_MAX)];
+        if *self.last_reason != *reason {
+            self.last_reason = reason.into();
+        }
         self.unreported.push(Failure {
             id,
             attempt: self.get(id).map_or(0, |job| job.attempts),
-            reason: shortened(reason),
+            reason: Arc::clone(&self.last_reason),
             is_final,
         });
     }
@@ -512,16 +458,20 @@ impl Jobs {
         !released.is_empty()
     }
 
-    /// A member's process has died. That is usually a deployment, so jobs in their first attempt run in parallel again. The
-    /// others become suspects, because only a job that ran alone can run out of attempts by a death.
+    /// A member's process has died. That is usually a deployment, so its jobs run in parallel again. A second death, or one in the
+    /// last attempt, makes a job a suspect, because only a job that ran alone can run out of attempts by a death.
     pub(in crate::store) fn crash(&mut self, member: MemberId, policy: &Retries) {
         for (id, job) in self.held_by(member) {
             if job.is_suspect {
                 self.retry(id, PROCESS_DIED, policy);
             } else {
                 self.note_failure(id, PROCESS_DIED, false);
+                let is_suspect = self.died.remove(&id) || job.attempts >= policy.attempts;
+                if !is_suspect && self.died.len() < DIED_MAX {
+                    self.died.insert(id);
+                }
                 self.change(id, |job| {
-                    job.is_suspect = job.attempts >= policy.attempts.min(2);
+                    job.is_suspect = is_suspect;
                     job.phase = Phase::Waiting;
                 });
             }
@@ -530,37 +480,44 @@ impl Jobs {
 
     /// Must precede other changes.
     pub(in crate::store) fn set_time(&mut self, now: Now) {
-        if std::mem::replace(&mut self.now, now).wall_ms > now.wall_ms {
-            self.shorten_delays();
+        let is_set_back = std::mem::replace(&mut self.now, now).wall_ms > now.wall_ms;
+        if is_set_back || self.timers.delay_count() > 2 * self.unfinished + 1000 {
+            self.rebuild_delays();
         }
     }
 
-    /// A clock that was set back must not lengthen a delay.
-    fn shorten_delays(&mut self) {
-        let now_ms = self.now.wall_ms;
-        for (_, id) in self.delays.clone() {
-            let Some(Phase::Delayed(mut timer)) = self.get(id).map(|job| job.phase) else {
-                continue;
-            };
-            let latest = now_ms.saturating_add(timer.length_ms);
-            if timer.due_ms > latest {
-                timer.due_ms = latest;
-                self.change(id, |job| job.phase = Phase::Delayed(timer));
+    /// Drops the delays of jobs that are gone, and shortens those that a step of the clock has lengthened.
+    fn rebuild_delays(&mut self) {
+        self.timers.clear_delays();
+        for place in self.places() {
+            if let Some(mut job) = self.at(place)
+                && let Phase::Delayed(timer) = &mut job.phase
+            {
+                timer.due_ms = self.now.wall_ms.saturating_add(self.now.left_ms(*timer));
+                self.set(place, job);
             }
         }
     }
 
     /// Ends the time limits and delays that have passed. Must follow [`Self::crash`], as a dead process passes its limits too.
     pub(in crate::store) fn run_timers(&mut self, policy: &Retries) {
-        let due = |timers: &BTreeSet<(i64, JobId)>, now_ms| {
-            let (due_ms, id) = *timers.first()?;
-            (due_ms <= now_ms).then_some(id)
-        };
-        while let Some(id) = due(&self.limits, self.now.monotonic_ms) {
-            self.nack(id, &Nack::Retry(TIME_LIMIT_PASSED.to_owned()), policy);
+        while let Some(place) = self.timers.passed_limit(self.now)
+            && let Some(job) = self.at(place)
+        {
+            self.nack(
+                (place.lane(), job.offset),
+                &Nack::Retry(TIME_LIMIT_PASSED.to_owned()),
+                policy,
+            );
         }
-        while let Some(id) = due(&self.delays, self.now.wall_ms) {
-            self.change(id, |job| job.phase = Phase::Waiting);
+        while let Some(place) = self.timers.pop_delay(self.now) {
+            // A stored delay that has passed means the same, so nothing is stored.
+            if let Some(mut job) = self.at(place)
+                && matches!(job.phase, Phase::Delayed(timer) if timer.due_ms <= self.now.wall_ms)
+            {
+                job.phase = Phase::Waiting;
+                self.set(place, job);
+            }
         }
     }
 }

@@ -3,24 +3,58 @@
 //! Each record takes the lowest free slot, and a page holds consecutive slots. A change thus rewrites one small page, and the number
 //! of notes stays bounded however many records pass.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet, BinaryHeap, VecDeque};
 
 use crate::format::commit_identity::{CommitIdentity, LogIdentity};
-use crate::format::group_notes::{self as notes, FIRST_PAGE, HEAD, Head, Job, Note};
+use crate::format::group_notes::{
+    self as notes, FIRST_PAGE, HEAD, Head, Job, Note, PAGE_JOBS, Phase, Timer,
+};
 use crate::types::Offset;
 
-pub(in crate::store) const PAGE_JOBS: usize = 16;
+/// The index of a job in its lane. It is below 2^20, because a note's number has 16 bits.
+pub(super) type Slot = u32;
 
-#[derive(Debug)]
+/// A job in few bytes, as a lane may have a million.
+#[derive(Clone, Copy, Debug, Default)]
+#[repr(C, packed(2))]
+struct Entry {
+    offset: i64,
+    /// The timer of a delayed job. The highest length stands for any longer one.
+    due_ms: i64,
+    length_ms: u32,
+    attempts: u32,
+    state: State,
+    is_suspect: bool,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum State {
+    #[default]
+    Free,
+    Waiting,
+    Delayed,
+    Held,
+    Failed,
+}
+
+#[derive(Debug, Default)]
 pub(in crate::store) struct Lane {
     next: Offset,
     requeued: Offset,
     digest: u64,
-    slots: Vec<Option<Job>>,
-    by_offset: BTreeMap<Offset, usize>,
-    free: BTreeSet<usize>,
-    changed_pages: Vec<usize>,
+    entries: Vec<Entry>,
+    /// The phases of the held jobs.
+    held: BTreeMap<Slot, Phase>,
+    /// The slots in use, in the order of their offsets.
+    order: VecDeque<Slot>,
+    free: BinaryHeap<Reverse<Slot>>,
+    changed_pages: BTreeSet<usize>,
     is_head_changed: bool,
+}
+
+fn slot_at(index: usize) -> Slot {
+    index.try_into().unwrap_or(Slot::MAX)
 }
 
 impl Lane {
@@ -28,16 +62,12 @@ impl Lane {
     pub(in crate::store) fn new(committed: Offset, stored: &BTreeMap<u16, Vec<u8>>) -> Self {
         Self {
             next: committed,
-            requeued: Offset::ZERO,
-            digest: 0,
-            slots: Vec::new(),
-            by_offset: BTreeMap::new(),
-            free: BTreeSet::new(),
             changed_pages: stored
                 .range(FIRST_PAGE..)
                 .map(|(number, _)| usize::from(number - FIRST_PAGE))
                 .collect(),
             is_head_changed: stored.contains_key(&HEAD),
+            ..Self::default()
         }
     }
 
@@ -48,43 +78,28 @@ impl Lane {
         log: &LogIdentity,
         end: Offset,
     ) -> Option<Self> {
-        let head = Head::parse(stored.get(&HEAD)?)?;
-        let mut lane = Self {
-            next: head.next,
-            ..Self::new(committed, &BTreeMap::new())
-        };
-        for (number, value) in stored.range(FIRST_PAGE..) {
-            lane.slots
-                .resize(usize::from(number - FIRST_PAGE) * PAGE_JOBS, None);
-            for job in notes::parse_page(value).filter(|jobs| jobs.len() <= PAGE_JOBS)? {
-                if job.offset >= head.next
-                    || lane
-                        .by_offset
-                        .insert(job.offset, lane.slots.len())
-                        .is_some()
-                {
-                    return None;
-                }
-                lane.digest = lane.digest.wrapping_add(notes::digest(job.offset));
-                lane.slots.push(Some(job));
-            }
-        }
-        if lane.digest != head.digest || lane.first_unfinished() != committed {
+        let mut lane = Self::default();
+        let mut order = Vec::new();
+        let head = notes::read_jobs(committed, stored, |index, job| {
+            lane.free
+                .extend((lane.entries.len()..index).map(|unused| Reverse(slot_at(unused))));
+            lane.entries.resize(index + 1, Entry::default());
+            lane.set(slot_at(index), job);
+            order.push(slot_at(index));
+        })?;
+        order.sort_unstable_by_key(|slot| lane.offset_at(*slot));
+        if !order.is_sorted_by(|a, b| lane.offset_at(*a) < lane.offset_at(*b)) {
             return None;
         }
-        lane.free = (0..lane.slots.len())
-            .filter(|slot| lane.slots[*slot].is_none())
-            .collect();
-        let valid = head
-            .identity
-            .and_then(|then| then.valid_below(log, head.next))
-            .unwrap_or(committed)
-            .min(end)
-            .max(committed);
-        while let Some((&offset, _)) = lane.by_offset.range(valid..).next() {
-            lane.remove(offset);
+        lane.order = order.into();
+        lane.digest = head.digest;
+        lane.next = head.valid_below(committed, log, end);
+        lane.requeued = head.requeued.min(end);
+        while let Some(last) = lane.order.back().map(|slot| lane.offset_at(*slot))
+            && last >= lane.next
+        {
+            lane.remove(last);
         }
-        (lane.next, lane.requeued) = (valid, head.requeued.min(end));
         lane.is_head_changed |= (lane.next, lane.requeued) != (head.next, head.requeued);
         Some(lane)
     }
@@ -99,17 +114,63 @@ impl Lane {
     }
 
     pub(in crate::store) fn first_unfinished(&self) -> Offset {
-        self.by_offset.keys().next().copied().unwrap_or(self.next)
+        self.offsets().next().unwrap_or(self.next)
     }
 
-    pub(in crate::store) fn jobs(&self) -> impl Iterator<Item = &Job> {
-        self.by_offset
-            .values()
-            .filter_map(|slot| self.slots[*slot].as_ref())
+    pub(super) fn len(&self) -> usize {
+        self.order.len()
     }
 
-    pub(super) fn get(&self, offset: Offset) -> Option<Job> {
-        self.slots[*self.by_offset.get(&offset)?]
+    /// In the order of their offsets, like [`Self::offsets`] and [`Self::jobs`].
+    pub(super) fn slots(&self) -> impl Iterator<Item = Slot> {
+        self.order.iter().copied()
+    }
+
+    pub(in crate::store) fn offsets(&self) -> impl Iterator<Item = Offset> {
+        self.slots().map(|slot| self.offset_at(slot))
+    }
+
+    pub(in crate::store) fn jobs(&self) -> impl Iterator<Item = Job> {
+        self.slots().filter_map(|slot| self.at(slot))
+    }
+
+    fn offset_at(&self, slot: Slot) -> Offset {
+        Offset(self.entries[slot as usize].offset)
+    }
+
+    /// The index of an offset in `order`.
+    fn find(&self, offset: Offset) -> Option<usize> {
+        let found = self
+            .order
+            .binary_search_by_key(&offset, |slot| self.offset_at(*slot));
+        found.ok()
+    }
+
+    pub(super) fn slot_of(&self, offset: Offset) -> Option<Slot> {
+        self.find(offset).map(|index| self.order[index])
+    }
+
+    pub(super) fn at(&self, slot: Slot) -> Option<Job> {
+        let entry = *self.entries.get(slot as usize)?;
+        let phase = match entry.state {
+            State::Free => return None,
+            State::Waiting => Phase::Waiting,
+            State::Delayed => Phase::Delayed(Timer {
+                due_ms: entry.due_ms,
+                length_ms: match entry.length_ms {
+                    u32::MAX => i64::MAX,
+                    length_ms => length_ms.into(),
+                },
+            }),
+            State::Held => *self.held.get(&slot)?,
+            State::Failed => Phase::Failed,
+        };
+        Some(Job {
+            offset: Offset(entry.offset),
+            attempts: entry.attempts,
+            is_suspect: entry.is_suspect,
+            phase,
+        })
     }
 
     pub(super) fn advance(&mut self, next: Offset, requeued: Offset) {
@@ -117,33 +178,67 @@ impl Lane {
         (self.next, self.requeued) = (next.max(self.next), requeued.max(self.requeued));
     }
 
-    /// Adds or replaces a job.
-    pub(super) fn put(&mut self, job: Job) {
-        let slot = *self.by_offset.entry(job.offset).or_insert_with(|| {
-            self.digest = self.digest.wrapping_add(notes::digest(job.offset));
-            self.free.pop_first().unwrap_or_else(|| {
-                self.slots.push(None);
-                self.slots.len() - 1
-            })
-        });
-        self.advance(job.offset.saturating_next(), Offset::ZERO);
-        self.set(slot, Some(job));
+    /// Adds a job that has never run. Its offset must be above those of the others.
+    pub(super) fn push(&mut self, offset: Offset) -> Slot {
+        let slot = if let Some(Reverse(slot)) = self.free.pop() {
+            slot
+        } else {
+            self.entries.push(Entry::default());
+            slot_at(self.entries.len() - 1)
+        };
+        self.order.push_back(slot);
+        self.digest = self.digest.wrapping_add(notes::digest(offset));
+        self.advance(offset.saturating_next(), Offset::ZERO);
+        let job = Job {
+            offset,
+            attempts: 0,
+            is_suspect: false,
+            phase: Phase::Waiting,
+        };
+        self.set(slot, job);
+        self.note_change(slot);
+        slot
+    }
+
+    /// Replaces a job in memory. [`Self::note_change`] has it stored.
+    pub(super) fn set(&mut self, slot: Slot, job: Job) {
+        let mut entry = Entry {
+            offset: job.offset.0,
+            attempts: job.attempts,
+            is_suspect: job.is_suspect,
+            ..Entry::default()
+        };
+        self.held.remove(&slot);
+        entry.state = match job.phase {
+            Phase::Waiting => State::Waiting,
+            Phase::Delayed(timer) => {
+                entry.due_ms = timer.due_ms;
+                entry.length_ms = timer.length_ms.try_into().unwrap_or(u32::MAX);
+                State::Delayed
+            }
+            Phase::Held { .. } => {
+                self.held.insert(slot, job.phase);
+                State::Held
+            }
+            Phase::Failed => State::Failed,
+        };
+        self.entries[slot as usize] = entry;
+    }
+
+    pub(super) fn note_change(&mut self, slot: Slot) {
+        self.changed_pages.insert(slot as usize / PAGE_JOBS);
     }
 
     pub(super) fn remove(&mut self, offset: Offset) {
-        if let Some(slot) = self.by_offset.remove(&offset) {
-            self.digest = self.digest.wrapping_sub(notes::digest(offset));
-            self.is_head_changed = true;
-            self.free.insert(slot);
-            self.set(slot, None);
-        }
-    }
-
-    fn set(&mut self, slot: usize, job: Option<Job>) {
-        self.slots[slot] = job;
-        if let Err(at) = self.changed_pages.binary_search(&(slot / PAGE_JOBS)) {
-            self.changed_pages.insert(at, slot / PAGE_JOBS);
-        }
+        let Some(slot) = self.find(offset).and_then(|index| self.order.remove(index)) else {
+            return;
+        };
+        self.digest = self.digest.wrapping_sub(notes::digest(offset));
+        self.is_head_changed = true;
+        self.entries[slot as usize] = Entry::default();
+        self.held.remove(&slot);
+        self.free.push(Reverse(slot));
+        self.note_change(slot);
     }
 
     pub(in crate::store) fn is_changed(&self) -> bool {
@@ -159,12 +254,7 @@ impl Lane {
         let stays = |offset: &Offset| finishing.binary_search(offset).is_err();
         let (mut commit, mut changed) = (None, Vec::new());
         if self.is_head_changed || !finishing.is_empty() {
-            commit = self
-                .by_offset
-                .keys()
-                .copied()
-                .find(stays)
-                .or(Some(self.next));
+            commit = self.offsets().find(stays).or(Some(self.next));
             let digest = finishing.iter().fold(self.digest, |sum, offset| {
                 sum.wrapping_sub(notes::digest(*offset))
             });
@@ -176,21 +266,12 @@ impl Lane {
             };
             changed.push((HEAD, Some(head.write())));
         }
+        let finished = finishing.iter().filter_map(|offset| self.slot_of(*offset));
         let mut pages = self.changed_pages.clone();
-        pages.extend(
-            finishing
-                .iter()
-                .map(|offset| self.by_offset[offset] / PAGE_JOBS),
-        );
-        pages.sort_unstable();
-        pages.dedup();
+        pages.extend(finished.map(|slot| slot as usize / PAGE_JOBS));
         for page in pages {
-            let jobs = self
-                .slots
-                .iter()
-                .skip(page * PAGE_JOBS)
-                .take(PAGE_JOBS)
-                .flatten();
+            let slots = page * PAGE_JOBS..(page + 1) * PAGE_JOBS;
+            let jobs = slots.filter_map(|index| self.at(slot_at(index)));
             let number = FIRST_PAGE.saturating_add(page.try_into().unwrap_or(u16::MAX));
             changed.push((
                 number,

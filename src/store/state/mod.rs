@@ -1,11 +1,15 @@
 //! Membership and acknowledgements as state machines, without I/O or locks.
 
 mod jobs;
+mod keys;
 mod lane;
+mod timers;
 mod turn;
 
-pub(super) use jobs::{JobId, Jobs, Now, Summary, TIME_LIMIT_PASSED};
-pub(super) use lane::{Lane, PAGE_JOBS};
+pub(super) use jobs::{JobId, Jobs, TIME_LIMIT_PASSED};
+pub(super) use keys::{KeyHash, LANES_MAX};
+pub(super) use lane::Lane;
+pub(super) use timers::Now;
 pub(super) use turn::Turn;
 
 /// What a token stands for now.

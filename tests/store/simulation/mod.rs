@@ -4,6 +4,7 @@
 //!
 //! `KLOG_SEED` is the first seed, and `KLOG_SEEDS` their number.
 
+mod backlog;
 mod calls;
 mod faults;
 mod model;
@@ -18,7 +19,7 @@ use klog::{Access, BackupOptions, ErrorKind, Offset, SimFs, TopicPartition};
 use crate::setup::*;
 use crate::support::random::Random;
 use calls::Call;
-use model::{Ack, DEAD, DELAY_MS, Finished, Job, Model};
+use model::{Ack, DELAY_MS, Finished, Job, Model};
 use world::{PROCESSES, Shape, World};
 
 const SEEDS: u64 = 60;
@@ -99,6 +100,10 @@ impl Run {
     /// Makes a call. Returns the disk after each of its operations, and the model for a power cut there.
     fn record(&mut self, at: usize) -> (Call, Vec<SimFs>, Model) {
         let call = self.draw(at);
+        self.record_call(call, at)
+    }
+
+    fn record_call(&mut self, call: Call, at: usize) -> (Call, Vec<SimFs>, Model) {
         let mut model = call.interrupted(&self.world.model);
         model.cut_power();
         self.world.sim.fs.record_moments();
@@ -146,22 +151,24 @@ impl Run {
         world.model.truncate("q", number, end.0);
     }
 
-    /// Deletes the dead letters, and moves the workers of the first partition while they run.
+    /// Discards the dead jobs, and moves the workers of the first partition while they run.
     fn reset(&mut self, at: usize) {
         let (store, world) = (self.world.store(at), &mut self.world);
         world.tick();
+        world.audit(false);
+        let dead = topic_status(&store, "q").groups[1].dead;
         store.delete_topic("q.dead.w", NOW).unwrap();
         let model = &mut world.model;
+        model.discard(dead);
         let target = self.random.between(
             model.needed_from(0, true),
             model.partitions[&("q", 0)].records.len() as i64 + 1,
         );
         admin::reset(&store.named("q"), "w", vec![(0, Some(Offset(target)))]).unwrap();
-        model.requeued = model.letters.len();
         for process in world.processes.iter_mut().flatten() {
             for (ack, job) in process
                 .unanswered
-                .extract_if(.., |(ack, _)| matches!(ack, Ack::Job((0 | DEAD, _))))
+                .extract_if(.., |(ack, _)| matches!(ack, Ack::Job((0, _))))
             {
                 let is_void = matches!(ack, Ack::Job((0, offset)) if offset >= target);
                 assert_eq!(
@@ -175,12 +182,12 @@ impl Run {
                 );
             }
         }
-        model.jobs.retain(|id, _| id.0 != DEAD);
+        let removed = &model.partitions[&("q", 0)].removed;
         for (id, job) in model.jobs.iter_mut().filter(|(id, _)| id.0 == 0) {
             *job = Job {
                 id: job.id,
                 key: job.key,
-                finished: if id.1 < target {
+                finished: if id.1 < target || removed.contains(&id.1) {
                     Finished::Yes
                 } else {
                     Finished::No
@@ -206,6 +213,7 @@ impl Run {
             "reset",
             "backup",
             "restore",
+            "long wait",
         ]);
         self.note(what, at);
         let (store, world) = (self.world.store(at), &mut self.world);
@@ -234,6 +242,7 @@ impl Run {
             }
             "truncate" => self.truncate(),
             "reset" => self.reset(at),
+            "long wait" => self.pass_waiting_jobs(at),
             "backup" => {
                 world.tick();
                 let dir = format!("/backup-{}", self.trace.len());
@@ -315,6 +324,8 @@ fn every_rule_of_the_store_holds() {
     let others = [
         "refusal",
         "idle worker",
+        "record removed from the queue",
+        "power cut in a long wait",
         "error",
         "error with unknown outcome",
         "timeout in send",

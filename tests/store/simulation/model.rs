@@ -6,6 +6,8 @@ use klog::store::Delivery;
 
 pub(super) const ATTEMPTS: u32 = 3;
 pub(super) const DELAY_MS: i64 = 1000;
+/// A wait during which far more jobs pass than the store can hold.
+pub(super) const LONG_DELAY_MS: i64 = 3_600_000;
 /// The partition number that stands for the dead-letter queue in a [`JobId`].
 pub(super) const DEAD: i32 = -1;
 
@@ -45,6 +47,8 @@ pub(super) struct Partition {
     pub(super) records: Vec<Rec>,
     /// Offsets at which a batch is known to start. A batch stays whole while any of its records is needed.
     pub(super) batches: BTreeSet<i64>,
+    /// The offsets that the queue's compaction has removed.
+    pub(super) removed: BTreeSet<i64>,
     /// How many must survive a power cut.
     pub(super) durable: usize,
     /// The commit of the ordered group: what survives a power cut, what survives a kill, and the highest possible.
@@ -166,6 +170,7 @@ impl Model {
         partition.kept_below = partition.kept_below.min(end);
         partition.records.truncate(end as usize);
         partition.batches.retain(|start| *start < end);
+        partition.removed.retain(|offset| *offset < end);
         partition.durable = partition.durable.min(end as usize);
         partition.commit = partition.commit.map(|commit| commit.min(end));
         self.jobs
@@ -365,6 +370,17 @@ impl Model {
         }
     }
 
+    /// The store has discarded its `count` dead jobs. The requeued ones stay.
+    pub(super) fn discard(&mut self, count: u64) {
+        if self.find_unmoved(count) > 0 {
+            for job in self.jobs.values_mut().filter(|job| job.may_be_dead()) {
+                job.finished = Finished::Maybe;
+                job.is_vague = true;
+            }
+        }
+        self.requeued = self.letters.len();
+    }
+
     /// A job that is certain to be due, and to be the first unfinished one of its key.
     pub(super) fn due_job(&self, now: i64) -> Option<JobId> {
         let is_due = |id: &JobId, job: &Job| {
@@ -389,6 +405,23 @@ impl Model {
         let mut jobs = self.jobs.iter();
         jobs.find(|(id, job)| is_due(id, job) && is_first(id, job))
             .map(|(id, _)| *id)
+    }
+
+    /// The queue lacks a record, which both groups must have finished for good.
+    pub(super) fn remove(&mut self, id @ (number, offset): JobId) {
+        let partition = self.partition("q", number);
+        if !partition.removed.insert(offset) {
+            return;
+        }
+        super::count("record removed from the queue");
+        assert!(
+            offset < partition.commit[2],
+            "{id:?} is removed before the ordered group has it"
+        );
+        partition.commit = partition.commit.map(|commit| commit.max(offset + 1));
+        let job = self.jobs.get_mut(&id).unwrap();
+        assert!(job.finished > Finished::No, "{id:?} is removed: {job:?}");
+        job.finished = Finished::Yes;
     }
 
     /// The first offset of the queue that a group has certainly not finished, or possibly not.
@@ -417,19 +450,21 @@ impl Model {
             .iter()
             .filter(|((topic, _), _)| *topic != "r" && only.is_none_or(|only| only == *topic))
         {
-            let from = if *topic == "q" {
-                partition
-                    .batches
-                    .range(..=self.needed_from(*number, false))
-                    .last()
-                    .copied()
-                    .unwrap_or(0)
-            } else {
-                0
+            let is_live = |offset: i64, record: &Rec| match *topic {
+                "q" => {
+                    let unread = partition.batches.range(..=partition.commit[1]).last();
+                    offset >= unread.copied().unwrap_or(0)
+                        || self.jobs[&(*number, offset)].finished <= Finished::Maybe
+                }
+                "t" => record.bytes.is_none() || latest.contains(&record.id),
+                _ => true,
             };
-            live.extend(partition.records[from as usize..].iter().filter(|record| {
-                *topic != "t" || record.bytes.is_none() || latest.contains(&record.id)
-            }));
+            let records = (0..).zip(&partition.records);
+            live.extend(
+                records
+                    .filter(|(offset, record)| is_live(*offset, record))
+                    .map(|(_, record)| record),
+            );
         }
         live.extend(self.letters.iter().filter(|_| only.is_none()));
         live.iter()

@@ -1,6 +1,6 @@
 //! A machine with three processes, and the checks of its files against the model.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use klog::TopicKind::{History, Queue, Ring, Table};
 use klog::store::{
@@ -8,7 +8,9 @@ use klog::store::{
 };
 use klog::{Access, CursorOptions, Offset, Store, TopicPartition};
 
-use super::model::{ATTEMPTS, Ack, DEAD, DELAY_MS, Finished, Model, Name, Partition, Rec};
+use super::model::{
+    ATTEMPTS, Ack, DEAD, DELAY_MS, Finished, LONG_DELAY_MS, Model, Name, Partition, Rec,
+};
 use crate::setup::*;
 use crate::support::random::Random;
 
@@ -261,6 +263,7 @@ impl World {
         let is_durable = !std::mem::take(&mut model.is_pending_deferred);
         let (pending, mut stored, mut starts) =
             (model.pending.take().unwrap_or_default(), 0, Vec::new());
+        let mut removed = Vec::new();
         for (topic, number) in model.partitions.keys().copied().collect::<Vec<_>>() {
             let log = manager.log(&TopicPartition::new(topic, number)).unwrap();
             let (known, start, end) = (
@@ -278,7 +281,8 @@ impl World {
                 "{topic}-{number} has lost the records from {end}"
             );
             model.truncate(topic, number, end);
-            let (mut cursor, mut count) = (log.cursor(Offset(start), CursorOptions::default()), 0);
+            let mut cursor = log.cursor(Offset(start), CursorOptions::default());
+            let mut missing: BTreeSet<_> = (start..end).collect();
             while let Some(record) = cursor.next_records(1).unwrap().get(0) {
                 let found = Rec::new(record.timestamp.0, record.key, record.value);
                 if pending.records.contains(&(topic, found.clone())) {
@@ -294,12 +298,15 @@ impl World {
                     "{topic}-{number} at {}",
                     record.offset
                 );
-                count += 1;
+                missing.remove(&record.offset.0);
             }
             assert!(
-                topic == "t" || count == end - start,
+                topic == "t" || topic == "q" || missing.is_empty(),
                 "{topic}-{number} has a gap"
             );
+            if topic == "q" {
+                removed.extend(missing.into_iter().map(|offset| (number, offset)));
+            }
             starts.push((topic, number, start));
         }
         assert!(
@@ -310,6 +317,9 @@ impl World {
             .ack
             .filter(|_| stored > 0)
             .inspect(|ack| model.acknowledge(*ack, Finished::Yes));
+        for id in removed {
+            model.remove(id);
+        }
         for (topic, number, start) in starts {
             let allowed = match topic {
                 "q" => model.needed_from(number, true),
@@ -440,7 +450,7 @@ impl World {
     }
 
     /// Acknowledges all that a process has or can receive now. Returns whether there was anything.
-    fn consume(&mut self, at: usize) -> bool {
+    pub(super) fn consume(&mut self, at: usize) -> bool {
         let jobs = self.take(at, 100).unwrap();
         self.start(at, jobs);
         for topic in &TOPICS[..3] {
@@ -460,6 +470,7 @@ impl World {
             self.sim.machine.deliver(0);
             self.model.blur();
         }
+        self.sim.clock.advance(LONG_DELAY_MS);
         let mut idle_rounds = 0;
         while idle_rounds < 4 {
             self.sim.clock.advance(DELAY_MS);

@@ -5,12 +5,11 @@ use std::time::Duration;
 use super::{Acks, Target};
 use crate::config::TopicKind;
 use crate::error::{Error, ErrorKind, Result};
-use crate::format::group_notes::Phase;
 use crate::io::Request;
 use crate::log::Log;
 use crate::store::engine::Parts;
-use crate::store::engine::catalog::{Topic, source_of};
-use crate::store::engine::group::{Group, Mode};
+use crate::store::engine::catalog::source_of;
+use crate::store::engine::group::Mode;
 use crate::store::{Nack, Retries};
 
 /// The consumers of a queue must store their results before they free anything. So a queue leaves as much space as it takes, up to
@@ -67,35 +66,6 @@ pub(super) fn wait_for_turn(target: &Target<'_>, acks: &[Acks<'_>]) -> Result<()
         Some(Err(e)) if e.kind() == ErrorKind::LogFull => Err(e),
         _ => Ok(()),
     }
-}
-
-/// Adds the retry that a full queue waits for, if there is one.
-pub(super) fn name_retry(refusal: Error, targets: &[Target<'_>]) -> Error {
-    let retry = |topic: &Topic, lane: usize| {
-        let log = &topic.logs[lane];
-        let slot = topic.groups.slot(&log.holding_group()?.1);
-        let Some(Group {
-            mode: Mode::Parallel(work),
-            ..
-        }) = &*slot.try_lock()?
-        else {
-            return None;
-        };
-        let job = work.jobs.lanes()[lane].jobs().next()?;
-        let Phase::Delayed(timer) = job.phase else {
-            return None;
-        };
-        let seconds = timer.due_ms.saturating_sub(log.now().0).max(0) / 1000;
-        Some(format!(
-            "the job at offset {} of {} is retried in {seconds} s and keeps all later ones, so shorten the delays or raise the limit",
-            job.offset,
-            log.partition()
-        ))
-    };
-    let found = targets
-        .iter()
-        .find_map(|Target { topic, .. }| (0..topic.logs.len()).find_map(|lane| retry(topic, lane)));
-    found.into_iter().fold(refusal, Error::context)
 }
 
 /// Whether consumers or expiry will remove records of a log that must stay now.

@@ -23,7 +23,7 @@ use crate::store::state::Standing;
 use crate::store::{Message, Position};
 use crate::types::{Offset, TimestampMs};
 
-use full::{can_free_space, give_way, leave_space_for_consumers, name_retry, wait_for_turn};
+use full::{can_free_space, give_way, leave_space_for_consumers, wait_for_turn};
 
 const BATCH_HEADER_BYTES: usize = 61;
 /// A get verifies the whole batch of its record.
@@ -235,7 +235,7 @@ pub(super) fn write(
             parts
                 .upkeep
                 .await_space(session, version, stopwatch.elapsed_ns());
-            return Ok(Reply::Full(name_retry(e, &targets)));
+            return Ok(Reply::Full(e));
         }
         Err(e) => return Err(e),
     }

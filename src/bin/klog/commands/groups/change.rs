@@ -220,6 +220,11 @@ fn plan(
                     "warning: {place}: offset {asked} is outside the log, so {offset} is used"
                 ));
             }
+            let compacted = klog::inspect::compacted_below(&klog::RealFs, &log).map_err(at)?;
+            if offset < compacted && old.is_none_or(|old| offset <= old) {
+                let place = place(&group, &partition);
+                notes.push(format!("warning: {place}: compaction has removed finished records below offset {compacted}, so only the others are replayed"));
+            }
             new = Some(offset);
         }
         let holds = holding_groups(&log).contains(&group);

@@ -324,6 +324,7 @@ impl Pusher<'_> {
                         quota: *budget / busy,
                         needs_key: is_config_fresh
                             && policy.is_some_and(|policy| policy.contains("compact")),
+                        skips_deleted: self.args.continue_after.contains(&Loss::Deleted),
                         skips: self.args.continue_after.contains(&Loss::Refused),
                     };
                     bytes = bytes.max(stream.send(&sending)? * busy);

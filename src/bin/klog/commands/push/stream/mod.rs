@@ -51,6 +51,8 @@ pub(super) struct Stream {
     /// The log's truncation counter when it was last compared with the progress.
     checked_at: Option<u64>,
     has_reported_gap: bool,
+    /// What a queue's compaction has removed below this offset was gone when the push began or was resumed.
+    gaps_known_below: Offset,
     writers: Writers,
 }
 
@@ -87,6 +89,7 @@ impl Stream {
             committed_locally: None,
             checked_at: None,
             has_reported_gap: false,
+            gaps_known_below: Offset::NONE,
         })
     }
 

@@ -1,5 +1,7 @@
 //! Reads a log and hands its records to the sender.
 
+use std::ops::Range;
+
 use klog::error::{Error, ErrorKind};
 use klog::format::record::Record;
 use klog::types::{Offset, TimestampMs};
@@ -25,6 +27,8 @@ pub(crate) struct Sending<'a> {
     pub(crate) needs_key: bool,
     /// Whether a refused record is skipped. Otherwise the stream is stuck at it.
     pub(crate) skips: bool,
+    /// The same for the records that a queue's compaction has removed.
+    pub(crate) skips_deleted: bool,
 }
 
 impl Stream {
@@ -88,13 +92,18 @@ impl Stream {
             };
             if records.is_empty() {
                 self.check_gap(is_at_risk, self.progress.next, end);
-                self.move_to(self.progress.next.max(end));
+                if self.may_pass(self.progress.next..end, sending) {
+                    self.move_to(self.progress.next.max(end));
+                }
                 break;
             }
             // The number of records that were sent or skipped, and the offset to continue at.
             let (mut passed, mut next) = (0, self.progress.next);
             for record in records.iter() {
                 self.check_gap(is_at_risk, next, record.offset);
+                if !self.may_pass(next..record.offset, sending) {
+                    break;
+                }
                 next = record.offset;
                 if next >= limit || bytes > sending.quota {
                     break;
@@ -138,6 +147,36 @@ impl Stream {
         }
         self.check_seams(seams)?;
         Ok(bytes)
+    }
+
+    /// `gap` holds no committed record. If a queue's compaction has removed unsent ones there, that counts as `deleted`.
+    fn may_pass(&mut self, gap: Range<Offset>, sending: &Sending<'_>) -> bool {
+        if gap.is_empty() || gap.start < self.gaps_known_below {
+            return true;
+        }
+        let compacted = match klog::inspect::compacted_below(&klog::RealFs, &self.log) {
+            Ok(compacted) if gap.start >= compacted => return true,
+            Ok(compacted) => compacted,
+            Err(e) => {
+                self.stop_reading(e);
+                return false;
+            }
+        };
+        let why = format!(
+            "{}: finished jobs between the offsets {} and {compacted} were deleted locally before they were pushed",
+            self.log.partition(),
+            gap.start
+        );
+        if sending.skips_deleted {
+            eprintln!("klog: warning: {why}; continuing with the others");
+            self.gaps_known_below = compacted;
+        } else {
+            let text = format!(
+                "{why}; --continue-after deleted sends the others, and --local-group keeps later ones"
+            );
+            self.stuck = Some(Error::new(klog::ErrorKind::OffsetOutOfRange, text));
+        }
+        sending.skips_deleted
     }
 
     /// `from..to` holds no committed record.

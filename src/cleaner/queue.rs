@@ -1,0 +1,177 @@
+//! Removes the records that every group has finished from the middle of a store's queue.
+//!
+//! The other records keep their offsets. A batch without any of them is dropped, unless it has a producer or ends its segment. It
+//! then stays as an empty one, so that sequences remain complete, and a gap between two segments still means lost records.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use super::output::Files;
+use super::pass::PassOptions;
+use super::rewrite::Rewriter;
+use super::source::Source;
+use super::superseded::Superseded;
+use crate::error::Result;
+use crate::format::batch::BatchHeader;
+use crate::log::{Log, Shape};
+use crate::segment::Segment;
+use crate::types::{MAX_RELATIVE_OFFSET, Offset, to_usize};
+
+/// The records of a queue that some group has not finished.
+#[derive(Clone, Debug)]
+pub(crate) struct Needed {
+    /// All records from this offset on.
+    from: Offset,
+    /// The others, in ascending order.
+    offsets: Vec<Offset>,
+}
+
+impl Needed {
+    pub(crate) fn new(from: Offset, mut offsets: Vec<Offset>) -> Self {
+        offsets.retain(|offset| *offset < from);
+        offsets.sort_unstable();
+        offsets.dedup();
+        Self { from, offsets }
+    }
+
+    /// The offsets among which some records are needed and others not. None before them is needed, and all after them are.
+    pub(crate) fn sparse(&self) -> Range<Offset> {
+        self.offsets.first().copied().unwrap_or(self.from)..self.from
+    }
+
+    fn listed(&self, range: &Range<Offset>) -> &[Offset] {
+        let index = |bound| self.offsets.partition_point(|offset| *offset < bound);
+        &self.offsets[index(range.start)..index(range.end.max(range.start))]
+    }
+
+    /// How many offsets of a range are needed.
+    pub(crate) fn count(&self, range: &Range<Offset>) -> i64 {
+        let listed = i64::try_from(self.listed(range).len()).unwrap_or(i64::MAX);
+        listed + (range.end - range.start.max(self.from)).max(0)
+    }
+
+    fn contains(&self, offset: Offset) -> bool {
+        offset >= self.from || self.offsets.binary_search(&offset).is_ok()
+    }
+
+    /// Whether it has all that `later` needs in a range.
+    pub(crate) fn includes(&self, later: &Self, range: &Range<Offset>) -> bool {
+        later.from.max(range.start) >= self.from.min(range.end)
+            && later
+                .listed(range)
+                .iter()
+                .all(|offset| self.contains(*offset))
+    }
+}
+
+fn offsets_of(header: &BatchHeader) -> Range<Offset> {
+    // An old format stores only the last offset.
+    let first = if header.is_v2() {
+        header.base_offset
+    } else {
+        Offset::ZERO
+    };
+    first..header.last_offset.saturating_next()
+}
+
+/// Reads and rewrites the segments of one queue. The caller of a rewrite excludes other cleaning.
+pub(crate) struct QueueCleaner<'a> {
+    log: &'a Log,
+    needed: &'a Needed,
+    options: PassOptions,
+    rewriter: Rewriter,
+}
+
+impl<'a> QueueCleaner<'a> {
+    pub(crate) fn new(log: &'a Log, needed: &'a Needed) -> Self {
+        let body_bytes_max = to_usize(u64::from(log.config().max_decompressed_message_bytes));
+        let superseded = Superseded::new(Offset::ZERO, Offset::ZERO, 0);
+        Self {
+            log,
+            needed,
+            options: PassOptions::new(log.now(), 0),
+            rewriter: Rewriter::new(body_bytes_max, None, superseded),
+        }
+    }
+
+    /// About how many bytes a rewrite frees in the batches that have `offsets`, among the first `bytes` of a segment.
+    pub(crate) fn measure(
+        &mut self,
+        segment: &Arc<Segment>,
+        bytes: u64,
+        offsets: &Range<Offset>,
+    ) -> Result<u64> {
+        let start = segment.position_of(offsets.start, bytes)?.unwrap_or(bytes);
+        let mut source = Source::new(segment, start..bytes, Offset::MAX, &self.options);
+        let mut freed = 0;
+        while let Some(scanned) = source.next()? {
+            let header = &scanned.header;
+            let own = offsets_of(header);
+            if own.start >= offsets.end {
+                break;
+            }
+            let size = u64::from(header.size_bytes);
+            let needed = self.needed.count(&own);
+            if header.record_count == 0
+                || header.attributes.is_control()
+                || needed == own.end - own.start
+            {
+                continue;
+            }
+            if needed == 0 {
+                freed += size;
+                continue;
+            }
+            let batch = source.reader.bytes_of(&scanned)?;
+            let is_finished = |offset| offset >= offsets.start && !self.needed.contains(offset);
+            freed += self.rewriter.share_of(&batch, is_finished)?;
+        }
+        Ok(freed)
+    }
+
+    /// Replaces consecutive closed segments, which end at `end`, with one. `confirm` must run the swap that it gets, or fail.
+    pub(crate) fn rewrite(
+        &mut self,
+        segments: &[Arc<Segment>],
+        end: Offset,
+        shape: Shape,
+        confirm: impl FnOnce(&mut dyn FnMut() -> Result<()>) -> Result<()>,
+    ) -> Result<u64> {
+        let Some((first, last)) = segments.first().zip(segments.last()) else {
+            return Ok(0);
+        };
+        let mut files = Files::begin(
+            self.log,
+            first.base_offset(),
+            last.modified()?,
+            MAX_RELATIVE_OFFSET.into(),
+        )?;
+        let mut written = 0;
+        for segment in segments {
+            let aborted = segment.aborted_txns()?;
+            let mut source = Source::new(segment, 0..segment.size_bytes(), end, &self.options);
+            while let Some(scanned) = source.next()? {
+                let header = &scanned.header;
+                let is_last = Arc::ptr_eq(segment, last) && scanned.end() == segment.size_bytes();
+                let stays = is_last || header.has_producer_id() || header.attributes.is_control();
+                if !stays && self.needed.count(&offsets_of(header)) == 0 {
+                    continue;
+                }
+                let locate = |e| source.name.put_on(e, &scanned);
+                let batch = source.reader.bytes_of(&scanned).map_err(locate)?;
+                let bytes = self
+                    .rewriter
+                    .without(&batch, |record| !self.needed.contains(record.offset));
+                let marker =
+                    aborted.binary_search_by_key(&header.last_offset, |txn| txn.last_offset);
+                written += files.add(bytes.map_err(locate)?, marker.ok().map(|at| aborted[at]))?;
+            }
+        }
+        written += files.finish()?;
+        confirm(&mut || {
+            self.log
+                .replace_segments(files.hand_over(), segments, shape)
+        })?;
+        Ok(written)
+    }
+}

@@ -1,0 +1,63 @@
+//! Which records of a store's queue its groups have not finished.
+
+use super::Groups;
+use super::store::State;
+use crate::cleaner::queue::Needed;
+use crate::error::Result;
+use crate::format::group_notes::read_jobs;
+use crate::log::{Consumers, Log};
+use crate::types::Offset;
+
+impl Groups {
+    /// What the groups in `klog.retention.groups` need. Power loss may still add to it.
+    pub(in crate::manager) fn needed(&self, log: &Log) -> Result<Needed> {
+        self.with_needed(log, Ok)
+    }
+
+    /// As [`Self::needed`], but durably.
+    pub(in crate::manager) fn durably_needed(&self, log: &Log) -> Result<Needed> {
+        let needed = self.needed(log)?;
+        for group in &log.config().retention_groups {
+            self.store.durable_position(log, group)?;
+        }
+        Ok(needed)
+    }
+
+    /// Runs `then` while no group can get or change its position in `__consumer_offsets`.
+    pub(in crate::manager) fn with_needed<T>(
+        &self,
+        log: &Log,
+        then: impl FnOnce(Needed) -> Result<T>,
+    ) -> Result<T> {
+        let mut state = self.store.lock();
+        let config = log.config();
+        // A queue without a group keeps everything.
+        let mut from = if config.retention_groups.is_empty() {
+            Offset::ZERO
+        } else {
+            Offset::MAX
+        };
+        let mut offsets = Vec::new();
+        for group in &config.retention_groups {
+            from = from.min(add_unfinished(&mut state, log, group, &mut offsets)?);
+        }
+        then(Needed::new(from.min(log.last_stable_offset()), offsets))
+    }
+}
+
+/// Adds the unfinished records that a group has read, and returns the offset from which it needs all.
+fn add_unfinished(
+    state: &mut State,
+    log: &Log,
+    group: &str,
+    offsets: &mut Vec<Offset>,
+) -> Result<Offset> {
+    let noted = state.noted(log, group)?;
+    let Some((committed, identity)) = noted.position.zip(log.identity()?) else {
+        return Ok(Offset::ZERO);
+    };
+    let head = read_jobs(committed, &noted.notes, |_, job| offsets.push(job.offset));
+    Ok(head.map_or(committed, |head| {
+        head.valid_below(committed, &identity, log.end_offset())
+    }))
+}

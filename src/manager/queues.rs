@@ -1,0 +1,354 @@
+//! Compacts a store's queues, where an unfinished job keeps whole segments from being deleted.
+//!
+//! The cleaner checkpoint of a queue is at or above the end of every segment that has lost records in this way.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::{Arc, Weak};
+
+use parking_lot::Mutex;
+
+use super::LowerParts;
+use super::cleaning::{Cleaning, Work};
+use super::compaction::Compaction;
+use super::context::Context;
+use super::dirs::Dirs;
+use super::groups::Groups;
+use crate::cleaner::queue::{Needed, QueueCleaner};
+use crate::config::TopicKind;
+use crate::error::{Error, ErrorKind, Result};
+use crate::log::{Log, note_atomic_writes, with_limits};
+use crate::segment::{BatchScan, Segment};
+use crate::types::{MAX_RELATIVE_OFFSET, Offset, TimestampMs, TopicPartition};
+
+/// What the files of a segment take besides its records, roughly.
+pub(super) const SEGMENT_OVERHEAD: u64 = 16 << 10;
+/// The background looks at a queue after this time, or once it has this many more segments.
+const LOOK_INTERVAL_MS: i64 = 10_000;
+const LOOK_SEGMENTS: usize = 2;
+
+/// A segment with finished records that follow an unfinished one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Sparse {
+    pub(super) base: Offset,
+    pub(super) bytes: u64,
+    /// The bytes of those records.
+    pub(super) finished: u64,
+    pub(super) is_active: bool,
+}
+
+impl Sparse {
+    /// What its compaction frees. The active segment must be rolled for that.
+    pub(super) fn gain(&self) -> u64 {
+        self.finished
+            .saturating_sub(u64::from(self.is_active) * SEGMENT_OVERHEAD)
+    }
+
+    /// Whether its compaction writes no more than it frees.
+    pub(super) fn is_cheap(&self) -> bool {
+        2 * self.gain() >= self.bytes
+    }
+}
+
+/// Chooses the next segment: the cheap one that frees most. Another is chosen only if all together free `worthwhile` bytes.
+pub(super) fn choose<T>(
+    all: impl Iterator<Item = (T, Sparse)> + Clone,
+    worthwhile: u64,
+) -> Option<(T, Sparse)> {
+    let all = all.filter(|(_, sparse)| sparse.gain() > 0);
+    let total: u64 = all.clone().map(|(_, sparse)| sparse.gain()).sum();
+    let cheap = all.clone().filter(|(_, sparse)| sparse.is_cheap());
+    cheap.max_by_key(|(_, sparse)| sparse.gain()).or_else(|| {
+        let best = all.max_by_key(|(_, sparse)| sparse.gain() * 1000 / sparse.bytes);
+        best.filter(|_| total >= worthwhile)
+    })
+}
+
+/// The result of reading a segment, which holds while its `offsets` have as many `needed` records.
+#[derive(Clone)]
+struct Measured {
+    offsets: Range<Offset>,
+    needed: i64,
+    finished: u64,
+}
+
+/// What is known about a segment, by base offset.
+type Known<T> = BTreeMap<Offset, (Weak<Segment>, T)>;
+
+fn recall<T: Clone>(known: &Known<T>, segment: &Arc<Segment>) -> Option<T> {
+    let (then, value) = known.get(&segment.base_offset())?;
+    (then.as_ptr() == Arc::as_ptr(segment)).then(|| value.clone())
+}
+
+#[derive(Default)]
+struct Memory {
+    measured: Known<Measured>,
+    records: Known<u64>,
+    /// When the background has last looked, and how many segments it has left.
+    look: Option<(TimestampMs, usize)>,
+}
+
+pub(super) struct Queues {
+    /// A leaf lock.
+    memory: Mutex<BTreeMap<TopicPartition, Memory>>,
+    context: Arc<Context>,
+    dirs: Arc<Dirs>,
+    cleaning: Arc<Cleaning>,
+    groups: Arc<Groups>,
+}
+
+fn is_compacted(log: &Log) -> bool {
+    let config = log.config();
+    config.kind() == Some(TopicKind::Queue)
+        && config.rules.is_managed
+        && config.forbids_deletion().is_none()
+}
+
+impl Queues {
+    pub(super) fn new(lower: &LowerParts, groups: &Arc<Groups>) -> Self {
+        Self {
+            memory: Mutex::default(),
+            context: Arc::clone(&lower.context),
+            dirs: Arc::clone(&lower.dirs),
+            cleaning: Arc::clone(&lower.cleaning),
+            groups: Arc::clone(groups),
+        }
+    }
+
+    fn with_memory<T>(&self, log: &Log, work: impl FnOnce(&mut Memory) -> T) -> T {
+        work(
+            self.memory
+                .lock()
+                .entry(log.partition().clone())
+                .or_default(),
+        )
+    }
+
+    /// The segments of a log that compaction would shrink. A corrupt one is left alone.
+    pub(super) fn survey(&self, log: &Log) -> Result<Vec<Sparse>> {
+        if !is_compacted(log) {
+            return Ok(Vec::new());
+        }
+        let needed = self.groups.needed(log)?;
+        let sparse = needed.sparse();
+        let mut cleaner = QueueCleaner::new(log, &needed);
+        let before = self.with_memory(log, |memory| std::mem::take(&mut memory.measured));
+        let mut known = Known::new();
+        let mut found = Vec::new();
+        for (segment, next) in with_limits(log.segments().as_slice(), Offset::MAX) {
+            let base = segment.base_offset();
+            let offsets = base.max(sparse.start)..next.min(sparse.end);
+            let count = needed.count(&offsets);
+            if count >= offsets.end - offsets.start {
+                continue;
+            }
+            let bytes = segment.size_bytes();
+            let earlier = recall(&before, segment)
+                .filter(|then| then.offsets == offsets && then.needed == count);
+            let finished = match earlier.map_or_else(
+                || cleaner.measure(segment, bytes, &offsets),
+                |then| Ok(then.finished),
+            ) {
+                Err(e) if e.is_corrupt_data() => 0,
+                measured => measured?,
+            };
+            let measured = Measured {
+                offsets,
+                needed: count,
+                finished,
+            };
+            known.insert(base, (Arc::downgrade(segment), measured));
+            found.push(Sparse {
+                base,
+                bytes,
+                finished,
+                is_active: next == Offset::MAX,
+            });
+        }
+        self.with_memory(log, |memory| memory.measured = known);
+        Ok(found)
+    }
+
+    /// Compacts one segment, together with small ones before it. Returns whether the log has shrunk.
+    pub(super) fn compact(&self, log: &Log, work: &Work<'_>, chosen: Sparse) -> Result<bool> {
+        Compaction::take_headroom(log, work, None)?;
+        if work.watch().is_aborted() {
+            return Err(self.cleaning.not_free(log.partition()));
+        }
+        let rewritten = self.rewrite(log, chosen);
+        if rewritten.as_ref().is_err_and(Error::is_corrupt_data) {
+            self.with_memory(log, |memory| {
+                memory
+                    .measured
+                    .entry(chosen.base)
+                    .and_modify(|(_, known)| known.finished = 0);
+            });
+        }
+        rewritten.map_err(|e| log.dir_health().judge(e))
+    }
+
+    fn rewrite(&self, log: &Log, chosen: Sparse) -> Result<bool> {
+        if chosen.base == log.ends().0.segment_base {
+            log.roll_for_upkeep()?;
+        }
+        log.flush()?;
+        let (segments, shape) = log.segments_and_shape();
+        let all = segments.as_slice();
+        let at = all.binary_search_by_key(&chosen.base, |segment| segment.base_offset());
+        let Some((at, next)) = at.ok().and_then(|at| Some((at, all.get(at + 1)?))) else {
+            return Ok(false);
+        };
+        let end = next.base_offset();
+        let run = &all[at - count_merged(&all[..at], chosen, end)..=at];
+        let offsets = run[0].base_offset()..end;
+        let needed = self.groups.durably_needed(log)?;
+        // From now on a backup must take the queue and the committed offsets from one instant.
+        let dir = log.dir_health();
+        log.essential(|| note_atomic_writes(self.context.fs(), dir.path()))?;
+        if self.dirs.cleaner_offset(log)? < Some(end) {
+            log.essential(|| self.dirs.store_cleaner_offset(log, end))?;
+        }
+        let confirm = |swap: &mut dyn FnMut() -> Result<()>| {
+            self.groups.with_needed(log, |now: Needed| {
+                if needed.includes(&now, &offsets) {
+                    return swap();
+                }
+                let text = format!(
+                    "a group of {} was created or reset during the compaction",
+                    log.partition()
+                );
+                Err(Error::new(ErrorKind::CleanAborted, text))
+            })
+        };
+        let bytes = run.iter().map(|segment| segment.size_bytes()).sum();
+        let written = log.rewriting(bytes, || {
+            QueueCleaner::new(log, &needed).rewrite(run, end, shape, confirm)
+        })?;
+        log.remove_due(TimestampMs(i64::MAX))?;
+        Ok(written < bytes)
+    }
+
+    /// Keeps the finished records of each queue within twice the segment size, or within its unfinished ones.
+    pub(super) fn compact_in_background(&self, logs: &[Arc<Log>]) -> Result<()> {
+        let is_listed = |partition: &TopicPartition| {
+            logs.binary_search_by(|log| log.partition().cmp(partition))
+                .is_ok()
+        };
+        self.memory
+            .lock()
+            .retain(|partition, _| is_listed(partition));
+        let mut outcome = Ok(());
+        for log in logs
+            .iter()
+            .filter(|log| is_compacted(log) && self.is_due(log))
+        {
+            let compacted = self.compact_cheap(log);
+            let now = self.context.clock().monotonic();
+            self.with_memory(log, |memory| {
+                memory.look = Some((now, log.segments().len()));
+            });
+            match compacted {
+                Err(e)
+                    if log.is_deleted()
+                        || e.lacks_space()
+                        || e.kind() == ErrorKind::CleanAborted => {}
+                Err(e) if matches!(e.kind(), ErrorKind::Busy | ErrorKind::CleanPaused) => {}
+                compacted => outcome = outcome.and(compacted),
+            }
+        }
+        outcome
+    }
+
+    fn is_due(&self, log: &Log) -> bool {
+        let now = self.context.clock().monotonic();
+        let count = log.segments().len();
+        let look = self.with_memory(log, |memory| memory.look);
+        count > LOOK_SEGMENTS
+            && look.is_none_or(|(then, before)| {
+                now.0 - then.0 >= LOOK_INTERVAL_MS || count >= before + LOOK_SEGMENTS
+            })
+    }
+
+    fn compact_cheap(&self, log: &Log) -> Result<()> {
+        let mut cheap = self.survey(log)?;
+        cheap.retain(|sparse| sparse.is_cheap() && !sparse.is_active);
+        if cheap.iter().map(Sparse::gain).sum::<u64>() < 2 * u64::from(log.config().roll_bytes()) {
+            return Ok(());
+        }
+        for sparse in cheap {
+            self.context.check_writable()?;
+            let Some(work) = self.cleaning.begin(log.partition())? else {
+                break;
+            };
+            log.resume()?;
+            self.compact(log, &work, sparse)?;
+        }
+        Ok(())
+    }
+
+    /// How many records a queue has at `offsets`, without those that compaction has removed. Any other log has no such gaps.
+    pub(super) fn count_records(&self, log: &Log, offsets: Range<Offset>) -> Result<u64> {
+        let distance = |range: Range<Offset>| u64::try_from(range.end - range.start).unwrap_or(0);
+        let is_queue = log.config().kind() == Some(TopicKind::Queue);
+        let compacted = is_queue
+            .then(|| self.dirs.cleaner_offset(log))
+            .transpose()?
+            .flatten();
+        let Some(compacted) = compacted.filter(|end| *end > offsets.start) else {
+            return Ok(distance(offsets));
+        };
+        let mut known = self.with_memory(log, |memory| std::mem::take(&mut memory.records));
+        known.retain(|_, (segment, _)| segment.strong_count() > 0);
+        let mut count = 0;
+        for (segment, next) in with_limits(log.segments().as_slice(), Offset::MAX) {
+            let whole = segment.base_offset()..next;
+            let part = whole.start.max(offsets.start)..whole.end.min(offsets.end);
+            count += if part.is_empty() || whole.start >= compacted {
+                distance(part)
+            } else if part == whole {
+                let records =
+                    recall(&known, segment).map_or_else(|| count_in(segment, &part), Ok)?;
+                known.insert(whole.start, (Arc::downgrade(segment), records));
+                records
+            } else {
+                count_in(segment, &part)?
+            };
+        }
+        self.with_memory(log, |memory| memory.records = known);
+        Ok(count)
+    }
+}
+
+/// How many of the segments `before` the chosen one are merged with it.
+///
+/// Each is at most twice as large as what follows it in the result, so a record is copied only a few times. Together they take
+/// a quarter of what the compaction frees at most.
+fn count_merged(before: &[Arc<Segment>], chosen: Sparse, end: Offset) -> usize {
+    let mut kept = chosen.bytes.saturating_sub(chosen.finished);
+    let mut allowance = chosen.finished / 4 + SEGMENT_OVERHEAD;
+    let merged = before.iter().rev().take_while(|segment| {
+        let bytes = segment.size_bytes();
+        let is_near = end - segment.base_offset() <= i64::from(MAX_RELATIVE_OFFSET);
+        let fits = is_near && bytes <= allowance && bytes <= 2 * kept + SEGMENT_OVERHEAD;
+        kept += bytes;
+        allowance = allowance.saturating_sub(bytes);
+        fits
+    });
+    merged.count()
+}
+
+/// Counts by the headers, so a batch that reaches beyond the `offsets` may count for a few records too many.
+fn count_in(segment: &Arc<Segment>, offsets: &Range<Offset>) -> Result<u64> {
+    let bytes = segment.size_bytes();
+    let start = segment.position_of(offsets.start, bytes)?.unwrap_or(bytes);
+    let mut scan = BatchScan::headers(Arc::clone(segment.file()), start..bytes);
+    let mut count = 0;
+    while let Some(header) = scan.next_batch()?.map(|batch| batch.header)
+        && header.base_offset < offsets.end
+    {
+        let inside = header.last_offset.saturating_next().min(offsets.end)
+            - header.base_offset.max(offsets.start);
+        count += u64::try_from(inside.min(header.record_count.into())).unwrap_or(0);
+    }
+    Ok(count)
+}
