@@ -27,17 +27,32 @@ pub(super) const SEGMENT_OVERHEAD: u64 = 16 << 10;
 const LOOK_INTERVAL_MS: i64 = 10_000;
 const LOOK_SEGMENTS: usize = 2;
 
-/// A segment with finished records that follow an unfinished one.
+/// A segment with both finished and unfinished records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Sparse {
     pub(super) base: Offset,
     pub(super) bytes: u64,
-    /// The bytes of those records.
+    /// The bytes of the finished records that follow an unfinished one.
     pub(super) finished: u64,
+    /// The bytes before the queue's first unfinished record. They count only on a full disk, as a split frees them otherwise.
+    pub(super) spent: u64,
     pub(super) is_active: bool,
 }
 
 impl Sparse {
+    /// What its compaction writes.
+    pub(super) fn kept(&self) -> u64 {
+        self.bytes.saturating_sub(self.finished + self.spent)
+    }
+
+    pub(super) fn with_spent_as_finished(self) -> Self {
+        Self {
+            finished: self.finished + self.spent,
+            spent: 0,
+            ..self
+        }
+    }
+
     /// What its compaction frees. The active segment must be rolled for that.
     pub(super) fn gain(&self) -> u64 {
         self.finished
@@ -70,6 +85,7 @@ struct Measured {
     offsets: Range<Offset>,
     needed: i64,
     finished: u64,
+    spent: u64,
 }
 
 /// What is known about a segment, by base offset.
@@ -139,29 +155,38 @@ impl Queues {
             let base = segment.base_offset();
             let offsets = base.max(sparse.start)..next.min(sparse.end);
             let count = needed.count(&offsets);
-            if count >= offsets.end - offsets.start {
+            let has_gaps = count < offsets.end - offsets.start;
+            let has_spent = base < sparse.start && sparse.start < next;
+            if !has_gaps && !has_spent {
                 continue;
             }
             let bytes = segment.size_bytes();
             let earlier = recall(&before, segment)
                 .filter(|then| then.offsets == offsets && then.needed == count);
-            let finished = match earlier.map_or_else(
-                || cleaner.measure(segment, bytes, &offsets),
-                |then| Ok(then.finished),
-            ) {
-                Err(e) if e.is_corrupt_data() => 0,
+            let measure = || -> Result<_> {
+                if let Some(then) = earlier {
+                    return Ok((then.spent, then.finished));
+                }
+                let spent = segment.position_of(offsets.start, bytes)?.unwrap_or(0);
+                let finished = has_gaps.then(|| cleaner.measure(segment, bytes, &offsets));
+                Ok((spent, finished.transpose()?.unwrap_or(0)))
+            };
+            let (spent, finished) = match measure() {
+                Err(e) if e.is_corrupt_data() => (0, 0),
                 measured => measured?,
             };
             let measured = Measured {
                 offsets,
                 needed: count,
                 finished,
+                spent,
             };
             known.insert(base, (Arc::downgrade(segment), measured));
             found.push(Sparse {
                 base,
                 bytes,
                 finished,
+                spent,
                 is_active: next == Offset::MAX,
             });
         }
@@ -178,10 +203,10 @@ impl Queues {
         let rewritten = self.rewrite(log, chosen);
         if rewritten.as_ref().is_err_and(Error::is_corrupt_data) {
             self.with_memory(log, |memory| {
-                memory
-                    .measured
-                    .entry(chosen.base)
-                    .and_modify(|(_, known)| known.finished = 0);
+                memory.measured.entry(chosen.base).and_modify(|(_, known)| {
+                    known.finished = 0;
+                    known.spent = 0;
+                });
             });
         }
         rewritten.map_err(|e| log.dir_health().judge(e))
@@ -324,7 +349,7 @@ impl Queues {
 /// Each is at most twice as large as what follows it in the result, so a record is copied only a few times. Together they take
 /// a quarter of what the compaction frees at most.
 fn count_merged(before: &[Arc<Segment>], chosen: Sparse, end: Offset) -> usize {
-    let mut kept = chosen.bytes.saturating_sub(chosen.finished);
+    let mut kept = chosen.kept();
     let mut allowance = chosen.finished / 4 + SEGMENT_OVERHEAD;
     let merged = before.iter().rev().take_while(|segment| {
         let bytes = segment.size_bytes();

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::thread;
 use std::time::Duration;
 
-use klog::TopicKind::{Queue, Table};
+use klog::TopicKind::{History, Queue, Table};
 use klog::io::Volume;
 use klog::io::sim::OpKind;
 use klog::store::{Delivery, Message, Nack, Setting, Subscription, Topic, Transaction, admin};
@@ -106,6 +106,67 @@ fn many_times_the_space_passes_jobs_that_wait() {
 }
 
 #[test]
+fn a_full_disk_is_freed_wherever_in_its_segment_a_job_waits() {
+    for before in [500, 1500, 2500] {
+        let sim = Sim::new();
+        sim.fs.set_volume(Volume {
+            bytes: 1 << 30,
+            block_bytes: 4096,
+        });
+        let process = sim.start();
+        let store = process.store();
+        let jobs = worker(&store.topic("q", Queue).unwrap(), &retries(5, 0));
+        sim.fs
+            .set_capacity(sim.fs.bytes_used_below(Path::new("/")) + (4 << 20));
+        pass(store, &jobs, before, 1);
+        let waiting = pass(store, &jobs, 8000, usize::MAX);
+        assert_eq!(waiting, [before as i64 + 3]);
+        assert_eq!(offsets(&read(&store.named("q")))[..1], waiting);
+    }
+}
+
+#[test]
+fn due_jobs_store_their_results_in_a_full_store_in_which_most_jobs_wait() {
+    for is_transaction in [true, false] {
+        let process = Sim::new().start_with(limited(4 << 20));
+        let store = process.store();
+        let queue = store.topic("q", Queue).unwrap();
+        let results = store.topic("results", History).unwrap();
+        let jobs = worker(&queue, &retries(5, 0));
+        let job = |n| {
+            vec![Message::unkeyed(
+                [if n % 10 < 6 { b'w' } else { b'-' }; 2000],
+            )]
+        };
+        let sent = (0..10_000)
+            .take_while(|n| queue.send_all(job(*n), NOW).is_ok())
+            .count();
+        for _ in 0..sent {
+            let job = jobs.receive(NOW).unwrap();
+            if waits(&job) {
+                store.nack(job.token, Nack::Postpone(DAY), NOW).unwrap();
+                continue;
+            }
+            let result = || vec![Message::unkeyed([0; 1500])];
+            let finish = || {
+                if is_transaction {
+                    return store.update(NOW, |tx| {
+                        tx.send_all(&results, result()).and(tx.ack(job.token))
+                    });
+                }
+                results.send_all(result(), &NOW.in_handler(true))?;
+                store.ack(job.token, NOW)
+            };
+            // A call that may wait repeats itself after a compaction.
+            finish()
+                .or_else(|_| finish())
+                .or_else(|_| finish())
+                .unwrap();
+        }
+    }
+}
+
+#[test]
 fn without_a_limit_the_background_compacts() {
     let sim = Sim::new();
     let process = sim.start();
@@ -132,7 +193,7 @@ fn every_group_keeps_its_records_and_a_rewind_replays_what_remains() {
     let slow = queue.subscribe("slow").unwrap();
     pass(store, &jobs, 1000, 2000);
     let fill = || {
-        (0..)
+        (0..10_000)
             .take_while(|_| {
                 queue
                     .send_all(vec![Message::unkeyed([0; 1000])], NOW)
@@ -192,7 +253,7 @@ fn a_backup_beside_compaction_has_the_record_of_each_unfinished_job() {
     thread::scope(|threads| {
         threads.spawn(|| {
             for round in 0..120 {
-                let mut records = vec![Message::unkeyed([b'-'; 20_000]); 4];
+                let mut records = vec![Message::unkeyed(vec![b'-'; 20_000]); 4];
                 records.extend((round % 3 == 0).then(|| Message::unkeyed("w")));
                 let send = |tx: &mut Transaction| {
                     add(tx, &sums, "sent", records.len() as u64)

@@ -10,7 +10,7 @@ const MAX_AGE_MS: i64 = 60_000;
 
 fn expiring(store: &Store, name: &str, kind: TopicKind) -> Topic {
     declare(store, name, kind, |options| {
-        options.max_age_ms = Setting::Limit(MAX_AGE_MS as u64)
+        options.max_age_ms = Setting::Limit(MAX_AGE_MS as u64);
     })
     .unwrap()
 }

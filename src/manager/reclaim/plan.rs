@@ -59,7 +59,8 @@ fn run(steps: impl IntoIterator<Item = (usize, Step)>) -> Option<Plan> {
 pub(super) fn without_headroom(state: &State) -> Plan {
     let small = state
         .sparse()
-        .filter(|(_, sparse)| sparse.bytes - sparse.finished <= RESERVED_REWRITE_BYTES);
+        .filter(|(_, sparse)| sparse.kept() <= RESERVED_REWRITE_BYTES)
+        .map(|(at, sparse)| (at, sparse.with_spent_as_finished()));
     free_of_charge(state, 1)
         .or_else(|| compact_queue(small, u64::MAX))
         .or_else(|| state.has_busy_log().then_some(Plan::Wait))
