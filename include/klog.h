@@ -513,6 +513,12 @@ inline Struct klog_init() {
 #define KLOG_CALL_NOTIFY 1
 
 /**
+ * Call: the caller is running a job. Its send may use half of the space that a queue leaves to its consumers. If only the waiting
+ * jobs could free space, it fails with KLOG_ERR_LOG_FULL after 5 seconds; postpone the job then. Other calls ignore it.
+ */
+#define KLOG_CALL_IN_HANDLER 2
+
+/**
  * Topic: whatever kind it has.
  */
 #define KLOG_TOPIC_EXISTING 0

@@ -9,6 +9,13 @@
 namespace klog {
 inline namespace v0 {
 
+namespace detail {
+
+/** Whether this thread is running a handler of Topic::work. */
+inline thread_local bool is_in_handler = false;
+
+} // namespace detail
+
 /** How long a call of a store waits for records or space. See klog_call. */
 struct CallOptions {
     /** 0 does not wait, and -1 waits without a limit. */
@@ -17,7 +24,9 @@ struct CallOptions {
     /** KLOG_CALL_NOTIFY, for event loops. */
     std::uint32_t flags = 0;
 
-    klog_call raw() const noexcept { return {timeout.count(), detail::cancel_of(cancel), flags, 0}; }
+    klog_call raw() const noexcept {
+        return {timeout.count(), detail::cancel_of(cancel), detail::is_in_handler ? flags | KLOG_CALL_IN_HANDLER : flags, 0};
+    }
 };
 
 namespace detail {

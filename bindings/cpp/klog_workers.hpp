@@ -104,8 +104,16 @@ private:
         }
     }
 
+    Outcome handle(const Message &job) {
+        const bool was_in_handler = is_in_handler;
+        is_in_handler = true;
+        Outcome outcome = outcome_of(job);
+        is_in_handler = was_in_handler;
+        return outcome;
+    }
+
     /** Takes a copy, because the handler may move from its argument. */
-    Outcome handle(Message job) {
+    Outcome outcome_of(Message job) {
 #if defined(__cpp_exceptions)
         try {
 #endif

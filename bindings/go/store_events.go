@@ -111,6 +111,13 @@ func (e *storeEvents) wake(key string) {
 
 // await repeats a call after each event for key, until it does not block. It also returns why the call last blocked.
 func (e *storeEvents) await(ctx context.Context, key string, slots chan struct{}, call storeCall) (blocked *Error, failed error) {
+	flags := C.uint32_t(C.KLOG_CALL_NOTIFY)
+	work, isInHandler := ctx.Value(workContext{}).(context.Context)
+	if isInHandler && key == spaceSignal {
+		flags |= C.KLOG_CALL_IN_HANDLER
+	} else {
+		work = ctx
+	}
 	for {
 		if err := acquire(ctx, slots); err != nil {
 			return blocked, err
@@ -118,7 +125,7 @@ func (e *storeEvents) await(ctx context.Context, key string, slots chan struct{}
 		// The event may come before the call returns.
 		signal := e.signal(key)
 		failed := callStore(ctx, func(with *C.klog_call, err *C.klog_error) C.klog_status {
-			with.flags = C.KLOG_CALL_NOTIFY
+			with.flags = flags
 			return call(with, err)
 		})
 		<-slots
@@ -126,10 +133,6 @@ func (e *storeEvents) await(ctx context.Context, key string, slots chan struct{}
 			return blocked, failed
 		}
 		blocked = failed.(*Error)
-		work, _ := ctx.Value(workContext{}).(context.Context)
-		if work == nil || key != spaceSignal {
-			work = ctx
-		}
 		select {
 		case <-signal:
 		case <-e.done:

@@ -74,6 +74,27 @@ func TestEachOutcomeOfAHandlerHasTheEffectInTheTable(t *testing.T) {
 	}
 }
 
+func TestAHandlerMayUseSpaceThatAFullQueueLeaves(t *testing.T) {
+	store := storeAt(t, t.TempDir(), nil)
+	full, _ := fullQueue(t, store)
+	send := func(ctx context.Context) error {
+		short, cancel := context.WithTimeout(ctx, time.Second)
+		defer cancel()
+		_, err := full.Send(short, nil, make([]byte, 16000))
+		return err
+	}
+	for send(ctx) == nil {
+		t.Log("a smaller record still fits")
+	}
+	jobs := topicOf(t, store, "jobs", klog.KindQueue, "a")
+	expectError(t, jobs.Work(within(t), "g", 1, func(ctx context.Context, _ *klog.Message) error {
+		if err := send(ctx); err != nil {
+			t.Error(err)
+		}
+		return nil
+	}, &klog.SubscribeOptions{StopAtEnd: true}), nil)
+}
+
 func TestAHandlerThatEndsItsGoroutineCostsAnAttempt(t *testing.T) {
 	captureLog(t)
 	for _, timeLimit := range []time.Duration{0, time.Hour} {

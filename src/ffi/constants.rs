@@ -188,6 +188,9 @@ pub const KLOG_STORE_EVENTS: u32 = 16;
 /// Call: instead of waiting for records or space, return KLOG_ERR_WOULD_BLOCK, and emit an event when the call should be repeated.
 /// It needs KLOG_STORE_EVENTS, and has no effect with a timeout of 0.
 pub const KLOG_CALL_NOTIFY: u32 = 1;
+/// Call: the caller is running a job. Its send may use half of the space that a queue leaves to its consumers. If only the waiting
+/// jobs could free space, it fails with KLOG_ERR_LOG_FULL after 5 seconds; postpone the job then. Other calls ignore it.
+pub const KLOG_CALL_IN_HANDLER: u32 = 2;
 /// Topic: whatever kind it has.
 pub const KLOG_TOPIC_EXISTING: u32 = 0;
 /// Topic: keeps a record until every group has acknowledged it.

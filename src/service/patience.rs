@@ -28,6 +28,7 @@ pub struct Patience<'t> {
     ending: Option<&'t Ending>,
     /// Whether a call of a store returns WOULD_BLOCK and emits an event, instead of sleeping.
     notifies: bool,
+    is_in_handler: bool,
 }
 
 impl Patience<'static> {
@@ -50,6 +51,7 @@ impl Patience<'static> {
             token: None,
             ending: None,
             notifies: false,
+            is_in_handler: false,
         }
     }
 }
@@ -77,6 +79,20 @@ impl<'t> Patience<'t> {
             ending: Some(ending),
             ..self
         }
+    }
+
+    /// Whether the caller is running a job, which `Topic::work` states by itself. Its send may then use half of the space that a
+    /// queue leaves to its consumers, and fails with LOG_FULL after 5 seconds if only the waiting jobs could free space.
+    #[must_use]
+    pub fn in_handler(self, is_in_handler: bool) -> Self {
+        Self {
+            is_in_handler,
+            ..self
+        }
+    }
+
+    pub(crate) fn is_in_handler(&self) -> bool {
+        self.is_in_handler
     }
 
     pub(crate) fn notifying(self, notifies: bool) -> Self {

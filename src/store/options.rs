@@ -101,16 +101,25 @@ pub struct Retries {
     /// The attempts before it becomes a dead letter. Default: 5.
     pub attempts: u32,
     /// The delays after the first, second and later attempts. The last one repeats. Default: 1 s, 10 s, 2 min and 15 min.
+    /// Only that list gets jitter, which shortens each delay by up to a fifth.
     pub delays: Vec<Duration>,
     /// How long a worker may hold it before the attempt counts as failed.
     pub time_limit: Option<Duration>,
+}
+
+const DEFAULT_DELAY_SECONDS: [u64; 4] = [1, 10, 120, 900];
+
+impl Retries {
+    pub(super) fn has_default_delays(&self) -> bool {
+        self.delays == DEFAULT_DELAY_SECONDS.map(Duration::from_secs)
+    }
 }
 
 impl Default for Retries {
     fn default() -> Self {
         Self {
             attempts: 5,
-            delays: [1, 10, 120, 900].map(Duration::from_secs).into(),
+            delays: DEFAULT_DELAY_SECONDS.map(Duration::from_secs).into(),
             time_limit: None,
         }
     }

@@ -189,6 +189,15 @@ void each_outcome_has_the_effect_in_the_table(const klog::Store &store, const pa
     while (events.find("of outcomes-0 failed, so it is a dead letter") == std::string::npos) events += must(store.events({60s}));
 }
 
+void a_handler_may_use_space_that_a_full_queue_leaves(const klog::Store &store) {
+    auto full = must(store.topic("full", KLOG_TOPIC_QUEUE, {0, 1 << 20, {}, {"slow"}}));
+    const auto send = [&] { return full.send(std::nullopt, std::string(8000, 'x'), {0ms}).status(); };
+    while (send() == KLOG_OK) {}
+    klog_status sent = KLOG_ERR_BUG;
+    must(queue(store, "feeding", {"a"}).work("g", 1, [&](const klog::Message &) { sent = send(); }, {KLOG_SUBSCRIBE_STOP_AT_END}));
+    CHECK(sent == KLOG_OK && send() == KLOG_ERR_LOG_FULL);
+}
+
 void hung_handlers_are_replaced_up_to_a_bound(const klog::Store &store) {
     auto jobs = queue(store, "hanging", {});
     for (int n = 0; n < 50; ++n) must(jobs.send(std::nullopt, "v"));
@@ -258,6 +267,7 @@ int main(int argc, char **argv) { // NOLINT(bugprone-exception-escape): an excep
     an_update_runs_again_after_a_conflict(store);
     work_answers_each_result(store);
     for (const auto time_limit : {0ms, 3600000ms}) each_outcome_has_the_effect_in_the_table(store, argv[2], time_limit);
+    a_handler_may_use_space_that_a_full_queue_leaves(store);
     hung_handlers_are_replaced_up_to_a_bound(store);
     cancelled_work_finishes_its_running_jobs(store);
     a_second_process_wakes_an_event_loop(store, argv[0], dir);

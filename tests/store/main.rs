@@ -16,6 +16,7 @@ mod compaction;
 mod endurance;
 mod expiry;
 mod formats;
+mod handler_sends;
 mod handlers;
 mod healing;
 mod limits;

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use klog::TopicKind::Queue;
 use klog::io::{FileSystem, OpenMode};
-use klog::store::{Message, Nack, Position, SimMachine, SubscribeOptions, admin};
+use klog::store::{Message, Nack, Position, Retries, SimMachine, SubscribeOptions, admin};
 use klog::{Clock, ErrorKind, Offset, SimFs, TimestampMs};
 
 use crate::setup::*;
@@ -44,7 +44,7 @@ fn the_jobs_of_a_killed_process_run_in_parallel_again() {
 fn jobs_that_run_alone_hold_up_only_one_process() {
     let sim = Sim::new();
     let processes = [0; 2].map(|_| sim.start());
-    let stores = processes.each_ref().map(|process| process.store());
+    let stores = processes.each_ref().map(klog::store::SimProcess::store);
     let queue = stores[0].topic("q", Queue).unwrap();
     let options = retries(5, 0);
     let workers = stores.map(|store| worker(&store.named("q"), &options));
@@ -386,5 +386,38 @@ fn discarding_dead_letters_spares_the_requeued_ones() {
         );
         assert_eq!(read(&queue.dead_letters("w")), []);
         assert_eq!(texts(&drain(&worker(&queue, &retries(1, 0)))), "a b");
+    }
+}
+
+#[test]
+fn only_the_default_delays_have_jitter() {
+    let defaults = with(|options: &mut SubscribeOptions| options.work = Some(Retries::default()));
+    for (options, has_jitter) in [(defaults, true), (retries(5, 1000), false)] {
+        let sim = Sim::new();
+        let process = sim.start();
+        let store = process.store();
+        let queue = store.topic("q", Queue).unwrap();
+        queue
+            .send_all(vec![Message::unkeyed("x"); 200], NOW)
+            .unwrap();
+        let jobs = worker(&queue, &options);
+        for job in drain(&jobs) {
+            store
+                .nack(job.token, Nack::Retry(String::new()), NOW)
+                .unwrap();
+        }
+        let [early, middle, late] = [799, 101, 100].map(|step_ms| {
+            sim.clock.advance(step_ms);
+            drain(&jobs).len()
+        });
+        assert_eq!((early, middle + late), (0, 200));
+        assert!(
+            if has_jitter {
+                (70..130).contains(&middle)
+            } else {
+                middle == 0
+            },
+            "{middle}"
+        );
     }
 }

@@ -69,9 +69,10 @@ fn the_default_delays_and_attempts_survive_kills() {
     for (attempt, delay_ms) in (1..).zip([0, 1000, 10_000, 120_000, 900_000]) {
         let process = sim.start();
         let jobs = worker(&process.store().named("q"), &options);
-        sim.clock.advance(delay_ms - 1);
+        let jitter_ms = delay_ms / 5;
+        sim.clock.advance(delay_ms - jitter_ms - 1);
         assert!(attempt == 1 || drain(&jobs).is_empty());
-        sim.clock.advance(1);
+        sim.clock.advance(jitter_ms + 1);
         let job = jobs.receive(NOW).unwrap();
         assert_eq!((text(&job), job.attempt), ("a1", attempt));
         retry(process.store(), &job);

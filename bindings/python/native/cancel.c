@@ -33,7 +33,7 @@ static void wrap_handler(void) {
 
 int begin_call(klog_call *call) {
     /* The last try of a wait has 1 ms, and ends in the library. */
-    call->flags = call->timeout_ms == 1 ? 0 : KLOG_CALL_NOTIFY;
+    call->flags |= call->timeout_ms == 1 ? 0 : KLOG_CALL_NOTIFY;
     call->cancel.id = thread_token;
     if (thread_token != 0 || PyThread_get_thread_ident() != main_thread) {
         return 1;

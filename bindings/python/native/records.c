@@ -225,7 +225,8 @@ static PyObject *send_records(PyObject *Py_UNUSED(module), PyObject *args) {
     long long timeout_ms;
     const char *topic;
     PyObject *given, *result = NULL;
-    if (!PyArg_ParseTuple(args, "KKsO!L", &store, &txn, &topic, &PyTuple_Type, &given, &timeout_ms)) {
+    int is_in_handler;
+    if (!PyArg_ParseTuple(args, "KKsO!pL", &store, &txn, &topic, &PyTuple_Type, &given, &is_in_handler, &timeout_ms)) {
         return NULL;
     }
     Py_ssize_t count = PyTuple_Size(given);
@@ -237,7 +238,7 @@ static PyObject *send_records(PyObject *Py_UNUSED(module), PyObject *args) {
     }
     if (ok) {
         klog_position *positions = (klog_position *)(records + count);
-        klog_call call = {.timeout_ms = timeout_ms};
+        klog_call call = {.timeout_ms = timeout_ms, .flags = is_in_handler ? KLOG_CALL_IN_HANDLER : 0};
         klog_error err = KLOG_INIT(klog_error);
         klog_status status = KLOG_ERR_CANCELLED;
         for (int again = 1; again && begin_call(&call); again = end_call(&call, status)) {

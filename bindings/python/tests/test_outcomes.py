@@ -22,7 +22,7 @@ def end_as(name, job, store, full):
         case "crash":
             raise RecursionError
         case "full":
-            full.send(BLOCK, timeout=0)
+            full.send(BLOCK * 4, timeout=0)
         case "wrapped-full" | "wrapped-failure":
             try:
                 end_as("full", job, store, full) if name == "wrapped-full" else store.topic("absent")
@@ -59,6 +59,23 @@ def test_each_outcome_has_the_effect_in_the_table(store, jobs, caplog, form):
     work(form, jobs, handle, workers=4, attempts=2, delays=[0], stop_at_end=True)
     assert runs == EXPECTED
     until(lambda: "failed: OSError: no route" in caplog.text and "dead letter" in caplog.text)
+
+
+@pytest.mark.parametrize("form", ["threads", "asyncio"])
+def test_a_handler_may_use_space_that_a_full_queue_leaves(store, jobs, form):
+    full, sent = full_queue(store), []
+
+    async def send_in_task(job):
+        sent.append(await aio.Topic(aio.Store(store), full.name).send(BLOCK, timeout=0))
+
+    def send(job):
+        sent.append(full.send(BLOCK, timeout=0))
+
+    jobs.send("a")
+    work(form, jobs, send if form == "threads" else send_in_task, stop_at_end=True)
+    assert len(sent) == 1
+    with pytest.raises(klog.FullError):
+        full.send(BLOCK, timeout=0)
 
 
 def test_a_task_is_cancelled_at_its_time_limit(jobs, caplog):

@@ -7,7 +7,7 @@ pub mod topic;
 pub mod transaction;
 
 use super::args::{array, check_flags, check_reserved};
-use super::constants::KLOG_CALL_NOTIFY;
+use super::constants::{KLOG_CALL_IN_HANDLER, KLOG_CALL_NOTIFY};
 use super::handles::{self, Kind, Object};
 use super::types::{klog_call, klog_store};
 use crate::error::{Error, Result};
@@ -19,11 +19,16 @@ fn waiting<T>(call: *const klog_call, work: impl FnOnce(&Patience<'_>) -> Result
     let [call] = array(call, usize::from(!call.is_null()), "call")? else {
         return work(&Patience::ENDLESS);
     };
-    check_flags(call.flags, KLOG_CALL_NOTIFY, "call.flags")?;
+    check_flags(
+        call.flags,
+        KLOG_CALL_NOTIFY | KLOG_CALL_IN_HANDLER,
+        "call.flags",
+    )?;
     check_reserved(&[call.reserved.into()], "call")?;
     let token = super::cancel::token(call.cancel)?;
     let patience = super::cancel::patience(Deadline::after(call.timeout_ms)?, token.as_ref());
-    work(&patience.notifying(call.flags & KLOG_CALL_NOTIFY != 0))
+    let patience = patience.notifying(call.flags & KLOG_CALL_NOTIFY != 0);
+    work(&patience.in_handler(call.flags & KLOG_CALL_IN_HANDLER != 0))
 }
 
 fn with_store<T>(

@@ -103,6 +103,7 @@ impl Store {
         let node = self.node();
         let call = Call {
             wants_view: node.defers_sync(),
+            is_in_handler: patience.is_in_handler() || super::work::is_in_handler(),
             ..call
         };
         node.inbox.wait(SPACE, patience, || {

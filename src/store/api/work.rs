@@ -1,5 +1,6 @@
 //! Runs a handler on several workers.
 
+use std::cell::Cell;
 use std::iter::successors;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::mpsc::{Receiver, Sender, channel};
@@ -22,6 +23,15 @@ const EXTRA_HUNG_MAX: usize = 16;
 const SOURCES_MAX: usize = 16;
 
 type Handled = std::result::Result<(), Box<dyn std::error::Error>>;
+
+thread_local! {
+    static IS_IN_HANDLER: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Whether this thread is running a handler.
+pub(super) fn is_in_handler() -> bool {
+    IS_IN_HANDLER.get()
+}
 
 impl Topic {
     /// Runs `handler` for the records of a group, on `workers` threads. Returning acknowledges the record, unless the handler has
@@ -84,7 +94,10 @@ fn answer_of(
     job: &Delivery,
     stop: &CancelToken,
 ) -> Option<Nack> {
-    let error = match catch_unwind(AssertUnwindSafe(|| handler(job))) {
+    let was_in_handler = IS_IN_HANDLER.replace(true);
+    let outcome = catch_unwind(AssertUnwindSafe(|| handler(job)));
+    IS_IN_HANDLER.set(was_in_handler);
+    let error = match outcome {
         Ok(handled) => handled.err()?,
         Err(panic) => {
             let text = panic

@@ -62,6 +62,7 @@ pub(super) fn blocker(scope: Scope<'_>, work: &Work) -> Option<String> {
         unmoved_letter(work),
         suspect(work),
         full_window(scope, work),
+        work.stall.reason(scope.parts.manager.clock().monotonic()),
     ];
     let reasons: Vec<_> = reasons.into_iter().flatten().collect();
     (!reasons.is_empty()).then(|| reasons.join("; "))

@@ -37,6 +37,10 @@ impl Groups {
         all.retain(|_, slot| Arc::get_mut(slot).is_none_or(|unused| unused.get_mut().is_some()));
         Arc::clone(all.entry(name.to_owned()).or_default())
     }
+
+    pub(super) fn slots(&self) -> Vec<Slot> {
+        self.0.lock().values().cloned().collect()
+    }
 }
 
 /// What an operation on a group needs.

@@ -17,6 +17,7 @@ mod receipts;
 mod report;
 mod sessions;
 mod settle;
+mod stall;
 mod subscribe;
 mod upkeep;
 mod views;

@@ -29,6 +29,8 @@ struct State {
 pub(super) enum Share {
     /// In a queue it leaves a sixteenth to the consumers, whose transactions may send to it.
     Plain,
+    /// A handler's send leaves half as much.
+    Handler,
     Consumer,
     /// Deletes from a table always succeed.
     Unlimited,
@@ -56,12 +58,11 @@ pub(super) fn claim<'t>(
         .zip(config.kind())
         .filter(|_| share != Share::Unlimited)
     {
-        let ceiling = limit
-            - if kind == TopicKind::Queue && share == Share::Plain {
-                limit / 16
-            } else {
-                0
-            };
+        let ceiling = match (kind, share) {
+            (TopicKind::Queue, Share::Plain) => limit - limit / 16,
+            (TopicKind::Queue, Share::Handler) => limit - limit / 32,
+            _ => limit,
+        };
         if bytes > ceiling {
             let text = format!(
                 "a send of {bytes} bytes can never fit in topic {name}, whose limit is {limit}; send less at once, or raise the limit"

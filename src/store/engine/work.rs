@@ -10,6 +10,7 @@ use super::group::{RECHECK, Scope};
 use super::letters::{dead_letter, restore_identity};
 use super::prefetch::Prefetch;
 use super::read::{Bounds, MaxAge, read_keys, start_of, visible_end};
+use super::stall::Stall;
 use super::views::identity;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::group_notes::{ACTIVE, Extras, HEAD, PAGE_JOBS, Phase};
@@ -40,6 +41,7 @@ pub(super) struct Work {
     /// Whether a full store has made a job run again.
     pub(super) has_given_way: bool,
     pub(super) blockage: Blockage,
+    pub(super) stall: Stall,
     /// The partitions, and then the dead-letter queue.
     logs: Vec<Arc<Log>>,
     dead: Arc<Topic>,
@@ -115,6 +117,7 @@ impl Work {
             is_awaited: false,
             has_given_way: false,
             blockage: Blockage::default(),
+            stall: Stall::default(),
         }))
     }
 
@@ -529,9 +532,11 @@ impl Work {
     pub(super) fn complete(&mut self, scope: Scope<'_>, lane: usize, finished: &[Offset]) {
         self.jobs.mark_stored(lane, finished);
         self.release_solos();
-        if !finished.is_empty()
-            && (std::mem::take(&mut self.is_awaited) || self.jobs.next_ready().is_some())
-        {
+        if finished.is_empty() {
+            return;
+        }
+        self.stall = Stall::default();
+        if std::mem::take(&mut self.is_awaited) || self.jobs.next_ready().is_some() {
             scope.topic.signal.wake();
         }
     }

@@ -4,7 +4,7 @@ use super::Request;
 use crate::format::writer_history::WrittenBy;
 use crate::types::Offset;
 
-/// A request for the owner. The fields after `request` only add checks, so they are left out for an owner of revision 0.
+/// A request for the owner. It is valid without the fields after `request`, so they are left out for an owner of revision 0.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::store) struct Call<'a> {
     pub(in crate::store) request: &'a Request,
@@ -14,6 +14,8 @@ pub(in crate::store) struct Call<'a> {
     pub(in crate::store) views: &'a [Option<View>],
     /// Whether the reply to a get, a fetch or a deferred send should say which records it is about.
     pub(in crate::store) wants_view: bool,
+    /// Whether a job waits for the write.
+    pub(in crate::store) is_in_handler: bool,
 }
 
 /// A [`Call`] as it was decoded.
@@ -23,6 +25,7 @@ pub(in crate::store) struct OwnedCall {
     pub(in crate::store) ticket: Option<Ticket>,
     pub(in crate::store) views: Vec<Option<View>>,
     pub(in crate::store) wants_view: bool,
+    pub(in crate::store) is_in_handler: bool,
 }
 
 /// Where the owner writes the [receipt](super::receipt) of a call, in the session file of its client.
@@ -71,6 +74,7 @@ impl<'a> Call<'a> {
             ticket: None,
             views: &[],
             wants_view: false,
+            is_in_handler: false,
         }
     }
 
@@ -79,7 +83,10 @@ impl<'a> Call<'a> {
     }
 
     pub(in crate::store) fn is_plain(&self) -> bool {
-        self.ticket.is_none() && self.views.iter().all(Option::is_none) && !self.wants_view
+        self.ticket.is_none()
+            && self.views.iter().all(Option::is_none)
+            && !self.wants_view
+            && !self.is_in_handler
     }
 }
 
@@ -90,6 +97,7 @@ impl OwnedCall {
             ticket: self.ticket,
             views: &self.views,
             wants_view: self.wants_view,
+            is_in_handler: self.is_in_handler,
         }
     }
 }

@@ -244,6 +244,7 @@ fn requests_keep_their_bytes() {
         ticket: None,
         views: Vec::new(),
         wants_view: false,
+        is_in_handler: false,
     };
     let numbered = requests.map(|(name, request)| (name, (68_u64, plain(request))));
     check("request", numbered.into());
@@ -317,6 +318,7 @@ fn the_additions_of_revision_1_keep_their_bytes() {
         ticket: Some(ticket),
         views: vec![Some(view.clone()), None],
         wants_view: false,
+        is_in_handler: true,
     };
     check("revision-1/call", vec![("write", call)]);
     let replies = [

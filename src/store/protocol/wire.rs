@@ -191,6 +191,7 @@ impl Call<'_> {
             self.views.len().put(out);
             self.views.iter().for_each(|view| view.put(out));
             self.wants_view.put(out);
+            self.is_in_handler.put(out);
         }
         self.request.put(out);
     }
@@ -208,6 +209,7 @@ impl Wire for OwnedCall {
                 ticket: Wire::get(input)?,
                 views: Wire::get(input)?,
                 wants_view: Wire::get(input)?,
+                is_in_handler: Wire::get(input)?,
                 request: Wire::get(input)?,
             });
         }
@@ -216,6 +218,7 @@ impl Wire for OwnedCall {
             ticket: None,
             views: Vec::new(),
             wants_view: false,
+            is_in_handler: false,
             request: Wire::get(input)?,
         })
     }

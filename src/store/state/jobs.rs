@@ -2,11 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::keys::{KeyHash, Keys, Place};
 use super::timers::{Now, Timers};
 use super::{Lane, Standing};
-use crate::format::group_notes::{Job, MemberId, Phase};
+use crate::format::group_notes::{Job, MemberId, Phase, digest};
 use crate::store::{Nack, Retries, Token};
 use crate::types::Offset;
 
@@ -61,6 +62,15 @@ fn toggle<T: Ord>(set: &mut BTreeSet<T>, element: T, is_in: bool) {
     } else {
         set.remove(&element);
     }
+}
+
+/// Shortens a delay by up to a fifth, so that jobs that have failed together do not all return at once.
+fn with_jitter(delay: Duration, (lane, offset): JobId, attempts: u32) -> Duration {
+    let drawn = digest(offset)
+        .wrapping_add(lane as u64)
+        .rotate_right(attempts.wrapping_mul(8));
+    let thousandths = u32::try_from(drawn % 201).unwrap_or(0);
+    delay.saturating_sub(delay / 1000 * thousandths)
 }
 
 impl Jobs {
@@ -402,7 +412,11 @@ impl Jobs {
         }
         self.note_failure(id, reason, false);
         let delay = policy.delays.iter().take(attempts as usize).next_back();
-        let timer = self.now.timer(delay.copied().unwrap_or_default());
+        let mut delay = delay.copied().unwrap_or_default();
+        if policy.has_default_delays() {
+            delay = with_jitter(delay, id, attempts);
+        }
+        let timer = self.now.timer(delay);
         self.change(id, |job| job.phase = Phase::Delayed(timer));
     }
 

@@ -33,8 +33,12 @@ _WARNINGS_MAX = 1000
 
 logger = logging.getLogger("klog")
 
-# In a handler, returns whether its workers are stopping.
-work_is_stopping: ContextVar[Callable[[], bool]] = ContextVar("work_is_stopping", default=lambda: False)
+# Set only in a handler. Returns whether its workers are stopping.
+work_is_stopping: ContextVar[Callable[[], bool] | None] = ContextVar("work_is_stopping", default=None)
+
+
+def is_in_handler() -> bool:
+    return work_is_stopping.get() is not None
 
 
 def left_ms(timeout_ms: int, started: float) -> int:
@@ -49,8 +53,9 @@ def tries(subject: str, timeout_ms: int) -> Iterator[tuple[int, float]]:
     so that the library reports what the call was waiting for. A handler's wait for space also ends when its work stops.
     """
     deadline = math.inf if timeout_ms < 0 else time.monotonic() + timeout_ms / 1000
+    is_stopping = work_is_stopping.get() if subject == SPACE else None
     while True:
-        left = 0 if subject == SPACE and work_is_stopping.get()() else deadline - time.monotonic()
+        left = 0 if is_stopping and is_stopping() else deadline - time.monotonic()
         yield (timeout_ms, min(left, 3600)) if left > 0 else (1 if timeout_ms else 0, 0)
 
 

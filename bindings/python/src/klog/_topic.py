@@ -10,7 +10,7 @@ from . import _arguments, _native, _work
 from ._arguments import Duration, timeout_ms
 from ._calls import request
 from ._errors import WouldBlock
-from ._events import SPACE
+from ._events import SPACE, is_in_handler
 from ._native import ffi, lib
 from ._records import Data, Headers, Message, Position, Records, Rows, StoredRecord, rows
 from ._subscription import Options, Receiver, Start, Subscription
@@ -54,9 +54,9 @@ class Topic:
     def _send(self, records: Rows, timeout: Duration | None) -> list[tuple[int, int]]:
         handle, limit = self.store._handle(), timeout_ms(timeout)
         try:
-            return _native.send(handle.id, 0, self.name, records, limit)
+            return _native.send(handle.id, 0, self.name, records, is_in_handler(), limit)
         except WouldBlock:
-            attempt = partial(_native.send, handle.id, 0, self.name, records)
+            attempt = partial(_native.send, handle.id, 0, self.name, records, is_in_handler())
         return handle.events.wait(SPACE, attempt, limit)
 
     def get(self, key: Data, *, timeout: Duration | None = None) -> bytes | None:

@@ -48,11 +48,11 @@ class Transaction:
         timestamp_ms: int | None = None,
     ) -> None:
         """Adds a record, as for `Topic.send`."""
-        _native.send(0, self._txn.id, self._name(topic), ((value, key, headers, timestamp_ms),), 0)
+        _native.send(0, self._txn.id, self._name(topic), ((value, key, headers, timestamp_ms),), False, 0)
 
     def send_many(self, topic: Topic, records: Records) -> None:
         """Adds records, as for `Topic.send_many`."""
-        _native.send(0, self._txn.id, self._name(topic), rows(records), 0)
+        _native.send(0, self._txn.id, self._name(topic), rows(records), False, 0)
 
     def ack(self, message: StoredRecord) -> None:
         """Adds an acknowledgement. The update raises NotHeldError if the record is finished or no longer held."""

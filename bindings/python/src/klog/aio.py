@@ -17,7 +17,7 @@ from . import _native, _store, _tasks, _topic, _transaction, _work
 from ._arguments import Duration, Path, timeout_ms
 from ._background import Background
 from ._errors import EndError
-from ._events import SPACE, left_ms
+from ._events import SPACE, is_in_handler, left_ms
 from ._handle import Handle
 from ._native import lib
 from ._outcomes import require_finished
@@ -163,7 +163,7 @@ class Topic:
 
     async def send_many(self, records: Records, *, timeout: Duration | None = None) -> list[Position]:
         handle = await self.store._handle()
-        attempt = partial(_native.send, handle.id, 0, self.name, rows(records))
+        attempt = partial(_native.send, handle.id, 0, self.name, rows(records), is_in_handler())
         return list(map(Position._make, await _tasks.wait(handle.events, SPACE, attempt, timeout_ms(timeout))))
 
     async def get(self, key: Data, *, timeout: Duration | None = None) -> bytes | None:

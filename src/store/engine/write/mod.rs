@@ -23,7 +23,7 @@ use crate::store::state::Standing;
 use crate::store::{Message, Position};
 use crate::types::{Offset, TimestampMs};
 
-use full::{can_free_space, give_way, leave_space_for_consumers, wait_for_turn};
+use full::{leave_space_for_consumers, should_wait, wait_for_turn};
 
 const BATCH_HEADER_BYTES: usize = 61;
 /// A get verifies the whole batch of its record.
@@ -213,25 +213,20 @@ pub(super) fn write(
         };
         count
     ];
-    // NO_SPACE is for a full disk, but a manager also returns it for an index file that meets the limit.
-    let at_limit = |e: Error| {
-        if e.is_no_space() && !e.is_io() {
-            Error::new(ErrorKind::LogFull, e.message()).in_file(&parts.dir)
-        } else {
-            e
-        }
-    };
     let checks = Checks {
         conditions: &write.conditions,
         call,
         witness: recorder
             .map(|recorder| recorder.witness(targets.iter().map(Target::plan).collect())),
     };
-    match store(parts, session, checks, &targets, &acks, &mut positions).map_err(at_limit) {
+    match store(parts, session, checks, &targets, &acks, &mut positions)
+        .map_err(|e| at_limit(parts, e))
+    {
         Ok(()) => {}
-        Err(e)
-            if e.lacks_space() && can_free_space(parts, &e, &targets) && !give_way(&mut acks)? =>
-        {
+        Err(e) if e.lacks_space() => {
+            if !should_wait(parts, session, &e, &targets, &mut acks, call.is_in_handler)? {
+                return Err(e);
+            }
             parts
                 .upkeep
                 .await_space(session, version, stopwatch.elapsed_ns());
@@ -264,6 +259,15 @@ pub(super) fn write(
     }
 }
 
+/// `NO_SPACE` is for a full disk, but a manager also returns it for an index file that meets the limit.
+fn at_limit(parts: &Parts, error: Error) -> Error {
+    if error.is_no_space() && !error.is_io() {
+        Error::new(ErrorKind::LogFull, error.message()).in_file(&parts.dir)
+    } else {
+        error
+    }
+}
+
 /// The batch of a write that consists of nothing else. Only such a write needs no journal, and can defer its sync.
 fn only_batch<'t, 'w>(
     targets: &'t [Target<'w>],
@@ -288,9 +292,15 @@ fn store(
     for target in targets {
         let share = match acks {
             _ if target.only_deletes => Share::Unlimited,
-            [] => leave_space_for_consumers(target).map(|()| Share::Plain)?,
-            _ => wait_for_turn(target, acks).map(|()| Share::Consumer)?,
+            [] if checks.call.is_in_handler => Share::Handler,
+            [] => Share::Plain,
+            _ => Share::Consumer,
         };
+        match share {
+            Share::Plain | Share::Handler => leave_space_for_consumers(target, share)?,
+            Share::Consumer => wait_for_turn(target, acks)?,
+            Share::Unlimited => {}
+        }
         claims.push(quota::claim(
             &parts.manager,
             &target.topic,

@@ -129,6 +129,9 @@ final class StoreEvents {
                     boolean isLast = timeoutMs == 0 && blocker != null;
                     long limitMs = isLast ? 1 : timeoutMs;
                     int flags = isLast ? 0 : Layout.CALL_NOTIFY;
+                    if (stop != null && signal == space) {
+                        flags |= Layout.CALL_IN_HANDLER;
+                    }
                     // Once the token of a worker's receive is fired, its answers no longer wait for the owner without a limit.
                     int status = stop == null || signal == space ? Interruption.call(call, frame, limitMs, flags, null)
                             : call.with(Library.calls(), frame, StoreCall.in(frame, limitMs, CancelToken.id(stop), flags));

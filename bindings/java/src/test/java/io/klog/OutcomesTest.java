@@ -87,6 +87,24 @@ class OutcomesTest {
     }
 
     @Test
+    void aHandlerMayUseSpaceThatAFullQueueLeaves() throws Exception {
+        Topic full = store.topic("full", TopicKind.QUEUE, new TopicOptions().maxBytes(1 << 20).groups("slow"));
+        byte[] block = new byte[16_000];
+        assertThrows(LogFullException.class, () -> {
+            for (int n = 0; n < 100; n++) {
+                full.send(null, block, Duration.ZERO);
+            }
+        });
+        jobs.send(null, "a");
+        AtomicInteger sent = new AtomicInteger();
+        jobs.work("g", 1, job -> {
+            full.send(null, block, Duration.ZERO);
+            sent.incrementAndGet();
+        }, new SubscribeOptions().stopAtEnd(true));
+        assertEquals(1, sent.get());
+    }
+
+    @Test
     void aHandlerIsInterruptedAtItsTimeLimit() throws Exception {
         jobs.send(null, "a");
         jobs.work("g", 1, job -> new CountDownLatch(1).await(),

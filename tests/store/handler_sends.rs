@@ -1,0 +1,124 @@
+//! Jobs that send jobs, in a full store.
+
+use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
+
+use klog::TopicKind::Queue;
+use klog::service::CancelToken;
+use klog::store::{Message, Setting, Store, Topic};
+use klog::{ErrorKind, Patience};
+
+use crate::setup::*;
+
+const HANDLER: &str = "only their own jobs can free space";
+
+fn send_one(queue: &Topic, bytes: usize, patience: &Patience<'_>) -> klog::Result<()> {
+    let records = vec![Message::unkeyed(vec![b'-'; bytes])];
+    queue.send_all(records, patience).map(drop)
+}
+
+/// Returns how many jobs fit.
+fn fill(queue: &Topic, bytes: usize, patience: &Patience<'_>) -> usize {
+    (0..100_000)
+        .take_while(|_| send_one(queue, bytes, patience).is_ok())
+        .count()
+}
+
+fn in_handler() -> Patience<'static> {
+    Patience::NONE.in_handler(true)
+}
+
+fn small_queue(store: &Store, name: &str) -> Topic {
+    declare(store, name, Queue, |options| {
+        options.max_bytes = Setting::Limit(1 << 20);
+    })
+    .unwrap()
+}
+
+/// Repeats a handler's send for 6 seconds, and counts the failures that end its wait.
+fn count_stalls(sim: &Sim, queue: &Topic) -> usize {
+    let is_stall = |_: &u32| {
+        sim.clock.advance(250);
+        let error = send_one(queue, 10_000, &in_handler()).unwrap_err();
+        assert_eq!(error.kind(), ErrorKind::LogFull);
+        error.message().contains(HANDLER)
+    };
+    (0..24).filter(is_stall).count()
+}
+
+#[test]
+fn jobs_that_send_a_job_drain_a_full_store() {
+    both_with(&limited(4 << 20), |store, _| {
+        let queue = store.topic("q", Queue).unwrap();
+        let sent = fill(&queue, 50_000, NOW);
+        fill(&queue, 5000, NOW);
+        let done = AtomicUsize::new(0);
+        let mut options = retries(1, 0);
+        options.stop_at_end = true;
+        let worked = queue.work("w", 4, &options, &CancelToken::default(), |job| {
+            if job.value.as_ref().unwrap().len() == 50_000 {
+                send_one(&queue, 5000, &soon()).unwrap();
+                done.fetch_add(1, SeqCst);
+            }
+            Ok(())
+        });
+        worked.unwrap();
+        assert_eq!(done.into_inner(), sent);
+    });
+}
+
+#[test]
+fn a_handler_may_use_half_of_what_a_queue_leaves_to_its_consumers() {
+    for is_own_limit in [false, true] {
+        let process = Sim::new().start_with(limited(4 << 20));
+        let store = process.store();
+        let (queue, half) = if is_own_limit {
+            (small_queue(store, "q"), (1 << 20) / 32)
+        } else {
+            (store.topic("q", Queue).unwrap(), (4 << 20) / 16)
+        };
+        let _jobs = worker(&queue, &retries(5, 0));
+        fill(&queue, 4000, NOW);
+        let more = 4000 * fill(&queue, 4000, &in_handler());
+        assert!(more > half * 3 / 4 && more < half * 5 / 4, "{more}");
+    }
+}
+
+#[test]
+fn a_send_for_which_only_its_own_group_could_free_space_fails_and_says_why() {
+    for is_own_limit in [false, true] {
+        let sim = Sim::at(&format!("/stall-{is_own_limit}"));
+        let mut options = limited(4 << 20);
+        options.on_warning = recording().on_warning;
+        let process = sim.start_with(options);
+        let store = process.store();
+        let name = format!("own-{is_own_limit}");
+        let queue = if is_own_limit {
+            small_queue(store, &name)
+        } else {
+            store.topic(&name, Queue).unwrap()
+        };
+        let jobs = worker(&queue, &retries(5, 0));
+        fill(&queue, 10_000, &in_handler());
+        let job = jobs.receive(NOW).unwrap();
+        assert_eq!(count_stalls(&sim, &queue), 1);
+        let blocked = || topic_status(store, &name).groups.remove(0).blocked;
+        assert!(blocked().unwrap().contains(HANDLER));
+        eventually(|| !warnings_about(&format!("topic {name}: handlers wait")).is_empty());
+        store.ack(job.token, NOW).unwrap();
+        assert_eq!(blocked(), None);
+    }
+}
+
+#[test]
+fn a_send_waits_on_for_the_consumer_of_another_queue() {
+    let sim = Sim::new();
+    let process = sim.start();
+    let first = process.store().topic("first", Queue).unwrap();
+    let second = small_queue(process.store(), "second");
+    let _later_jobs = worker(&second, &retries(5, 0));
+    fill(&second, 10_000, &in_handler());
+    send(&first, "a");
+    let jobs = worker(&first, &retries(5, 0));
+    jobs.receive(NOW).unwrap();
+    assert_eq!(count_stalls(&sim, &second), 0);
+}
