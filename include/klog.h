@@ -1118,7 +1118,7 @@ inline Struct klog_init() {
 /**
  * Identifies the struct layouts and constants of this header, for klog_abi_check.
  */
-#define KLOG_LAYOUT_HASH 7453489397865203361
+#define KLOG_LAYOUT_HASH 433448552312516062
 
 /**
  * The result of a call: KLOG_OK or a KLOG_ERR_ constant.

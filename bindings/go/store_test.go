@@ -385,7 +385,7 @@ func TestStoreWorkFinishesRunningJobsWhenCancelled(t *testing.T) {
 		expectError(t, jobs.Work(work, "g", 3, func(ctx context.Context, job *klog.Message) error {
 			if string(job.Value) == "blocked" {
 				time.AfterFunc(20*time.Millisecond, stop)
-				_, err := full.Send(ctx, nil, bulky)
+				_, err := full.Send(ctx, nil, make([]byte, 2*len(bulky)))
 				if !errors.Is(err, klog.ErrLogFull) {
 					t.Error("the send to a full queue returned", err)
 				}

@@ -64,7 +64,6 @@ def handle(store: klog.Store, job: klog.Message) -> None:
 
 
 def play(role: str, path: str, total: int) -> None:
-    logging.getLogger("klog").addFilter(lambda record: "process died" not in record.getMessage())
     with klog.open(path) as store:
         if role == "send":
             send(store, total)
@@ -134,6 +133,7 @@ def main() -> None:
         print(f"{total} jobs of {JOB_BYTES} bytes, {WAITING} waiting, {rounds} kills and restored backups")
 
 
+logging.getLogger("klog").addFilter(lambda record: "process died" not in record.getMessage())
 if len(sys.argv) > 2:
     play(sys.argv[1], sys.argv[2], int(sys.argv[3]))
 else:

@@ -7,6 +7,8 @@ import klog
 BINDING = Path(__file__).resolve().parent.parent
 ROOT = BINDING.parent.parent
 BLOCK = bytes(20_000)
+# More than a full queue leaves to a handler.
+LARGE_BLOCK = BLOCK * 4
 
 
 def until(condition: Callable[[], object]) -> None:

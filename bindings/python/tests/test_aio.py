@@ -6,7 +6,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 
 import pytest
-from support import BLOCK, drain, full_queue, values, waiters
+from support import BLOCK, LARGE_BLOCK, drain, full_queue, values, waiters
 
 import klog
 from klog import aio
@@ -139,7 +139,7 @@ async def test_stopping_ends_the_wait_of_a_handler_for_space(store, jobs):
 
     async def handle(job):
         stop.set()
-        await full.send(BLOCK)
+        await full.send(LARGE_BLOCK)
 
     await topic.work("mail", handle, stop=stop)
     assert jobs.subscribe("mail", work=True).receive().attempt == 1

@@ -6,7 +6,7 @@ from collections import defaultdict
 from contextlib import suppress
 
 import pytest
-from support import BLOCK, ROOT, full_queue, until, values
+from support import BLOCK, LARGE_BLOCK, ROOT, full_queue, until, values
 
 import klog
 from klog import aio
@@ -22,7 +22,7 @@ def end_as(name, job, store, full):
         case "crash":
             raise RecursionError
         case "full":
-            full.send(BLOCK * 4, timeout=0)
+            full.send(LARGE_BLOCK, timeout=0)
         case "wrapped-full" | "wrapped-failure":
             try:
                 end_as("full", job, store, full) if name == "wrapped-full" else store.topic("absent")

@@ -3,7 +3,7 @@ import threading
 from collections import defaultdict
 
 import pytest
-from support import BLOCK, full_queue, until, values, waiters
+from support import LARGE_BLOCK, full_queue, until, values, waiters
 
 import klog
 
@@ -34,7 +34,7 @@ def test_failures_become_dead_letters_that_can_be_put_back(store, jobs, caplog):
             case "postpone", 1:
                 job.postpone(0.01)
             case "full", 1:
-                queue.send(BLOCK, timeout=0)
+                queue.send(LARGE_BLOCK, timeout=0)
             case "update", _:
                 store.update(lambda tx: tx.ack(job))
 
@@ -85,7 +85,7 @@ def test_a_handler_that_returns_a_future_leaves_its_job(jobs, pool):
 def test_stopping_ends_the_wait_of_a_handler_for_space(store, jobs, pool):
     jobs.send("a")
     queue, stop = full_queue(store), threading.Event()
-    work = pool.submit(jobs.work, "mail", lambda job: queue.send(BLOCK), stop=stop)
+    work = pool.submit(jobs.work, "mail", lambda job: queue.send(LARGE_BLOCK), stop=stop)
     until(lambda: waiters(store))
     stop.set()
     work.result(60)

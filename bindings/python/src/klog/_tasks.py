@@ -40,7 +40,7 @@ async def call(function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T
 
 
 async def call_on(executor: Executor | None, function: Callable[[], T]) -> T:
-    """Like `run_in_executor`, but a cancellation ends the call first, so that it cannot take effect after the task's next."""
+    """Like `run_in_executor`, but a cancellation ends the call first, so that it precedes the task's next one."""
     token = Token()
     # Taken by the thread or by the cancellation, whichever comes first.
     start = threading.Lock()

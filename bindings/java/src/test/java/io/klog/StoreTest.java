@@ -363,7 +363,7 @@ class StoreTest {
                 if (job.valueText().equals("blocked")) {
                     try {
                         stop.run();
-                        full.send(null, BULKY);
+                        full.send(null, new byte[2 * BULKY.length]);
                     } finally {
                         stopped.countDown();
                     }
