@@ -10,7 +10,7 @@ use std::mem::ManuallyDrop;
 use std::ops::Deref;
 use std::os::fd::{AsRawFd, RawFd};
 use std::sync::atomic::{AtomicBool, AtomicPtr, AtomicU64, Ordering::SeqCst};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard, TryLockError};
 
 use super::revoked::Frozen;
 
@@ -29,8 +29,19 @@ struct Forking {
     revoked: Frozen,
 }
 
+/// Locks a standard mutex in a way that the thread sanitizer sees. A `lock` that has to wait is not instrumented.
+pub(super) fn lock<T>(mutex: &'static Mutex<T>) -> MutexGuard<'static, T> {
+    loop {
+        match mutex.try_lock() {
+            Ok(guard) => return guard,
+            Err(TryLockError::Poisoned(poisoned)) => return poisoned.into_inner(),
+            Err(TryLockError::WouldBlock) => drop(mutex.lock()),
+        }
+    }
+}
+
 fn parent_only() -> MutexGuard<'static, Vec<RawFd>> {
-    PARENT_ONLY.lock().unwrap_or_else(PoisonError::into_inner)
+    lock(&PARENT_ONLY)
 }
 
 extern "C" fn before_fork() {

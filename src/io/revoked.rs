@@ -9,13 +9,13 @@ use std::mem::ManuallyDrop;
 use std::ops::Deref;
 use std::os::fd::{AsRawFd, RawFd};
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 use memmap2::{Mmap, MmapRaw};
 
 use super::Deadline;
-use super::fork::{forks, watch_forks};
+use super::fork::{forks, lock, watch_forks};
 use super::platform::O_PATH;
 
 /// A fork waits this long for other threads to finish opening or closing files. The child may keep the file of a slower call.
@@ -30,10 +30,6 @@ static TABLE: Mutex<Table> = Mutex::new(Table {
     slots: Vec::new(),
     free: Vec::new(),
 });
-
-fn lock<T>(mutex: &'static Mutex<T>) -> MutexGuard<'static, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
 
 /// What the kernel copies into a child.
 #[derive(Clone, Copy)]
