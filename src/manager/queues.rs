@@ -65,15 +65,18 @@ impl Sparse {
     }
 }
 
-/// Chooses the next segment: the cheap one that frees most. Another is chosen only if all together free `worthwhile` bytes.
+/// Chooses the next segment: the first cheap one that frees at least half as much as the best, so that old records are removed
+/// first. Another is chosen only if all together free `worthwhile` bytes.
 pub(super) fn choose<T>(
     all: impl Iterator<Item = (T, Sparse)> + Clone,
     worthwhile: u64,
 ) -> Option<(T, Sparse)> {
     let all = all.filter(|(_, sparse)| sparse.gain() > 0);
     let total: u64 = all.clone().map(|(_, sparse)| sparse.gain()).sum();
-    let cheap = all.clone().filter(|(_, sparse)| sparse.is_cheap());
-    cheap.max_by_key(|(_, sparse)| sparse.gain()).or_else(|| {
+    let mut cheap = all.clone().filter(|(_, sparse)| sparse.is_cheap());
+    let most = cheap.clone().map(|(_, sparse)| sparse.gain()).max();
+    let first = cheap.find(|(_, sparse)| Some(2 * sparse.gain()) >= most);
+    first.or_else(|| {
         let best = all.max_by_key(|(_, sparse)| sparse.gain() * 1000 / sparse.bytes);
         best.filter(|_| total >= worthwhile)
     })
