@@ -2,7 +2,7 @@
 
 use klog::Store;
 use klog::TopicKind::{self, History, Queue, Table};
-use klog::store::{Delivery, Message, Nack, Setting, StoreOptions, Topic};
+use klog::store::{Delivery, Message, Nack, Setting, Start, StoreOptions, Topic};
 
 use crate::setup::*;
 
@@ -121,4 +121,36 @@ fn an_expired_key_is_absent_for_a_get_and_for_its_condition() {
         });
         inserted.unwrap();
     }
+}
+
+#[test]
+fn a_time_is_found_after_a_segment_whose_newest_record_is_gone() {
+    let sim = Sim::new();
+    let process = sim.start();
+    let queue = declare(process.store(), "q", Queue, |options| {
+        options.max_age_ms = Setting::Limit(MAX_AGE_MS as u64);
+        options.max_bytes = Setting::Limit(200_000);
+    })
+    .unwrap();
+    let jobs = worker(&queue, &retries(5, 3_600_000));
+    let fail = |word: &str| {
+        send(&queue, word);
+        let job = jobs.receive(NOW).unwrap();
+        let nack = Nack::Retry(String::new());
+        process.store().nack(job.token, nack, NOW).unwrap();
+    };
+    fail("old");
+    sim.clock.advance(MAX_AGE_MS);
+    // Compaction leaves the first segment with the old job, and an empty batch that has a newer timestamp.
+    for _ in 0..100 {
+        queue.send("k", [0; 5000]).unwrap();
+        let job = jobs.receive(NOW).unwrap();
+        process.store().ack(job.token, NOW).unwrap();
+    }
+    fail("new");
+    let since = reader(&queue, |options| options.start = Start::Time(sim.now()));
+    assert_eq!(drain(&since).last().map(text), Some("new"));
+    sim.clock.advance(1);
+    assert_eq!(drain(&jobs), []);
+    assert_eq!(group_status(process.store()).delayed, 1);
 }

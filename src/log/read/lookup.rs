@@ -67,20 +67,27 @@ impl Reader {
         ))
     }
 
-    /// Searches only the first segment whose largest timestamp qualifies, even if it has no match (log.md 6.3).
+    /// Like Kafka, searches only the first segment whose largest timestamp qualifies, even if that record is deleted or compacted.
+    /// A topic with a kind continues in the later segments, because its queue would otherwise skip their jobs.
     pub(crate) fn find_timestamp(&self, target: TimestampMs) -> Result<Option<RecordTime>> {
         let end = self.published.ends().0;
         let segments = self.published.segments();
-        let Some(segment) = segments.first_reaching(target)? else {
+        let Some(first) = segments.first_reaching(target)? else {
             return Ok(None);
         };
-        let extent = end.extent_of(segment, segments.from_floor(segment.base_offset()).get(1));
-        segment.find_time_within(
-            target,
-            self.published.start_offset(),
-            extent,
-            self.max_body_bytes(),
-        )
+        let candidates = segments.from_floor(first.base_offset());
+        for (index, segment) in candidates.iter().enumerate() {
+            let found = segment.find_time_within(
+                target,
+                self.published.start_offset(),
+                end.extent_of(segment, candidates.get(index + 1)),
+                self.max_body_bytes(),
+            )?;
+            if found.is_some() || self.local.config().kind().is_none() {
+                return Ok(found);
+            }
+        }
+        Ok(None)
     }
 
     pub(crate) fn find_max_timestamp(&self) -> Result<Option<RecordTime>> {
