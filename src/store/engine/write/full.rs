@@ -55,28 +55,6 @@ pub(super) fn leave_space_for_consumers(
     }
 }
 
-/// A worker whose record is not the first unfinished one does not search a full store for its last bytes, but waits until it is.
-pub(super) fn wait_for_turn(target: &Target<'_>, acks: &[Acks<'_>]) -> Result<()> {
-    let is_later = |Acks {
-                        group, finishing, ..
-                    }: &Acks<'_>| match &group.mode {
-        Mode::Parallel(work) => !finishing
-            .iter()
-            .any(|(lane, offsets)| work.jobs.is_first_of_lane((*lane, offsets[0]))),
-        Mode::Ordered(_) => false,
-    };
-    let (log, is_queue) = (&target.topic.logs[0], |acks: &Acks<'_>| {
-        acks.scope.topic.kind() == Some(TopicKind::Queue)
-    });
-    let budget = log
-        .budget()
-        .filter(|_| acks.iter().all(|acks| is_queue(acks) && is_later(acks)));
-    match budget.map(|budget| log.free_dir_space(target.bytes() + budget.roll_bytes())) {
-        Some(Err(e)) if e.kind() == ErrorKind::LogFull => Err(e),
-        _ => Ok(()),
-    }
-}
-
 /// Whether consumers or expiry will remove records of a log that must stay now.
 fn is_temporary(log: &Log) -> bool {
     let config = log.config();

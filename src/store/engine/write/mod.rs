@@ -23,7 +23,7 @@ use crate::store::state::Standing;
 use crate::store::{Message, Position};
 use crate::types::{Offset, TimestampMs};
 
-use full::{leave_space_for_consumers, should_wait, wait_for_turn};
+use full::{leave_space_for_consumers, should_wait};
 
 const BATCH_HEADER_BYTES: usize = 61;
 /// A get verifies the whole batch of its record.
@@ -296,10 +296,8 @@ fn store(
             [] => Share::Plain,
             _ => Share::Consumer,
         };
-        match share {
-            Share::Plain | Share::Handler => leave_space_for_consumers(target, share)?,
-            Share::Consumer => wait_for_turn(target, acks)?,
-            Share::Unlimited => {}
+        if matches!(share, Share::Plain | Share::Handler) {
+            leave_space_for_consumers(target, share)?;
         }
         claims.push(quota::claim(
             &parts.manager,
