@@ -2,6 +2,8 @@
 //! `__consumer_offsets`, which a broker ignores. docs/format.md describes them.
 
 use std::collections::BTreeMap;
+use std::num::NonZeroU16;
+use std::ops::Range;
 
 use super::commit_identity::{CommitIdentity, LogIdentity};
 use super::varint::{read_varlong, write_varlong};
@@ -12,16 +14,23 @@ const VERSION: u8 = 1;
 const EXTRAS_VERSION: u8 = 2;
 
 /// The number of the [`Head`]. It is valid only directly after the group's latest commit.
-pub(crate) const HEAD: u16 = 0;
+pub(crate) const HEAD: u32 = 0;
 /// The number of the [`Active`] member of an ordered group, or of the [`Extras`] of a parallel one.
-pub(crate) const ACTIVE: u16 = 1;
+pub(crate) const ACTIVE: u32 = 1;
 /// The number of the first page of [`Job`]s.
-pub(crate) const FIRST_PAGE: u16 = 2;
+pub(crate) const FIRST_PAGE: u32 = 2;
+/// The number of the note that has the [`ErrorId`]s of the first page's jobs. klog 0.4.0 sees no note from here on.
+pub(crate) const FIRST_ERROR_PAGE: u32 = 1 << 16;
+/// This plus an [`ErrorId`] is the number of the error's text.
+pub(crate) const FIRST_ERROR: u32 = 2 << 16;
 /// The most jobs in one page.
 pub(crate) const PAGE_JOBS: usize = 16;
 
 /// The number of a note and its new value. `None` deletes it.
-pub(crate) type Note = (u16, Option<Vec<u8>>);
+pub(crate) type Note = (u32, Option<Vec<u8>>);
+
+/// Names the text of an error among a group's notes in one partition.
+pub(crate) type ErrorId = NonZeroU16;
 
 /// A subscription.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -286,19 +295,74 @@ pub(crate) fn parse_page(value: &[u8]) -> Option<Vec<Job>> {
     Some(jobs)
 }
 
+fn indexed(
+    notes: &BTreeMap<u32, Vec<u8>>,
+    numbers: Range<u32>,
+) -> impl Iterator<Item = (usize, &[u8])> {
+    let first = numbers.start;
+    let found = notes.range(numbers);
+    found.map(move |(number, value)| ((number - first) as usize, &value[..]))
+}
+
+/// The pages of jobs, each with its index.
+pub(crate) fn pages(notes: &BTreeMap<u32, Vec<u8>>) -> impl Iterator<Item = (usize, &[u8])> {
+    indexed(notes, FIRST_PAGE..FIRST_ERROR_PAGE)
+}
+
+/// The pages of errors, each with the index of its page of jobs.
+pub(crate) fn error_pages(notes: &BTreeMap<u32, Vec<u8>>) -> impl Iterator<Item = (usize, &[u8])> {
+    indexed(notes, FIRST_ERROR_PAGE..FIRST_ERROR)
+}
+
+/// Returns `None` for an empty page.
+pub(crate) fn write_error_page(errors: impl Iterator<Item = (Offset, ErrorId)>) -> Option<Vec<u8>> {
+    let mut out = begin(&[]);
+    let mut previous = Offset::ZERO;
+    for (offset, id) in errors {
+        put(&mut out, &[offset - previous, id.get().into()]);
+        previous = offset;
+    }
+    (out.len() > 1).then_some(out)
+}
+
+pub(crate) fn parse_error_page(value: &[u8]) -> Option<Vec<(Offset, ErrorId)>> {
+    let mut fields = Reader::new(value)?;
+    let mut errors = Vec::new();
+    let mut offset = 0_i64;
+    while !fields.0.is_empty() {
+        offset = offset.checked_add(fields.long()?)?;
+        let id = ErrorId::new(fields.long()?.try_into().ok()?)?;
+        errors.push((Offset(offset), id));
+    }
+    Some(errors)
+}
+
+pub(crate) fn write_error(text: &str) -> Vec<u8> {
+    [&[VERSION], text.as_bytes()].concat()
+}
+
+/// The texts of the errors. An unreadable one is empty.
+pub(crate) fn read_errors(notes: &BTreeMap<u32, Vec<u8>>) -> impl Iterator<Item = (ErrorId, &str)> {
+    indexed(notes, FIRST_ERROR..u32::MAX).filter_map(|(index, value)| {
+        let id = ErrorId::new(index.try_into().ok()?)?;
+        let text = Reader::new(value).and_then(|rest| str::from_utf8(rest.0).ok());
+        Some((id, text.unwrap_or_default()))
+    })
+}
+
 /// Passes each job to `each` with its *slot*, its place in the sequence of all pages. Returns `None` unless the notes are whole
 /// and belong to the `committed` offset; the jobs are void then.
 pub(crate) fn read_jobs(
     committed: Offset,
-    notes: &BTreeMap<u16, Vec<u8>>,
+    notes: &BTreeMap<u32, Vec<u8>>,
     mut each: impl FnMut(usize, Job),
 ) -> Option<Head> {
     let head = Head::parse(notes.get(&HEAD)?)?;
     let mut sum = 0_u64;
     let mut first = head.next;
-    for (number, value) in notes.range(FIRST_PAGE..) {
+    for (page, value) in pages(notes) {
         let jobs = parse_page(value).filter(|jobs| jobs.len() <= PAGE_JOBS)?;
-        for (slot, job) in (usize::from(number - FIRST_PAGE) * PAGE_JOBS..).zip(jobs) {
+        for (slot, job) in (page * PAGE_JOBS..).zip(jobs) {
             if job.offset >= head.next {
                 return None;
             }
@@ -327,5 +391,19 @@ mod tests {
             (Some(extras), None)
         );
         assert_eq!(Extras::parse(&bytes[..4]), None);
+    }
+
+    #[test]
+    fn errors_keep_their_bytes() {
+        let id = ErrorId::new(3).unwrap();
+        let errors = vec![(Offset(64), id), (Offset(63), id)];
+        let bytes = [1, 0x80, 1, 6, 1, 6];
+        assert_eq!(write_error_page(errors.iter().copied()).unwrap(), bytes);
+        assert_eq!(parse_error_page(&bytes), Some(errors));
+        assert_eq!(parse_error_page(&bytes[..5]), None);
+
+        assert_eq!(write_error("down"), b"\x01down");
+        let notes = [(0x2_0003, write_error("down"))].into();
+        assert_eq!(read_errors(&notes).collect::<Vec<_>>(), [(id, "down")]);
     }
 }

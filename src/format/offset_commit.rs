@@ -15,6 +15,8 @@ pub(crate) const OFFSETS_TOPIC: &str = "__consumer_offsets";
 const KEY_TYPE: i16 = 1;
 /// The type of a note's key: "kl", far from the types that Kafka assigns.
 const NOTE_KEY_TYPE: i16 = 0x6b6c;
+/// The type of a note whose number needs more than 16 bits. klog 0.4.0 ignores it.
+const WIDE_NOTE_KEY_TYPE: i16 = 0x6b6d;
 /// The last version without a topic id, which a broker would compare with its own.
 const VALUE_VERSION: i16 = 3;
 const TOPIC_ID_TAG: i32 = 0;
@@ -67,22 +69,34 @@ pub(crate) fn write_note_key(
     out: &mut Vec<u8>,
     group: &str,
     partition: &TopicPartition,
-    number: u16,
+    number: u32,
 ) {
     out.clear();
-    write_typed_key(out, NOTE_KEY_TYPE, group, partition);
-    out.extend(number.to_be_bytes());
+    if let Ok(narrow) = u16::try_from(number) {
+        write_typed_key(out, NOTE_KEY_TYPE, group, partition);
+        out.extend(narrow.to_be_bytes());
+    } else {
+        write_typed_key(out, WIDE_NOTE_KEY_TYPE, group, partition);
+        out.extend(number.to_be_bytes());
+    }
 }
 
 /// Returns the group, the partition and the number of a note, or `None` for any other key.
-pub(crate) fn parse_note_key(key: &[u8]) -> Option<(String, TopicPartition, u16)> {
-    let bytes = &mut Bytes::new(key.strip_prefix(&NOTE_KEY_TYPE.to_be_bytes())?);
-    let (group, topic) = (text(bytes, false).ok()?, text(bytes, false).ok()?);
-    Some((
-        group,
-        TopicPartition::new(topic, bytes.int32().ok()?),
-        bytes.int16().ok()?.cast_unsigned(),
-    ))
+pub(crate) fn parse_note_key(key: &[u8]) -> Option<(String, TopicPartition, u32)> {
+    let bytes = &mut Bytes::new(key);
+    let key_type = bytes.int16().ok()?;
+    if key_type != NOTE_KEY_TYPE && key_type != WIDE_NOTE_KEY_TYPE {
+        return None;
+    }
+    let group = text(bytes, false).ok()?;
+    let topic = text(bytes, false).ok()?;
+    let partition = TopicPartition::new(topic, bytes.int32().ok()?);
+    let number = if key_type == NOTE_KEY_TYPE {
+        bytes.int16().ok()?.cast_unsigned().into()
+    } else {
+        bytes.int32().ok()?.cast_unsigned()
+    };
+    Some((group, partition, number))
 }
 
 fn write_typed_key(out: &mut Vec<u8>, key_type: i16, group: &str, partition: &TopicPartition) {

@@ -79,6 +79,16 @@ pub(super) fn file_seeds() -> Vec<Vec<u8>> {
         .into()
 }
 
+/// The highest 16 numbers stand for pages of errors and for their texts.
+fn note_key(number: u8) -> Vec<u8> {
+    let (key_type, number): (&[u8], &[u8]) = match number {
+        ..0xf0 => (b"kl", &[0, number]),
+        0xf0..0xf8 => (b"km", &[0, 1, 0, number - 0xf0]),
+        0xf8.. => (b"km", &[0, 2, 0, number - 0xf8]),
+    };
+    [key_type, b"\0\x01w\0\x01q\0\0\0\0", number].concat()
+}
+
 /// Input: the number of a note of the workers, and its value. Whatever it says, the unfinished records stay unfinished.
 pub(super) fn note(data: &[u8]) {
     let ((number, value), disk) = (data.split_first().unwrap_or((&0, &[])), with_queue());
@@ -97,10 +107,7 @@ pub(super) fn note(data: &[u8]) {
         .log(&TopicPartition::new("__consumer_offsets", 0))
         .unwrap();
     offsets
-        .append_one(
-            Some(&[b"kl\0\x01w\0\x01q\0\0\0\0\0", &[*number][..]].concat()),
-            Some(value),
-        )
+        .append_one(Some(&note_key(*number)), Some(value))
         .unwrap();
     manager.close().unwrap();
     let process = start(&disk).unwrap();
@@ -121,7 +128,9 @@ pub(super) fn note(data: &[u8]) {
 }
 
 pub(super) fn note_seeds() -> Vec<Vec<u8>> {
-    let seeds: [&[u8]; 6] = [
+    let seeds: [&[u8]; 8] = [
+        &[0xf0, 1, 0, 2, 4, 2],
+        b"\xf9\x01down",
         b"\0\x01\x06\0\0klog1 - - -",
         &[1, 1, 8, 2, 8],
         &[1, 2, 10, 0, 4],

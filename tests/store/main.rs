@@ -19,6 +19,7 @@ mod formats;
 mod handler_sends;
 mod handlers;
 mod healing;
+mod last_errors;
 mod limits;
 mod processes;
 mod progress;

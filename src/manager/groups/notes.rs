@@ -13,11 +13,11 @@ use crate::types::{Offset, TimestampMs, TopicPartition};
 pub(crate) struct Noted {
     pub(crate) position: Option<Offset>,
     /// Without the head if the latest commit was not written together with it.
-    pub(crate) notes: BTreeMap<u16, Vec<u8>>,
+    pub(crate) notes: BTreeMap<u32, Vec<u8>>,
 }
 
 /// Each note has the offset of its record.
-type OfGroup = BTreeMap<u16, (Offset, Vec<u8>)>;
+type OfGroup = BTreeMap<u32, (Offset, Vec<u8>)>;
 
 #[derive(Default)]
 pub(super) struct Notes(BTreeMap<TopicPartition, BTreeMap<String, OfGroup>>);
@@ -27,7 +27,7 @@ impl Notes {
         &self,
         partition: &TopicPartition,
         group: &str,
-    ) -> impl Iterator<Item = (&u16, &(Offset, Vec<u8>))> {
+    ) -> impl Iterator<Item = (&u32, &(Offset, Vec<u8>))> {
         self.0
             .get(partition)
             .and_then(|groups| groups.get(group))
@@ -41,7 +41,7 @@ impl Notes {
         partition: &TopicPartition,
         group: &str,
         commit: Option<Offset>,
-    ) -> BTreeMap<u16, Vec<u8>> {
+    ) -> BTreeMap<u32, Vec<u8>> {
         let valid = self
             .of(partition, group)
             .filter(|(number, (at, _))| **number != HEAD || commit == Some(*at + -1));

@@ -99,9 +99,11 @@ fn full_window(scope: Scope<'_>, work: &Work) -> Option<String> {
         .jobs()
         .next()
         .filter(|_| work.jobs.next_ready().is_none())?;
+    let error = lane.error_of(first.offset).filter(|text| !text.is_empty());
+    let error = error.map(|text| format!(": {text}")).unwrap_or_default();
     (work.window(scope) == 0).then(|| {
         format!(
-            "{} records are unfinished, and the first unfinished record is offset {} of {}, after {} attempts",
+            "{} records are unfinished, and the first unfinished record is offset {} of {}, after {} attempts{error}",
             work.jobs.unfinished(),
             first.offset,
             log.partition(),

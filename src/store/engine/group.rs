@@ -241,6 +241,7 @@ impl Group {
     fn update(&mut self, scope: Scope<'_>, policy: Option<&Retries>) -> Result<()> {
         if let Mode::Parallel(work) = &mut self.mode {
             work.jobs.set_time(scope.now());
+            work.jobs.set_size_limit(scope.parts.limit());
         }
         self.remove_gone(scope, policy)?;
         if let (Mode::Parallel(work), Some(policy)) = (&mut self.mode, policy) {

@@ -7,7 +7,7 @@ use super::catalog::{Topic, source_of};
 use super::declare::{check_group, check_work_group, ensure_group};
 use super::group::{Group, Mode, Scope, not_held};
 use super::read::{Bounds, MaxAge, start_of, visible_end};
-use super::{Parts, Session, alerts, views};
+use super::{Parts, Session, alerts, letters, views};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::group_notes::{HEAD, Head};
 use crate::log::Log;
@@ -238,6 +238,11 @@ pub(super) fn fetch(
         }
     }
     progress.places.rotate_left(visited);
+    let is_at_end = progress.places.iter().all(|at| at.offset >= at.end);
+    if is_at_end && !has_moved && failure.is_none() {
+        records = letters::list_unmoved(parts, reader, &mut progress.epoch)?;
+        has_moved = !records.is_empty();
+    }
     // A reader that starts at the log end offset needs a view before its first record.
     if call.wants_view && (has_moved || call.view(0).is_none()) {
         let view = views::after_read(parts, &topic, 0..topic.logs.len())?;
@@ -251,13 +256,7 @@ pub(super) fn fetch(
     match failure {
         _ if has_moved => Ok(Reply::Records(records, progress)),
         Some(error) => Err(error),
-        None if progress
-            .places
-            .iter()
-            .all(|place| place.offset >= place.end) =>
-        {
-            Err(at_end())
-        }
+        None if is_at_end => Err(at_end()),
         None => wait(parts, &topic, session, version),
     }
 }
@@ -393,7 +392,7 @@ pub(super) fn leave(parts: &Parts, session: &Session, reader: &Reader) -> Result
     if let Mode::Parallel(work) = &mut group.mode {
         alerts::report_failures(scope, session, work);
         work.store(scope)?;
-        // The errors of these records are not stored yet.
+        // The notes may have no space for the errors of these records.
         is_needed |= !work.jobs.failed().is_empty();
     }
     slot.take_if(|_| !is_needed);

@@ -19,7 +19,7 @@ use crate::log::Log;
 use crate::manager::{Noted, WriteBatch};
 use crate::store::protocol::{Place, Reader, Take};
 use crate::store::state::{JobId, Jobs, KeyHash, LANES_MAX, Lane};
-use crate::store::{Delivery, Retries, Start, Token};
+use crate::store::{Delivery, Message, Retries, Start, Token};
 use crate::types::{Offset, TimestampMs, to_usize};
 
 /// A million jobs may wait while others run. The pages of one lane hold a little more.
@@ -225,13 +225,14 @@ impl Work {
         Ok(())
     }
 
-    /// Looks only if the first job that does not run is delayed or dead. A waiting one is checked when it is delivered.
+    /// Looks at the first job that does not run. It leaves a waiting one to its delivery, unless no job is ready.
     fn expired_below(&mut self, scope: Scope<'_>, lane: usize) -> Result<Offset> {
         let log = &self.logs[lane];
         let mut jobs = self.jobs.lanes()[lane].jobs();
         let first = MaxAge::length_ms(log)
             .and_then(|_| jobs.find(|job| !matches!(job.phase, Phase::Held { .. })));
-        let Some(first) = first.filter(|job| job.phase != Phase::Waiting) else {
+        let is_idle = || self.jobs.next_ready().is_none();
+        let Some(first) = first.filter(|job| job.phase != Phase::Waiting || is_idle()) else {
             return Ok(Offset::NONE);
         };
         if self.oldest[lane].0 != first.offset {
@@ -354,6 +355,7 @@ impl Work {
             else {
                 self.missed += u64::from(is_missed_if_gone(scope, lane, log));
                 self.jobs.finish(id);
+                self.drop_deleted(scope)?;
                 continue;
             };
             if is_suspect {
@@ -568,27 +570,32 @@ impl Work {
         Ok(())
     }
 
+    /// The letter of a dead job. Returns `None` if its record is gone.
+    pub(super) fn letter_of(
+        &self,
+        scope: Scope<'_>,
+        id @ (lane, offset): JobId,
+        skips_corrupt: bool,
+    ) -> Result<Option<Message>> {
+        let cursors = &scope.parts.cursors;
+        let record = cursors.read_one(&self.logs[lane], offset, skips_corrupt)?;
+        let attempts = self.jobs.get(id).map_or(0, |job| job.attempts);
+        let origin = (lane < scope.topic.logs.len()).then_some(&*scope.topic.name);
+        Ok(record.map(|record| dead_letter(record, origin, attempts, &self.jobs.failed()[&id])))
+    }
+
     fn bury_one(
         &mut self,
         scope: Scope<'_>,
         id @ (lane, offset): JobId,
         skips_corrupt: bool,
     ) -> Result<()> {
-        let Some(record) = scope
-            .parts
-            .cursors
-            .read_one(&self.logs[lane], offset, skips_corrupt)?
-        else {
+        let Some(letter) = self.letter_of(scope, id, skips_corrupt)? else {
             self.missed += u64::from(is_missed_if_gone(scope, lane, &self.logs[lane]));
             return self.store_lane(scope, lane, &[offset]).map(drop);
         };
-        let attempts = self.jobs.get(id).map_or(0, |job| job.attempts);
-        let origin = (lane < scope.topic.logs.len()).then_some(&*scope.topic.name);
-        let (letter, log, mut batch) = (
-            dead_letter(record, origin, attempts, &self.jobs.failed()[&id]),
-            &self.dead.logs[0],
-            WriteBatch::new(),
-        );
+        let log = &self.dead.logs[0];
+        let mut batch = WriteBatch::new();
         let time = letter
             .timestamp
             .map_or(log.now(), |time| TimestampMs(time).min(log.now()));

@@ -9,7 +9,7 @@ use super::timers::{Now, Timers};
 use super::{Lane, Standing};
 use crate::format::group_notes::{Job, MemberId, Phase, digest};
 use crate::store::{Nack, Retries, Token};
-use crate::types::Offset;
+use crate::types::{Offset, to_usize};
 
 const REASON_BYTES_MAX: usize = 512;
 pub(in crate::store) const TIME_LIMIT_PASSED: &str = "the time limit passed";
@@ -17,6 +17,9 @@ const PROCESS_DIED: &str = "the worker's process died";
 /// If more jobs have died once, the others run alone only after their last attempt.
 const DIED_MAX: usize = 1024;
 const REASON_LOST: &str = "unknown: the store was restarted";
+/// The texts of a group's errors take at most this, and this part of the size limit.
+const ERROR_BYTES_MAX: u64 = 256 << 10;
+const LIMIT_PER_ERROR_BYTE: u64 = 256;
 
 /// The index of a lane, and an offset.
 pub(in crate::store) type JobId = (usize, Offset);
@@ -51,8 +54,10 @@ pub(in crate::store) struct Jobs {
     /// The only session that suspects hold up: it runs one, or finishes its other jobs to do so.
     solo_session: Option<u64>,
     unreported: Vec<Failure>,
-    /// Equal errors in a row share their text.
+    /// Equal errors in a row share their text, even if a lane cannot keep it.
     last_reason: Arc<str>,
+    /// What each lane may keep of the texts of errors.
+    error_bytes_max: usize,
     now: Now,
 }
 
@@ -147,6 +152,17 @@ impl Jobs {
         &self.failed
     }
 
+    /// Why the last attempt of a job has failed, if that is known.
+    pub(in crate::store) fn error_of(&self, (lane, offset): JobId) -> Option<&Arc<str>> {
+        self.lanes[lane].error_of(offset)
+    }
+
+    /// The notes use the store's headroom for commits, so its size limit bounds the errors that are kept.
+    pub(in crate::store) fn set_size_limit(&mut self, limit: Option<u64>) {
+        let share = limit.map_or(u64::MAX, |limit| limit / LIMIT_PER_ERROR_BYTE);
+        self.error_bytes_max = to_usize(share.min(ERROR_BYTES_MAX)) / self.lanes.len();
+    }
+
     pub(in crate::store) fn is_first_of_lane(&self, (lane, offset): JobId) -> bool {
         self.lanes[lane].first_unfinished() == offset
     }
@@ -215,7 +231,10 @@ impl Jobs {
                     _ => self.timers.remove_limit(place),
                 }
             }
-            Phase::Failed if is_in => _ = self.failed.insert(id, Arc::clone(&self.last_reason)),
+            Phase::Failed if is_in => {
+                let reason = self.error_of(id).unwrap_or(&self.last_reason);
+                self.failed.insert(id, Arc::clone(reason));
+            }
             Phase::Failed => _ = self.failed.remove(&id),
         }
     }
@@ -433,6 +452,7 @@ impl Jobs {
         if *self.last_reason != *reason {
             self.last_reason = reason.into();
         }
+        self.lanes[id.0].set_error(id.1, &self.last_reason, self.error_bytes_max);
         self.unreported.push(Failure {
             id,
             attempt: self.get(id).map_or(0, |job| job.attempts),

@@ -5,10 +5,13 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap, VecDeque};
+use std::sync::Arc;
 
+use super::errors::Errors;
 use crate::format::commit_identity::{CommitIdentity, LogIdentity};
 use crate::format::group_notes::{
-    self as notes, FIRST_PAGE, HEAD, Head, Job, Note, PAGE_JOBS, Phase, Timer,
+    self as notes, ErrorId, FIRST_ERROR_PAGE, FIRST_PAGE, HEAD, Head, Job, Note, PAGE_JOBS, Phase,
+    Timer,
 };
 use crate::types::Offset;
 
@@ -24,6 +27,8 @@ struct Entry {
     due_ms: i64,
     length_ms: u32,
     attempts: u32,
+    /// Why its last attempt has failed.
+    error: Option<ErrorId>,
     state: State,
     is_suspect: bool,
 }
@@ -51,6 +56,16 @@ pub(in crate::store) struct Lane {
     free: BinaryHeap<Reverse<Slot>>,
     changed_pages: BTreeSet<usize>,
     is_head_changed: bool,
+    errors: Errors,
+    changed_error_pages: BTreeSet<usize>,
+}
+
+fn page_of(slot: Slot) -> usize {
+    slot as usize / PAGE_JOBS
+}
+
+fn slots_of(page: usize) -> impl Iterator<Item = Slot> {
+    (page * PAGE_JOBS..(page + 1) * PAGE_JOBS).map(slot_at)
 }
 
 fn slot_at(index: usize) -> Slot {
@@ -59,13 +74,12 @@ fn slot_at(index: usize) -> Slot {
 
 impl Lane {
     /// A lane in which nothing from the `committed` offset on is finished. Its first change deletes the `stored` pages.
-    pub(in crate::store) fn new(committed: Offset, stored: &BTreeMap<u16, Vec<u8>>) -> Self {
+    pub(in crate::store) fn new(committed: Offset, stored: &BTreeMap<u32, Vec<u8>>) -> Self {
         Self {
             next: committed,
-            changed_pages: stored
-                .range(FIRST_PAGE..)
-                .map(|(number, _)| usize::from(number - FIRST_PAGE))
-                .collect(),
+            changed_pages: notes::pages(stored).map(|(page, _)| page).collect(),
+            errors: Errors::load(stored),
+            changed_error_pages: notes::error_pages(stored).map(|(page, _)| page).collect(),
             is_head_changed: stored.contains_key(&HEAD),
             ..Self::default()
         }
@@ -74,7 +88,7 @@ impl Lane {
     /// Reads a lane, and forgets the records that its log has lost or replaced. Returns `None` unless the notes are whole.
     pub(in crate::store) fn load(
         committed: Offset,
-        stored: &BTreeMap<u16, Vec<u8>>,
+        stored: &BTreeMap<u32, Vec<u8>>,
         log: &LogIdentity,
         end: Offset,
     ) -> Option<Self> {
@@ -92,6 +106,7 @@ impl Lane {
             return None;
         }
         lane.order = order.into();
+        lane.load_errors(stored);
         lane.digest = head.digest;
         lane.next = head.valid_below(committed, log, end);
         lane.requeued = head.requeued.min(end);
@@ -102,6 +117,28 @@ impl Lane {
         }
         lane.is_head_changed |= (lane.next, lane.requeued) != (head.next, head.requeued);
         Some(lane)
+    }
+
+    /// klog 0.4.0 leaves these notes unchanged, so they may name jobs that it has finished.
+    fn load_errors(&mut self, stored: &BTreeMap<u32, Vec<u8>>) {
+        self.errors = Errors::load(stored);
+        for (page, value) in notes::error_pages(stored) {
+            let listed = notes::parse_error_page(value);
+            let mut is_stale = listed.is_none();
+            for (offset, id) in listed.unwrap_or_default() {
+                match self.slot_of(offset) {
+                    Some(slot) if page_of(slot) == page && self.errors.text(id).is_some() => {
+                        self.replace_error(slot, Some(id));
+                    }
+                    _ => is_stale = true,
+                }
+            }
+            if is_stale {
+                self.changed_error_pages.insert(page);
+            } else {
+                self.changed_error_pages.remove(&page);
+            }
+        }
     }
 
     /// The offset from which no record was read.
@@ -206,6 +243,7 @@ impl Lane {
             offset: job.offset.0,
             attempts: job.attempts,
             is_suspect: job.is_suspect,
+            error: self.error_at(slot),
             ..Entry::default()
         };
         self.held.remove(&slot);
@@ -226,7 +264,34 @@ impl Lane {
     }
 
     pub(super) fn note_change(&mut self, slot: Slot) {
-        self.changed_pages.insert(slot as usize / PAGE_JOBS);
+        self.changed_pages.insert(page_of(slot));
+    }
+
+    fn error_at(&self, slot: Slot) -> Option<ErrorId> {
+        self.entries.get(slot as usize)?.error
+    }
+
+    /// Why the last attempt of a job has failed, if that is known.
+    pub(in crate::store) fn error_of(&self, offset: Offset) -> Option<&Arc<str>> {
+        self.errors.text(self.error_at(self.slot_of(offset)?)?)
+    }
+
+    /// The job is left without an error if a new text would take the lane's texts beyond `bytes_max`.
+    pub(super) fn set_error(&mut self, offset: Offset, text: &Arc<str>, bytes_max: usize) {
+        if let Some(slot) = self.slot_of(offset) {
+            let id = self.errors.id_of(text, bytes_max);
+            self.replace_error(slot, id);
+        }
+    }
+
+    fn replace_error(&mut self, slot: Slot, new: Option<ErrorId>) {
+        let old = self.error_at(slot);
+        if old != new {
+            old.inspect(|id| self.errors.remove_use(*id));
+            new.inspect(|id| self.errors.add_use(*id));
+            self.entries[slot as usize].error = new;
+            self.changed_error_pages.insert(page_of(slot));
+        }
     }
 
     pub(super) fn remove(&mut self, offset: Offset) {
@@ -235,6 +300,7 @@ impl Lane {
         };
         self.digest = self.digest.wrapping_sub(notes::digest(offset));
         self.is_head_changed = true;
+        self.replace_error(slot, None);
         self.entries[slot as usize] = Entry::default();
         self.held.remove(&slot);
         self.free.push(Reverse(slot));
@@ -268,21 +334,31 @@ impl Lane {
         }
         let finished = finishing.iter().filter_map(|offset| self.slot_of(*offset));
         let mut pages = self.changed_pages.clone();
-        pages.extend(finished.map(|slot| slot as usize / PAGE_JOBS));
+        pages.extend(finished.clone().map(page_of));
         for page in pages {
-            let slots = page * PAGE_JOBS..(page + 1) * PAGE_JOBS;
-            let jobs = slots.filter_map(|index| self.at(slot_at(index)));
-            let number = FIRST_PAGE.saturating_add(page.try_into().unwrap_or(u16::MAX));
-            changed.push((
-                number,
-                notes::write_page(jobs.filter(|job| stays(&job.offset))),
-            ));
+            let jobs = slots_of(page).filter_map(|slot| self.at(slot));
+            let value = notes::write_page(jobs.filter(|job| stays(&job.offset)));
+            changed.push((FIRST_PAGE + slot_at(page), value));
         }
+        let ending = finished.filter_map(|slot| Some((slot, self.error_at(slot)?)));
+        let mut pages = self.changed_error_pages.clone();
+        pages.extend(ending.clone().map(|(slot, _)| page_of(slot)));
+        for page in pages {
+            let errors = slots_of(page).filter_map(|slot| {
+                let id = self.error_at(slot)?;
+                Some((self.offset_at(slot), id))
+            });
+            let value = notes::write_error_page(errors.filter(|(offset, _)| stays(offset)));
+            changed.push((FIRST_ERROR_PAGE + slot_at(page), value));
+        }
+        changed.extend(self.errors.changes(ending.map(|(_, id)| id)));
         (commit, changed)
     }
 
     pub(super) fn mark_stored(&mut self) {
         self.changed_pages.clear();
+        self.changed_error_pages.clear();
+        self.errors.mark_stored();
         self.is_head_changed = false;
     }
 }

@@ -1,5 +1,6 @@
 //! Membership and acknowledgements as state machines, without I/O or locks.
 
+mod errors;
 mod jobs;
 mod keys;
 mod lane;
