@@ -519,6 +519,12 @@ inline Struct klog_init() {
 #define KLOG_CALL_IN_HANDLER 2
 
 /**
+ * Call: the caller keeps the records of klog_subscription_receive for later. It gets one at a time from a topic with a maximum
+ * age, so that none expires in its buffer. Other calls ignore it.
+ */
+#define KLOG_CALL_READ_AHEAD 4
+
+/**
  * Topic: whatever kind it has.
  */
 #define KLOG_TOPIC_EXISTING 0
@@ -1118,7 +1124,7 @@ inline Struct klog_init() {
 /**
  * Identifies the struct layouts and constants of this header, for klog_abi_check.
  */
-#define KLOG_LAYOUT_HASH 433448552312516062
+#define KLOG_LAYOUT_HASH 3195939112376860055
 
 /**
  * The result of a call: KLOG_OK or a KLOG_ERR_ constant.

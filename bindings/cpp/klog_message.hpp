@@ -2,7 +2,9 @@
 #ifndef KLOG_MESSAGE_HPP
 #define KLOG_MESSAGE_HPP
 
+#include <exception>
 #include <memory>
+#include <mutex>
 
 #include "klog_data.hpp"
 
@@ -155,7 +157,38 @@ struct SubscribeOptions {
     std::chrono::milliseconds time_limit = {};
 };
 
-/** Receives the records of a topic. Its messages can be acknowledged until it is closed or destroyed. Thread-safe. */
+namespace detail {
+
+/** The job that a worker has received last. It fails its attempt if an exception destroys the subscription. */
+class LastJob {
+public:
+    LastJob() = default;
+    LastJob(const LastJob &) = delete;
+    LastJob &operator=(const LastJob &) = delete;
+    ~LastJob() {
+        // The job may be answered already.
+        if (job_ && std::uncaught_exceptions() > exceptions_) {
+            static_cast<void>(job_->retry("an exception has left the receive loop"));
+        }
+    }
+
+    void set(const Message &job) {
+        const std::lock_guard<std::mutex> lock(mutex_);
+        job_ = job;
+    }
+
+private:
+    const int exceptions_ = std::uncaught_exceptions();
+    std::mutex mutex_;
+    std::optional<Message> job_;
+};
+
+} // namespace detail
+
+/**
+ * Receives the records of a topic. Its messages can be acknowledged until it is closed or destroyed. If an exception destroys
+ * a worker's subscription, the job that it has received last fails its attempt. Thread-safe.
+ */
 class Subscription : public detail::Handle<klog_subscription, klog_subscription_close> {
 public:
     Subscription() noexcept = default;
@@ -167,7 +200,11 @@ public:
         auto received = detail::call_with(options, [&](const klog_call *call, klog_error *err) {
             return klog_subscription_receive(raw(), call, &message, 1, nullptr, err);
         });
-        if (received) return std::optional<Message>(std::in_place, store_, message);
+        if (received) {
+            std::optional<Message> job(std::in_place, store_, message);
+            if (last_job_) last_job_->set(*job);
+            return job;
+        }
         // Without a timeout, KLOG_ERR_TIMED_OUT means that the owner does not answer.
         const bool gave_up = received.status() == KLOG_ERR_TIMED_OUT && options.timeout.count() >= 0;
         if (gave_up || received.status() == KLOG_ERR_END) return std::optional<Message>();
@@ -177,7 +214,11 @@ public:
     Result<void> close() noexcept { return close_now(); }
 
 private:
+    friend class Topic;
+
     klog_store store_{};
+    /** Null unless it is a worker's. */
+    std::unique_ptr<detail::LastJob> last_job_;
 };
 
 } // namespace v0

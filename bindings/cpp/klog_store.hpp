@@ -94,7 +94,9 @@ public:
                                         &out, err);
         });
         if (!opened) return opened.error();
-        return Subscription(store_, out);
+        Subscription subscription(store_, out);
+        if ((options.flags & KLOG_SUBSCRIBE_WORK) != 0) subscription.last_job_ = std::make_unique<detail::LastJob>();
+        return subscription;
     }
     /**
      * Calls handler(const Message &) for each record, on several threads. Records with one key run one at a time, in order.

@@ -15,6 +15,8 @@ type Store struct {
 	events        *storeEvents
 	subscriptions handles
 	closing       sync.Once
+	// By *Subscription, the *Message whose loop a panic has left.
+	abandoned sync.Map
 }
 
 // StoreOptions configure OpenStore.
@@ -58,6 +60,11 @@ func OpenStore(ctx context.Context, dir string, opts *StoreOptions) (*Store, err
 // To let running jobs finish, first cancel Topic.Work and wait for it to return.
 func (s *Store) Close() (failed error) {
 	s.closing.Do(func() {
+		for key := range s.abandoned.Range {
+			if subscription, is := key.(*Subscription); is {
+				subscription.failAbandoned()
+			}
+		}
 		// The close would discard the warnings that are still queued.
 		for s.events.dispatch(0) == nil {
 		}

@@ -52,7 +52,11 @@ func (m *Message) Postpone(delay time.Duration) error {
 }
 
 func (m *Message) nack(how C.uint32_t, delay time.Duration, reason string) error {
-	call, err := C.klog_call{timeout_ms: answerTimeoutMS}, cError()
+	return m.nackWithin(answerTimeoutMS, how, delay, reason)
+}
+
+func (m *Message) nackWithin(timeoutMS C.int64_t, how C.uint32_t, delay time.Duration, reason string) error {
+	call, err := C.klog_call{timeout_ms: timeoutMS}, cError()
 	at, size := requiredChars(reason)
 	return newError(C.klog_store_nack(m.store, &m.delivery, how, millis(delay), at, size, &call, &err), &err)
 }

@@ -122,3 +122,34 @@ func TestHungHandlersAreReplacedUpToABound(t *testing.T) {
 	expectError(t, err, klog.ErrTimedOut)
 	expectEqual(t, strings.Contains(err.Error(), "of jobs-0") && count.Load() >= 32 && count.Load() < 48, true)
 }
+
+func TestAPanicThatLeavesAReceiveLoopCostsAnAttempt(t *testing.T) {
+	dir := t.TempDir()
+	var attempts []int
+	for _, end := range []string{"break", "panic", "panic and close", "break"} {
+		func() {
+			defer func() { _ = recover() }()
+			store := must[*klog.Store](t)(klog.OpenStore(ctx, dir, nil))
+			defer store.Close()
+			queue := must[*klog.Topic](t)(store.Topic(ctx, "jobs", klog.KindQueue, nil))
+			if attempts == nil {
+				must[klog.Position](t)(queue.Send(ctx, nil, []byte("poison")))
+			}
+			options := &klog.SubscribeOptions{Work: true, Delays: []time.Duration{0}}
+			jobs := must[*klog.Subscription](t)(queue.Subscribe(ctx, "mail", options))
+			if end == "panic and close" {
+				defer jobs.Close()
+			}
+			for job := range jobs.All(ctx) {
+				attempts = append(attempts, job.Attempt)
+				if end == "break" {
+					break
+				}
+				panic(end)
+			}
+		}()
+	}
+	if !slices.Equal(attempts, []int{1, 1, 2, 3}) {
+		t.Fatal(attempts)
+	}
+}

@@ -14,6 +14,9 @@ import (
 	"unsafe"
 )
 
+// A close must not wait for the store's owner without a limit.
+const abandonedTimeoutMS = 8000
+
 // Start says where a plain reader or a new group starts. The zero value is the oldest record.
 type Start struct {
 	kind C.uint32_t
@@ -55,7 +58,8 @@ type Subscription struct {
 	// One receiver waits at a time, so that a record does not wake every worker.
 	turn chan struct{}
 	// The token of all receives of a Work. Once it is fired, answers no longer wait for the owner without a limit.
-	stop C.klog_cancel
+	stop     C.klog_cancel
+	isWorker bool
 }
 
 // Subscribe reads the topic from the position of a group, which is created if necessary. A group has one active member,
@@ -77,7 +81,7 @@ func (t *Topic) Subscribe(ctx context.Context, group string, opts *SubscribeOpti
 	for _, delay := range o.Delays {
 		delays = append(delays, millis(delay))
 	}
-	s := &Subscription{topic: t, turn: make(chan struct{}, 1)}
+	s := &Subscription{topic: t, turn: make(chan struct{}, 1), isWorker: o.Work}
 	at, size := chars(t.name)
 	groupAt, groupSize := requiredChars(group)
 	if err := callStore(ctx, func(call *C.klog_call, err *C.klog_error) C.klog_status {
@@ -85,13 +89,26 @@ func (t *Topic) Subscribe(ctx context.Context, group string, opts *SubscribeOpti
 	}); err != nil {
 		return nil, err
 	}
-	t.store.subscriptions.add(handle{uint64(s.c.id), func(uint64) { C.klog_subscription_close(s.c) }})
+	t.store.subscriptions.add(handle{uint64(s.c.id), func(uint64) { s.leave() }})
 	select {
 	case <-t.store.events.done: // A concurrent Store.Close may have missed it.
 		s.Close()
 		return nil, t.store.events.ended
 	default:
 		return s, nil
+	}
+}
+
+func (s *Subscription) leave() {
+	s.failAbandoned()
+	C.klog_subscription_close(s.c)
+}
+
+// failAbandoned fails the attempt of the job whose loop a panic has left, unless the program has answered it since.
+func (s *Subscription) failAbandoned() {
+	job, _ := s.topic.store.abandoned.LoadAndDelete(s)
+	if job, is := job.(*Message); is {
+		_ = job.nackWithin(abandonedTimeoutMS, C.KLOG_NACK_RETRY, 0, "a panic has left the receive loop")
 	}
 }
 
@@ -133,12 +150,25 @@ func (s *Subscription) Receive(ctx context.Context) (*Message, error) {
 	return r.message(s.topic.store)
 }
 
-// All yields what Receive returns. It ends at io.EOF, or after yielding any other error.
+// All yields what Receive returns. It ends at io.EOF, or after yielding any other error. If a panic leaves a worker's
+// loop, closing the subscription or the store fails the attempt of the job, unless that is answered by then.
 func (s *Subscription) All(ctx context.Context) iter.Seq2[*Message, error] {
 	return func(yield func(*Message, error) bool) {
+		var running *Message
+		defer func() {
+			if running != nil && s.isWorker {
+				s.topic.store.abandoned.Store(s, running)
+			}
+		}()
 		for {
 			message, err := s.Receive(ctx)
-			if err == io.EOF || !yield(message, err) || err != nil {
+			if err == io.EOF {
+				return
+			}
+			running = message
+			continues := yield(message, err)
+			running = nil
+			if !continues || err != nil {
 				return
 			}
 		}

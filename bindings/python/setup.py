@@ -22,7 +22,7 @@ from setuptools.command.build_ext import build_ext
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parent.parent
 CC = shlex.split(os.environ.get("CC", "cc"))
-SOURCES = ["native/records.c", "native/cancel.c", "native/fork.c"]
+SOURCES = ["native/records.c", "native/cancel.c", "native/fork.c", "native/loop.c"]
 
 
 def declarations() -> str:

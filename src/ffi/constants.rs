@@ -191,6 +191,9 @@ pub const KLOG_CALL_NOTIFY: u32 = 1;
 /// Call: the caller is running a job. Its send may use half of the space that a queue leaves to its consumers. If only the waiting
 /// jobs could free space, it fails with KLOG_ERR_LOG_FULL after 5 seconds; postpone the job then. Other calls ignore it.
 pub const KLOG_CALL_IN_HANDLER: u32 = 2;
+/// Call: the caller keeps the records of klog_subscription_receive for later. It gets one at a time from a topic with a maximum
+/// age, so that none expires in its buffer. Other calls ignore it.
+pub const KLOG_CALL_READ_AHEAD: u32 = 4;
 /// Topic: whatever kind it has.
 pub const KLOG_TOPIC_EXISTING: u32 = 0;
 /// Topic: keeps a record until every group has acknowledged it.

@@ -247,6 +247,25 @@ void a_second_process_wakes_an_event_loop(const klog::Store &store, const char *
     CHECK(present(from.receive(notify)).value_text() == "from the child");
 }
 
+#if defined(__cpp_exceptions)
+void an_exception_that_leaves_a_receive_loop_costs_an_attempt(const klog::Store &store) {
+    const auto jobs = queue(store, "poisoned", {"poison"});
+    klog::SubscribeOptions options{KLOG_SUBSCRIBE_WORK};
+    options.delays = {0ms};
+    std::string attempts;
+    for (const bool throws : {false, true, true, false}) {
+        try {
+            const auto worker = must(jobs.subscribe("g", options));
+            attempts += std::to_string(present(worker.receive()).attempt());
+            if (throws) throw std::runtime_error("poison");
+        } catch (const std::runtime_error &) {
+            CHECK(throws);
+        }
+    }
+    CHECK(attempts == "1123");
+}
+#endif
+
 void a_close_ends_the_waiting_workers(klog::Store &store) {
     const auto worked = queue(store, "closed", {"a"}).work("g", 4, [&](const klog::Message &) { must(store.close()); });
     CHECK(worked.status() == KLOG_ERR_CLOSED);
@@ -269,6 +288,9 @@ int main(int argc, char **argv) { // NOLINT(bugprone-exception-escape): an excep
     for (const auto time_limit : {0ms, 3600000ms}) each_outcome_has_the_effect_in_the_table(store, argv[2], time_limit);
     a_handler_may_use_space_that_a_full_queue_leaves(store);
     hung_handlers_are_replaced_up_to_a_bound(store);
+#if defined(__cpp_exceptions)
+    an_exception_that_leaves_a_receive_loop_costs_an_attempt(store);
+#endif
     cancelled_work_finishes_its_running_jobs(store);
     a_second_process_wakes_an_event_loop(store, argv[0], dir);
     a_close_ends_the_waiting_workers(store);

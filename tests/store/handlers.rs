@@ -1,6 +1,7 @@
 //! What `work` does with a handler that fails, stops or hangs.
 
 use std::collections::BTreeMap;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Mutex, RwLock};
 use std::time::Duration;
 use std::{fmt, thread};
@@ -122,4 +123,21 @@ fn hung_handlers_are_replaced_up_to_a_bound() {
         fails(work.join().unwrap(), ErrorKind::TimedOut, "of hanging-0");
     });
     assert!((32..48).contains(&started.into_inner().unwrap()));
+}
+
+#[test]
+fn a_panic_that_leaves_a_receive_loop_costs_an_attempt() {
+    let process = Sim::new().start();
+    let queue = process.store().topic("q", Queue).unwrap();
+    send(&queue, "poison");
+    let mut attempts = Vec::new();
+    for panics in [false, true, true, false] {
+        let run = AssertUnwindSafe(|| {
+            let jobs = worker(&queue, &retries(5, 0));
+            attempts.push(jobs.receive(NOW).unwrap().attempt);
+            assert!(!panics);
+        });
+        assert_eq!(catch_unwind(run).is_err(), panics);
+    }
+    assert_eq!(attempts, [1, 1, 2, 3]);
 }

@@ -10,6 +10,7 @@
 #include "cancel.h"
 #include "fork.h"
 #include "klog.h"
+#include "loop.h"
 
 enum { RECEIVE_MAX = 128 };
 
@@ -293,7 +294,7 @@ static PyObject *receive_records(PyObject *Py_UNUSED(module), PyObject *args) {
     }
     klog_message messages[RECEIVE_MAX];
     size_t count = 0;
-    klog_call call = {.timeout_ms = timeout_ms};
+    klog_call call = {.timeout_ms = timeout_ms, .flags = KLOG_CALL_READ_AHEAD};
     klog_error err = KLOG_INIT(klog_error);
     klog_status status = KLOG_ERR_CANCELLED;
     for (int again = 1; again && begin_call(&call); again = end_call(&call, status)) {
@@ -336,7 +337,7 @@ int add_record_functions(void) {
     PyObject *module = PyImport_ImportModule("klog._native");
     PyObject *type = module == NULL ? NULL : PyType_FromSpec(&spec);
     int ok = type != NULL && PyModule_AddObjectRef(module, "Fields", type) == 0 && PyModule_AddFunctions(module, functions) == 0 &&
-             PyModule_AddFunctions(module, cancel_functions) == 0 && add_fork_counter(module);
+             PyModule_AddFunctions(module, cancel_functions) == 0 && add_fork_counter(module) && add_loop_function(module);
     if (!ok) {
         PyErr_WriteUnraisable(module);
     }

@@ -7,7 +7,7 @@ pub mod topic;
 pub mod transaction;
 
 use super::args::{array, check_flags, check_reserved};
-use super::constants::{KLOG_CALL_IN_HANDLER, KLOG_CALL_NOTIFY};
+use super::constants::{KLOG_CALL_IN_HANDLER, KLOG_CALL_NOTIFY, KLOG_CALL_READ_AHEAD};
 use super::handles::{self, Kind, Object};
 use super::types::{klog_call, klog_store};
 use crate::error::{Error, Result};
@@ -21,7 +21,7 @@ fn waiting<T>(call: *const klog_call, work: impl FnOnce(&Patience<'_>) -> Result
     };
     check_flags(
         call.flags,
-        KLOG_CALL_NOTIFY | KLOG_CALL_IN_HANDLER,
+        KLOG_CALL_NOTIFY | KLOG_CALL_IN_HANDLER | KLOG_CALL_READ_AHEAD,
         "call.flags",
     )?;
     check_reserved(&[call.reserved.into()], "call")?;

@@ -141,8 +141,13 @@ pub extern "C" fn klog_subscription_receive(
         let count = args::array_mut(count, usize::from(max > 1 || !count.is_null()), "count")?;
         count.fill(0);
         let out = args::array_mut(out, max, "out")?;
+        let given = args::array(call, usize::from(!call.is_null()), "call")?;
+        let receive = match given {
+            [call] if call.flags & KLOG_CALL_READ_AHEAD != 0 => Subscription::receive_ahead,
+            _ => Subscription::receive_many,
+        };
         let all = with_subscription(subscription, |open| {
-            waiting(call, |patience| open.receive_many(max, patience))
+            waiting(call, |patience| receive(open, max, patience))
         })?;
         count.fill(all.len());
         records::lend_all(&records::RECEIVED, all, out);

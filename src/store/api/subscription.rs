@@ -17,11 +17,13 @@ use crate::store::protocol::{
     Call, Progress, Reader, Reply, Request, Take, View, unexpected_reply,
 };
 use crate::store::{Delivery, Nack, SubscribeOptions, Token};
+use crate::types::Offset;
 
 /// How long a close waits for an owner.
 pub(super) const CLOSE_TIMEOUT: Duration = Duration::from_secs(8);
 
-/// Receives the records of a topic. It is thread-safe, so workers can share one. Dropping it leaves its group.
+/// Receives the records of a topic. It is thread-safe, so workers can share one. Dropping it leaves its group. If a panic drops
+/// it, the job that it has received last fails its attempt.
 #[derive(Debug)]
 pub struct Subscription {
     pub(super) store: Store,
@@ -32,6 +34,8 @@ pub struct Subscription {
 pub(in crate::store) struct Member {
     pub(in crate::store) reader: Arc<Reader>,
     is_closed: AtomicBool,
+    /// Whether the state has a `max_age_ms`.
+    can_expire: AtomicBool,
     /// The token of its latest receive, which is how a program stops its workers.
     stop: Mutex<Option<TokenWatch>>,
     /// Held during a request for records, but not while waiting for them.
@@ -49,6 +53,8 @@ struct State {
     take: Take,
     /// That of the topic when `ready` was fetched.
     max_age_ms: Option<i64>,
+    /// The job that a worker has received last.
+    last_job: Option<Token>,
 }
 
 impl State {
@@ -56,7 +62,9 @@ impl State {
     fn unread(&mut self, lane_of: impl Fn(&Delivery) -> u32) {
         for record in self.ready.drain(..).rev() {
             let mut places = self.progress.places.iter_mut();
-            if let Some(place) = places.find(|place| place.lane == lane_of(&record)) {
+            let place = places.find(|place| place.lane == lane_of(&record));
+            // A dead letter that is not stored yet has no offset.
+            if let Some(place) = place.filter(|_| record.offset != Offset::NONE) {
                 place.offset = record.offset;
                 place.missed = record.missed;
             }
@@ -118,6 +126,7 @@ impl Member {
                 Reply::Records(records, progress) => (records, progress, None),
                 Reply::RecordsIn(records, progress, view, max_age_ms) => {
                     state.max_age_ms = max_age_ms;
+                    self.can_expire.store(max_age_ms.is_some(), SeqCst);
                     (records, progress, Some(view))
                 }
                 Reply::Empty
@@ -134,6 +143,12 @@ impl Member {
             *self.view.lock() = view;
             if let Some(holdings) = &self.holdings {
                 holdings.add(records.iter().map(|record| record.token));
+            }
+            if let Some(job) = records
+                .last()
+                .filter(|_| self.reader.options.work.is_some())
+            {
+                state.last_job = Some(job.token);
             }
             state.ready = records.into();
             state.progress = progress;
@@ -269,6 +284,7 @@ impl Subscription {
             holdings: holds_for_ever.then(|| Holdings::new(store.node().links())),
             reader,
             is_closed: AtomicBool::new(false),
+            can_expire: AtomicBool::new(false),
             stop: Mutex::default(),
             state: Mutex::new(State {
                 progress,
@@ -294,6 +310,25 @@ impl Subscription {
     pub fn receive_many(&self, max: usize, patience: &Patience<'_>) -> Result<Vec<Delivery>> {
         let mut records = Vec::new();
         self.receive_with(max, patience, &mut |ready| {
+            records = ready.drain(..max.min(ready.len())).collect();
+            Ok(())
+        })?;
+        Ok(records)
+    }
+
+    /// As [`Self::receive_many`], for a caller that hands the records out later. It gets one at a time of those that can expire.
+    pub(crate) fn receive_ahead(
+        &self,
+        max: usize,
+        patience: &Patience<'_>,
+    ) -> Result<Vec<Delivery>> {
+        let mut records = Vec::new();
+        self.receive_with(max, patience, &mut |ready| {
+            let max = if self.member.can_expire.load(SeqCst) {
+                1
+            } else {
+                max
+            };
             records = ready.drain(..max.min(ready.len())).collect();
             Ok(())
         })?;
@@ -327,6 +362,17 @@ impl Subscription {
 
 impl Drop for Subscription {
     fn drop(&mut self) {
+        if std::thread::panicking()
+            && let Some(token) = self
+                .member
+                .state
+                .try_lock()
+                .and_then(|state| state.last_job)
+        {
+            let nack = Nack::Retry("a panic has left the receive loop".to_owned());
+            // The job may be answered already.
+            let _ = self.store.nack(token, nack, &Patience::of(CLOSE_TIMEOUT));
+        }
         self.close();
     }
 }

@@ -14,6 +14,7 @@ from . import _arguments
 from ._calls import request
 from ._errors import Error, check, exiting
 from ._events import Events, logger
+from ._last_job import LastJob
 from ._native import ffi, forks, lib
 
 _open: weakref.WeakValueDictionary[int, Handle] = weakref.WeakValueDictionary()
@@ -39,6 +40,8 @@ class Handle:
         request(lib.klog_store_open, path, len(path), options, timeout=timeout, out=(out,))
         self.store = out[0]
         self.id: int = out.id
+        # One for each subscription of a worker.
+        self.last_jobs: weakref.WeakValueDictionary[int, LastJob] = weakref.WeakValueDictionary()
         try:
             self.events = Events(self.id)
         except BaseException:
@@ -57,6 +60,13 @@ class Handle:
     def is_inherited(self) -> bool:
         return self._is_open and self._forks != forks()
 
+    def _last_jobs(self) -> list[LastJob]:
+        return [job for reference in self.last_jobs.valuerefs() if (job := reference())]
+
+    def note_exit(self, failure: object) -> None:
+        for job in self._last_jobs():
+            job.note_exit(failure)
+
     def close(self) -> None:
         if self.is_inherited:
             self.events.abandon()
@@ -64,6 +74,8 @@ class Handle:
         was_open, self._is_open = self._is_open, False
         if was_open:
             try:
+                for job in self._last_jobs():
+                    job.settle(self.store)
                 with suppress(Error):
                     self.events.flush()
             finally:
@@ -98,6 +110,8 @@ def _close_all() -> None:
     exiting.set()
     for handle in _handles():
         try:
+            # Python sets this for an exception that has ended the program.
+            handle.note_exit(getattr(sys, "last_value", None))
             handle.close()
         except Error as failure:
             logger.error("cannot close a store at exit: %s", failure)

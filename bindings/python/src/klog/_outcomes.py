@@ -31,12 +31,16 @@ def require_finished(result: object) -> None:
     raise TypeError(f"the function returned {result!r} instead of running; async functions need klog.aio")
 
 
-def _causes(failure: BaseException | None) -> Iterator[BaseException]:
+def causes(failure: BaseException | None) -> Iterator[BaseException]:
     for _ in range(_CAUSES_MAX):
         if failure is None:
             return
         yield failure
         failure = failure.__cause__
+
+
+def describe(failure: BaseException) -> str:
+    return f"{type(failure).__name__}: {failure}"
 
 
 def _place(job: StoredRecord) -> str:
@@ -79,10 +83,10 @@ class Outcomes:
             raise failure
 
     def _nack(self, job: StoredRecord, failure: BaseException) -> None:
-        causes = list(_causes(failure))
-        if any(isinstance(cause, FullError) for cause in causes):
+        chain = list(causes(failure))
+        if any(isinstance(cause, FullError) for cause in chain):
             job._nack(lib.KLOG_NACK_POSTPONE, "", _FULL_DELAY_SECONDS)
-        elif self._is_stopping() and any(isinstance(cause, Cancelled) for cause in causes):
+        elif self._is_stopping() and any(isinstance(cause, Cancelled) for cause in chain):
             job._nack(lib.KLOG_NACK_POSTPONE, "", 0)
         else:
             # The library logs each failed attempt at a bounded rate, but has no traceback.
@@ -90,7 +94,7 @@ class Outcomes:
             self._traced.add(type(failure))
             place = job._topic.name, job.partition, job.offset
             logger.log(level, "%s-%d, offset %d: attempt %d failed", *place, job.attempt, exc_info=failure)
-            job._nack(lib.KLOG_NACK_RETRY, f"{type(failure).__name__}: {failure}", 0)
+            job._nack(lib.KLOG_NACK_RETRY, describe(failure), 0)
 
     def abandon(self, job: StoredRecord, has_ended: Callable[[], bool]) -> None:
         """Counts a handler as hung. Raises TimedOutError if too many are."""

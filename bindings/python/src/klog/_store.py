@@ -15,6 +15,7 @@ from ._calls import request
 from ._errors import error
 from ._events import SPACE
 from ._handle import Handle
+from ._last_job import raised
 from ._native import lib
 from ._outcomes import require_finished
 from ._status import Kind, Status
@@ -175,6 +176,7 @@ class Store:
         return self
 
     def __exit__(self, *exception: object) -> None:
+        self._current.note_exit(raised(exception))
         self.close()
 
     def __repr__(self) -> str:

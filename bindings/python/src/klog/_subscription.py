@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import copy
 import operator
 import threading
 from collections import deque
@@ -14,6 +15,7 @@ from . import _arguments, _native
 from ._arguments import Duration
 from ._calls import acquire, request
 from ._errors import EndError, error
+from ._last_job import LastJob, raised
 from ._native import ffi, lib
 from ._records import Message, StoredRecord
 
@@ -21,6 +23,7 @@ if TYPE_CHECKING:
     from ._topic import Topic
 
 M = TypeVar("M", bound=StoredRecord)
+T = TypeVar("T")
 
 Start: TypeAlias = Literal["earliest", "latest"] | int | datetime
 """Where a plain reader or a new group starts. An int is an offset in each partition."""
@@ -83,7 +86,10 @@ class Receiver(Generic[M]):
         out = ffi.new("klog_subscription *")
         names = topic._names("" if group is None else group)
         request(lib.klog_store_subscribe, self.handle.store, *names, options, timeout=timeout, out=(out,))
+        self._last_job = LastJob() if given.work else None
         self._id = out.id
+        if self._last_job:
+            self.handle.last_jobs[self._id] = self._last_job
 
     def _open_id(self) -> int:
         if self.handle.is_inherited:
@@ -95,9 +101,12 @@ class Receiver(Generic[M]):
     def pop(self) -> M | None:
         self._open_id()
         try:
-            return self.ready.popleft()
+            message = self.ready.popleft()
         except IndexError:
             return None
+        if self._last_job:
+            self._last_job.note_received(message._delivery)
+        return message
 
     def fill(self, timeout_ms: int) -> None:
         # The lock keeps the records in order. Only its holder can release it, wherever Ctrl-C interrupts.
@@ -123,9 +132,26 @@ class Receiver(Generic[M]):
         _native.receive(self._open_id(), False, self._class, self.topic, claimed, timeout_ms)
         return claimed[0]
 
+    def note_exit(self, failure: object) -> None:
+        if self._last_job:
+            self._last_job.note_exit(failure)
+
+    def iterator(self, subscription: T) -> T:
+        """For a worker, a copy of the subscription that only its loop refers to, and that thus sees how the loop ends."""
+        if not self._last_job:
+            return subscription
+        iterator = copy.copy(subscription)
+        vars(iterator)["_watch"] = _native.on_unwinding(self.note_exit)
+        return iterator
+
     def close(self) -> None:
         subscription, self._id = self._id, 0
-        if subscription:
+        if not subscription:
+            return
+        try:
+            if self._last_job and self.handle.is_usable:
+                self._last_job.settle(self.handle.store)
+        finally:
             lib.klog_subscription_close([subscription])
             self.ready.clear()
 
@@ -145,11 +171,14 @@ class Subscription:
         return receiver.handle.events.wait(receiver.topic.name, receiver.take, _arguments.timeout_ms(timeout))
 
     def close(self) -> None:
-        """Leaves the group, which gets the unacknowledged records again. Waiting calls raise ClosedError."""
+        """Leaves the group, which gets the unacknowledged records again. Waiting calls raise ClosedError.
+
+        If an exception has left a worker's loop or `with` block, the job that it has received last fails its attempt.
+        """
         self._receiver.close()
 
     def __iter__(self) -> Subscription:
-        return self
+        return self._receiver.iterator(self)
 
     def __next__(self) -> Message:
         receiver = self._receiver
@@ -167,4 +196,5 @@ class Subscription:
         return self
 
     def __exit__(self, *exception: object) -> None:
+        self._receiver.note_exit(raised(exception))
         self.close()

@@ -19,6 +19,7 @@ from ._background import Background
 from ._errors import EndError
 from ._events import SPACE, is_in_handler, left_ms
 from ._handle import Handle
+from ._last_job import raised
 from ._native import lib
 from ._outcomes import require_finished
 from ._records import Data, Headers, Position, Record, Records, StoredRecord, rows
@@ -45,7 +46,7 @@ class _Opening(Awaitable[_C]):
         return self._opened
 
     async def __aexit__(self, *exception: object) -> None:
-        await self._opened.close()
+        await self._opened.__aexit__(*exception)
 
 
 def open(
@@ -138,6 +139,7 @@ class Store:
         return self
 
     async def __aexit__(self, *exception: object) -> None:
+        self._store._current.note_exit(raised(exception))
         await self.close()
 
 
@@ -279,7 +281,7 @@ class Subscription:
         await _tasks.close(self._receiver.close)
 
     def __aiter__(self) -> Subscription:
-        return self
+        return self._receiver.iterator(self)
 
     async def __anext__(self) -> Message:
         try:
@@ -291,6 +293,7 @@ class Subscription:
         return self
 
     async def __aexit__(self, *exception: object) -> None:
+        self._receiver.note_exit(raised(exception))
         await self.close()
 
 
