@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use klog::ErrorKind;
 use klog::store::{Delivery, Message, Nack, Token};
+use klog::{ErrorKind, Patience};
 
 use super::model::{Ack, DELAY_MS, Finished, Model, Name, Rec, Write};
 use super::world::{TOPICS, World};
@@ -13,7 +13,7 @@ use crate::support::random::Random;
 #[derive(Debug)]
 pub(super) enum Call {
     Send(Write),
-    /// Gets a key, and writes to the table and the history together with an acknowledgement.
+    /// Gets a key, and writes to the table, the history and perhaps the queue together with an acknowledgement.
     Transfer(Write, Token),
     Receive(Name, usize),
     Take(usize),
@@ -52,6 +52,8 @@ impl Call {
                 },
             )
         };
+        // A transaction returns no offsets, and the model cannot know which deferred sends a failure has lost.
+        let sends_job = random.once_in(3) && !(shape.has_deferring && world.has_io_fault);
         let unanswered = &mut world.process(at).unanswered;
         match random.below(if unanswered.is_empty() { 10 } else { 22 }) {
             0..4 => {
@@ -76,15 +78,13 @@ impl Call {
                 let (ack, delivery) = unanswered.swap_remove(random.below(unanswered.len()));
                 let nack = match choice {
                     10..14 => {
-                        return Self::Transfer(
-                            Write {
-                                records: ["t", "h"]
-                                    .map(|topic| record(topic, random, true, 100))
-                                    .into(),
-                                ack: Some(ack),
-                            },
-                            delivery.token,
-                        );
+                        let topics = &["t", "h", "q"][..if sends_job { 3 } else { 2 }];
+                        let records = topics.iter().map(|topic| record(topic, random, true, 100));
+                        let write = Write {
+                            records: records.collect(),
+                            ack: Some(ack),
+                        };
+                        return Self::Transfer(write, delivery.token);
                     }
                     14..17 => Some(Nack::Retry("failed".into())),
                     17 => Some(Nack::Reject("rejected".into())),
@@ -148,13 +148,15 @@ impl Call {
         match self {
             Self::Send(write) => {
                 let topic = write.records[0].0;
+                let mut held = world.process(at).unanswered.iter();
+                let is_in_handler = held.any(|(ack, _)| matches!(ack, Ack::Job(_)));
                 match store.named(topic).send_all(
                     write
                         .records
                         .iter()
                         .map(|(_, record)| message(record))
                         .collect(),
-                    NOW,
+                    &Patience::NONE.in_handler(is_in_handler),
                 ) {
                     Err(e)
                         if matches!(
@@ -245,6 +247,9 @@ fn transfer(world: &mut World, at: usize, write: &Write, token: Token) -> klog::
                     klog::partition_for_key(&[record.key.unwrap()], world.shape.partitions as i32)?;
                 let offset = world.model.partition(topic, number).records.len() as i64;
                 world.model.append(topic, (number, offset), record, true);
+                if *topic == "q" {
+                    super::count("job that sends a job");
+                }
             }
             world.model.acknowledge(ack, Finished::Yes);
         }

@@ -1,6 +1,6 @@
 //! Three processes use a queue, a ring, a history and a table at random, through kills, changes of the owner, delayed requests,
-//! timeouts, I/O errors, full disks, power cuts, truncations, resets, restores and changes of the limit. No worker may be idle
-//! beside a due job. After the faults, the same processes must finish all work.
+//! timeouts, I/O errors, full disks, power cuts, truncations, resets, restores, changes of the limit, and the [`situations`]. No
+//! worker may be idle beside a due job. After the faults, the same processes must finish all work.
 //!
 //! `KLOG_SEED` is the first seed, and `KLOG_SEEDS` their number.
 
@@ -8,6 +8,7 @@ mod backlog;
 mod calls;
 mod faults;
 mod model;
+mod situations;
 mod world;
 
 use std::cell::RefCell;
@@ -19,7 +20,7 @@ use klog::{Access, BackupOptions, ErrorKind, Offset, SimFs, TopicPartition};
 use crate::setup::*;
 use crate::support::random::Random;
 use calls::Call;
-use model::{Ack, DELAY_MS, Finished, Job, Model};
+use model::{Ack, DELAY_MS, Finished, Job, Model, Partition};
 use world::{PROCESSES, Shape, World};
 
 const SEEDS: u64 = 60;
@@ -182,12 +183,17 @@ impl Run {
                 );
             }
         }
-        let removed = &model.partitions[&("q", 0)].removed;
+        let Partition {
+            removed,
+            purged_below,
+            ..
+        } = &model.partitions[&("q", 0)];
         for (id, job) in model.jobs.iter_mut().filter(|(id, _)| id.0 == 0) {
             *job = Job {
                 id: job.id,
                 key: job.key,
-                finished: if id.1 < target || removed.contains(&id.1) {
+                deaths: job.deaths,
+                finished: if id.1 < target.max(*purged_below) || removed.contains(&id.1) {
                     Finished::Yes
                 } else {
                     Finished::No
@@ -214,10 +220,15 @@ impl Run {
             "backup",
             "restore",
             "long wait",
+            "outage",
+            "hot key",
+            "deployment",
+            "purge",
+            "max age",
         ]);
         self.note(what, at);
         let (store, world) = (self.world.store(at), &mut self.world);
-        if what == "requeue" || what == "reset" {
+        if what == "reset" {
             // A late request of this process arrives first, and may store dead letters.
             store.status(NOW).unwrap();
             world.find_letters();
@@ -230,9 +241,7 @@ impl Run {
                 world.tick();
                 world.audit(false);
             }
-            "requeue" => world
-                .model
-                .requeue(store.named("q").requeue("w", NOW).unwrap()),
+            "requeue" => world.requeue(at),
             "limit" => {
                 if self.random.once_in(2) {
                     self.give_up_limit(at);
@@ -243,6 +252,10 @@ impl Run {
             "truncate" => self.truncate(),
             "reset" => self.reset(at),
             "long wait" => self.pass_waiting_jobs(at),
+            "outage" => self.outage(at),
+            "hot key" => self.hot_key(at),
+            "deployment" => self.deployment(at),
+            "purge" | "max age" => self.lose_oldest_jobs(at, what == "max age"),
             "backup" => {
                 world.tick();
                 let dir = format!("/backup-{}", self.trace.len());
@@ -272,7 +285,7 @@ impl Run {
             }
         }
         match self.random.below(100) {
-            0..7 => self.operate(at),
+            0..7 | 29..31 => self.operate(at),
             7..12 => self.kill_inside(at),
             12 | 22..24 => self.fail_inside(at),
             24..29 => self.delay_inside(at),
@@ -324,6 +337,13 @@ fn every_rule_of_the_store_holds() {
     let others = [
         "refusal",
         "idle worker",
+        "outage that fills the store",
+        "listed dead job without a letter",
+        "hot key",
+        "deployment",
+        "purge",
+        "expiry",
+        "job that sends a job",
         "record removed from the queue",
         "power cut in a long wait",
         "error",

@@ -49,6 +49,8 @@ pub(super) struct Partition {
     pub(super) batches: BTreeSet<i64>,
     /// The offsets that the queue's compaction has removed.
     pub(super) removed: BTreeSet<i64>,
+    /// The offset below which the queue's records were deleted or have expired, finished or not.
+    pub(super) purged_below: i64,
     /// How many must survive a power cut.
     pub(super) durable: usize,
     /// The commit of the ordered group: what survives a power cut, what survives a kill, and the highest possible.
@@ -79,6 +81,10 @@ pub(super) struct Job {
     pub(super) is_vague: bool,
     /// Whether it may have been dead while a full store had no space for its letter. It has then left the order of its key.
     pub(super) may_be_unmoved: bool,
+    /// At least the deaths that it was in. One in its last attempt counts twice.
+    pub(super) deaths: u32,
+    /// Whether it may have died while it ran alone. Its delay then starts when the store notices that.
+    pub(super) may_be_delayed: bool,
 }
 
 impl Job {
@@ -237,6 +243,12 @@ impl Model {
     }
 
     pub(super) fn release(&mut self, process: usize, is_clean: bool) {
+        for job in self.jobs.values_mut() {
+            if !is_clean && (job.is_vague || job.holder == Some(process)) {
+                job.may_be_delayed = job.deaths >= 2;
+                job.deaths += 1 + u32::from(job.is_vague || job.attempts >= ATTEMPTS);
+            }
+        }
         for job in self
             .jobs
             .values_mut()
@@ -248,6 +260,8 @@ impl Model {
 
     /// Checks a record that a subscription has received.
     pub(super) fn see(&mut self, topic: Name, record: &Delivery, must_be_durable: bool) {
+        let mut queue = self.partitions.iter().filter(|(name, _)| name.0 == "q");
+        let was_purged = topic == "q" && queue.any(|(_, partition)| partition.purged_below > 0);
         let (partition, offset) = (
             self.partition(topic, record.partition),
             record.offset.0 as usize,
@@ -259,8 +273,12 @@ impl Model {
             record.partition
         );
         assert!(
-            record.missed == 0 || topic == "r",
+            record.missed == 0 || topic == "r" || was_purged,
             "{topic} has missed records"
+        );
+        assert!(
+            record.offset.0 >= partition.purged_below,
+            "{record:?} is deleted or expired"
         );
         if must_be_durable {
             partition.durable = partition.durable.max(offset + 1);
@@ -304,6 +322,7 @@ impl Model {
                 holder: Some(process),
                 attempts: record.attempt,
                 may_be_unmoved: job.may_be_unmoved,
+                deaths: job.deaths,
                 ..Job::default()
             },
         );
@@ -390,6 +409,7 @@ impl Model {
                 && job.finished == Finished::No
                 && job.holder.is_none()
                 && !job.may_be_dead()
+                && !job.may_be_delayed
                 && now >= job.not_before
         };
         let is_first = |id: &JobId, job: &Job| {
@@ -407,10 +427,34 @@ impl Model {
             .map(|(id, _)| *id)
     }
 
+    /// Whether a job may have to run alone.
+    pub(super) fn has_suspect(&self) -> bool {
+        let mut jobs = self.jobs.values();
+        jobs.any(|job| job.deaths >= 2 && job.finished <= Finished::Maybe)
+    }
+
+    /// At least the number of jobs that the workers have not finished.
+    pub(super) fn unfinished(&self) -> usize {
+        let jobs = self.jobs.values();
+        jobs.filter(|job| job.finished <= Finished::Maybe).count()
+    }
+
+    /// Forgets the jobs of a partition whose ids are below `first_kept`. Returns the offset after them.
+    pub(super) fn purge(&mut self, number: i32, first_kept: i64) -> i64 {
+        let partition = self.partition("q", number);
+        let records = partition.records.iter();
+        let below = records.take_while(|record| record.id < first_kept).count() as i64;
+        partition.purged_below = partition.purged_below.max(below);
+        for (_, job) in self.jobs.range_mut((number, 0)..(number, below)) {
+            job.finished = Finished::Yes;
+        }
+        below
+    }
+
     /// The queue lacks a record, which both groups must have finished for good.
     pub(super) fn remove(&mut self, id @ (number, offset): JobId) {
         let partition = self.partition("q", number);
-        if !partition.removed.insert(offset) {
+        if offset < partition.purged_below || !partition.removed.insert(offset) {
             return;
         }
         super::count("record removed from the queue");
@@ -435,8 +479,11 @@ impl Model {
             .jobs
             .iter()
             .filter(|(id, job)| id.0 == number && job.finished <= bound);
-        open.map(|(id, _)| id.1)
-            .fold(self.partitions[&("q", number)].commit[commit], i64::min)
+        let partition = &self.partitions[&("q", number)];
+        let first = open.map(|(id, _)| id.1);
+        first
+            .fold(partition.commit[commit], i64::min)
+            .max(partition.purged_below)
     }
 
     /// At least the bytes that the store may not remove, of one topic or of all.

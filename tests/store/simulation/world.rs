@@ -230,7 +230,25 @@ impl World {
         }
     }
 
-    /// A worker has found no job. None may be due, unless the status names one of the manual's exceptions.
+    /// Checks that the listing has every dead job, and puts them back.
+    pub(super) fn requeue(&mut self, at: usize) {
+        let queue = self.store(at).named("q");
+        // A late request of this process arrives first, and may store dead letters.
+        self.store(at).status(NOW).unwrap();
+        self.find_letters();
+        let listing = reader(&queue.dead_letters("w"), |options| {
+            options.stop_at_end = true
+        });
+        let listed: Vec<_> = std::iter::from_fn(|| listing.receive(NOW).ok()).collect();
+        if listed.iter().any(|letter| letter.offset == Offset::NONE) {
+            super::count("listed dead job without a letter");
+        }
+        let count = queue.requeue("w", NOW).unwrap();
+        assert_eq!(listed.len() as u64, count);
+        self.model.requeue(count);
+    }
+
+    /// A worker has found no job. None may be due, unless one of the manual's exceptions applies and the status names it.
     pub(super) fn check_progress(&mut self, at: usize) {
         super::count("idle worker");
         let Some(id) = self.model.due_job(self.sim.now().0) else {
@@ -238,9 +256,15 @@ impl World {
         };
         let status = topic_status(&self.store(at), "q").groups.remove(1);
         let why = status.blocked.as_deref().unwrap_or_default();
+        let unfinished = self.model.unfinished();
+        let is_at_bound = self.model.limit.is_some_and(|limit| {
+            unfinished as u64 >= limit / 1000 || unfinished >= 256 && self.may_be_full(0)
+        });
         assert!(
-            why.contains("must run alone") || why.contains("records are unfinished"),
-            "{id:?} is due, and a worker is idle: {status:?}"
+            why.contains("must run alone") && self.model.has_suspect()
+                || why.contains("records are unfinished") && is_at_bound,
+            "{id:?} is due, and a worker is idle: {:?}, {status:?}",
+            self.model.jobs[&id]
         );
         super::count("exception to progress");
     }
@@ -374,16 +398,16 @@ impl World {
         for record in &records {
             assert!(!is_taken, "two members of {topic} are active");
             self.model.see(topic, record, is_safe);
-            let (from, commit) = (
-                record.offset.0 - record.missed as i64,
-                &mut self.model.partition(topic, record.partition).commit,
-            );
+            let from = record.offset.0 - record.missed as i64;
+            let partition = self.model.partition(topic, record.partition);
+            let purged_below = partition.purged_below;
+            let commit = &mut partition.commit;
             let before_failure = member.before_failure.remove(&record.partition);
             if let Some(expected) = member.next.insert(record.partition, record.offset.0 + 1) {
                 assert_eq!(from, expected, "the order of {topic}-{}", record.partition);
             } else if before_failure != Some(from) {
                 assert!(
-                    (commit[1]..=commit[2]).contains(&from),
+                    (commit[1]..=commit[2].max(purged_below)).contains(&from),
                     "{topic}-{} resumes at {from}, and has committed {commit:?}",
                     record.partition
                 );
@@ -511,7 +535,7 @@ impl World {
             .filter(|((topic, _), _)| ["q", "h"].contains(topic))
         {
             assert_eq!(
-                partition.commit[2],
+                partition.commit[2].max(partition.purged_below),
                 partition.records.len() as i64,
                 "{name:?} was not delivered to its end"
             );
@@ -530,21 +554,25 @@ impl World {
             .iter()
             .map(|(_, record)| 200 + record.bytes.unwrap_or(0))
             .sum::<usize>();
-        let needed =
-            self.model.live_bytes(None) + bytes + 48_000 * (self.model.partitions.len() + 2);
         let is_topic_full = self.shape.has_own_limits
             && write
                 .records
                 .iter()
                 .any(|(topic, _)| self.model.live_bytes(Some(topic)) + bytes > OWN_LIMIT / 2);
         assert!(
-            is_topic_full
-                || self
-                    .model
-                    .limit
-                    .is_some_and(|limit| needed as u64 > limit / 2),
-            "a write was refused with {needed} bytes in use"
+            is_topic_full || self.may_be_full(bytes),
+            "a write was refused with {} bytes in use",
+            self.model.live_bytes(None)
         );
+    }
+
+    /// Whether the live data and so many more `bytes` exceed half of the store's limit.
+    fn may_be_full(&self, bytes: usize) -> bool {
+        let needed =
+            self.model.live_bytes(None) + bytes + 48_000 * (self.model.partitions.len() + 2);
+        self.model
+            .limit
+            .is_some_and(|limit| needed as u64 > limit / 2)
     }
 }
 
