@@ -1,7 +1,7 @@
 //! The last error of a job is stored, within a bound, and dead jobs are listed before they have a letter.
 
 use klog::TopicKind::Queue;
-use klog::store::{Delivery, Message, Nack, Topic};
+use klog::store::{Delivery, Message, Nack, Topic, admin};
 use klog::{Access, CursorOptions, ErrorKind, Offset, Store};
 
 use crate::setup::*;
@@ -14,7 +14,7 @@ fn error_of(letter: &Delivery) -> &str {
 
 fn list(queue: &Topic) -> Vec<Delivery> {
     let listing = reader(&queue.dead_letters("w"), |options| {
-        options.stop_at_end = true
+        options.stop_at_end = true;
     });
     let letters = std::iter::from_fn(|| listing.receive(NOW).ok()).collect();
     fails(listing.receive(NOW), ErrorKind::End, "");
@@ -73,6 +73,24 @@ fn dead_jobs_without_a_letter_are_listed_with_their_errors_after_a_kill() {
     let errors: Vec<_> = letters.iter().map(error_of).collect();
     let expected: Vec<_> = (1..=count).map(|n| format!("error {n}")).collect();
     assert_eq!(errors, expected);
+}
+
+#[test]
+fn a_listing_has_the_dead_jobs_that_are_moved_while_it_runs() {
+    let sim = Sim::new();
+    let process = sim.start_with(limited(LIMIT));
+    let queue = process.store().topic("q", Queue).unwrap();
+    drop(queue.subscribe("slow").unwrap());
+    let count = reject_until_full(process.store());
+    let listing = reader(&queue.dead_letters("w"), |options| {
+        options.stop_at_end = true;
+    });
+    admin::set_limit(process.store(), None).unwrap();
+    sim.clock.advance(1000);
+    drain(&worker(&queue, &retries(5, 0)));
+    let letters: Vec<_> = std::iter::from_fn(|| listing.receive(NOW).ok()).collect();
+    assert!(letters.iter().all(|letter| letter.offset != Offset::NONE));
+    assert_eq!(letters.len(), count);
 }
 
 #[test]

@@ -5,8 +5,9 @@ use std::str::FromStr;
 use super::Parts;
 use super::catalog::source_of;
 use super::group::{Group, Mode, Scope};
+use super::work::Work;
 use crate::error::Result;
-use crate::store::protocol::Reader;
+use crate::store::protocol::{Progress, Reader};
 use crate::store::state::JobId;
 use crate::store::{Delivery, Message, Start};
 use crate::types::{Offset, to_usize};
@@ -60,20 +61,20 @@ fn number<T: FromStr>(letter: &Message, header: &str) -> Option<T> {
     str::from_utf8(letter.header(header)?).ok()?.parse().ok()
 }
 
-/// The next letters of the dead jobs that a full store has not moved yet, for a plain reader that lists all dead letters.
-///
-/// `cursor` is 0 at first. It is the epoch of the reader's progress, which only a group uses otherwise.
-pub(super) fn list_unmoved(
+/// Runs `then` on the group whose dead letters a plain reader lists from the first to the last. Returns `None` for any other reader.
+fn with_listed_group<T>(
     parts: &Parts,
     reader: &Reader,
-    cursor: &mut u64,
-) -> Result<Vec<Delivery>> {
-    let lists_all = reader.group.is_none() && reader.options.start == Start::Earliest;
+    then: impl FnOnce(Scope<'_>, &Work) -> Result<T>,
+) -> Result<Option<T>> {
+    let options = &reader.options;
+    let lists_all =
+        reader.group.is_none() && options.start == Start::Earliest && options.stop_at_end;
     let Some((source, group)) = source_of(&reader.topic).filter(|_| lists_all) else {
-        return Ok(Vec::new());
+        return Ok(None);
     };
     let Some(topic) = parts.catalog.find(source)? else {
-        return Ok(Vec::new());
+        return Ok(None);
     };
     let scope = Scope {
         parts,
@@ -86,34 +87,57 @@ pub(super) fn list_unmoved(
         .is_none()
         .then(|| Group::load(scope, false))
         .transpose()?;
-    let Some(Mode::Parallel(work)) = slot.as_ref().or(loaded.as_ref()).map(|group| &group.mode)
-    else {
-        return Ok(Vec::new());
-    };
-    let mut letters = Vec::new();
-    let mut bytes = 0;
-    for (&id, _) in work.jobs.failed().range(job_at(*cursor)..) {
-        if let Some(letter) = work.letter_of(scope, id, reader.options.skip_corrupt)? {
-            let letter = Delivery {
-                partition: 0,
-                ..Delivery::unstored(letter)
-            };
-            bytes += letter.bytes();
-            letters.push(letter);
-        }
-        *cursor = cursor_after(id);
-        if bytes >= LISTING_BYTES {
-            break;
-        }
+    match slot.as_ref().or(loaded.as_ref()).map(|group| &group.mode) {
+        Some(Mode::Parallel(work)) => then(scope, work).map(Some),
+        _ => Ok(None),
     }
-    Ok(letters)
 }
 
-fn cursor_after((lane, offset): JobId) -> u64 {
+/// The cursor of a new reader over the dead jobs that a full store has not moved yet. Must precede the choice of its end.
+///
+/// The cursor is the epoch of the reader's progress, which only a group uses otherwise. It is 0 if nothing is left to list.
+pub(super) fn first_cursor(parts: &Parts, reader: &Reader) -> Result<u64> {
+    let has_unmoved =
+        with_listed_group(parts, reader, |_, work| Ok(!work.jobs.failed().is_empty()))?;
+    Ok((has_unmoved == Some(true)).into())
+}
+
+/// The next letters of those jobs, for a reader at its end. Raises that end, so that it also gets the jobs that were moved meanwhile.
+pub(super) fn list_unmoved(
+    parts: &Parts,
+    reader: &Reader,
+    progress: &mut Progress,
+) -> Result<Vec<Delivery>> {
+    let first = job_at(std::mem::take(&mut progress.epoch));
+    let listed = with_listed_group(parts, reader, |scope, work| {
+        progress.places[0].end = work.dead_letters().end;
+        let mut letters = Vec::new();
+        let mut bytes = 0;
+        for (&id, _) in work.jobs.failed().range(first..) {
+            if bytes >= LISTING_BYTES {
+                progress.epoch = cursor_at(id);
+                break;
+            }
+            if let Some(letter) = work.letter_of(scope, id, reader.options.skip_corrupt)? {
+                let letter = Delivery {
+                    partition: 0,
+                    ..Delivery::unstored(letter)
+                };
+                bytes += letter.bytes();
+                letters.push(letter);
+            }
+        }
+        Ok(letters)
+    });
+    Ok(listed?.unwrap_or_default())
+}
+
+fn cursor_at((lane, offset): JobId) -> u64 {
     ((lane as u64) << CURSOR_OFFSET_BITS) + offset.0.cast_unsigned() + 1
 }
 
 fn job_at(cursor: u64) -> JobId {
+    let cursor = cursor.saturating_sub(1);
     let offset = cursor % (1 << CURSOR_OFFSET_BITS);
     (
         to_usize(cursor >> CURSOR_OFFSET_BITS),

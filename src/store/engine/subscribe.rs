@@ -94,7 +94,10 @@ pub(super) fn join(parts: &Parts, session: &Session, reader: &Reader) -> Result<
             .map(|_| Reply::Joined(0, Progress::default()));
     }
     let (topic, options) = (parts.catalog.topic(&reader.topic)?, &reader.options);
-    let mut progress = Progress::default();
+    let mut progress = Progress {
+        epoch: letters::first_cursor(parts, reader)?,
+        ..Progress::default()
+    };
     for (lane, log) in (0..).zip(&topic.logs) {
         let end = if options.stop_at_end {
             start_of(log, Start::Latest)?
@@ -239,9 +242,10 @@ pub(super) fn fetch(
     }
     progress.places.rotate_left(visited);
     let is_at_end = progress.places.iter().all(|at| at.offset >= at.end);
-    if is_at_end && !has_moved && failure.is_none() {
-        records = letters::list_unmoved(parts, reader, &mut progress.epoch)?;
-        has_moved = !records.is_empty();
+    if is_at_end && !has_moved && failure.is_none() && reader.group.is_none() && progress.epoch != 0
+    {
+        records = letters::list_unmoved(parts, reader, &mut progress)?;
+        has_moved = true;
     }
     // A reader that starts at the log end offset needs a view before its first record.
     if call.wants_view && (has_moved || call.view(0).is_none()) {
