@@ -1,10 +1,10 @@
-//! Jobs that send jobs, in a full store.
+//! Jobs that send jobs or store results, in a full store.
 
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 
-use klog::TopicKind::Queue;
+use klog::TopicKind::{History, Queue};
 use klog::service::CancelToken;
-use klog::store::{Message, Setting, Store, Topic};
+use klog::store::{Delivery, Message, Setting, Store, Subscription, Topic};
 use klog::{ErrorKind, Patience};
 
 use crate::setup::*;
@@ -121,4 +121,61 @@ fn a_send_waits_on_for_the_consumer_of_another_queue() {
     let jobs = worker(&first, &retries(5, 0));
     jobs.receive(NOW).unwrap();
     assert_eq!(count_stalls(&sim, &second), 0);
+}
+
+/// Fills a store with a queue, and finishes its jobs with a result of so many `tenths` of their size until one is refused.
+fn drain_with_results(
+    store: &Store,
+    partitions: u32,
+    bytes: usize,
+    tenths: usize,
+) -> (Subscription, Option<Delivery>) {
+    let queue = declare(store, "q", Queue, |options| {
+        options.partitions = Some(partitions);
+    })
+    .unwrap();
+    store.topic("out", History).unwrap();
+    let jobs = worker(&queue, &retries(1, 0));
+    let job = |n: u32| vec![Message::new(n.to_string(), vec![0; bytes])];
+    assert!((0..100_000).find(|n| queue.send_all(job(*n), NOW).is_err()) > Some(partitions));
+    let refused = std::iter::from_fn(|| jobs.receive(NOW).ok())
+        .find(|job| store_result(store, job, tenths).is_err());
+    (jobs, refused)
+}
+
+fn store_result(store: &Store, job: &Delivery, tenths: usize) -> klog::Result<()> {
+    let result = vec![0; job.value.as_ref().unwrap().len() * tenths / 10];
+    store.update(NOW, |tx| {
+        tx.send_all(&store.named("out"), vec![Message::unkeyed(result.clone())])?;
+        tx.ack(job.token)
+    })
+}
+
+#[test]
+fn transactions_drain_a_full_queue_with_many_partitions() {
+    for (partitions, limit, bytes) in [(64, 16 << 20, 20_000), (16, 2 << 20, 5000)] {
+        let process = Sim::new().start_with(limited(limit));
+        let (_jobs, refused) = drain_with_results(process.store(), partitions, bytes, 9);
+        assert_eq!(refused.map(|job| job.offset), None, "{partitions}");
+        assert_eq!(group_status(process.store()).lag, 0);
+    }
+}
+
+#[test]
+fn transactions_that_cannot_get_space_are_reported() {
+    let sim = Sim::new();
+    let process = sim.start_with(limited(2 << 20));
+    let store = process.store();
+    let (_jobs, refused) = drain_with_results(store, 1, 20_000, 20);
+    for _ in 0..6 {
+        assert_eq!(group_status(store).blocked, None);
+        sim.clock.advance(900);
+        fails(
+            store_result(store, refused.as_ref().unwrap(), 20),
+            ErrorKind::LogFull,
+            "",
+        );
+    }
+    let why = group_status(store).blocked.unwrap();
+    assert!(why.starts_with("transactions wait for space"), "{why}");
 }

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicI64, Ordering::SeqCst};
 use std::time::Duration;
 
 use klog::TopicKind::Queue;
-use klog::io::{FileSystem, OpenMode};
+use klog::io::{FileSystem, OpenMode, Volume};
 use klog::store::{Message, Nack, Position, Retries, SimMachine, SubscribeOptions, admin};
 use klog::{Clock, ErrorKind, Offset, SimFs, TimestampMs};
 
@@ -125,8 +125,29 @@ fn a_step_of_the_clock_does_not_change_a_time_limit() {
 #[test]
 fn one_requeue_ends_an_outage_that_has_filled_the_store() {
     let process = Sim::new().start_with(limited(1 << 20));
-    let store = process.store();
-    let queue = store.topic("q", Queue).unwrap();
+    process.store().topic("q", Queue).unwrap();
+    end_outage(process.store());
+}
+
+#[test]
+fn one_requeue_ends_an_outage_that_has_filled_the_disk() {
+    let sim = Sim::new();
+    sim.fs.set_volume(Volume {
+        bytes: 1 << 30,
+        block_bytes: 4096,
+    });
+    let process = sim.start();
+    drop(worker(
+        &process.store().topic("q", Queue).unwrap(),
+        &retries(1, 0),
+    ));
+    let used = sim.fs.bytes_used_below(Path::new("/"));
+    sim.fs.set_capacity(used + (1 << 20));
+    end_outage(process.store());
+}
+
+fn end_outage(store: &klog::Store) {
+    let queue = store.named("q");
     let mut sent = 0;
     while queue
         .send_all(vec![Message::new("k", [b'x'; 200]); 50], NOW)

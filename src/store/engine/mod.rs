@@ -15,6 +15,7 @@ mod quota;
 mod read;
 mod receipts;
 mod report;
+mod rotation;
 mod sessions;
 mod settle;
 mod stall;

@@ -7,13 +7,16 @@ const STALL_MS: i64 = 5000;
 
 pub(super) const STALLED: &str = "handlers wait to send, but only their own jobs can free space, so a send fails every 5 seconds and its job is postponed; raise the limit, or send in the job's transaction";
 
+pub(super) const TRANSACTIONS_WAIT: &str = "transactions wait for space, but only the jobs of their own queue can free any; raise the limit, or store less for each job";
+
 /// The refusals since a job of the group last finished. Times are on the monotonic clock.
 #[derive(Default)]
 pub(super) struct Stall {
-    /// The first refusal, or the last failure.
+    /// The first refusal, or the end of the last wait.
     since_ms: i64,
     last_ms: Option<i64>,
-    has_failed_a_send: bool,
+    /// What the last wait was for, once one has ended.
+    reason: Option<&'static str>,
 }
 
 impl Stall {
@@ -22,28 +25,28 @@ impl Stall {
             .is_some_and(|last_ms| now.0 - last_ms < STALL_MS)
     }
 
-    /// Returns whether a send should fail.
+    /// Returns whether the wait has lasted long enough to be ended.
     pub(super) fn note_refusal(&mut self, now: TimestampMs) -> bool {
         if !self.lasts(now) {
             self.since_ms = now.0;
-            self.has_failed_a_send = false;
+            self.reason = None;
         }
         self.last_ms = Some(now.0);
         now.0 - self.since_ms >= STALL_MS
     }
 
-    /// Starts the next wait. Returns false if another send has done that, or a job has finished.
-    pub(super) fn end(&mut self, now: TimestampMs) -> bool {
+    /// Starts the next wait. Returns false if another write has done that, or a job has finished.
+    pub(super) fn end(&mut self, now: TimestampMs, reason: &'static str) -> bool {
         let is_due = self.lasts(now) && now.0 - self.since_ms >= STALL_MS;
         if is_due {
             self.since_ms = now.0;
-            self.has_failed_a_send = true;
+            self.reason = Some(reason);
         }
         is_due
     }
 
     /// For the status.
     pub(super) fn reason(&self, now: TimestampMs) -> Option<String> {
-        (self.has_failed_a_send && self.lasts(now)).then(|| STALLED.to_owned())
+        self.reason.filter(|_| self.lasts(now)).map(str::to_owned)
     }
 }

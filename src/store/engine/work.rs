@@ -10,6 +10,7 @@ use super::group::{RECHECK, Scope};
 use super::letters::{dead_letter, restore_identity};
 use super::prefetch::Prefetch;
 use super::read::{Bounds, MaxAge, read_keys, start_of, visible_end};
+use super::rotation::Rotation;
 use super::stall::Stall;
 use super::views::identity;
 use crate::error::{Error, ErrorKind, Result};
@@ -46,7 +47,9 @@ pub(super) struct Work {
     logs: Vec<Arc<Log>>,
     dead: Arc<Topic>,
     prefetch: Prefetch,
+    /// The lane that is read next.
     next_lane: usize,
+    rotation: Rotation,
     /// In each lane, the offset and the timestamp of the job that was last checked for expiry.
     oldest: Vec<(Offset, Option<i64>)>,
     /// What the next delivery reports.
@@ -110,6 +113,7 @@ impl Work {
             logs,
             dead,
             next_lane: 0,
+            rotation: Rotation::default(),
             missed: extras.missed,
             extras,
             solos: Vec::new(),
@@ -296,6 +300,10 @@ impl Work {
                     _ => break,
                 };
             record.attempt = self.jobs.start(id, reader.id, take.serial, policy);
+            if let Some(lane) = self.rotation.note_start(scope, id.0, record.bytes()) {
+                self.next_lane = lane;
+                self.jobs.continue_at(lane);
+            }
             record.token = Token {
                 member: reader.id,
                 lane: id.0.try_into().unwrap_or(u32::MAX),

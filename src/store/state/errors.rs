@@ -9,7 +9,7 @@ use crate::format::group_notes::{self as notes, ErrorId, FIRST_ERROR, Note};
 const TEXT_OVERHEAD: usize = 64;
 
 #[derive(Debug)]
-struct Text {
+struct Known {
     text: Arc<str>,
     /// The number of jobs that have it.
     uses: usize,
@@ -19,7 +19,7 @@ struct Text {
 /// A text keeps its id until its note is deleted, so a stored job never names another text.
 #[derive(Debug, Default)]
 pub(super) struct Errors {
-    texts: BTreeMap<ErrorId, Text>,
+    texts: BTreeMap<ErrorId, Known>,
     ids: BTreeMap<Arc<str>, ErrorId>,
     bytes: usize,
     /// The texts whose notes may have to be written or deleted.
@@ -39,12 +39,12 @@ impl Errors {
     fn insert(&mut self, id: ErrorId, text: Arc<str>, is_stored: bool) {
         self.bytes += text.len() + TEXT_OVERHEAD;
         self.ids.insert(Arc::clone(&text), id);
-        let text = Text {
+        let known = Known {
             text,
             uses: 0,
             is_stored,
         };
-        self.texts.insert(id, text);
+        self.texts.insert(id, known);
         self.changed.insert(id);
     }
 

@@ -301,6 +301,11 @@ impl Jobs {
             .is_some()
     }
 
+    /// Gives a lane the next turn.
+    pub(in crate::store) fn continue_at(&mut self, lane: usize) {
+        self.next_lane = lane;
+    }
+
     fn next_plain(&self) -> Option<JobId> {
         let later = self.ready.range((self.next_lane, Offset::NONE)..).next();
         later.or(self.ready.first()).copied()

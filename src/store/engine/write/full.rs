@@ -10,7 +10,7 @@ use crate::log::Log;
 use crate::store::engine::catalog::{Topic, source_of};
 use crate::store::engine::group::{Group, Mode};
 use crate::store::engine::quota::Share;
-use crate::store::engine::stall::STALLED;
+use crate::store::engine::stall::{STALLED, TRANSACTIONS_WAIT};
 use crate::store::engine::work::Work;
 use crate::store::engine::{Parts, Session};
 use crate::store::{Nack, Retries};
@@ -92,7 +92,32 @@ pub(super) fn should_wait(
     if is_in_handler && acks.is_empty() {
         end_stall(parts, session, refusal, targets)?;
     }
+    report_waiting_transaction(parts, session, refusal, targets, acks);
     Ok(true)
+}
+
+/// A transaction continues to wait, because the same result would not fit after a failure either.
+fn report_waiting_transaction(
+    parts: &Parts,
+    session: &Session,
+    refusal: &Error,
+    targets: &[Target<'_>],
+    acks: &mut [Acks<'_>],
+) {
+    let now = parts.manager.clock().monotonic();
+    for Acks { scope, group, .. } in acks {
+        let topic = &*scope.topic.name;
+        if let Mode::Parallel(work) = &mut group.mode
+            && !can_free_space(parts, refusal, targets, &[topic])
+            && work.stall.note_refusal(now)
+            && work.stall.end(now, TRANSACTIONS_WAIT)
+        {
+            session.warn(
+                "stalled",
+                format_args!("topic {topic}: {TRANSACTIONS_WAIT}"),
+            );
+        }
+    }
 }
 
 /// Compacts the `sources` of a refused consumer. A plain send waits until that frees an eighth of the limit, but the consumers'
@@ -241,7 +266,7 @@ fn end_stall(
     // Of several waiting handlers, only the first fails.
     let mut is_first = true;
     for (_, slot) in &own {
-        is_first &= work_of(&mut slot.lock()).is_some_and(|work| work.stall.end(now));
+        is_first &= work_of(&mut slot.lock()).is_some_and(|work| work.stall.end(now, STALLED));
     }
     if !is_first {
         return Ok(());
