@@ -600,6 +600,12 @@ inline Struct klog_init() {
 #define KLOG_NACK_POSTPONE 2
 
 /**
+ * Nack: an exception has left the loop of the subscription that received the record. If that still holds exactly one record,
+ * whichever it is, its attempt has failed. Otherwise nothing changes.
+ */
+#define KLOG_NACK_ABANDON 3
+
+/**
  * Commit: store nothing, and only check the gets. Use it before reporting a failure that may rest on outdated values.
  */
 #define KLOG_TXN_DISCARD 1
@@ -1124,7 +1130,7 @@ inline Struct klog_init() {
 /**
  * Identifies the struct layouts and constants of this header, for klog_abi_check.
  */
-#define KLOG_LAYOUT_HASH 3195939112376860055
+#define KLOG_LAYOUT_HASH 8902680617239791906
 
 /**
  * The result of a call: KLOG_OK or a KLOG_ERR_ constant.

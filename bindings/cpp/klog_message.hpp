@@ -2,9 +2,9 @@
 #ifndef KLOG_MESSAGE_HPP
 #define KLOG_MESSAGE_HPP
 
+#include <atomic>
 #include <exception>
 #include <memory>
-#include <mutex>
 
 #include "klog_data.hpp"
 
@@ -159,35 +159,37 @@ struct SubscribeOptions {
 
 namespace detail {
 
-/** The job that a worker has received last. It fails its attempt if an exception destroys the subscription. */
-class LastJob {
+/** Tells the store if an exception destroys a worker's subscription. Any of its deliveries names it. */
+class LoopWatch {
 public:
-    LastJob() = default;
-    LastJob(const LastJob &) = delete;
-    LastJob &operator=(const LastJob &) = delete;
-    ~LastJob() {
-        // The job may be answered already.
-        if (job_ && std::uncaught_exceptions() > exceptions_) {
-            static_cast<void>(job_->retry("an exception has left the receive loop"));
-        }
+    explicit LoopWatch(klog_store store) noexcept : store_(store) {}
+    LoopWatch(const LoopWatch &) = delete;
+    LoopWatch &operator=(const LoopWatch &) = delete;
+    ~LoopWatch() {
+        if (!has_delivery_ || std::uncaught_exceptions() <= exceptions_) return;
+        const klog_call call = CallOptions{std::chrono::seconds(8)}.raw();
+        const char *reason = "an exception has left the receive loop";
+        // After a failure the close refunds the attempt.
+        const klog_status status = klog_store_nack(store_, &delivery_, KLOG_NACK_ABANDON, 0, reason, KLOG_NTS, &call, nullptr);
+        static_cast<void>(status);
     }
 
-    void set(const Message &job) {
-        const std::lock_guard<std::mutex> lock(mutex_);
-        job_ = job;
+    void note(const klog_delivery &delivery) noexcept {
+        if (!has_delivery_.exchange(true)) delivery_ = delivery;
     }
 
 private:
-    const int exceptions_ = std::uncaught_exceptions();
-    std::mutex mutex_;
-    std::optional<Message> job_;
+    klog_store store_;
+    int exceptions_ = std::uncaught_exceptions();
+    std::atomic<bool> has_delivery_{false};
+    klog_delivery delivery_{};
 };
 
 } // namespace detail
 
 /**
  * Receives the records of a topic. Its messages can be acknowledged until it is closed or destroyed. If an exception destroys
- * a worker's subscription, the job that it has received last fails its attempt. Thread-safe.
+ * a worker's subscription while it holds exactly one job, that job fails its attempt. Thread-safe.
  */
 class Subscription : public detail::Handle<klog_subscription, klog_subscription_close> {
 public:
@@ -200,11 +202,8 @@ public:
         auto received = detail::call_with(options, [&](const klog_call *call, klog_error *err) {
             return klog_subscription_receive(raw(), call, &message, 1, nullptr, err);
         });
-        if (received) {
-            std::optional<Message> job(std::in_place, store_, message);
-            if (last_job_) last_job_->set(*job);
-            return job;
-        }
+        if (received && watch_) watch_->note(message.delivery);
+        if (received) return std::optional<Message>(std::in_place, store_, message);
         // Without a timeout, KLOG_ERR_TIMED_OUT means that the owner does not answer.
         const bool gave_up = received.status() == KLOG_ERR_TIMED_OUT && options.timeout.count() >= 0;
         if (gave_up || received.status() == KLOG_ERR_END) return std::optional<Message>();
@@ -218,7 +217,7 @@ private:
 
     klog_store store_{};
     /** Null unless it is a worker's. */
-    std::unique_ptr<detail::LastJob> last_job_;
+    std::unique_ptr<detail::LoopWatch> watch_;
 };
 
 } // namespace v0

@@ -95,7 +95,7 @@ public:
         });
         if (!opened) return opened.error();
         Subscription subscription(store_, out);
-        if ((options.flags & KLOG_SUBSCRIBE_WORK) != 0) subscription.last_job_ = std::make_unique<detail::LastJob>();
+        if ((options.flags & KLOG_SUBSCRIBE_WORK) != 0) subscription.watch_ = std::make_unique<detail::LoopWatch>(store_);
         return subscription;
     }
     /**

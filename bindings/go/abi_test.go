@@ -33,6 +33,7 @@ var notCalled = map[string]string{
 
 // Constants of the header that this package does not use, each with the reason.
 var notUsed = map[string]string{
+	"KLOG_CALL_READ_AHEAD":               "Receive takes one record at a time",
 	"KLOG_H":                             "guards the header",
 	"KLOG_STATIC_ASSERT":                 "is C's",
 	"KLOG_NODISCARD":                     "is C's",

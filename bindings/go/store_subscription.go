@@ -104,11 +104,11 @@ func (s *Subscription) leave() {
 	C.klog_subscription_close(s.c)
 }
 
-// failAbandoned fails the attempt of the job whose loop a panic has left, unless the program has answered it since.
+// failAbandoned tells the store if a panic has left the loop.
 func (s *Subscription) failAbandoned() {
 	job, _ := s.topic.store.abandoned.LoadAndDelete(s)
 	if job, is := job.(*Message); is {
-		_ = job.nackWithin(abandonedTimeoutMS, C.KLOG_NACK_RETRY, 0, "a panic has left the receive loop")
+		_ = job.nackWithin(abandonedTimeoutMS, C.KLOG_NACK_ABANDON, 0, "a panic has left the receive loop")
 	}
 }
 
@@ -151,7 +151,7 @@ func (s *Subscription) Receive(ctx context.Context) (*Message, error) {
 }
 
 // All yields what Receive returns. It ends at io.EOF, or after yielding any other error. If a panic leaves a worker's
-// loop, closing the subscription or the store fails the attempt of the job, unless that is answered by then.
+// loop, closing the subscription or the store fails the attempt of its job, if it then holds exactly one.
 func (s *Subscription) All(ctx context.Context) iter.Seq2[*Message, error] {
 	return func(yield func(*Message, error) bool) {
 		var running *Message

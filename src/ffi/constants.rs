@@ -224,6 +224,9 @@ pub const KLOG_NACK_RETRY: u32 = 0;
 pub const KLOG_NACK_REJECT: u32 = 1;
 /// Nack: the record is delivered again after delay_ms, and the attempt does not count.
 pub const KLOG_NACK_POSTPONE: u32 = 2;
+/// Nack: an exception has left the loop of the subscription that received the record. If that still holds exactly one record,
+/// whichever it is, its attempt has failed. Otherwise nothing changes.
+pub const KLOG_NACK_ABANDON: u32 = 3;
 /// Commit: store nothing, and only check the gets. Use it before reporting a failure that may rest on outdated values.
 pub const KLOG_TXN_DISCARD: u32 = 1;
 

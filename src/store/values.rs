@@ -156,6 +156,10 @@ pub struct Token {
 }
 
 impl Token {
+    pub(crate) fn member(self) -> MemberId {
+        self.member
+    }
+
     pub(crate) fn to_words(self) -> [u64; 4] {
         [
             self.member.session,

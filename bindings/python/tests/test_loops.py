@@ -4,7 +4,7 @@ import asyncio
 import subprocess
 import sys
 import time
-from contextlib import suppress
+from contextlib import closing, suppress
 
 import pytest
 
@@ -30,6 +30,12 @@ def named_loop(jobs, failure):
 
 def subscription_block(jobs, failure):
     with jobs.subscribe("mail", **WORK) as worker:
+        worker.receive()
+        raise failure
+
+
+def closing_block(jobs, failure):
+    with closing(jobs.subscribe("mail", **WORK)) as worker:
         worker.receive()
         raise failure
 
@@ -71,7 +77,9 @@ def next_attempt(jobs):
         return worker.receive(timeout=60).attempt
 
 
-@pytest.mark.parametrize("run", [bare_loop, named_loop, subscription_block, store_block, async_loop, async_block])
+@pytest.mark.parametrize(
+    "run", [bare_loop, named_loop, subscription_block, closing_block, store_block, async_loop, async_block]
+)
 def test_only_a_failure_costs_an_attempt(jobs, run):
     jobs.send("poison")
     for failure, attempt in (KeyboardInterrupt, 1), (asyncio.CancelledError, 1), (SystemExit, 2):
@@ -95,6 +103,20 @@ def test_a_break_is_free_and_a_program_that_catches_the_exception_can_answer(job
         assert job.attempt == 1
         job.postpone(0)
     assert next_attempt(jobs) == 1
+
+
+@pytest.mark.parametrize("time_limit", [None, 3600])
+@pytest.mark.parametrize("is_healthy_done", [False, True])
+def test_an_exception_costs_no_other_job_an_attempt(jobs, is_healthy_done, time_limit):
+    jobs.send_many(["poison", "healthy"])
+    with suppress(ValueError), jobs.subscribe("mail", time_limit=time_limit, **WORK) as worker:
+        poison, healthy = worker.receive(), worker.receive()
+        if is_healthy_done:
+            healthy.ack()
+        int(poison.value)
+    attempts = [2] if is_healthy_done else [1, 1]
+    with jobs.subscribe("mail", **WORK) as worker:
+        assert [worker.receive(timeout=60).attempt for _ in attempts] == attempts
 
 
 def test_an_exception_that_ends_the_program_costs_an_attempt(jobs):

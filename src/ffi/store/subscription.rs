@@ -247,6 +247,9 @@ pub extern "C" fn klog_store_nack(
             let nack = match (how, delay_ms) {
                 (KLOG_NACK_RETRY, 0) => Nack::Retry(reason),
                 (KLOG_NACK_REJECT, 0) => Nack::Reject(reason),
+                (KLOG_NACK_ABANDON, 0) => {
+                    return store.abandon(records::token(delivery)?.member(), reason, patience);
+                }
                 (KLOG_NACK_POSTPONE, _) => Nack::Postpone(duration(delay_ms, "the delay")?),
                 _ => {
                     return Err(Error::invalid_argument(format!(

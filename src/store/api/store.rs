@@ -12,6 +12,7 @@ use super::subscription::CLOSE_TIMEOUT;
 use crate::backup::BackupOptions;
 use crate::config::TopicKind;
 use crate::error::{ErrorKind, Result};
+use crate::format::group_notes::MemberId;
 use crate::io::{Deadline, RealFs, SystemClock, absolute};
 use crate::job::Job;
 use crate::service::Patience;
@@ -171,6 +172,19 @@ impl Store {
     /// Ends a worker's attempt without acknowledging the record. Fails with NOT_HELD if it has already ended.
     pub fn nack(&self, token: Token, nack: Nack, patience: &Patience<'_>) -> Result<()> {
         self.answer(token, Some(nack), patience)
+    }
+
+    /// Fails the attempt of a member's job after an exception. If it holds several, none is known to be at fault, and all are spared.
+    pub(crate) fn abandon(
+        &self,
+        member: MemberId,
+        reason: String,
+        patience: &Patience<'_>,
+    ) -> Result<()> {
+        let job = self.node().member(member)?.only_job();
+        job.map_or(Ok(()), |token| {
+            self.nack(token, Nack::Retry(reason), patience)
+        })
     }
 
     fn answer(&self, token: Token, nack: Option<Nack>, patience: &Patience<'_>) -> Result<()> {

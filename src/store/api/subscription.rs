@@ -23,7 +23,7 @@ use crate::types::Offset;
 pub(super) const CLOSE_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// Receives the records of a topic. It is thread-safe, so workers can share one. Dropping it leaves its group. If a panic drops
-/// it, the job that it has received last fails its attempt.
+/// it while it holds exactly one job, that job fails its attempt.
 #[derive(Debug)]
 pub struct Subscription {
     pub(super) store: Store,
@@ -42,7 +42,7 @@ pub(in crate::store) struct Member {
     state: Mutex<State>,
     /// Which records its progress and its tokens refer to. An answer must not wait for the lock of the state.
     view: Mutex<Option<View>>,
-    /// Only for a worker without a time limit, whose records would never return by themselves.
+    /// Only for a worker.
     holdings: Option<Holdings>,
 }
 
@@ -53,8 +53,6 @@ struct State {
     take: Take,
     /// That of the topic when `ready` was fetched.
     max_age_ms: Option<i64>,
-    /// The job that a worker has received last.
-    last_job: Option<Token>,
 }
 
 impl State {
@@ -144,12 +142,6 @@ impl Member {
             if let Some(holdings) = &self.holdings {
                 holdings.add(records.iter().map(|record| record.token));
             }
-            if let Some(job) = records
-                .last()
-                .filter(|_| self.reader.options.work.is_some())
-            {
-                state.last_job = Some(job.token);
-            }
             state.ready = records.into();
             state.progress = progress;
         }
@@ -177,6 +169,10 @@ impl Member {
     /// The owner has taken an answer to the record, or has refused it as not held.
     pub(super) fn note_answered(&self, token: Token) {
         self.holdings.as_ref().inspect(|held| held.remove(token));
+    }
+
+    pub(super) fn only_job(&self) -> Option<Token> {
+        self.holdings.as_ref()?.only(self.reader.id)
     }
 
     pub(super) fn view_of(&self, token: Token) -> Option<View> {
@@ -279,9 +275,9 @@ impl Subscription {
         };
         Arc::make_mut(&mut reader).instance = instance;
         let policy = options.work.as_ref();
-        let holds_for_ever = policy.is_some_and(|policy| policy.time_limit.is_none());
+        let link = store.node().links();
         let member = Arc::new(Member {
-            holdings: holds_for_ever.then(|| Holdings::new(store.node().links())),
+            holdings: policy.map(|policy| Holdings::new(link, policy.time_limit.is_some())),
             reader,
             is_closed: AtomicBool::new(false),
             can_expire: AtomicBool::new(false),
@@ -362,16 +358,12 @@ impl Subscription {
 
 impl Drop for Subscription {
     fn drop(&mut self) {
-        if std::thread::panicking()
-            && let Some(token) = self
-                .member
-                .state
-                .try_lock()
-                .and_then(|state| state.last_job)
-        {
-            let nack = Nack::Retry("a panic has left the receive loop".to_owned());
-            // The job may be answered already.
-            let _ = self.store.nack(token, nack, &Patience::of(CLOSE_TIMEOUT));
+        if std::thread::panicking() {
+            let reason = "a panic has left the receive loop".to_owned();
+            // After a failure the close refunds the attempt.
+            let _ = self
+                .store
+                .abandon(self.member.reader.id, reason, &Patience::of(CLOSE_TIMEOUT));
         }
         self.close();
     }

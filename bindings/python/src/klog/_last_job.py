@@ -5,17 +5,17 @@ from contextlib import suppress
 
 from . import _arguments
 from ._calls import request
-from ._errors import Cancelled, Error, FullError
+from ._errors import Cancelled, EndError, Error, FullError, TimedOutError
 from ._native import ffi, lib
 from ._outcomes import causes, describe
 
 _ANSWER_SECONDS = 8
-# An orderly stop or a full store.
-_FREE = KeyboardInterrupt, GeneratorExit, asyncio.CancelledError, Cancelled, FullError
+# An orderly stop, or a wait that is not the job's fault.
+_FREE = KeyboardInterrupt, GeneratorExit, asyncio.CancelledError, Cancelled, EndError, FullError, TimedOutError
 
 
 class LastJob:
-    """The job that a subscription has returned last. It is answered only at the close, as the program may catch the exception."""
+    """How a loop has ended since its last job. This counts only at the close, as the program may still answer."""
 
     _delivery: bytes | None = None
     _reason: str | None = None
@@ -36,9 +36,9 @@ class LastJob:
             return
         token = ffi.from_buffer("klog_delivery *", delivery)
         reason = _arguments.text(self._reason, "reason")
-        # The job may be answered already.
+        # After a failure the close refunds the attempt.
         with suppress(Error):
-            request(lib.klog_store_nack, store, token, lib.KLOG_NACK_RETRY, 0, *reason, timeout=_ANSWER_SECONDS)
+            request(lib.klog_store_nack, store, token, lib.KLOG_NACK_ABANDON, 0, *reason, timeout=_ANSWER_SECONDS)
 
 
 def raised(exit_arguments: tuple[object, ...]) -> object:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import copy
 import operator
+import sys
 import threading
 from collections import deque
 from collections.abc import Sequence
@@ -137,7 +138,7 @@ class Receiver(Generic[M]):
             self._last_job.note_exit(failure)
 
     def iterator(self, subscription: T) -> T:
-        """For a worker, a copy of the subscription that only its loop refers to, and that thus sees how the loop ends."""
+        """For a worker, a copy of the subscription. Only its loop refers to it, so it sees how the loop ends."""
         if not self._last_job:
             return subscription
         iterator = copy.copy(subscription)
@@ -173,8 +174,9 @@ class Subscription:
     def close(self) -> None:
         """Leaves the group, which gets the unacknowledged records again. Waiting calls raise ClosedError.
 
-        If an exception has left a worker's loop or `with` block, the job that it has received last fails its attempt.
+        If an exception has left a worker's loop or block while it holds exactly one job, that job fails its attempt.
         """
+        self._receiver.note_exit(sys.exc_info()[1])
         self._receiver.close()
 
     def __iter__(self) -> Subscription:

@@ -8,6 +8,7 @@ is always reported.
 from __future__ import annotations
 
 import asyncio
+import sys
 import time
 from collections.abc import Awaitable, Callable, Coroutine, Generator, Iterable, Mapping, Sequence
 from functools import partial
@@ -278,6 +279,7 @@ class Subscription:
         return message
 
     async def close(self) -> None:
+        self._receiver.note_exit(sys.exc_info()[1])
         await _tasks.close(self._receiver.close)
 
     def __aiter__(self) -> Subscription:
