@@ -364,7 +364,7 @@ static double heap_bytes(void) {
     return (double)(heap.uordblks + heap.hblkhd);
 }
 
-/* Sends jobs with one key, or each with its own, and postpones all that can run. */
+/* Sends jobs with one key, or each with its own, and fails all that can run. */
 static void send_waiting(klog_subscription jobs, int is_one_key) {
     static klog_record batch[SENDS];
     static int keys[SENDS];
@@ -377,7 +377,7 @@ static void send_waiting(klog_subscription jobs, int is_one_key) {
     }
     const klog_call at_once = {0};
     for (klog_message job; klog_subscription_receive(jobs, &at_once, &job, 1, NULL, &err) == KLOG_OK;) {
-        OK(klog_store_nack(store, &job.delivery, KLOG_NACK_POSTPONE, 86400000, "", 0, NULL, &err));
+        OK(klog_store_nack(store, &job.delivery, KLOG_NACK_RETRY, 0, "the destination is down", KLOG_NTS, NULL, &err));
     }
 }
 
@@ -395,7 +395,13 @@ static void waiting(void) {
     static const char *const sizes[] = {"bytes per delayed job / 100", "bytes per job of one key / 100"};
     for (int is_one_key = 0; is_one_key < 2; is_one_key++) {
         begin("off");
-        klog_subscription jobs = subscribe("w", KLOG_SUBSCRIBE_WORK);
+        const int64_t day_ms = 86400000;
+        klog_subscribe_options options = KLOG_INIT(klog_subscribe_options);
+        options.flags = KLOG_SUBSCRIBE_WORK;
+        options.delays_ms = &day_ms;
+        options.delay_count = 1;
+        klog_subscription jobs;
+        OK(klog_store_subscribe(store, "q", KLOG_NTS, "w", KLOG_NTS, &options, NULL, &jobs, &err));
         const double alone = job_ns(jobs), before = heap_bytes();
         send_waiting(jobs, is_one_key);
         add_round(sizes[is_one_key], 1, (heap_bytes() - before) / WAITING, 100);

@@ -69,6 +69,7 @@ pub(super) enum Finished {
 }
 
 #[derive(Clone, Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "independent doubts")]
 pub(super) struct Job {
     pub(super) id: i64,
     pub(super) key: Option<u8>,

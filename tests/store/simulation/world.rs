@@ -237,7 +237,7 @@ impl World {
         self.store(at).status(NOW).unwrap();
         self.find_letters();
         let listing = reader(&queue.dead_letters("w"), |options| {
-            options.stop_at_end = true
+            options.stop_at_end = true;
         });
         let listed: Vec<_> = std::iter::from_fn(|| listing.receive(NOW).ok()).collect();
         if listed.iter().any(|letter| letter.offset == Offset::NONE) {
