@@ -1,8 +1,9 @@
 //! The order among the jobs of one key. The first has the key's *turn*, and the others wait for it.
 
-use std::collections::HashMap;
-use std::collections::hash_map::Entry;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+
+use hashbrown::HashTable;
+use hashbrown::hash_table::Entry;
 
 use super::lane::Slot;
 
@@ -29,7 +30,7 @@ impl Place {
 }
 
 /// Records whose keys collide merely wait for each other. The default stands for no key. Bytes need no padding beside a place.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(in crate::store) struct KeyHash([u8; 8]);
 
 impl KeyHash {
@@ -40,6 +41,10 @@ impl KeyHash {
                 .max(1)
         };
         Self(key.map_or(0, hash).to_ne_bytes())
+    }
+
+    fn bits(self) -> u64 {
+        u64::from_ne_bytes(self.0)
     }
 }
 
@@ -54,12 +59,31 @@ struct Link {
 pub(super) struct Keys {
     /// By lane and slot.
     links: Vec<Vec<Link>>,
-    last: HashMap<KeyHash, Place>,
+    /// The last job of each key. Its link has the key, which must not change before the job leaves.
+    last: HashTable<Place>,
+}
+
+fn key_at(links: &[Vec<Link>], place: Place) -> KeyHash {
+    links[place.lane()][place.slot() as usize].key
 }
 
 impl Keys {
     fn link(&self, place: Place) -> Link {
         self.links[place.lane()][place.slot() as usize]
+    }
+
+    fn last_of(&self, key: KeyHash) -> Option<Place> {
+        let has_key = |place: &Place| self.link(*place).key == key;
+        self.last.find(key.bits(), has_key).copied()
+    }
+
+    fn entry(&mut self, key: KeyHash) -> Entry<'_, Place> {
+        let key_of = |place: &Place| key_at(&self.links, *place);
+        self.last.entry(
+            key.bits(),
+            |place| key_of(place) == key,
+            |place| key_of(place).bits(),
+        )
     }
 
     fn set_next(&mut self, place: Place, next: Place) {
@@ -83,21 +107,23 @@ impl Keys {
             return;
         }
         self.set_next(place, place);
-        if let Some(previous) = self.last.insert(key, place) {
+        let previous = self.last_of(key);
+        self.entry(key).insert(place);
+        if let Some(previous) = previous {
             self.set_next(place, self.link(previous).next);
             self.set_next(previous, place);
         }
     }
 
     pub(super) fn has_turn(&self, place: Place) -> bool {
-        let last = self.last.get(&self.link(place).key);
-        last.is_none_or(|last| self.link(*last).next == place)
+        let last = self.last_of(self.link(place).key);
+        last.is_none_or(|last| self.link(last).next == place)
     }
 
     /// Undoes [`Self::join`]. Returns the job that gets the turn by that.
     pub(super) fn leave(&mut self, place: Place) -> Option<Place> {
         let Link { key, next } = self.link(place);
-        let last = *self.last.get(&key)?;
+        let last = self.last_of(key)?;
         let mut previous = last;
         while self.link(previous).next != place {
             previous = self.link(previous).next;
@@ -106,9 +132,9 @@ impl Keys {
             }
         }
         self.set_next(previous, next);
-        match self.last.entry(key) {
-            Entry::Occupied(only) if next == place => drop(only.remove()),
-            Entry::Occupied(mut entry) if last == place => drop(entry.insert(previous)),
+        match self.entry(key) {
+            Entry::Occupied(only) if next == place => _ = only.remove(),
+            Entry::Occupied(entry) if last == place => *entry.into_mut() = previous,
             _ => return (previous == last).then_some(next),
         }
         None
