@@ -132,9 +132,12 @@ impl CommitIdentity {
 
 impl fmt::Display for CommitIdentity {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let write_id = |f: &mut fmt::Formatter<'_>, id: Option<Uuid>| match id {
-            Some(id) => write!(f, " {id}"),
-            None => write!(f, " {NONE}"),
+        let write_id = |f: &mut fmt::Formatter<'_>, id: Option<Uuid>| {
+            f.write_str(" ")?;
+            match id {
+                Some(id) => id.fmt(f),
+                None => f.write_str(NONE),
+            }
         };
         let id_of = |writer| match writer {
             WrittenBy::Creator => None,

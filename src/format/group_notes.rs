@@ -117,9 +117,14 @@ fn begin(fields: &[i64]) -> Vec<u8> {
     out
 }
 
+#[inline]
 fn put(out: &mut Vec<u8>, fields: &[i64]) {
     for field in fields {
-        write_varlong(out, *field);
+        // Most fields of a page take one byte.
+        match u8::try_from(*field) {
+            Ok(small @ ..64) => out.push(small << 1),
+            _ => write_varlong(out, *field),
+        }
     }
 }
 

@@ -73,7 +73,10 @@ impl Uuid {
 
 impl std::fmt::Display for Uuid {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(&ENGINE.encode(self.0))
+        let mut text = [0; 22];
+        let encoded = ENGINE.encode_slice(self.0, &mut text);
+        let text = encoded.ok().and_then(|_| str::from_utf8(&text).ok());
+        f.write_str(text.ok_or(std::fmt::Error)?)
     }
 }
 

@@ -212,9 +212,15 @@ impl Work {
     /// Finishes the jobs at the start of each lane whose records are deleted or too old. A running job is left to its worker.
     fn drop_deleted(&mut self, scope: Scope<'_>) -> Result<()> {
         for lane in 0..self.logs.len() {
+            if self.jobs.lanes()[lane].offsets().next().is_none() {
+                continue;
+            }
             let start = self.logs[lane]
                 .start_offset()
                 .max(self.expired_below(scope, lane)?);
+            if self.jobs.lanes()[lane].first_unfinished() >= start {
+                continue;
+            }
             let gone: Vec<_> = self.jobs.lanes()[lane]
                 .jobs()
                 .take_while(|job| job.offset < start)

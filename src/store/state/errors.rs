@@ -48,6 +48,10 @@ impl Errors {
         self.changed.insert(id);
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.texts.is_empty()
+    }
+
     pub(super) fn text(&self, id: ErrorId) -> Option<&Arc<str>> {
         self.texts.get(&id).map(|known| &known.text)
     }
@@ -92,7 +96,7 @@ impl Errors {
     }
 
     pub(super) fn mark_stored(&mut self) {
-        for id in std::mem::take(&mut self.changed) {
+        while let Some(id) = self.changed.pop_first() {
             match self.texts.get_mut(&id) {
                 Some(known) if known.uses > 0 => known.is_stored = true,
                 Some(unused) => {

@@ -64,6 +64,14 @@ fn page_of(slot: Slot) -> usize {
     slot as usize / PAGE_JOBS
 }
 
+/// The `changed` pages and those of the `slots`, in order.
+fn with_pages_of(changed: &BTreeSet<usize>, slots: impl Iterator<Item = Slot>) -> Vec<usize> {
+    let mut pages: Vec<_> = changed.iter().copied().chain(slots.map(page_of)).collect();
+    pages.sort_unstable();
+    pages.dedup();
+    pages
+}
+
 fn slots_of(page: usize) -> impl Iterator<Item = Slot> {
     (page * PAGE_JOBS..(page + 1) * PAGE_JOBS).map(slot_at)
 }
@@ -187,6 +195,7 @@ impl Lane {
         self.find(offset).map(|index| self.order[index])
     }
 
+    #[inline]
     pub(super) fn at(&self, slot: Slot) -> Option<Job> {
         let entry = *self.entries.get(slot as usize)?;
         let phase = match entry.state {
@@ -333,31 +342,42 @@ impl Lane {
             changed.push((HEAD, Some(head.write())));
         }
         let finished = finishing.iter().filter_map(|offset| self.slot_of(*offset));
-        let mut pages = self.changed_pages.clone();
-        pages.extend(finished.clone().map(page_of));
-        for page in pages {
-            let jobs = slots_of(page).filter_map(|slot| self.at(slot));
-            let value = notes::write_page(jobs.filter(|job| stays(&job.offset)));
+        let mut finished: Vec<_> = finished.collect();
+        finished.sort_unstable();
+        for page in with_pages_of(&self.changed_pages, finished.iter().copied()) {
+            let staying = slots_of(page).filter(|slot| finished.binary_search(slot).is_err());
+            let value = notes::write_page(staying.filter_map(|slot| self.at(slot)));
             changed.push((FIRST_PAGE + slot_at(page), value));
         }
-        let ending = finished.filter_map(|slot| Some((slot, self.error_at(slot)?)));
-        let mut pages = self.changed_error_pages.clone();
-        pages.extend(ending.clone().map(|(slot, _)| page_of(slot)));
-        for page in pages {
-            let errors = slots_of(page).filter_map(|slot| {
-                let id = self.error_at(slot)?;
-                Some((self.offset_at(slot), id))
-            });
-            let value = notes::write_error_page(errors.filter(|(offset, _)| stays(offset)));
-            changed.push((FIRST_ERROR_PAGE + slot_at(page), value));
+        if !self.errors.is_empty() || !self.changed_error_pages.is_empty() {
+            self.add_error_changes(&finished, &mut changed);
         }
-        changed.extend(self.errors.changes(ending.map(|(_, id)| id)));
         (commit, changed)
     }
 
+    fn add_error_changes(&self, finished: &[Slot], changed: &mut Vec<Note>) {
+        let with_error = |slot: Slot| Some((slot, self.error_at(slot)?));
+        let ending = finished.iter().copied().filter_map(with_error);
+        for page in with_pages_of(
+            &self.changed_error_pages,
+            ending.clone().map(|(slot, _)| slot),
+        ) {
+            let staying = slots_of(page).filter(|slot| finished.binary_search(slot).is_err());
+            let errors = staying
+                .filter_map(with_error)
+                .map(|(slot, id)| (self.offset_at(slot), id));
+            changed.push((
+                FIRST_ERROR_PAGE + slot_at(page),
+                notes::write_error_page(errors),
+            ));
+        }
+        changed.extend(self.errors.changes(ending.map(|(_, id)| id)));
+    }
+
     pub(super) fn mark_stored(&mut self) {
-        self.changed_pages.clear();
-        self.changed_error_pages.clear();
+        // Unlike `clear`, this keeps the memory for the next change.
+        while self.changed_pages.pop_last().is_some() {}
+        while self.changed_error_pages.pop_last().is_some() {}
         self.errors.mark_stored();
         self.is_head_changed = false;
     }
