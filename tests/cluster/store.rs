@@ -1,6 +1,8 @@
 //! `klog push` from a store.
 
-use klog::store::TopicOptions;
+use std::path::Path;
+
+use klog::store::{StoreOptions, SubscribeOptions, TopicOptions};
 use klog::{Patience, Store, TopicKind};
 
 use crate::site::Site;
@@ -68,7 +70,10 @@ fn the_unsent_jobs_that_compaction_has_removed_count_as_deleted() {
         .ack(jobs::next(&worker).token, &Patience::ENDLESS)
         .unwrap();
     site.run("push d sparse -b --create");
-    let left = jobs::pass_stuck_jobs(&store, "sparse");
+    jobs::pass_stuck_jobs(&store, "sparse");
+    // The background would continue to compact the queue.
+    store.close().unwrap();
+    let left = values_in(&site.path("d"), "sparse");
     site.expect(
         "push d sparse -b",
         1,
@@ -86,4 +91,19 @@ fn the_unsent_jobs_that_compaction_has_removed_count_as_deleted() {
         0,
         "only the others are replayed",
     );
+}
+
+fn values_in(dir: &Path, topic: &str) -> Vec<String> {
+    let endless = &Patience::ENDLESS;
+    let mut options = StoreOptions::default();
+    options.read_only = true;
+    let store = Store::open_with(dir, &options, endless).unwrap();
+    let reader = store
+        .named(topic)
+        .subscribe_with(None, &SubscribeOptions::default(), endless)
+        .unwrap();
+    let records = std::iter::from_fn(|| reader.receive(&Patience::NONE).ok());
+    records
+        .map(|record| String::from_utf8(record.message.value.unwrap()).unwrap())
+        .collect()
 }
