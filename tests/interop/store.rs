@@ -32,10 +32,12 @@ fn a_stock_consumer_resumes_the_work_of_a_killed_store() {
     // The broker starts beside the store's files, but serves only the topics in its metadata.
     let mut broker = Broker::start(&dir);
     let remarks = broker.remarks_at_start();
-    assert!(
-        remarks.iter().all(|line| line.contains("stray")),
-        "{remarks:#?}"
-    );
+    // Kafka may rename a stray log while it writes that log's leader epochs in the background.
+    let is_about_stray = |line: &String| {
+        line.contains("stray")
+            || line.contains("This is ok if the topic/partition is being deleted")
+    };
+    assert!(remarks.iter().all(is_about_stray), "{remarks:#?}");
     broker.create("jobs", 1, &[]);
     broker.create("jobs.dead.mail", 1, &[]);
     broker.create("sparse", 1, &[]);
