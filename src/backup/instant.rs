@@ -101,7 +101,11 @@ impl Tail<'_> {
             }
             for (at, parts) in content.entries.range(self.from..) {
                 let place = |part: &Part<'_>| {
-                    Some((part.partition()?, part.segment, [part.position, part.end()]))
+                    Some((
+                        part.partition()?,
+                        part.segment,
+                        [part.own_position(), part.end()],
+                    ))
                 };
                 self.entries
                     .entry(*at)

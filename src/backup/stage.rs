@@ -184,7 +184,9 @@ fn load(
     let shared = Shared::new(
         Arc::new(ManualClock::new(TimestampMs(0))),
         &broker,
+        config.purpose(),
         Custody::ReadOnly,
+        false,
     );
     let health = DirHealth::watched(view.dir.with_file_name(""), shared);
     let config = topics.config(partition, config);

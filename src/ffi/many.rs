@@ -206,21 +206,21 @@ fn check_manager(open: &OpenLog, manager: &Arc<Manager>) -> Result<()> {
 
 /// Makes durable what was appended, each log once; where that fails, nothing of the log counts as appended.
 fn sync_all(results: &mut [Result<(Arc<Log>, AppendResult)>]) {
-    let mut ends: Vec<(Arc<Log>, Offset)> = Vec::new();
+    let mut logs = Vec::new();
+    let mut ends = Vec::<Offset>::new();
     let mut at = std::collections::HashMap::new();
     for (log, done) in results.iter().flatten() {
         let end = done.last_offset.next();
         let index = *at.entry(Arc::as_ptr(log)).or_insert_with(|| {
-            ends.push((Arc::clone(log), end));
+            logs.push(Arc::clone(log));
+            ends.push(end);
             ends.len() - 1
         });
-        if let Some(known) = ends.get_mut(index) {
-            known.1 = known.1.max(end);
-        }
+        ends[index] = ends[index].max(end);
     }
-    Log::start_flushes(ends.iter().map(|(log, _)| log));
-    for (log, end) in ends {
-        let Err(error) = log.sync_appended(end) else {
+    let outcomes = Log::flush_together(&logs, |index, log| log.sync_appended(ends[index]));
+    for (log, outcome) in logs.into_iter().zip(outcomes) {
+        let Err(error) = outcome else {
             continue;
         };
         for result in &mut *results {

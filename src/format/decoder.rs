@@ -489,7 +489,7 @@ impl RecordDecoder {
 
 /// Where the records of a batch lie, in offsets, time and sequence.
 #[derive(Clone, Copy)]
-struct Places {
+pub(super) struct Places {
     base_offset: Offset,
     base_timestamp: i64,
     /// The time of all, if it is that of the append.
@@ -499,7 +499,7 @@ struct Places {
 
 impl Places {
     #[inline(always)]
-    fn of(header: &BatchHeader) -> Self {
+    pub(super) fn of(header: &BatchHeader) -> Self {
         let is_append_time = header.attributes.is_log_append_time();
         Self {
             base_offset: header.base_offset,
@@ -510,7 +510,7 @@ impl Places {
     }
 
     #[inline(always)]
-    fn parts(&self, body: Body) -> RecordParts {
+    pub(super) fn parts(&self, body: Body) -> RecordParts {
         let own_time = TimestampMs(self.base_timestamp.wrapping_add(body.timestamp_delta));
         let sequence = if self.base_sequence < 0 {
             -1

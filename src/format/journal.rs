@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
+use super::batch::BatchHeader;
 use super::bytes::put;
 use super::crc::{crc32c, crc32c_append};
 use super::names::{DirKind, classify_dir};
@@ -42,6 +43,7 @@ pub(crate) struct Part<'a> {
     pub(crate) identity: &'a str,
     pub(crate) segment: Offset,
     pub(crate) position: u64,
+    /// Those of the write. The `bytes` may start with earlier batches, which were not synced yet.
     pub(crate) offsets: Range<Offset>,
     pub(crate) bytes: &'a [u8],
 }
@@ -129,6 +131,18 @@ impl<'a> Part<'a> {
             DirKind::Log(partition) => Some(partition),
             _ => None,
         }
+    }
+
+    /// The position of the first batch of the write itself.
+    pub(crate) fn own_position(&self) -> u64 {
+        let mut rest = self.bytes;
+        while let Some(header) = BatchHeader::parse(rest)
+            && header.last_offset < self.offsets.start
+            && let Some(after) = rest.get((header.size_bytes as usize).max(1)..)
+        {
+            rest = after;
+        }
+        self.end() - rest.len() as u64
     }
 
     /// The position after its bytes.

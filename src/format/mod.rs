@@ -34,6 +34,7 @@ pub(crate) mod outdated;
 pub mod packed;
 pub mod partition_metadata;
 pub(crate) mod partitioner;
+pub(crate) mod pieces;
 pub mod record;
 pub(crate) mod roll_marker;
 #[doc(hidden)]

@@ -6,7 +6,8 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::types::{Offset, ProducerId, TimestampMs, to_usize};
 
 const VERSION: i16 = 1;
-const HEADER_BYTES: usize = 10;
+/// A snapshot without producers has no more.
+pub(crate) const HEADER_BYTES: usize = 10;
 const ENTRY_BYTES: usize = 46;
 /// The checksum covers the bytes from here on.
 const SUMMED_FROM: u64 = 6;

@@ -7,6 +7,7 @@ use std::os::fd::{AsRawFd, FromRawFd, OwnedFd, RawFd};
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{MetadataExt, PermissionsExt, lchown, symlink};
 use std::path::Path;
+use std::time::Duration;
 
 use super::descriptor::{self, Counted};
 use super::fork::ParentOnlyFile;
@@ -251,6 +252,15 @@ impl Interest {
         })
     }
 
+    /// Waits only for the end of a connection. Other systems than Linux need not report that.
+    pub(crate) fn in_hang_up(fd: RawFd) -> Self {
+        Self(libc::pollfd {
+            fd,
+            events: 0,
+            revents: 0,
+        })
+    }
+
     pub(crate) fn is_ready(&self) -> bool {
         self.0.revents != 0
     }
@@ -267,4 +277,36 @@ pub(crate) fn poll(all: &mut [Interest], deadline: Deadline) {
     });
     // SAFETY: the entries have the layout of `pollfd`, and outlive the call.
     unsafe { libc::poll(all.as_mut_ptr().cast(), all.len() as libc::nfds_t, ms) };
+}
+
+/// Polls without sleeping for a moment first. Waking a thread takes longer than a quick request does.
+#[derive(Debug, Default)]
+pub(crate) struct EagerPoll {
+    /// How many polls sleep at once, because spinning was in vain. It doubles each time.
+    rest: u32,
+    last_rest: u32,
+}
+
+impl EagerPoll {
+    const SPIN: Duration = Duration::from_micros(60);
+    const REST_MAX: u32 = 128;
+
+    /// As [`poll`].
+    pub(crate) fn poll(&mut self, all: &mut [Interest], deadline: Deadline) {
+        if self.rest == 0 {
+            let until = deadline.or_earlier(Deadline::within(Self::SPIN));
+            while !until.has_passed() {
+                poll(all, Deadline::AT_ONCE);
+                if all.iter().any(Interest::is_ready) {
+                    self.last_rest /= 2;
+                    return;
+                }
+            }
+            self.last_rest = (2 * self.last_rest).clamp(1, Self::REST_MAX);
+            self.rest = self.last_rest;
+        } else {
+            self.rest -= 1;
+        }
+        poll(all, deadline);
+    }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 
-use crate::config::{BrokerConfig, OnCorruption};
+use crate::config::{BrokerConfig, OnCorruption, Purpose};
 use crate::error::Result;
 use crate::format::names::{CLUSTER_METADATA_TOPIC, DirKind, classify_dir};
 use crate::format::offset_commit::OFFSETS_TOPIC;
@@ -17,6 +17,8 @@ use crate::types::TopicPartition;
 pub(crate) struct CorruptionRules {
     pub(crate) policy: OnCorruption,
     pub(crate) verifies: bool,
+    /// Whether recovery may skip the synced part of a large active segment, and so leave corruption there to its readers.
+    pub(crate) skips_synced: bool,
     pub(crate) store_rule: StoreRule,
     pub(crate) custody: Custody,
     /// Whether corruption fails the load with CANCELLED, whatever the policy is.
@@ -24,15 +26,20 @@ pub(crate) struct CorruptionRules {
 }
 
 impl CorruptionRules {
-    pub(super) fn new(broker: &BrokerConfig, custody: Custody) -> Self {
+    pub(super) fn new(broker: &BrokerConfig, purpose: Purpose, custody: Custody) -> Self {
+        let store_rule = match broker.on_corruption {
+            OnCorruption::Fail if broker.is_for_store => StoreRule::Always,
+            OnCorruption::Truncate if !broker.states_on_corruption => StoreRule::InStores,
+            _ => StoreRule::Never,
+        };
+        let has_default_policy = !matches!(store_rule, StoreRule::Never);
         Self {
             policy: broker.on_corruption,
             verifies: broker.verify_on_open,
-            store_rule: match broker.on_corruption {
-                OnCorruption::Fail if broker.is_for_store => StoreRule::Always,
-                OnCorruption::Truncate if !broker.states_on_corruption => StoreRule::InStores,
-                _ => StoreRule::Never,
-            },
+            skips_synced: has_default_policy
+                && !broker.verify_on_open
+                && purpose == Purpose::Program,
+            store_rule,
             custody,
             is_spared: false,
         }

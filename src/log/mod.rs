@@ -249,7 +249,8 @@ impl Log {
     /// Stores the topic id. INCONSISTENT_TOPIC_ID if the log has a different one.
     #[doc(hidden)]
     pub fn assign_topic_id(&self, id: Uuid) -> Result<()> {
-        self.local.assign_topic_id(id)
+        self.local.assign_topic_id(id)?;
+        self.sync_inherited_dir()
     }
 
     /// CLOSED once the log or its manager is closed; UNKNOWN_TOPIC_OR_PARTITION once the log is deleted.

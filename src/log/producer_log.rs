@@ -152,6 +152,37 @@ impl ProducerLog {
         Ok(())
     }
 
+    /// Whether a snapshot has no producers. Losing such a file loses nothing.
+    pub(super) fn is_snapshot_empty(&self, offset: Offset) -> Result<bool> {
+        match self.fs.stat(&self.path(offset)) {
+            Err(e) if e.is_not_found() => Ok(false),
+            found => Ok(found?.len == snapshot::HEADER_BYTES as u64),
+        }
+    }
+
+    /// Takes a snapshot by renaming the last one, if that is above `base` and neither has producers. Returns whether there is a
+    /// snapshot of the present state. It is valid under either name, so nothing needs a sync.
+    pub(super) fn reuse_snapshot(&mut self, base: Offset) -> Result<bool> {
+        let last = self.last_snapshot;
+        if self.map_end <= last {
+            return Ok(true);
+        }
+        if last <= base || !self.producers.is_empty() || !self.is_snapshot_empty(last)? {
+            return Ok(false);
+        }
+        self.fs.rename(&self.path(last), &self.path(self.map_end))?;
+        self.snapshots.remove(&last);
+        self.snapshots.insert(self.map_end);
+        self.last_snapshot = self.map_end;
+        Ok(true)
+    }
+
+    /// The file of the snapshot of the present state, if there is one.
+    pub(super) fn current_snapshot(&self) -> Option<PathBuf> {
+        let exists = self.snapshots.contains(&self.map_end);
+        exists.then(|| self.path(self.map_end))
+    }
+
     /// The snapshot that is still to be synced; it counts as synced from now on.
     pub(super) fn take_unsynced(&mut self) -> Option<Arc<dyn File>> {
         self.unsynced.take()
@@ -306,7 +337,9 @@ impl ProducerLog {
                 // A roll leaves its sync to the next flush, which may not have come or may have failed.
                 match self.fs.open(&self.path(newest), OpenMode::Read) {
                     Err(e) if e.is_not_found() => {}
-                    file => file?.drop_cache()?,
+                    Err(e) => return Err(e),
+                    Ok(file) if file.len()? == snapshot::HEADER_BYTES as u64 => {}
+                    Ok(file) => file.drop_cache()?,
                 }
             }
             match self.load_snapshot(newest, range.now)? {

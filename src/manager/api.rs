@@ -206,9 +206,10 @@ impl Manager {
     /// Makes every log durable. Returns the first failure after trying all logs.
     pub fn flush_all(&self) -> Result<()> {
         self.context.check_writable()?;
-        let logs = self.logs();
-        Log::start_flushes(logs.iter());
-        super::registry::for_each(logs, |log| log.flush())
+        let logs = self.logs().into_iter();
+        let (unsynced, synced): (Vec<_>, Vec<_>) = logs.partition(|log| log.needs_flush());
+        Log::flush_each(&unsynced, Log::flush)
+            .and(super::registry::for_each(synced, |log| log.flush()))
     }
 
     /// Writes the checkpoints of every directory now, and copies the offsets of consumers in other processes into

@@ -3,8 +3,7 @@
 use std::sync::Arc;
 
 use super::dirs::LogDir;
-use super::write_batch::{Item, WriteBatch};
-use super::write_queue::Queued;
+use super::write_batch::{Item, QueuedItems, WriteBatch};
 use super::{CreateOptions, Manager};
 use crate::error::{Error, ErrorKind, Result};
 use crate::io::{Rank, Request};
@@ -44,6 +43,40 @@ impl Manager {
                 item.part.rank = rank;
             }
         }
+        self.finish_write(items);
+        Ok(())
+    }
+
+    /// Makes one attempt to store all `batches`, each of which has items, or none. The conditions of each see the earlier ones.
+    /// It frees no space. A refusal is `at` a batch and one of its items.
+    pub(crate) fn write_together(&self, batches: &mut [&mut WriteBatch]) -> Outcome<()> {
+        self.context.check_writable()?;
+        let counts: Vec<_> = batches.iter().map(|batch| batch.len()).collect();
+        let mut items = Vec::with_capacity(counts.iter().sum());
+        for batch in &mut *batches {
+            for (at, item) in batch.items.iter_mut().enumerate() {
+                item.starts_batch = at == 0;
+            }
+            items.append(&mut batch.items);
+        }
+        let outcome = self.try_write(&mut items);
+        if outcome.is_ok() {
+            self.finish_write(&mut items);
+        }
+        let mut places = Vec::with_capacity(items.len());
+        let mut items = items.into_iter();
+        for (index, (batch, count)) in batches.iter_mut().zip(counts).enumerate() {
+            batch.items.extend(items.by_ref().take(count));
+            places.extend((0..count).map(|at| (index, at)));
+        }
+        outcome.map_err(|refusal| Refusal {
+            at: refusal.at.map(|(_, item)| places[item]),
+            ..refusal
+        })
+    }
+
+    /// Runs what a stored write has made due. The caller holds no lock of the manager.
+    fn finish_write(&self, items: &mut [Item]) {
         if items.iter().any(|item| item.commit.is_some()) {
             self.context.shared().spaces().waiters().wake();
         }
@@ -54,7 +87,6 @@ impl Manager {
                     .essential(|| self.compaction.compact_now(&offsets));
             }
         }
-        Ok(())
     }
 
     /// Returns `error`, unless it is a lack of space that has now been dealt with. Then returns the rank for the next attempt.
@@ -120,7 +152,7 @@ impl Manager {
             }
         }
         let Some(dir) = home else { return Ok(()) };
-        match dir.writes().submit(items, |all| self.lead(dir, all)) {
+        match dir.writes().submit(items, |all| self.lead(dir, all))? {
             // A log has moved meanwhile.
             Err(refusal) if refusal.error.kind() == ErrorKind::LogDirNotFound => {
                 self.try_write(items)
@@ -153,7 +185,9 @@ impl Manager {
                 )
             };
             item.part.log = self.groups.offsets_log_for(commit, create)?;
-            if !(consumed.holds(&item.part.log) && commit.log.is_journaled_below(commit.offset)) {
+            if !(consumed.holds(&item.part.log)
+                && commit.log.published().is_journaled_below(commit.offset))
+            {
                 commit.log.flush_appended(commit.offset)?;
             }
         }
@@ -193,7 +227,7 @@ impl Manager {
     }
 
     /// Stores writes together. One that is refused may owe that to the others, so it is then tried alone.
-    fn lead(&self, dir: &LogDir, mut all: Vec<Queued>) {
+    fn lead(&self, dir: &LogDir, mut all: Vec<QueuedItems>) {
         let mut alone = Vec::new();
         while all.len() > 1 {
             match self.store_writes(dir, &mut all) {
@@ -211,24 +245,36 @@ impl Manager {
         }
     }
 
-    fn store_writes(&self, dir: &LogDir, all: &mut [Queued]) -> Outcome<()> {
+    fn store_writes(&self, dir: &LogDir, all: &mut [QueuedItems]) -> Outcome<()> {
         let _no_swap = self.registry.block_swaps();
         self.context.check_open()?;
-        let mut items = all.iter().flat_map(|write| &write.items);
+        let mut items = all.iter().flat_map(|queued| &queued.write);
         if self.dirs.all().len() > 1 && !items.all(|item| dir.holds(&item.part.log)) {
             return Err(Error::new(ErrorKind::LogDirNotFound, "a log has moved").into());
         }
         let ranks = all
             .iter()
-            .flat_map(|write| &write.items)
+            .flat_map(|queued| &queued.write)
             .map(|item| item.part.rank);
         let rank = ranks.min().unwrap_or_default();
         self.groups.committing(all, |all| {
-            let parts = all
-                .iter_mut()
-                .map(|write| write.items.iter_mut().map(|item| &mut item.part).collect());
-            self.ranked(rank, || {
-                write_atomically(&mut parts.collect::<Vec<_>>(), rank)
+            // Each batch is a write of its own. Its origin is the queued write and the first item there.
+            let mut origins = Vec::new();
+            let mut batches = Vec::new();
+            for (index, queued) in all.iter_mut().enumerate() {
+                let mut first = 0;
+                for batch in queued.write.chunk_by_mut(|_, next| !next.starts_batch) {
+                    origins.push((index, first));
+                    first += batch.len();
+                    batches.push(batch.iter_mut().map(|item| &mut item.part).collect());
+                }
+            }
+            let stored = self.ranked(rank, || write_atomically(&mut batches, rank));
+            stored.map_err(|refusal| Refusal {
+                at: refusal
+                    .at
+                    .map(|(batch, item)| (origins[batch].0, origins[batch].1 + item)),
+                ..refusal
             })
         })
     }

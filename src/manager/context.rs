@@ -43,7 +43,17 @@ pub(super) struct Context {
 
 impl Context {
     pub(super) fn new(options: &ManagerOptions, custody: Custody) -> Self {
-        let shared = Shared::new(Arc::clone(&options.clock), &options.config.broker, custody);
+        // A simulated disk needs its operations in a repeatable order.
+        let may_start_threads =
+            options.recovery_threads != Some(0) && options.fs.uses_descriptors();
+        let clock = Arc::clone(&options.clock);
+        let shared = Shared::new(
+            clock,
+            &options.config.broker,
+            options.config.purpose(),
+            custody,
+            may_start_threads,
+        );
         let pool = descriptor_pool(options, shared.monitor());
         Self {
             fs: match options.access {

@@ -14,7 +14,7 @@ use crate::error::{ErrorKind, Result};
 use crate::format::group_notes::Note;
 use crate::format::store_file;
 use crate::io::{Usage, replace_file};
-use crate::log::{DirHealth, Log};
+use crate::log::{DirHealth, Log, with_limits};
 use crate::types::{Offset, TopicPartition};
 
 impl Manager {
@@ -100,6 +100,15 @@ impl Manager {
     /// Compacts all records of a log at full speed.
     pub(crate) fn compact_fully(&self, log: &Arc<Log>) -> Result<()> {
         self.compaction.compact(log, Roll::First, None).map(drop)
+    }
+
+    /// The bytes of a compacted log that the cleaner has been through.
+    pub(crate) fn clean_bytes(&self, log: &Log) -> u64 {
+        let first_dirty = self.cleaner_checkpoint(log).unwrap_or_default();
+        let segments = log.segments();
+        let clean = with_limits(segments.as_slice(), Offset::MAX)
+            .take_while(|(_, next)| *next <= first_dirty);
+        clean.map(|(segment, _)| segment.size_bytes()).sum()
     }
 
     /// Deletes the segments below `end` at once. Fails with BUSY if another thread works on the log.

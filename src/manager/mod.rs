@@ -89,6 +89,7 @@ pub use topics::{BrokerTopic, stored_log_id};
 pub(crate) use topics::{BrokerView, StoredTopics};
 use unattended::Unattended;
 pub use write_batch::WriteBatch;
+pub(crate) use write_queue::{Queued, WriteQueue};
 
 /// How a manager is opened.
 #[derive(Clone, Debug)]

@@ -82,7 +82,10 @@ impl Task {
 }
 
 /// When each task is due, in monotonic time.
-pub(super) struct Schedule(Mutex<Vec<Entry>>);
+pub(super) struct Schedule {
+    started: TimestampMs,
+    entries: Mutex<Vec<Entry>>,
+}
 
 struct Entry {
     task: Task,
@@ -103,12 +106,21 @@ impl Schedule {
         };
         let is_on = |task: &Task| *task != Task::Cleaner || broker.cleaner.enable;
         let entries = Task::ALL.into_iter().filter(is_on).map(entry);
-        Self(Mutex::new(entries.collect()))
+        Self {
+            started: now,
+            entries: Mutex::new(entries.collect()),
+        }
+    }
+
+    /// The next multiple of `period_ms` since the start. Tasks that use it share one wake-up with the periodic ones.
+    pub(super) fn next_multiple(&self, now: TimestampMs, period_ms: i64) -> TimestampMs {
+        let passed_ms = now.0.saturating_sub(self.started.0).rem_euclid(period_ms);
+        later(now, period_ms - passed_ms)
     }
 
     /// Returns a task that is due, and schedules it again one period later. Missed periods are skipped.
     pub(super) fn take_due(&self, now: TimestampMs) -> Option<Task> {
-        let mut entries = self.0.lock();
+        let mut entries = self.entries.lock();
         let (at, entry) = entries
             .iter_mut()
             .enumerate()
@@ -132,17 +144,22 @@ impl Schedule {
     }
 
     pub(super) fn reschedule(&self, task: Task, due: TimestampMs) {
-        for entry in self.0.lock().iter_mut().filter(|entry| entry.task == task) {
+        for entry in self
+            .entries
+            .lock()
+            .iter_mut()
+            .filter(|entry| entry.task == task)
+        {
             entry.due = due;
         }
     }
 
     pub(super) fn cancel(&self, task: Task) {
-        self.0.lock().retain(|entry| entry.task != task);
+        self.entries.lock().retain(|entry| entry.task != task);
     }
 
     pub(super) fn next_due(&self) -> Option<TimestampMs> {
-        self.0.lock().iter().map(|entry| entry.due).min()
+        self.entries.lock().iter().map(|entry| entry.due).min()
     }
 }
 

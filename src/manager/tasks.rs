@@ -11,7 +11,7 @@ use super::sweep::Sweep;
 use super::{Access, CreateOptions, Manager, Pass, Task};
 use crate::error::Result;
 use crate::io::{Bell, wall_time};
-use crate::log::Urgency;
+use crate::log::{Log, Urgency};
 use crate::types::TimestampMs;
 
 /// How long files may wait beyond their time when none was waiting at the last look, or after a failed removal.
@@ -57,7 +57,7 @@ impl Manager {
         done.tasks
             .extend((!due.is_empty()).then_some(Task::Flusher));
         let logs = due.iter().filter_map(|partition| self.log(partition).ok());
-        let mut first = for_each(logs, |log| log.flush_scheduled())
+        let mut first = Log::flush_each(&logs.collect::<Vec<_>>(), Log::flush_scheduled)
             .and(self.sync_deferred_rolls())
             .inspect_err(|e| self.context.emit_task_failed(Task::Flusher, e));
         while let Some(task) = self.schedule.take_due(now) {
@@ -68,6 +68,13 @@ impl Manager {
         let next_due = self.next_due().map(|due| due.min(flushes.horizon(now)));
         done.next_due = next_due.map(|due| wall_time(&**self.clock(), due));
         first.map(|()| done)
+    }
+
+    /// Has the background thread write the checkpoints now, so that a recovery reads less.
+    pub(crate) fn checkpoint_soon(&self) {
+        let now = self.clock().monotonic();
+        self.schedule.reschedule(Task::Checkpoint, now);
+        self.context.syncs().wake().ring();
     }
 
     pub(super) fn sweep(&self) -> &Sweep {
@@ -152,11 +159,14 @@ impl Manager {
             Task::DeleteLogs => {
                 self.context.check_open()?;
                 let removed = self.sweep().remove_logs(self.clock().monotonic());
-                let idle_ms = self.config().default_log_config().file_delete_delay_ms;
+                let delay_ms = self.config().default_log_config().file_delete_delay_ms;
+                let now = self.clock().monotonic();
+                let idle = self.schedule.next_multiple(now, DELETE_FILES_IDLE_MS);
                 let next = match removed {
                     Ok(Some(due)) => due,
-                    Ok(None) => later(self.clock().monotonic(), idle_ms.max(1)),
-                    Err(_) => later(self.clock().monotonic(), DELETE_FILES_IDLE_MS),
+                    // A log that is deleted from now on is not due before the delay has passed.
+                    Ok(None) => idle.max(later(now, delay_ms)),
+                    Err(_) => later(now, DELETE_FILES_IDLE_MS),
                 };
                 self.schedule.reschedule(task, next);
                 removed.map(drop)
@@ -167,7 +177,7 @@ impl Manager {
                 }
                 let now = self.clock().monotonic();
                 let removed = self.sweep().remove_segments(now);
-                let idle = later(now, DELETE_FILES_IDLE_MS);
+                let idle = self.schedule.next_multiple(now, DELETE_FILES_IDLE_MS);
                 let next = match removed {
                     Ok(Some(due)) if due > now => due.min(idle),
                     _ => idle,

@@ -3,9 +3,10 @@
 use std::fmt;
 use std::sync::Arc;
 
+use super::write_queue::Queued;
 use crate::format::builder::BatchBuilder;
 use crate::format::group_notes::Note;
-use crate::log::{AppendResult, Log, Witness, WriteItem};
+use crate::log::{AppendResult, Log, Outcome, Witness, WriteItem};
 use crate::table::{KeyCondition, Table};
 use crate::types::Offset;
 
@@ -39,7 +40,12 @@ pub(super) struct Item {
     pub(super) builder: Box<BatchBuilder>,
     pub(super) commit: Option<Position>,
     pub(super) key: Option<KeyCondition>,
+    /// Whether its conditions see the records of the earlier items, because it is the first of another batch.
+    pub(super) starts_batch: bool,
 }
+
+/// The items of a write in the queue of its directory.
+pub(super) type QueuedItems = Queued<Vec<Item>, Outcome<()>>;
 
 /// An offset to commit.
 pub(super) struct Position {
@@ -157,6 +163,7 @@ impl WriteBatch {
             builder,
             commit: None,
             key: None,
+            starts_batch: false,
         });
         &mut self.items[at]
     }

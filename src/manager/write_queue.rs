@@ -1,57 +1,56 @@
-//! The atomic writes that wait for a log directory. One thread, the leader, stores them all with one sync.
+//! Writes that wait for the same thing. One thread, the leader, stores them all with one sync.
 
 use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use super::write_batch::Item;
-use crate::error::{Error, ErrorKind};
-use crate::log::{FlushGroup, Outcome};
+use crate::error::{Error, ErrorKind, Result};
+use crate::log::FlushGroup;
 
-type Reply = Mutex<Option<(Vec<Item>, Outcome<()>)>>;
+/// The write, and its outcome unless the leader has panicked.
+type Reply<W, O> = Mutex<Option<(W, Option<O>)>>;
 
-#[derive(Debug, Default)]
-pub(super) struct WriteQueue {
-    waiting: Mutex<Vec<Queued>>,
+#[derive(Debug)]
+pub(crate) struct WriteQueue<W: Default, O> {
+    waiting: Mutex<Vec<Queued<W, O>>>,
     group: FlushGroup,
 }
 
-/// A waiting write. Dropping it returns the items and the outcome to its thread, also if the leader panics.
+/// A waiting write. Dropping it returns the write and the outcome to its thread, also if the leader panics.
 #[derive(Debug)]
-pub(super) struct Queued {
-    pub(super) items: Vec<Item>,
-    outcome: Option<Outcome<()>>,
-    reply: Arc<Reply>,
+pub(crate) struct Queued<W: Default, O> {
+    pub(crate) write: W,
+    outcome: Option<O>,
+    reply: Arc<Reply<W, O>>,
 }
 
-impl Queued {
-    pub(super) fn end(mut self, outcome: Outcome<()>) {
+impl<W: Default, O> Queued<W, O> {
+    pub(crate) fn end(mut self, outcome: O) {
         self.outcome = Some(outcome);
     }
 }
 
-impl Drop for Queued {
+impl<W: Default, O> Drop for Queued<W, O> {
     fn drop(&mut self) {
-        let lost = || {
-            Err(Error::new(
-                ErrorKind::Bug,
-                "the thread that was storing this write has panicked",
-            )
-            .into())
-        };
-        *self.reply.lock() = Some((
-            std::mem::take(&mut self.items),
-            self.outcome.take().unwrap_or_else(lost),
-        ));
+        *self.reply.lock() = Some((std::mem::take(&mut self.write), self.outcome.take()));
     }
 }
 
-impl WriteQueue {
-    /// Waits until this thread or another has passed the items to `lead`.
-    pub(super) fn submit(&self, items: &mut Vec<Item>, lead: impl Fn(Vec<Queued>)) -> Outcome<()> {
+impl<W: Default, O> Default for WriteQueue<W, O> {
+    fn default() -> Self {
+        Self {
+            waiting: Mutex::default(),
+            group: FlushGroup::default(),
+        }
+    }
+}
+
+impl<W: Default, O> WriteQueue<W, O> {
+    /// Waits until this thread or another has passed the write to `lead`. Fails if that has panicked.
+    pub(crate) fn submit(&self, write: &mut W, lead: impl Fn(Vec<Queued<W, O>>)) -> Result<O> {
         let reply = Arc::new(Reply::default());
         self.waiting.lock().push(Queued {
-            items: std::mem::take(items),
+            write: std::mem::take(write),
             outcome: None,
             reply: Arc::clone(&reply),
         });
@@ -61,8 +60,9 @@ impl WriteQueue {
                 lead(all);
             }
             if let Some((returned, outcome)) = reply.lock().take() {
-                *items = returned;
-                return outcome;
+                *write = returned;
+                let text = "the thread that was storing this write has panicked";
+                return outcome.ok_or_else(|| Error::new(ErrorKind::Bug, text));
             }
         }
     }

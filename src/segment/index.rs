@@ -148,6 +148,14 @@ impl GrowingIndexes {
         times.extend(last_time.and_then(|entry| self.if_due(entry)));
         (offsets.into_flattened(), times.into_flattened())
     }
+
+    /// The sizes of what [`Self::encode`] returns.
+    pub(super) fn encoded_bytes(&self) -> [usize; 2] {
+        [
+            self.offsets.count() * size_of::<StoredOffset>(),
+            self.times.count() * size_of::<StoredTime>(),
+        ]
+    }
 }
 
 /// The entries of an offset index next to an offset.

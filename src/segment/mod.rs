@@ -57,6 +57,7 @@ pub use recover::{Recovery, RecoverySink, Verified};
 pub use scan::{BatchScan, Scanned, Tail};
 pub use time::{MaxTimestamp, RecordTime};
 pub use truncate::SegmentCut;
+pub(crate) use write::FileChanges;
 pub use write::SegmentWriter;
 
 /// What a segment fixes when it is opened (log.md 2.1).
@@ -200,11 +201,15 @@ impl Segment {
             SegmentFileKind::TxnIndex,
         ]
         .into_iter()
-        .try_for_each(|kind| sync_if_exists(&*self.fs, &self.path(kind)))
+        .try_for_each(|kind| self.sync_index_file(kind))
+    }
+
+    pub(crate) fn sync_index_file(&self, kind: SegmentFileKind) -> Result<()> {
+        sync_if_exists(&*self.fs, &self.path(kind))
     }
 }
 
-fn sync_if_exists(fs: &dyn FileSystem, path: &Path) -> Result<()> {
+pub(crate) fn sync_if_exists(fs: &dyn FileSystem, path: &Path) -> Result<()> {
     match fs.open(path, crate::io::OpenMode::Read) {
         Ok(file) => file.sync(),
         Err(e) if e.is_not_found() => Ok(()),

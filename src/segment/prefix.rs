@@ -1,4 +1,4 @@
-//! The part of an active segment that its index files describe, which a reader beside the owner need not scan.
+//! The part of an active segment that its index files describe, which a load need not scan.
 
 use super::index::{ClosedIndexes, GrowingIndexes, IndexView};
 use super::open::{EntriesDue, Extent};
@@ -73,6 +73,17 @@ impl Segment {
             position,
             offset: batch.header.base_offset,
         }))
+    }
+
+    /// The offset after the last entry of the time index. Whatever a crash has left of that file, it is complete up to there.
+    pub(crate) fn timed_end(&self) -> Result<Offset> {
+        let times =
+            self.leading_entries(SegmentFileKind::TimeIndex, time_index::ENTRY_BYTES, |_| {
+                true
+            })?;
+        let last = times.last_chunk::<{ time_index::ENTRY_BYTES }>();
+        let last = last.and_then(|stored| TimeEntry::decode(stored, 0, self.base_offset));
+        Ok(last.map_or(self.base_offset, |entry| entry.offset.saturating_next()))
     }
 
     /// Reads an index file while `is_wanted` accepts its entries, and up to the zeros that a broker preallocates.

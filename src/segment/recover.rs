@@ -43,6 +43,8 @@ pub struct Verified {
     indexes: Indexes,
     max_timestamp: MaxTimestamp,
     valid_bytes: u64,
+    /// Whether the batches end exactly where a sync is known to have reached, and only zeros follow.
+    pub(crate) is_synced: bool,
     /// What ended the valid batches before the end of the file.
     pub(crate) corruption: Option<Box<Corruption>>,
 }
@@ -80,19 +82,22 @@ impl Segment {
         recovery_point: Offset,
         tell: impl FnMut(&BatchHeader, Option<&Batch<'_>>) -> Result<()>,
     ) -> Result<Verified> {
-        self.verify_after(self.empty_prefix(), limit, recovery_point, tell)
+        self.verify_after(self.empty_prefix(), limit, recovery_point, None, tell)
     }
 
-    /// As [`Self::verify_within`], for the batches after `prefix`.
+    /// As [`Self::verify_within`], for the batches after `prefix`. The file is synced, unless `synced_below` covers them all.
     pub(crate) fn verify_after(
         &self,
         prefix: Prefix,
         limit: Offset,
         recovery_point: Offset,
+        mut synced_below: Option<Offset>,
         mut tell: impl FnMut(&BatchHeader, Option<&Batch<'_>>) -> Result<()>,
     ) -> Result<Verified> {
         // After a failed sync the page cache may hold batches that the disk lacks.
-        self.file.drop_cache()?;
+        if synced_below.is_none() {
+            self.file.drop_cache()?;
+        }
         let (growing, mut entries) = (&prefix.indexes, prefix.entries);
         let reader_of = |bytes, first: Offset| {
             let scan = BatchScan::new(Arc::clone(&self.file), bytes);
@@ -105,6 +110,14 @@ impl Segment {
         let corruption = loop {
             let next_offset = reader.next_offset();
             let step = reader.step();
+            if let Some(synced) = synced_below
+                && !self.is_synced(&step, next_offset, synced)?
+            {
+                synced_below = None;
+                self.file.drop_cache()?;
+                reader = reader_of(valid_bytes..self.size_bytes(), next_offset);
+                continue;
+            }
             if !matches!(step, Ok(Step::Batch(_)))
                 && limit == Offset::MAX
                 && self.has_tail_changed(&step, valid_bytes)?
@@ -144,7 +157,19 @@ impl Segment {
             indexes: Indexes::Growing(Box::new(prefix.indexes)),
             max_timestamp,
             valid_bytes,
+            is_synced: synced_below.is_some(),
             corruption,
+        })
+    }
+
+    /// Whether a `step` from `next_offset` has found what a sync of the records below `synced` has left.
+    fn is_synced(&self, step: &Result<Step>, next_offset: Offset, synced: Offset) -> Result<bool> {
+        Ok(match step {
+            Ok(Step::Batch(scanned)) => scanned.header.last_offset < synced,
+            Ok(Step::End) => next_offset == synced,
+            Ok(Step::Corrupt(lost)) => next_offset == synced && lost.is_zero_tail(&*self.file)?,
+            // The caller reports it.
+            Err(_) => true,
         })
     }
 

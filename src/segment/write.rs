@@ -16,7 +16,7 @@ use crate::format::names::SegmentFileKind;
 use crate::format::offset_index::OffsetEntry;
 use crate::format::time_index::TimeEntry;
 use crate::io::{File, FileSystem, OpenMode, Pages};
-use crate::types::TimestampMs;
+use crate::types::{TimestampMs, to_usize};
 
 /// The one writer of a segment, held under the append lock of its log.
 #[derive(Debug)]
@@ -29,17 +29,44 @@ pub struct SegmentWriter {
     rolling_timestamp: Option<TimestampMs>,
     /// Whether the index files say what is in memory.
     files_are_current: bool,
+    /// How many bytes of the offset index and of the time index are known to be in their files.
+    stored_index_bytes: [usize; 2],
+    changes: FileChanges,
     /// What takes the place of the file when it is cut, made before; see [`Segment::prefix_if_pinned`].
     prefix: Option<Arc<dyn File>>,
     room: Room,
+}
+
+/// What a writer has done to the files of its segment, apart from appending batches.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct FileChanges {
+    pub(crate) has_truncated: bool,
+    /// Whether it has written to each of [`INDEX_FILES`].
+    has_written_index: [bool; 2],
+}
+
+const INDEX_FILES: [SegmentFileKind; 2] =
+    [SegmentFileKind::OffsetIndex, SegmentFileKind::TimeIndex];
+
+impl FileChanges {
+    pub(crate) fn written_indexes(self) -> impl Iterator<Item = SegmentFileKind> {
+        let all = INDEX_FILES.into_iter().zip(self.has_written_index);
+        all.filter_map(|(kind, is_written)| is_written.then_some(kind))
+    }
 }
 
 impl SegmentWriter {
     /// The writer of a segment whose indexes grow.
     pub(super) fn new(segment: Arc<Segment>, files_are_current: bool) -> Result<Self> {
         let max_timestamp = segment.max_timestamp()?;
+        let growing = segment.indexes();
         Ok(Self {
-            growing: segment.indexes(),
+            stored_index_bytes: match &*growing {
+                Indexes::Growing(loaded) if files_are_current => loaded.encoded_bytes(),
+                _ => [0; 2],
+            },
+            changes: FileChanges::default(),
+            growing,
             segment,
             bytes_since_entry: 0,
             max_timestamp,
@@ -66,6 +93,10 @@ impl SegmentWriter {
     #[must_use]
     pub fn segment(&self) -> &Arc<Segment> {
         &self.segment
+    }
+
+    pub(crate) fn changes(&self) -> FileChanges {
+        self.changes
     }
 
     fn indexes(&self) -> Option<&GrowingIndexes> {
@@ -179,6 +210,7 @@ impl SegmentWriter {
     /// on: that before can still be read, up to where it was cut.
     pub fn cut_back(&mut self) -> Result<()> {
         self.room = Room::default();
+        self.changes.has_truncated = true;
         let segment = &self.segment;
         let prefix = match self.prefix.clone() {
             None => segment.prefix_if_pinned(segment.size_bytes())?,
@@ -211,21 +243,34 @@ impl SegmentWriter {
         if let Some(growing) = self.indexes()
             && !self.files_are_current
         {
-            let segment = &self.segment;
             let MaxTimestamp { timestamp, offset } = self.max_timestamp;
             let last_time = Some(TimeEntry { timestamp, offset }).filter(|_| timestamp.is_some());
             let (offsets, times) = growing.encode_finished(last_time);
-            overwrite(
-                &*segment.fs,
-                &segment.path(SegmentFileKind::OffsetIndex),
-                &offsets,
-            )?;
-            overwrite(
-                &*segment.fs,
-                &segment.path(SegmentFileKind::TimeIndex),
-                &times,
-            )?;
+            // The entry for `last_time` is not among them, because a later one may take its place.
+            let lasting_bytes = growing.encoded_bytes();
+            for (at, content) in [offsets, times].iter().enumerate() {
+                self.write_index(at, content)?;
+            }
+            self.stored_index_bytes = lasting_bytes;
             self.files_are_current = true;
+        }
+        Ok(())
+    }
+
+    /// Writes the part of `content` that one of the [`INDEX_FILES`] lacks.
+    fn write_index(&mut self, at: usize, content: &[u8]) -> Result<()> {
+        let path = self.segment.path(INDEX_FILES[at]);
+        let file = self.segment.fs.open(&path, OpenMode::Create)?;
+        let len = to_usize(file.len()?);
+        // A full disk may have had the file removed.
+        let stored = Some(self.stored_index_bytes[at]).filter(|stored| *stored <= len);
+        let from = stored.unwrap_or(0);
+        self.changes.has_written_index[at] |= from < content.len().max(len);
+        if from < content.len() {
+            file.write_at(&content[from..], from as u64)?;
+        }
+        if len > content.len() {
+            file.set_len(content.len() as u64)?;
         }
         Ok(())
     }

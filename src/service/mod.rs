@@ -15,6 +15,7 @@ mod sleepers;
 mod space;
 mod tables;
 mod wait;
+mod wait_line;
 mod waiter;
 
 pub(crate) use appender::WeakAppender;
@@ -29,4 +30,5 @@ pub(crate) use sleepers::Sleepers;
 pub use space::wait_for_space;
 pub use tables::TableOptions;
 pub use wait::{kind_of, next_records_waiting, read_waiting, view_waiting, wait, wait_for_owner};
+pub(crate) use wait_line::WaitLine;
 pub use waiter::{Ready, Tag, Waiter};

@@ -107,6 +107,18 @@ impl<'t> Patience<'t> {
         self.token.map(CancelToken::watch)
     }
 
+    pub(crate) fn with_deadline(self, deadline: Deadline) -> Self {
+        Self { deadline, ..self }
+    }
+
+    pub(super) fn token_bell(&self) -> Option<&Arc<Bell>> {
+        self.token.map(CancelToken::bell)
+    }
+
+    pub(super) fn ending(&self) -> Option<&Ending> {
+        self.ending
+    }
+
     pub(crate) fn deadline(&self) -> Deadline {
         self.deadline
     }

@@ -5,9 +5,11 @@
 mod condition;
 mod cursor;
 mod index;
+mod large;
 mod record;
 mod source;
 mod state;
+mod unsynced;
 
 use std::fmt;
 use std::sync::Arc;
@@ -21,6 +23,7 @@ use crate::types::Offset;
 pub(crate) use condition::KeyCondition;
 pub use cursor::TableCursor;
 use index::{Entry, Hash, Hasher};
+use large::LargeBatches;
 pub use record::TableRecord;
 pub(crate) use source::{Catalog, Source};
 use state::{ATTEMPTS_MAX, Settings, State};
@@ -69,12 +72,29 @@ impl Table {
         bytes_max: usize,
         check_cancel: &dyn Fn() -> Result<()>,
     ) -> Result<Self> {
+        Self::build(source, bytes_max, false, check_cancel)
+    }
+
+    /// Builds a table that has [`Self::get_below`].
+    pub(crate) fn open_for_store(logs: Vec<Arc<Log>>) -> Result<Self> {
+        let is_owned = !logs.iter().any(|log| log.is_followed());
+        Self::build(Source::Logs(logs), usize::MAX, is_owned, &|| Ok(()))
+    }
+
+    fn build(
+        source: Source,
+        bytes_max: usize,
+        tracks_unsynced: bool,
+        check_cancel: &dyn Fn() -> Result<()>,
+    ) -> Result<Self> {
         let table = Self::empty(Settings {
             source,
             hasher: Hasher::new()?,
             bytes_max,
             only_key: None,
             batch_bytes_max: 0,
+            tracks_unsynced,
+            large: LargeBatches::within(bytes_max),
         });
         table
             .0
@@ -121,6 +141,8 @@ impl Table {
             bytes_max: usize::MAX,
             only_key,
             batch_bytes_max,
+            tracks_unsynced: false,
+            large: LargeBatches::within(0),
         }))
     }
 
@@ -130,6 +152,30 @@ impl Table {
     /// keys exceed the memory limit. The first call after a truncation or a move reads the log again.
     pub fn get(&self, key: &[u8]) -> Result<Option<TableRecord>> {
         Ok(self.find(self.hash(key), Some(key), |_| Ok(()))?.0)
+    }
+
+    /// As [`Self::get`], but may ignore the records of `partition` from `end()` on, which is at least its durable offset. Also
+    /// returns an offset of that partition below which the records decide the result.
+    pub(crate) fn get_below(
+        &self,
+        key: &[u8],
+        partition: i32,
+        end: impl Fn() -> Offset,
+    ) -> Result<(Option<TableRecord>, Offset)> {
+        let hash = self.hash(key);
+        self.find_among(Some(key), |state| {
+            let mut entries = state.index().get(hash).to_vec();
+            let decided_below = state.partition(partition).map_or(Offset::ZERO, |indexed| {
+                let decided = indexed.unsynced.rewind(
+                    &mut entries,
+                    hash,
+                    indexed.log.published().durable_offset(),
+                    end(),
+                );
+                decided.unwrap_or(indexed.position)
+            });
+            Ok((decided_below, candidates(state, &entries)))
+        })
     }
 
     /// Returns the number of keys. It reads a log again if compaction may have removed keys that the table still has.
@@ -189,11 +235,20 @@ impl Table {
         key: Option<&[u8]>,
         inspect: impl Fn(&State) -> Result<T>,
     ) -> Result<(Option<TableRecord>, T)> {
+        self.find_among(key, |state| {
+            Ok((inspect(state)?, candidates(state, state.index().get(hash))))
+        })
+    }
+
+    /// As [`Self::find`], among the candidates that `choose` returns.
+    fn find_among<T>(
+        &self,
+        key: Option<&[u8]>,
+        choose: impl Fn(&State) -> Result<(T, Vec<Candidate>)>,
+    ) -> Result<(Option<TableRecord>, T)> {
         let mut failures = 0;
         'again: loop {
-            let state = self.current()?;
-            let (seen, candidates) = (inspect(&state)?, candidates(&state, hash));
-            drop(state);
+            let (seen, candidates) = choose(&*self.current()?)?;
             let mut latest = None;
             for candidate in candidates {
                 let read = self.read(&candidate, key);
@@ -225,10 +280,16 @@ impl Table {
     /// Returns `None` if the log no longer has the record.
     fn read(&self, candidate: &Candidate, key: Option<&[u8]>) -> Result<Option<TableRecord>> {
         let Candidate { entry, log, .. } = candidate;
-        let found = self.with_cursor(log, entry.offset, |cursor| {
+        let large = &self.0.settings.large;
+        let read_batch = |cursor: &mut Cursor| {
             cursor.next_records(1)?;
-            Ok(TableRecord::last_of(cursor).filter(|found| found.offset() == entry.offset))
-        })?;
+            let found = TableRecord::last_of(cursor).filter(|found| found.offset() == entry.offset);
+            Ok(found.inspect(|found| large.note(log, candidate.version, found.batch())))
+        };
+        let found = match large.read(log, candidate.version, entry.offset) {
+            None => self.with_cursor(log, entry.offset, read_batch)?,
+            found => found,
+        };
         match found {
             Some(found) if key == Some(found.key()) => Ok(Some(found)),
             Some(found) if self.hash(found.key()) != entry.hash() => Ok(None),
@@ -255,8 +316,7 @@ impl Table {
 }
 
 /// The records that decide the value of a key.
-fn candidates(state: &State, hash: Hash) -> Vec<Candidate> {
-    let entries = state.index().get(hash);
+fn candidates(state: &State, entries: &[Entry]) -> Vec<Candidate> {
     if entries.iter().all(Entry::is_tombstone) {
         return Vec::new();
     }

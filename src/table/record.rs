@@ -17,11 +17,20 @@ impl TableRecord {
     /// Copies the record that `cursor` has just returned.
     pub(super) fn last_of(cursor: &Cursor) -> Option<Self> {
         let records = cursor.given_last();
-        Some(Self {
-            partition: cursor.log().partition().partition,
-            record: OwnedRecord::new(&records.get(0)?),
-            batch: *records.batch_of(0)?,
-        })
+        let partition = cursor.log().partition().partition;
+        Some(Self::new(
+            partition,
+            &records.get(0)?,
+            *records.batch_of(0)?,
+        ))
+    }
+
+    pub(super) fn new(partition: i32, record: &Record<'_>, batch: BatchHeader) -> Self {
+        Self {
+            partition,
+            record: OwnedRecord::new(record),
+            batch,
+        }
     }
 
     /// The partition that holds it.

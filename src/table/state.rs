@@ -10,7 +10,9 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use super::index::{Entry, Hash, Hasher, Index};
+use super::large::LargeBatches;
 use super::source::Source;
+use super::unsynced::Unsynced;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::control;
 use crate::log::{ControlRecords, Cursor, CursorOptions, Log, RecordSlice, Version};
@@ -46,6 +48,7 @@ pub(super) struct Partition {
     pub(super) version: Version,
     /// The next offset to read.
     pub(super) position: Offset,
+    pub(super) unsynced: Unsynced,
     open: BTreeMap<ProducerId, Transaction>,
     drift: Drift,
     /// The index has no entry below this offset.
@@ -60,6 +63,7 @@ impl Partition {
             log,
             version,
             position: start,
+            unsynced: Unsynced::default(),
             open: BTreeMap::new(),
             drift: Drift::None,
             purged_below: start,
@@ -98,6 +102,7 @@ impl Partition {
             if rewrites.below > settled {
                 // Aborted records and their marker may be gone, and the producer's next marker must not commit them.
                 self.open.clear();
+                self.unsynced.forget_below(self.position);
                 self.position = settled;
             }
             let may_lack_keys = rewrites.below > settled || rewrites.last_erasure > old.rewrites;
@@ -146,6 +151,9 @@ pub(super) struct Settings {
     /// The only key to index, for a single lookup.
     pub(super) only_key: Option<Box<[u8]>>,
     pub(super) batch_bytes_max: usize,
+    /// Whether each partition keeps its [`Unsynced`].
+    pub(super) tracks_unsynced: bool,
+    pub(super) large: LargeBatches,
 }
 
 impl Settings {
@@ -218,11 +226,16 @@ impl State {
     /// Handles an entry whose record is missing. Returns false if no change of the log explains that.
     pub(super) fn invalidate(&mut self, entry: &Entry) -> bool {
         let is_indexed = self.index.get(entry.hash()).contains(entry);
-        let Some(at) = position_of(&self.partitions, entry.partition()).filter(|_| is_indexed)
-        else {
+        let Some(at) = position_of(&self.partitions, entry.partition()) else {
             return true;
         };
-        let drift = &mut self.partitions[at].drift;
+        let partition = &mut self.partitions[at];
+        if !is_indexed {
+            // It may be what an unsynced record has replaced.
+            partition.unsynced.forget_below(partition.position);
+            return true;
+        }
+        let drift = &mut partition.drift;
         if *drift == Drift::None {
             return false;
         }
@@ -378,11 +391,23 @@ impl State {
             &partition.log,
             partition.position,
         );
+        let log = Arc::clone(&partition.log);
+        let durable = if settings.tracks_unsynced {
+            log.published().durable_offset()
+        } else {
+            Offset::MAX
+        };
+        self.partitions[at].unsynced.forget_durable(durable);
         let mut changes = Vec::new();
         while self.partitions[at].position < end {
             check_cancel()?;
             let records = cursor.next_records(RECORDS_AT_ONCE)?;
             let is_at_end = records.is_empty();
+            for index in [0, records.len().saturating_sub(1)] {
+                records
+                    .batch_of(index)
+                    .inspect(|batch| settings.large.note(&log, version, batch));
+            }
             decode(records, number, settings, &mut changes)?;
             if cursor.log().version() != version {
                 break;
@@ -393,6 +418,7 @@ impl State {
                     _ => None,
                 }));
             for change in changes.drain(..) {
+                self.note_unsynced(at, change, durable);
                 self.partitions[at].position = self.apply(at, change, settings)?.saturating_next();
             }
             self.partitions[at].position = cursor.position();
@@ -402,6 +428,27 @@ impl State {
         }
         *self.cursor.get_mut() = Some(cursor);
         self.partitions[at].check_readable()
+    }
+
+    /// Must precede [`Self::apply`].
+    #[inline]
+    fn note_unsynced(&mut self, at: usize, change: Change, durable: Offset) {
+        let unsynced = &mut self.partitions[at].unsynced;
+        match change {
+            Change::Put(new) if new.offset >= durable => {
+                let mut entries = self.index.get(new.hash()).iter();
+                unsynced.add(
+                    new,
+                    entries
+                        .find(|old| old.partition() == new.partition())
+                        .copied(),
+                );
+            }
+            Change::EndTransaction { offset, .. } if offset >= durable => {
+                unsynced.forget_below(offset.saturating_next());
+            }
+            _ => {}
+        }
     }
 
     /// Returns the offset of the change. A change that has failed can be applied again.

@@ -13,9 +13,11 @@
 mod support;
 
 mod compaction;
+mod costs;
 mod endurance;
 mod expiry;
 mod formats;
+mod gate;
 mod handler_sends;
 mod handlers;
 mod healing;

@@ -6,6 +6,7 @@ use std::process::Command;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use klog::io::WatchedFs;
 use klog::store::{
     Delivery, GroupStatus, Retries, Setting, SimMachine, SimProcess, StoreOptions,
     SubscribeOptions, Subscription, Topic, TopicOptions, TopicStatus,
@@ -15,6 +16,7 @@ use klog::{
     TimestampMs, TopicKind,
 };
 
+use crate::gate::SyncGate;
 use crate::support::child::{Worker, wait_for_the_end, work_dir};
 
 pub(crate) const NOW: &Patience<'static> = &Patience::NONE;
@@ -213,6 +215,7 @@ pub(crate) struct Sim {
     pub(crate) clock: Arc<ManualClock>,
     pub(crate) dir: String,
     pub(crate) machine: SimMachine,
+    pub(crate) gate: Arc<SyncGate>,
 }
 
 impl Sim {
@@ -227,8 +230,11 @@ impl Sim {
 
     pub(crate) fn on(fs: SimFs, dir: &str, now: TimestampMs) -> Self {
         let clock = Arc::new(ManualClock::new(now));
+        let gate = Arc::new(SyncGate::default());
+        let gated = WatchedFs::new(Arc::new(fs.clone()), gate.clone());
         Self {
-            machine: SimMachine::new(Arc::new(fs.clone()), clock.clone(), dir),
+            machine: SimMachine::new(Arc::new(gated), clock.clone(), dir),
+            gate,
             fs,
             clock,
             dir: dir.to_owned(),

@@ -4,7 +4,9 @@ use std::sync::mpsc;
 
 /// Whether a thread of this process sleeps.
 pub(crate) fn sleeps(thread: i32) -> bool {
-    let stat = std::fs::read_to_string(format!("/proc/self/task/{thread}/stat")).unwrap();
+    let Ok(stat) = std::fs::read_to_string(format!("/proc/self/task/{thread}/stat")) else {
+        return false;
+    };
     stat.rsplit(')')
         .next()
         .unwrap()

@@ -49,7 +49,8 @@ pub extern "C" fn klog_txn_begin(
 }
 
 /// As klog_store_get. It sees the transaction's own sends, with the offset -1. The commit fails if the key has changed by
-/// then.
+/// then. After such conflicts, transactions take turns with the key: without KLOG_CALL_NOTIFY, the call waits up to 50 ms
+/// for each earlier one.
 ///
 /// Thread class T1 (one thread at a time), cost class C4 (may wait). topic, key and out are required; call and err are
 /// nullable.

@@ -287,6 +287,11 @@ impl Log {
         self.essential(append)
     }
 
+    /// Whether the topic's configuration compresses the records that are appended.
+    pub(crate) fn compresses(&self) -> bool {
+        validation::target_codec(self.local.config().compression, Codec::None) != Codec::None
+    }
+
     /// Runs the sync that an attempt has asked for.
     pub(super) fn take_step(&self, step: RollStep) -> Result<()> {
         match step {

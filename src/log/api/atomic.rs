@@ -12,12 +12,18 @@ use crate::format::builder::BatchBuilder;
 use crate::format::commit_identity::CommitIdentity;
 use crate::format::journal::{self, ENTRY_BYTES_MAX, Part};
 use crate::io::{Rank, Request};
-use crate::log::writer::{Attempt, Witness, Writer, WriterGuard, check_expected_end, request_for};
+use crate::log::writer::{
+    Attempt, Tail, Witness, Writer, WriterGuard, check_expected_end, request_for,
+};
 use crate::log::{AppendOptions, AppendResult, DirHealth, Log, Precondition};
 use crate::types::{LeaderEpoch, Offset, TimestampMs};
 
 /// At least what a journal entry stores about one log, beside its topic and its batches.
 const PART_BYTES_MAX: usize = 256;
+/// The most unsynced records that an entry carries, which saves the syncs of their segments. It is also at most this part of the
+/// journal, and counts the write's own batches.
+const CARRIED_BYTES_MAX: u64 = 256 << 10;
+const JOURNAL_PER_CARRIED_BYTE: u64 = 8;
 
 /// A batch for a log, or a condition on it.
 #[derive(Debug)]
@@ -127,11 +133,6 @@ impl Log {
         self.prepare_first_append()?;
         self.flusher.sync_properties()
     }
-
-    /// Whether the journal or a sync for it has made the records below `offset` durable.
-    pub(crate) fn is_journaled_below(&self, offset: Offset) -> bool {
-        self.writer.lock().sync_state().is_journaled_below(offset)
-    }
 }
 
 /// What a group of writes adds to one log.
@@ -140,6 +141,7 @@ struct Share<'l> {
     writer: WriterGuard<'l>,
     bytes: Vec<u8>,
     headers: Vec<BatchHeader>,
+    tail: Tail,
     /// Its last item, which takes the blame for a failure.
     last: (usize, usize),
 }
@@ -176,13 +178,19 @@ impl Share<'_> {
         };
         identity.clear();
         let _ = write!(identity, "{}", CommitIdentity::new(&found, self.end()));
+        let carried = self.tail.carried();
+        let bytes = if carried.is_empty() {
+            &self.bytes
+        } else {
+            &[carried, &self.bytes].concat()
+        };
         let part = Part {
             dir: &dir.file_name().unwrap_or_default().to_string_lossy(),
             identity,
             segment: segment.base_offset(),
-            position: segment.size_bytes(),
+            position: segment.size_bytes() - carried.len() as u64,
             offsets: self.writer.end()..self.end(),
-            bytes: &self.bytes,
+            bytes,
         };
         part.write(entry);
         Ok(())
@@ -206,6 +214,7 @@ pub(crate) fn write_atomically(writes: &mut [Vec<&mut WriteItem>], rank: Rank) -
             .iter_mut()
             .filter(|share| !share.headers.is_empty())
             .collect();
+        find_tails(&mut written, rank)?;
         let Some(claim) = Claim::new(&mut written, rank)? else {
             break;
         };
@@ -297,6 +306,7 @@ fn assign<'l>(logs: &'l [Arc<Log>], writes: &mut [Vec<&mut WriteItem>]) -> Outco
         writer,
         bytes: Vec::new(),
         headers: Vec::new(),
+        tail: Tail::Empty,
         last: (0, 0),
     };
     let mut shares: Vec<_> = logs.iter().zip(writers).map(new).collect();
@@ -350,6 +360,27 @@ fn assign<'l>(logs: &'l [Arc<Log>], writes: &mut [Vec<&mut WriteItem>]) -> Outco
     Ok(shares)
 }
 
+/// Chooses for each log whether the entry carries its unsynced records. A write that is short of space carries none.
+fn find_tails(shares: &mut [&mut Share<'_>], rank: Rank) -> Outcome<()> {
+    let Some(first) = shares.first() else {
+        return Ok(());
+    };
+    let health = first.log.dir_health();
+    let own_bytes: u64 = shares.iter().map(|share| share.bytes.len() as u64).sum();
+    let journal_share = health.space().journal_bytes() / JOURNAL_PER_CARRIED_BYTE;
+    let mut left = CARRIED_BYTES_MAX
+        .min(journal_share)
+        .saturating_sub(own_bytes);
+    if rank != Rank::Plain || health.is_full() {
+        left = 0;
+    }
+    for share in shares {
+        share.tail = share.writer.tail(left).map_err(|e| share.refusal(e))?;
+        left -= share.tail.carried().len() as u64;
+    }
+    Ok(())
+}
+
 /// The space of a whole write, which is set aside before any of its logs rolls.
 struct Claim {
     health: Arc<DirHealth>,
@@ -384,6 +415,7 @@ impl Claim {
             request.rolls += own.rolls;
             request.rewrite = request.rewrite.max(own.rewrite);
             descriptions += PART_BYTES_MAX + share.log.partition().topic.len();
+            descriptions += share.tail.carried().len();
         }
         let entry = health
             .journal()
@@ -454,7 +486,7 @@ fn commit(shares: &mut [&mut Share<'_>], mut claim: Claim) -> Outcome<()> {
         .map(|share| {
             share
                 .writer
-                .secure(share.bytes.len() as u64, &share.headers)
+                .secure(share.bytes.len() as u64, &share.headers, &share.tail)
                 .map_err(|e| share.refusal(e))
         })
         .collect();

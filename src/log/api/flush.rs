@@ -3,8 +3,11 @@
 use std::sync::Arc;
 
 use crate::error::Result;
+use crate::io::thread::map_in_parallel;
 use crate::log::{Log, PropertiesFile};
 use crate::types::Offset;
+
+const SYNC_THREADS_MAX: usize = 64;
 
 impl Log {
     /// Makes all records that are in the log now durable.
@@ -17,6 +20,43 @@ impl Log {
         if logs.len() > 1 {
             logs.for_each(|log| log.flusher.start_flush());
         }
+    }
+
+    /// Runs `flush` for each of these logs of one manager, and returns the outcomes in their order. On a slow disk they run on
+    /// threads of their own, so that the syncs overlap.
+    pub(crate) fn flush_together<R: Send>(
+        logs: &[Arc<Self>],
+        flush: impl Fn(usize, &Self) -> R + Sync,
+    ) -> Vec<R> {
+        Self::start_flushes(logs.iter());
+        let mut outcomes = Vec::with_capacity(logs.len());
+        while let Some(log) = logs.get(outcomes.len()) {
+            if outcomes.len() + 1 < logs.len() && log.local.shared().overlaps_syncs() {
+                let rest: Vec<_> = (outcomes.len()..logs.len()).collect();
+                let run = |&at: &usize| flush(at, &logs[at]);
+                outcomes.extend(map_in_parallel("klog-sync", SYNC_THREADS_MAX, &rest, run));
+            } else {
+                outcomes.push(flush(outcomes.len(), log));
+            }
+        }
+        outcomes
+    }
+
+    /// As [`Self::flush_together`]. Returns the first failure of a log that is not deleted.
+    pub(crate) fn flush_each(
+        logs: &[Arc<Self>],
+        flush: impl Fn(&Self) -> Result<()> + Sync,
+    ) -> Result<()> {
+        let outcomes = Self::flush_together(logs, |_, log| match flush(log) {
+            Err(_) if log.is_deleted() => Ok(()),
+            flushed => flushed,
+        });
+        outcomes.into_iter().collect()
+    }
+
+    /// Whether a flush would sync anything.
+    pub(crate) fn needs_flush(&self) -> bool {
+        self.recovery_point() < self.end_offset() || self.flusher.has_unsynced_entries()
     }
 
     /// Makes the records below `upto` durable, and raises the recovery point to `upto` or the log end offset. A failed sync
@@ -52,15 +92,11 @@ impl Log {
         self.flusher.sync_deferred_rolls()
     }
 
-    /// Lets readers in other processes skip the synced part of the active segment, from the next checkpoint on. After a failure
-    /// they scan more; one that may have lost data takes the directory offline.
+    /// Lets recovery and readers in other processes skip the synced part of the active segment, from the next checkpoint on. After
+    /// a failure they scan more; one that may have lost data takes the directory offline.
     pub(crate) fn summarize(&self) {
-        if self.published.ends().0.position < crate::log::writer::SUMMARY_BYTES_MIN {
-            return;
-        }
-        let covered = self.writer.lock().summarize();
-        if let Err(error) =
-            covered.and_then(|end| end.map_or(Ok(()), |end| self.flush_appended(end)))
+        if self.published.ends().0.position >= crate::log::writer::SUMMARY_BYTES_MIN
+            && let Err(error) = self.flusher.summarize()
         {
             drop(self.local.record_error(error));
         }
@@ -73,6 +109,11 @@ impl Log {
     /// Makes the directory of a new log durable, before a checkpoint refers to it.
     pub(crate) fn ensure_named(&self) -> Result<()> {
         self.flusher.sync_if_new()
+    }
+
+    /// Must precede a report that the log's stored configuration is durable. A killed owner may have replaced it without a sync.
+    pub(crate) fn sync_inherited_dir(&self) -> Result<()> {
+        self.flusher.sync_inherited_dir()
     }
 
     /// Makes the next flush store `file` before any record.

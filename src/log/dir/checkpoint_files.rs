@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 
 use super::DirHealth;
 use crate::error::{ErrorKind, Result};
-use crate::io::{FileSystem, read_file, replace_file};
+use crate::io::{FileSystem, read_file, replace_file, replace_file_unnamed};
 
 /// When a checkpoint file is written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -19,6 +19,8 @@ pub(crate) enum Urgency {
     Now,
     /// Now, unless the file already has this content.
     IfChanged,
+    /// As `IfChanged`, but the caller syncs the directory, and writes no further checkpoint if that fails.
+    AtClose,
     /// Now or, without space or descriptors, before the next change of a log in the directory. A lack of descriptors is also
     /// an error.
     BeforeAppend,
@@ -47,14 +49,14 @@ impl DirHealth {
         urgency: Urgency,
     ) -> Result<()> {
         let mut state = self.checkpoints.state.lock();
-        if urgency == Urgency::IfChanged {
+        if matches!(urgency, Urgency::IfChanged | Urgency::AtClose) {
             // An unreadable file is replaced.
             let read = || read_file(fs, &self.path().join(name)).unwrap_or_default();
             if state.stored.entry(name).or_insert_with(read).as_ref() == Some(&content) {
                 return Ok(());
             }
         }
-        match self.replace(fs, &mut state, name, &content) {
+        match self.replace(fs, &mut state, name, &content, urgency) {
             Err(e)
                 if (e.is_no_space() || e.kind() == ErrorKind::NoFiles)
                     && urgency == Urgency::BeforeAppend =>
@@ -76,7 +78,7 @@ impl DirHealth {
     pub(crate) fn write_postponed(&self, fs: &dyn FileSystem) -> Result<()> {
         let mut state = self.checkpoints.state.lock();
         for (name, content) in state.postponed.clone() {
-            self.replace(fs, &mut state, name, &content)?;
+            self.replace(fs, &mut state, name, &content, Urgency::Now)?;
         }
         Ok(())
     }
@@ -87,9 +89,15 @@ impl DirHealth {
         state: &mut State,
         name: &'static str,
         content: &[u8],
+        urgency: Urgency,
     ) -> Result<()> {
         state.stored.insert(name, None);
-        replace_file(fs, &self.path().join(name), content).map_err(|e| self.judge(e))?;
+        let replace = if urgency == Urgency::AtClose {
+            replace_file_unnamed
+        } else {
+            replace_file
+        };
+        replace(fs, &self.path().join(name), content).map_err(|e| self.judge(e))?;
         state.stored.insert(name, Some(content.to_vec()));
         state.postponed.remove(name);
         self.checkpoints

@@ -19,7 +19,7 @@ use once_cell::race::OnceBox;
 use parking_lot::Mutex;
 
 use super::corruption_rules::{CorruptionRules, Custody};
-use crate::config::BrokerConfig;
+use crate::config::{BrokerConfig, Purpose};
 use crate::error::{Error, ErrorKind, Result};
 use crate::io::{Bell, Clock, FileLock, FileSystem, Space, Spaces, SystemClock};
 use crate::types::TimestampMs;
@@ -37,6 +37,8 @@ pub(crate) use sync_requests::SyncRequests;
 
 /// How long a directory counts as full after a lack of space: two default retention check intervals.
 const FULL_FOR_MS: i64 = 600_000;
+/// A sync that takes this long is worth starting a thread.
+const SLOW_SYNC_NS: u64 = 500_000;
 
 /// A waiter. `wake` must not block.
 pub(crate) trait Wake: Debug + Send + Sync {
@@ -58,13 +60,21 @@ pub(crate) struct Shared {
     syncs: SyncRequests,
     removals: Removals,
     spaces: Arc<Spaces>,
+    may_start_threads: bool,
 }
 
 impl Shared {
-    pub(crate) fn new(clock: Arc<dyn Clock>, broker: &BrokerConfig, custody: Custody) -> Arc<Self> {
+    pub(crate) fn new(
+        clock: Arc<dyn Clock>,
+        broker: &BrokerConfig,
+        purpose: Purpose,
+        custody: Custody,
+        may_start_threads: bool,
+    ) -> Arc<Self> {
         Arc::new(Self {
+            may_start_threads,
             monitor: Arc::new(Monitor::new(clock)),
-            corruption: CorruptionRules::new(broker, custody),
+            corruption: CorruptionRules::new(broker, purpose, custody),
             spilled: Arc::default(),
             syncs: SyncRequests::new(broker),
             removals: Removals::default(),
@@ -78,6 +88,11 @@ impl Shared {
 
     pub(crate) fn syncs(&self) -> &SyncRequests {
         &self.syncs
+    }
+
+    /// Whether the syncs of several logs should run on threads of their own.
+    pub(super) fn overlaps_syncs(&self) -> bool {
+        self.may_start_threads && self.monitor.last_flush_ns() >= SLOW_SYNC_NS
     }
 
     pub(crate) fn removals(&self) -> &Removals {
@@ -141,6 +156,7 @@ impl DirHealth {
             spilled: Arc::default(),
             removals: Removals::default(),
             syncs: SyncRequests::default(),
+            may_start_threads: false,
             spaces: Arc::default(),
         };
         Self::watched(path, Arc::new(shared))

@@ -15,6 +15,7 @@ pub(crate) struct Monitor {
     events: EventHub,
     flush_count: AtomicU64,
     flush_ns: AtomicU64,
+    last_flush_ns: AtomicU64,
     /// Shared with the views, which outlive everything else.
     pinned_bytes: Arc<AtomicU64>,
 }
@@ -47,6 +48,7 @@ impl Monitor {
             events: EventHub::default(),
             flush_count: AtomicU64::new(0),
             flush_ns: AtomicU64::new(0),
+            last_flush_ns: AtomicU64::new(0),
             pinned_bytes: Arc::default(),
         }
     }
@@ -76,10 +78,16 @@ impl Monitor {
         let watch = Stopwatch::start();
         let result = flush();
         // Relaxed, pairs with nothing: see counters.rs.
-        self.flush_ns
-            .fetch_add(watch.elapsed_ns(), Ordering::Relaxed);
+        let took_ns = watch.elapsed_ns();
+        self.flush_ns.fetch_add(took_ns, Ordering::Relaxed);
+        self.last_flush_ns.store(took_ns, Ordering::Relaxed);
         self.flush_count.fetch_add(1, Ordering::Relaxed);
         result
+    }
+
+    /// How long the latest flush took.
+    pub(super) fn last_flush_ns(&self) -> u64 {
+        self.last_flush_ns.load(Ordering::Relaxed)
     }
 
     /// Bytes that views hold.

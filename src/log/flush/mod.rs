@@ -22,7 +22,7 @@ use super::published::Published;
 use super::writer::Writer;
 use crate::error::{Error, Result};
 use crate::format::names::SegmentFileKind;
-use crate::segment::Segment;
+use crate::segment::{FileChanges, Segment, sync_if_exists};
 use crate::types::{Offset, TimestampMs};
 
 pub(crate) use group::FlushGroup;
@@ -42,6 +42,9 @@ pub(super) struct Flusher {
     last_flush: AtomicI64,
     /// Whether a flush for `flush.ms` is scheduled.
     is_scheduled: AtomicBool,
+    /// Whether the directory is known to be neither new nor inherited. Finding out takes the append lock.
+    has_durable_dir: AtomicBool,
+    has_synced_inherited_dir: AtomicBool,
     /// A `klog.properties` that the next flush must store first.
     unsynced_properties: Mutex<Option<PropertiesFile>>,
 }
@@ -78,6 +81,8 @@ impl Flusher {
             group: FlushGroup::default(),
             last_flush: AtomicI64::new(local.clock().monotonic().0),
             is_scheduled: AtomicBool::new(false),
+            has_durable_dir: AtomicBool::new(false),
+            has_synced_inherited_dir: AtomicBool::new(false),
             unsynced_properties: Mutex::default(),
         }
     }
@@ -103,7 +108,7 @@ impl Flusher {
     pub(super) fn flush(&self, upto: Offset, limit: Offset) -> Result<()> {
         let is_done = || upto <= self.published.recovery_point();
         let _leader = loop {
-            if is_done() && !self.is_new_log() {
+            if is_done() && !self.has_unsynced_entries() {
                 return Ok(());
             }
             // An empty new log is always done, so each waiter checks whether the leader has synced its directory entries.
@@ -224,7 +229,7 @@ impl Flusher {
 
     /// Makes the directory entries of a new log durable, before a checkpoint refers to it.
     pub(super) fn sync_if_new(&self) -> Result<()> {
-        if !self.is_new_log() {
+        if !self.has_unsynced_entries() {
             return Ok(());
         }
         let flush = self.lock();
@@ -232,9 +237,40 @@ impl Flusher {
         flush.sync_new_log()
     }
 
-    fn is_new_log(&self) -> bool {
+    /// Whether the log is new or inherited from a killed owner, and has not been flushed since.
+    pub(super) fn has_unsynced_entries(&self) -> bool {
+        if self.has_durable_dir.load(Ordering::SeqCst) {
+            return false;
+        }
         let mut writer = self.writer.lock();
-        writer.sync_state().is_new_log() && !self.local.is_deleted()
+        let is_unsynced = writer.sync_state().is_new_log() || writer.sync_state().is_inherited();
+        self.has_durable_dir.store(!is_unsynced, Ordering::SeqCst);
+        is_unsynced && !self.local.is_deleted()
+    }
+
+    /// Syncs the directory once, if it is inherited from a killed owner.
+    pub(super) fn sync_inherited_dir(&self) -> Result<()> {
+        let is_synced = self.has_durable_dir.load(Ordering::SeqCst)
+            || self.has_synced_inherited_dir.load(Ordering::SeqCst);
+        // A move may have frozen the log, and be waiting for the caller.
+        if !is_synced && self.writer.lock_frozen().sync_state().is_inherited() {
+            self.local.check_has_dir()?;
+            self.local.sync_dir().map_err(|e| self.record_failure(e))?;
+            self.has_synced_inherited_dir.store(true, Ordering::SeqCst);
+        }
+        Ok(())
+    }
+
+    /// Writes a summary of the active segment if that is due, and makes it durable together with its records.
+    pub(super) fn summarize(&self) -> Result<()> {
+        let Some(summary) = self.writer.lock().summarize()? else {
+            return Ok(());
+        };
+        summary.segment.sync_index_files()?;
+        if let Some(path) = &summary.snapshot {
+            sync_if_exists(self.local.fs(), path)?;
+        }
+        self.flush(summary.end, Offset::MAX)
     }
 
     /// Makes the next flush store `file` before any record.
@@ -268,11 +304,16 @@ impl Flusher {
             // From here on there is no append that the flush could miss.
             self.local.mark_closed();
             self.published.wake_all();
-            is_writable.and_then(|()| writer.finish_active())
+            is_writable
+                .and_then(|()| writer.finish_active())
+                .and_then(|()| writer.only_changes())
+        };
+        let store = |changes: Option<FileChanges>| {
+            self.lock().sync_for_close(changes)?;
+            self.writer.lock().store_for_close(changes.is_some())
         };
         prepared
-            .and_then(|()| self.lock().sync_everything())
-            .and_then(|()| self.writer.lock().store_for_close())
+            .and_then(store)
             .map_err(|e| self.local.record_error(e))
     }
 
@@ -286,14 +327,23 @@ fn sync_records(segment: &Segment) -> Result<()> {
 }
 
 impl FlushGuard<'_> {
-    /// Syncs all files and directory entries. The active segment must be finished.
-    fn sync_everything(&self) -> Result<()> {
+    /// Syncs the `changes` of the active segment, which must be finished, or else all files and directory entries.
+    fn sync_for_close(&self, changes: Option<FileChanges>) -> Result<()> {
         self.local.health().check()?;
         self.sync_entries()?;
         self.sync_properties()?;
         self.stop_deferring()?;
-        self.raise_recovery_point(self.sync_active(Segment::sync_all)?);
-        Ok(())
+        let Some(changes) = changes else {
+            self.raise_recovery_point(self.sync_active(Segment::sync_all)?);
+            return Ok(());
+        };
+        if changes.has_truncated || self.published.recovery_point() < self.published.end_offset() {
+            self.raise_recovery_point(self.sync_active(sync_records)?);
+        }
+        let active = Arc::clone(self.writer.lock().active());
+        let mut written = changes.written_indexes();
+        let synced = written.try_for_each(|kind| active.sync_index_file(kind));
+        synced.map_err(|e| self.record_failure(e))
     }
 
     /// Runs `sync` on the active segment. Returns the log end offset that it covers, which includes the appends that ran
@@ -316,9 +366,9 @@ impl FlushGuard<'_> {
         }
     }
 
-    /// Syncs the directory entries if the log has never been flushed.
+    /// Syncs the directory entries if the log is new or inherited.
     pub(super) fn sync_new_log(&self) -> Result<()> {
-        if self.is_new_log() {
+        if self.has_unsynced_entries() {
             self.sync_entries()
         } else {
             Ok(())
@@ -328,7 +378,7 @@ impl FlushGuard<'_> {
     /// Syncs the directory entries that are not durable, and the producer snapshot of the last roll. Appends continue.
     fn sync_entries(&self) -> Result<()> {
         self.local.check_has_dir()?;
-        if self.is_new_log() {
+        if self.has_unsynced_entries() {
             self.sync_properties()?;
         }
         let mut writer = self.writer.lock();
@@ -336,11 +386,18 @@ impl FlushGuard<'_> {
         let Some((sync, snapshot)) = begun.map_err(|e| self.record_failure(e))? else {
             return Ok(());
         };
+        // What is appended next must not join bytes that a killed owner has truncated without a sync.
+        let inherited = sync
+            .is_inherited()
+            .then(|| Arc::clone(writer.active().file()));
         drop(writer);
         let sync_own_entry = |name| self.local.health().sync_name(self.local.fs(), name);
-        let synced = (snapshot.iter().try_for_each(|file| file.sync()))
-            .and_then(|()| self.local.sync_dir())
-            .and_then(|()| sync.new_name().map_or(Ok(()), sync_own_entry));
+        let synced = (snapshot
+            .iter()
+            .chain(&inherited)
+            .try_for_each(|file| file.sync()))
+        .and_then(|()| self.local.sync_dir())
+        .and_then(|()| sync.new_name().map_or(Ok(()), sync_own_entry));
         self.writer
             .lock()
             .end_entry_sync(sync, &snapshot, synced.is_ok());

@@ -85,6 +85,16 @@ pub struct LoadOptions {
     pub new_name: Option<NewName>,
 }
 
+/// What power loss may still do to the files of a loaded log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum LoadedFiles {
+    /// Nothing, unless the log is new.
+    Durable,
+    /// The records are durable, so recovery has synced nothing. The directory entries, the length of the last segment and its
+    /// indexes may be as a killed owner has left them.
+    Inherited,
+}
+
 /// A log as loading found and left it.
 pub(super) struct Loaded {
     pub(super) segments: SegmentList,
@@ -94,6 +104,7 @@ pub(super) struct Loaded {
     pub(super) recovery_point: Offset,
     /// Everything below was recovered and is durable, and whoever asked for the load was told so.
     pub(super) recovered_below: Offset,
+    pub(super) files: LoadedFiles,
     pub(super) producers: ProducerLog,
     pub(super) epochs: EpochFile,
     pub(super) topic_id: Option<Uuid>,
@@ -240,6 +251,8 @@ fn load_once(source: Source<'_>, restart: &mut Option<Restart>) -> Result<Loaded
         had_segments: false,
         is_blocked: false,
         recovered_below: Offset::ZERO,
+        files: LoadedFiles::Durable,
+        resumed_at: None,
         unsynced_from: Offset::MAX,
         rules: source.rules,
         restart,
@@ -284,6 +297,9 @@ struct Loader<'a> {
     is_blocked: bool,
     /// See [`Loaded::recovered_below`].
     recovered_below: Offset,
+    files: LoadedFiles,
+    /// The producer snapshot from which the last segment was recovered.
+    resumed_at: Option<Offset>,
     /// From this segment on, a gap before the next segment is a lost tail.
     unsynced_from: Offset,
     rules: &'a CorruptionRules,
@@ -509,6 +525,7 @@ impl Loader<'_> {
         let log_start = self.options.log_start.min(end).max(first_base);
         let recovery_point = match self.options.shutdown {
             Shutdown::Clean if self.had_segments => end,
+            Shutdown::Unclean if self.had_segments && self.trusts_recovered() => end,
             _ => self.options.recovery_point.min(end),
         }
         .max(log_start);
@@ -531,19 +548,26 @@ impl Loader<'_> {
 
         let mut producers =
             ProducerLog::open(self.fs, self.dir, self.options.producer_expiration_ms, None)?;
-        let bases: Vec<Offset> = segments.iter().map(|s| s.base_offset()).collect();
-        producers.remove_known_strays(&bases)?;
+        // Until the next checkpoint, another recovery needs the same snapshot.
+        let bases = segments.iter().map(|s| s.base_offset());
+        let mut kept: Vec<Offset> = bases.collect();
+        let is_in_last = |at: &Offset| kept.last() < Some(at) && *at < end;
+        let resumed_at = self.resumed_at.filter(is_in_last);
+        kept.extend(resumed_at);
+        producers.remove_known_strays(&kept)?;
         let range = RebuildRange {
             log_start,
             end,
             now: self.now,
         };
-        producers.rebuild(
-            segments.as_slice(),
-            range,
-            self.options.shutdown,
-            &mut self.notes,
-        )?;
+        // After a clean shutdown, Kafka gives a log without records a snapshot, which the next load removes.
+        let is_drained_topic = self.options.config.kind().is_some() && log_start == end;
+        let shutdown = if is_drained_topic {
+            Shutdown::Unclean
+        } else {
+            self.options.shutdown
+        };
+        producers.rebuild(segments.as_slice(), range, shutdown, &mut self.notes)?;
         if self.options.shutdown == Shutdown::Unclean
             && matches!(self.rules.custody, Custody::Quarantine)
         {
@@ -563,7 +587,8 @@ impl Loader<'_> {
                 .rev()
                 .for_each(|segment| segment.file().rest());
         }
-        let is_changed = changed || self.notes.segments_recovered > 0;
+        let is_changed =
+            changed || self.notes.segments_recovered > 0 && self.files == LoadedFiles::Durable;
         if is_changed && self.options.new_name.is_none() {
             self.fs.sync_dir(self.dir)?;
         }
@@ -574,6 +599,7 @@ impl Loader<'_> {
             log_start,
             recovery_point,
             recovered_below: self.recovered_below,
+            files: self.files,
             producers,
             epochs: self.epochs,
             topic_id,

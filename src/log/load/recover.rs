@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::ahead::{Ahead, ReadAhead};
 use super::corruption::Truncation;
 use super::sink::Sink;
-use super::{Loader, Restart, finish_recovered};
+use super::{LoadedFiles, Loader, Restart, finish_recovered};
 use crate::error::{ErrorKind, Result};
 use crate::format::batch::{Batch, BatchHeader};
 use crate::log::producer_log::{Durability, RebuildRange};
@@ -30,6 +30,12 @@ impl Loader<'_> {
             (None, Shutdown::Unclean) => self.synced_part(&segment, limit, &producers)?,
             _ => None,
         };
+        self.resumed_at = synced.as_ref().map(|synced| synced.end);
+        let synced_below = self.synced_below(&segment).filter(|_| limit == Offset::MAX);
+        let is_first = self
+            .segments
+            .first()
+            .is_some_and(|first| first.base_offset() == base);
         let (known_below, log_start, prefix, mut aborted) = match synced {
             // The snapshot counts even if the log start offset has passed it.
             Some(synced) => (
@@ -37,6 +43,13 @@ impl Loader<'_> {
                 self.options.log_start.min(synced.end + -1),
                 synced.prefix,
                 synced.aborted,
+            ),
+            // Nothing precedes the first segment, so it needs no new snapshot.
+            None if is_first && producers.snapshot_until(base).is_none() => (
+                base,
+                self.options.log_start.max(base),
+                segment.empty_prefix(),
+                Vec::new(),
             ),
             None => (
                 base,
@@ -69,7 +82,7 @@ impl Loader<'_> {
         };
         let verified = match ahead {
             Some(ahead) => ahead.verify(&segment, tell),
-            None => segment.verify_after(prefix, limit, proven_end, tell),
+            None => segment.verify_after(prefix, limit, proven_end, synced_below, tell),
         };
         let verified = verified.inspect_err(|e| {
             if e.kind() == ErrorKind::SegmentOverflow {
@@ -94,8 +107,21 @@ impl Loader<'_> {
             producers.remove(offset)?;
             self.outdated.pop_first();
         }
+        if verified.is_synced
+            && producers.producers().is_empty()
+            && aborted.is_empty()
+            && truncation
+                .as_ref()
+                .is_none_or(|truncation| truncation.is_unused)
+            && self.notes.segments_recovered == 0
+        {
+            self.files = LoadedFiles::Inherited;
+        }
         let (writer, recovery) = segment.accept(verified, &aborted)?;
-        producers.take_snapshot(Durability::Synced)?;
+        producers.take_snapshot(match self.files {
+            LoadedFiles::Inherited => Durability::Later,
+            LoadedFiles::Durable => Durability::Synced,
+        })?;
         self.snapshots = Some(producers.into_snapshots());
         if let Some(progress) = progress {
             progress.segment_done();
@@ -162,6 +188,9 @@ impl Loader<'_> {
                 .map_or(Offset::MAX, |next| next.base_offset());
             let (mut writer, truncated) =
                 self.recover_segment(segment, limit, "not known to be flushed", looked_at)?;
+            if self.files == LoadedFiles::Inherited {
+                return writer.finish().map(|()| Some(writer));
+            }
             if truncated > 0 || self.has_lost_tail(writer.segment(), limit)? {
                 // What comes behind a gap can never be reached in order. It goes before the bytes do: after a crash in
                 // between nothing would tell the gap.

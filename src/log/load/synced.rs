@@ -1,15 +1,19 @@
-//! Lets a reader beside a running owner skip the synced part of the active segment, as every load does after a clean shutdown.
+//! Lets recovery, and a reader beside a running owner, skip the synced part of the active segment, as every load does after a
+//! clean shutdown.
 
 use super::Loader;
 use crate::error::{ErrorKind, Result};
 use crate::format::txn_index::AbortedTxn;
-use crate::log::Custody;
+use crate::log::corruption_rules::StoreRule;
 use crate::log::producer_log::ProducerLog;
+use crate::log::{Custody, Shutdown};
 use crate::segment::{Prefix, Segment};
 use crate::types::Offset;
 
 /// A smaller segment is scanned whole.
 const SEGMENT_BYTES_MIN: u64 = 1 << 20;
+/// The same for recovery.
+const RECOVERED_BYTES_MIN: u64 = 4 << 20;
 
 /// What the owner has stored about the records below `end`, where it has taken a producer snapshot.
 pub(super) struct Synced {
@@ -19,7 +23,7 @@ pub(super) struct Synced {
 }
 
 impl Loader<'_> {
-    /// Returns `None` if the whole segment must be scanned. Without an owner, the load shows what recovery would leave.
+    /// Returns `None` if the whole segment must be scanned. An inspection without an owner scans it too.
     pub(super) fn synced_part(
         &self,
         segment: &Segment,
@@ -30,13 +34,25 @@ impl Loader<'_> {
         let Some(end) = snapshot.filter(|end| *end > segment.base_offset() && *end < limit) else {
             return Ok(None);
         };
-        if !matches!(self.rules.custody, Custody::ReadOnly | Custody::DryRun(_))
-            || segment.size_bytes() < SEGMENT_BYTES_MIN
-            || !self.fs.is_locked(&self.dir.with_file_name(".lock"))?
-        {
-            return Ok(None);
-        }
-        let synced = segment.indexed_prefix(end).and_then(|prefix| {
+        let indexed = match self.rules.custody {
+            Custody::ReadOnly | Custody::DryRun(_)
+                if segment.size_bytes() >= SEGMENT_BYTES_MIN
+                    && self.fs.is_locked(&self.dir.with_file_name(".lock"))? =>
+            {
+                Ok(end)
+            }
+            // Power loss may have shortened the indexes. That would go unnoticed in the transaction index.
+            Custody::Quarantine
+                if self.rules.skips_synced
+                    && segment.size_bytes() >= RECOVERED_BYTES_MIN
+                    && producers.is_snapshot_empty(end)? =>
+            {
+                segment.timed_end().map(|timed| timed.min(end))
+            }
+            _ => return Ok(None),
+        };
+        let prefix = indexed.and_then(|indexed| segment.indexed_prefix(indexed));
+        let synced = prefix.and_then(|prefix| {
             let mut aborted = segment.aborted_txns()?.to_vec();
             aborted.retain(|txn| txn.last_offset < end);
             Ok(prefix.map(|prefix| Synced {
@@ -49,5 +65,23 @@ impl Loader<'_> {
             Err(e) if e.is_changed_meanwhile() || e.kind() == ErrorKind::CorruptIndex => Ok(None),
             synced => synced,
         }
+    }
+
+    /// The offset below which the checkpoint proves that the last segment is durable. If the log ends there, recovery syncs nothing.
+    pub(super) fn synced_below(&self, segment: &Segment) -> Option<Offset> {
+        let (point, base) = (self.options.recovery_point, segment.base_offset());
+        let is_only_unflushed = point >= base && self.unsynced_from == Offset::MAX;
+        let is_owner = matches!(self.rules.custody, Custody::Quarantine);
+        // Deleting records raises the recovery point to the log start offset without a sync.
+        let is_proof = point > self.options.log_start || point == base;
+        let is_inherited =
+            self.options.shutdown == Shutdown::Unclean && self.options.new_name.is_none();
+        (is_inherited && is_owner && is_only_unflushed && is_proof).then_some(point)
+    }
+
+    /// Whether the recovery point rises over the records that recovery has synced. In Kafka it waits for the next flush.
+    pub(super) fn trusts_recovered(&self) -> bool {
+        matches!(self.rules.store_rule, StoreRule::Always)
+            && matches!(self.rules.custody, Custody::Quarantine)
     }
 }

@@ -182,6 +182,11 @@ impl Published {
             .max(Offset(self.journaled_below.load(SeqCst)))
     }
 
+    /// Whether an atomic write has made the log durable up to `offset` at least.
+    pub(crate) fn is_journaled_below(&self, offset: Offset) -> bool {
+        self.journaled_below.load(SeqCst) >= offset.0.max(1)
+    }
+
     /// Records that the journal covers the log below `end`, which is published already.
     pub(super) fn raise_journaled(&self, end: Offset) {
         self.journaled_below.store(end.0, SeqCst);

@@ -7,7 +7,28 @@ use crate::error::Result;
 use crate::format::batch::BatchHeader;
 use crate::io::KeptOpen;
 use crate::log::lock_order::{Held, Level};
-use crate::types::Offset;
+use crate::types::{Offset, to_usize};
+
+/// The last records of the active segment, which are neither synced nor in the journal.
+#[derive(Default)]
+pub(crate) enum Tail {
+    /// There are none.
+    #[default]
+    Empty,
+    /// The journal entry carries these bytes, before the batches of the write.
+    Carried(Vec<u8>),
+    /// The segment is synced before the entry.
+    NeedsSync,
+}
+
+impl Tail {
+    pub(crate) fn carried(&self) -> &[u8] {
+        match self {
+            Self::Carried(bytes) => bytes,
+            Self::Empty | Self::NeedsSync => &[],
+        }
+    }
+}
 
 impl Writer {
     /// Takes the append locks of different logs. Only one thread at a time may do so for a log directory.
@@ -47,11 +68,40 @@ impl WriterGuard<'_> {
         self.prepare_write(&Stamped { bytes, headers }, config, true)
     }
 
-    /// Makes the earlier records and the leader epoch durable, and takes the descriptor and the space for the batches.
-    pub(crate) fn secure(&mut self, bytes: u64, headers: &[BatchHeader]) -> Result<KeptOpen> {
+    /// Finds what a replay at the log end offset would lack. It is carried if it has at most `bytes_max`.
+    pub(crate) fn tail(&self, bytes_max: u64) -> Result<Tail> {
+        let Some(journaled) = self.state.sync.journaled_below() else {
+            return Ok(Tail::NeedsSync);
+        };
         // Deleting records raises the recovery point to the log start offset without a sync.
         let flushed = Some(self.published.recovery_point())
             .filter(|point| *point > self.published.start_offset());
+        let durable = journaled.max(flushed.unwrap_or(Offset::NONE));
+        let segment = self.active();
+        let size = segment.size_bytes();
+        if durable >= self.end() || size == 0 {
+            return Ok(Tail::Empty);
+        }
+        let from = segment.position_of(durable.max(segment.base_offset()), size)?;
+        let Some(from) = from.filter(|from| size - from <= bytes_max) else {
+            return Ok(Tail::NeedsSync);
+        };
+        let mut bytes = vec![0; to_usize(size - from)];
+        let is_whole = segment.file().read_at(&mut bytes, from)? == bytes.len();
+        Ok(if is_whole {
+            Tail::Carried(bytes)
+        } else {
+            Tail::NeedsSync
+        })
+    }
+
+    /// Makes the leader epoch durable, and a `tail` that is not carried. Takes the descriptor and the space for the batches.
+    pub(crate) fn secure(
+        &mut self,
+        bytes: u64,
+        headers: &[BatchHeader],
+        tail: &Tail,
+    ) -> Result<KeptOpen> {
         let (config, clock) = (self.local.config(), self.local.clock());
         let state = &mut *self.state;
         let mut secure = || {
@@ -60,8 +110,7 @@ impl WriterGuard<'_> {
             }
             let segment = state.active.segment();
             let open = segment.file().keep_open()?;
-            let is_flushed = flushed >= Some(state.end) || segment.size_bytes() == 0;
-            if state.sync.needs_sync_before_journal(state.end, is_flushed) {
+            if matches!(tail, Tail::NeedsSync) {
                 segment.file().sync()?;
                 state.sync.journaled(state.end);
             }

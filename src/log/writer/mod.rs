@@ -6,6 +6,7 @@
 
 mod append;
 mod atomic;
+mod close;
 mod epochs;
 mod fill;
 mod limits;
@@ -25,10 +26,10 @@ use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use super::dir::{Event, EventKind};
 use super::epoch_file::EpochFile;
-use super::load::{HighWatermark, LoadOptions, Loaded};
+use super::load::{HighWatermark, LoadOptions, Loaded, LoadedFiles};
 use super::local::LocalLog;
 use super::lock_order::{Held, Level};
-use super::producer_log::{Durability, ProducerLog, RebuildRange};
+use super::producer_log::{ProducerLog, RebuildRange};
 use super::published::{LogEnd, Published, Watermarks};
 use crate::error::{Error, ErrorKind, Result};
 use crate::segment::{Segment, SegmentWriter};
@@ -37,6 +38,8 @@ use crate::state::producers::Producers;
 use crate::types::Offset;
 
 pub(super) use append::{Attempt, Incoming, check_expected_end};
+pub(super) use atomic::Tail;
+use close::AtLoad;
 use limits::Limits;
 pub(crate) use limits::Slack;
 pub(super) use limits::request_for;
@@ -73,6 +76,8 @@ struct State {
     /// The active segment's share of `segment.jitter.ms` (log.md 2.3).
     roll_jitter_ms: i64,
     sync: SyncState,
+    /// `None` unless all files were durable after the load, and nothing but appends has followed.
+    at_load: Option<AtLoad>,
     limits: Limits,
     syncs: fill::Syncs,
     /// A failure that left the files in a state which only loading can repair.
@@ -111,7 +116,8 @@ impl State {
             partly_deleted: PartlyDeleted::new(end),
             epochs: loaded.epochs,
             roll_jitter_ms: roll::draw_jitter_ms(&options.config),
-            sync: SyncState::new(options.new_name),
+            sync: SyncState::new(options.new_name, loaded.files),
+            at_load: None,
             limits: Limits::new(local),
             syncs: fill::Syncs::default(),
             broken: None,
@@ -158,6 +164,7 @@ impl Writer {
         loaded: Loaded,
         options: &LoadOptions,
     ) -> Self {
+        let is_durable = options.new_name.is_none() && loaded.files == LoadedFiles::Durable;
         let writer = Self {
             local: Arc::clone(local),
             published: Arc::clone(published),
@@ -168,6 +175,7 @@ impl Writer {
         let mut guard = writer.lock_frozen();
         guard.publish();
         guard.update_demand();
+        guard.state.at_load = is_durable.then(|| AtLoad::of(&guard));
         drop(guard);
         writer
     }
@@ -402,24 +410,6 @@ impl WriterGuard<'_> {
         if let Some(file) = snapshot {
             self.state.producers.put_back_unsynced(Arc::clone(file));
         }
-    }
-
-    /// Stores the leader epochs and a producer snapshot for a clean shutdown.
-    pub(super) fn store_for_close(&mut self) -> Result<()> {
-        let range = self.rebuild_range();
-        let state = &mut *self.state;
-        state.epochs.store()?;
-        state.producers.set_map_end(state.end);
-        state.producers.take_snapshot(Durability::Synced)?;
-        self.local.sync_dir()?;
-        // The snapshots that the next load would remove, so that it finds nothing to do. This need not be durable.
-        let bases: Vec<_> = self
-            .published
-            .segments()
-            .iter()
-            .map(|s| s.base_offset())
-            .collect();
-        state.producers.tidy(&bases, range)
     }
 
     fn rebuild_range(&self) -> RebuildRange {

@@ -1,40 +1,62 @@
-//! Stores the indexes and the producers of an active segment, so that readers in other processes need not scan it.
+//! Stores the indexes and the producers of an active segment, so that recovery and readers in other processes need not scan it.
+
+use std::path::PathBuf;
+use std::sync::Arc;
 
 use super::WriterGuard;
 use crate::error::Result;
 use crate::log::producer_log::Durability;
+use crate::segment::Segment;
 use crate::types::Offset;
 
-/// The synced bytes that are worth a summary.
+/// The durable bytes that are worth a summary.
 pub(crate) const SUMMARY_BYTES_MIN: u64 = 4 << 20;
 
-impl WriterGuard<'_> {
-    /// Writes the files that a clean shutdown would, if enough was synced since they were last written. Returns the offset that
-    /// they cover. Readers use them once the checkpointed recovery point has reached it.
-    pub(crate) fn summarize(&mut self) -> Result<Option<Offset>> {
-        let (segment, producers) = (self.active(), &self.state.producers);
+/// Files that describe the records below `end`. They are used once the checkpointed recovery point has reached that.
+pub(crate) struct Summary {
+    pub(crate) end: Offset,
+    pub(crate) segment: Arc<Segment>,
+    pub(crate) snapshot: Option<PathBuf>,
+}
 
-        let earlier = producers
-            .snapshot_until(Offset::MAX)
-            .filter(|at| *at > segment.base_offset());
+impl WriterGuard<'_> {
+    /// Writes the files that a clean shutdown would, if enough became durable since they were last written. The caller syncs them.
+    pub(crate) fn summarize(&mut self) -> Result<Option<Summary>> {
+        let segment = Arc::clone(self.active());
+        let in_segment = |at: &Offset| *at > segment.base_offset();
+        let snapshots = self.state.producers.snapshots_upto(Offset::MAX);
+        let mut earlier: Vec<_> = snapshots.filter(in_segment).collect();
+        // The last one stays, because the checkpoint does not cover the new one yet.
+        let last = earlier.pop();
         let position = |offset| {
             segment.with_indexes(|indexes| {
-                Ok(indexes
-                    .floor_offset(offset)?
-                    .map_or(0, |entry| u64::from(entry.position)))
+                let entry = indexes.floor_offset(offset)?;
+                Ok(entry.map_or(0, |entry| u64::from(entry.position)))
             })
         };
-        if position(self.published.recovery_point())?
-            < earlier.map_or(Ok(0), position)? + SUMMARY_BYTES_MIN
-        {
+        let summarized = last.map_or(Ok(0), position)?;
+        if position(self.published.durable_offset())? < summarized + SUMMARY_BYTES_MIN {
             return Ok(None);
         }
         self.check_writable()?;
         let state = &mut *self.state;
+        // The snapshot of a roll is still to be synced, and must not be displaced.
+        if state.sync.needs_flush_before_append(true) {
+            return Ok(None);
+        }
+        state.at_load = None;
         state.active.finish_indexes()?;
+        state.sync.set_stray_snapshot(true);
         state.producers.set_map_end(state.end);
-        state.producers.take_snapshot(Durability::Synced)?;
-        earlier.map_or(Ok(()), |offset| state.producers.remove(offset))?;
-        Ok(Some(state.end))
+        state.producers.take_snapshot(Durability::Later)?;
+        state.producers.take_unsynced();
+        for offset in earlier {
+            state.producers.remove(offset)?;
+        }
+        Ok(Some(Summary {
+            end: state.end,
+            snapshot: state.producers.current_snapshot(),
+            segment,
+        }))
     }
 }

@@ -14,6 +14,7 @@ use std::sync::Arc;
 
 use crate::io::File;
 use crate::log::dir::NewName;
+use crate::log::load::LoadedFiles;
 use crate::segment::Segment;
 use crate::types::Offset;
 
@@ -32,7 +33,7 @@ pub(crate) struct SyncState {
     has_unsynced_rollback: bool,
     /// The records below this offset are synced or in the journal. `None` from a rollback until an atomic write has synced it.
     journaled: Option<Offset>,
-    /// Whether a failed roll may have left a producer snapshot inside the active segment.
+    /// Whether a summary or a failed roll may have left a producer snapshot inside the active segment.
     has_stray_snapshot: bool,
 }
 
@@ -43,6 +44,8 @@ enum DirEntrySync {
     NoSyncDue,
     /// Those of a segment from a synchronous roll. They are synced before the next append.
     NewSegment,
+    /// Those that a killed owner has left, and the length of the active segment. They are synced before the first change.
+    Inherited,
     /// The partition directory and all in it. They are synced by the first flush; until then power loss may take the log.
     NewLog(NewName),
     /// As `NewLog`, while that flush runs. It may miss a file that is replaced from now on.
@@ -89,15 +92,24 @@ impl EntrySync {
     pub(crate) fn new_name(self) -> Option<NewName> {
         match self.0 {
             DirEntrySync::NewLog(name) | DirEntrySync::SyncingNewLog(name) => Some(name),
-            DirEntrySync::NoSyncDue | DirEntrySync::NewSegment => None,
+            DirEntrySync::NoSyncDue | DirEntrySync::NewSegment | DirEntrySync::Inherited => None,
         }
+    }
+
+    /// Whether the active segment needs a sync too.
+    pub(crate) fn is_inherited(self) -> bool {
+        self.0 == DirEntrySync::Inherited
     }
 }
 
 impl SyncState {
-    pub(super) fn new(new_name: Option<NewName>) -> Self {
+    pub(super) fn new(new_name: Option<NewName>, files: LoadedFiles) -> Self {
         Self {
-            entries: new_name.map_or(DirEntrySync::NoSyncDue, DirEntrySync::NewLog),
+            entries: match (new_name, files) {
+                (Some(name), _) => DirEntrySync::NewLog(name),
+                (None, LoadedFiles::Inherited) => DirEntrySync::Inherited,
+                (None, LoadedFiles::Durable) => DirEntrySync::NoSyncDue,
+            },
             roll: PendingRoll::None,
             marker: Marker::Absent,
             unsynced: VecDeque::new(),
@@ -110,8 +122,10 @@ impl SyncState {
     /// Whether a flush must precede an append. For an append that `may_flush`, everything else is synced first, so
     /// that it cannot both fail and be in the log.
     pub(super) fn needs_flush_before_append(&self, may_flush: bool) -> bool {
-        self.entries == DirEntrySync::NewSegment
-            || may_flush && (self.is_new_log() || !self.unsynced.is_empty())
+        matches!(
+            self.entries,
+            DirEntrySync::NewSegment | DirEntrySync::Inherited
+        ) || may_flush && (self.is_new_log() || !self.unsynced.is_empty())
     }
 
     pub(super) fn append_rolled_back(&mut self) {
@@ -119,10 +133,9 @@ impl SyncState {
         self.journaled = None;
     }
 
-    /// Whether a replay at the log end offset `end` could find a gap, or the batch of a failed append.
-    pub(super) fn needs_sync_before_journal(&self, end: Offset, is_flushed: bool) -> bool {
+    /// The offset below which the records are synced or in the journal. `None` if a replay could find the batch of a failed append.
+    pub(super) fn journaled_below(&self) -> Option<Offset> {
         self.journaled
-            .is_none_or(|journaled| journaled != end && !is_flushed)
     }
 
     pub(super) fn has_stray_snapshot(&self) -> bool {
@@ -137,10 +150,6 @@ impl SyncState {
         self.journaled = Some(end);
     }
 
-    pub(crate) fn is_journaled_below(&self, offset: Offset) -> bool {
-        self.journaled >= Some(offset)
-    }
-
     /// Returns whether the caller must sync the rollback of a failed append.
     pub(crate) fn take_rollback(&mut self) -> bool {
         std::mem::take(&mut self.has_unsynced_rollback)
@@ -149,6 +158,11 @@ impl SyncState {
     /// Whether the log has never been flushed.
     pub(crate) fn is_new_log(&self) -> bool {
         EntrySync(self.entries).new_name().is_some()
+    }
+
+    /// Whether nothing of the log was synced since a killed owner left it.
+    pub(crate) fn is_inherited(&self) -> bool {
+        self.entries == DirEntrySync::Inherited
     }
 
     /// Whether the first flush is still to start, and will therefore sync a file that is replaced now.
@@ -181,7 +195,8 @@ impl SyncState {
     /// Returns whether a synchronous roll at `end` may create its segment now. Otherwise it awaits a flush. Recreating an empty
     /// segment `in_place` needs none.
     pub(super) fn begin_roll(&mut self, end: Offset, in_place: bool) -> bool {
-        let is_ready = self.roll == PendingRoll::Ready(end) || in_place && self.unsynced.is_empty();
+        let is_ready = self.roll == PendingRoll::Ready(end)
+            || in_place && self.unsynced.is_empty() && !self.is_inherited();
         self.roll = if is_ready {
             PendingRoll::None
         } else {

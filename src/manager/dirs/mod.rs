@@ -21,6 +21,7 @@ use super::DirInfo;
 use super::context::Context;
 use super::registry::Registry;
 use super::report::Report;
+use super::write_batch::Item;
 use super::write_queue::WriteQueue;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::checkpoint::{Buffered, CLEANER_FILE};
@@ -28,10 +29,10 @@ use crate::format::marker;
 use crate::format::meta_properties::MetaProperties;
 use crate::format::uuid::Uuid;
 use crate::io::{
-    FileLock, FileSystem, OpenMode, SMALL_FILE_BYTES_MAX, exists, read_parsed,
+    File, FileLock, FileSystem, OpenMode, SMALL_FILE_BYTES_MAX, exists, read_parsed,
     remove_file_if_exists,
 };
-use crate::log::{DirHealth, Event, EventKind, Log, LogPlace, Shutdown, Urgency};
+use crate::log::{DirHealth, Event, EventKind, Log, LogPlace, Outcome, Shutdown, Urgency};
 use crate::types::TopicPartition;
 
 pub(crate) use case_folding::check_topic_case;
@@ -116,14 +117,17 @@ impl Dirs {
         let fs = dir.context.fs();
         dir.health.journal().remove(fs)?;
         self.flush_cleaner_offsets(dir)?;
-        self.checkpoint_logs(dir, logs, Urgency::Now)?;
+        self.checkpoint_logs(dir, logs, Urgency::AtClose)?;
+        dir.sync().map_err(|e| dir.record_error(e))?;
         dir.health.write_postponed(fs)?;
         // A log that failed to load was not shut down cleanly either.
         if !dir.failed_partitions(&self.registry).is_empty() {
             return Ok(());
         }
         let path = dir.path.join(marker::FILE);
+        // Without a broker epoch, an empty marker means the same as a whole one.
         let written = write_marker(fs, &path, &marker::write(epoch));
+        let written = written.and_then(|file| if epoch < 0 { Ok(()) } else { file.sync() });
         written.and_then(|()| dir.sync()).map_err(|e| {
             // Even an empty file would be read as a marker.
             let _ = fs.remove_file(&path);
@@ -151,7 +155,7 @@ pub(super) struct LogDir {
     checkpointing: Mutex<checkpoints::Listed>,
     /// The cleaner checkpoint, for a read-only manager.
     owners_cleaner_offsets: Mutex<ForeignCheckpoint>,
-    writes: WriteQueue,
+    writes: WriteQueue<Vec<Item>, Outcome<()>>,
 }
 
 impl LogDir {
@@ -184,7 +188,7 @@ impl LogDir {
         &self.health
     }
 
-    pub(super) fn writes(&self) -> &WriteQueue {
+    pub(super) fn writes(&self) -> &WriteQueue<Vec<Item>, Outcome<()>> {
         &self.writes
     }
 
@@ -287,7 +291,7 @@ impl LogDir {
         fs.sync_dir(&self.path).inspect_err(|_| {
             // Nothing has changed yet, so the marker is still true (manager.md 10.7).
             let content = content.and_then(Result::ok).unwrap_or_default();
-            let _ = write_marker(fs, &marker, &content);
+            let _ = write_marker(fs, &marker, &content).and_then(|file| file.sync());
         })?;
         Ok(Shutdown::Clean)
     }
@@ -300,8 +304,7 @@ impl LogDir {
     }
 }
 
-fn write_marker(fs: &dyn FileSystem, marker: &Path, content: &[u8]) -> Result<()> {
+fn write_marker(fs: &dyn FileSystem, marker: &Path, content: &[u8]) -> Result<Arc<dyn File>> {
     let file = fs.open(marker, OpenMode::Truncate)?;
-    file.write_at(content, 0)?;
-    file.sync()
+    file.write_at(content, 0).map(|()| file)
 }

@@ -10,8 +10,7 @@ use crate::error::Result;
 use crate::format::builder::BatchBuilder;
 use crate::format::offset_commit::{self, Commit, Metadata};
 use crate::log::{Log, Outcome, Refusal};
-use crate::manager::write_batch::Position;
-use crate::manager::write_queue::Queued;
+use crate::manager::write_batch::{Position, QueuedItems};
 use crate::types::{Offset, TopicPartition};
 
 impl Groups {
@@ -35,19 +34,19 @@ impl Groups {
     /// Encodes the commits of `writes` and calls `store`, while no consumed log can be truncated.
     pub(in crate::manager) fn committing(
         &self,
-        writes: &mut [Queued],
-        store: impl FnOnce(&mut [Queued]) -> Outcome<()>,
+        writes: &mut [QueuedItems],
+        store: impl FnOnce(&mut [QueuedItems]) -> Outcome<()>,
     ) -> Outcome<()> {
         if writes
             .iter()
-            .flat_map(|write| &write.items)
+            .flat_map(|queued| &queued.write)
             .all(|item| item.commit.is_none())
         {
             return store(writes);
         }
         let mut state = self.store.lock();
-        for (index, write) in writes.iter_mut().enumerate() {
-            for (at, item) in write.items.iter_mut().enumerate() {
+        for (index, queued) in writes.iter_mut().enumerate() {
+            for (at, item) in queued.write.iter_mut().enumerate() {
                 if let Some(commit) = &item.commit {
                     encode(commit, &mut item.builder)
                         .and_then(|()| item.part.encode(&mut item.builder))
@@ -56,7 +55,7 @@ impl Groups {
             }
         }
         store(writes)?;
-        for item in writes.iter_mut().flat_map(|write| &mut write.items) {
+        for item in writes.iter_mut().flat_map(|queued| &mut queued.write) {
             let (Some(commit), Some(done)) = (&mut item.commit, item.part.result) else {
                 continue;
             };

@@ -10,9 +10,6 @@ mod refresh;
 mod retry;
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
-
-use parking_lot::Mutex;
 
 use super::cleaning::Cleaning;
 use super::context::Context;
@@ -132,7 +129,7 @@ impl Lifecycle {
         let outcomes = self.close_logs(&logs);
         let mut first = Ok(());
         for dir in self.dirs.all() {
-            let mut here = outcomes.iter().filter(|(log, _)| dir.holds(log));
+            let mut here = logs.iter().zip(&outcomes).filter(|(log, _)| dir.holds(log));
             let closed = here.try_for_each(|(_, outcome)| outcome.clone());
             let closed = closed.and_then(|()| self.dirs.shut_down(dir, &logs, self.broker_epoch));
             first = first.and(closed);
@@ -162,32 +159,11 @@ impl Lifecycle {
         self.groups.release_claims();
     }
 
-    fn close_logs<'a>(&self, logs: &'a [Arc<Log>]) -> Vec<(&'a Arc<Log>, Result<()>)> {
+    fn close_logs(&self, logs: &[Arc<Log>]) -> Vec<Result<()>> {
         let config = self.topics.config();
         let configured = config.broker.num_recovery_threads_per_data_dir;
         let per_dir = self.recovery_threads.unwrap_or(configured as usize);
-        let threads = (per_dir * self.dirs.all().len()).min(logs.len());
-        if threads <= 1 {
-            return logs.iter().map(|log| (log, log.close())).collect();
-        }
-        let next = AtomicUsize::new(0);
-        let outcomes = Mutex::new(Vec::with_capacity(logs.len()));
-        let work = || {
-            while let Some(log) = logs.get(next.fetch_add(1, Ordering::SeqCst)) {
-                let outcome = log.close();
-                outcomes.lock().push((log, outcome));
-            }
-        };
-        std::thread::scope(|scope| {
-            for n in 1..threads {
-                let worker = thread::builder(format!("klog-closing-{n}"));
-                let spawned = thread::with_signals_blocked(|| worker.spawn_scoped(scope, work));
-                if spawned.is_err() {
-                    break;
-                }
-            }
-            work();
-        });
-        outcomes.into_inner()
+        let threads = per_dir * self.dirs.all().len();
+        thread::map_in_parallel("klog-closing", threads, logs, |log| log.close())
     }
 }

@@ -229,7 +229,9 @@ impl Topics {
         let mut is_replaced = false;
         let stored = reachable().try_for_each(|log| {
             let old = file_of(log);
+            // A killed process may have stored the same settings without a sync.
             let stored = self.store_settings(topics, log);
+            let stored = stored.and_then(|()| log.sync_inherited_dir());
             is_replaced |= stored.is_ok() || file_of(log) != old;
             stored
         });

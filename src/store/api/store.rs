@@ -107,7 +107,7 @@ impl Store {
             is_in_handler: patience.is_in_handler() || super::work::is_in_handler(),
             ..call
         };
-        node.inbox.wait(SPACE, patience, || {
+        node.inbox.wait(SPACE, None, patience, || {
             let link = node.links();
             let positions = match (node.call_for(call, None, patience)?, call.request) {
                 (Reply::Stored(positions), _) => positions,

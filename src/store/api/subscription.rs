@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use super::holdings::Holdings;
 use super::{Store, Topic};
 use crate::error::{Error, ErrorKind, Result};
-use crate::service::{Patience, TokenWatch};
+use crate::service::{Patience, TokenWatch, WaitLine};
 use crate::store::engine::{MaxAge, Peer};
 use crate::store::node::{Attempt, Node};
 use crate::store::protocol::{
@@ -44,6 +44,8 @@ pub(in crate::store) struct Member {
     view: Mutex<Option<View>>,
     /// Only for a worker.
     holdings: Option<Holdings>,
+    /// The calls that wait for a record.
+    receivers: WaitLine,
 }
 
 #[derive(Debug, Default)]
@@ -287,6 +289,7 @@ impl Subscription {
                 ..State::default()
             }),
             view: Mutex::default(),
+            receivers: WaitLine::default(),
         });
         store.node().register(id.number, &member);
         Ok(Self {
@@ -345,9 +348,11 @@ impl Subscription {
         }
         let node = self.store.node();
         *self.member.stop.lock() = patience.watch_token();
-        node.inbox.wait(&self.member.reader.topic, patience, || {
-            self.member.try_receive(node, max, patience, consume)
-        })
+        let line = Some(&self.member.receivers);
+        node.inbox
+            .wait(&self.member.reader.topic, line, patience, || {
+                self.member.try_receive(node, max, patience, consume)
+            })
     }
 
     /// Leaves the group. Unacknowledged records are delivered again, at no cost of an attempt, and waiting calls fail with CLOSED.

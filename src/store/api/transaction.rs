@@ -6,7 +6,10 @@ use std::sync::Arc;
 use super::{Store, Topic};
 use crate::error::{Error, ErrorKind, Result};
 use crate::service::Patience;
-use crate::store::protocol::{Call, Condition, Reply, Request, View, Write, unexpected_reply};
+use crate::store::node::Node;
+use crate::store::protocol::{
+    Call, Condition, Contender, Reply, Request, View, Write, unexpected_reply,
+};
 use crate::store::{Delivery, Message, Position, Token};
 use crate::types::Offset;
 
@@ -24,6 +27,8 @@ pub struct Transaction {
     known: HashMap<String, Known>,
     /// How many commits in a row have conflicted with a plain send of the same handle.
     own_conflicts: u32,
+    /// Names it when it takes turns with others.
+    number: u64,
 }
 
 #[derive(Debug, Default)]
@@ -67,6 +72,7 @@ impl Store {
             ack_views: Vec::new(),
             known: HashMap::new(),
             own_conflicts: 0,
+            number: self.node().number_transaction(),
         }
     }
 }
@@ -86,7 +92,8 @@ impl Transaction {
         )))
     }
 
-    /// As [`Topic::get`]. It sees the transaction's own sends, with the offset -1.
+    /// As [`Topic::get`]. It sees the transaction's own sends, with the offset -1. Transactions that have had conflicts over a key
+    /// take turns with it, so the call may wait for others, for at most 50 ms each.
     pub fn get(
         &mut self,
         topic: &Topic,
@@ -118,12 +125,8 @@ impl Transaction {
             return Ok(found.clone());
         }
         let request = Request::Get(topic.name.clone(), key.clone());
-        let call = Call {
-            wants_view: true,
-            ..Call::of(&request)
-        };
         patience.check()?;
-        let (found, view) = match self.store.node().call_for(call, None, patience)? {
+        let (found, view) = match get_in_turn(self.store.node(), self.number, &request, patience)? {
             Reply::Found(found) => (found, None),
             Reply::FoundIn(found, view) => (found, Some(view)),
             _ => return Err(unexpected_reply()),
@@ -177,8 +180,13 @@ impl Transaction {
         let known = std::mem::take(&mut self.known);
         let mut views = std::mem::take(&mut self.condition_views);
         views.append(&mut self.ack_views);
+        let contender = Contender {
+            number: self.number,
+            may_wait: false,
+        };
         let call = Call {
             views: &views,
+            contender: Some(contender),
             ..Call::of(&request)
         };
         let outcome = self.store.write(call, patience);
@@ -244,4 +252,29 @@ impl Transaction {
         self.ack_views.clear();
         self.commit(patience)
     }
+}
+
+/// Executes a get. If other transactions want the same key, it first waits for those before it, but never beyond the timeout.
+fn get_in_turn(
+    node: &Node,
+    number: u64,
+    request: &Request,
+    patience: &Patience<'_>,
+) -> Result<Reply> {
+    let get = || {
+        let contender = Contender {
+            number,
+            may_wait: !patience.notifies() && !patience.deadline().has_passed(),
+        };
+        let call = Call {
+            wants_view: true,
+            contender: Some(contender),
+            ..Call::of(request)
+        };
+        node.call_for(call, None, patience)
+    };
+    node.inbox.wait_for_turn(number, patience, || match get()? {
+        Reply::Empty => Ok(None),
+        reply => Ok(Some(reply)),
+    })
 }

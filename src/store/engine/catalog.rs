@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering::Relaxed, Ordering::SeqCst};
 
 use once_cell::sync::OnceCell;
 use parking_lot::{ReentrantMutex, RwLock};
@@ -18,7 +18,8 @@ use crate::format::store_file::DEAD_LETTERS;
 use crate::io::changes::AsOf;
 use crate::log::Log;
 use crate::manager::{Access, Manager};
-use crate::table::{Source, Table};
+use crate::table::Table;
+use crate::types::Offset;
 
 pub(in crate::store) fn dead_letters_of(topic: &str, group: &str) -> String {
     [topic, DEAD_LETTERS, group].concat()
@@ -51,6 +52,8 @@ pub(super) struct Topic {
     pub(super) groups: Groups,
     table: OnceCell<Table>,
     unkeyed_sends: AtomicUsize,
+    /// For each lane, the offset after the last send that has returned without a sync.
+    deferred_ends: Vec<AtomicI64>,
 }
 
 impl Topic {
@@ -80,6 +83,17 @@ impl Topic {
         self.unkeyed_sends.fetch_add(1, Relaxed) % self.logs.len()
     }
 
+    /// Must precede the reply to a send that ends at `end` and is not synced.
+    pub(super) fn note_deferred(&self, lane: usize, end: Offset) {
+        self.deferred_ends[lane].fetch_max(end.0, SeqCst);
+    }
+
+    /// The offset from which the sends to a lane have not returned yet.
+    pub(super) fn returned_below(&self, lane: usize) -> Offset {
+        let deferred = Offset(self.deferred_ends[lane].load(SeqCst));
+        deferred.max(self.logs[lane].published().durable_offset())
+    }
+
     pub(super) fn table(&self) -> Result<&Table> {
         self.table.get_or_try_init(|| match self.kind() {
             Some(kind @ (TopicKind::Queue | TopicKind::Ring)) => {
@@ -88,7 +102,7 @@ impl Topic {
                     self.name
                 )))
             }
-            _ => Table::open(Source::Logs(self.logs.clone()), usize::MAX, &|| Ok(())),
+            _ => Table::open_for_store(self.logs.clone()),
         })
     }
 
@@ -233,6 +247,7 @@ None => format!("there is no topic {name}; declare it with a kind"),
         Ok(Some(Arc::new(Topic {
             name: name.to_owned(),
             instance: log_id(&logs[0])? ^ logs.len() as u64,
+            deferred_ends: logs.iter().map(|_| AtomicI64::new(0)).collect(),
             logs,
             signal: Signal::new(name),
             quota: Quota::default(),

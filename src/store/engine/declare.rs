@@ -289,6 +289,10 @@ pub(super) fn ensure_group(
     start: Start,
 ) -> Result<()> {
     let _no_change = parts.catalog.block_changes();
+    topic
+        .logs
+        .iter()
+        .try_for_each(|log| log.sync_inherited_dir())?;
     let was_listed = listed_groups(parts, &topic.logs[0])
         .iter()
         .any(|listed| listed == group);

@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 
 use super::catalog::{Topic, dead_letters_of};
 use super::declare::ensure_dead_letters;
 use super::sessions::Liveness;
 use super::work::Work;
+use super::write::TransactionQueue;
 use super::{Parts, views};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::group_notes::{ACTIVE, Active, MemberId, Note};
@@ -23,22 +24,35 @@ use crate::types::Offset;
 /// How often waiting members check what wakes nobody, such as the lock of a process without a connection.
 pub(super) const RECHECK: Duration = Duration::from_millis(50);
 
-pub(super) type Slot = Arc<Mutex<Option<Group>>>;
+/// The place of a group, which may not be in memory.
+#[derive(Default)]
+pub(super) struct Slot {
+    group: Mutex<Option<Group>>,
+    pub(super) transactions: TransactionQueue,
+}
+
+impl Slot {
+    pub(super) fn lock(&self) -> MutexGuard<'_, Option<Group>> {
+        self.group.lock()
+    }
+}
 
 #[derive(Default)]
-pub(super) struct Groups(Mutex<BTreeMap<String, Slot>>);
+pub(super) struct Groups(Mutex<BTreeMap<String, Arc<Slot>>>);
 
 impl Groups {
-    pub(super) fn slot(&self, name: &str) -> Slot {
+    pub(super) fn slot(&self, name: &str) -> Arc<Slot> {
         let mut all = self.0.lock();
         if let Some(slot) = all.get(name) {
             return Arc::clone(slot);
         }
-        all.retain(|_, slot| Arc::get_mut(slot).is_none_or(|unused| unused.get_mut().is_some()));
+        all.retain(|_, slot| {
+            Arc::get_mut(slot).is_none_or(|unused| unused.group.get_mut().is_some())
+        });
         Arc::clone(all.entry(name.to_owned()).or_default())
     }
 
-    pub(super) fn slots(&self) -> Vec<Slot> {
+    pub(super) fn slots(&self) -> Vec<Arc<Slot>> {
         self.0.lock().values().cloned().collect()
     }
 }

@@ -5,6 +5,8 @@
 mod admin;
 mod alerts;
 mod catalog;
+mod closing;
+mod contention;
 mod declare;
 mod group;
 mod heal;
@@ -35,13 +37,14 @@ use parking_lot::{Mutex, RwLock};
 use super::backoff::Backoff;
 use super::protocol::{Call, Hello, REPLACED, REVISION, Reply, Request, outcome_unknown};
 use crate::error::{Error, ErrorKind, Result};
-use crate::io::{Deadline, FileSystem};
+use crate::io::{Deadline, FileSystem, Stopwatch};
 use crate::log::Log;
-use crate::manager::{Access, Manager, Pass};
+use crate::manager::{Access, Manager};
 use crate::service::Background;
 
 use catalog::Catalog;
 pub(super) use catalog::{dead_letters_of, source_of};
+use contention::Contention;
 pub(super) use open::{Host, Warnings, is_brokers};
 use read::Cursors;
 pub(super) use read::MaxAge;
@@ -57,6 +60,7 @@ struct Parts {
     manager: Arc<Manager>,
     warnings: Arc<Warnings>,
     catalog: Catalog,
+    contention: Contention,
     cursors: Cursors,
     sessions: Sessions,
     upkeep: Upkeep,
@@ -70,6 +74,7 @@ pub(super) struct Engine {
     is_retired: AtomicBool,
     has_panicked: Arc<AtomicBool>,
     is_for_command: bool,
+    opened: Stopwatch,
     /// Whether it was opened with salvage, and whether a client has asked for that.
     has_salvaged: bool,
     wants_salvage: AtomicBool,
@@ -203,10 +208,28 @@ impl Engine {
             Request::Declare(topic, kind, options) => {
                 declare::declare(parts, session, topic, *kind, options).map(done)
             }
-            Request::Write(write) => write::write(parts, session, write, call, recorder),
+            Request::Write(write) => {
+                let reply = write::write(parts, session, write, call, recorder);
+                if let Some(contender) = call.contender {
+                    let has_conflict = reply
+                        .as_ref()
+                        .is_err_and(|e| e.kind() == ErrorKind::KeyMismatch);
+                    parts.contention.release(
+                        session,
+                        contender.number,
+                        &write.conditions,
+                        has_conflict,
+                    );
+                }
+                reply
+            }
             Request::Get(topic, key) => {
+                let must_wait = |contender| !parts.contention.admit(session, contender, topic, key);
+                if call.contender.is_some_and(must_wait) {
+                    return Ok(Reply::Empty);
+                }
                 let topic = parts.catalog.topic(topic)?;
-                let found = read::get(&topic, session, key)?;
+                let found = read::get(&topic, session, key, call.wants_view)?;
                 if !call.wants_view {
                     return Ok(Reply::Found(found));
                 }
@@ -280,33 +303,6 @@ impl Engine {
             next
         }
     }
-
-    /// Waits for the running requests. Unless `is_clean`, or after a failure, it leaves the files as a crash would.
-    pub(super) fn close(&self, is_clean: bool) -> Result<()> {
-        self.retire();
-        drop(self.gate.write());
-        drop(self.background.lock().take());
-        let manager = &self.parts.manager;
-        let failure = self.failure().cloned();
-        if !is_clean || failure.is_some() || self.has_panicked.load(SeqCst) {
-            manager.abandon();
-            return failure.map_or(Ok(()), Err);
-        }
-        if !self.parts.is_read_only() && !self.is_for_command {
-            // A short program ends before the first background pass. The next pass reports a lasting failure.
-            let _ = manager.retain_all(Pass::Apply);
-        }
-        let is_durable = manager.flush_all().is_ok();
-        manager.close().or_else(|error| {
-            if !(is_durable && error.lacks_space()) {
-                return Err(error);
-            }
-            self.parts
-                .warnings
-                .warn(error.because("all records are stored, and the next open recovers the rest"));
-            Ok(())
-        })
-    }
 }
 
 impl Parts {
@@ -318,12 +314,7 @@ impl Parts {
     fn sync(&self) -> Result<()> {
         let mut logs = self.manager.logs();
         logs.retain(|log| log.published().durable_offset() < log.end_offset());
-        Log::start_flushes(logs.iter());
-        logs.iter()
-            .try_for_each(|log| match log.flush_appended(log.end_offset()) {
-                Err(_) if log.is_deleted() => Ok(()),
-                flushed => flushed,
-            })
+        Log::flush_each(&logs, |log| log.flush_appended(log.end_offset()))
     }
 
     fn limit(&self) -> Option<u64> {

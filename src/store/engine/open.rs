@@ -7,12 +7,12 @@ use std::sync::atomic::AtomicBool;
 
 use parking_lot::{Mutex, RwLock};
 
-use super::{Catalog, Cursors, Engine, Parts, Sessions, Upkeep, admin};
+use super::{Catalog, Contention, Cursors, Engine, Parts, Sessions, Upkeep, admin};
 use crate::config::{ConfigSet, Resolved};
 use crate::error::Result;
 use crate::format::names::CLUSTER_METADATA_TOPIC;
 use crate::format::{meta_properties, store_file};
-use crate::io::{Bell, Clock, FileSystem, exists};
+use crate::io::{Bell, Clock, FileSystem, Stopwatch, exists};
 use crate::log::{Event, EventKind, EventListener, FindingKind};
 use crate::manager::{Access, Manager, ManagerOptions, read_stored_limit};
 use crate::service::Background;
@@ -128,6 +128,7 @@ impl Engine {
             fs: Arc::clone(&host.fs),
             warnings: Arc::clone(warnings),
             catalog: Catalog::new(&manager),
+            contention: Contention::default(),
             cursors: Cursors::default(),
             sessions: Sessions::new(host),
             upkeep: Upkeep::new(&host.bell),
@@ -139,6 +140,7 @@ impl Engine {
             is_retired: AtomicBool::new(false),
             has_panicked: Arc::default(),
             is_for_command: options.is_for_command,
+            opened: Stopwatch::start(),
             has_salvaged: options.salvage,
             has_met_corruption: false.into(),
             wants_salvage: AtomicBool::new(false),

@@ -301,24 +301,38 @@ pub(super) fn start_of(log: &Log, start: Start) -> Result<Offset> {
     })
 }
 
-pub(super) fn get(topic: &Topic, session: &Session, key: &[u8]) -> Result<Option<Delivery>> {
+/// Returns the latest durable record of a key, unless the session defers syncs. A send that has not returned yet is ignored, but
+/// not for a transaction, whose condition would fail because of it.
+pub(super) fn get(
+    topic: &Topic,
+    session: &Session,
+    key: &[u8],
+    is_for_transaction: bool,
+) -> Result<Option<Delivery>> {
     topic.logs.iter().try_for_each(|log| topic.refresh(log))?;
-    let found = topic
+    let lane = topic.lane_of(key);
+    let home = &topic.logs[lane];
+    let needs_durable = !session.defers_sync && !home.is_followed();
+    let end = || {
+        if needs_durable && !is_for_transaction {
+            topic.returned_below(lane)
+        } else {
+            Offset::MAX
+        }
+    };
+    let (found, decided_below) = topic
         .table()?
-        .get(key)?
-        .map(|found| Delivery::of(found.partition(), &found.record()));
-    // The table also has records that another thread is still syncing. A key may be absent because of one.
+        .get_below(key, home.partition().partition, end)?;
+    let found = found.map(|found| Delivery::of(found.partition(), &found.record()));
     let holder = found.as_ref().and_then(|found| {
-        topic
-            .logs
-            .iter()
-            .find(|log| log.partition().partition == found.partition)
+        let mut logs = topic.logs.iter();
+        logs.find(|log| log.partition().partition == found.partition)
     });
-    let log = holder.unwrap_or_else(|| &topic.logs[topic.lane_of(key)]);
+    let log = holder.unwrap_or(home);
     let needed = found
         .as_ref()
-        .map_or_else(|| log.end_offset(), |found| found.offset.next());
-    if !session.defers_sync && !log.is_followed() && log.published().durable_offset() < needed {
+        .map_or(decided_below, |found| found.offset.next());
+    if needs_durable && log.published().durable_offset() < needed {
         log.flush_appended(needed)?;
     }
     Ok(found.filter(|found| !MaxAge::of(log).has_passed(found.timestamp)))

@@ -18,6 +18,8 @@ use crate::types::TopicPartition;
 const SYNC_DELAY: Duration = Duration::from_millis(50);
 /// Space also comes from the clock and from other programs, which wake nobody.
 const SPACE_RECHECK: Duration = Duration::from_millis(250);
+/// After so many bytes the checkpoints are written early. That bounds what the next owner reads after a kill.
+const CHECKPOINT_BYTES: u64 = 12 << 20;
 const SPACE_REST_MIN: Duration = Duration::from_millis(2);
 
 /// The sessions that wait for one topic, or for space. Each is woken once.
@@ -70,6 +72,7 @@ pub(super) struct Upkeep {
     space: Arc<Signal>,
     /// What refused writes have cost since their last wake-up.
     refused_ns: AtomicU64,
+    written_bytes: AtomicU64,
     due: Mutex<Due>,
 }
 
@@ -87,12 +90,19 @@ impl Upkeep {
             bell: Arc::clone(bell),
             space: Signal::new(SPACE),
             refused_ns: AtomicU64::new(0),
+            written_bytes: AtomicU64::new(0),
             due: Mutex::default(),
         }
     }
 
     pub(super) fn ring(&self) {
         self.bell.ring();
+    }
+
+    /// Counts the bytes of a write. Returns whether a checkpoint is due.
+    pub(super) fn note_written(&self, bytes: u64) -> bool {
+        let before = self.written_bytes.fetch_add(bytes, SeqCst);
+        before % CHECKPOINT_BYTES + bytes >= CHECKPOINT_BYTES
     }
 
     pub(super) fn sync_soon(&self, log: &Arc<Log>, readers: Option<&Arc<Signal>>) {
@@ -164,14 +174,18 @@ impl Upkeep {
             }
             signal.wake();
         }
-        Log::start_flushes(unsynced.values().map(|(log, _)| log));
-        for (log, readers) in unsynced.values() {
-            match log.flush_appended(log.end_offset()) {
+        let (logs, readers): (Vec<_>, Vec<_>) = unsynced.into_values().unzip();
+        let outcomes = Log::flush_together(&logs, |index, log| {
+            let flushed = log.flush_appended(log.end_offset());
+            readers[index].as_ref().inspect(|signal| signal.wake());
+            flushed
+        });
+        for ((log, readers), outcome) in logs.iter().zip(&readers).zip(outcomes) {
+            match outcome {
                 Err(e) if e.kind().is_retriable() => self.sync_soon(log, readers.as_ref()),
                 Err(e) if !log.is_deleted() => warnings.warn(e),
                 _ => {}
             }
-            readers.as_ref().inspect(|signal| signal.wake());
         }
         let due = self.due.lock();
         due.wakes

@@ -1,6 +1,9 @@
-//! The link of a process that is not the owner: one connection for all its calls, and a thread that reads the replies.
+//! The link of a process that is not the owner: one connection for all its calls.
+//!
+//! One waiting call at a time reads the replies, so a single caller needs no other thread. Between calls a thread of the link reads,
+//! but only while a wake-up is expected. Otherwise it just watches for the end of the connection, and no reply wakes it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 use std::thread::JoinHandle;
@@ -9,14 +12,16 @@ use parking_lot::Mutex;
 
 use super::Inbox;
 use super::connection::{CHUNK_BYTES, Incoming};
-use super::link::{Limit, Link, Outcome, negotiate};
+use super::link::{INSPECTION, Limit, Link, Outcome, negotiate};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::store_file::{OWNER_LOCK, SOCKET};
-use crate::io::socket::{Interest, Socket, poll};
-use crate::io::{Bell, Deadline, Holder, thread};
+use crate::io::socket::{EagerPoll, Interest, Socket, poll};
+use crate::io::{Bell, Deadline, EventFd, Holder, thread};
 use crate::store::engine::{Host, Peer};
 use crate::store::protocol::wire::{Wire, decode, first_number, frame};
-use crate::store::protocol::{Call, Greeting, Hello, Response, VERSION};
+use crate::store::protocol::{
+    Call, Greeting, Hello, Reply, Request, Response, SPACE, TURN, VERSION,
+};
 
 pub(super) struct Client {
     socket: Socket,
@@ -27,20 +32,69 @@ pub(super) struct Client {
     /// Held while a frame is written.
     writing: Mutex<()>,
     calls: Mutex<Calls>,
-    reader: Mutex<Option<JoinHandle<()>>>,
+    inbox: Arc<Inbox>,
+    listener: Mutex<Option<JoinHandle<()>>>,
+    /// Tells the listener that it must read.
+    listener_event: EventFd,
 }
 
-#[derive(Default)]
 struct Calls {
     last_number: u64,
-    waiting: BTreeMap<u64, Arc<Pending>>,
+    waiting: BTreeMap<u64, Waiting>,
+    /// Whether it takes no more calls.
     has_ended: bool,
+    /// Whether the end of the connection was read.
+    is_drained: bool,
+    /// `None` while a thread reads.
+    receiver: Option<Receiver>,
+    /// The topics, and the space, for which the owner has promised a wake-up.
+    awaited: BTreeSet<String>,
+    /// Until when other frames may arrive between calls: a transaction's turn, or the reply to an abandoned call.
+    listens_until: Deadline,
+    is_listener_reading: bool,
+}
+
+/// The reading side of the connection.
+struct Receiver {
+    incoming: Incoming,
+    chunk: Vec<u8>,
+    eager: EagerPoll,
+}
+
+struct Waiting {
+    pending: Arc<Pending>,
+    /// Whether its request was written, so that its thread is free to read.
+    is_sent: bool,
 }
 
 #[derive(Default)]
 struct Pending {
     outcome: Mutex<Option<Outcome>>,
     bell: Bell,
+}
+
+impl Calls {
+    fn expects_frames(&self) -> bool {
+        !self.awaited.is_empty() || !self.listens_until.has_passed() || !cfg!(target_os = "linux")
+    }
+
+    /// Records which frames the end of a call leaves to come.
+    fn note_outcome(&mut self, request: &Request, outcome: &Outcome) {
+        match (outcome, request) {
+            (
+                Outcome::Replied(Ok(Reply::Empty)),
+                Request::Fetch(reader, _) | Request::Take(reader, _),
+            ) => {
+                self.awaited.insert(reader.topic.clone());
+            }
+            (Outcome::Replied(Ok(Reply::Empty)), _) => {
+                self.listens_until = self.listens_until.max(Deadline::within(2 * TURN));
+            }
+            (Outcome::Replied(Ok(Reply::Full(_))), _) => _ = self.awaited.insert(SPACE.to_owned()),
+            (Outcome::Abandoned(_), _) => self.listens_until = Deadline::NEVER,
+            _ => {}
+        }
+    }
 }
 
 impl Pending {
@@ -98,18 +152,29 @@ impl Client {
             process: greeting.process,
             revision: OnceLock::new(),
             writing: Mutex::default(),
-            calls: Mutex::default(),
-            reader: Mutex::default(),
+            calls: Mutex::new(Calls {
+                last_number: 0,
+                waiting: BTreeMap::new(),
+                has_ended: false,
+                is_drained: false,
+                receiver: Some(Receiver {
+                    incoming,
+                    chunk,
+                    eager: EagerPoll::default(),
+                }),
+                awaited: BTreeSet::new(),
+                listens_until: Deadline::AT_ONCE,
+                is_listener_reading: false,
+            }),
+            inbox: Arc::clone(inbox),
+            listener: Mutex::default(),
+            listener_event: EventFd::new()?,
         });
         if greeting.is_full || !client.write(|out| hello.put(out), limit)? {
             return Ok(None);
         }
-        let (own, inbox) = (Arc::clone(&client), Arc::clone(inbox));
-        *client.reader.lock() = Some(thread::spawn("klog-client", move || {
-            let is_orderly = own.read_replies(&mut incoming, &mut chunk, &inbox);
-            own.end_calls(is_orderly);
-            inbox.wake_all();
-        })?);
+        let own = Arc::clone(&client);
+        *client.listener.lock() = Some(thread::spawn("klog-client", move || own.listen())?);
         let negotiated = negotiate(&*client, limit);
         let Ok(Some(revision)) = negotiated else {
             return client.close(true).and(negotiated).map(|_| None);
@@ -118,36 +183,84 @@ impl Client {
         Ok(Some(client))
     }
 
-    /// Returns whether the owner said goodbye.
-    fn read_replies(&self, incoming: &mut Incoming, chunk: &mut [u8], inbox: &Inbox) -> bool {
+    /// Reads what arrives while no call does, until the connection ends.
+    fn listen(&self) {
         loop {
-            while let Some(response) = incoming.take(|frame| decode(frame, usize::MAX)) {
-                match response {
-                    Some((Response::Reply(number, reply), _)) => {
-                        let call = self.calls.lock().waiting.remove(&number);
-                        call.inspect(|call| call.end(Outcome::Replied(reply)));
-                    }
-                    Some((Response::Wake(channel), _)) => inbox.wake(&channel),
-                    Some((Response::Goodbye, _)) => return true,
-                    None => return false,
-                }
+            let mut calls = self.calls.lock();
+            if calls.is_drained {
+                return;
             }
-            poll(
-                &mut [Interest::new(self.socket.raw_fd(), true, false)],
-                Deadline::NEVER,
-            );
-            if !incoming.fill(&self.socket, chunk) {
-                return false;
+            let reads = calls.expects_frames() && calls.receiver.is_some();
+            calls.is_listener_reading = reads;
+            drop(calls);
+            let socket = if reads {
+                Interest::new(self.socket.raw_fd(), true, false)
+            } else {
+                Interest::in_hang_up(self.socket.raw_fd())
+            };
+            let mut interests = [
+                socket,
+                Interest::new(self.listener_event.raw_fd(), true, false),
+            ];
+            // A frame that nobody expects is read within this time.
+            poll(&mut interests, Deadline::within(INSPECTION));
+            if interests[1].is_ready() {
+                self.listener_event.clear();
+            }
+            let receiver = self.calls.lock().receiver.take();
+            if let Some(mut receiver) = receiver {
+                self.receive(&mut receiver);
+                let mut calls = self.calls.lock();
+                calls.receiver = Some(receiver);
+                calls.is_listener_reading = true;
+                self.pass_on_reading(&mut calls);
             }
         }
     }
 
+    /// Must follow each change after which nobody may be reading. Wakes a call to do that, or else the listener if it is needed.
+    fn pass_on_reading(&self, calls: &mut Calls) {
+        if calls.receiver.is_none() {
+            return;
+        }
+        if let Some(next) = calls.waiting.values().find(|call| call.is_sent) {
+            next.pending.bell.ring();
+        } else if calls.expects_frames() && !std::mem::replace(&mut calls.is_listener_reading, true)
+        {
+            self.listener_event.set();
+        }
+    }
+
+    /// Reads once without waiting, and handles the complete frames.
+    fn receive(&self, receiver: &mut Receiver) {
+        let is_open = receiver.incoming.fill(&self.socket, &mut receiver.chunk);
+        while let Some(response) = receiver.incoming.take(|frame| decode(frame, usize::MAX)) {
+            match response {
+                Some((Response::Reply(number, reply), _)) => {
+                    let call = self.calls.lock().waiting.remove(&number);
+                    call.inspect(|call| call.pending.end(Outcome::Replied(reply)));
+                }
+                Some((Response::Wake(channel), _)) => {
+                    self.calls.lock().awaited.remove(&channel);
+                    self.inbox.wake(&channel);
+                }
+                Some((Response::Goodbye, _)) => return self.end_calls(true),
+                None => return self.end_calls(false),
+            }
+        }
+        if !is_open {
+            self.end_calls(false);
+        }
+    }
+
+    /// `is_orderly` is whether the owner said goodbye.
     fn end_calls(&self, is_orderly: bool) {
         self.socket.shut_down();
         let mut calls = self.calls.lock();
         calls.has_ended = true;
+        calls.is_drained = true;
         for call in std::mem::take(&mut calls.waiting).into_values() {
-            call.end(if is_orderly {
+            call.pending.end(if is_orderly {
                 Outcome::NotExecuted
             } else {
                 Outcome::Lost(
@@ -155,6 +268,8 @@ impl Client {
                 )
             });
         }
+        drop(calls);
+        self.inbox.wake_all();
     }
 
     fn unanswered(&self, error: Error) -> Error {
@@ -207,18 +322,42 @@ impl Client {
             Ok(is_sent) => is_sent,
             Err(error) => return Outcome::Unsent(error),
         };
-        loop {
+        let mut receiver = None;
+        let outcome = loop {
             let heard = pending.bell.listen();
-            let outcome = pending.outcome.lock().take();
-            match outcome {
-                None | Some(Outcome::Lost(_)) if !is_sent => return Outcome::NotExecuted,
-                Some(outcome) => return outcome,
-                None => match limit.check(|e| self.unanswered(e)) {
-                    Ok(until) => pending.bell.sleep(heard, until),
-                    Err(error) => return Outcome::Abandoned(error),
-                },
+            if receiver.is_none() {
+                let mut calls = self.calls.lock();
+                calls
+                    .waiting
+                    .entry(number)
+                    .and_modify(|own| own.is_sent = true);
+                receiver = calls.receiver.take();
             }
+            let outcome = pending.outcome.lock().take();
+            let until = match outcome {
+                None | Some(Outcome::Lost(_)) if !is_sent => break Outcome::NotExecuted,
+                Some(outcome) => break outcome,
+                None => match limit.check(|e| self.unanswered(e)) {
+                    Ok(until) => until,
+                    Err(error) => break Outcome::Abandoned(error),
+                },
+            };
+            let Some(receiver) = &mut receiver else {
+                pending.bell.sleep(heard, until);
+                continue;
+            };
+            let interests = &mut [Interest::new(self.socket.raw_fd(), true, false)];
+            if call.request.is_quick() {
+                receiver.eager.poll(interests, until);
+            } else {
+                poll(interests, until);
+            }
+            self.receive(receiver);
+        };
+        if receiver.is_some() {
+            self.calls.lock().receiver = receiver;
         }
+        outcome
     }
 }
 
@@ -231,10 +370,17 @@ impl Link for Client {
         }
         calls.last_number += 1;
         let number = calls.last_number;
-        calls.waiting.insert(number, Arc::clone(&pending));
+        let waiting = Waiting {
+            pending: Arc::clone(&pending),
+            is_sent: false,
+        };
+        calls.waiting.insert(number, waiting);
         drop(calls);
         let outcome = self.exchange(number, call, &pending, limit);
-        self.calls.lock().waiting.remove(&number);
+        let mut calls = self.calls.lock();
+        calls.waiting.remove(&number);
+        calls.note_outcome(call.request, &outcome);
+        self.pass_on_reading(&mut calls);
         outcome
     }
 
@@ -256,7 +402,7 @@ impl Link for Client {
 
     fn close(&self, _: bool) -> Result<()> {
         self.socket.shut_down();
-        drop(self.reader.lock().take().map(JoinHandle::join));
+        drop(self.listener.lock().take().map(JoinHandle::join));
         Ok(())
     }
 }

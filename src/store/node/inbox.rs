@@ -11,12 +11,12 @@ use parking_lot::Mutex;
 
 use super::throttle::Throttle;
 use crate::error::{Error, ErrorKind, Result};
-use crate::io::{Bell, Deadline, EventFd};
+use crate::io::{Bell, Deadline, EventFd, Heard};
 use crate::log::escape;
-use crate::service::{Ending, Look, Patience, Sleepers, wait_for};
+use crate::service::{Ending, Look, Patience, Sleepers, WaitLine, wait_for};
 use crate::store::StoreOptions;
 use crate::store::engine::Peer;
-use crate::store::protocol::{REPLACED, SPACE, WARNING};
+use crate::store::protocol::{REPLACED, SPACE, TURN, WARNING, turn_channel};
 
 /// Further warnings are dropped while this many events wait.
 const EVENTS_MAX: usize = 1000;
@@ -212,13 +212,58 @@ impl Inbox {
         }
     }
 
-    /// Repeats `attempt` each time that the channel is woken, until it is done.
+    /// Repeats `attempt` until it has a result: when the transaction gets its turn, and whenever another's may have expired.
+    pub(in crate::store) fn wait_for_turn<T>(
+        &self,
+        number: u64,
+        patience: &Patience<'_>,
+        attempt: impl Fn() -> Result<Option<T>>,
+    ) -> Result<T> {
+        let mut heard = self.wakes.listen();
+        if let Some(done) = attempt()? {
+            return Ok(done);
+        }
+        let name = turn_channel(number);
+        let channel = Arc::clone(self.channels.lock().entry(name.clone()).or_default());
+        let mut wait = || loop {
+            let until = patience.deadline().or_earlier(Deadline::within(TURN));
+            self.sleep(&channel, heard, &patience.with_deadline(until))?;
+            heard = self.wakes.listen();
+            if let Some(done) = attempt()? {
+                return Ok(done);
+            }
+        };
+        let outcome = wait();
+        self.channels.lock().remove(&name);
+        outcome
+    }
+
+    /// Sleeps until the channel is woken, unless any was since `heard`. Returns false at the timeout.
+    fn sleep(&self, channel: &Channel, heard: Heard, patience: &Patience<'_>) -> Result<bool> {
+        let enlist = |bell: &Arc<Bell>| channel.sleepers.enlist(Arc::clone(bell) as _);
+        let look = || {
+            Ok(if self.wakes.listen() == heard {
+                Look::NotYet
+            } else {
+                Look::There(())
+            })
+        };
+        match wait_for(patience, "", enlist, look) {
+            Err(e) if e.kind() == ErrorKind::TimedOut => Ok(false),
+            woken => woken.map(|()| true),
+        }
+    }
+
+    /// Repeats `attempt` each time that the channel is woken, until it is done. Of the calls in one `line`, whose attempts must be
+    /// alike, only the first is woken. The next makes an attempt when that one returns.
     pub(in crate::store) fn wait<T>(
         &self,
         name: &str,
+        line: Option<&WaitLine>,
         patience: &Patience<'_>,
         mut attempt: impl FnMut() -> Result<Attempt<T>>,
     ) -> Result<T> {
+        let mut place = None;
         loop {
             patience.check()?;
             let heard = self.wakes.listen();
@@ -248,26 +293,14 @@ impl Inbox {
                 return Err(Error::new(ErrorKind::WouldBlock, error.message())
                     .with_os_errno(error.os_errno()));
             }
-            let look = || {
-                Ok(if self.wakes.listen() == heard {
-                    Look::NotYet
-                } else {
-                    Look::There(())
-                })
+            let place = line.map(|line| &*place.get_or_insert_with(|| line.join(patience)));
+            let is_woken = match place.filter(|place| !place.is_first()) {
+                Some(place) => place.wait_until_first(patience)?,
+                None => self.sleep(&channel, heard, patience)?,
             };
-            let woken = wait_for(
-                patience,
-                "",
-                |bell| channel.sleepers.enlist(Arc::clone(bell) as _),
-                look,
-            );
-            woken.map_err(|e| {
-                if e.kind() == ErrorKind::TimedOut {
-                    give_up()
-                } else {
-                    e
-                }
-            })?;
+            if !is_woken {
+                return Err(give_up());
+            }
         }
     }
 

@@ -53,6 +53,9 @@ pub(in crate::store) trait Link: Send + Sync {
     fn take_lock_for_salvage(&self) -> Option<Box<dyn FileLock>> {
         None
     }
+    /// Does the work of a clean close during which calls may continue.
+    fn prepare_close(&self) {}
+
     fn close(&self, is_clean: bool) -> Result<()>;
 }
 

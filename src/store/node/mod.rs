@@ -8,6 +8,7 @@ mod inbox;
 mod link;
 mod owner;
 mod presence;
+mod relay;
 mod server;
 #[cfg(feature = "sim")]
 pub(super) mod sim;
@@ -67,6 +68,7 @@ pub(super) struct Node {
     election: Mutex<Election>,
     members: Mutex<BTreeMap<u32, Weak<Member>>>,
     next_member: AtomicU32,
+    next_transaction: AtomicU64,
     presence: Arc<Presence>,
     thread: Mutex<Option<JoinHandle<()>>>,
 }
@@ -99,9 +101,11 @@ impl Node {
         if let Setting::Limit(limit) = options.max_bytes {
             crate::io::check_limit(&host.dir, None, limit)?;
         }
-        if !options.read_only {
+        // The owner syncs the name of an existing directory.
+        let exists = crate::io::exists(&*host.fs, &host.dir)?;
+        if !exists && !options.read_only {
             create_dir_all(&*host.fs, &host.dir)?;
-        } else if !crate::io::exists(&*host.fs, &host.dir)? {
+        } else if !exists {
             let text = format!(
                 "{} does not exist, and a read-only store creates nothing; check the path",
                 host.dir.display()
@@ -129,6 +133,7 @@ impl Node {
             election: Mutex::default(),
             members: Mutex::default(),
             next_member: AtomicU32::new(1),
+            next_transaction: AtomicU64::new(0),
             presence,
             thread: Mutex::default(),
             host,
@@ -389,6 +394,10 @@ impl Node {
         })
     }
 
+    pub(super) fn number_transaction(&self) -> u64 {
+        self.next_transaction.fetch_add(1, SeqCst)
+    }
+
     pub(super) fn register(&self, number: u32, member: &Arc<Member>) {
         self.members
             .lock()
@@ -427,6 +436,9 @@ impl Node {
 
     /// Waits for the running calls. Unless `is_clean`, it ends as a killed process would.
     pub(super) fn close(&self, is_clean: bool) -> Result<()> {
+        if is_clean {
+            self.link().inspect(|link| link.prepare_close());
+        }
         self.inbox.close();
         let thread = self.thread.lock().take();
         drop(thread.map(JoinHandle::join));

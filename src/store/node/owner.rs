@@ -203,6 +203,10 @@ impl Link for Owner {
         lock.map(|lock| lock.held)
     }
 
+    fn prepare_close(&self) {
+        self.engine.compact_tables();
+    }
+
     fn close(&self, is_clean: bool) -> Result<()> {
         self.engine.retire();
         if self.presence.check().is_err() {

@@ -1,4 +1,5 @@
-//! Serves other processes. One thread polls all sockets and never waits for a client; a bounded pool executes the requests.
+//! Serves other processes. One thread polls all sockets and never waits for a client; a bounded pool executes the requests,
+//! apart from a quick one that arrives alone ([`Relay`]).
 
 use std::collections::VecDeque;
 use std::path::PathBuf;
@@ -11,9 +12,10 @@ use parking_lot::Mutex;
 
 use super::connection::{CHUNK_BYTES, Incoming, Outgoing};
 use super::link::Listener;
+use super::relay::Relay;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::store_file::{OWNER_LOCK, SOCKET};
-use crate::io::socket::{Interest, Socket, poll};
+use crate::io::socket::{EagerPoll, Interest, Socket, poll};
 use crate::io::{Bell, Deadline, EventFd, FileIdentity, FileSystem, default_max_open, thread};
 use crate::store::engine::{Engine, Host, Peer, Session};
 use crate::store::protocol::wire::{Wire, decode, first_number};
@@ -33,7 +35,8 @@ const PATIENCE: Duration = Duration::from_secs(5);
 /// Dropping it replies to the running requests, and tells each client that the others were not executed.
 pub(super) struct Server {
     shared: Arc<Shared>,
-    thread: Option<JoinHandle<()>>,
+    /// They take turns at polling.
+    threads: Vec<JoinHandle<()>>,
     fs: Arc<dyn FileSystem>,
     path: PathBuf,
     /// That of the socket's file.
@@ -47,7 +50,24 @@ struct Shared {
     is_stopping: AtomicBool,
     /// The memory of the requests that are queued or running. None is started while it exceeds [`BYTES_MAX`].
     running_bytes: AtomicUsize,
+    /// How many requests are queued or running.
+    running: AtomicUsize,
     pool: Mutex<Pool>,
+    relay: Relay<Box<Poller>>,
+}
+
+/// What the polling thread owns.
+struct Poller {
+    listener: Socket,
+    /// The inode of the directory.
+    directory: u64,
+    all: Vec<Connection>,
+    capacity: usize,
+    /// Until when no connection is accepted.
+    rest_until: Option<Deadline>,
+    interests: Vec<Interest>,
+    chunk: Vec<u8>,
+    eager: EagerPoll,
 }
 
 #[derive(Default)]
@@ -143,8 +163,8 @@ impl Connection {
         ));
     }
 
-    /// Starts the requests that have arrived.
-    fn dispatch(&mut self, shared: &Arc<Shared>) {
+    /// Adds the requests that have arrived to `ready`. They count as running.
+    fn dispatch(&mut self, shared: &Shared, ready: &mut Vec<Task>) {
         while self.line.takes_requests() && shared.running_bytes.load(SeqCst) <= BYTES_MAX {
             if let Some(hello) = &self.hello {
                 self.session = shared.engine.attach(hello, Arc::clone(&self.line) as _);
@@ -187,13 +207,18 @@ impl Connection {
                 .take(|frame| decode(frame, REQUEST_BYTES_MAX).ok_or_else(|| first_number(frame)))
             {
                 None => return,
-                Some(Ok(((number, call), bytes))) => shared.submit(Task {
-                    line: Arc::clone(&self.line),
-                    session,
-                    number,
-                    call,
-                    bytes,
-                }),
+                Some(Ok(((number, call), bytes))) => {
+                    self.line.running.fetch_add(1, SeqCst);
+                    shared.running.fetch_add(1, SeqCst);
+                    shared.running_bytes.fetch_add(bytes, SeqCst);
+                    ready.push(Task {
+                        line: Arc::clone(&self.line),
+                        session,
+                        number,
+                        call,
+                        bytes,
+                    });
+                }
                 Some(Err(number)) => self.refuse(
                     number,
                     ErrorKind::InvalidArgument,
@@ -226,8 +251,6 @@ impl Connection {
 
 impl Shared {
     fn submit(self: &Arc<Self>, task: Task) {
-        task.line.running.fetch_add(1, SeqCst);
-        self.running_bytes.fetch_add(task.bytes, SeqCst);
         let mut pool = self.pool.lock();
         let idle = pool.idle.pop();
         if idle.is_none() && pool.threads.len() < THREADS_MAX {
@@ -280,6 +303,7 @@ impl Shared {
             Some(reply) => line.send(&Response::Reply(*number, reply)),
             None => line.is_ending.store(true, SeqCst),
         }
+        self.running.fetch_sub(1, SeqCst);
         let was_busy = self.running_bytes.fetch_sub(*bytes, SeqCst) > BYTES_MAX;
         if line.running.fetch_sub(1, SeqCst) == RUNNING_MAX
             || was_busy
@@ -313,77 +337,105 @@ impl Shared {
         })
     }
 
-    fn serve(self: &Arc<Self>, listener: &Socket, directory: u64) {
-        let (mut all, mut interests, mut chunk) =
-            (Vec::<Connection>::new(), Vec::new(), vec![0; CHUNK_BYTES]);
-        let (capacity, mut rest_until) = (
-            (default_max_open() / 3).min(CONNECTIONS_MAX),
-            None::<Deadline>,
-        );
+    /// Runs on both polling threads, one of which starts with the `poller`.
+    fn serve(self: &Arc<Self>, mut poller: Option<Box<Poller>>) {
+        let mut expects_request = false;
+        while let Some(mut own) = poller.take().or_else(|| self.relay.stand_by()) {
+            let Some(task) = own.serve(self, expects_request) else {
+                return self.relay.end();
+            };
+            poller = self.relay.park_during(own, || self.execute(&task));
+            expects_request = poller.is_some();
+        }
+    }
+}
+
+impl Poller {
+    /// Polls until there is a request for this thread to execute. Returns `None` once the server has stopped.
+    fn serve(&mut self, shared: &Arc<Shared>, mut expects_request: bool) -> Option<Task> {
+        let mut ready = Vec::new();
         loop {
-            let is_stopping = self.is_stopping.load(SeqCst);
-            for connection in &mut all {
+            let is_stopping = shared.is_stopping.load(SeqCst);
+            for connection in &mut self.all {
                 if is_stopping {
                     connection.end();
                 } else {
-                    connection.dispatch(self);
+                    connection.dispatch(shared, &mut ready);
                 }
             }
-            shed(&mut all);
-            all.retain_mut(|connection| connection.is_alive(&self.engine));
-            if is_stopping && all.is_empty() {
-                return;
-            }
-            rest_until.take_if(|until| until.has_passed());
-            interests.clear();
-            interests.extend([
-                Interest::new(self.event.raw_fd(), true, false),
-                Interest::new(
-                    listener.raw_fd(),
-                    !is_stopping && rest_until.is_none(),
-                    false,
-                ),
-            ]);
-            interests.extend(all.iter().map(|Connection { line, incoming, .. }| {
-                Interest::new(
-                    line.socket.raw_fd(),
-                    line.takes_requests() && !incoming.has_frame(),
-                    line.unsent() > 0,
-                )
-            }));
-            poll(
-                &mut interests,
-                all.iter()
-                    .map(|connection| connection.deadline)
-                    .chain(rest_until)
-                    .min()
-                    .unwrap_or(Deadline::NEVER),
-            );
-            if interests[0].is_ready() {
-                self.event.clear();
-            }
-            for (connection, _) in all
-                .iter_mut()
-                .zip(&interests[2..])
-                .filter(|(_, interest)| interest.is_ready())
+            shed(&mut self.all);
+            self.all
+                .retain_mut(|connection| connection.is_alive(&shared.engine));
+            if let [only] = &ready[..]
+                && only.call.request.is_quick()
+                && shared.running.load(SeqCst) == 1
+                && shared.relay.is_ready()
             {
-                let line = &connection.line;
-                line.outgoing.lock().flush(&line.socket);
-                if line.takes_requests()
-                    && !connection.incoming.has_frame()
-                    && !connection.incoming.fill(&line.socket, &mut chunk)
-                {
-                    connection.end();
-                }
+                return ready.pop();
             }
-            match interests[1].is_ready().then(|| listener.accept()) {
-                Some(Ok(socket)) => {
-                    all.extend(self.greet(socket, directory, all.len() >= capacity));
-                }
-                // The application may have used up its descriptors.
-                Some(Err(_)) => rest_until = Some(Deadline::within(Duration::from_millis(20))),
-                None => {}
+            ready.drain(..).for_each(|task| shared.submit(task));
+            if is_stopping && self.all.is_empty() {
+                return None;
             }
+            self.wait(shared, is_stopping, std::mem::take(&mut expects_request));
+            self.transfer(shared);
+        }
+    }
+
+    /// Waits for the event, the listener and the connections, which are the `interests` in this order.
+    fn wait(&mut self, shared: &Shared, is_stopping: bool, expects_request: bool) {
+        self.rest_until.take_if(|until| until.has_passed());
+        let accepts = !is_stopping && self.rest_until.is_none();
+        self.interests.clear();
+        self.interests.extend([
+            Interest::new(shared.event.raw_fd(), true, false),
+            Interest::new(self.listener.raw_fd(), accepts, false),
+        ]);
+        for Connection { line, incoming, .. } in &self.all {
+            let reads = line.takes_requests() && !incoming.has_frame();
+            self.interests.push(Interest::new(
+                line.socket.raw_fd(),
+                reads,
+                line.unsent() > 0,
+            ));
+        }
+        let deadlines = self.all.iter().map(|connection| connection.deadline);
+        let deadline = deadlines
+            .chain(self.rest_until)
+            .min()
+            .unwrap_or(Deadline::NEVER);
+        if expects_request {
+            self.eager.poll(&mut self.interests, deadline);
+        } else {
+            poll(&mut self.interests, deadline);
+        }
+    }
+
+    /// Reads, writes and accepts what [`Self::wait`] has found ready.
+    fn transfer(&mut self, shared: &Shared) {
+        if self.interests[0].is_ready() {
+            shared.event.clear();
+        }
+        let polled = self.all.iter_mut().zip(&self.interests[2..]);
+        for (connection, _) in polled.filter(|(_, interest)| interest.is_ready()) {
+            let line = &connection.line;
+            line.outgoing.lock().flush(&line.socket);
+            if line.takes_requests()
+                && !connection.incoming.has_frame()
+                && !connection.incoming.fill(&line.socket, &mut self.chunk)
+            {
+                connection.end();
+            }
+        }
+        match self.interests[1].is_ready().then(|| self.listener.accept()) {
+            Some(Ok(socket)) => {
+                let is_full = self.all.len() >= self.capacity;
+                self.all
+                    .extend(shared.greet(socket, self.directory, is_full));
+            }
+            // The application may have used up its descriptors.
+            Some(Err(_)) => self.rest_until = Some(Deadline::within(Duration::from_millis(20))),
+            None => {}
         }
     }
 }
@@ -408,23 +460,36 @@ impl Server {
             event: Arc::new(EventFd::new()?),
             is_stopping: false.into(),
             running_bytes: 0.into(),
+            running: 0.into(),
             pool: Mutex::default(),
+            relay: Relay::new(),
         });
         let mut server = Self {
             shared: Arc::clone(&shared),
-            thread: None,
+            threads: Vec::new(),
             fs: Arc::clone(&host.fs),
             path: host.dir.join(SOCKET),
             identity: None,
         };
-        let (listener, directory) = (
-            Socket::listen(&server.path, &host.dir.join(OWNER_LOCK))?,
-            host.fs.stat(&host.dir)?.identity.inode,
-        );
+        let poller = Box::new(Poller {
+            listener: Socket::listen(&server.path, &host.dir.join(OWNER_LOCK))?,
+            directory: host.fs.stat(&host.dir)?.identity.inode,
+            all: Vec::new(),
+            capacity: (default_max_open() / 3).min(CONNECTIONS_MAX),
+            rest_until: None,
+            interests: Vec::new(),
+            chunk: vec![0; CHUNK_BYTES],
+            eager: EagerPoll::default(),
+        });
         server.identity = Some(host.fs.stat(&server.path)?.identity);
-        server.thread = Some(thread::spawn("klog-server", move || {
-            shared.serve(&listener, directory);
+        let second = Arc::clone(&shared);
+        server.threads.push(thread::spawn("klog-server", move || {
+            shared.serve(Some(poller))
         })?);
+        // Without a second thread, the pool executes all requests.
+        server
+            .threads
+            .extend(thread::spawn("klog-server", move || second.serve(None)));
         Ok(server)
     }
 }
@@ -445,7 +510,9 @@ impl Drop for Server {
         let _ = self.fs.remove_file(&self.path);
         self.shared.is_stopping.store(true, SeqCst);
         self.shared.event.set();
-        drop(self.thread.take().map(JoinHandle::join));
+        for thread in self.threads.drain(..) {
+            let _ = thread.join();
+        }
         let pool = std::mem::replace(
             &mut *self.shared.pool.lock(),
             Pool {

@@ -16,6 +16,8 @@ pub(in crate::store) struct Call<'a> {
     pub(in crate::store) wants_view: bool,
     /// Whether a job waits for the write.
     pub(in crate::store) is_in_handler: bool,
+    /// The transaction that a get or a write belongs to, if that takes turns with others.
+    pub(in crate::store) contender: Option<Contender>,
 }
 
 /// A [`Call`] as it was decoded.
@@ -26,6 +28,16 @@ pub(in crate::store) struct OwnedCall {
     pub(in crate::store) views: Vec<Option<View>>,
     pub(in crate::store) wants_view: bool,
     pub(in crate::store) is_in_handler: bool,
+    pub(in crate::store) contender: Option<Contender>,
+}
+
+/// A transaction that takes turns with others that want the same key.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::store) struct Contender {
+    /// No other transaction of the session has it.
+    pub(in crate::store) number: u64,
+    /// Whether the reply to a get may be `Empty`. The session is then woken on the transaction's channel.
+    pub(in crate::store) may_wait: bool,
 }
 
 /// Where the owner writes the [receipt](super::receipt) of a call, in the session file of its client.
@@ -75,6 +87,7 @@ impl<'a> Call<'a> {
             views: &[],
             wants_view: false,
             is_in_handler: false,
+            contender: None,
         }
     }
 
@@ -87,6 +100,7 @@ impl<'a> Call<'a> {
             && self.views.iter().all(Option::is_none)
             && !self.wants_view
             && !self.is_in_handler
+            && self.contender.is_none()
     }
 }
 
@@ -98,6 +112,7 @@ impl OwnedCall {
             views: &self.views,
             wants_view: self.wants_view,
             is_in_handler: self.is_in_handler,
+            contender: self.contender,
         }
     }
 }

@@ -10,6 +10,7 @@ mod tests;
 pub(super) mod wire;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::{Delivery, Message, Nack, Position, Status, SubscribeOptions, Token, TopicOptions};
 use crate::config::TopicKind;
@@ -18,7 +19,7 @@ use crate::format::group_notes::MemberId;
 use crate::format::uuid::Uuid;
 use crate::types::Offset;
 
-pub(super) use call::{Call, DeferredSends, OwnedCall, Stretch, Ticket, View};
+pub(super) use call::{Call, Contender, DeferredSends, OwnedCall, Stretch, Ticket, View};
 
 /// Processes of two versions refuse each other, so it never changes. Additions raise [`REVISION`].
 pub(super) const VERSION: u32 = 1;
@@ -33,6 +34,13 @@ pub(super) const SPACE: &str = "";
 pub(super) const REPLACED: &str = "!replaced";
 /// What precedes the kind and the text of a warning for a session. A handle of revision 0 ignores both of these wake-ups.
 pub(super) const WARNING: &str = "!warning ";
+/// How long a transaction keeps the others from a contended key.
+pub(super) const TURN: Duration = Duration::from_millis(50);
+
+/// What a session is woken with when a [`Contender`] gets its turn.
+pub(super) fn turn_channel(number: u64) -> String {
+    format!("!turn {number}")
+}
 
 /// The owner's first frame. `version` stays its first field.
 #[derive(Debug)]
@@ -163,7 +171,7 @@ pub(super) enum Request {
 #[derive(Debug)]
 pub(super) enum Reply {
     Done,
-    /// There is no record yet.
+    /// There is no record yet, or it is not the turn of a transaction.
     Empty,
     /// There is no space yet.
     Full(Error),
@@ -228,6 +236,14 @@ impl Request {
             }
             _ => true,
         }
+    }
+
+    /// Whether it usually ends within microseconds.
+    pub(super) fn is_quick(&self) -> bool {
+        matches!(
+            self,
+            Self::Get(..) | Self::Fetch(..) | Self::Take(..) | Self::Answer(..)
+        )
     }
 
     pub(super) fn only_reads(&self) -> bool {

@@ -245,6 +245,7 @@ fn requests_keep_their_bytes() {
         views: Vec::new(),
         wants_view: false,
         is_in_handler: false,
+        contender: None,
     };
     let numbered = requests.map(|(name, request)| (name, (68_u64, plain(request))));
     check("request", numbered.into());
@@ -319,6 +320,10 @@ fn the_additions_of_revision_1_keep_their_bytes() {
         views: vec![Some(view.clone()), None],
         wants_view: false,
         is_in_handler: true,
+        contender: Some(super::Contender {
+            number: 92,
+            may_wait: true,
+        }),
     };
     check("revision-1/call", vec![("write", call)]);
     let replies = [

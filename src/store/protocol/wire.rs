@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use super::receipt::{Appended, Intent, Sent};
 use super::{
-    Admin, Call, Condition, DeferredSends, Greeting, Hello, OwnedCall, Place, Progress, Reader,
-    Reply, Request, Response, Stretch, Take, Ticket, View, Write,
+    Admin, Call, Condition, Contender, DeferredSends, Greeting, Hello, OwnedCall, Place, Progress,
+    Reader, Reply, Request, Response, Stretch, Take, Ticket, View, Write,
 };
 use crate::config::TopicKind;
 use crate::error::{Error, ErrorKind, Result};
@@ -192,6 +192,7 @@ impl Call<'_> {
             self.views.iter().for_each(|view| view.put(out));
             self.wants_view.put(out);
             self.is_in_handler.put(out);
+            self.contender.put(out);
         }
         self.request.put(out);
     }
@@ -210,6 +211,7 @@ impl Wire for OwnedCall {
                 views: Wire::get(input)?,
                 wants_view: Wire::get(input)?,
                 is_in_handler: Wire::get(input)?,
+                contender: Wire::get(input)?,
                 request: Wire::get(input)?,
             });
         }
@@ -219,6 +221,7 @@ impl Wire for OwnedCall {
             views: Vec::new(),
             wants_view: false,
             is_in_handler: false,
+            contender: None,
             request: Wire::get(input)?,
         })
     }
@@ -315,6 +318,7 @@ structs! {
     Write { sends, conditions, acks }
     Ticket { id, inode, position, bytes, is_repeated }
     View { instance, writers }
+    Contender { number, may_wait }
     Stretch { instance, lane, writer }
     DeferredSends { topic, stretch, last }
     Sent { instance, partitions, unkeyed, appended }

@@ -73,17 +73,20 @@ fn the_reader_and_a_recovery_know_what_the_owner_knows() {
     let owned = t0(&owner);
     let compare = |disk: &SimFs, access| ensure_same(&owned, &t0(&open(disk, access)));
     compare(&disk, Access::ReadOnly);
-    grow(&owned, 5);
-    owner.checkpoint().unwrap();
-    compare(&disk, Access::ReadOnly);
+    for _ in 0..3 {
+        grow(&owned, 5);
+        owner.checkpoint().unwrap();
+        compare(&disk, Access::ReadOnly);
+    }
     compare(&disk.after_power_cut(1), Access::Own);
+    // The previous snapshot stays, for a crash before the checkpoint covers the new one.
     let files = disk.list(&owned.dir()).unwrap();
     assert_eq!(
         files
             .iter()
             .filter(|file| file.name.to_str().unwrap().contains(".snapshot"))
             .count(),
-        1
+        2
     );
 
     let stopped = disk.after_kill();

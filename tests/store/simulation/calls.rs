@@ -21,7 +21,7 @@ pub(super) enum Call {
     Tick,
 }
 
-fn message(record: &Rec) -> Message {
+pub(super) fn message(record: &Rec) -> Message {
     with(|made: &mut Message| {
         (made.key, made.value, made.timestamp) = (
             record.key.map(|key| vec![key]),
@@ -125,9 +125,9 @@ impl Call {
     pub(super) fn interrupted(&self, before: &Model) -> Model {
         let mut model = before.clone();
         match self {
-            Self::Send(write) => model.pending = Some(write.clone()),
+            Self::Send(write) => model.pending = vec![write.clone()],
             Self::Transfer(write, _) => {
-                model.pending = Some(write.clone());
+                model.pending = vec![write.clone()];
                 model.blur();
             }
             Self::Answer(ack, _, None) => model.acknowledge(*ack, Finished::Maybe),

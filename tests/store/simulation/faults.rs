@@ -324,7 +324,7 @@ impl Run {
             _ => self.note("error", at),
         }
         // Any other error means that nothing was stored.
-        unknown.pending.take_if(|_| !may_be_stored);
+        unknown.pending.retain(|_| may_be_stored);
         self.world.model = unknown;
         Vec::new()
     }

@@ -9,6 +9,7 @@ mod calls;
 mod faults;
 mod model;
 mod situations;
+mod syncs;
 mod world;
 
 use std::cell::RefCell;
@@ -225,6 +226,8 @@ impl Run {
             "deployment",
             "purge",
             "max age",
+            "shared sync",
+            "power cut after a kill",
         ]);
         self.note(what, at);
         let (store, world) = (self.world.store(at), &mut self.world);
@@ -254,6 +257,8 @@ impl Run {
             "long wait" => self.pass_waiting_jobs(at),
             "outage" => self.outage(at),
             "hot key" => self.hot_key(at),
+            "shared sync" => self.share_sync(at),
+            "power cut after a kill" => self.cut_power_after_kill(at),
             "deployment" => self.deployment(at),
             "purge" | "max age" => self.lose_oldest_jobs(at, what == "max age"),
             "backup" => {
@@ -346,6 +351,8 @@ fn every_rule_of_the_store_holds() {
         "job that sends a job",
         "record removed from the queue",
         "power cut in a long wait",
+        "power cut in a shared sync",
+        "power cut after a recovery that skipped syncs",
         "error",
         "error with unknown outcome",
         "timeout in send",

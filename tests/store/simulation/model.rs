@@ -116,9 +116,9 @@ pub(super) struct Model {
     pub(super) letters: Vec<Rec>,
     pub(super) requeued: usize,
     pub(super) table: BTreeMap<u8, Rec>,
-    /// A write whose outcome the next audit finds out.
-    pub(super) pending: Option<Write>,
-    /// Whether that write may be stored without a sync, because its owner lives and its process defers syncs.
+    /// The writes whose outcomes the next audit finds out.
+    pub(super) pending: Vec<Write>,
+    /// Whether they may be stored without a sync, because their owner lives and their process defers syncs.
     pub(super) is_pending_deferred: bool,
     pub(super) limit: Option<u64>,
     pub(super) was_limited: bool,

@@ -18,7 +18,13 @@ const LONG_JOBS: usize = 8;
 
 impl Run {
     /// Returns whether the store has taken them.
-    fn send_jobs(&mut self, at: usize, count: usize, key: Option<u8>, bytes: usize) -> bool {
+    pub(super) fn send_jobs(
+        &mut self,
+        at: usize,
+        count: usize,
+        key: Option<u8>,
+        bytes: usize,
+    ) -> bool {
         let ids = self.next_id + 1..=self.next_id + count as i64;
         self.next_id = *ids.end();
         let bytes = Some(bytes);

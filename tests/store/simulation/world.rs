@@ -9,7 +9,7 @@ use klog::store::{
 use klog::{Access, CursorOptions, Offset, Store, TopicPartition};
 
 use super::model::{
-    ATTEMPTS, Ack, DEAD, DELAY_MS, Finished, LONG_DELAY_MS, Model, Name, Partition, Rec,
+    ATTEMPTS, Ack, DEAD, DELAY_MS, Finished, LONG_DELAY_MS, Model, Name, Partition, Rec, Write,
 };
 use crate::setup::*;
 use crate::support::random::Random;
@@ -269,7 +269,7 @@ impl World {
         super::count("exception to progress");
     }
 
-    /// Compares the files with the model, and settles a pending write.
+    /// Compares the files with the model, and settles the pending writes.
     pub(super) fn audit(&mut self, may_have_lost: bool) {
         let store = self.any_store();
         assert!(
@@ -285,8 +285,9 @@ impl World {
         self.find_letters();
         let (manager, model) = (self.sim.manager(Access::ReadOnly, &[]), &mut self.model);
         let is_durable = !std::mem::take(&mut model.is_pending_deferred);
-        let (pending, mut stored, mut starts) =
-            (model.pending.take().unwrap_or_default(), 0, Vec::new());
+        let pending = std::mem::take(&mut model.pending);
+        let mut stored = vec![0; pending.len()];
+        let mut starts = Vec::new();
         let mut removed = Vec::new();
         for (topic, number) in model.partitions.keys().copied().collect::<Vec<_>>() {
             let log = manager.log(&TopicPartition::new(topic, number)).unwrap();
@@ -309,9 +310,10 @@ impl World {
             let mut missing: BTreeSet<_> = (start..end).collect();
             while let Some(record) = cursor.next_records(1).unwrap().get(0) {
                 let found = Rec::new(record.timestamp.0, record.key, record.value);
-                if pending.records.contains(&(topic, found.clone())) {
+                let has_it = |write: &Write| write.records.contains(&(topic, found.clone()));
+                if let Some(index) = pending.iter().position(has_it) {
                     model.append(topic, (number, record.offset.0), &found, is_durable);
-                    stored += 1;
+                    stored[index] += 1;
                 }
                 assert_eq!(
                     model
@@ -333,14 +335,15 @@ impl World {
             }
             starts.push((topic, number, start));
         }
-        assert!(
-            stored == 0 || stored == pending.records.len(),
-            "{stored} records of {pending:?} are stored"
-        );
-        pending
-            .ack
-            .filter(|_| stored > 0)
-            .inspect(|ack| model.acknowledge(*ack, Finished::Yes));
+        for (write, stored) in pending.iter().zip(stored) {
+            assert!(
+                stored == 0 || stored == write.records.len(),
+                "{stored} records of {write:?} are stored"
+            );
+            if let Some(ack) = write.ack.filter(|_| stored > 0) {
+                model.acknowledge(ack, Finished::Yes);
+            }
+        }
         for id in removed {
             model.remove(id);
         }
@@ -513,7 +516,7 @@ impl World {
                     .blocked
                     .is_some()
             {
-                self.check_refusal(&super::model::Write::default());
+                self.check_refusal(&Write::default());
                 self.set_limit(0, None);
             }
         }
@@ -548,7 +551,7 @@ impl World {
     }
 
     /// A write may be refused only if the live data and twice the write exceed half of a limit.
-    pub(super) fn check_refusal(&self, write: &super::model::Write) {
+    pub(super) fn check_refusal(&self, write: &Write) {
         let bytes = 2 * write
             .records
             .iter()

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use super::{Acks, Target};
+use super::Acks;
+use super::batches::Target;
 use crate::config::TopicKind;
 use crate::error::{Error, ErrorKind, Result};
 use crate::io::Request;

@@ -1,0 +1,64 @@
+//! The writer's steps in a clean shutdown. It syncs only what has changed, so a log that was not used costs no sync.
+
+use std::sync::{Arc, Weak};
+
+use super::WriterGuard;
+use crate::error::Result;
+use crate::log::producer_log::Durability;
+use crate::log::published::Version;
+use crate::segment::{FileChanges, Segment, sync_if_exists};
+use crate::types::Offset;
+
+/// The state of a log whose files were all durable.
+#[derive(Debug)]
+pub(super) struct AtLoad {
+    active: Weak<Segment>,
+    version: Version,
+    end: Offset,
+}
+
+impl AtLoad {
+    pub(super) fn of(writer: &WriterGuard<'_>) -> Self {
+        Self {
+            active: Arc::downgrade(writer.active()),
+            version: writer.published.version(),
+            end: writer.end(),
+        }
+    }
+}
+
+impl WriterGuard<'_> {
+    /// The changes to the finished active segment, if nothing else of the log can be unsynced. Otherwise all its files need a sync.
+    pub(crate) fn only_changes(&self) -> Result<Option<FileChanges>> {
+        let Some(at_load) = &self.state.at_load else {
+            return Ok(None);
+        };
+        let is_only_appended = at_load.active.as_ptr() == Arc::as_ptr(self.active())
+            && at_load.version == self.published.version()
+            && !self.state.sync.has_stray_snapshot()
+            // An append may have created the transaction index.
+            && (at_load.end == self.end() || self.active().aborted_txns()?.is_empty());
+        Ok(is_only_appended.then(|| self.state.active.changes()))
+    }
+
+    /// Stores the leader epochs and a producer snapshot. `is_only_appended` is whether [`Self::only_changes`] has returned any.
+    pub(crate) fn store_for_close(&mut self, is_only_appended: bool) -> Result<()> {
+        let range = self.rebuild_range();
+        let base = self.active().base_offset();
+        let state = &mut *self.state;
+        state.epochs.store()?;
+        state.producers.set_map_end(state.end);
+        if !is_only_appended || !state.producers.reuse_snapshot(base)? {
+            match state.producers.current_snapshot() {
+                // A recovery or a summary may have left it unsynced.
+                Some(path) => sync_if_exists(self.local.fs(), &path)?,
+                None => state.producers.take_snapshot(Durability::Synced)?,
+            }
+            self.local.sync_dir()?;
+        }
+        // The snapshots that the next load would remove, so that it finds nothing to do. This need not be durable.
+        let segments = self.published.segments();
+        let bases: Vec<_> = segments.iter().map(|s| s.base_offset()).collect();
+        state.producers.tidy(&bases, range)
+    }
+}

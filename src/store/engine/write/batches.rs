@@ -1,0 +1,160 @@
+//! Checks the records of a write, and divides them into batches.
+
+use std::sync::Arc;
+
+use crate::config::TopicKind;
+use crate::error::{Error, ErrorKind, Result};
+use crate::format::builder::BatchBuilder;
+use crate::log::Log;
+use crate::store::Message;
+use crate::store::engine::catalog::Topic;
+use crate::store::engine::receipts::PlannedSend;
+use crate::types::TimestampMs;
+
+const BATCH_HEADER_BYTES: usize = 61;
+/// A get verifies the whole batch of its record, unless that is large and uncompressed.
+const TABLE_BATCH_BYTES: usize = 1024;
+/// The largest compressed batch of a table that saves a deferred send its sync.
+const COMPRESSED_TABLE_BATCH_BYTES: usize = 32 << 10;
+
+/// The records of one batch, each with its index in the write.
+pub(super) struct Chunk<'w> {
+    pub(super) lane: usize,
+    pub(super) records: Vec<(usize, &'w Message)>,
+    bytes: usize,
+}
+
+/// What a write sends to one topic.
+pub(super) struct Target<'w> {
+    pub(super) topic: Arc<Topic>,
+    pub(super) chunks: Vec<Chunk<'w>>,
+    /// The lane of the records without a key.
+    unkeyed: usize,
+    pub(super) only_deletes: bool,
+}
+
+impl Chunk<'_> {
+    pub(super) fn fill(&self, builder: &mut BatchBuilder, now: TimestampMs) -> Result<()> {
+        self.records.iter().try_for_each(|(_, one)| {
+            builder.push(
+                one.timestamp.map_or(now, TimestampMs),
+                one.key.as_deref(),
+                one.value.as_deref(),
+                one.header_refs(),
+            )
+        })
+    }
+}
+
+impl<'w> Target<'w> {
+    /// A send that `defers` its sync is atomic only as one batch, so a table makes an exception for it.
+    pub(super) fn new(
+        topic: Arc<Topic>,
+        records: impl Iterator<Item = (usize, &'w Message)> + Clone,
+        defers: bool,
+    ) -> Result<Self> {
+        if defers && topic.kind() == Some(TopicKind::Table) {
+            let is_compressed = topic.logs[0].compresses();
+            let bytes_max = if is_compressed {
+                COMPRESSED_TABLE_BATCH_BYTES
+            } else {
+                usize::MAX
+            };
+            let whole = Self::divide(Arc::clone(&topic), records.clone(), bytes_max)?;
+            if whole.chunks.len() == 1 {
+                return Ok(whole);
+            }
+        }
+        Self::divide(topic, records, TABLE_BATCH_BYTES)
+    }
+
+    fn divide(
+        topic: Arc<Topic>,
+        records: impl Iterator<Item = (usize, &'w Message)>,
+        table_batch_bytes: usize,
+    ) -> Result<Self> {
+        let (config, name) = (topic.config(), &topic.name);
+        let Some(kind) = config.kind() else {
+            return Err(Error::new(
+                ErrorKind::InvalidConfig,
+                format!("topic {name} has no kind; declare it with one before sending"),
+            ));
+        };
+        let (is_table, limit) = (kind == TopicKind::Table, config.max_message_bytes as usize);
+        // Compression can make a batch a little larger.
+        let batch_bytes = (limit / 8 * 7).min(if is_table {
+            table_batch_bytes
+        } else {
+            usize::MAX
+        });
+        let (mut chunks, mut unkeyed, mut only_deletes) = (Vec::<Chunk<'_>>::new(), None, is_table);
+        let mut open = vec![usize::MAX; topic.logs.len()];
+        for (index, record) in records {
+            let bytes = record.bytes();
+            if bytes + BATCH_HEADER_BYTES > limit {
+                let text = format!(
+                    "record {index} takes {} bytes with its batch, and topic {name} allows {limit}; send less, or raise max.message.bytes",
+                    bytes + BATCH_HEADER_BYTES
+                );
+                return Err(Error::new(ErrorKind::MessageTooLarge, text).at_record(index));
+            }
+            let lane = match &record.key {
+                Some(key) => topic.lane_of(key),
+                None if is_table => {
+                    return Err(Error::invalid_record(format!(
+                        "record {index} has no key, but topic {name} is a table; give it one"
+                    ))
+                    .at_record(index));
+                }
+                None => *unkeyed.get_or_insert_with(|| topic.next_lane()),
+            };
+            only_deletes &= record.value.is_none();
+            if chunks
+                .get(open[lane])
+                .is_none_or(|chunk| chunk.bytes + bytes > batch_bytes)
+            {
+                open[lane] = chunks.len();
+                chunks.push(Chunk {
+                    lane,
+                    records: Vec::new(),
+                    bytes: BATCH_HEADER_BYTES,
+                });
+            }
+            chunks[open[lane]].records.push((index, record));
+            chunks[open[lane]].bytes += bytes;
+        }
+        Ok(Self {
+            topic,
+            chunks,
+            unkeyed: unkeyed.unwrap_or(0),
+            only_deletes,
+        })
+    }
+
+    pub(super) fn plan(&self) -> PlannedSend {
+        let logs = &self.topic.logs;
+        PlannedSend {
+            topic: Arc::clone(&self.topic),
+            unkeyed: logs[self.unkeyed].partition().partition,
+            batches: self
+                .chunks
+                .iter()
+                .map(|chunk| Arc::clone(&logs[chunk.lane]))
+                .collect(),
+        }
+    }
+
+    pub(super) fn bytes(&self) -> u64 {
+        self.chunks.iter().map(|chunk| chunk.bytes as u64).sum()
+    }
+}
+
+/// The batches of a write in their order, each with its log.
+pub(super) fn chunks_of<'t, 'w>(
+    targets: &'t [Target<'w>],
+) -> impl Iterator<Item = (&'t Arc<Log>, &'t Chunk<'w>)> {
+    targets.iter().flat_map(|target| {
+        let chunks = target.chunks.iter();
+        chunks.map(|chunk| (&target.topic.logs[chunk.lane], chunk))
+    })
+}

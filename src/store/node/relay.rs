@@ -1,0 +1,104 @@
+//! Lets the polling thread execute a quick request itself, which saves two handoffs between threads.
+//!
+//! It parks the connections meanwhile. If the request takes long after all, a second thread takes them over, and the two swap roles.
+
+use std::time::Duration;
+
+use parking_lot::Mutex;
+
+use crate::io::{Bell, Deadline};
+
+/// How often the second thread looks while requests are executed in this way. The connections wait at most twice as long.
+const TICK: Duration = Duration::from_millis(1);
+/// After a takeover, all requests go to the pool for this long.
+const PAUSE: Duration = Duration::from_millis(200);
+
+pub(super) struct Relay<T> {
+    state: Mutex<State<T>>,
+    bell: Bell,
+}
+
+struct State<T> {
+    parked: Option<T>,
+    /// How often something was parked.
+    count: u64,
+    standby: Standby,
+    paused_until: Deadline,
+    has_ended: bool,
+}
+
+/// What the second thread does.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Standby {
+    /// It is still executing a request, or has not started.
+    Absent,
+    Sleeping,
+    Ticking,
+}
+
+impl<T> Relay<T> {
+    pub(super) fn new() -> Self {
+        let state = State {
+            parked: None,
+            count: 0,
+            standby: Standby::Absent,
+            paused_until: Deadline::AT_ONCE,
+            has_ended: false,
+        };
+        Self {
+            state: Mutex::new(state),
+            bell: Bell::default(),
+        }
+    }
+
+    /// Whether the polling thread may call [`Self::park_during`]. Only that call changes this to false.
+    pub(super) fn is_ready(&self) -> bool {
+        let state = self.state.lock();
+        state.standby != Standby::Absent && state.paused_until.has_passed()
+    }
+
+    /// Runs `work`. Returns the `connections`, unless the other thread has taken them over.
+    pub(super) fn park_during(&self, connections: T, work: impl FnOnce()) -> Option<T> {
+        let mut state = self.state.lock();
+        state.parked = Some(connections);
+        state.count += 1;
+        let was_sleeping =
+            std::mem::replace(&mut state.standby, Standby::Ticking) == Standby::Sleeping;
+        drop(state);
+        if was_sleeping {
+            self.bell.ring();
+        }
+        work();
+        self.state.lock().parked.take()
+    }
+
+    /// Waits for connections that stay parked for too long. Returns `None` after [`Self::end`].
+    pub(super) fn stand_by(&self) -> Option<T> {
+        let mut seen = None;
+        loop {
+            let heard = self.bell.listen();
+            let mut state = self.state.lock();
+            if state.has_ended {
+                return None;
+            }
+            let is_unchanged = seen.replace(state.count) == Some(state.count);
+            if is_unchanged && let Some(connections) = state.parked.take() {
+                state.standby = Standby::Absent;
+                state.paused_until = Deadline::within(PAUSE);
+                return Some(connections);
+            }
+            if is_unchanged || state.standby == Standby::Absent {
+                state.standby = Standby::Sleeping;
+            }
+            let is_ticking = state.standby == Standby::Ticking;
+            drop(state);
+            self.bell
+                .sleep(heard, Deadline::within_or_never(is_ticking.then_some(TICK)));
+        }
+    }
+
+    pub(super) fn end(&self) {
+        self.state.lock().has_ended = true;
+        self.bell.ring();
+    }
+}

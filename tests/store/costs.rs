@@ -1,0 +1,384 @@
+//! The counts of syncs, bytes and wake-ups. Each holds at ten times the topics or the data too.
+
+use std::path::Path;
+use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
+use std::sync::{Barrier, Mutex};
+use std::time::Duration;
+
+use klog::TopicKind::{History, Queue, Table};
+use klog::io::sim::Counts;
+use klog::store::{Message, SimProcess, StoreOptions, Topic};
+use klog::{SimFs, Store};
+
+use crate::setup::*;
+use crate::support::asleep::sleeps;
+
+const MB: u64 = 1_000_000;
+
+struct Cost {
+    syncs: u64,
+    bytes_read: u64,
+}
+
+fn cost_of(disk: &SimFs, work: impl FnOnce()) -> Cost {
+    let syncs = |counts: &Counts| counts.syncs + counts.dir_syncs;
+    let before = disk.counts();
+    work();
+    let after = disk.counts();
+    Cost {
+        syncs: syncs(&after) - syncs(&before),
+        bytes_read: after.bytes_read - before.bytes_read,
+    }
+}
+
+fn deferring() -> StoreOptions {
+    with(|options: &mut StoreOptions| options.defer_sync = true)
+}
+
+fn fill_topics(store: &Store, count: usize) {
+    for number in 0..count {
+        send(&store.topic(&format!("t{number}"), Queue).unwrap(), "a");
+    }
+}
+
+fn send_and_close(process: &SimProcess) {
+    send(&process.store().topic("t0", Queue).unwrap(), "b");
+    process.store().close().unwrap();
+}
+
+/// Records of 1000 bytes, whose keys are their numbers.
+fn numbered(numbers: std::ops::Range<usize>, fill: u8) -> Vec<Message> {
+    let record = |number: usize| Message::new(number.to_string(), vec![fill; 1000]);
+    numbers.map(record).collect()
+}
+
+fn value(topic: &Topic, key: &str) -> Option<Vec<u8>> {
+    topic.get(key, NOW).unwrap()?.message.value
+}
+
+#[test]
+fn a_short_run_syncs_only_the_topic_that_it_uses() {
+    for topics in [10, 100] {
+        let sim = Sim::new();
+        fill_topics(sim.start().store(), topics);
+        let clean = cost_of(&sim.fs, || send_and_close(&sim.start()));
+        assert!(clean.syncs <= 10, "{} with {topics} topics", clean.syncs);
+        sim.start().kill();
+        let killed = cost_of(&sim.fs, || send_and_close(&sim.start()));
+        assert!(killed.syncs <= 15, "{} with {topics} topics", killed.syncs);
+        let restarted = sim.with_disk(sim.fs.after_power_cut(1)).start();
+        assert_eq!(texts(&read(&restarted.store().named("t0"))), "a b b");
+    }
+}
+
+#[test]
+fn a_takeover_reads_little_of_a_long_history() {
+    for megabytes in [15, 150] {
+        let sim = Sim::new();
+        let owner = sim.start();
+        let history = owner.store().topic("h", History).unwrap();
+        for _ in 0..megabytes * 2 {
+            history.send_all(numbered(0..500, 1), NOW).unwrap();
+            owner.tick();
+        }
+        owner.kill();
+        let takeover = cost_of(&sim.fs, || {
+            let next = sim.start();
+            let position = next.store().named("h").send("k", "v").unwrap();
+            assert_eq!(position.offset.0, megabytes * 1000);
+            next.kill();
+        });
+        assert!(takeover.bytes_read <= 45 * MB, "{}", takeover.bytes_read);
+    }
+}
+
+/// The snapshot that shortens a takeover lies between entries of the journal, which are still replayed.
+#[test]
+fn transactions_on_both_sides_of_a_checkpoint_survive_a_power_cut() {
+    let sim = Sim::new();
+    let owner = sim.start();
+    let store = owner.store();
+    let history = store.topic("h", History).unwrap();
+    let table = store.topic("t", Table).unwrap();
+    let commit = |text: &str| {
+        let outcome = store.update(NOW, |tx| {
+            tx.send(&history, "k", text)?;
+            tx.send(&table, "k", text)
+        });
+        outcome.unwrap();
+    };
+    for _ in 0..10 {
+        history.send_all(numbered(0..500, 1), NOW).unwrap();
+    }
+    commit("before");
+    sim.clock.advance(61_000);
+    owner.tick();
+    let files = sim.fs.files_below(Path::new("/data/h-0"));
+    let mut names = files.iter().map(|(path, _)| path.to_str().unwrap());
+    assert!(names.any(|name| name.ends_with("5001.snapshot")));
+    commit("after");
+    for seed in 0..8 {
+        let restarted = sim.with_disk(sim.fs.after_power_cut(seed)).start();
+        for name in ["h", "t"] {
+            assert_eq!(
+                value(&restarted.store().named(name), "k").unwrap(),
+                b"after"
+            );
+        }
+    }
+}
+
+#[test]
+fn workers_share_the_sync_of_their_transactions() {
+    for workers in [8, 80] {
+        let sim = Sim::new();
+        let process = sim.start();
+        let store = process.store();
+        let queue = store.topic("q", Queue).unwrap();
+        let table = store.topic("t", Table).unwrap();
+        queue.send_all(numbered(0..workers + 1, 1), NOW).unwrap();
+        queue.send("0", "next").unwrap();
+        let jobs = worker(&queue, &retries(3, 0));
+        let mut held = jobs.receive_many(100, NOW).unwrap();
+        let finish = |job: &klog::store::Delivery| {
+            let outcome = store.update(NOW, |tx| {
+                tx.send(&table, job.key.clone().unwrap(), "done")?;
+                tx.ack(job.token)
+            });
+            outcome.unwrap();
+        };
+        // The first transaction creates the journal.
+        finish(&held.pop().unwrap());
+        let shared = cost_of(&sim.fs, || {
+            sim.gate.hold(held.iter().map(|job| || finish(job)), || ());
+        });
+        let syncs = shared.syncs as usize;
+        assert!(syncs * 10 <= workers * 3, "{syncs} for {workers} jobs");
+        assert_eq!(texts(&drain(&jobs)), "next");
+        let restarted = sim.with_disk(sim.fs.after_power_cut(1)).start();
+        assert_eq!(group_status(restarted.store()).lag, 1);
+        assert_eq!(read(&restarted.store().named("t")).len(), workers + 1);
+    }
+}
+
+#[test]
+fn a_get_returns_the_durable_value_while_a_send_waits_for_its_sync() {
+    let sim = Sim::new();
+    let process = sim.start();
+    let table = process.store().topic("t", Table).unwrap();
+    table.send("k", "old").unwrap();
+    assert_eq!(value(&table, "k").unwrap(), b"old");
+    let records = [Message::new("k", "new"), Message::new("added", "new")];
+    let sends = records.map(|record| || table.send_all(vec![record], NOW).unwrap());
+    sim.gate.hold(sends, || {
+        assert!(sim.gate.is_holding());
+        assert_eq!(value(&table, "k").unwrap(), b"old");
+        assert_eq!(value(&table, "added"), None);
+    });
+    assert_eq!(value(&table, "k").unwrap(), b"new");
+    assert_eq!(value(&table, "added").unwrap(), b"new");
+}
+
+#[test]
+fn a_deferred_send_to_a_table_needs_no_sync_and_stays_atomic() {
+    for count in [20, 200] {
+        let sim = Sim::new();
+        let process = sim.start_with(deferring());
+        let table = process.store().topic("t", Table).unwrap();
+        table.send_all(numbered(0..1, 0), NOW).unwrap();
+        process.tick();
+        let sent = cost_of(&sim.fs, || {
+            table.send_all(numbered(0..count, 1), NOW).unwrap();
+        });
+        assert_eq!(sent.syncs, 0);
+        for seed in 0..20 {
+            let restarted = sim.with_disk(sim.fs.after_power_cut(seed)).start();
+            let found = read(&restarted.store().named("t")).len();
+            assert!([1, 1 + count].contains(&found), "{found} of {count}");
+        }
+    }
+}
+
+#[test]
+fn a_get_reads_little_of_a_history_that_was_loaded_in_bulk() {
+    for count in [900, 9000] {
+        let sim = Sim::new();
+        let process = sim.start();
+        let history = process.store().topic("h", History).unwrap();
+        history.send_all(numbered(0..count, 7), NOW).unwrap();
+        let get_all = || {
+            for number in (0..count).map(|number| number * 7919 % count) {
+                let found = history.get(number.to_string(), NOW).unwrap().unwrap();
+                assert_eq!(found.offset.0, number as i64);
+                assert_eq!(found.message.value, Some(vec![7; 1000]));
+            }
+        };
+        let per_get = cost_of(&sim.fs, get_all).bytes_read / count as u64;
+        assert!(per_get <= 32_000, "{per_get} bytes");
+    }
+}
+
+#[test]
+fn a_get_finds_corruption_in_its_piece_of_a_large_batch() {
+    use std::os::unix::fs::FileExt;
+    let dir = tempfile::tempdir().unwrap();
+    let store = Store::open(dir.path()).unwrap();
+    let history = store.topic("h", History).unwrap();
+    history.send_all(numbered(0..500, 7), NOW).unwrap();
+    for key in ["1", "2", "3"] {
+        assert_eq!(value(&history, key), Some(vec![7; 1000]));
+    }
+    let segment = dir.path().join("h-0/00000000000000000000.log");
+    let mut bytes = std::fs::read(&segment).unwrap();
+    let key_at = bytes.windows(3).position(|key| key == b"250").unwrap();
+    bytes[key_at + 100] = 8;
+    let file = std::fs::File::options().write(true).open(segment).unwrap();
+    file.write_all_at(&bytes, 0).unwrap();
+    let error = history.get("250", NOW).unwrap_err();
+    assert!(error.message().contains("corrupt"), "{error:?}");
+}
+
+#[test]
+fn short_runs_keep_a_table_small() {
+    let sim = Sim::new();
+    for run in 1..=100 {
+        let process = sim.start();
+        let table = process.store().topic("t", Table).unwrap();
+        table.send_all(numbered(0..1000, run), NOW).unwrap();
+        process.store().close().unwrap();
+        let bytes = sim.fs.bytes_used_below(Path::new("/data/t-0"));
+        assert!(bytes <= 8 * MB, "{bytes} bytes after {run} runs");
+    }
+    let process = sim.start();
+    assert_eq!(
+        value(&process.store().named("t"), "9"),
+        Some(vec![100; 1000])
+    );
+}
+
+#[test]
+fn transactions_on_one_key_seldom_run_again() {
+    const THREADS: usize = 40;
+    const EACH: usize = 10;
+    both(|store, _| {
+        let table = store.topic("t", Table).unwrap();
+        table.send("k", "0").unwrap();
+        let runs = AtomicUsize::new(0);
+        let start = Barrier::new(THREADS);
+        let increment = || {
+            store.update(&soon(), |tx| {
+                runs.fetch_add(1, SeqCst);
+                let count: usize = text(&tx.get(&table, "k", &soon())?.unwrap())
+                    .parse()
+                    .unwrap();
+                tx.send(&table, "k", (count + 1).to_string())
+            })
+        };
+        std::thread::scope(|threads| {
+            for _ in 0..THREADS {
+                threads.spawn(|| {
+                    start.wait();
+                    (0..EACH).for_each(|_| increment().unwrap());
+                });
+            }
+        });
+        assert_eq!(value(&table, "k").unwrap(), b"400");
+        let runs = runs.into_inner();
+        assert!(runs <= 2 * THREADS * EACH, "{runs} runs");
+    });
+}
+
+/// How often a thread has gone to sleep. `task` is its directory in `/proc`.
+fn sleeps_of(task: impl AsRef<Path>) -> u64 {
+    let status = std::fs::read_to_string(task.as_ref().join("status")).unwrap_or_default();
+    let mut lines = status.lines();
+    let count = lines.find_map(|line| line.strip_prefix("voluntary_ctxt_switches:"));
+    count.map_or(0, |count| count.trim().parse().unwrap())
+}
+
+#[test]
+fn an_idle_owner_seldom_wakes_up() {
+    for topics in [10, 100] {
+        let dir = tempfile::tempdir().unwrap();
+        fill_topics(&Store::open(dir.path()).unwrap(), topics);
+        let owner = owner_of(dir.path());
+        let client = Store::open(dir.path()).unwrap();
+        let tasks = format!("/proc/{}/task", owner_id(&client));
+        let wake_ups = || -> u64 {
+            let tasks = std::fs::read_dir(&tasks).unwrap();
+            tasks.map(|task| sleeps_of(task.unwrap().path())).sum()
+        };
+        // The first passes of the background tasks end in one of these periods.
+        eventually(|| {
+            let before = wake_ups();
+            std::thread::sleep(Duration::from_secs(2));
+            wake_ups().abs_diff(before) <= 10
+        });
+        drop(client);
+        owner.end();
+    }
+}
+
+#[test]
+fn a_job_wakes_few_of_many_idle_workers() {
+    const JOBS: u64 = 10;
+    for workers in [8, 80] {
+        both(|store, _| {
+            let queue = store.topic("q", Queue).unwrap();
+            let jobs = worker(&queue, &retries(3, 0));
+            let ids = Mutex::new(Vec::new());
+            let wake_ups = || -> u64 {
+                let ids = ids.lock().unwrap().clone();
+                let tasks = ids.iter().map(|id| format!("/proc/self/task/{id}"));
+                tasks.map(sleeps_of).sum()
+            };
+            let all_sleep = || {
+                let ids = ids.lock().unwrap().clone();
+                ids.len() == workers && ids.into_iter().all(sleeps)
+            };
+            let work = || {
+                // SAFETY: it takes nothing and never fails.
+                ids.lock().unwrap().push(unsafe { libc::gettid() });
+                while let Ok(job) = jobs.receive(&soon()) {
+                    store.ack(job.token, &soon()).unwrap();
+                }
+            };
+            let per_job = std::thread::scope(|threads| {
+                (0..workers).for_each(|_| _ = threads.spawn(work));
+                eventually(all_sleep);
+                let before = wake_ups();
+                for _ in 0..JOBS {
+                    send(&queue, "a");
+                    eventually(|| group_status(store).lag == 0 && all_sleep());
+                }
+                let per_job = (wake_ups() - before) / JOBS;
+                jobs.close();
+                per_job
+            });
+            assert!(per_job <= 20, "{per_job} with {workers} workers");
+        });
+    }
+}
+
+#[test]
+fn every_request_is_answered_beside_a_slow_get() {
+    let dir = tempfile::tempdir().unwrap();
+    let owner = owner_of(dir.path());
+    let store = Store::open(dir.path()).unwrap();
+    let large = store.topic("large", Table).unwrap();
+    let small = store.topic("small", Table).unwrap();
+    small.send("k", "v").unwrap();
+    // The first get of each round reads all new records, which takes longer than the owner expects.
+    for round in 0..5 {
+        large.send_all(numbered(0..10_000, round), &soon()).unwrap();
+        std::thread::scope(|threads| {
+            let slow = threads.spawn(|| large.get("9999", &soon()).unwrap().unwrap());
+            while !slow.is_finished() {
+                assert_eq!(text(&small.get("k", &soon()).unwrap().unwrap()), "v");
+            }
+            assert_eq!(slow.join().unwrap().message.value, Some(vec![round; 1000]));
+        });
+    }
+    drop(store);
+    owner.end();
+}

@@ -1,0 +1,85 @@
+//! Holds a sync of a simulated disk, so that other calls meet it.
+
+use std::path::Path;
+use std::sync::mpsc;
+use std::sync::{Condvar, Mutex};
+
+use klog::io::{FileOperation, FileWatch};
+
+use crate::support::asleep::sleeps;
+
+#[derive(Debug, Default)]
+pub(crate) struct SyncGate {
+    state: Mutex<State>,
+    opened: Condvar,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+enum State {
+    #[default]
+    Open,
+    /// The next sync waits.
+    Closed,
+    Holding,
+}
+
+impl FileWatch for SyncGate {
+    fn before(&self, operation: FileOperation, _: &Path) -> klog::Result<()> {
+        let mut state = self.state.lock().unwrap();
+        if operation == FileOperation::Sync && *state == State::Closed {
+            *state = State::Holding;
+            drop(
+                self.opened
+                    .wait_while(state, |state| *state == State::Holding),
+            );
+        }
+        Ok(())
+    }
+}
+
+/// Opens the gate also when a test fails.
+struct Opening<'a>(&'a SyncGate);
+
+impl Drop for Opening<'_> {
+    fn drop(&mut self) {
+        *self.0.state.lock().unwrap() = State::Open;
+        self.0.opened.notify_all();
+    }
+}
+
+impl SyncGate {
+    /// Starts each call on a thread once the previous one sleeps or has ended. The first sync waits until all have started and
+    /// `meanwhile` has run.
+    pub(crate) fn hold<T: Send>(
+        &self,
+        calls: impl IntoIterator<Item = impl FnOnce() -> T + Send>,
+        meanwhile: impl FnOnce(),
+    ) -> Vec<T> {
+        *self.state.lock().unwrap() = State::Closed;
+        std::thread::scope(|scope| {
+            let opening = Opening(self);
+            let mut threads = Vec::new();
+            for call in calls {
+                let (tell, told) = mpsc::channel();
+                let thread = scope.spawn(move || {
+                    // SAFETY: it takes nothing and never fails.
+                    tell.send(unsafe { libc::gettid() }).unwrap();
+                    call()
+                });
+                let id = told.recv().unwrap();
+                while !thread.is_finished() && !(self.is_holding() && sleeps(id)) {
+                    std::thread::yield_now();
+                }
+                threads.push(thread);
+            }
+            meanwhile();
+            drop(opening);
+            let outcomes = threads.into_iter().map(|thread| thread.join().unwrap());
+            outcomes.collect()
+        })
+    }
+
+    pub(crate) fn is_holding(&self) -> bool {
+        *self.state.lock().unwrap() == State::Holding
+    }
+}
