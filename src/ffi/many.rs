@@ -216,9 +216,13 @@ fn sync_all(results: &mut [Result<(Arc<Log>, AppendResult)>]) {
             ends.push(end);
             ends.len() - 1
         });
-        ends[index] = ends[index].max(end);
+        if let Some(known) = ends.get_mut(index) {
+            *known = end.max(*known);
+        }
     }
-    let outcomes = Log::flush_together(&logs, |index, log| log.sync_appended(ends[index]));
+    let outcomes = Log::flush_together(&logs, |index, log| {
+        log.sync_appended(ends.get(index).copied().unwrap_or(Offset::MAX))
+    });
     for (log, outcome) in logs.into_iter().zip(outcomes) {
         let Err(error) = outcome else {
             continue;

@@ -49,7 +49,7 @@ pub(crate) fn divide(batch: &Batch<'_>) -> Option<Vec<Piece>> {
                 offset_delta: last_delta,
                 position: start.try_into().ok()?,
                 len: (end - start).try_into().ok()?,
-                checksum: crc32c(&bytes[start..end]),
+                checksum: crc32c(bytes.get(start..end)?),
             });
             start = end;
         }

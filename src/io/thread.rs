@@ -55,6 +55,38 @@ pub(crate) fn sleep(duration: std::time::Duration) {
     std::thread::sleep(duration);
 }
 
+/// Applies `work` to all `items` on up to so many `threads`, including this one. Returns the results in the order of the items.
+pub(crate) fn map_in_parallel<T: Sync, R: Send>(
+    name: &str,
+    threads: usize,
+    items: &[T],
+    work: impl Fn(&T) -> R + Sync,
+) -> Vec<R> {
+    let next = AtomicUsize::new(0);
+    let results = Mutex::new(Vec::with_capacity(items.len()));
+    let run = || loop {
+        let index = next.fetch_add(1, Ordering::SeqCst);
+        let Some(item) = items.get(index) else { return };
+        let result = work(item);
+        results.lock().push((index, result));
+    };
+    std::thread::scope(|scope| {
+        with_signals_blocked(|| {
+            for number in 1..threads.min(items.len()) {
+                // The threads that have started do all the work.
+                let spawned = builder(format!("{name}-{number}")).spawn_scoped(scope, run);
+                if spawned.is_err() {
+                    break;
+                }
+            }
+        });
+        run();
+    });
+    let mut results = results.into_inner();
+    results.sort_unstable_by_key(|(index, _)| *index);
+    results.into_iter().map(|(_, result)| result).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -87,36 +119,4 @@ mod tests {
         assert_eq!((name.as_deref(), blocked), (Some("klog-test"), [true; 5]));
         assert!(!is_blocked(libc::SIGTERM));
     }
-}
-
-/// Applies `work` to all `items` on up to so many `threads`, including this one. Returns the results in the order of the items.
-pub(crate) fn map_in_parallel<T: Sync, R: Send>(
-    name: &str,
-    threads: usize,
-    items: &[T],
-    work: impl Fn(&T) -> R + Sync,
-) -> Vec<R> {
-    let next = AtomicUsize::new(0);
-    let results = Mutex::new(Vec::with_capacity(items.len()));
-    let run = || loop {
-        let index = next.fetch_add(1, Ordering::SeqCst);
-        let Some(item) = items.get(index) else { return };
-        let result = work(item);
-        results.lock().push((index, result));
-    };
-    std::thread::scope(|scope| {
-        with_signals_blocked(|| {
-            for number in 1..threads.min(items.len()) {
-                // The threads that have started do all the work.
-                let spawned = builder(format!("{name}-{number}")).spawn_scoped(scope, run);
-                if spawned.is_err() {
-                    break;
-                }
-            }
-        });
-        run();
-    });
-    let mut results = results.into_inner();
-    results.sort_unstable_by_key(|(index, _)| *index);
-    results.into_iter().map(|(_, result)| result).collect()
 }

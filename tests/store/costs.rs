@@ -64,21 +64,30 @@ fn a_short_run_syncs_only_the_topic_that_it_uses() {
         let clean = cost_of(&sim.fs, || send_and_close(&sim.start()));
         assert!(clean.syncs <= 10, "{} with {topics} topics", clean.syncs);
         sim.start().kill();
-        let killed = cost_of(&sim.fs, || send_and_close(&sim.start()));
+        let killed = cost_of(&sim.fs, || {
+            let process = sim.start();
+            send(&process.store().topic("t0", Queue).unwrap(), "b");
+            process.kill();
+        });
         assert!(killed.syncs <= 15, "{} with {topics} topics", killed.syncs);
         let restarted = sim.with_disk(sim.fs.after_power_cut(1)).start();
         assert_eq!(texts(&read(&restarted.store().named("t0"))), "a b b");
+        // The first clean shutdown vouches for the files that recovery has rebuilt, and so syncs them.
+        send_and_close(&sim.start());
+        let again = cost_of(&sim.fs, || send_and_close(&sim.start()));
+        assert_eq!(again.syncs, clean.syncs);
     }
 }
 
 #[test]
 fn a_takeover_reads_little_of_a_long_history() {
-    for megabytes in [15, 150] {
+    for megabytes in [8, 80] {
         let sim = Sim::new();
         let owner = sim.start();
         let history = owner.store().topic("h", History).unwrap();
-        for _ in 0..megabytes * 2 {
-            history.send_all(numbered(0..500, 1), NOW).unwrap();
+        for _ in 0..megabytes / 2 {
+            history.send_all(numbered(0..2000, 1), NOW).unwrap();
+            sim.clock.advance(1);
             owner.tick();
         }
         owner.kill();

@@ -67,7 +67,7 @@ impl SyncGate {
                     call()
                 });
                 let id = told.recv().unwrap();
-                while !thread.is_finished() && !(self.is_holding() && sleeps(id)) {
+                while !(thread.is_finished() || self.is_holding() && sleeps(id)) {
                     std::thread::yield_now();
                 }
                 threads.push(thread);

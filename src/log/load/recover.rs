@@ -5,13 +5,25 @@ use std::sync::Arc;
 use super::ahead::{Ahead, ReadAhead};
 use super::corruption::Truncation;
 use super::sink::Sink;
+use super::synced::Synced;
 use super::{LoadedFiles, Loader, Restart, finish_recovered};
 use crate::error::{ErrorKind, Result};
 use crate::format::batch::{Batch, BatchHeader};
-use crate::log::producer_log::{Durability, RebuildRange};
+use crate::format::txn_index::AbortedTxn;
+use crate::log::producer_log::{Durability, ProducerLog, RebuildRange};
 use crate::log::{FindingKind, Shutdown};
-use crate::segment::{RecoverySink, Segment, SegmentWriter};
+use crate::segment::{Prefix, RecoverySink, Segment, SegmentWriter};
 use crate::types::Offset;
+
+/// What is known about a segment before recovery scans it.
+struct ScanStart {
+    /// The producers and the aborted transactions cover the records below this offset.
+    known_below: Offset,
+    /// The log start offset for rebuilding the producers.
+    log_start: Offset,
+    prefix: Prefix,
+    aborted: Vec<AbortedTxn>,
+}
 
 impl Loader<'_> {
     /// Recovers one segment with a state of producers made for it from the segments below (log.md 8.5). The bytes to be cut
@@ -32,32 +44,12 @@ impl Loader<'_> {
         };
         self.resumed_at = synced.as_ref().map(|synced| synced.end);
         let synced_below = self.synced_below(&segment).filter(|_| limit == Offset::MAX);
-        let is_first = self
-            .segments
-            .first()
-            .is_some_and(|first| first.base_offset() == base);
-        let (known_below, log_start, prefix, mut aborted) = match synced {
-            // The snapshot counts even if the log start offset has passed it.
-            Some(synced) => (
-                synced.end,
-                self.options.log_start.min(synced.end + -1),
-                synced.prefix,
-                synced.aborted,
-            ),
-            // Nothing precedes the first segment, so it needs no new snapshot.
-            None if is_first && producers.snapshot_until(base).is_none() => (
-                base,
-                self.options.log_start.max(base),
-                segment.empty_prefix(),
-                Vec::new(),
-            ),
-            None => (
-                base,
-                self.options.log_start,
-                segment.empty_prefix(),
-                Vec::new(),
-            ),
-        };
+        let ScanStart {
+            known_below,
+            log_start,
+            prefix,
+            mut aborted,
+        } = self.scan_start(&segment, synced, &producers);
         self.outdated.extend(producers.set_aside_above(known_below));
         let range = RebuildRange {
             log_start,
@@ -126,12 +118,58 @@ impl Loader<'_> {
         if let Some(progress) = progress {
             progress.segment_done();
         }
+        self.note_recovered(base, why, truncation, recovery.truncated_bytes);
+        Ok((writer, recovery.truncated_bytes))
+    }
+
+    fn scan_start(
+        &self,
+        segment: &Segment,
+        synced: Option<Synced>,
+        producers: &ProducerLog,
+    ) -> ScanStart {
+        let log_start = self.options.log_start;
+        if let Some(synced) = synced {
+            return ScanStart {
+                known_below: synced.end,
+                // The snapshot counts even if the log start offset has passed it.
+                log_start: log_start.min(synced.end + -1),
+                prefix: synced.prefix,
+                aborted: synced.aborted,
+            };
+        }
+        let base = segment.base_offset();
+        let is_first = self
+            .segments
+            .first()
+            .is_some_and(|first| first.base_offset() == base);
+        // Nothing precedes the first segment, so it needs no new snapshot.
+        let needs_no_snapshot = is_first && producers.snapshot_until(base).is_none();
+        ScanStart {
+            known_below: base,
+            log_start: if needs_no_snapshot {
+                log_start.max(base)
+            } else {
+                log_start
+            },
+            prefix: segment.empty_prefix(),
+            aborted: Vec::new(),
+        }
+    }
+
+    fn note_recovered(
+        &mut self,
+        base: Offset,
+        why: &str,
+        truncation: Option<Truncation>,
+        truncated_bytes: u64,
+    ) {
         self.notes.segments_recovered += 1;
         if truncation
             .as_ref()
             .is_none_or(|truncation| !truncation.is_unused)
         {
-            self.notes.bytes_truncated += recovery.truncated_bytes;
+            self.notes.bytes_truncated += truncated_bytes;
         }
         let text = match truncation {
             Some(Truncation {
@@ -143,7 +181,6 @@ impl Loader<'_> {
             None => format!("segment {base} ({why})"),
         };
         self.notes.note(FindingKind::Recovered, text);
-        Ok((writer, recovery.truncated_bytes))
     }
 
     /// The writer of the last segment if that was recovered.

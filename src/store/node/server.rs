@@ -484,7 +484,7 @@ impl Server {
         server.identity = Some(host.fs.stat(&server.path)?.identity);
         let second = Arc::clone(&shared);
         server.threads.push(thread::spawn("klog-server", move || {
-            shared.serve(Some(poller))
+            shared.serve(Some(poller));
         })?);
         // Without a second thread, the pool executes all requests.
         server
