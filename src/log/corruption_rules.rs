@@ -17,12 +17,23 @@ use crate::types::TopicPartition;
 pub(crate) struct CorruptionRules {
     pub(crate) policy: OnCorruption,
     pub(crate) verifies: bool,
-    /// Whether recovery may skip the synced part of a large active segment, and so leave corruption there to its readers.
-    pub(crate) skips_synced: bool,
+    pub(crate) active_scan: ActiveScan,
     pub(crate) store_rule: StoreRule,
     pub(crate) custody: Custody,
     /// Whether corruption fails the load with CANCELLED, whatever the policy is.
     pub(crate) is_spared: bool,
+}
+
+/// How much of the active segment a load checks.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum ActiveScan {
+    /// Recovery may skip the synced part of a large segment, and so leaves corruption there to its readers.
+    Unsynced,
+    /// Recovery scans all of it.
+    #[default]
+    AfterCrash,
+    /// It is scanned after a clean shutdown too, which finds what an earlier recovery has skipped.
+    Always,
 }
 
 impl CorruptionRules {
@@ -33,12 +44,18 @@ impl CorruptionRules {
             _ => StoreRule::Never,
         };
         let has_default_policy = !matches!(store_rule, StoreRule::Never);
+        let salvages_store = broker.is_for_store && broker.on_corruption == OnCorruption::Salvage;
+        let active_scan = if salvages_store && matches!(custody, Custody::Quarantine) {
+            ActiveScan::Always
+        } else if has_default_policy && !broker.verify_on_open && purpose == Purpose::Program {
+            ActiveScan::Unsynced
+        } else {
+            ActiveScan::AfterCrash
+        };
         Self {
             policy: broker.on_corruption,
             verifies: broker.verify_on_open,
-            skips_synced: has_default_policy
-                && !broker.verify_on_open
-                && purpose == Purpose::Program,
+            active_scan,
             store_rule,
             custody,
             is_spared: false,

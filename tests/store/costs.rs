@@ -79,6 +79,31 @@ fn a_short_run_syncs_only_the_topic_that_it_uses() {
     }
 }
 
+/// Such a log ends at its checkpointed recovery point, but that end is not synced.
+#[test]
+fn recovery_syncs_a_truncation_that_a_kill_has_interrupted() {
+    let partition = klog::TopicPartition::new("t0", 0);
+    let end_of = |sim: &Sim| {
+        let manager = sim.manager(klog::Access::Own, &[]);
+        let end = manager.log(&partition).unwrap().end_offset();
+        manager.abandon();
+        end
+    };
+    let sim = Sim::new();
+    send(&sim.start().store().topic("t0", Queue).unwrap(), "a b c");
+    let manager = sim.manager(klog::Access::Own, &[]);
+    let log = manager.log(&partition).unwrap();
+    sim.fs.record_moments();
+    manager.truncate_to(&log, klog::Offset(1)).unwrap();
+    for moment in sim.fs.take_moments() {
+        let killed = sim.with_disk(moment.after_kill());
+        let end = end_of(&killed);
+        for seed in 0..8 {
+            assert_eq!(end_of(&sim.with_disk(killed.fs.after_power_cut(seed))), end);
+        }
+    }
+}
+
 #[test]
 fn a_takeover_reads_little_of_a_long_history() {
     for megabytes in [8, 80] {

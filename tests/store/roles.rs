@@ -82,6 +82,33 @@ fn a_client_has_its_owner_salvage_what_a_read_has_found() {
 }
 
 #[test]
+fn salvage_finds_the_corruption_that_a_takeover_has_skipped() {
+    for is_restarted in [false, true] {
+        let dir = tempfile::tempdir().unwrap();
+        let first = Store::open(&dir).unwrap();
+        let history = first.topic("h", klog::TopicKind::History).unwrap();
+        for _ in 0..60 {
+            history.send("k", vec![1; 100_000]).unwrap();
+            std::thread::sleep(std::time::Duration::from_millis(1));
+        }
+        first.close().unwrap();
+        fs::remove_file(dir.path().join(".kafka_cleanshutdown")).unwrap();
+        let path = dir.path().join("h-0/00000000000000000000.log");
+        let segment = RealFs.open(&path, OpenMode::ReadWrite).unwrap();
+        segment.write_at(b"!", 150_000).unwrap();
+        let owner = Store::open(&dir).unwrap();
+        let from_start = reader(&owner.named("h"), |_| ());
+        from_start.receive(NOW).unwrap();
+        fails(from_start.receive(NOW), ErrorKind::CorruptMessage, "");
+        if is_restarted {
+            owner.close().unwrap();
+        }
+        let salvager = Store::open_with(&dir, &salvaging(), &soon()).unwrap();
+        assert_eq!(read(&salvager.named("h")).len(), 59);
+    }
+}
+
+#[test]
 fn an_older_owner_fails_only_what_it_cannot_do() {
     let sim = Sim::new();
     let owner = sim.machine.start_old(&StoreOptions::default()).unwrap();

@@ -253,6 +253,7 @@ fn load_once(source: Source<'_>, restart: &mut Option<Restart>) -> Result<Loaded
         recovered_below: Offset::ZERO,
         files: LoadedFiles::Durable,
         resumed_at: None,
+        last_indexed: None,
         unsynced_from: Offset::MAX,
         rules: source.rules,
         restart,
@@ -300,6 +301,8 @@ struct Loader<'a> {
     files: LoadedFiles,
     /// The producer snapshot from which the last segment was recovered.
     resumed_at: Option<Offset>,
+    /// The last segment that had an offset index file before the load.
+    last_indexed: Option<Offset>,
     /// From this segment on, a gap before the next segment is a lost tail.
     unsynced_from: Offset,
     rules: &'a CorruptionRules,
@@ -325,6 +328,10 @@ impl Loader<'_> {
             .filter(|f| f.kind == SegmentFileKind::Log)
             .map(|f| f.offset)
             .collect();
+        let indexes = files
+            .iter()
+            .filter(|f| f.kind == SegmentFileKind::OffsetIndex);
+        self.last_indexed = indexes.map(|f| f.offset).max();
         let open = |&base| Segment::open(self.fs, self.dir, base, self.segment_options(), self.now);
         let mut segments = logs.iter().map(open).collect::<Result<Vec<_>>>()?;
         let shadowed = check_layout(&segments)?;

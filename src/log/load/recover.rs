@@ -10,9 +10,10 @@ use super::{LoadedFiles, Loader, Restart, finish_recovered};
 use crate::error::{ErrorKind, Result};
 use crate::format::batch::{Batch, BatchHeader};
 use crate::format::txn_index::AbortedTxn;
+use crate::log::corruption_rules::ActiveScan;
 use crate::log::producer_log::{Durability, ProducerLog, RebuildRange};
 use crate::log::{FindingKind, Shutdown};
-use crate::segment::{Prefix, RecoverySink, Segment, SegmentWriter};
+use crate::segment::{Consumer, Prefix, RecoverySink, Segment, SegmentWriter};
 use crate::types::Offset;
 
 /// What is known about a segment before recovery scans it.
@@ -287,10 +288,18 @@ impl Loader<'_> {
         let Some(last) = self.segments.last().cloned() else {
             return Ok(None);
         };
-        let Err(_) = last.check_tail_against(self.options.recovery_point)? else {
+        let why = if last
+            .check_tail_against(self.options.recovery_point)?
+            .is_err()
+        {
+            "shutdown was clean, but the end of the log is invalid"
+        } else if self.rules.active_scan == ActiveScan::Always
+            && self.is_corrupt(&last, Offset::MAX, Consumer::Recovery)?
+        {
+            "shutdown was clean, but the segment is corrupt"
+        } else {
             return Ok(None);
         };
-        let why = "shutdown was clean, but the end of the log is invalid";
         let (mut writer, _) = self.recover_segment(last, Offset::MAX, why, None)?;
         finish_recovered(&mut writer)?;
         Ok(Some(writer))

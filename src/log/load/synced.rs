@@ -4,7 +4,7 @@
 use super::Loader;
 use crate::error::{ErrorKind, Result};
 use crate::format::txn_index::AbortedTxn;
-use crate::log::corruption_rules::StoreRule;
+use crate::log::corruption_rules::{ActiveScan, StoreRule};
 use crate::log::producer_log::ProducerLog;
 use crate::log::{Custody, Shutdown};
 use crate::segment::{Prefix, Segment};
@@ -43,7 +43,7 @@ impl Loader<'_> {
             }
             // Power loss may have shortened the indexes. That would go unnoticed in the transaction index.
             Custody::Quarantine
-                if self.rules.skips_synced
+                if self.rules.active_scan == ActiveScan::Unsynced
                     && segment.size_bytes() >= RECOVERED_BYTES_MIN
                     && producers.is_snapshot_empty(end)? =>
             {
@@ -73,7 +73,9 @@ impl Loader<'_> {
         let is_only_unflushed = point >= base && self.unsynced_from == Offset::MAX;
         let is_owner = matches!(self.rules.custody, Custody::Quarantine);
         // Deleting records raises the recovery point to the log start offset without a sync.
-        let is_proof = point > self.options.log_start || point == base;
+        let is_flushed = point > self.options.log_start || point == base;
+        // A truncation lowers the checkpoint and removes the index before it shortens the segment.
+        let is_proof = is_flushed && self.last_indexed == Some(base);
         let is_inherited =
             self.options.shutdown == Shutdown::Unclean && self.options.new_name.is_none();
         (is_inherited && is_owner && is_only_unflushed && is_proof).then_some(point)

@@ -61,19 +61,18 @@ impl WriterGuard<'_> {
 
     /// Truncates the files of the active segment, which keeps its first `aborted` transactions, and the leader epochs.
     pub(crate) fn truncate_active(&mut self, aborted: usize) -> Result<()> {
+        // Recovery takes index entries as evidence against a batch, so none may describe a truncated one. Like a new
+        // segment, this one gets its index files when it is closed. They are removed first: after a kill, their absence
+        // tells recovery that the end of the segment may be unsynced, even if it is the checkpointed recovery point.
+        let base = self.active().base_offset();
+        for kind in [SegmentFileKind::OffsetIndex, SegmentFileKind::TimeIndex] {
+            remove_file_if_exists(self.local.fs(), &path_of(&self.local.dir(), base, kind))?;
+        }
         self.state.active.cut_back()?;
         // If a view holds truncated bytes, the segment has been replaced by a copy.
         let kept = self.active();
         self.published.add_segment(kept);
         kept.keep_aborted(aborted)?;
-        // Recovery takes index entries as evidence against a batch, so none may describe a truncated one. Like a new
-        // segment, this one gets its index files when it is closed.
-        for kind in [SegmentFileKind::OffsetIndex, SegmentFileKind::TimeIndex] {
-            remove_file_if_exists(
-                self.local.fs(),
-                &path_of(&self.local.dir(), kept.base_offset(), kind),
-            )?;
-        }
         kept.file().sync()?;
         self.truncate_epochs()
     }
