@@ -214,12 +214,9 @@ impl Engine {
                     let has_conflict = reply
                         .as_ref()
                         .is_err_and(|e| e.kind() == ErrorKind::KeyMismatch);
-                    parts.contention.release(
-                        session,
-                        contender.number,
-                        &write.conditions,
-                        has_conflict,
-                    );
+                    parts
+                        .contention
+                        .release(session, contender.number, write, has_conflict);
                 }
                 reply
             }

@@ -246,7 +246,7 @@ impl Plan<'_> {
         if let Some(condition) = failed.and_then(|index| self.write.conditions.get(index))
             && error.kind() == ErrorKind::KeyMismatch
         {
-            self.parts.contention.note_conflict(condition);
+            self.parts.contention.note_conflict(self.write, condition);
         }
         Err(unless_stored(error))
     }
