@@ -177,7 +177,7 @@ pub(super) fn protocol_seeds() -> Vec<Vec<u8>> {
         &[b"\x0c", WORKER, b"\0\0\0\0\x02\x02\x02\x02e"],
         &[b"\x24", WORKER, b"\x02\0\0"],
         &[
-            b"\x01\0\x02\x02\0\x02\0\0\x02\0\x08",
+            b"\x01\0\x02\x02\0\x02\0\0\x02\0\0\x08",
             MEMBER,
             b"\0\x02\0\x06\x10\0",
         ],

@@ -100,6 +100,8 @@ root_keeps_the_owner() {
 root_does_not_follow_links() {
     log a 100
     echo unchanged >outside
+    # An unchanged checkpoint is not written.
+    rm a/recovery-point-offset-checkpoint
     for target in outside missing; do
         ln -sf ../$target a/recovery-point-offset-checkpoint.tmp
         give_away a
