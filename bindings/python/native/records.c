@@ -259,7 +259,8 @@ static PyObject *get_record(PyObject *Py_UNUSED(module), PyObject *args) {
     long long timeout_ms;
     const char *name;
     PyObject *given, *type, *topic, *result = NULL;
-    if (!PyArg_ParseTuple(args, "KKsOOOL", &store, &txn, &name, &given, &type, &topic, &timeout_ms)) {
+    int waits = 0;
+    if (!PyArg_ParseTuple(args, "KKsOOOL|p", &store, &txn, &name, &given, &type, &topic, &timeout_ms, &waits)) {
         return NULL;
     }
     const void *key;
@@ -273,6 +274,9 @@ static PyObject *get_record(PyObject *Py_UNUSED(module), PyObject *args) {
         klog_error err = KLOG_INIT(klog_error);
         klog_status status = KLOG_ERR_CANCELLED;
         for (int again = 1; again && begin_call(&call); again = end_call(&call, status)) {
+            if (waits) {
+                call.flags &= ~(uint32_t)KLOG_CALL_NOTIFY;
+            }
             PyThreadState *thread = PyEval_SaveThread();
             status = txn != 0 ? klog_txn_get((klog_txn){txn}, name, KLOG_NTS, key, length, &call, &found, &err)
                               : klog_store_get((klog_store){store}, name, KLOG_NTS, key, length, &call, &found, &err);

@@ -182,6 +182,8 @@ def test_calls_leak_no_objects(store):
         gc.collect()
         return sys.getallocatedblocks()
 
+    # The interpreter's caches fill during the first two rounds.
+    use()
     before = use()
     assert use() - before < 100
 

@@ -1,6 +1,9 @@
 import sys
 import threading
+import time
 from collections import defaultdict
+from contextlib import suppress
+from pathlib import Path
 
 import pytest
 from support import LARGE_BLOCK, full_queue, until, values, waiters
@@ -90,3 +93,38 @@ def test_stopping_ends_the_wait_of_a_handler_for_space(store, jobs, pool):
     stop.set()
     work.result(60)
     assert jobs.subscribe("mail", work=True).receive().attempt == 1
+
+
+@pytest.mark.parametrize("count", [8, 80])
+def test_a_job_wakes_few_of_many_idle_workers(jobs, count):
+    done = threading.Semaphore(0)
+
+    def work():
+        with suppress(klog.ClosedError):
+            for job in subscription:
+                job.ack()
+                done.release()
+
+    def wake_ups():
+        texts = (Path(f"/proc/self/task/{thread.native_id}/status").read_text() for thread in threads)
+        return sum(int(text.split("\nvoluntary_ctxt_switches:")[1].split()[0]) for text in texts)
+
+    def settled():
+        before = wake_ups()
+        time.sleep(0.05)
+        return wake_ups() == before
+
+    with jobs.subscribe("mail", work=True) as subscription:
+        threads = [threading.Thread(target=work) for _ in range(count)]
+        for thread in threads:
+            thread.start()
+        until(settled)
+        before = wake_ups()
+        for _ in range(10):
+            jobs.send("job")
+            assert done.acquire(timeout=30)
+            until(settled)
+        per_job = (wake_ups() - before) / 10
+    for thread in threads:
+        thread.join()
+    assert per_job <= 30

@@ -3,6 +3,8 @@
 Calls do not wait in the library, where neither Ctrl-C nor asyncio could end them. They raise WouldBlock, and are
 repeated after an event. One thread for each store takes the events and wakes the waiters. Another logs the warnings,
 because a logging handler may itself wait for the store.
+
+The waiters of one subscription form a line. An event wakes only the first, and each wakes the next when it leaves.
 """
 
 import io
@@ -17,7 +19,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from contextvars import ContextVar
 from queue import Empty, SimpleQueue
-from typing import TypeVar
+from typing import NamedTuple, TypeVar
 
 from . import _text
 from ._errors import Error, TimedOutError, WouldBlock, check
@@ -59,12 +61,17 @@ def tries(subject: str, timeout_ms: int) -> Iterator[tuple[int, float]]:
         yield (timeout_ms, min(left, 3600)) if left > 0 else (1 if timeout_ms else 0, 0)
 
 
+class _Wait(NamedTuple):
+    subject: str
+    line: object
+
+
 class Events:
     """Takes no lock, because a signal handler or a finalizer may close the store at any point."""
 
     def __init__(self, store: int) -> None:
         self._store = store
-        self._waiters: dict[Callable[[], object], str] = {}
+        self._waiters: dict[Callable[[], object], _Wait] = {}
         self._warnings: SimpleQueue[str | None] = SimpleQueue()
         self.flush()
         descriptor = ffi.new("int32_t *")
@@ -119,27 +126,39 @@ class Events:
                             self.wake(SPACE)
 
     def wake(self, subject: str | None = None) -> None:
-        for waiter, awaited in self._waiters.copy().items():
-            if subject in (None, awaited):
+        woken: set[object] = set()
+        for waiter, wait in self._waiters.copy().items():
+            if subject is None or (subject == wait.subject and wait.line not in woken):
+                woken.add(wait.line)
                 waiter()
 
     @contextmanager
-    def watch(self, subject: str, waiter: Callable[[], object]) -> Iterator[None]:
-        """Enter this before the call: its event may come before it returns."""
+    def watch(self, subject: str, waiter: Callable[[], object], line: object = None) -> Iterator[None]:
+        """Enter this before the call: its event may come before it returns. The calls of a `line` must be alike."""
         try:
-            self._waiters[waiter] = subject
+            self._waiters[waiter] = _Wait(subject, waiter if line is None else line)
             yield
         finally:
             self._waiters.pop(waiter, None)
+            if line is not None:
+                self._wake_first(line)
 
-    def wait(self, subject: str, attempt: Callable[[int], T], timeout_ms: int) -> T:
+    def _wake_first(self, line: object) -> None:
+        for waiter, wait in self._waiters.copy().items():
+            if wait.line == line:
+                waiter()
+                return
+
+    def wait(self, subject: str, attempt: Callable[[int], T], timeout_ms: int, line: object = None) -> T:
         """Repeats `attempt` until it does not raise WouldBlock."""
         try:
             return attempt(timeout_ms)
         except WouldBlock:
             woken: SimpleQueue[None] = SimpleQueue()
         schedule = tries(subject, timeout_ms)
-        with self.watch(subject, lambda: woken.put(None) if woken.empty() else None):
+        # A signal handler may keep the main thread from waking the next in line.
+        shared = None if threading.current_thread() is threading.main_thread() else line
+        with self.watch(subject, lambda: woken.put(None) if woken.empty() else None, shared):
             while True:
                 limit, pause = next(schedule)
                 with suppress(WouldBlock):

@@ -169,7 +169,8 @@ class Subscription:
     def receive(self, timeout: Duration | None = None) -> Message:
         """Waits for the next record. Raises TimedOutError, or EndError with `stop_at_end`."""
         receiver = self._receiver
-        return receiver.handle.events.wait(receiver.topic.name, receiver.take, _arguments.timeout_ms(timeout))
+        limit = _arguments.timeout_ms(timeout)
+        return receiver.handle.events.wait(receiver.topic.name, receiver.take, limit, line=receiver)
 
     def close(self) -> None:
         """Leaves the group, which gets the unacknowledged records again. Waiting calls raise ClosedError.

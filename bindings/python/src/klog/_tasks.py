@@ -82,7 +82,12 @@ async def close(function: Callable[[], None]) -> None:
 
 
 async def wait(
-    events: Events, subject: str, attempt: Callable[[int], T], timeout_ms: int, executor: Executor | None = None
+    events: Events,
+    subject: str,
+    attempt: Callable[[int], T],
+    timeout_ms: int,
+    executor: Executor | None = None,
+    line: object = None,
 ) -> T:
     """Like `Events.wait`."""
     loop, woken, schedule = asyncio.get_running_loop(), asyncio.Event(), tries(subject, timeout_ms)
@@ -91,7 +96,8 @@ async def wait(
         with suppress(RuntimeError):  # The loop is closed.
             loop.call_soon_threadsafe(woken.set)
 
-    with events.watch(subject, wake):
+    # A task of another loop could not rely on this one to run.
+    with events.watch(subject, wake, None if line is None else (line, loop)):
         while True:
             limit, pause = next(schedule)
             woken.clear()
@@ -162,7 +168,7 @@ async def run(receiver: Receiver[M], handler: Callable[[M], object], workers: in
     async def work() -> None:
         # A task that a handler starts inherits this, and may outlive the work.
         work_is_stopping.set(lambda: jobs.is_stopping() and not all(task.done() for task in tasks))
-        while job := await wait(receiver.handle.events, receiver.topic.name, jobs.claim, -1, executor):
+        while job := await wait(receiver.handle.events, receiver.topic.name, jobs.claim, -1, executor, jobs):
             running = asyncio.create_task(_handle(handler, job))
             outcome = await _finish(running, receiver.time_limit)
             if outcome is None:

@@ -21,6 +21,8 @@ if TYPE_CHECKING:
 class Transaction:
     """The argument of the function that `Store.update` runs. Use it only there, from one thread at a time."""
 
+    _takes_turns = True
+
     def __init__(self, store: Store, timeout: Duration | None) -> None:
         self._store = store
         self._timeout_ms = _arguments.timeout_ms(timeout)
@@ -35,7 +37,8 @@ class Transaction:
 
     def get_record(self, topic: Topic, key: Data) -> StoredRecord | None:
         """Like `get`, but returns the whole record."""
-        found = _native.get(0, self._txn.id, self._name(topic), key, StoredRecord, topic, self._left_ms())
+        name = self._name(topic)
+        found = _native.get(0, self._txn.id, name, key, StoredRecord, topic, self._left_ms(), self._takes_turns)
         return found[0] if found else None
 
     def send(

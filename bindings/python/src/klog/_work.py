@@ -148,7 +148,7 @@ def _supervise(
     ended: SimpleQueue[None] = SimpleQueue()
 
     def next_job() -> Message | None:
-        return receiver.handle.events.wait(receiver.topic.name, jobs.claim, -1)
+        return receiver.handle.events.wait(receiver.topic.name, jobs.claim, -1, line=jobs)
 
     def work() -> None:
         work_is_stopping.set(jobs.is_stopping)

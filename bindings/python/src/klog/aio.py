@@ -99,6 +99,8 @@ class Store:
     async def update(self, function: Callable[[Transaction], Awaitable[_T]], *, timeout: Duration | None = None) -> _T:
         handle = await self._handle()
         tx = _transaction.Transaction(self._store, timeout)
+        # Tasks that waited for their turn with a key would take all threads of the executor.
+        tx._takes_turns = False
         try:
             while True:
                 wrapped = Transaction(tx)
@@ -275,7 +277,7 @@ class Subscription:
         while (message := receiver.pop()) is None:
             executor = _tasks.executor_for(receiver.handle, timeout)
             left = left_ms(limit, started)
-            await _tasks.wait(receiver.handle.events, receiver.topic.name, receiver.fill, left, executor)
+            await _tasks.wait(receiver.handle.events, receiver.topic.name, receiver.fill, left, executor, receiver)
         return message
 
     async def close(self) -> None:

@@ -7,6 +7,7 @@ import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.TimeUnit;
+import java.util.concurrent.locks.ReentrantLock;
 import java.util.function.Function;
 import java.util.logging.Level;
 
@@ -107,14 +108,27 @@ final class StoreEvents {
 
     /** Makes a call that waits for space. In a handler, the wait also ends when its workers stop. */
     <T> T write(Deadline deadline, StoreCall call, Function<Frame, T> result) throws InterruptedException {
-        return await(space, Workers.STOP.get(), deadline, call, (status, frame) -> {
+        return repeat(space, null, Workers.STOP.get(), deadline, call, (status, frame) -> {
             frame.check(status);
             return result.apply(frame);
         });
     }
 
+    /** As {@link #repeat}. Of the calls that share a turn and a stop, one at a time waits for the signal. */
+    <T> T await(Signal signal, ReentrantLock turn, CancelToken stop, Deadline deadline, StoreCall call, Output<T> output)
+            throws InterruptedException {
+        try {
+            return repeat(signal, turn, stop, deadline, call, output);
+        } finally {
+            if (turn.isHeldByCurrentThread()) {
+                turn.unlock();
+            }
+        }
+    }
+
     /** Repeats a call after each signal until it does not block. The end of stop, which may be null, acts like the deadline. */
-    <T> T await(Signal signal, CancelToken stop, Deadline deadline, StoreCall call, Output<T> output) throws InterruptedException {
+    private <T> T repeat(Signal signal, ReentrantLock turn, CancelToken stop, Deadline deadline, StoreCall call, Output<T> output)
+            throws InterruptedException {
         StoreCall.checkInterrupt();
         String blocker = null;
         for (;;) {
@@ -145,7 +159,13 @@ final class StoreEvents {
                 } finally {
                     frame.give();
                 }
-                park(woken, stop == null ? signal : stop.signal, deadline);
+                if (turn == null || turn.isHeldByCurrentThread() || turn.tryLock()) {
+                    park(woken, stop == null ? signal : stop.signal, deadline);
+                } else {
+                    signal.remove(woken);
+                    // With or without the turn, the next attempt follows.
+                    turn.tryLock(deadline.leftMs(Long.MAX_VALUE), TimeUnit.MILLISECONDS);
+                }
             } catch (InterruptedException interrupted) {
                 if (signal == space && blocker != null) {
                     interrupted.initCause(Failure.full(blocker));

@@ -3,12 +3,15 @@ package io.klog;
 import java.time.Duration;
 import java.util.Iterator;
 import java.util.NoSuchElementException;
+import java.util.concurrent.locks.ReentrantLock;
 
 /** Receives the records of a {@link Topic}. */
 public final class Subscription implements Iterable<Message>, AutoCloseable {
     final String topicName;
     private final Store store;
     private final Signal records;
+    /** One receiver waits at a time, so that a record does not wake every worker. */
+    private final ReentrantLock turn = new ReentrantLock();
     private final Handle handle;
 
     Subscription(Topic topic, long id) {
@@ -42,7 +45,7 @@ public final class Subscription implements Iterable<Message>, AutoCloseable {
     Message receive(Deadline deadline, CancelToken stop) throws InterruptedException {
         MessageReader reader = new MessageReader(store, (frame, call, out, buffer) ->
                 Library.calls().subscriptionReceivePacked(handle.id, call, out, 1, buffer.address, buffer.capacity(), frame.error()));
-        return store.events.await(records, stop, deadline, reader, (status, frame) -> {
+        return store.events.await(records, turn, stop, deadline, reader, (status, frame) -> {
             // Any other timeout means that the owner does not answer, which must not look like the end.
             boolean gaveUp = (status == Status.TIMED_OUT.code() || status == Status.CANCELLED.code())
                     && (deadline.passed() || stop != null && stop.signal.hasEnded());
