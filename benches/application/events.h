@@ -188,11 +188,13 @@ static inline double median(double *values, size_t count) {
 static struct row {
     char name[64];
     size_t rounds;
+    /* Whether the target is the most that klog may cost, instead of the least ratio. */
+    int is_bound;
     double target, klog[ROUNDS_MAX], other[ROUNDS_MAX], ratio[ROUNDS_MAX];
 } rows[ROWS_MAX];
 
 /* Adds one round's costs to a row. Its ratio, other / klog, must reach the target. */
-static inline void add_round(const char *name, double target, double klog, double other) {
+static inline struct row *add_round(const char *name, double target, double klog, double other) {
     struct row *row = rows;
     while (row < rows + ROWS_MAX && row->rounds > 0 && strcmp(row->name, name) != 0) {
         row++;
@@ -203,7 +205,11 @@ static inline void add_round(const char *name, double target, double klog, doubl
     row->klog[row->rounds] = klog;
     row->other[row->rounds] = other;
     row->ratio[row->rounds++] = other / klog;
+    return row;
 }
+
+/* As add_round, for a cost of klog that must not exceed the bound. */
+static inline void add_cost(const char *name, double bound, double klog, double other) { add_round(name, bound, klog, other)->is_bound = 1; }
 
 typedef struct {
     const char *name;
@@ -228,6 +234,13 @@ static inline int report(void) {
     int missed = 0;
     printf("%-56s %11s %11s %7s %7s\n", "", "klog", "other", "ratio", "target");
     for (struct row *row = rows; row < rows + ROWS_MAX && row->rounds > 0; row++) {
+        if (row->is_bound) {
+            const double cost = median(row->klog, row->rounds);
+            printf("%-56s %11.2f %11.2f %7s %7.2f%s\n", row->name, cost, median(row->other, row->rounds), "at most", row->target,
+                   cost > row->target ? " missed" : "");
+            missed |= cost > row->target;
+            continue;
+        }
         double ratio = median(row->ratio, row->rounds);
         printf("%-56s %11.1f %11.1f %7.2f", row->name, median(row->klog, row->rounds), median(row->other, row->rounds), ratio);
         if (row->target > 0) {

@@ -1,6 +1,8 @@
 /* Appends and scans of events, beside SQLite and the bare codecs. Usage: log DIR [unsynced|lz4|zstd|synced] */
 #include "events.h"
 
+#include "slow_disk.h"
+
 #include <lz4.h>
 #include <unistd.h>
 #include <zstd.h>
@@ -143,6 +145,12 @@ static void synced(void) {
     MEASURE(klog, 200, OK(klog_append_many(manager, items, LOGS, &options, &err)));
     MEASURE(sqlite, 200, insert_many(&db, events, LOGS));
     add_round("synced append to 16 logs / SQLite", 0.2, klog, sqlite);
+    disk->is_slow = 1;
+    OK(klog_append_many(manager, items, LOGS, &options, &err));
+    MEASURE(klog, 40, OK(klog_append_many(manager, items, LOGS, &options, &err)));
+    MEASURE(sqlite, 40, insert_many(&db, events, LOGS));
+    add_round("  on a slow disk", 0.5, klog, sqlite);
+    disk->is_slow = 0;
     delete_database(&db);
 }
 

@@ -1,90 +1,15 @@
 /* The store beside SQLite at equal durability. Usage: store DIR [send|receive|transfer|get|work|processes|takeover|delivery|memory|waiting] */
-#include "events.h"
+#include "store.h"
 
 #include <malloc.h>
-#include <pthread.h>
 #include <signal.h>
 #include <sys/mman.h>
-#include <sys/resource.h>
 #include <sys/socket.h>
-#include <sys/wait.h>
-#include <unistd.h>
 
 enum { THREADS = 16, PROCESSES = 4, SENDS = 1000, BACKLOG = 20000, KEYS = 100000, WAITING = 1000000, DELIVERIES = 201 };
 
-static const char *root;
-static char dir[4096], db_name[32];
-static klog_store store;
-static database db;
-static pthread_mutex_t db_lock = PTHREAD_MUTEX_INITIALIZER;
 /* Shared with the child processes. */
 static double *samples;
-
-static void open_store(void) { OK(klog_store_open(dir, KLOG_NTS, NULL, NULL, &store, &err)); }
-
-static void close_store(void) { OK(klog_store_close(store, &err)); }
-
-static void declare(const char *topic, uint32_t kind) { OK(klog_store_declare(store, topic, KLOG_NTS, kind, NULL, NULL, &err)); }
-
-/* A new store with the queue "q", and a new database. */
-static void begin(const char *synchronous) {
-    static int serial;
-    snprintf(dir, sizeof dir, "%s/klog-%d", root, serial);
-    snprintf(db_name, sizeof db_name, "sqlite-%d", serial++);
-    open_store();
-    declare("q", KLOG_TOPIC_QUEUE);
-    db = create_database(root, db_name, synchronous);
-}
-
-static void end(void) {
-    close_store();
-    close_database(&db);
-}
-
-static void send_events(const char *topic, const klog_record *first, size_t count) {
-    OK(klog_store_send(store, topic, KLOG_NTS, first, count, NULL, NULL, &err));
-}
-
-/* Puts the same events into the queue and into the table "log". */
-static void load(int count) {
-    step(db.begin);
-    for (int n = 0; n < count; n++) {
-        insert_event(&db, &events[n % EVENTS]);
-        if (n % 100 == 0) {
-            send_events("q", &events[n % (EVENTS - 100)], 100);
-        }
-    }
-    step(db.commit);
-}
-
-static klog_subscription subscribe(const char *group, uint32_t flags) {
-    klog_subscription subscription;
-    klog_subscribe_options options = KLOG_INIT(klog_subscribe_options);
-    options.flags = flags;
-    OK(klog_store_subscribe(store, "q", KLOG_NTS, group, KLOG_NTS, &options, NULL, &subscription, &err));
-    return subscription;
-}
-
-static klog_message receive(klog_subscription subscription) {
-    klog_message message;
-    OK(klog_subscription_receive(subscription, NULL, &message, 1, NULL, &err));
-    return message;
-}
-
-static void ack(klog_message message) { OK(klog_store_ack(store, &message.delivery, NULL, &err)); }
-
-/* Returns the nanoseconds until all threads have ended. */
-static double in_threads(int count, void *(*run)(void *), void *argument) {
-    pthread_t threads[THREADS];
-    double start = wall_ns();
-    for (int n = 0; n < count; n++) {
-        require(pthread_create(&threads[n], NULL, run, argument) == 0, "thread", "cannot start it");
-    }
-    for (int n = 0; n < count; n++) {
-        pthread_join(threads[n], NULL);
-    }
-    return wall_ns() - start;
-}
 
 static struct rusage await_child(void) {
     int status;
@@ -117,8 +42,6 @@ static void sends(void) {
     add_round("sixteen senders / SQLite", 4, klog, in_threads(THREADS, sender, &db) * 5 / SENDS / THREADS);
     end();
 }
-
-static const char NEXT[] = "select key, value, headers from log, position where id = next + 1";
 
 static void receives(void) {
     double klog, sqlite;
@@ -216,12 +139,11 @@ static void work(void) {
     begin("normal");
     load(BACKLOG + 100 * (THREADS + 1));
     execute(&db, "alter table log add attempts default 0");
-    sqlite3_stmt *claim = prepare(&db, "update log set attempts = 1 where id = (select id from log where attempts = 0 order by id limit 1) returning *");
-    sqlite3_stmt *finish = prepare(&db, "delete from log where id = ?");
+    sqlite3_stmt *claim = prepare(&db, CLAIM);
+    sqlite3_stmt *finish = prepare(&db, FINISH);
     klog_subscription jobs = subscribe("w", KLOG_SUBSCRIBE_WORK);
     MEASURE(klog, BACKLOG, ack(receive(jobs)));
-    MEASURE(sqlite, BACKLOG, require(sqlite3_step(claim) == SQLITE_ROW, "claim", "no row"),
-            sqlite3_bind_int64(finish, 1, sqlite3_column_int64(claim, 0)), step(claim), step(finish));
+    MEASURE(sqlite, BACKLOG, claim_and_finish(claim, finish));
     add_round("a job / SQLite claim and delete", 3, klog, sqlite);
     klog = in_threads(THREADS, sleeping_worker, &jobs) / 100 / THREADS;
     add_round("jobs of 5 ms, 16 workers / one", 14, klog, in_threads(1, sleeping_worker, &jobs) / 100);

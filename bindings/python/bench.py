@@ -6,12 +6,14 @@ Prints the medians of interleaved rounds in wall time, and exits with 1 if a rat
 import json
 import random
 import sqlite3
+import subprocess
 import sys
 import tempfile
+import threading
 import time
 import uuid
-from collections.abc import Callable
-from contextlib import closing
+from collections.abc import Callable, Iterator
+from contextlib import closing, contextmanager, suppress
 from functools import partial
 from statistics import median
 
@@ -117,6 +119,91 @@ def persist_queue_jobs(with_sends: bool, path: str) -> float:
         return result
 
 
+@contextmanager
+def client_of(path: str) -> Iterator[klog.Store]:
+    """Opens a store that another process owns."""
+    program = "import klog, sys; store = klog.open(sys.argv[1]); print(flush=True); sys.stdin.read(); store.close()"
+    command = [sys.executable, "-c", program, path]
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as owner:
+        assert owner.stdout and owner.stdout.readline()
+        with klog.open(path) as store:
+            yield store
+
+
+def client_receive(work: bool, path: str) -> float:
+    with client_of(path) as store:
+        log = store.topic("log", klog.QUEUE)
+        log.send_many(klog.Record(value, key=key, headers=HEADERS) for key, value in EVENTS)
+        with log.subscribe("group", work=work) as subscription:
+            started = time.perf_counter()
+            for _ in EVENTS:
+                message = subscription.receive(60)
+                assert message
+                message.ack()
+            return microseconds(started, len(EVENTS))
+
+
+def client_get(path: str) -> float:
+    with client_of(path) as store:
+        table = store.topic("log", klog.TABLE)
+        table.send_many(klog.Record(value, key=key, headers=HEADERS) for key, value in EVENTS)
+        table.get(b"absent")
+        started = time.perf_counter()
+        assert all(table.get(key) for key, _ in EVENTS)
+        return microseconds(started, len(EVENTS))
+
+
+def fill(db: sqlite3.Connection) -> None:
+    db.execute("begin")
+    db.executemany(INSERT, [(*fields, HEADER_COLUMN) for fields in EVENTS])
+    db.execute("commit")
+
+
+def sqlite_receive(work: bool, path: str) -> float:
+    claim = "update log set taken = 1 where id = (select id from log where not taken order by id limit 1) returning *"
+    first = claim if work else "select * from log order by id limit 1"
+    with database(path, "normal") as db:
+        fill(db)
+        db.execute("alter table log add taken default 0")
+        started = time.perf_counter()
+        for _ in EVENTS:
+            db.execute("delete from log where id = ?", db.execute(first).fetchall()[0][:1])
+        return microseconds(started, len(EVENTS))
+
+
+def sqlite_get(path: str) -> float:
+    with database(path, "normal") as db:
+        fill(db)
+        db.execute("create unique index by_key on log(key)")
+        started = time.perf_counter()
+        assert all(db.execute("select value from log where key = ?", (key,)).fetchall() for key, _ in EVENTS)
+        return microseconds(started, len(EVENTS))
+
+
+def idle_workers(count: int, path: str) -> float:
+    """Returns the CPU time per job, if jobs arrive one by one."""
+    with klog.open(path) as store:
+        jobs = store.topic("jobs", klog.QUEUE)
+        subscription = jobs.subscribe("mail", work=True)
+        done = threading.Semaphore(0)
+
+        def work() -> None:
+            with suppress(klog.ClosedError):
+                for job in subscription:
+                    job.ack()
+                    done.release()
+
+        for _ in range(count):
+            threading.Thread(target=work, daemon=True).start()
+        time.sleep(0.2)
+        started = time.process_time()
+        for _, value in EVENTS[:200]:
+            jobs.send(value)
+            done.acquire()
+            time.sleep(0.002)
+        return (time.process_time() - started) * 1e6 / 200
+
+
 def measure(contestant: Callable[[str], float]) -> float:
     with tempfile.TemporaryDirectory(dir=sys.argv[1]) as path:
         return contestant(path)
@@ -138,5 +225,9 @@ results = [
     compare("scan, sqlite3", 1, klog_scan, sqlite_scan),
     compare("job, persist-queue", 3, partial(klog_jobs, False), partial(persist_queue_jobs, False)),
     compare("durable send and job, persist-queue", 0, partial(klog_jobs, True), partial(persist_queue_jobs, True)),
+    compare("a client's receive, sqlite3", 1, partial(client_receive, False), partial(sqlite_receive, False)),
+    compare("a client's job, sqlite3", 1 / 1.5, partial(client_receive, True), partial(sqlite_receive, True)),
+    compare("a client's get, sqlite3", 1 / 4, client_get, sqlite_get),
+    compare("CPU per job, 80 idle workers, one", 0.7, partial(idle_workers, 80), partial(idle_workers, 1)),
 ]
 sys.exit(not all(results))
