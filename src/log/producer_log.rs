@@ -18,7 +18,7 @@ use crate::format::names::{FileState, SegmentFile, SegmentFileKind};
 use crate::format::snapshot;
 use crate::format::txn_index::AbortedTxn;
 use crate::io::{EntryKind, File, FileSystem, OpenMode, open_bounded, remove_file_if_exists};
-use crate::segment::{BatchScan, Consumer, Corruption, Segment, Step};
+use crate::segment::{BatchScan, Consumer, Corruption, Segment, Step, sync_if_exists};
 use crate::state::epochs::EpochCache;
 use crate::state::producers::Producers;
 use crate::types::{Offset, TimestampMs};
@@ -44,6 +44,8 @@ pub(super) struct ProducerLog {
     expiration_ms: i64,
     /// A snapshot that was written and not synced.
     unsynced: Option<Arc<dyn File>>,
+    /// A snapshot without producers that was loaded after a crash, and may be unsynced.
+    inherited: Option<Offset>,
 }
 
 /// How far a rebuild goes, and from where.
@@ -74,6 +76,7 @@ impl ProducerLog {
             snapshots: BTreeSet::new(),
             expiration_ms,
             unsynced: None,
+            inherited: None,
         };
         opened.snapshots = match known {
             Some(known) => known,
@@ -150,6 +153,12 @@ impl ProducerLog {
         self.snapshots.insert(self.map_end);
         self.last_snapshot = self.map_end;
         Ok(())
+    }
+
+    /// Syncs the loaded snapshot if the load has skipped that.
+    pub(super) fn sync_inherited(&mut self) -> Result<()> {
+        let path = self.inherited.take().map(|offset| self.path(offset));
+        path.map_or(Ok(()), |path| sync_if_exists(&*self.fs, &path))
     }
 
     /// Whether a snapshot has no producers. Losing such a file loses nothing.
@@ -338,7 +347,9 @@ impl ProducerLog {
                 match self.fs.open(&self.path(newest), OpenMode::Read) {
                     Err(e) if e.is_not_found() => {}
                     Err(e) => return Err(e),
-                    Ok(file) if file.len()? == snapshot::HEADER_BYTES as u64 => {}
+                    Ok(file) if file.len()? == snapshot::HEADER_BYTES as u64 => {
+                        self.inherited = Some(newest);
+                    }
                     Ok(file) => file.drop_cache()?,
                 }
             }

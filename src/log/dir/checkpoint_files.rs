@@ -50,9 +50,15 @@ impl DirHealth {
     ) -> Result<()> {
         let mut state = self.checkpoints.state.lock();
         if matches!(urgency, Urgency::IfChanged | Urgency::AtClose) {
-            // An unreadable file is replaced.
-            let read = || read_file(fs, &self.path().join(name)).unwrap_or_default();
-            if state.stored.entry(name).or_insert_with(read).as_ref() == Some(&content) {
+            if !state.stored.contains_key(name) {
+                let stored = match read_file(fs, &self.path().join(name)) {
+                    Err(e) if urgency == Urgency::AtClose => return Err(e),
+                    // An unreadable file is replaced.
+                    read => read.unwrap_or_default(),
+                };
+                state.stored.insert(name, stored);
+            }
+            if state.stored[name].as_ref() == Some(&content) {
                 return Ok(());
             }
         }

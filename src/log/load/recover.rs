@@ -111,10 +111,13 @@ impl Loader<'_> {
             self.files = LoadedFiles::Inherited;
         }
         let (writer, recovery) = segment.accept(verified, &aborted)?;
-        producers.take_snapshot(match self.files {
-            LoadedFiles::Inherited => Durability::Later,
-            LoadedFiles::Durable => Durability::Synced,
-        })?;
+        match self.files {
+            LoadedFiles::Inherited => producers.take_snapshot(Durability::Later)?,
+            LoadedFiles::Durable => {
+                producers.sync_inherited()?;
+                producers.take_snapshot(Durability::Synced)?;
+            }
+        }
         self.snapshots = Some(producers.into_snapshots());
         if let Some(progress) = progress {
             progress.segment_done();
