@@ -71,16 +71,21 @@ pub(crate) fn map_in_parallel<T: Sync, R: Send>(
         results.lock().push((index, result));
     };
     std::thread::scope(|scope| {
-        with_signals_blocked(|| {
-            for number in 1..threads.min(items.len()) {
-                // The threads that have started do all the work.
-                let spawned = builder(format!("{name}-{number}")).spawn_scoped(scope, run);
-                if spawned.is_err() {
-                    break;
-                }
-            }
-        });
+        let spawn = |number| {
+            builder(format!("{name}-{number}"))
+                .spawn_scoped(scope, run)
+                .ok()
+        };
+        // The threads that have started do all the work.
+        let numbers = 1..threads.min(items.len());
+        let started: Vec<_> = with_signals_blocked(|| numbers.map_while(spawn).collect());
         run();
+        // The scope alone would return before the threads have exited.
+        for thread in started {
+            if let Err(panic) = thread.join() {
+                std::panic::resume_unwind(panic);
+            }
+        }
     });
     let mut results = results.into_inner();
     results.sort_unstable_by_key(|(index, _)| *index);
