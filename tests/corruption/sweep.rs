@@ -186,6 +186,35 @@ impl Trial {
     }
 }
 
+#[test]
+fn a_repair_cuts_garbage_after_the_last_batch_of_any_segment() {
+    let config = settings("truncate").config();
+    let garbage = [
+        vec![b'!'],
+        vec![b'!'; 500],
+        [vec![0; 100_000], vec![b'!']].concat(),
+    ];
+    for (index, tail) in (0..3).flat_map(|index| garbage.iter().map(move |tail| (index, tail))) {
+        let disk = Disk::healthy();
+        disk.edit(&segment(index, "log"), |bytes| bytes.extend(tail));
+        let quarantine = Path::new("/q");
+        let outcome = apply_with(
+            &disk.fs(),
+            Path::new(DIR),
+            &config,
+            quarantine,
+            Method::Salvage,
+        );
+        let (done, _) = outcome.unwrap();
+        assert!(!done.left.is_damaged(), "{:?}", done.left);
+        let restarted = Disk(Arc::new(disk.0.after_power_cut(1)));
+        let seen = by_cursor(&only_log(&restarted.open("fail", Access::Own)));
+        assert_eq!((seen.offsets, seen.errors.len()), ((0..END).collect(), 0));
+        let saved = disk.0.files_below(quarantine);
+        assert!(saved.iter().any(|(_, bytes)| bytes == tail), "{index}");
+    }
+}
+
 fn check_owner(disk: &Disk, hit: &Range<i64>, policy: &str) {
     let segments = || [0, 1, 2].map(|i| disk.read(&segment(i, "log")));
     let before = segments();

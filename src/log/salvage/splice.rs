@@ -7,8 +7,8 @@ use std::sync::Arc;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::names::SegmentFileKind;
 use crate::io::{
-    Audience, File, FileIdentity, FileSystem, OverlayFs, copy_to_file, remove_file_if_exists,
-    sync_name,
+    Audience, File, FileIdentity, FileSystem, OpenMode, OverlayFs, copy_to_file,
+    remove_file_if_exists, sync_name,
 };
 use crate::segment::Segment;
 use crate::types::to_usize;
@@ -42,6 +42,9 @@ impl Rewrite {
     pub(crate) fn install(self, fs: &dyn FileSystem, overlay: Option<&OverlayFs>) -> Result<()> {
         let segment = Arc::clone(&self.segment);
         let path = segment.path(SegmentFileKind::Log);
+        if let Some(len) = self.kept_prefix()? {
+            return self.cut(fs, len);
+        }
         // Loading removes a leftover of this name.
         let staged = path.with_extension("log.cleaned");
         if let Some(overlay) = overlay {
@@ -51,12 +54,35 @@ impl Rewrite {
             copy_to_file(fs, &self, 0..self.len()?, &staged, audience)?;
         }
         fs.set_modified(&staged, segment.modified()?)?;
-        // Without its offset index a segment is recovered, even below the recovery point.
-        remove_file_if_exists(fs, &segment.path(SegmentFileKind::OffsetIndex))?;
-        sync_name(fs, &path)?;
+        remove_index(fs, &segment)?;
         fs.rename(&staged, &path)?;
         sync_name(fs, &path)
     }
+
+    /// The new length, if the file only loses its end.
+    fn kept_prefix(&self) -> Result<Option<u64>> {
+        let len = self.len()?;
+        let first_edit = self.edits.keys().next();
+        Ok((first_edit == Some(&len)).then_some(len))
+    }
+
+    /// A repair plan lists such a change as a cut, and keeps only the lost end, so it allows no other way to make it.
+    fn cut(&self, fs: &dyn FileSystem, len: u64) -> Result<()> {
+        let path = self.segment.path(SegmentFileKind::Log);
+        let modified = self.segment.modified()?;
+        let file = fs.open(&path, OpenMode::ReadWrite)?;
+        remove_index(fs, &self.segment)?;
+        file.set_len(len)?;
+        fs.set_modified(&path, modified)?;
+        file.sync()
+    }
+}
+
+/// Without its offset index a segment is recovered, even below the recovery point.
+fn remove_index(fs: &dyn FileSystem, segment: &Segment) -> Result<()> {
+    let path = segment.path(SegmentFileKind::OffsetIndex);
+    remove_file_if_exists(fs, &path)?;
+    sync_name(fs, &path)
 }
 
 impl File for Rewrite {
