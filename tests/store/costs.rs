@@ -196,6 +196,102 @@ fn workers_share_the_sync_of_their_transactions() {
 }
 
 #[test]
+fn the_next_job_of_a_key_waits_for_the_sync_of_its_transaction() {
+    let sim = Sim::new();
+    let process = sim.start();
+    let store = process.store();
+    let queue = store.topic("q", Queue).unwrap();
+    let table = store.topic("t", Table).unwrap();
+    send(&queue, "a1 a2 a3");
+    let jobs = worker(&queue, &retries(3, 0));
+    let finish = |job: klog::store::Delivery| {
+        let outcome = store.update(NOW, |tx| {
+            tx.send(&table, "k", text(&job))?;
+            tx.ack(job.token)
+        });
+        outcome.unwrap();
+    };
+    // The first transaction creates the journal.
+    finish(jobs.receive(NOW).unwrap());
+    let second = jobs.receive(NOW).unwrap();
+    let calls: [Box<dyn FnOnce() + Send>; 2] = [
+        Box::new(|| finish(second)),
+        Box::new(|| {
+            let third = jobs.receive(&soon()).unwrap();
+            assert!(!sim.gate.is_holding());
+            assert_eq!(text(&third), "a3");
+            let restarted = sim.with_disk(sim.fs.after_power_cut(1)).start();
+            assert_eq!(value(&restarted.store().named("t"), "k").unwrap(), b"a2");
+        }),
+    ];
+    sim.gate.hold(calls, || assert!(sim.gate.is_holding()));
+}
+
+#[test]
+fn calls_that_write_other_logs_or_none_pass_the_sync_of_a_transaction() {
+    let sim = Sim::new();
+    let process = sim.start();
+    let store = process.store();
+    let queue = store.topic("q", Queue).unwrap();
+    let table = store.topic("t", Table).unwrap();
+    let other = store.topic("other", Queue).unwrap();
+    send(&queue, "a b");
+    send(&other, "x y");
+    let jobs = worker(&queue, &retries(3, 0));
+    let ordered = other.subscribe("g").unwrap();
+    assert_eq!(text(&ordered.receive(NOW).unwrap()), "x");
+    let finish = |job: klog::store::Delivery| {
+        let outcome = store.update(NOW, |tx| {
+            tx.send(&table, "k", text(&job))?;
+            tx.ack(job.token)
+        });
+        outcome.unwrap();
+    };
+    finish(jobs.receive(NOW).unwrap());
+    let job = jobs.receive(NOW).unwrap();
+    sim.gate.hold([|| finish(job)], || {
+        assert_eq!(value(&table, "k").unwrap(), b"a");
+        assert_eq!(texts(&read(&table)), "a");
+        send(&other, "z");
+        assert_eq!(texts(&drain(&ordered)), "y z");
+        assert!(sim.gate.is_holding());
+    });
+}
+
+#[test]
+fn a_condition_sees_a_send_that_waits_for_its_sync() {
+    let sim = Sim::new();
+    let process = sim.start();
+    let store = process.store();
+    let table = store.topic("t", Table).unwrap();
+    table.send("k", "old").unwrap();
+    let turn = Barrier::new(2);
+    let runs = AtomicUsize::new(0);
+    let append_plus = || {
+        store.update(&soon(), |tx| {
+            let is_first = runs.fetch_add(1, SeqCst) == 0;
+            let found = tx.get(&table, "k", &soon())?.unwrap();
+            if is_first {
+                turn.wait();
+                turn.wait();
+            }
+            tx.send(&table, "k", format!("{}+", text(&found)))
+        })
+    };
+    std::thread::scope(|threads| {
+        let transaction = threads.spawn(append_plus);
+        turn.wait();
+        sim.gate.hold([|| table.send("k", "new").unwrap()], || {
+            turn.wait();
+            eventually(|| runs.load(SeqCst) == 2);
+            assert!(sim.gate.is_holding());
+        });
+        transaction.join().unwrap().unwrap();
+    });
+    assert_eq!(value(&table, "k").unwrap(), b"new+");
+}
+
+#[test]
 fn a_get_returns_the_durable_value_while_a_send_waits_for_its_sync() {
     let sim = Sim::new();
     let process = sim.start();
