@@ -10,7 +10,7 @@ use super::time::MaxTimestamp;
 use super::write::SegmentWriter;
 use super::{BatchReader, BatchScan, Consumer, Corruption, Segment, Step};
 use crate::error::{Error, ErrorKind, Result};
-use crate::format::batch::{Batch, BatchHeader};
+use crate::format::batch::{Batch, BatchHeader, HEADER_BYTES};
 use crate::format::txn_index::AbortedTxn;
 use crate::types::Offset;
 
@@ -94,6 +94,12 @@ impl Segment {
         mut synced_below: Option<Offset>,
         mut tell: impl FnMut(&BatchHeader, Option<&Batch<'_>>) -> Result<()>,
     ) -> Result<Verified> {
+        // If only unsynced batches can follow, a read before the sync would be wasted.
+        if synced_below.is_some_and(|synced| synced <= prefix.offset) {
+            let mut head = [0; HEADER_BYTES];
+            self.file.read_at(&mut head, prefix.position)?;
+            synced_below = synced_below.filter(|_| head == [0; HEADER_BYTES]);
+        }
         // After a failed sync the page cache may hold batches that the disk lacks.
         if synced_below.is_none() {
             self.file.drop_cache()?;
