@@ -1,6 +1,6 @@
 /*
  * What the store costs in a deployment, beside SQLite: as the owner and as a client, on a fast and a slow disk, in short runs and when idle.
- * Usage: costs DIR [calls|idle|short|takeover|workers|beside|deferred|hot|rewrites|history|waiters]
+ * Usage: costs DIR [calls|idle|short|takeover|workers|beside|deferred|hot|rewrites|history|waiters|neighbour]
  */
 #include "store.h"
 
@@ -395,6 +395,38 @@ static void beside(void) {
     end_slow();
 }
 
+static void *keep_finishing(void *jobs) {
+    while (is_sending) {
+        const klog_message job = receive(*(klog_subscription *)jobs);
+        update(events, &job);
+    }
+    return NULL;
+}
+
+static double job_after_pause(klog_subscription jobs) {
+    double times[SLOW_CALLS];
+    for (int n = 0; n < SLOW_CALLS; n++) {
+        usleep(500);
+        MEASURE(times[n], 1, ack(receive(jobs)));
+    }
+    return median(times, SLOW_CALLS);
+}
+
+/* All groups store their progress in one log, which a transaction with an acknowledgement holds during its sync. */
+static void neighbour(void) {
+    pthread_t thread;
+    begin_with_table("full");
+    klog_subscription busy = subscribe("w", KLOG_SUBSCRIBE_WORK);
+    klog_subscription other = subscribe("other", KLOG_SUBSCRIBE_WORK);
+    const double alone = job_after_pause(other);
+    is_sending = 1;
+    require(pthread_create(&thread, NULL, keep_finishing, &busy) == 0, "thread", "cannot start it");
+    add_round("job beside transactions / alone, slow: µs", 0, job_after_pause(other) / 1e3, alone / 1e3);
+    is_sending = 0;
+    pthread_join(thread, NULL);
+    end_slow();
+}
+
 /* Deferred syncs */
 
 static void reopen_deferring(void) {
@@ -515,7 +547,7 @@ static void waiters(void) { add_round("CPU µs per job, 80 idle workers / one", 
 int main(int argc, char **argv) {
     static const part parts[] = {{"calls", calls, 5},       {"idle", idle, 1},         {"short", short_runs, 1}, {"takeover", takeover, 1},
                                  {"workers", workers, 3},   {"hot", hot_key, 3},       {"beside", beside, 3},    {"deferred", deferred, 3},
-                                 {"rewrites", rewrites, 1}, {"history", history, 1},   {"waiters", waiters, 3}};
+                                 {"rewrites", rewrites, 1}, {"history", history, 1},   {"waiters", waiters, 3},   {"neighbour", neighbour, 3}};
     root = argv[1];
     run_parts(parts, sizeof parts / sizeof *parts, argc, argv);
     return report();
