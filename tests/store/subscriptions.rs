@@ -183,6 +183,29 @@ fn a_reset_reaches_a_running_member() {
 }
 
 #[test]
+fn a_forward_reset_skips_jobs_and_leaves_the_later_ones_as_they_are() {
+    let sim = Sim::new();
+    let process = sim.start();
+    let store = process.store();
+    let queue = store.topic("q", Queue).unwrap();
+    send(&queue, "a1 b c d a2");
+    let jobs = worker(&queue, &retries(3, 60_000));
+    let held = drain(&jobs);
+    let postpone = || klog::store::Nack::Postpone(std::time::Duration::from_hours(1));
+    store.nack(held[0].token, postpone(), NOW).unwrap();
+    store.ack(held[1].token, NOW).unwrap();
+    store.nack(held[2].token, postpone(), NOW).unwrap();
+    admin::reset(&queue, "w", vec![(0, Some(Offset(1)))]).unwrap();
+    let restarted = sim.with_disk(sim.fs.after_power_cut(1)).start();
+    let again = worker(&restarted.store().named("q"), &retries(3, 0));
+    assert_eq!(texts(&drain(&again)), "d a2");
+    assert_eq!(texts(&drain(&jobs)), "a2");
+    store.ack(held[3].token, NOW).unwrap();
+    let status = group_status(store);
+    assert_eq!((status.running, status.delayed), (1, 1));
+}
+
+#[test]
 fn a_maximum_age_deletes_unread_records_and_reports_them_once() {
     let sim = Sim::new();
     let process = sim.start();

@@ -171,7 +171,8 @@ pub(super) fn delete_group(
     )
 }
 
-/// Sets or deletes committed offsets, which drops the group's notes in those partitions. A group without any offset is deleted.
+/// Sets or deletes committed offsets. A higher one only skips jobs, and any other drops the group's notes in its partition. A group
+/// without any offset is deleted.
 fn reset(
     scope @ Scope {
         parts,
@@ -188,8 +189,15 @@ fn reset(
         check_group(&topic.name, group)?;
         set_listed(parts, topic, group, true)?;
     }
+    let mut stored = Group::load(scope, false).map(|group| group.mode);
     for (partition, offset) in offsets {
         let log = manager.log(&TopicPartition::new(&*topic.name, *partition))?;
+        // A reset also repairs a group that cannot be loaded.
+        if let (Ok(Mode::Parallel(work)), Some(offset)) = (&mut stored, offset)
+            && work.skip_below(scope, &log, *offset)?
+        {
+            continue;
+        }
         match offset {
             Some(offset) => manager.commit_offset(&log, group, *offset, WriteDurability::Synced)?,
             None => manager.delete_offset(&log, group)?,

@@ -200,6 +200,28 @@ impl Work {
         Ok(self.jobs.lanes()[lane].first_unfinished())
     }
 
+    /// Durably finishes the jobs of a partition below `end`, and leaves the later ones as they are. Returns false, and does
+    /// nothing, unless `end` lies between the committed offset and the last record that was read.
+    pub(super) fn skip_below(
+        &mut self,
+        scope: Scope<'_>,
+        log: &Arc<Log>,
+        end: Offset,
+    ) -> Result<bool> {
+        let Some(lane) = self.logs.iter().position(|own| Arc::ptr_eq(own, log)) else {
+            return Ok(false);
+        };
+        let state = &self.jobs.lanes()[lane];
+        if end <= state.first_unfinished() || end >= state.next() {
+            return Ok(false);
+        }
+        let skipped: Vec<_> = state.offsets().take_while(|offset| *offset < end).collect();
+        log.flush_appended(state.next())?;
+        let offsets = self.store_lane(scope, lane, &skipped)?;
+        offsets.map_or(Ok(()), |offsets| offsets.flush())?;
+        Ok(true)
+    }
+
     /// Finishes the dead jobs for whose letters there was no space.
     pub(super) fn discard_failed(&mut self, scope: Scope<'_>) -> Result<()> {
         for id in self.jobs.failed().keys().copied().collect::<Vec<_>>() {

@@ -21,7 +21,7 @@ use klog::{Access, BackupOptions, ErrorKind, Offset, SimFs, TopicPartition};
 use crate::setup::*;
 use crate::support::random::Random;
 use calls::Call;
-use model::{Ack, DELAY_MS, Finished, Job, Model, Partition};
+use model::{Ack, DELAY_MS, Finished, Job, JobId, Model, Partition};
 use world::{PROCESSES, Shape, World};
 
 const SEEDS: u64 = 60;
@@ -160,6 +160,9 @@ impl Run {
         world.audit(false);
         let dead = topic_status(&store, "q").groups[1].dead;
         store.delete_topic("q.dead.w", NOW).unwrap();
+        let manager = world.sim.manager(Access::ReadOnly, &[]);
+        let log = manager.log(&TopicPartition::new("q", 0)).unwrap();
+        let committed = manager.committed_offset(&log, "w").unwrap();
         let model = &mut world.model;
         model.discard(dead);
         let target = self.random.between(
@@ -167,11 +170,20 @@ impl Run {
             model.partitions[&("q", 0)].records.len() as i64 + 1,
         );
         admin::reset(&store.named("q"), "w", vec![(0, Some(Offset(target)))]).unwrap();
+        let is_forward = committed.is_some_and(|committed| committed.0 < target);
+        let is_affected = |id: &JobId| id.0 == 0 && (id.1 < target || !is_forward);
+        let mut kept = model
+            .jobs
+            .iter()
+            .filter(|(id, _)| id.0 == 0 && !is_affected(id));
+        if kept.any(|(_, job)| job.attempts > 0) {
+            count("forward reset before jobs that have run");
+        }
         for process in world.processes.iter_mut().flatten() {
-            for (ack, job) in process
-                .unanswered
-                .extract_if(.., |(ack, _)| matches!(ack, Ack::Job((0, _))))
-            {
+            for (ack, job) in process.unanswered.extract_if(
+                ..,
+                |(ack, _)| matches!(ack, Ack::Job(id) if is_affected(id)),
+            ) {
                 let is_void = matches!(ack, Ack::Job((0, offset)) if offset >= target);
                 assert_eq!(
                     process
@@ -189,7 +201,7 @@ impl Run {
             purged_below,
             ..
         } = &model.partitions[&("q", 0)];
-        for (id, job) in model.jobs.iter_mut().filter(|(id, _)| id.0 == 0) {
+        for (id, job) in model.jobs.iter_mut().filter(|(id, _)| is_affected(id)) {
             *job = Job {
                 id: job.id,
                 key: job.key,
@@ -347,6 +359,7 @@ fn every_rule_of_the_store_holds() {
         "hot key",
         "deployment",
         "purge",
+        "forward reset before jobs that have run",
         "expiry",
         "job that sends a job",
         "record removed from the queue",

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use klog::log::escape;
-use klog::store::admin;
+use klog::store::{TopicStatus, admin};
 use klog::{ErrorKind, Log, Offset, Result, Store, TopicKind};
 
 use super::store::Step;
@@ -24,10 +24,9 @@ pub(super) fn consequences(dir: &Path, steps: &[Step]) -> Result<Vec<String>> {
     let note = |steps: &[Step]| {
         let (first, name) = (&steps[0], &*steps[0].log.partition().topic);
         let topic = status.topics.iter().find(|topic| topic.name == name)?;
-        let group = topic
-            .groups
-            .iter()
-            .find(|group| group.name == first.group)?;
+        let Some(group) = topic.groups.iter().find(|group| group.name == first.group) else {
+            return first.new.map(|_| new_group(topic, &first.group));
+        };
         let finished = group
             .lag
             .saturating_sub(group.waiting + group.running + group.delayed);
@@ -36,11 +35,34 @@ pub(super) fn consequences(dir: &Path, steps: &[Step]) -> Result<Vec<String>> {
             return (topic.kind == Some(TopicKind::Queue))
                 .then(|| format!("queue {name} stops keeping records for group {group}"));
         }
-        (finished > 0).then(|| {
-            format!("warning: group {group} has finished {finished} of the records after its offsets in {name}; those from the new offsets on run again")
+        let replays = steps.iter().any(|step| step.new <= step.old);
+        (finished > 0 && replays).then(|| {
+            format!("warning: group {group} has finished {finished} of the records after its offsets in {name}; they run again in each partition whose offset does not rise")
         })
     };
     Ok(by_group(steps).filter_map(note).collect())
+}
+
+/// The name may be misspelt.
+fn new_group(topic: &TopicStatus, group: &str) -> String {
+    let mut text = format!(
+        "warning: {} has no group {}, so this creates it",
+        topic.name,
+        escape(group)
+    );
+    if topic.kind == Some(TopicKind::Queue) {
+        text.push_str(", and the queue keeps every later record for it until --delete-offsets");
+    }
+    let known: Vec<_> = topic
+        .groups
+        .iter()
+        .map(|known| escape(&known.name))
+        .collect();
+    if !known.is_empty() {
+        text.push_str("; the present groups are ");
+        text.push_str(&known.join(", "));
+    }
+    text
 }
 
 /// Commits the new offsets. After a failure it commits the old ones again.
