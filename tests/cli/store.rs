@@ -204,6 +204,11 @@ fn groups_are_requeued_reset_and_deleted() {
         site.refuse(&mail("--topic users --requeue"), "users has no such group");
         site.apply(
             &mail("--all-topics --reset-offsets --shift-by 1"),
+            "old=2 new=3",
+        );
+        site.run("groups d --jobs", "mail  jobs  3       0       0       1\n");
+        site.apply(
+            &mail("--all-topics --reset-offsets --to-current"),
             "has finished 1 of",
         );
         site.run("status d", "4 waiting, 0 running, 0 delayed, 1 dead");
@@ -222,6 +227,58 @@ fn groups_are_requeued_reset_and_deleted() {
         );
         site.run("config d jobs", "klog.retention.groups=audit ");
     });
+}
+
+#[test]
+fn a_reset_warns_about_a_new_group() {
+    open_and_stopped(|site| {
+        site.apply(
+            "groups d --group mial --topic jobs --reset-offsets --to-latest",
+            "no group mial, so this creates it, and the queue keeps every later record for it until --delete-offsets; the present groups are mail",
+        );
+    });
+}
+
+#[test]
+fn cat_leaves_out_requeued_letters() {
+    open_and_stopped(|site| {
+        for name in ["jobs.dead.mail", "jobs.dead.mail-0"] {
+            assert_eq!(site.run(&format!("cat d {name} --template=%v"), ""), "v1\n");
+        }
+        site.run("groups d --group mail --topic jobs --requeue --apply", "");
+        for rest in ["", "-0", " --last 5"] {
+            let line = format!("cat d jobs.dead.mail{rest} --template=%v");
+            assert_eq!(site.run(&line, "offsets 0..1 were requeued"), "");
+        }
+        assert_eq!(
+            site.run("cat d jobs.dead.mail --from 0 --template=%v", ""),
+            "v1\n"
+        );
+    });
+}
+
+#[test]
+fn erase_reaches_the_dead_letters() {
+    for is_requeued in [false, true] {
+        let (site, store) = Site::new();
+        drop(half_done(&store, "jobs"));
+        if is_requeued {
+            store.named("jobs").requeue("mail", ENDLESS).unwrap();
+        }
+        drop(store);
+        assert!(!site.run("erase d jobs --key k0", "").contains("dead"));
+        site.apply(
+            "erase d jobs --key k1",
+            "erase jobs-0 records=1 segments=1\nerase jobs.dead.mail-0 records=1 segments=1\n",
+        );
+        assert_eq!(site.run("cat d jobs.dead.mail --from 0", ""), "");
+        let store = site.open();
+        store.named("jobs").requeue("mail", ENDLESS).unwrap();
+        let worker = worker(&store, "jobs");
+        assert_eq!([(); 3].map(|()| next(&worker).offset.0), [3, 5, 6]);
+        assert!(worker.receive(&Patience::NONE).is_err());
+        site.run("groups d --jobs", "mail  jobs  0       3       1       0\n");
+    }
 }
 
 #[test]

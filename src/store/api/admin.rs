@@ -8,8 +8,10 @@ use crate::error::Result;
 use crate::format::store_file::{FILE, OWNER_LOCK, SOCKET};
 use crate::io::socket::Socket;
 use crate::io::{FileLock, FileSystem, Holder, RealFs, Stopwatch, SystemClock, absolute, thread};
+use crate::log::Log;
+use crate::manager::Manager;
 use crate::service::Patience;
-use crate::store::engine::{Host, is_brokers, source_of};
+use crate::store::engine::{Host, is_brokers, requeued_below, source_of};
 use crate::store::node::{Election, Node, Sockets, Vote, pause};
 use crate::store::protocol::{Admin, Call, Request};
 use crate::store::{Position, StoreOptions};
@@ -98,7 +100,8 @@ pub fn configure(topic: &Topic, keys: Vec<(String, Option<String>)>) -> Result<(
     change(topic, Admin::Configure(keys)).map(drop)
 }
 
-/// Sets the offsets of a group by partition, and deletes those that are `None`. Its members continue from there.
+/// Sets the offsets of a group by partition, and deletes those that are `None`. Its members continue from there. Jobs that are
+/// finished stay so if the offset rises.
 pub fn reset(topic: &Topic, group: &str, offsets: Vec<(i32, Option<Offset>)>) -> Result<()> {
     change(topic, Admin::Reset(group.to_owned(), offsets)).map(drop)
 }
@@ -117,4 +120,13 @@ pub fn create(topic: &Topic, partition: i32) -> Result<()> {
 #[must_use]
 pub fn dead_letter_source(name: &str) -> Option<(&str, &str)> {
     source_of(name)
+}
+
+/// The offset from which a subscription reads a log by default. In a dead-letter queue, the letters before it were put back.
+/// The manager must have loaded the committed offsets.
+pub fn earliest_offset(manager: &Manager, log: &Log) -> Result<Offset> {
+    match source_of(&log.partition().topic).filter(|_| log.config().kind().is_some()) {
+        Some((_, group)) => Ok(requeued_below(manager, log, group)?.max(log.start_offset())),
+        None => Ok(log.start_offset()),
+    }
 }

@@ -51,6 +51,7 @@ pub(super) use read::MaxAge;
 use receipts::{ReceiptPlace, Recorder};
 use sessions::Sessions;
 pub(super) use sessions::{Peer, Session};
+pub(super) use subscribe::requeued_below;
 use upkeep::Upkeep;
 
 /// What the operations work on.

@@ -58,8 +58,8 @@ pub(super) fn earlier_reply(
         (Request::DeleteTopic(topic), &Intent::DeleteTopic(id, below)) => {
             let is_deleted = match parts.catalog.logs_of(topic)?.first() {
                 Some(log) if log_id(log)? == id => {
-                    let skipped =
-                        source_of(topic).map(|(_, group)| requeued_below(parts, log, group));
+                    let skipped = source_of(topic)
+                        .map(|(_, group)| requeued_below(&parts.manager, log, group));
                     let start = skipped.transpose()?.max(Some(log.start_offset()));
                     below.is_some() && start >= below
                 }
@@ -72,7 +72,7 @@ pub(super) fn earlier_reply(
         }
         (Request::Requeue(topic, group), &Intent::Requeue(end, count)) => {
             let dead = parts.catalog.topic(&dead_letters_of(topic, group))?;
-            let is_requeued = requeued_below(parts, &dead.logs[0], group)? >= end;
+            let is_requeued = requeued_below(&parts.manager, &dead.logs[0], group)? >= end;
             is_requeued.then_some(Reply::Count(count))
         }
         // It had no letter to put back. The dead jobs that it has requeued in place are no longer dead.

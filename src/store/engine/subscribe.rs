@@ -11,6 +11,7 @@ use super::{Parts, Session, alerts, letters, views};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::group_notes::{HEAD, Head};
 use crate::log::Log;
+use crate::manager::Manager;
 use crate::store::protocol::{Call, Place, Progress, Reader, Reply, Take, View};
 use crate::store::state::Standing;
 use crate::store::{Nack, Start, Token};
@@ -114,7 +115,7 @@ pub(super) fn join(parts: &Parts, session: &Session, reader: &Reader) -> Result<
     if let (Some((_, group)), Some(_), Start::Earliest) = (source, topic.kind(), options.start) {
         // Dead letters that were put back stay in the log until their segment is deleted.
         let start = &mut progress.places[0].offset;
-        *start = requeued_below(parts, &topic.logs[0], group)?.max(*start);
+        *start = requeued_below(&parts.manager, &topic.logs[0], group)?.max(*start);
     }
     if reader.group.is_some() {
         session.add_member(reader.id.number)?;
@@ -133,8 +134,12 @@ pub(super) fn join(parts: &Parts, session: &Session, reader: &Reader) -> Result<
 }
 
 /// The offset below which a group's dead letters were put back.
-pub(super) fn requeued_below(parts: &Parts, dead: &Log, group: &str) -> Result<Offset> {
-    let noted = parts.manager.noted(dead, group)?;
+pub(in crate::store) fn requeued_below(
+    manager: &Manager,
+    dead: &Log,
+    group: &str,
+) -> Result<Offset> {
+    let noted = manager.noted(dead, group)?;
     let head = noted.notes.get(&HEAD).and_then(|head| Head::parse(head));
     let requeued = head.map(|head| head.requeued);
     Ok(requeued.max(noted.position).unwrap_or_default())

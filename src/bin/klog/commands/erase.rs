@@ -12,8 +12,8 @@ use klog::format::names::MAX_NAME_BYTES;
 use klog::io::{FileSystem, RealFs};
 use klog::log::{AppendOptions, Log};
 use klog::manager::{Manager, Pass};
+use klog::store::admin;
 
-use crate::memory;
 use crate::options::args::TopicArgs;
 use crate::options::values;
 use crate::output::{Exit, Failure};
@@ -23,6 +23,7 @@ use crate::read::disk::deleted_logs;
 use crate::records::unescaped_key;
 use crate::select::{self, Name};
 use crate::verb::{Loads, Verb};
+use crate::{memory, store};
 
 const MANUAL: &str = "\
 Output:
@@ -34,8 +35,8 @@ Examples:
 
 /// Print a plan to erase the records with one key from the disk; --apply carries it out.
 ///
-/// Rewrites the segments that hold the key, whatever the cleanup.policy is. Other records keep their offsets. Replicas,
-/// backups and quarantine directories are not reached.
+/// Rewrites the segments that hold the key, whatever the cleanup.policy is. Other records keep their offsets. In a store
+/// it includes the topic's dead letters. Replicas, backups and quarantine directories are not reached.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = MANUAL)]
 pub(crate) struct EraseArgs {
@@ -85,18 +86,23 @@ fn erase(args: &EraseArgs) -> Exit {
         })?,
         None => args.key.clone().unwrap_or_default().into_bytes(),
     };
-    let (scope, has_deleted) = named_logs(args)?;
+    let (named, has_deleted) = named_logs(args)?;
+    let scope = with_dead_letters(&args.log.dir.dirs(), &named)?;
     let run = Invocation::without_repairs(&args.log.dir, scope, !args.apply)?;
     memory::allow_batches(args.max_batch_bytes);
     carry_out(&run, |manager, notes| {
         let logs: Vec<_> = run.scope.iter().flat_map(|log| manager.log(log)).collect();
         let key = meant_key(manager, &logs, key, args, notes)?;
         let mut lines = Vec::new();
-        for topic in run.scope.chunk_by(|a, b| a.topic == b.topic) {
+        for topic in named.chunk_by(|a, b| a.topic == b.topic) {
             let replicas = other_replicas(&run, topic);
             let home = home_of(&key, topic, args, replicas.is_some());
             lines.extend(erase_from(manager, topic, &key, home, args, notes));
             notes.extend(replicas.map(|replicas| format!("warning: {replicas}; run this on each")));
+        }
+        for dead in run.scope.iter().filter(|log| !named.contains(log)) {
+            let erased = erase_dead_letters(manager, dead, &key, args);
+            lines.extend(erased.map_err(|e| e.context(dead)).transpose());
         }
         if has_deleted {
             note_deleted(&run, notes);
@@ -126,6 +132,14 @@ fn erase(args: &EraseArgs) -> Exit {
 impl EraseArgs {
     fn names(&self) -> impl Iterator<Item = &Name> {
         std::iter::once(&self.log.name).chain(&self.more)
+    }
+
+    fn pass(&self) -> Pass {
+        if self.apply {
+            Pass::Apply
+        } else {
+            Pass::DryRun
+        }
     }
 }
 
@@ -158,6 +172,21 @@ fn named_logs(args: &EraseArgs) -> Result<(Vec<TopicPartition>, bool)> {
     logs.iter()
         .try_for_each(|log| check_not_internal(&log.topic))?;
     Ok((logs.into_iter().collect(), has_deleted))
+}
+
+/// Adds the logs into which a store copies the dead jobs of the `named` ones.
+fn with_dead_letters(dirs: &[PathBuf], named: &[TopicPartition]) -> Result<Vec<TopicPartition>> {
+    let mut logs = named.to_vec();
+    if store::dir_of(dirs).is_some() {
+        let is_copy = |log: &TopicPartition| {
+            let source = admin::dead_letter_source(&log.topic);
+            source.is_some_and(|(topic, _)| named.iter().any(|named| *named.topic == *topic))
+        };
+        logs.extend(select::partitions(dirs)?.into_iter().filter(is_copy));
+        logs.sort();
+        logs.dedup();
+    }
+    Ok(logs)
 }
 
 /// Decides whether a key with backslashes is meant verbatim or as `cat` prints it, by which of the two the logs have.
@@ -211,6 +240,39 @@ fn home_of(
         .filter(|_| is_whole)
 }
 
+/// Returns the number of erased records, and the log's line.
+fn erase_log(
+    manager: &Manager,
+    log: &Arc<Log>,
+    key: &[u8],
+    args: &EraseArgs,
+) -> Result<(u64, String)> {
+    let erased = manager.erase_key(log, key, args.pass(), Some(args.max_batch_bytes))?;
+    let line = format!(
+        "erase {} records={} segments={}",
+        log.partition(),
+        erased.records,
+        erased.segments
+    );
+    Ok((erased.records, line))
+}
+
+/// Returns a line only if the key was there. The queue gets no tombstone, which would count as a dead job.
+fn erase_dead_letters(
+    manager: &Manager,
+    dead: &TopicPartition,
+    key: &[u8],
+    args: &EraseArgs,
+) -> Result<Option<String>> {
+    let log = manager.log(dead)?;
+    // A topic without a kind only has such a name.
+    if log.config().kind().is_none() {
+        return Ok(None);
+    }
+    let (count, line) = erase_log(manager, &log, key, args)?;
+    Ok((count > 0).then_some(line))
+}
+
 /// Erases the key from partitions of one topic, and returns their lines.
 fn erase_from(
     manager: &Manager,
@@ -220,11 +282,6 @@ fn erase_from(
     args: &EraseArgs,
     notes: &mut Vec<String>,
 ) -> Vec<Result<String>> {
-    let pass = if args.apply {
-        Pass::Apply
-    } else {
-        Pass::DryRun
-    };
     let with_tombstone = |partition: &TopicPartition, line: String| {
         let (log, mut builder) = (manager.log(partition)?, BatchBuilder::new());
         builder.push(log.now(), Some(key), None, [].into_iter())?;
@@ -233,18 +290,9 @@ fn erase_from(
     };
     let mut records = 0;
     let mut erase = |partition: &TopicPartition| {
-        let erased = manager.erase_key(
-            &manager.log(partition)?,
-            key,
-            pass,
-            Some(args.max_batch_bytes),
-        )?;
-        records += erased.records;
-        let line = format!(
-            "erase {partition} records={} segments={}",
-            erased.records, erased.segments
-        );
-        if args.tombstone && erased.records > 0 {
+        let (count, line) = erase_log(manager, &manager.log(partition)?, key, args)?;
+        records += count;
+        if args.tombstone && count > 0 {
             return with_tombstone(partition, line);
         }
         Ok(line)

@@ -159,6 +159,9 @@ See also:
 /// klog works on the files directly, without a broker or a JVM. Read-only commands take no lock, so a broker may be
 /// running on the directory. Commands that write require the broker to be stopped.
 ///
+/// The directory may also be an application's store, with its queues, histories and tables. `status` and `groups --jobs`
+/// show its jobs. `append`, `config`, `groups`, `delete-records` and `delete-topic` also work while it is open.
+///
 /// Results go to standard output. Progress, warnings and errors go to standard error.
 #[derive(Debug, Parser)]
 #[command(

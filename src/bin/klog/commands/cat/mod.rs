@@ -12,16 +12,18 @@ use klog::error::{Error, ErrorKind, Result};
 use klog::format::batches::Batches;
 use klog::format::record::Record;
 use klog::log::{Cursor, FirstBatch, Log, ReadOptions};
+use klog::store::admin;
 use klog::types::Offset;
 use klog::{Manager, WriteDurability};
 
+use crate::options::args::Place;
 use crate::options::config_args;
 use crate::output::{Exit, Failure, output_error, until_pipe_closes};
 use crate::read::follow::Followed;
 use crate::read::scan::RECORDS_AT_ONCE;
 use crate::records::{Format, unescaped_key};
 use crate::verb::{Loads, Verb};
-use crate::{memory, select};
+use crate::{memory, select, store};
 use args::CatArgs;
 use group::Position;
 use range::{Range, is_following};
@@ -30,11 +32,25 @@ impl Verb for CatArgs {
     fn loads(&self) -> Loads<'_> {
         Loads::dirs(&[&self.log.dir.dir])
             .only(self.log.name.as_partition())
-            .groups(self.group.is_some())
+            .groups(self.needs_offsets())
     }
 
     fn run(&self) -> Exit {
         until_pipe_closes(cat(self))
+    }
+}
+
+impl CatArgs {
+    /// Whether it may list a store's dead letters from the first.
+    fn lists_dead_letters(&self) -> bool {
+        matches!(self.from, Place::Start)
+            && self.group.is_none()
+            && admin::dead_letter_source(&self.log.name.text).is_some()
+            && store::dir_of(&self.log.dir.dirs()).is_some()
+    }
+
+    fn needs_offsets(&self) -> bool {
+        self.group.is_some() || self.lists_dead_letters()
     }
 }
 
@@ -65,10 +81,14 @@ fn cat(args: &CatArgs) -> Exit {
     let topic = Some(&*args.log.name.text).filter(|_| args.log.name.is_topic(&selection));
     let is_named = args.print_partition || (matches!(format, Format::Json) && topic.is_some());
     let prefix = |log: &Log| format.prefix(log.partition(), is_named);
-    let mut followed = Followed::open(selection, topic, &config, args.group.is_some())?;
+    let mut followed = Followed::open(selection, topic, &config, args.needs_offsets())?;
     let reader = |log: &Arc<Log>| {
-        Reader::new(args, log, &format, &filter, prefix(log))?
-            .resumed(args, followed.latest_manager())
+        let manager = followed.latest_manager();
+        let mut range = Range::new(args, log)?;
+        if args.lists_dead_letters() {
+            range.skip_requeued(manager, log)?;
+        }
+        Reader::new(args, log, range, &format, &filter, prefix(log))?.resumed(args, manager)
     };
     let mut readers = followed.logs().map(reader).collect::<Result<Vec<_>>>()?;
     let mut printer = Printer {
@@ -96,12 +116,12 @@ impl Reader {
     fn new(
         args: &CatArgs,
         log: &Arc<Log>,
+        mut range: Range,
         format: &Format,
         filter: &Filter,
         prefix: String,
     ) -> Result<Self> {
         let options = args.cursor_options();
-        let mut range = Range::new(args, log)?;
         match (format, args.last) {
             (Format::Raw, _) => range.end_at_last_in_time(log, options),
             (_, Some(count)) => range.keep_last(log, options, count, |record| filter.wants(record)),

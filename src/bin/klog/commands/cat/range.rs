@@ -6,10 +6,12 @@
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
+use klog::Manager;
 use klog::error::Result;
 use klog::format::record::Record;
 use klog::io::{Clock, SystemClock};
 use klog::log::{ControlRecords, CursorOptions, Isolation, Log};
+use klog::store::admin;
 use klog::types::{Offset, TimestampMs};
 
 use super::args::CatArgs;
@@ -54,6 +56,20 @@ impl Range {
             upto,
             ..Self::new(args, log)?
         })
+    }
+
+    /// Leaves out the dead letters that were put back, as a subscription does.
+    pub(crate) fn skip_requeued(&mut self, manager: &Manager, log: &Log) -> Result<()> {
+        let first = admin::earliest_offset(manager, log)?.min(log.end_offset());
+        if self.from < first {
+            eprintln!(
+                "klog: {}: offsets {from}..{first} were requeued or discarded; --from {from} prints them",
+                log.partition(),
+                from = self.from
+            );
+            self.from = first;
+        }
+        Ok(())
     }
 
     pub(crate) fn has_time(&self, time: TimestampMs) -> bool {
