@@ -194,6 +194,86 @@ fn config_changes_what_the_kind_allows() {
 }
 
 #[test]
+fn config_declares_topics() {
+    open_and_stopped(|site| {
+        for _ in 0..2 {
+            site.run(
+                "config d events --kind history --partitions 3 --set retention.ms=1h",
+                "store.kind=history STORE\nstore.partitions=3 STORE\n",
+            );
+        }
+        site.refuse("config d events --kind queue", "history");
+        site.refuse("config d other --max-bytes 1M", "other");
+        site.run("config d events --max-bytes 3M", "\nretention.ms=3600000 ");
+        let status = site.open().status(ENDLESS).unwrap();
+        let events = status.topics.iter().find(|topic| topic.name == "events");
+        assert_eq!(events.unwrap().max_bytes, Some(3 << 20));
+    });
+    let (site, _store) = Site::new();
+    site.run(
+        "config new recent --kind ring --max-bytes 1M",
+        "store.kind=ring",
+    );
+    site.feed("append plain t-0 --create --template=%v", "a\n", 0, "");
+    site.refuse(
+        "config plain q --kind queue",
+        "needs the directory of one store",
+    );
+    site.feed(
+        "config d q --kind list",
+        "",
+        2,
+        "queue, ring, history, table",
+    );
+}
+
+#[test]
+fn status_prints_the_metrics() {
+    open_and_stopped(|site| {
+        let text = site.run(
+            "status d --metrics",
+            "\nklog_store_dead_records{topic=\"jobs\",group=\"mail\"} 1\n",
+        );
+        assert!(
+            text.ends_with("\n# EOF\n") && !text.contains("counter"),
+            "{text}"
+        );
+    });
+}
+
+#[test]
+fn reading_a_healthy_store_gives_no_warning() {
+    open_and_stopped(|site| {
+        for line in [
+            "ls d",
+            "cat d jobs",
+            "status d",
+            "stat d",
+            "config d",
+            "groups d",
+        ] {
+            let output = site.spawn(line, "").wait_with_output().unwrap();
+            assert_eq!(String::from_utf8_lossy(&output.stderr), "", "{line}");
+        }
+    });
+}
+
+#[test]
+fn the_documented_template_keeps_backslashes() {
+    let (site, store) = Site::new();
+    let manual = include_str!("../../docs/cli.md");
+    let (_, rest) = manual
+        .split_once("klog append DIR jobs --template '")
+        .unwrap();
+    let template = rest.split('\'').next().unwrap().replace(' ', ":");
+    let value = r#"{"path":"C:\\new","text":"a\nb"}"#;
+    let line = format!("append d users --template={template}");
+    site.feed(&line, &format!("k:{value}\n"), 0, "records=1");
+    let found = store.named("users").get("k", ENDLESS).unwrap().unwrap();
+    assert_eq!(found.value.as_deref(), Some(value.as_bytes()));
+}
+
+#[test]
 fn groups_are_requeued_reset_and_deleted() {
     open_and_stopped(|site| {
         let mail = |rest| format!("groups d --group mail {rest}");

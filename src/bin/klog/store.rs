@@ -102,11 +102,27 @@ pub(crate) fn allow_full_disk(closed: Result<()>) -> Result<()> {
     }
 }
 
-/// Reads the status from the files, so that it needs neither write access nor an owner that responds.
-pub(crate) fn status(dir: &Path) -> Result<Status> {
+/// Reads the files, so that it needs neither write access nor an owner that responds.
+fn open_read_only(dir: &Path) -> Result<Store> {
     let mut options = options();
     options.read_only = true;
-    admin::open_alone(memory::files(), dir, options)?.status(&Patience::ENDLESS)
+    admin::open_alone(memory::files(), dir, options)
+}
+
+pub(crate) fn status(dir: &Path) -> Result<Status> {
+    open_read_only(dir)?.status(&Patience::ENDLESS)
+}
+
+/// The store's own metrics as OpenMetrics text. Those of its logs count what the owner has done, which the files do not tell.
+pub(crate) fn metrics(dir: &Path) -> Result<String> {
+    let all = open_read_only(dir)?.metrics(&Patience::ENDLESS)?;
+    let is_own = |line: &&str| {
+        let name = ["# TYPE ", "# HELP ", "# UNIT "]
+            .iter()
+            .find_map(|lead| line.strip_prefix(lead));
+        name.unwrap_or(line).starts_with("klog_store_") || line.starts_with("# EOF")
+    };
+    Ok(all.split_inclusive('\n').filter(is_own).collect())
 }
 
 /// The stored size limit. One that cannot be read does not apply.

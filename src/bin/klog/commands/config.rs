@@ -4,14 +4,16 @@ use std::collections::BTreeMap;
 use std::io::Write;
 use std::sync::Arc;
 
+use clap::builder::{PossibleValuesParser, TypedValueParser};
 use klog::config::{ConfigEntry, ConfigSet, Resolved, Suspension, TopicOverrides};
 use klog::error::{Error, ErrorKind, Result};
 use klog::inspect::Selection;
 use klog::io::{Clock, SystemClock};
 use klog::log::Finding;
 use klog::manager::Manager;
-use klog::store::{Setting, admin};
+use klog::store::{Setting, TopicOptions, admin};
 use klog::types::TopicPartition;
+use klog::{Patience, Store, TopicKind};
 use serde_json::{Value, json};
 
 use crate::options::args::DirArgs;
@@ -32,7 +34,8 @@ Examples:
 
 /// Print the effective configuration of topics (read-only), or change it with --set and --delete.
 ///
-/// Values come from a broker's metadata or from the overrides that klog stored. Only topic keys are printed.
+/// Values come from a broker's metadata or from the overrides that klog stored. Only topic keys are printed. In a store,
+/// --kind creates a topic.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = MANUAL)]
 pub(crate) struct TopicConfigArgs {
@@ -47,8 +50,15 @@ pub(crate) struct TopicConfigArgs {
     /// Delete a stored override, so that the key takes its inherited value. May be repeated.
     #[arg(long, value_name = "KEY", requires = "topic")]
     delete: Vec<String>,
-    /// Set the size limit of a store, e.g. 100M, or remove it with `none`. Rings then delete what does not fit.
-    #[arg(long, value_name = "SIZE", conflicts_with = "topic", value_parser = parse_limit, allow_negative_numbers = true)]
+    /// Declare the topic in a store, as an application does. If DIR does not exist, it becomes a new store.
+    #[arg(long, value_name = "KIND", requires = "topic", value_parser = kind_parser())]
+    kind: Option<TopicKind>,
+    /// With --kind, give a new topic N partitions [default: 1].
+    #[arg(long, value_name = "N", requires = "kind")]
+    partitions: Option<u32>,
+    /// Set the size limit of a store, or of all partitions of its TOPIC, e.g. 100M. `none` removes it. Rings then delete
+    /// what does not fit.
+    #[arg(long, value_name = "SIZE", value_parser = parse_limit, allow_negative_numbers = true)]
     max_bytes: Option<Setting>,
     /// Print one JSON object.
     #[arg(long)]
@@ -61,7 +71,7 @@ impl Verb for TopicConfigArgs {
     }
 
     fn run(&self) -> Exit {
-        match self.max_bytes {
+        match self.max_bytes.filter(|_| self.topic.is_none()) {
             Some(Setting::Limit(bytes)) => set_limit(self, Some(bytes)),
             Some(_) => set_limit(self, None),
             None => config(self),
@@ -74,13 +84,43 @@ type Described = BTreeMap<String, TopicConfig>;
 struct TopicConfig {
     entries: Vec<ConfigEntry>,
     /// The kind and the partition count, in a store.
-    declared: Option<(klog::TopicKind, u32)>,
+    declared: Option<(TopicKind, u32)>,
 }
 
 fn parse_limit(text: &str) -> std::result::Result<Setting, String> {
     match text {
         "none" | "-1" => Ok(Setting::Unlimited),
         _ => values::size(text).map(Setting::Limit),
+    }
+}
+
+fn kind_parser() -> impl TypedValueParser<Value = TopicKind> {
+    const KINDS: [TopicKind; 4] = [
+        TopicKind::Queue,
+        TopicKind::Ring,
+        TopicKind::History,
+        TopicKind::Table,
+    ];
+    PossibleValuesParser::new(KINDS.map(TopicKind::name)).try_map(|name| {
+        let mut kinds = KINDS.into_iter();
+        kinds.find(|kind| kind.name() == name).ok_or("unknown kind")
+    })
+}
+
+/// Applies `--kind`, `--partitions` and a topic's `--max-bytes`.
+fn declare(args: &TopicConfigArgs, topic: &str) -> Result<()> {
+    let mut options = TopicOptions::default();
+    options.partitions = args.partitions;
+    options.max_bytes = args.max_bytes.unwrap_or_default();
+    let work = |store: &Store| {
+        store
+            .declare(topic, args.kind, &options, &Patience::ENDLESS)
+            .map(drop)
+    };
+    match (&args.dir.dirs()[..], args.kind) {
+        ([dir], Some(_)) if !select::exists(dir) => store::share(dir, work),
+        (dirs, Some(_)) => store::change(store::required(dirs, "--kind")?, work),
+        (dirs, None) => store::change(store::required(dirs, "--max-bytes")?, work),
     }
 }
 
@@ -104,6 +144,11 @@ fn set_limit(args: &TopicConfigArgs, limit: Option<u64>) -> Exit {
 /// Applies `--set` and `--delete`, then prints the effective configuration.
 fn config(args: &TopicConfigArgs) -> Exit {
     let set = parse_changes(args).map_err(Failure::Usage)?;
+    if let Some(topic) = &args.topic
+        && (args.kind.is_some() || args.max_bytes.is_some())
+    {
+        declare(args, topic)?;
+    }
     let partitions = partitions_of_topic(args)?;
     let config = config_args::resolve_for_report(&args.dir, partitions.first())?;
     let alters = !(args.set.is_empty() && args.delete.is_empty());

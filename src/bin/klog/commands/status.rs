@@ -38,6 +38,9 @@ pub(crate) struct StatusArgs {
     /// Print one JSON object, with sizes in bytes.
     #[arg(long)]
     json: bool,
+    /// Print a store's sizes, and the jobs of each group, as OpenMetrics text for Prometheus.
+    #[arg(long, conflicts_with = "json")]
+    metrics: bool,
 }
 
 /// A directory or a topic in both output formats.
@@ -64,6 +67,11 @@ impl Verb for StatusArgs {
     }
 
     fn run(&self) -> Exit {
+        if self.metrics {
+            let text = store::metrics(store::required(&self.dir.dirs(), "--metrics")?)?;
+            write!(terminal::stdout(), "{text}").map_err(|e| output_error(&e))?;
+            return Ok(ExitCode::SUCCESS);
+        }
         let config = config_args::resolve_for_report(&self.dir, None)?;
         let selection = Selection::new(self.dir.dirs(), Vec::new());
         let limit = if config.broker.uses_stored_limit {

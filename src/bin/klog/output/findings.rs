@@ -53,7 +53,16 @@ pub(crate) fn hypothetical(finding: &Finding) -> (&'static str, String) {
 /// Prints what loading found for a person; a failure among it is the command's. What is odd about the configuration was
 /// said when it was read.
 pub(crate) fn tell(findings: &[Finding]) -> ExitCode {
-    print_findings(findings, hypothetical)
+    let mut findings = findings.to_vec();
+    findings.retain(|finding| !is_routine(finding));
+    print_findings(&findings, hypothetical)
+}
+
+/// Whether it only says that an intact segment of a store was scanned, as it is whenever the store is open.
+fn is_routine(finding: &Finding) -> bool {
+    finding.kind == FindingKind::Recovered
+        && finding.text.ends_with("(not known to be flushed)")
+        && klog::store::admin::is_store(&finding.dir)
 }
 
 /// As [`tell`], for a command that opened the directory for writing.

@@ -14,7 +14,8 @@ Examples:
 
 /// Append records from standard input, in any format that `cat` prints or as `kcat -J` prints them.
 ///
-/// With a topic, each record goes to the partition that Kafka's Java producer chooses for its key.
+/// With a topic, each record goes to the partition that Kafka's Java producer chooses for its key. In a template, %k and %v
+/// decode backslash escapes; use %K and %V for text such as JSON.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = MANUAL)]
 pub(crate) struct AppendArgs {
