@@ -214,6 +214,8 @@ fn config_declares_topics() {
         "config new recent --kind ring --max-bytes 1M",
         "store.kind=ring",
     );
+    std::fs::create_dir(site.path("empty")).unwrap();
+    site.run("config empty q --kind queue", "store.kind=queue");
     site.feed("append plain t-0 --create --template=%v", "a\n", 0, "");
     site.refuse(
         "config plain q --kind queue",
@@ -314,7 +316,41 @@ fn a_reset_warns_about_a_new_group() {
     open_and_stopped(|site| {
         site.apply(
             "groups d --group mial --topic jobs --reset-offsets --to-latest",
-            "no group mial, so this creates it, and the queue keeps every later record for it until --delete-offsets; the present groups are mail",
+            "no group mial, so this creates it, and the queue keeps its unread records until `klog groups --delete-offsets`; the present groups are mail",
+        );
+    });
+}
+
+#[test]
+fn cat_does_not_undo_the_work_of_a_group() {
+    open_and_stopped(|site| {
+        site.refuse("cat d jobs --group mail --count 1", "have finished 1 of");
+        site.run("cat d jobs --group mail --count 1 --no-commit", "v2");
+        site.run(
+            "groups d --group mail --topic jobs --reset-offsets --shift-by 3 --apply",
+            "new=5",
+        );
+        assert_eq!(
+            site.run("cat d jobs --group mail --count 1 --template=%v", ""),
+            "v5\n"
+        );
+        assert_eq!(next(&worker(&site.open(), "jobs")).offset.0, 6);
+    });
+}
+
+#[test]
+fn a_queue_keeps_records_for_the_group_of_cat() {
+    open_and_stopped(|site| {
+        site.run(
+            "cat d jobs-0 --group audit --count 1",
+            "no group audit, so this creates it",
+        );
+        site.run("config d jobs", "klog.retention.groups=mail,audit ");
+        let rest = site.spawn("cat d jobs --group audit --count 1 --template=%v", "");
+        let output = rest.wait_with_output().unwrap();
+        assert_eq!(
+            (&output.stdout[..], &output.stderr[..]),
+            (&b"v1\n"[..], &b""[..])
         );
     });
 }

@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use klog::io::{FileLock, FileSystem, Holder, RealFs};
+use klog::log::escape;
 use klog::store::admin::{self, Found};
-use klog::store::{GroupStatus, Status, StoreOptions};
-use klog::{Error, ErrorKind, Patience, Result, Store};
+use klog::store::{GroupStatus, Status, StoreOptions, TopicStatus};
+use klog::{Error, ErrorKind, Patience, Result, Store, TopicKind};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
@@ -140,6 +141,36 @@ pub(crate) fn required<'a>(dirs: &'a [PathBuf], option: &str) -> Result<&'a Path
             "{option} needs the directory of one store, which has a file klog.store and no broker"
         ))
     })
+}
+
+/// How many of the records after its committed offsets a group of workers has finished.
+pub(crate) fn finished_ahead(group: &GroupStatus) -> u64 {
+    let unfinished = group.waiting + group.running + group.delayed;
+    group.lag.saturating_sub(unfinished)
+}
+
+/// For a verb that creates a group, whose name may be misspelt.
+pub(crate) fn new_group_warning(topic: &TopicStatus, group: &str) -> String {
+    let mut text = format!(
+        "warning: {} has no group {}, so this creates it",
+        topic.name,
+        escape(group)
+    );
+    if topic.kind == Some(TopicKind::Queue) {
+        text.push_str(
+            ", and the queue keeps its unread records until `klog groups --delete-offsets`",
+        );
+    }
+    let known: Vec<_> = topic
+        .groups
+        .iter()
+        .map(|known| escape(&known.name))
+        .collect();
+    if !known.is_empty() {
+        text.push_str("; the present groups are ");
+        text.push_str(&known.join(", "));
+    }
+    text
 }
 
 pub(crate) fn jobs_json(group: &GroupStatus) -> Value {

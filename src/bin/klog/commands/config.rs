@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::io::Write;
+use std::path::Path;
 use std::sync::Arc;
 
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use klog::config::{ConfigEntry, ConfigSet, Resolved, Suspension, TopicOverrides};
 use klog::error::{Error, ErrorKind, Result};
 use klog::inspect::Selection;
-use klog::io::{Clock, SystemClock};
+use klog::io::{Clock, FileSystem, RealFs, SystemClock};
 use klog::log::Finding;
 use klog::manager::Manager;
 use klog::store::{Setting, TopicOptions, admin};
@@ -50,7 +51,7 @@ pub(crate) struct TopicConfigArgs {
     /// Delete a stored override, so that the key takes its inherited value. May be repeated.
     #[arg(long, value_name = "KEY", requires = "topic")]
     delete: Vec<String>,
-    /// Declare the topic in a store, as an application does. If DIR does not exist, it becomes a new store.
+    /// Declare the topic in a store, as an application does. If DIR is missing or empty, it becomes a new store.
     #[arg(long, value_name = "KIND", requires = "topic", value_parser = kind_parser())]
     kind: Option<TopicKind>,
     /// With --kind, give a new topic N partitions [default: 1].
@@ -118,9 +119,16 @@ fn declare(args: &TopicConfigArgs, topic: &str) -> Result<()> {
             .map(drop)
     };
     match (&args.dir.dirs()[..], args.kind) {
-        ([dir], Some(_)) if !select::exists(dir) => store::share(dir, work),
+        ([dir], Some(_)) if is_unused(dir) => store::share(dir, work),
         (dirs, Some(_)) => store::change(store::required(dirs, "--kind")?, work),
         (dirs, None) => store::change(store::required(dirs, "--max-bytes")?, work),
+    }
+}
+
+fn is_unused(dir: &Path) -> bool {
+    match RealFs.list(dir) {
+        Ok(entries) => entries.iter().all(|entry| entry.name == "lost+found"),
+        Err(e) => e.is_not_found(),
     }
 }
 

@@ -1,13 +1,19 @@
 //! `klog cat --group`: the committed offset of one partition that is printed.
 
+use std::path::Path;
 use std::sync::Arc;
 
 use klog::error::{Error, Result};
-use klog::{Cursor, CursorOptions, Log, Manager, Offset, OffsetReset, WriteDurability};
+use klog::log::escape;
+use klog::store::{TopicOptions, admin};
+use klog::{
+    Cursor, CursorOptions, Log, Manager, Offset, OffsetReset, Patience, TopicKind, WriteDurability,
+};
 
 use super::args::CatArgs;
 use crate::options::args::Place;
 use crate::records::Format;
+use crate::store;
 
 /// Rejects the options with which no single offset separates the printed records from the others.
 pub(crate) fn check(args: &CatArgs, format: &Format) -> Result<()> {
@@ -21,6 +27,52 @@ pub(crate) fn check(args: &CatArgs, format: &Format) -> Result<()> {
         _ => return Ok(()),
     };
     Err(Error::invalid_argument(text))
+}
+
+/// Must precede the commits of `group` in a store's topic. Refuses to undo the work of its workers, and has a queue keep records
+/// for a new group.
+pub(super) fn join_in_store(dir: &Path, topic: &str, group: &str) -> Result<()> {
+    let status = store::status(dir)?;
+    let Some(topic) = status.topics.iter().find(|found| found.name == topic) else {
+        return Ok(());
+    };
+    match topic.groups.iter().find(|found| found.name == group) {
+        Some(found) if store::finished_ahead(found) > 0 => Err(Error::invalid_argument(format!(
+            "the workers of group {} have finished {} of the records after its offsets in {}, and a commit of `cat` would run \
+             those again; look with --no-commit, or skip jobs with `klog groups --reset-offsets --shift-by N`",
+            escape(group),
+            store::finished_ahead(found),
+            topic.name
+        ))),
+        None if topic.kind == Some(TopicKind::Queue)
+            && admin::dead_letter_source(&topic.name).is_none() =>
+        {
+            let warning = match declare_group(dir, &topic.name, group) {
+                Ok(()) => store::new_group_warning(topic, group),
+                Err(e) => format!(
+                    "warning: queue {} keeps no records for group {}: {e}",
+                    topic.name,
+                    escape(group)
+                ),
+            };
+            eprintln!("klog: {warning}");
+            Ok(())
+        }
+        _ => Ok(()),
+    }
+}
+
+fn declare_group(dir: &Path, topic: &str, group: &str) -> Result<()> {
+    let mut options = TopicOptions::default();
+    options.groups.push(group.to_owned());
+    let declared = store::change(dir, |store| {
+        store
+            .declare(topic, None, &options, &Patience::ENDLESS)
+            .map(drop)
+    });
+    // Applications need not wait while the records are printed.
+    store::unlock();
+    declared
 }
 
 /// The offset at which a group would resume. It does not claim the group.

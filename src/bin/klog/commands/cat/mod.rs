@@ -30,9 +30,11 @@ use range::{Range, is_following};
 
 impl Verb for CatArgs {
     fn loads(&self) -> Loads<'_> {
-        Loads::dirs(&[&self.log.dir.dir])
-            .only(self.log.name.as_partition())
-            .groups(self.needs_offsets())
+        let all = Loads::dirs(&[&self.log.dir.dir]).groups(self.needs_offsets());
+        if self.commits_in_store() {
+            return all;
+        }
+        all.only(self.log.name.as_partition())
     }
 
     fn run(&self) -> Exit {
@@ -47,6 +49,10 @@ impl CatArgs {
             && self.group.is_none()
             && admin::dead_letter_source(&self.log.name.text).is_some()
             && store::dir_of(&self.log.dir.dirs()).is_some()
+    }
+
+    fn commits_in_store(&self) -> bool {
+        self.group.is_some() && !self.no_commit && store::dir_of(&self.log.dir.dirs()).is_some()
     }
 
     fn needs_offsets(&self) -> bool {
@@ -77,6 +83,11 @@ fn cat(args: &CatArgs) -> Exit {
                 "raw batches do not carry their partition: name one partition, without --print-partition",
             );
         }
+    }
+    if let (Some(group), Some(first)) = (&args.group, selection.only.first())
+        && args.commits_in_store()
+    {
+        group::join_in_store(&selection.dirs[0], &first.topic, group)?;
     }
     let topic = Some(&*args.log.name.text).filter(|_| args.log.name.is_topic(&selection));
     let is_named = args.print_partition || (matches!(format, Format::Json) && topic.is_some());

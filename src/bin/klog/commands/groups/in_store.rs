@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use klog::log::escape;
-use klog::store::{TopicStatus, admin};
+use klog::store::admin;
 use klog::{ErrorKind, Log, Offset, Result, Store, TopicKind};
 
 use super::store::Step;
@@ -25,11 +25,11 @@ pub(super) fn consequences(dir: &Path, steps: &[Step]) -> Result<Vec<String>> {
         let (first, name) = (&steps[0], &*steps[0].log.partition().topic);
         let topic = status.topics.iter().find(|topic| topic.name == name)?;
         let Some(group) = topic.groups.iter().find(|group| group.name == first.group) else {
-            return first.new.map(|_| new_group(topic, &first.group));
+            return first
+                .new
+                .map(|_| crate::store::new_group_warning(topic, &first.group));
         };
-        let finished = group
-            .lag
-            .saturating_sub(group.waiting + group.running + group.delayed);
+        let finished = crate::store::finished_ahead(group);
         let group = escape(&group.name);
         if first.new.is_none() && steps.len() == topic.partitions as usize {
             return (topic.kind == Some(TopicKind::Queue))
@@ -41,28 +41,6 @@ pub(super) fn consequences(dir: &Path, steps: &[Step]) -> Result<Vec<String>> {
         })
     };
     Ok(by_group(steps).filter_map(note).collect())
-}
-
-/// The name may be misspelt.
-fn new_group(topic: &TopicStatus, group: &str) -> String {
-    let mut text = format!(
-        "warning: {} has no group {}, so this creates it",
-        topic.name,
-        escape(group)
-    );
-    if topic.kind == Some(TopicKind::Queue) {
-        text.push_str(", and the queue keeps every later record for it until --delete-offsets");
-    }
-    let known: Vec<_> = topic
-        .groups
-        .iter()
-        .map(|known| escape(&known.name))
-        .collect();
-    if !known.is_empty() {
-        text.push_str("; the present groups are ");
-        text.push_str(&known.join(", "));
-    }
-    text
 }
 
 /// Commits the new offsets. After a failure it commits the old ones again.
