@@ -69,11 +69,9 @@ impl Rewrite {
     /// A repair plan lists such a change as a cut, and keeps only the lost end, so it allows no other way to make it.
     fn cut(&self, fs: &dyn FileSystem, len: u64) -> Result<()> {
         let path = self.segment.path(SegmentFileKind::Log);
-        let modified = self.segment.modified()?;
         let file = fs.open(&path, OpenMode::ReadWrite)?;
         remove_index(fs, &self.segment)?;
         file.set_len(len)?;
-        fs.set_modified(&path, modified)?;
         file.sync()
     }
 }
