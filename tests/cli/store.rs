@@ -339,6 +339,34 @@ fn cat_does_not_undo_the_work_of_a_group() {
 }
 
 #[test]
+fn cat_takes_the_jobs_of_a_partition_without_finished_ones() {
+    let (site, store) = Site::new();
+    site.run("config d jobs --kind queue --partitions 2", "");
+    let worker = worker(&store, "jobs");
+    site.feed("append d jobs-0 --template=%v", "stuck\ndone\n", 0, "");
+    let tokens = [(); 2].map(|()| next(&worker).token);
+    store.ack(tokens[1], ENDLESS).unwrap();
+    drop(worker);
+    site.feed("append d jobs-1 --template=%v", "other\n", 0, "");
+    site.refuse("cat d jobs --group mail", "after its offset in jobs-0");
+    site.run("cat d jobs-1 --group mail", "other");
+    site.run("groups d --jobs", "mail  jobs  1       0       0       0\n");
+}
+
+#[test]
+fn cat_with_a_new_group_does_not_wait_for_another_command() {
+    let (site, store) = Site::new();
+    drop(half_done(&store, "jobs"));
+    drop(store);
+    let _lock = klog::store::admin::find(&site.path("d"), |_| ()).unwrap();
+    let out = site.run(
+        "cat d jobs --group audit --count 1",
+        "keeps no records for group audit",
+    );
+    assert!(out.contains("v0"), "{out}");
+}
+
+#[test]
 fn a_queue_keeps_records_for_the_group_of_cat() {
     open_and_stopped(|site| {
         site.run(

@@ -183,7 +183,7 @@ fn a_reset_reaches_a_running_member() {
 }
 
 #[test]
-fn a_forward_reset_skips_jobs_and_leaves_the_later_ones_as_they_are() {
+fn a_skip_leaves_the_later_jobs_as_they_are_even_if_it_is_repeated() {
     let sim = Sim::new();
     let process = sim.start();
     let store = process.store();
@@ -195,7 +195,20 @@ fn a_forward_reset_skips_jobs_and_leaves_the_later_ones_as_they_are() {
     store.nack(held[0].token, postpone(), NOW).unwrap();
     store.ack(held[1].token, NOW).unwrap();
     store.nack(held[2].token, postpone(), NOW).unwrap();
-    admin::reset(&queue, "w", vec![(0, Some(Offset(1)))]).unwrap();
+    let below = |offset| {
+        vec![klog::store::Position {
+            partition: 0,
+            offset: Offset(offset),
+        }]
+    };
+    for offset in [1, 1, 2, 0] {
+        admin::skip(&queue, "w", below(offset)).unwrap();
+    }
+    fails(
+        admin::skip(&queue, "w", below(6)),
+        ErrorKind::OffsetOutOfRange,
+        "no offset 6",
+    );
     let restarted = sim.with_disk(sim.fs.after_power_cut(1)).start();
     let again = worker(&restarted.store().named("q"), &retries(3, 0));
     assert_eq!(texts(&drain(&again)), "d a2");

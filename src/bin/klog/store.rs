@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use klog::io::{FileLock, FileSystem, Holder, RealFs};
 use klog::log::escape;
@@ -79,6 +80,23 @@ pub(crate) fn share<T>(dir: &Path, work: impl FnOnce(&Store) -> Result<T>) -> Re
     run(dir, false, work)
 }
 
+/// As [`change`], for a change that the verb can do without. It gives up if another process holds the store and does not answer, and
+/// keeps no lock.
+pub(crate) fn try_change(
+    dir: &Path,
+    work: impl Fn(&Store, &Patience<'_>) -> Result<()>,
+) -> Result<()> {
+    if !admin::is_held(dir)? {
+        let changed = change(dir, |store| work(store, &Patience::ENDLESS));
+        unlock();
+        return changed;
+    }
+    memory::lift();
+    let patience = Patience::of(Duration::from_secs(2));
+    let store = Store::open_with(dir, &options(), &patience)?;
+    work(&store, &patience).and(store.close())
+}
+
 fn run<T>(dir: &Path, is_alone: bool, work: impl FnOnce(&Store) -> Result<T>) -> Result<T> {
     // This process may become the owner, and then serves the applications.
     memory::lift();
@@ -141,12 +159,6 @@ pub(crate) fn required<'a>(dirs: &'a [PathBuf], option: &str) -> Result<&'a Path
             "{option} needs the directory of one store, which has a file klog.store and no broker"
         ))
     })
-}
-
-/// How many of the records after its committed offsets a group of workers has finished.
-pub(crate) fn finished_ahead(group: &GroupStatus) -> u64 {
-    let unfinished = group.waiting + group.running + group.delayed;
-    group.lag.saturating_sub(unfinished)
 }
 
 /// For a verb that creates a group, whose name may be misspelt.

@@ -11,7 +11,7 @@ use crate::io::{FileLock, FileSystem, Holder, RealFs, Stopwatch, SystemClock, ab
 use crate::log::Log;
 use crate::manager::Manager;
 use crate::service::Patience;
-use crate::store::engine::{Host, is_brokers, requeued_below, source_of};
+use crate::store::engine::{self, Host, is_brokers, requeued_below, source_of};
 use crate::store::node::{Election, Node, Sockets, Vote, pause};
 use crate::store::protocol::{Admin, Call, Request};
 use crate::store::{Position, StoreOptions};
@@ -30,6 +30,11 @@ pub enum Found {
 #[must_use]
 pub fn is_store(dir: &Path) -> bool {
     RealFs.stat(&dir.join(FILE)).is_ok() && !is_brokers(&RealFs, dir)
+}
+
+/// Whether an application or a command holds the store in `dir`.
+pub fn is_held(dir: &Path) -> Result<bool> {
+    RealFs.is_locked(&dir.join(OWNER_LOCK))
 }
 
 /// Opens a store without threads, retention or a socket. Unless it is `read_only`, the caller holds the lock from [`find`].
@@ -100,10 +105,21 @@ pub fn configure(topic: &Topic, keys: Vec<(String, Option<String>)>) -> Result<(
     change(topic, Admin::Configure(keys)).map(drop)
 }
 
-/// Sets the offsets of a group by partition, and deletes those that are `None`. Its members continue from there. Jobs that are
-/// finished stay so if the offset rises.
+/// Sets the offsets of a group by partition, and deletes those that are `None`. Its members continue from there.
 pub fn reset(topic: &Topic, group: &str, offsets: Vec<(i32, Option<Offset>)>) -> Result<()> {
     change(topic, Admin::Reset(group.to_owned(), offsets)).map(drop)
+}
+
+/// Finishes a group's records below these positions. Unlike [`reset`], it leaves the later jobs as they are. UNSUPPORTED if the
+/// owner is klog 0.4.0.
+pub fn skip(topic: &Topic, group: &str, below: Vec<Position>) -> Result<()> {
+    change(topic, Admin::Skip(group.to_owned(), below)).map(drop)
+}
+
+/// How many finished jobs of a group run again if its offset in `log` is reset, or committed in order. The manager must have
+/// loaded the committed offsets.
+pub fn finished_ahead(manager: &Manager, log: &Log, group: &str) -> Result<u64> {
+    engine::finished_ahead(manager, log, group)
 }
 
 /// Deletes the records below these positions, and returns the new log start offsets.

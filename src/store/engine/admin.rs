@@ -171,8 +171,38 @@ pub(super) fn delete_group(
     )
 }
 
-/// Sets or deletes committed offsets. A higher one only skips jobs, and any other drops the group's notes in its partition. A group
-/// without any offset is deleted.
+/// Finishes what a group has below these positions, and nothing else. It lowers no offset, so it can be repeated.
+fn skip(scope: Scope<'_>, below: &[Position]) -> Result<()> {
+    let Scope {
+        parts,
+        topic,
+        group,
+    } = scope;
+    check_group_exists(parts, &topic.name, group)?;
+    let slot = topic.groups.slot(group);
+    let mut slot = slot.lock();
+    *slot = None;
+    let mut stored = Group::load(scope, false)?;
+    for &Position { partition, offset } in below {
+        let mut logs = topic.logs.iter();
+        let lane = logs.position(|log| log.partition().partition == partition);
+        let Some(lane) = lane.filter(|lane| offset <= topic.logs[*lane].end_offset()) else {
+            let text = format!("{}-{partition} has no offset {offset}", topic.name);
+            return Err(Error::new(ErrorKind::OffsetOutOfRange, text));
+        };
+        let log = &topic.logs[lane];
+        if let Mode::Parallel(work) = &mut stored.mode {
+            work.skip_below(scope, lane, offset)?;
+        } else if parts.manager.committed_offset(log, group)? < Some(offset) {
+            parts
+                .manager
+                .commit_offset(log, group, offset, WriteDurability::Synced)?;
+        }
+    }
+    Ok(())
+}
+
+/// Sets or deletes committed offsets, which drops the group's notes in those partitions. A group without any offset is deleted.
 fn reset(
     scope @ Scope {
         parts,
@@ -189,15 +219,8 @@ fn reset(
         check_group(&topic.name, group)?;
         set_listed(parts, topic, group, true)?;
     }
-    let mut stored = Group::load(scope, false).map(|group| group.mode);
     for (partition, offset) in offsets {
         let log = manager.log(&TopicPartition::new(&*topic.name, *partition))?;
-        // A reset also repairs a group that cannot be loaded.
-        if let (Ok(Mode::Parallel(work)), Some(offset)) = (&mut stored, offset)
-            && work.skip_below(scope, &log, *offset)?
-        {
-            continue;
-        }
         match offset {
             Some(offset) => manager.commit_offset(&log, group, *offset, WriteDurability::Synced)?,
             None => manager.delete_offset(&log, group)?,
@@ -348,6 +371,14 @@ pub(super) fn change(
                 group,
             };
             reset(scope, offsets)?;
+        }
+        Admin::Skip(group, below) => {
+            let scope = Scope {
+                parts,
+                topic: &topic,
+                group,
+            };
+            skip(scope, below)?;
         }
         Admin::DeleteRecords(below) => {
             for &Position { partition, offset } in below {

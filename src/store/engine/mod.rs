@@ -49,6 +49,7 @@ pub(super) use open::{Host, Warnings, is_brokers};
 use read::Cursors;
 pub(super) use read::MaxAge;
 use receipts::{ReceiptPlace, Recorder};
+pub(super) use report::finished_ahead;
 use sessions::Sessions;
 pub(super) use sessions::{Peer, Session};
 pub(super) use subscribe::requeued_below;

@@ -9,10 +9,12 @@ use super::catalog::source_of;
 use super::group::{Group, Mode, Scope};
 use super::read::distance;
 use super::sessions::Liveness;
+use super::views::identity;
 use crate::error::Result;
 use crate::format::group_notes::{MemberId, Phase};
 use crate::log::Log;
-use crate::manager::{GroupOffset, read_stored_limit};
+use crate::manager::{GroupOffset, Manager, read_stored_limit};
+use crate::store::state::Lane;
 use crate::store::{GroupStatus, Status, TopicStatus};
 use crate::types::Offset;
 
@@ -147,6 +149,21 @@ fn describe_group(scope: Scope<'_>, group: &Group) -> GroupStatus {
         }
     }
     status
+}
+
+/// How many of a log's records after its committed offset a group of workers has finished.
+pub(in crate::store) fn finished_ahead(manager: &Manager, log: &Log, group: &str) -> Result<u64> {
+    let noted = manager.noted(log, group)?;
+    let Some(committed) = noted.position else {
+        return Ok(0);
+    };
+    let Some(lane) = Lane::load(committed, &noted.notes, &*identity(log)?, log.end_offset()) else {
+        return Ok(0);
+    };
+    let start = committed.max(log.start_offset());
+    let read = manager.count_records(log, start..lane.next().max(start))?;
+    let unfinished = lane.offsets().filter(|offset| *offset >= start).count();
+    Ok(read.saturating_sub(unfinished as u64))
 }
 
 /// If a segment cannot be read, all its offsets count.

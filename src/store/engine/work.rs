@@ -200,26 +200,14 @@ impl Work {
         Ok(self.jobs.lanes()[lane].first_unfinished())
     }
 
-    /// Durably finishes the jobs of a partition below `end`, and leaves the later ones as they are. Returns false, and does
-    /// nothing, unless `end` lies between the committed offset and the last record that was read.
-    pub(super) fn skip_below(
-        &mut self,
-        scope: Scope<'_>,
-        log: &Arc<Log>,
-        end: Offset,
-    ) -> Result<bool> {
-        let Some(lane) = self.logs.iter().position(|own| Arc::ptr_eq(own, log)) else {
-            return Ok(false);
-        };
+    /// Durably finishes the jobs of a lane below `end`, and leaves the later ones as they are.
+    pub(super) fn skip_below(&mut self, scope: Scope<'_>, lane: usize, end: Offset) -> Result<()> {
         let state = &self.jobs.lanes()[lane];
-        if end <= state.first_unfinished() || end >= state.next() {
-            return Ok(false);
-        }
         let skipped: Vec<_> = state.offsets().take_while(|offset| *offset < end).collect();
-        log.flush_appended(state.next())?;
+        self.logs[lane].flush_appended(state.next().max(end))?;
+        self.jobs.advance_lane(lane, end, Offset::ZERO);
         let offsets = self.store_lane(scope, lane, &skipped)?;
-        offsets.map_or(Ok(()), |offsets| offsets.flush())?;
-        Ok(true)
+        offsets.map_or(Ok(()), |offsets| offsets.flush())
     }
 
     /// Finishes the dead jobs for whose letters there was no space.

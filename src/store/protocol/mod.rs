@@ -136,6 +136,8 @@ pub(super) enum Admin {
     Configure(Vec<(String, Option<String>)>),
     /// A group and its new offsets; `None` deletes one.
     Reset(String, Vec<(i32, Option<Offset>)>),
+    /// A group, and the positions below which it finishes everything.
+    Skip(String, Vec<Position>),
     DeleteRecords(Vec<Position>),
 }
 
@@ -200,6 +202,9 @@ impl Request {
     pub(super) fn addition(&self) -> Option<(u32, &'static str)> {
         match self {
             Self::Sync(_) => Some((1, "sync on request")),
+            Self::Admin(_, Admin::Skip(..)) => {
+                Some((1, "skip jobs without repeating finished ones"))
+            }
             Self::Salvage => Some((1, "salvage for another process")),
             Self::Holds(..) => Some((1, "take back the records whose answers were lost")),
             _ => None,
@@ -231,6 +236,7 @@ impl Request {
     pub(super) fn is_repeatable(&self) -> bool {
         match self {
             Self::Write(write) => write.sends.is_empty() && write.acks.is_empty(),
+            Self::Admin(_, Admin::Skip(..)) => true,
             Self::DeleteTopic(_) | Self::DeleteGroup(..) | Self::Requeue(..) | Self::Admin(..) => {
                 false
             }

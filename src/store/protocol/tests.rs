@@ -305,6 +305,10 @@ fn the_additions_of_revision_1_keep_their_bytes() {
             "holds",
             Request::Holds(reader(Start::Earliest), vec![(78, Offset(79))]),
         ),
+        (
+            "skip",
+            Request::Admin("jobs".into(), Admin::Skip("mail".into(), vec![POSITION])),
+        ),
     ];
     check("revision-1/request", requests.into());
     let ticket = Ticket {

@@ -342,7 +342,7 @@ enums! {
     Setting { 0 Keep, 1 Unlimited, 2 Limit(a) }
     Start { 0 Earliest, 1 Latest, 2 Offset(a), 3 Time(a) }
     Nack { 0 Retry(a), 1 Reject(a), 2 Postpone(a) }
-    Admin { 0 Append(a, b, c), 1 Configure(a), 2 Reset(a, b), 3 DeleteRecords(a), 4 Create(a) }
+    Admin { 0 Append(a, b, c), 1 Configure(a), 2 Reset(a, b), 3 DeleteRecords(a), 4 Create(a), 5 Skip(a, b) }
     Request {
         0 Declare(a, b, c), 1 Write(a), 2 Get(a, b), 3 Join(a), 4 Fetch(a, b), 5 Take(a, b), 6 Answer(a, b, c), 7 Leave(a),
         8 Status, 9 Metrics, 10 DeleteTopic(a), 11 DeleteGroup(a, b), 12 Requeue(a, b), 13 SetLimit(a), 14 Admin(a, b),

@@ -15,7 +15,7 @@ mod world;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
-use klog::store::admin;
+use klog::store::{Position, admin};
 use klog::{Access, BackupOptions, ErrorKind, Offset, SimFs, TopicPartition};
 
 use crate::setup::*;
@@ -160,24 +160,31 @@ impl Run {
         world.audit(false);
         let dead = topic_status(&store, "q").groups[1].dead;
         store.delete_topic("q.dead.w", NOW).unwrap();
-        let manager = world.sim.manager(Access::ReadOnly, &[]);
-        let log = manager.log(&TopicPartition::new("q", 0)).unwrap();
-        let committed = manager.committed_offset(&log, "w").unwrap();
         let model = &mut world.model;
         model.discard(dead);
         let target = self.random.between(
             model.needed_from(0, true),
             model.partitions[&("q", 0)].records.len() as i64 + 1,
         );
-        admin::reset(&store.named("q"), "w", vec![(0, Some(Offset(target)))]).unwrap();
-        let is_forward = committed.is_some_and(|committed| committed.0 < target);
-        let is_affected = |id: &JobId| id.0 == 0 && (id.1 < target || !is_forward);
+        let queue = store.named("q");
+        let below = Position {
+            partition: 0,
+            offset: Offset(target),
+        };
+        let is_skip = self.random.once_in(2)
+            && admin::skip(&queue, "w", vec![below])
+                .inspect_err(|e| assert_eq!(e.kind(), ErrorKind::Unsupported, "{e}"))
+                .is_ok();
+        if !is_skip {
+            admin::reset(&queue, "w", vec![(0, Some(Offset(target)))]).unwrap();
+        }
+        let is_affected = |id: &JobId| id.0 == 0 && (id.1 < target || !is_skip);
         let mut kept = model
             .jobs
             .iter()
             .filter(|(id, _)| id.0 == 0 && !is_affected(id));
         if kept.any(|(_, job)| job.attempts > 0) {
-            count("forward reset before jobs that have run");
+            count("skip before jobs that have run");
         }
         for process in world.processes.iter_mut().flatten() {
             for (ack, job) in process.unanswered.extract_if(
@@ -359,7 +366,7 @@ fn every_rule_of_the_store_holds() {
         "hot key",
         "deployment",
         "purge",
-        "forward reset before jobs that have run",
+        "skip before jobs that have run",
         "expiry",
         "job that sends a job",
         "record removed from the queue",

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use klog::inspect::Selection;
 use klog::log::escape;
+use klog::store::admin;
 use klog::{FindingKind, Manager, Offset, Resolved, Result, TopicPartition};
 
 use crate::memory;
@@ -81,7 +82,10 @@ pub(crate) fn noting_unread<T>(
                 range.end.0 - 1
             ));
         }
-        if position.committed.is_none() && start < end {
+        // A group has no offset in its own dead letters until some are put back.
+        let has_own_letters = admin::dead_letter_source(&partition.topic)
+            .is_some_and(|(_, own)| own == position.group);
+        if position.committed.is_none() && start < end && !has_own_letters {
             notes.push(keeps_everything(partition, &position.group));
         }
     }

@@ -6,9 +6,7 @@ use std::sync::Arc;
 use klog::error::{Error, Result};
 use klog::log::escape;
 use klog::store::{TopicOptions, admin};
-use klog::{
-    Cursor, CursorOptions, Log, Manager, Offset, OffsetReset, Patience, TopicKind, WriteDurability,
-};
+use klog::{Cursor, CursorOptions, Log, Manager, Offset, OffsetReset, TopicKind, WriteDurability};
 
 use super::args::CatArgs;
 use crate::options::args::Place;
@@ -29,50 +27,42 @@ pub(crate) fn check(args: &CatArgs, format: &Format) -> Result<()> {
     Err(Error::invalid_argument(text))
 }
 
-/// Must precede the commits of `group` in a store's topic. Refuses to undo the work of its workers, and has a queue keep records
-/// for a new group.
-pub(super) fn join_in_store(dir: &Path, topic: &str, group: &str) -> Result<()> {
+/// Has a store's queue keep records for `group`, if that is new.
+pub(super) fn add_to_queue(dir: &Path, topic: &str, group: &str) -> Result<()> {
     let status = store::status(dir)?;
-    let Some(topic) = status.topics.iter().find(|found| found.name == topic) else {
+    let queue = status.topics.iter().find(|found| {
+        found.name == topic
+            && found.kind == Some(TopicKind::Queue)
+            && found.groups.iter().all(|known| known.name != group)
+    });
+    let Some(queue) = queue.filter(|_| admin::dead_letter_source(topic).is_none()) else {
         return Ok(());
     };
-    match topic.groups.iter().find(|found| found.name == group) {
-        Some(found) if store::finished_ahead(found) > 0 => Err(Error::invalid_argument(format!(
-            "the workers of group {} have finished {} of the records after its offsets in {}, and a commit of `cat` would run \
-             those again; look with --no-commit, or skip jobs with `klog groups --reset-offsets --shift-by N`",
-            escape(group),
-            store::finished_ahead(found),
-            topic.name
-        ))),
-        None if topic.kind == Some(TopicKind::Queue)
-            && admin::dead_letter_source(&topic.name).is_none() =>
-        {
-            let warning = match declare_group(dir, &topic.name, group) {
-                Ok(()) => store::new_group_warning(topic, group),
-                Err(e) => format!(
-                    "warning: queue {} keeps no records for group {}: {e}",
-                    topic.name,
-                    escape(group)
-                ),
-            };
-            eprintln!("klog: {warning}");
-            Ok(())
-        }
-        _ => Ok(()),
-    }
-}
-
-fn declare_group(dir: &Path, topic: &str, group: &str) -> Result<()> {
     let mut options = TopicOptions::default();
     options.groups.push(group.to_owned());
-    let declared = store::change(dir, |store| {
-        store
-            .declare(topic, None, &options, &Patience::ENDLESS)
-            .map(drop)
-    });
-    // Applications need not wait while the records are printed.
-    store::unlock();
-    declared
+    match store::try_change(dir, |store, patience| {
+        store.declare(topic, None, &options, patience).map(drop)
+    }) {
+        Ok(()) => eprintln!("klog: {}", store::new_group_warning(queue, group)),
+        Err(e) => eprintln!(
+            "klog: warning: queue {topic} keeps no records for group {}: {e}",
+            escape(group)
+        ),
+    }
+    Ok(())
+}
+
+/// Refuses to undo the work of a group's workers.
+pub(super) fn check_nothing_repeats(manager: &Manager, log: &Log, group: &str) -> Result<()> {
+    match admin::finished_ahead(manager, log, group)? {
+        0 => Ok(()),
+        finished => Err(Error::invalid_argument(format!(
+            "the workers of group {} have finished {finished} of the records after its offset in {}, and a commit of `cat` would \
+             run those again; look with --no-commit, or skip jobs with `klog groups --reset-offsets --shift-by N`",
+            escape(group),
+            log.partition()
+        ))),
+    }
 }
 
 /// The offset at which a group would resume. It does not claim the group.

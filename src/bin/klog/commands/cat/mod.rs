@@ -84,15 +84,19 @@ fn cat(args: &CatArgs) -> Exit {
             );
         }
     }
-    if let (Some(group), Some(first)) = (&args.group, selection.only.first())
-        && args.commits_in_store()
-    {
-        group::join_in_store(&selection.dirs[0], &first.topic, group)?;
+    let store_group = args.group.as_deref().filter(|_| args.commits_in_store());
+    if let (Some(group), Some(first)) = (store_group, selection.only.first()) {
+        group::add_to_queue(&selection.dirs[0], &first.topic, group)?;
     }
     let topic = Some(&*args.log.name.text).filter(|_| args.log.name.is_topic(&selection));
     let is_named = args.print_partition || (matches!(format, Format::Json) && topic.is_some());
     let prefix = |log: &Log| format.prefix(log.partition(), is_named);
     let mut followed = Followed::open(selection, topic, &config, args.needs_offsets())?;
+    if let Some(group) = store_group {
+        let check =
+            |log: &Arc<Log>| group::check_nothing_repeats(followed.latest_manager(), log, group);
+        followed.logs().try_for_each(check)?;
+    }
     let reader = |log: &Arc<Log>| {
         let manager = followed.latest_manager();
         let mut range = Range::new(args, log)?;

@@ -104,9 +104,9 @@ pub(super) fn change(args: &GroupsArgs) -> Exit {
         }
         if route == Route::Store {
             let dir = &run.selection.dirs[0];
-            notes.extend(in_store::consequences(dir, &steps)?);
+            notes.extend(in_store::consequences(manager, dir, &steps)?);
             if change.apply {
-                crate::store::change(dir, |store| in_store::apply(store, &steps))?;
+                crate::store::change(dir, |store| in_store::apply(manager, store, &steps))?;
             }
         } else if change.apply || route == Route::Owner {
             // The owner's preview keeps the commits in memory, and shows whether they are possible.
