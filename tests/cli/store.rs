@@ -246,6 +246,14 @@ fn status_prints_the_metrics() {
 #[test]
 fn reading_a_healthy_store_gives_no_warning() {
     open_and_stopped(|site| {
+        // The owner writes zeros ahead of many synced sends.
+        let lines = "x".repeat(1000) + "\n";
+        site.feed(
+            "append d jobs --template=%v --batch-bytes=1",
+            &lines.repeat(200),
+            0,
+            "",
+        );
         for line in [
             "ls d",
             "cat d jobs",

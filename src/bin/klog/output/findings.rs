@@ -60,8 +60,11 @@ pub(crate) fn tell(findings: &[Finding]) -> ExitCode {
 
 /// Whether it only says that an intact segment of a store was scanned, as it is whenever the store is open.
 fn is_routine(finding: &Finding) -> bool {
+    let rest = finding.text.split_once("(not known to be flushed)");
+    let is_intact =
+        |rest: &str| rest.is_empty() || rest.ends_with("unused bytes after the last batch");
     finding.kind == FindingKind::Recovered
-        && finding.text.ends_with("(not known to be flushed)")
+        && rest.is_some_and(|(_, rest)| is_intact(rest))
         && klog::store::admin::is_store(&finding.dir)
 }
 
