@@ -238,7 +238,8 @@ impl World {
         Manager::open(ManagerOptions {
             fs: Arc::new(disk.clone()),
             clock: Arc::new(ManualClock::new(TimestampMs(NOW))),
-            recovery_threads: Some(1),
+            // With a thread for each directory, a fault would not always meet the operation that it is meant for.
+            recovery_threads: Some(0),
             ..ManagerOptions::new(
                 DIRS.iter().map(PathBuf::from).collect(),
                 Arc::clone(&self.config),
