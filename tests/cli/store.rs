@@ -392,6 +392,19 @@ fn a_queue_keeps_records_for_the_group_of_cat() {
 }
 
 #[test]
+fn cat_lets_a_queue_without_groups_keep_everything() {
+    open_and_stopped(|site| {
+        site.run("config d new --kind queue", "");
+        site.feed("append d new --template=%v", "a\nb\n", 0, "");
+        for group in ["peek", "other"] {
+            let line = format!("cat d new --group {group} --template=%v");
+            assert_eq!(site.run(&line, ""), "a\nb\n");
+        }
+        assert!(!site.run("config d new", "").contains("retention.groups"));
+    });
+}
+
+#[test]
 fn cat_leaves_out_requeued_letters() {
     open_and_stopped(|site| {
         for name in ["jobs.dead.mail", "jobs.dead.mail-0"] {

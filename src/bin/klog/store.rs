@@ -7,8 +7,8 @@ use std::time::Duration;
 use klog::io::{FileLock, FileSystem, Holder, RealFs};
 use klog::log::escape;
 use klog::store::admin::{self, Found};
-use klog::store::{GroupStatus, Status, StoreOptions, TopicStatus};
-use klog::{Error, ErrorKind, Patience, Result, Store, TopicKind};
+use klog::store::{GroupStatus, Status, StoreOptions};
+use klog::{Error, ErrorKind, Log, Patience, Result, Store, TopicKind};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
@@ -161,26 +161,21 @@ pub(crate) fn required<'a>(dirs: &'a [PathBuf], option: &str) -> Result<&'a Path
     })
 }
 
-/// For a verb that creates a group, whose name may be misspelt.
-pub(crate) fn new_group_warning(topic: &TopicStatus, group: &str) -> String {
+/// For a verb that adds a group, whose name may be misspelt, to the `known` ones of a log's topic.
+pub(crate) fn new_group_warning(log: &Log, group: &str, known: &[String]) -> String {
     let mut text = format!(
         "warning: {} has no group {}, so this creates it",
-        topic.name,
+        log.partition().topic,
         escape(group)
     );
-    if topic.kind == Some(TopicKind::Queue) {
+    if log.config().kind() == Some(TopicKind::Queue) {
         text.push_str(
             ", and the queue keeps its unread records until `klog groups --delete-offsets`",
         );
     }
-    let known: Vec<_> = topic
-        .groups
-        .iter()
-        .map(|known| escape(&known.name))
-        .collect();
     if !known.is_empty() {
         text.push_str("; the present groups are ");
-        text.push_str(&known.join(", "));
+        text.push_str(&escape(&known.join(", ")));
     }
     text
 }

@@ -4,6 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use klog::error::{Error, Result};
+use klog::inspect::holding_groups;
 use klog::log::escape;
 use klog::store::{TopicOptions, admin};
 use klog::{Cursor, CursorOptions, Log, Manager, Offset, OffsetReset, TopicKind, WriteDurability};
@@ -27,29 +28,29 @@ pub(crate) fn check(args: &CatArgs, format: &Format) -> Result<()> {
     Err(Error::invalid_argument(text))
 }
 
-/// Has a store's queue keep records for `group`, if that is new.
-pub(super) fn add_to_queue(dir: &Path, topic: &str, group: &str) -> Result<()> {
-    let status = store::status(dir)?;
-    let queue = status.topics.iter().find(|found| {
-        found.name == topic
-            && found.kind == Some(TopicKind::Queue)
-            && found.groups.iter().all(|known| known.name != group)
-    });
-    let Some(queue) = queue.filter(|_| admin::dead_letter_source(topic).is_none()) else {
-        return Ok(());
-    };
+/// Has a store's queue keep records for `group` too. A queue without groups keeps everything for its first workers, and stays so:
+/// with this group alone, it would delete what is printed.
+pub(super) fn add_to_queue(dir: &Path, log: &Log, group: &str) {
+    let topic = &*log.partition().topic;
+    let holders = holding_groups(log);
+    if log.config().kind() != Some(TopicKind::Queue)
+        || admin::dead_letter_source(topic).is_some()
+        || holders.is_empty()
+        || holders.iter().any(|holder| holder == group)
+    {
+        return;
+    }
     let mut options = TopicOptions::default();
     options.groups.push(group.to_owned());
     match store::try_change(dir, |store, patience| {
         store.declare(topic, None, &options, patience).map(drop)
     }) {
-        Ok(()) => eprintln!("klog: {}", store::new_group_warning(queue, group)),
+        Ok(()) => eprintln!("klog: {}", store::new_group_warning(log, group, &holders)),
         Err(e) => eprintln!(
             "klog: warning: queue {topic} keeps no records for group {}: {e}",
             escape(group)
         ),
     }
-    Ok(())
 }
 
 /// Refuses to undo the work of a group's workers.

@@ -30,11 +30,9 @@ use range::{Range, is_following};
 
 impl Verb for CatArgs {
     fn loads(&self) -> Loads<'_> {
-        let all = Loads::dirs(&[&self.log.dir.dir]).groups(self.needs_offsets());
-        if self.commits_in_store() {
-            return all;
-        }
-        all.only(self.log.name.as_partition())
+        Loads::dirs(&[&self.log.dir.dir])
+            .only(self.log.name.as_partition())
+            .groups(self.needs_offsets())
     }
 
     fn run(&self) -> Exit {
@@ -49,10 +47,6 @@ impl CatArgs {
             && self.group.is_none()
             && admin::dead_letter_source(&self.log.name.text).is_some()
             && store::dir_of(&self.log.dir.dirs()).is_some()
-    }
-
-    fn commits_in_store(&self) -> bool {
-        self.group.is_some() && !self.no_commit && store::dir_of(&self.log.dir.dirs()).is_some()
     }
 
     fn needs_offsets(&self) -> bool {
@@ -84,18 +78,19 @@ fn cat(args: &CatArgs) -> Exit {
             );
         }
     }
-    let store_group = args.group.as_deref().filter(|_| args.commits_in_store());
-    if let (Some(group), Some(first)) = (store_group, selection.only.first()) {
-        group::add_to_queue(&selection.dirs[0], &first.topic, group)?;
-    }
     let topic = Some(&*args.log.name.text).filter(|_| args.log.name.is_topic(&selection));
     let is_named = args.print_partition || (matches!(format, Format::Json) && topic.is_some());
     let prefix = |log: &Log| format.prefix(log.partition(), is_named);
     let mut followed = Followed::open(selection, topic, &config, args.needs_offsets())?;
-    if let Some(group) = store_group {
-        let check =
-            |log: &Arc<Log>| group::check_nothing_repeats(followed.latest_manager(), log, group);
-        followed.logs().try_for_each(check)?;
+    if let Some(group) = args.group.as_deref().filter(|_| !args.no_commit)
+        && let Some(dir) = store::dir_of(&args.log.dir.dirs())
+    {
+        for log in followed.logs() {
+            group::check_nothing_repeats(followed.latest_manager(), log, group)?;
+        }
+        if let Some(log) = followed.logs().next() {
+            group::add_to_queue(dir, log, group);
+        }
     }
     let reader = |log: &Arc<Log>| {
         let manager = followed.latest_manager();

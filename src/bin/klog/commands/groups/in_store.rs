@@ -40,10 +40,14 @@ pub(super) fn consequences(manager: &Manager, dir: &Path, steps: &[Step]) -> Res
         let first = steps[0];
         let name = &*first.log.partition().topic;
         let topic = status.topics.iter().find(|topic| topic.name == name)?;
-        if topic.groups.iter().all(|group| group.name != first.group) {
-            return first
-                .new
-                .map(|_| crate::store::new_group_warning(topic, &first.group));
+        let known: Vec<_> = topic
+            .groups
+            .iter()
+            .map(|group| group.name.clone())
+            .collect();
+        if !known.contains(&first.group) {
+            let warning = |_| crate::store::new_group_warning(&first.log, &first.group, &known);
+            return first.new.map(warning);
         }
         let group = escape(&first.group);
         if first.new.is_none() && steps.len() == topic.partitions as usize {
