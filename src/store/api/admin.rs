@@ -11,7 +11,7 @@ use crate::io::{FileLock, FileSystem, Holder, RealFs, Stopwatch, SystemClock, ab
 use crate::log::Log;
 use crate::manager::Manager;
 use crate::service::Patience;
-use crate::store::engine::{self, Host, is_brokers, requeued_below, source_of};
+use crate::store::engine::{self, Host, is_brokers, source_of};
 use crate::store::node::{Election, Node, Sockets, Vote, pause};
 use crate::store::protocol::{Admin, Call, Request};
 use crate::store::{Position, StoreOptions};
@@ -141,8 +141,5 @@ pub fn dead_letter_source(name: &str) -> Option<(&str, &str)> {
 /// The offset from which a subscription reads a log by default. In a dead-letter queue, the letters before it were put back.
 /// The manager must have loaded the committed offsets.
 pub fn earliest_offset(manager: &Manager, log: &Log) -> Result<Offset> {
-    match source_of(&log.partition().topic).filter(|_| log.config().kind().is_some()) {
-        Some((_, group)) => Ok(requeued_below(manager, log, group)?.max(log.start_offset())),
-        None => Ok(log.start_offset()),
-    }
+    engine::earliest_offset(manager, log)
 }

@@ -52,7 +52,7 @@ use receipts::{ReceiptPlace, Recorder};
 pub(super) use report::finished_ahead;
 use sessions::Sessions;
 pub(super) use sessions::{Peer, Session};
-pub(super) use subscribe::requeued_below;
+pub(super) use subscribe::earliest_offset;
 use upkeep::Upkeep;
 
 /// What the operations work on.

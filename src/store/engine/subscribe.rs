@@ -112,10 +112,8 @@ pub(super) fn join(parts: &Parts, session: &Session, reader: &Reader) -> Result<
             missed: 0,
         });
     }
-    if let (Some((_, group)), Some(_), Start::Earliest) = (source, topic.kind(), options.start) {
-        // Dead letters that were put back stay in the log until their segment is deleted.
-        let start = &mut progress.places[0].offset;
-        *start = requeued_below(&parts.manager, &topic.logs[0], group)?.max(*start);
+    if source.is_some() && options.start == Start::Earliest {
+        progress.places[0].offset = earliest_offset(&parts.manager, &topic.logs[0])?;
     }
     if reader.group.is_some() {
         session.add_member(reader.id.number)?;
@@ -133,12 +131,16 @@ pub(super) fn join(parts: &Parts, session: &Session, reader: &Reader) -> Result<
     Ok(Reply::Joined(topic.instance, progress))
 }
 
+/// Where a plain reader starts by default. Dead letters that were put back stay in the log until their segment is deleted.
+pub(in crate::store) fn earliest_offset(manager: &Manager, log: &Log) -> Result<Offset> {
+    match source_of(&log.partition().topic).filter(|_| log.config().kind().is_some()) {
+        Some((_, group)) => Ok(requeued_below(manager, log, group)?.max(log.start_offset())),
+        None => Ok(log.start_offset()),
+    }
+}
+
 /// The offset below which a group's dead letters were put back.
-pub(in crate::store) fn requeued_below(
-    manager: &Manager,
-    dead: &Log,
-    group: &str,
-) -> Result<Offset> {
+pub(super) fn requeued_below(manager: &Manager, dead: &Log, group: &str) -> Result<Offset> {
     let noted = manager.noted(dead, group)?;
     let head = noted.notes.get(&HEAD).and_then(|head| Head::parse(head));
     let requeued = head.map(|head| head.requeued);
