@@ -4,7 +4,6 @@
 use std::cell::{Cell, RefCell};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
-use std::sync::Once;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::constants::{KLOG_ERR_PANIC, KLOG_OK};
@@ -32,12 +31,13 @@ thread_local! {
     static LAST_PANIC: RefCell<Option<String>> = const { RefCell::new(None) };
 }
 
-static HOOK: Once = Once::new();
+/// Not a `Once`, which would stay locked in a child that is forked while another thread installs the hook.
+static HAS_HOOK: AtomicBool = AtomicBool::new(false);
 
 /// The text of a panic inside a call of ours goes into the answer; nothing is printed for it. Others go the way that they
 /// went before.
 fn install_hook() {
-    HOOK.call_once(|| {
+    if !HAS_HOOK.load(Ordering::Relaxed) && !HAS_HOOK.swap(true, Ordering::Relaxed) {
         let before = std::panic::take_hook();
         std::panic::set_hook(Box::new(move |info| {
             if DEPTH.get() == 0 {
@@ -46,7 +46,7 @@ fn install_hook() {
                 LAST_PANIC.with_borrow_mut(|last| *last = Some(info.to_string()));
             }
         }));
-    });
+    }
 }
 
 /// Runs the body of the exported function `name`.

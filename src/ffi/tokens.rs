@@ -7,8 +7,6 @@
 
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::SeqCst};
 
-use once_cell::sync::Lazy;
-
 use super::handles::{Kind, check_kind};
 use super::types::klog_cancel;
 use crate::error::{Error, ErrorKind, Result};
@@ -33,7 +31,6 @@ struct Cell {
     token: CancelToken,
 }
 
-#[derive(Default)]
 struct Cells {
     all: boxcar::Vec<Cell>,
     /// The stack of free cells: in the low half its top, counted from 1, in the high half how often it changed, so that a
@@ -42,7 +39,12 @@ struct Cells {
     open: AtomicU64,
 }
 
-static CELLS: Lazy<Cells> = Lazy::new(Cells::default);
+/// Constant, because a lazy initialization would stay locked in a child that is forked during it.
+static CELLS: Cells = Cells {
+    all: boxcar::Vec::new(),
+    free: AtomicU64::new(0),
+    open: AtomicU64::new(0),
+};
 
 /// A token in use, until this is dropped.
 pub(crate) struct Held {
