@@ -95,6 +95,7 @@ bench-long: interop ## The same with more rounds and larger logs; then other que
 	-benches/application/run queue
 	-benches/application/run store
 	-benches/application/run costs
+	-benches/application/run timers
 	$(BENCH) --bench groups
 	$(BENCH) --bench calls --features sim,test-hooks
 	$(CARGO) bench --bench dump_log

@@ -42,6 +42,7 @@ mod header {
         "store/topic.rs",
         "store/subscription.rs",
         "store/transaction.rs",
+        "store/jobs.rs",
         "config.rs",
         "manager.rs",
         "log.rs",

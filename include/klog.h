@@ -611,6 +611,56 @@ inline Struct klog_init() {
 #define KLOG_TXN_DISCARD 1
 
 /**
+ * klog_when: once, after a delay.
+ */
+#define KLOG_WHEN_AFTER 0
+
+/**
+ * klog_when: once, at a time.
+ */
+#define KLOG_WHEN_AT 1
+
+/**
+ * klog_when: a schedule with an interval. Its first send follows after one interval.
+ */
+#define KLOG_WHEN_EVERY 2
+
+/**
+ * klog_when: a schedule with a cron expression.
+ */
+#define KLOG_WHEN_CRON 3
+
+/**
+ * Job state: any.
+ */
+#define KLOG_JOBS_ANY 0
+
+/**
+ * Job state: a send for later, or a schedule. It belongs to no group.
+ */
+#define KLOG_JOBS_SCHEDULED 1
+
+/**
+ * Job state: due, and waiting for a member or for an earlier job of its key.
+ */
+#define KLOG_JOBS_WAITING 2
+
+/**
+ * Job state: held by a worker.
+ */
+#define KLOG_JOBS_RUNNING 3
+
+/**
+ * Job state: waiting for its next attempt.
+ */
+#define KLOG_JOBS_DELAYED 4
+
+/**
+ * Job state: a dead letter.
+ */
+#define KLOG_JOBS_DEAD 5
+
+/**
  * klog_checkpoint: recovery points.
  */
 #define KLOG_CHECKPOINT_RECOVERY_POINT 1
@@ -1130,7 +1180,7 @@ inline Struct klog_init() {
 /**
  * Identifies the struct layouts and constants of this header, for klog_abi_check.
  */
-#define KLOG_LAYOUT_HASH 8902680617239791906
+#define KLOG_LAYOUT_HASH 4816039434479936394
 
 /**
  * The result of a call: KLOG_OK or a KLOG_ERR_ constant.
@@ -1499,6 +1549,74 @@ typedef struct {
      */
     uint64_t id;
 } klog_txn;
+
+/**
+ * When the store makes a send. Times follow the wall clock.
+ */
+typedef struct {
+    /**
+     * sizeof(klog_when).
+     */
+    uint32_t struct_size;
+    /**
+     * A KLOG_WHEN_ constant.
+     */
+    uint32_t kind;
+    /**
+     * The delay, the time since 1970 or the interval, in milliseconds. 0 with KLOG_WHEN_CRON.
+     */
+    int64_t ms;
+    /**
+     * Names the send within its topic, with 1 to 512 bytes. A schedule needs one. NUL-terminated; may be null.
+     */
+    const char *id;
+    /**
+     * With KLOG_WHEN_CRON, an expression such as "30 7 * * MON-FRI", NUL-terminated. Otherwise null.
+     */
+    const char *expression;
+    /**
+     * With KLOG_WHEN_CRON, an IANA time zone such as "Europe/Berlin". NUL-terminated; null is UTC.
+     */
+    const char *zone;
+    /**
+     * Reserved; must be 0.
+     */
+    uint64_t reserved[4];
+} klog_when;
+
+/**
+ * Selects the jobs of a topic that match every field that is not zero.
+ */
+typedef struct {
+    /**
+     * sizeof(klog_job_filter).
+     */
+    uint32_t struct_size;
+    /**
+     * A KLOG_JOBS_ constant.
+     */
+    uint32_t state;
+    /**
+     * The group whose unfinished and dead jobs are selected. NUL-terminated; null selects the scheduled sends.
+     */
+    const char *group;
+    /**
+     * "PARTITION:OFFSET" of one job, or the id of a scheduled send. NUL-terminated; may be null.
+     */
+    const char *id;
+    /**
+     * The key of their records; may be null.
+     */
+    const void *key;
+    /**
+     * Its length.
+     */
+    uint64_t key_len;
+    /**
+     * Reserved; must be 0.
+     */
+    uint64_t reserved[4];
+} klog_job_filter;
 
 /**
  * Handle of a configuration. Handles can be copied freely; id 0 is the null handle.
@@ -3246,6 +3364,204 @@ klog_status klog_txn_commit(klog_txn txn,
  * Thread class T0 (thread-safe), cost class C1 (no I/O).
  */
 klog_status klog_txn_close(klog_txn txn);
+
+/**
+ * Durably stores a send that the store makes later, exactly once and never early, or a schedule that repeats it. With
+ * when->id it replaces the pending send of that id in this topic; replaced receives 1 if there was one, and otherwise 0.
+ * Declare a schedule at each start: it keeps its next time unless its rule has changed.
+ *
+ * The record must have no timestamp. The call waits and fails as klog_store_send does, and waits for its
+ * sync even with KLOG_STORE_DEFER_SYNC.
+ *
+ * Thread class T0 (thread-safe), cost class C4 (may wait). topic, record and when are required; call, replaced and err
+ * are nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_store_send_later(klog_store store,
+                                  const char *topic,
+                                  size_t topic_len,
+                                  const klog_record *record,
+                                  const klog_when *when,
+                                  const klog_call *call,
+                                  uint32_t *replaced,
+                                  klog_error *err);
+
+/**
+ * As klog_store_send_later, for a packed buffer with one record.
+ *
+ * Thread class T0 (thread-safe), cost class C4 (may wait). topic, buf and when are required; call, replaced and err are
+ * nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_store_send_later_packed(klog_store store,
+                                         const char *topic,
+                                         size_t topic_len,
+                                         const void *buf,
+                                         size_t len,
+                                         const klog_when *when,
+                                         const klog_call *call,
+                                         uint32_t *replaced,
+                                         klog_error *err);
+
+/**
+ * Durably cancels a send for later, or a schedule. cancelled receives 1, or 0 if none of this id is pending: it is too
+ * late.
+ *
+ * Thread class T0 (thread-safe), cost class C4 (may wait). topic and id are required; call, cancelled and err are
+ * nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_store_cancel_send(klog_store store,
+                                   const char *topic,
+                                   size_t topic_len,
+                                   const char *id,
+                                   size_t id_len,
+                                   const klog_call *call,
+                                   uint32_t *cancelled,
+                                   klog_error *err);
+
+/**
+ * Adds a send for later, as for klog_store_send_later. The commit checks it. With an id, the commit returns
+ * KLOG_ERR_KEY_MISMATCH if replaced no longer holds by then.
+ *
+ * Thread class T1 (one thread at a time), cost class C4 (may wait). topic, record and when are required; call, replaced
+ * and err are nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_txn_send_later(klog_txn txn,
+                                const char *topic,
+                                size_t topic_len,
+                                const klog_record *record,
+                                const klog_when *when,
+                                const klog_call *call,
+                                uint32_t *replaced,
+                                klog_error *err);
+
+/**
+ * As klog_txn_send_later, for a packed buffer with one record.
+ *
+ * Thread class T1 (one thread at a time), cost class C4 (may wait). topic, buf and when are required; call, replaced and
+ * err are nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_txn_send_later_packed(klog_txn txn,
+                                       const char *topic,
+                                       size_t topic_len,
+                                       const void *buf,
+                                       size_t len,
+                                       const klog_when *when,
+                                       const klog_call *call,
+                                       uint32_t *replaced,
+                                       klog_error *err);
+
+/**
+ * Adds a cancellation, as for klog_store_cancel_send. The commit returns KLOG_ERR_KEY_MISMATCH if cancelled no longer
+ * holds by then, for example because the send was made.
+ *
+ * Thread class T1 (one thread at a time), cost class C4 (may wait). topic and id are required; call, cancelled and err
+ * are nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_txn_cancel_send(klog_txn txn,
+                                 const char *topic,
+                                 size_t topic_len,
+                                 const char *id,
+                                 size_t id_len,
+                                 const klog_call *call,
+                                 uint32_t *cancelled,
+                                 klog_error *err);
+
+/**
+ * Lists up to limit jobs, as lines in the form of klog_store_events. A group's jobs come by partition and offset, and
+ * then its dead letters. Scheduled sends come by due time. -1 means none. Later releases may add lines and trailing
+ * fields. The text can grow between two calls.
+ *
+ * - "job", id, state ("scheduled", "waiting", "running", "delayed" or "dead"), key, the first 1,024 bytes of the value,
+ *   attempts, due time in ms since 1970, the process id of the holder, last error (or empty), the rule of a schedule (or
+ *   empty). Key and value are hexadecimal, or "-" for null.
+ * - "next", what to pass as after to get the following page. The last page lacks this line.
+ *
+ * after is NUL-terminated. Thread class T0 (thread-safe), cost class C4 (may wait). topic is required; buf may be null
+ * with cap 0; filter, after, call, needed and err are nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_store_list_jobs(klog_store store,
+                                 const char *topic,
+                                 size_t topic_len,
+                                 const klog_job_filter *filter,
+                                 const char *after,
+                                 uint32_t limit,
+                                 const klog_call *call,
+                                 char *buf,
+                                 size_t cap,
+                                 size_t *needed,
+                                 klog_error *err);
+
+/**
+ * Durably makes the selected jobs due now. A scheduled send is made, a delayed job stops waiting, and a dead one gets new
+ * attempts. The filter needs a state, a key or an id. A schedule is affected only by its id, and a running job by its id
+ * or state. count receives their number.
+ *
+ * Thread class T0 (thread-safe), cost class C4 (may wait). topic and filter are required; call, count and err are
+ * nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_store_retry_jobs(klog_store store,
+                                  const char *topic,
+                                  size_t topic_len,
+                                  const klog_job_filter *filter,
+                                  const klog_call *call,
+                                  uint64_t *count,
+                                  klog_error *err);
+
+/**
+ * Durably finishes jobs without running them. It selects them as klog_store_retry_jobs does, and also waiting ones. It
+ * does not stop a running handler. count receives their number.
+ *
+ * Thread class T0 (thread-safe), cost class C4 (may wait). topic and filter are required; call, count and err are
+ * nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_store_discard_jobs(klog_store store,
+                                    const char *topic,
+                                    size_t topic_len,
+                                    const klog_job_filter *filter,
+                                    const klog_call *call,
+                                    uint64_t *count,
+                                    klog_error *err);
+
+/**
+ * Durably stops the deliveries to a group, or resumes them if paused is 0. Its members can still answer the records that
+ * they have.
+ *
+ * Thread class T0 (thread-safe), cost class C4 (may wait). topic and group are required; call and err are nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_store_pause_group(klog_store store,
+                                   const char *topic,
+                                   size_t topic_len,
+                                   const char *group,
+                                   size_t group_len,
+                                   uint32_t paused,
+                                   const klog_call *call,
+                                   klog_error *err);
+
+/**
+ * Gives a group another name, with its offsets, jobs and dead letters. Returns KLOG_ERR_BUSY while it has members. After
+ * a crash, repeat the call.
+ *
+ * Thread class T0 (thread-safe), cost class C4 (may wait). topic, group and name are required; call and err are nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_store_rename_group(klog_store store,
+                                    const char *topic,
+                                    size_t topic_len,
+                                    const char *group,
+                                    size_t group_len,
+                                    const char *name,
+                                    size_t name_len,
+                                    const klog_call *call,
+                                    klog_error *err);
 
 /**
  * Creates an empty configuration: KLOG_CONFIG_BROKER for klog_manager_open, KLOG_CONFIG_TOPIC for klog_log_open.

@@ -55,9 +55,9 @@ inline void add_status_line(StoreStatus &status, const std::vector<std::string> 
     }
 }
 
-/** Parses the text of klog_store_status. */
-inline StoreStatus parse_status(std::string_view lines) {
-    StoreStatus status;
+/** Passes the fields of each line of a store's text to visit. */
+template <class F>
+void each_line(std::string_view lines, F &&visit) {
     std::vector<std::string> line(1);
     bool escaped = false;
     for (const char c : lines) {
@@ -68,12 +68,18 @@ inline StoreStatus parse_status(std::string_view lines) {
         } else if (c == '\t') {
             line.emplace_back();
         } else if (c == '\n') {
-            add_status_line(status, line);
+            visit(line);
             line.assign(1, std::string());
         } else {
             line.back() += c;
         }
     }
+}
+
+/** Parses the text of klog_store_status. */
+inline StoreStatus parse_status(std::string_view lines) {
+    StoreStatus status;
+    each_line(lines, [&status](const std::vector<std::string> &line) { add_status_line(status, line); });
     return status;
 }
 

@@ -2,6 +2,7 @@
 #ifndef KLOG_STORE_HPP
 #define KLOG_STORE_HPP
 
+#include "klog_jobs.hpp"
 #include "klog_status.hpp"
 #include "klog_workers.hpp"
 
@@ -65,6 +66,33 @@ public:
         return detail::call_for(std::vector<klog_position>(batch.size()), [&](auto *out, klog_error *err) {
             return klog_store_send_packed(store_, name_.data(), name_.size(), batch.packed().data(), batch.packed().size(),
                                           &call, out->data(), err);
+        });
+    }
+    /**
+     * Stores a send that the store makes later, or a schedule. With an id it replaces the pending send of that id, and the
+     * value tells whether there was one. See klog_store_send_later.
+     */
+    Result<bool> send_later(NullableBytes key, NullableBytes value, const When &when, const std::string &id = {},
+                            const CallOptions &options = {}) const {
+        const klog_record record = detail::plain_record(key, value, KLOG_TIMESTAMP_NOW);
+        const klog_when rule = when.raw(id);
+        return detail::ask_pending(options, id, [&](auto... rest) {
+            return klog_store_send_later(store_, name_.data(), name_.size(), &record, &rule, rest...);
+        });
+    }
+    /** The same for a batch of one record, with its headers. */
+    Result<bool> send_later(const Batch &batch, const When &when, const std::string &id = {},
+                            const CallOptions &options = {}) const {
+        const bytes_view packed = batch.packed();
+        const klog_when rule = when.raw(id);
+        return detail::ask_pending(options, id, [&](auto... rest) {
+            return klog_store_send_later_packed(store_, name_.data(), name_.size(), packed.data(), packed.size(), &rule, rest...);
+        });
+    }
+    /** Cancels a send for later, or a schedule. The value is false if none of this id is pending: it is too late. */
+    Result<bool> cancel_send(std::string_view id, const CallOptions &options = {}) const {
+        return detail::ask_pending(options, id, [&](auto... rest) {
+            return klog_store_cancel_send(store_, name_.data(), name_.size(), detail::chars(id), id.size(), rest...);
         });
     }
     /** Returns the latest record of a key in a table or a history, or std::nullopt. Pass a binary key as klog::text(bytes). */
@@ -138,9 +166,52 @@ public:
         });
     }
 
+    /** Lists up to limit jobs. Pass a page's next as after to continue. */
+    Result<JobPage> list_jobs(const JobFilter &filter = {}, const std::string &after = {}, std::uint32_t limit = 100,
+                              const CallOptions &options = {}) const {
+        const klog_job_filter raw = filter.raw();
+        const klog_call call = options.raw();
+        auto lines = detail::call_for_text([&](auto... output) {
+            return klog_store_list_jobs(store_, name_.data(), name_.size(), &raw, after.c_str(), limit, &call, output...);
+        });
+        if (!lines) return lines.error();
+        return detail::parse_jobs(*lines);
+    }
+    /** Makes the selected jobs due now, and returns their number. See klog_store_retry_jobs. */
+    Result<std::uint64_t> retry_jobs(const JobFilter &filter, const CallOptions &options = {}) const {
+        return change_jobs(klog_store_retry_jobs, filter, options);
+    }
+    /** Finishes the selected jobs without running them, and returns their number. See klog_store_discard_jobs. */
+    Result<std::uint64_t> discard_jobs(const JobFilter &filter, const CallOptions &options = {}) const {
+        return change_jobs(klog_store_discard_jobs, filter, options);
+    }
+    /** Durably stops the deliveries to a group. Its members can still answer the records that they have. */
+    Result<void> pause_group(std::string_view group, const CallOptions &options = {}) const { return pause(group, 1, options); }
+    Result<void> resume_group(std::string_view group, const CallOptions &options = {}) const { return pause(group, 0, options); }
+    /** Renames a group that has no members, with its offsets, jobs and dead letters. */
+    Result<void> rename_group(std::string_view group, std::string_view to, const CallOptions &options = {}) const {
+        return detail::call_with(options, [&](auto... rest) {
+            return klog_store_rename_group(store_, name_.data(), name_.size(), group.data(), group.size(), to.data(), to.size(),
+                                           rest...);
+        });
+    }
+
 private:
     friend class Store;
     friend class Tx;
+
+    Result<std::uint64_t> change_jobs(decltype(&klog_store_retry_jobs) change, const JobFilter &filter,
+                                      const CallOptions &options) const {
+        const klog_job_filter raw = filter.raw();
+        const klog_call call = options.raw();
+        return detail::call_for(std::uint64_t{0},
+                                [&](auto... output) { return change(store_, name_.data(), name_.size(), &raw, &call, output...); });
+    }
+    Result<void> pause(std::string_view group, std::uint32_t paused, const CallOptions &options) const {
+        return detail::call_with(options, [&](auto... rest) {
+            return klog_store_pause_group(store_, name_.data(), name_.size(), group.data(), group.size(), paused, rest...);
+        });
+    }
 
     Topic(klog_store store, std::string topic) noexcept : store_(store), name_(std::move(topic)) {}
 
@@ -171,6 +242,29 @@ public:
             return klog_txn_send_packed(txn_.raw(), topic.name_.data(), topic.name_.size(), packed.data(), packed.size(), err);
         });
     }
+    /** As Topic::send_later. If the value no longer holds at the commit, the body runs again. */
+    Result<bool> send_later(const Topic &topic, NullableBytes key, NullableBytes value, const When &when,
+                            const std::string &id = {}) {
+        const klog_record record = detail::plain_record(key, value, KLOG_TIMESTAMP_NOW);
+        const klog_when rule = when.raw(id);
+        return change_timer(topic, id, [&](auto... rest) {
+            return klog_txn_send_later(txn_.raw(), topic.name_.data(), topic.name_.size(), &record, &rule, rest...);
+        });
+    }
+    Result<bool> send_later(const Topic &topic, const Batch &batch, const When &when, const std::string &id = {}) {
+        const bytes_view packed = batch.packed();
+        const klog_when rule = when.raw(id);
+        return change_timer(topic, id, [&](auto... rest) {
+            return klog_txn_send_later_packed(txn_.raw(), topic.name_.data(), topic.name_.size(), packed.data(), packed.size(),
+                                              &rule, rest...);
+        });
+    }
+    /** As Topic::cancel_send. If the send is made before the commit, the body runs again. */
+    Result<bool> cancel_send(const Topic &topic, std::string_view id) {
+        return change_timer(topic, id, [&](auto... rest) {
+            return klog_txn_cancel_send(txn_.raw(), topic.name_.data(), topic.name_.size(), detail::chars(id), id.size(), rest...);
+        });
+    }
     /** The update fails with KLOG_ERR_NOT_HELD if the record is finished or no longer held. */
     void ack(const Message &message) {
         add(message.store_, [&](klog_error *err) { return klog_txn_ack(txn_.raw(), &message.delivery(), err); });
@@ -190,6 +284,13 @@ private:
     template <class F>
     void add(klog_store store, F &&f) {
         if (accepts(store)) state_ = detail::call(f);
+    }
+    template <class F>
+    Result<bool> change_timer(const Topic &topic, std::string_view id, F &&f) {
+        if (!accepts(topic.store_)) return state_.error();
+        auto was_pending = detail::ask_pending(options_, id, f);
+        if (!was_pending) state_ = was_pending.error();
+        return was_pending;
     }
     Result<void> commit(std::uint32_t flags) {
         return detail::call_with(options_, [&](auto... rest) { return klog_txn_commit(txn_.raw(), flags, rest...); });

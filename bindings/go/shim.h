@@ -113,4 +113,35 @@ static inline klog_status klog_go_get(klog_store store, klog_txn txn, const char
                        : klog_store_get_packed(store, topic, topic_len, key, key_len, call, out, buf, cap, err);
 }
 
+/* Sends in txn, unless that is the null handle. */
+static inline klog_status klog_go_send_later(klog_store store, klog_txn txn, const char *topic, size_t topic_len,
+                                             const char *buf, size_t len, klog_when when, const char *id, const char *cron,
+                                             const char *zone, const klog_call *call, uint32_t *replaced, klog_error *err) {
+    when.id = id;
+    when.expression = cron;
+    when.zone = zone;
+    return txn.id != 0 ? klog_txn_send_later_packed(txn, topic, topic_len, buf, len, &when, call, replaced, err)
+                       : klog_store_send_later_packed(store, topic, topic_len, buf, len, &when, call, replaced, err);
+}
+
+static inline klog_status klog_go_list_jobs(klog_store store, const char *topic, size_t topic_len, klog_job_filter filter,
+                                            const char *group, const char *id, const char *key, const char *after,
+                                            uint32_t limit, const klog_call *call, char *buf, size_t cap, size_t *needed,
+                                            klog_error *err) {
+    filter.group = group;
+    filter.id = id;
+    filter.key = key;
+    return klog_store_list_jobs(store, topic, topic_len, &filter, after, limit, call, buf, cap, needed, err);
+}
+
+static inline klog_status klog_go_change_jobs(klog_store store, const char *topic, size_t topic_len, klog_job_filter filter,
+                                              const char *group, const char *id, const char *key, int discards,
+                                              const klog_call *call, uint64_t *count, klog_error *err) {
+    filter.group = group;
+    filter.id = id;
+    filter.key = key;
+    return discards ? klog_store_discard_jobs(store, topic, topic_len, &filter, call, count, err)
+                    : klog_store_retry_jobs(store, topic, topic_len, &filter, call, count, err);
+}
+
 #endif

@@ -1,4 +1,4 @@
-//! Removes every record with one key from a log's files, whatever its cleanup policy is.
+//! Removes chosen records, such as all with one key, from a log's files, whatever its cleanup policy is.
 //!
 //! Only the segments that hold the key are rewritten, through the cleaner's swap. Other records keep their offsets. A batch that
 //! loses all its records stays as an empty one, so producer sequences, transactions and the range of offsets remain complete.
@@ -11,6 +11,7 @@ use super::rewrite::Rewriter;
 use super::source::Source;
 use super::superseded::Superseded;
 use crate::error::Result;
+use crate::format::record::Record;
 use crate::log::{Log, Shape, with_limits};
 use crate::segment::Segment;
 use crate::types::{MAX_RELATIVE_OFFSET, Offset, TimestampMs, to_usize};
@@ -25,21 +26,24 @@ pub struct Erased {
     pub segments: usize,
 }
 
-/// Finds and removes one key in one log. The caller excludes the cleaner.
+/// Tells whether a record is erased.
+pub(crate) type Choice<'a> = &'a dyn Fn(&Record<'_>) -> bool;
+
+/// Finds and removes the chosen records of one log. The caller excludes the cleaner.
 pub(crate) struct Eraser<'a> {
     log: &'a Log,
-    key: &'a [u8],
+    is_erased: Choice<'a>,
     options: PassOptions,
     rewriter: Rewriter,
 }
 
 impl<'a> Eraser<'a> {
-    pub(crate) fn new(log: &'a Log, key: &'a [u8], held_bytes_max: Option<usize>) -> Self {
+    pub(crate) fn new(log: &'a Log, is_erased: Choice<'a>, held_bytes_max: Option<usize>) -> Self {
         let body_bytes_max = to_usize(u64::from(log.config().max_decompressed_message_bytes));
         let superseded = Superseded::new(Offset::ZERO, Offset::ZERO, 0);
         Self {
             log,
-            key,
+            is_erased,
             options: PassOptions {
                 held_bytes_max,
                 ..PassOptions::new(log.now(), 0)
@@ -88,10 +92,7 @@ impl<'a> Eraser<'a> {
             while let Some(scanned) = source.next()? {
                 let batch = source.reader.bytes_of(&scanned);
                 records += batch
-                    .and_then(|batch| {
-                        self.rewriter
-                            .find(&batch, |record| record.key == Some(self.key))
-                    })
+                    .and_then(|batch| self.rewriter.find(&batch, self.is_erased))
                     .map_err(|e| source.name.put_on(e, &scanned))?;
             }
             if records > before {
@@ -117,7 +118,7 @@ impl<'a> Eraser<'a> {
             let batch = source.reader.bytes_of(&scanned).map_err(locate)?;
             let bytes = self
                 .rewriter
-                .without(&batch, |record| record.key == Some(self.key))
+                .without(&batch, self.is_erased)
                 .map_err(locate)?;
             let marker =
                 aborted.binary_search_by_key(&scanned.header.last_offset, |txn| txn.last_offset);

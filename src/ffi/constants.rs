@@ -229,6 +229,26 @@ pub const KLOG_NACK_POSTPONE: u32 = 2;
 pub const KLOG_NACK_ABANDON: u32 = 3;
 /// Commit: store nothing, and only check the gets. Use it before reporting a failure that may rest on outdated values.
 pub const KLOG_TXN_DISCARD: u32 = 1;
+/// klog_when: once, after a delay.
+pub const KLOG_WHEN_AFTER: u32 = 0;
+/// klog_when: once, at a time.
+pub const KLOG_WHEN_AT: u32 = 1;
+/// klog_when: a schedule with an interval. Its first send follows after one interval.
+pub const KLOG_WHEN_EVERY: u32 = 2;
+/// klog_when: a schedule with a cron expression.
+pub const KLOG_WHEN_CRON: u32 = 3;
+/// Job state: any.
+pub const KLOG_JOBS_ANY: u32 = 0;
+/// Job state: a send for later, or a schedule. It belongs to no group.
+pub const KLOG_JOBS_SCHEDULED: u32 = 1;
+/// Job state: due, and waiting for a member or for an earlier job of its key.
+pub const KLOG_JOBS_WAITING: u32 = 2;
+/// Job state: held by a worker.
+pub const KLOG_JOBS_RUNNING: u32 = 3;
+/// Job state: waiting for its next attempt.
+pub const KLOG_JOBS_DELAYED: u32 = 4;
+/// Job state: a dead letter.
+pub const KLOG_JOBS_DEAD: u32 = 5;
 
 /// klog_checkpoint: recovery points.
 pub const KLOG_CHECKPOINT_RECOVERY_POINT: u32 = 1;

@@ -134,6 +134,8 @@ layout! {
     klog_position { offset, partition, reserved }
     klog_delivery { token, missed, partition, attempt }
     klog_message { record, delivery }
+    klog_when { struct_size, kind, ms, id, expression, zone, reserved }
+    klog_job_filter { struct_size, state, group, id, key, key_len, reserved }
 }
 
 /// FNV-1a over all names and numbers, cut to 63 bits so that it is a plain constant in C.

@@ -138,8 +138,7 @@ pub(crate) fn create() -> Result<klog_cancel> {
 /// Holds the token of a handle that is open; `None` if it is closed.
 fn hold(id: u64) -> Option<Held> {
     let index = low(id);
-    // `get` and not the lazy value itself: nothing is made here.
-    let cell = Lazy::get(&CELLS)?.all.get(index as usize)?;
+    let cell = CELLS.all.get(index as usize)?;
     let mut state = cell.state.load(SeqCst);
     loop {
         if state & OPEN == 0 || generation(state) != generation(id) {

@@ -23,6 +23,8 @@ pub(crate) const FIRST_PAGE: u32 = 2;
 pub(crate) const FIRST_ERROR_PAGE: u32 = 1 << 16;
 /// This plus an [`ErrorId`] is the number of the error's text.
 pub(crate) const FIRST_ERROR: u32 = 2 << 16;
+/// The number of a group's [`Marks`], in its first partition. A reset keeps this note.
+pub(crate) const MARKS: u32 = 3 << 16;
 /// The most jobs in one page.
 pub(crate) const PAGE_JOBS: usize = 16;
 
@@ -55,6 +57,21 @@ pub(crate) struct Extras {
     pub(crate) missed: u64,
     /// The lanes and offsets of the jobs whose process has died once.
     pub(crate) died: Vec<(usize, Offset)>,
+}
+
+/// What an operator has done to a group.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Marks {
+    pub(crate) is_paused: bool,
+    pub(crate) renaming: Option<Renaming>,
+}
+
+/// A change of a group's name that has not ended.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Renaming {
+    pub(crate) to: String,
+    /// Whether the new name has all progress, so that the old one must not run.
+    pub(crate) is_copied: bool,
 }
 
 /// How far a parallel group has read.
@@ -92,6 +109,9 @@ pub(crate) enum Phase {
     },
     /// It becomes a dead letter as soon as that can be stored.
     Failed,
+    /// A dead letter before one that was retried or discarded. It is stored as a failed job without attempts, which klog 0.4.0
+    /// makes a dead letter again.
+    Letter,
 }
 
 /// A wall time, and how far ahead it was set. The length bounds the wait if the clock is set back.
@@ -196,6 +216,34 @@ impl Extras {
     }
 }
 
+impl Marks {
+    /// Returns `None` if there is nothing to store.
+    pub(crate) fn write(&self) -> Option<Vec<u8>> {
+        let mut out = begin(&[self.is_paused.into()]);
+        if let Some(renaming) = &self.renaming {
+            put(&mut out, &[renaming.is_copied.into()]);
+            out.extend(renaming.to.bytes());
+        }
+        (*self != Self::default()).then_some(out)
+    }
+
+    pub(crate) fn parse(value: &[u8]) -> Option<Self> {
+        let mut fields = Reader::new(value)?;
+        let is_paused = fields.long()? != 0;
+        let renaming = match fields.0 {
+            [] => None,
+            _ => Some(Renaming {
+                is_copied: fields.long()? != 0,
+                to: str::from_utf8(fields.0).ok()?.to_owned(),
+            }),
+        };
+        Some(Self {
+            is_paused,
+            renaming,
+        })
+    }
+}
+
 impl Head {
     /// The offset up to which the notes still describe the log, which may have lost or replaced records since.
     pub(crate) fn valid_below(&self, committed: Offset, log: &LogIdentity, end: Offset) -> Offset {
@@ -241,7 +289,7 @@ pub(crate) fn write_page(jobs: impl Iterator<Item = Job>) -> Option<Vec<u8>> {
             Phase::Waiting => (0, None),
             Phase::Delayed(timer) => (1, Some(timer)),
             Phase::Held { limit, .. } => (2 + i64::from(limit.is_some()), limit),
-            Phase::Failed => (4, None),
+            Phase::Failed | Phase::Letter => (4, None),
         };
         put(
             &mut out,
@@ -287,6 +335,7 @@ pub(crate) fn parse_page(value: &[u8]) -> Option<Vec<Job>> {
                     None
                 },
             },
+            4 if bits >> 4 == 0 => Phase::Letter,
             4 => Phase::Failed,
             _ => return None,
         };
@@ -348,7 +397,7 @@ pub(crate) fn write_error(text: &str) -> Vec<u8> {
 
 /// The texts of the errors. An unreadable one is empty.
 pub(crate) fn read_errors(notes: &BTreeMap<u32, Vec<u8>>) -> impl Iterator<Item = (ErrorId, &str)> {
-    indexed(notes, FIRST_ERROR..u32::MAX).filter_map(|(index, value)| {
+    indexed(notes, FIRST_ERROR..MARKS).filter_map(|(index, value)| {
         let id = ErrorId::new(index.try_into().ok()?)?;
         let text = Reader::new(value).and_then(|rest| str::from_utf8(rest.0).ok());
         Some((id, text.unwrap_or_default()))
@@ -396,6 +445,22 @@ mod tests {
             (Some(extras), None)
         );
         assert_eq!(Extras::parse(&bytes[..4]), None);
+    }
+
+    #[test]
+    fn marks_and_letters_keep_their_bytes() {
+        let marks = Marks {
+            is_paused: true,
+            renaming: Some(Renaming {
+                to: "b".into(),
+                is_copied: false,
+            }),
+        };
+        assert_eq!(marks.write().unwrap(), b"\x01\x02\x00b");
+        assert_eq!(Marks::parse(b"\x01\x02\x00b"), Some(marks));
+        let phases = parse_page(&[1, 0, 8, 2, 40]).unwrap();
+        let phases: Vec<_> = phases.iter().map(|job| job.phase).collect();
+        assert_eq!(phases, [Phase::Letter, Phase::Failed]);
     }
 
     #[test]

@@ -43,6 +43,7 @@ pub mod skim;
 pub mod snapshot;
 pub(crate) mod store_file;
 pub mod time_index;
+pub(crate) mod timer;
 pub mod txn_index;
 mod usual;
 pub mod uuid;

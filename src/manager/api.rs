@@ -376,7 +376,12 @@ impl Manager {
         pass: Pass,
         batch_bytes_max: Option<usize>,
     ) -> Result<Erased> {
-        self.compaction.erase_key(log, key, pass, batch_bytes_max)
+        self.erase_records(
+            log,
+            &|record| record.key == Some(key),
+            pass,
+            batch_bytes_max,
+        )
     }
 
     /// Runs one pass over a log, whatever its dirty ratio, even if it is marked uncleanable. Returns `None` if there is nothing

@@ -31,7 +31,7 @@ impl Manager {
                 continue;
             }
             let rank = self
-                .free_space_for(items, item, error, request)
+                .free_space_for(items, item, batch.is_relief, error, request)
                 .map_err(|error| {
                     batch.failed_item = at;
                     match at {
@@ -94,6 +94,7 @@ impl Manager {
         &self,
         items: &[Item],
         failed: &Item,
+        is_relief: bool,
         error: Error,
         request: Request,
     ) -> Result<Rank> {
@@ -110,7 +111,9 @@ impl Manager {
         if request.rank == Rank::Plain && appends(items).next().is_none() {
             return Ok(Rank::Essential);
         }
-        if error.kind() == ErrorKind::LogFull && request.rank == Rank::Plain && brings_relief(items)
+        if error.kind() == ErrorKind::LogFull
+            && request.rank == Rank::Plain
+            && (is_relief || brings_relief(items))
         {
             return Ok(Rank::Relief { loan: 0 });
         }

@@ -8,7 +8,8 @@ use super::cleaning::Work;
 use super::compaction::Roll;
 use super::groups::Noted;
 use super::queues::choose;
-use super::{CreateOptions, Manager};
+use super::{CreateOptions, Manager, Pass};
+use crate::cleaner::erase::{Choice, Erased};
 use crate::config::{Declared, TopicOverrides};
 use crate::error::{ErrorKind, Result};
 use crate::format::group_notes::Note;
@@ -95,6 +96,17 @@ impl Manager {
         self.reclaim
             .on_roll()
             .retrying_if_full(None, || self.essential(store))
+    }
+
+    /// As [`Self::erase_key`], for any records. It removes them in the order of their offsets.
+    pub(crate) fn erase_records(
+        &self,
+        log: &Arc<Log>,
+        is_erased: Choice<'_>,
+        pass: Pass,
+        batch_bytes_max: Option<usize>,
+    ) -> Result<Erased> {
+        self.compaction.erase(log, is_erased, pass, batch_bytes_max)
     }
 
     /// Compacts all records of a log at full speed.

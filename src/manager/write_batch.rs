@@ -30,6 +30,7 @@ use crate::types::Offset;
 pub struct WriteBatch {
     pub(super) items: Vec<Item>,
     pub(super) failed_item: Option<usize>,
+    pub(super) is_relief: bool,
     #[expect(clippy::vec_box, reason = "they move in and out of the items")]
     spare: Vec<Box<BatchBuilder>>,
 }
@@ -113,6 +114,11 @@ impl WriteBatch {
         if let Some(first) = self.items.first_mut() {
             first.part.witness = Some(witness);
         }
+    }
+
+    /// Lets the write use the reserve of a full directory, because it deletes as much as it appends.
+    pub(crate) fn count_as_relief(&mut self) {
+        self.is_relief = true;
     }
 
     /// Removes all items.

@@ -22,6 +22,7 @@
 mod api;
 mod backoff;
 mod engine;
+mod job_list;
 mod node;
 mod options;
 mod protocol;
@@ -32,8 +33,11 @@ mod values;
 #[doc(hidden)]
 pub use api::admin;
 pub use api::{Store, Subscription, Topic, Transaction};
+pub use job_list::{JobFilter, JobInfo, JobPage, JobState};
 #[cfg(feature = "sim")]
 pub use node::sim::{SimMachine, SimMishap, SimProcess};
 pub use options::{Retries, Setting, Start, StoreOptions, SubscribeOptions, TopicOptions};
 pub use status::{GroupStatus, Status, TopicStatus};
 pub use values::{Delivery, Message, Nack, Position, Token};
+
+pub use crate::format::timer::When;

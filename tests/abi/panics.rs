@@ -21,7 +21,7 @@ use klog::ffi::metrics::*;
 use klog::ffi::moving::*;
 use klog::ffi::offsets::*;
 use klog::ffi::read::*;
-use klog::ffi::store::{lifecycle::*, subscription::*, topic::*, transaction::*};
+use klog::ffi::store::{jobs::*, lifecycle::*, subscription::*, topic::*, transaction::*};
 use klog::ffi::table::*;
 use klog::ffi::topic_config::*;
 use klog::ffi::truncate::*;
@@ -329,6 +329,49 @@ fn call_store_by_name(name: &str, e: *mut klog_error) -> klog_status {
         }
         "klog_store_requeue" => {
             klog_store_requeue(store, null(), 0, null(), 0, null(), null_mut(), e)
+        }
+        "klog_store_send_later" => {
+            klog_store_send_later(store, null(), 0, null(), null(), null(), null_mut(), e)
+        }
+        "klog_store_send_later_packed" => {
+            klog_store_send_later_packed(store, null(), 0, null(), 0, null(), null(), null_mut(), e)
+        }
+        "klog_store_cancel_send" => {
+            klog_store_cancel_send(store, null(), 0, null(), 0, null(), null_mut(), e)
+        }
+        "klog_store_list_jobs" => klog_store_list_jobs(
+            store,
+            null(),
+            0,
+            null(),
+            null(),
+            0,
+            null(),
+            null_mut(),
+            0,
+            null_mut(),
+            e,
+        ),
+        "klog_store_retry_jobs" => {
+            klog_store_retry_jobs(store, null(), 0, null(), null(), null_mut(), e)
+        }
+        "klog_store_discard_jobs" => {
+            klog_store_discard_jobs(store, null(), 0, null(), null(), null_mut(), e)
+        }
+        "klog_store_pause_group" => {
+            klog_store_pause_group(store, null(), 0, null(), 0, 0, null(), e)
+        }
+        "klog_store_rename_group" => {
+            klog_store_rename_group(store, null(), 0, null(), 0, null(), 0, null(), e)
+        }
+        "klog_txn_send_later" => {
+            klog_txn_send_later(txn, null(), 0, null(), null(), null(), null_mut(), e)
+        }
+        "klog_txn_send_later_packed" => {
+            klog_txn_send_later_packed(txn, null(), 0, null(), 0, null(), null(), null_mut(), e)
+        }
+        "klog_txn_cancel_send" => {
+            klog_txn_cancel_send(txn, null(), 0, null(), 0, null(), null_mut(), e)
         }
         "klog_store_subscribe" => {
             klog_store_subscribe(store, null(), 0, null(), 0, null(), null(), null_mut(), e)

@@ -4,7 +4,7 @@ use std::ffi::{CStr, c_char};
 use std::ptr::{null, null_mut};
 
 use klog::ffi::constants::*;
-use klog::ffi::store::{lifecycle::*, subscription::*, topic::*, transaction::*};
+use klog::ffi::store::{jobs::*, lifecycle::*, subscription::*, topic::*, transaction::*};
 use klog::ffi::types::*;
 
 use crate::calls::*;
@@ -195,5 +195,80 @@ fn invalid_values_are_named_and_leave_the_job_held() {
         let mut count = 0;
         ok(|e| klog_store_requeue(store, JOBS, NTS, MAIL, NTS, null(), &raw mut count, e));
         assert_eq!((count, receive(worker).attempt), (1, 1));
+    });
+}
+
+#[test]
+fn a_schedule_is_listed_made_early_and_cancelled() {
+    with_worker(|store, worker| {
+        let mut when = init!(klog_when);
+        when.kind = KLOG_WHEN_CRON;
+        when.id = c"daily".as_ptr();
+        when.expression = c"0 7 1 1 *".as_ptr();
+        let job = record(KEY.to_bytes(), b"v");
+        let send_later = |when: &klog_when, replaced, e| {
+            klog_store_send_later(store, JOBS, NTS, &raw const job, when, null(), replaced, e)
+        };
+        for expected in [0, 1] {
+            let mut replaced = 9;
+            ok(|e| send_later(&when, &raw mut replaced, e));
+            assert_eq!(replaced, expected);
+        }
+        when.kind = KLOG_WHEN_EVERY;
+        refused(KLOG_ERR_INVALID_ARGUMENT, "exactly one", |e| {
+            send_later(&when, null_mut(), e)
+        });
+
+        let mut filter = init!(klog_job_filter);
+        filter.id = when.id;
+        let mut count = 0;
+        ok(|e| {
+            klog_store_retry_jobs(
+                store,
+                JOBS,
+                NTS,
+                &raw const filter,
+                null(),
+                &raw mut count,
+                e,
+            )
+        });
+        assert_eq!((count, receive(worker).attempt), (1, 1));
+        let mut lines = [0; 200];
+        ok(|e| {
+            klog_store_list_jobs(
+                store,
+                JOBS,
+                NTS,
+                null(),
+                null(),
+                9,
+                null(),
+                lines.as_mut_ptr(),
+                200,
+                null_mut(),
+                e,
+            )
+        });
+        let line = text(&lines);
+        assert!(
+            line.starts_with("job\tdaily\tscheduled\t6b\t76\t0\t"),
+            "{line}"
+        );
+        assert!(line.ends_with("\t-1\t\t0 7 1 1 * UTC\n"), "{line}");
+        let mut cancelled = 0;
+        ok(|e| {
+            klog_store_cancel_send(
+                store,
+                JOBS,
+                NTS,
+                when.id,
+                NTS,
+                null(),
+                &raw mut cancelled,
+                e,
+            )
+        });
+        assert_eq!(cancelled, 1);
     });
 }

@@ -47,6 +47,7 @@ static unsigned char packed[512], batches[512], buf[8192], scratch[8192];
 static size_t packed_len, batches_len;
 static klog_append_item item;
 static klog_packed_item packed_item;
+static klog_record later_record;
 static uint64_t ticket;
 
 static void must(klog_status status, int line) {
@@ -157,6 +158,7 @@ static void begin_store(void) {
     options.flags = KLOG_STORE_EVENTS;
     work.flags = KLOG_SUBSCRIBE_WORK;
     jobs[1].key_len = 1;
+    later_record = one_record();
     snprintf(dir, sizeof dir, "%s-store", path);
     MUST(klog_store_open(dir, KLOG_NTS, &options, NULL, &store, &err));
     MUST(klog_store_declare(store, "t", 1, KLOG_TOPIC_HISTORY, NULL, NULL, &err));

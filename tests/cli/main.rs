@@ -36,6 +36,7 @@ mod signals;
 mod stat;
 mod status;
 mod store;
+mod store_jobs;
 mod topic_config;
 mod topics;
 mod verify;

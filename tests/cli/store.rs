@@ -16,11 +16,11 @@ use crate::support::tree;
 const ENDLESS: &Patience<'_> = &Patience::ENDLESS;
 
 /// A working directory with the store `d`.
-struct Site(TempDir);
+pub(crate) struct Site(TempDir);
 
 impl Site {
     /// The store has a limit of 8 MiB. Its table `users` and its ring `samples` each have two partitions within 64 KiB.
-    fn new() -> (Self, Store) {
+    pub(crate) fn new() -> (Self, Store) {
         let (site, mut options) = (Self(tree::scratch()), StoreOptions::default());
         options.max_bytes = Setting::Limit(8 << 20);
         let store = Store::open_with(site.path("d"), &options, ENDLESS).unwrap();
@@ -32,11 +32,11 @@ impl Site {
         (site, store)
     }
 
-    fn path(&self, name: &str) -> PathBuf {
+    pub(crate) fn path(&self, name: &str) -> PathBuf {
         self.0.path().join(name)
     }
 
-    fn open(&self) -> Store {
+    pub(crate) fn open(&self) -> Store {
         Store::open(self.path("d")).unwrap()
     }
 
@@ -58,7 +58,7 @@ impl Site {
 
     /// Checks the exit status, and that standard output or error contains `part`. Returns standard output.
     #[track_caller]
-    fn feed(&self, line: &str, input: &str, code: i32, part: &str) -> String {
+    pub(crate) fn feed(&self, line: &str, input: &str, code: i32, part: &str) -> String {
         let output = self.spawn(line, input).wait_with_output().unwrap();
         let [out, errors] =
             [&output.stdout, &output.stderr].map(|bytes| String::from_utf8_lossy(bytes));
@@ -71,18 +71,18 @@ impl Site {
     }
 
     #[track_caller]
-    fn run(&self, line: &str, part: &str) -> String {
+    pub(crate) fn run(&self, line: &str, part: &str) -> String {
         self.feed(line, "", 0, part)
     }
 
     #[track_caller]
-    fn refuse(&self, line: &str, part: &str) {
+    pub(crate) fn refuse(&self, line: &str, part: &str) {
         self.feed(line, "", 1, part);
     }
 
     /// Checks that a change prints its plan.
     #[track_caller]
-    fn apply(&self, line: &str, part: &str) {
+    pub(crate) fn apply(&self, line: &str, part: &str) {
         assert_eq!(
             self.run(line, part),
             self.run(&format!("{line} --apply"), part)
@@ -90,7 +90,7 @@ impl Site {
     }
 }
 
-fn open_and_stopped(test: impl Fn(&Site)) {
+pub(crate) fn open_and_stopped(test: impl Fn(&Site)) {
     for is_open in [true, false] {
         let (site, store) = Site::new();
         drop(half_done(&store, "jobs"));

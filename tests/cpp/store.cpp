@@ -266,6 +266,40 @@ void an_exception_that_leaves_a_receive_loop_costs_an_attempt(const klog::Store 
 }
 #endif
 
+void sends_are_made_later_replaced_and_cancelled(const klog::Store &store) {
+    const auto topic = queue(store, "later", {});
+    klog::Batch batch;
+    batch.add("k", "v", KLOG_TIMESTAMP_NOW, {{"a", "b"}});
+    CHECK(!must(topic.send_later(batch, klog::When::at(std::chrono::system_clock::now() + 5ms))));
+    CHECK(must(must(topic.subscribe("")).receive()).offset() == 0);
+    CHECK(!must(topic.send_later("k", "v", klog::When::after(1h), "a")));
+    must(store.update([&](klog::Tx &tx) {
+        CHECK(must(tx.cancel_send(topic, "a")));
+        CHECK(!must(tx.send_later(topic, batch, klog::When::every(1h), "a")));
+        CHECK(must(tx.send_later(topic, std::nullopt, "\xff", klog::When::cron("0 7 1 1 *", "Europe/Berlin"), "a")));
+    }));
+    const auto job = must(topic.list_jobs()).jobs.at(0);
+    CHECK(job.id == "a" && !job.key && job.value == "\xff" && job.schedule == "0 7 1 1 * Europe/Berlin");
+    CHECK(must(topic.cancel_send("a")) && !must(topic.cancel_send("a")));
+}
+
+void single_jobs_are_retried_and_discarded(const klog::Store &store) {
+    const auto topic = queue(store, "single", {"a", "b"});
+    klog::SubscribeOptions once;
+    once.flags = KLOG_SUBSCRIBE_STOP_AT_END;
+    must(topic.work("g", 1, [](const klog::Message &job) { return job.reject("bad"); }, once));
+    const auto first = must(topic.list_jobs({"g"}, "", 1));
+    const auto second = must(topic.list_jobs({"g"}, first.next)).jobs.at(0);
+    CHECK(second.id == "0:1" && second.state == "dead" && second.error == "bad");
+    CHECK(must(topic.retry_jobs({"g", KLOG_JOBS_ANY, std::nullopt, second.id})) == 1);
+    CHECK(must(topic.discard_jobs({"g", KLOG_JOBS_DEAD})) == 1);
+    must(topic.pause_group("g"));
+    must(topic.rename_group("g", "h"));
+    CHECK(must(store.status()).topics["single"].groups["h"].blocker == "it is paused");
+    must(topic.resume_group("h"));
+    CHECK(must(store.status()).topics["single"].groups["h"].blocker.empty());
+}
+
 void a_close_ends_the_waiting_workers(klog::Store &store) {
     const auto worked = queue(store, "closed", {"a"}).work("g", 4, [&](const klog::Message &) { must(store.close()); });
     CHECK(worked.status() == KLOG_ERR_CLOSED);
@@ -285,6 +319,8 @@ int main(int argc, char **argv) { // NOLINT(bugprone-exception-escape): an excep
     a_backup_keeps_the_settings(store, dir / "backup");
     an_update_runs_again_after_a_conflict(store);
     work_answers_each_result(store);
+    sends_are_made_later_replaced_and_cancelled(store);
+    single_jobs_are_retried_and_discarded(store);
     for (const auto time_limit : {0ms, 3600000ms}) each_outcome_has_the_effect_in_the_table(store, argv[2], time_limit);
     a_handler_may_use_space_that_a_full_queue_leaves(store);
     hung_handlers_are_replaced_up_to_a_bound(store);

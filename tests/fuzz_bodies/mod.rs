@@ -232,6 +232,12 @@ pub(crate) const TARGETS: &[Target] = &[
         mutations: 200,
     },
     Target {
+        name: "timer",
+        body: store::timer,
+        seeds: store::timer_seeds,
+        mutations: 100,
+    },
+    Target {
         name: "store_protocol",
         body: store::protocol,
         seeds: store::protocol_seeds,

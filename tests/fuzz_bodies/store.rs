@@ -4,9 +4,10 @@ use std::sync::Arc;
 
 use klog::io::SimFs;
 use klog::store::{
-    Message, Retries, SimMachine, SimProcess, StoreOptions, SubscribeOptions, Subscription,
+    JobFilter, Message, Retries, SimMachine, SimProcess, StoreOptions, SubscribeOptions,
+    Subscription, When,
 };
-use klog::{ErrorKind, ManualClock, Patience, TopicKind, TopicPartition};
+use klog::{ErrorKind, ManualClock, Patience, TimestampMs, TopicKind, TopicPartition};
 
 use super::disk::{DIR, NOW, get, open, put, sealed};
 
@@ -141,6 +142,52 @@ pub(super) fn note_seeds() -> Vec<Vec<u8>> {
     seeds.map(Vec::from).into()
 }
 
+/// Input: the value of a timer. Whatever it says, another timer of its topic fires.
+pub(super) fn timer(data: &[u8]) {
+    let disk = with_queue();
+    let process = start(&disk).unwrap();
+    let far = When::At(TimestampMs(i64::MAX));
+    let queue = process.store().named("q");
+    queue
+        .send_later(Message::unkeyed("x"), far, Some("good"), &Patience::NONE)
+        .unwrap();
+    drop((queue, process));
+    let manager = open(&disk);
+    let timers = manager
+        .log(&TopicPartition::new("__klog_timers", 0))
+        .unwrap();
+    timers.append_one(Some(b"q/fuzzed"), Some(data)).unwrap();
+    manager.close().unwrap();
+    let process = start(&disk).unwrap();
+    let queue = process.store().named("q");
+    queue
+        .send_later(
+            Message::unkeyed("x"),
+            When::At(NOW),
+            Some("good"),
+            &Patience::NONE,
+        )
+        .unwrap();
+    process.tick();
+    let page = queue
+        .list_jobs(&JobFilter::default(), None, 9, &Patience::NONE)
+        .unwrap();
+    assert!(page.jobs.iter().all(|job| job.id == "fuzzed"), "{page:?}");
+}
+
+pub(super) fn timer_seeds() -> Vec<Vec<u8>> {
+    let rules: [&[u8]; 5] = [
+        b"\0",
+        b"\x02\x06",
+        b"\x04\x08",
+        b"\x06\x0c@daily\x06UTC",
+        b"\x06\x161 */2 L * *\x14Asia/Dhaka",
+    ];
+    rules
+        .map(|rule| [b"\x01\x80\x01", rule, b"\x02k\x02v"].concat())
+        .into()
+}
+
 /// Input: frames without their headers, each after a byte with its length.
 pub(super) fn protocol(mut data: &[u8]) {
     let process = start(&with_queue()).unwrap();
@@ -167,7 +214,7 @@ pub(super) fn protocol(mut data: &[u8]) {
 pub(super) fn protocol_seeds() -> Vec<Vec<u8>> {
     const WORKER: &[u8] = b"\0\0\x02q\0\x02\x02w\0\x02\x04\x02\x02\0\0\0";
     const MEMBER: &[u8] = b"\0\x02\x02q\0\x02\x02g\0\0\0\0";
-    let requests: [&[&[u8]]; 14] = [
+    let requests: [&[&[u8]]; 19] = [
         &[b"\0\x02t\x02\x08\x02\x04\0\0\0\0"],
         &[b"\x02\x02\x02q\x02\x02\x02k\x02\x02v\x02\x02h\0\x02\x08\0\0"],
         &[b"\x04\x02t\x02k"],
@@ -182,6 +229,11 @@ pub(super) fn protocol_seeds() -> Vec<Vec<u8>> {
             b"\0\x02\0\x06\x10\0",
         ],
         &[b"\x20\x02\x02q\0\0\0\x04"],
+        &[b"\x02\x01\x02\x02q\x02\x02i\0\x04\x02\x02\0\x02\x02v\0\0\0\0\0"],
+        &[b"\x26\x02q\x02\x02\x02w\0\0\0\0\x04"],
+        &[b"\x26\x02q\x04\0\0\0\x02\x02i"],
+        &[b"\x26\x02q\x06\x02\x02w\0\0\x02\x060:2"],
+        &[b"\x26\x02q\x0a\x02w\x02v"],
         &[b"\x18\x02q\x02w"],
         &[b"\x0e", WORKER],
         &[b"\x16\x02q\x02g"],

@@ -163,7 +163,12 @@ fn parameter(text: &str) -> Parameter {
 }
 
 /// Functions that answer something else than KLOG_OK when all is well with their arguments.
-const ANSWERS: [(&str, &str); 7] = [
+const ANSWERS: [(&str, &str); 10] = [
+    // The packed buffer has two records.
+    ("klog_store_send_later_packed", "KLOG_ERR_INVALID_ARGUMENT"),
+    ("klog_txn_send_later_packed", "KLOG_ERR_INVALID_ARGUMENT"),
+    // The group has a member.
+    ("klog_store_rename_group", "KLOG_ERR_BUSY"),
     ("klog_manager_open_progress", "KLOG_ERR_END"),
     ("klog_events_poll", "KLOG_ERR_TIMED_OUT"),
     ("klog_waiter_poll", "KLOG_ERR_TIMED_OUT"),
@@ -190,8 +195,12 @@ fn answer(function: &Function) -> &'static str {
 fn store_argument(parameter: &Parameter) -> &'static str {
     match (&*parameter.name, &*parameter.of) {
         ("dir" | "target", _) => "second_path",
-        ("topic" | "reason", _) => "\"t\"",
-        ("key_len" | "reason_len" | "count" | "max", "size_t") => "1",
+        ("topic" | "reason" | "id", _) => "\"t\"",
+        ("name", _) => "\"u\"",
+        ("after", _) => "\"\"",
+        ("record", _) => "&later_record",
+        ("key_len" | "reason_len" | "id_len" | "name_len" | "count" | "max", "size_t")
+        | ("limit", _) => "1",
         ("buf", "const void *") => "packed",
         ("len", _) => "packed_len",
         ("buf", _) => "large",
@@ -380,7 +389,7 @@ fn program() -> String {
     format!(
         "#include \"matrix.h\"\nstatic char large[65536];\n#define STRUCTS {structs} manager_options.dirs = second_dirs; \
          manager_options.dir_count = 1; manager_options.flags = KLOG_OPEN_CREATE_DIRS; \
-         subscribe_options.flags = KLOG_SUBSCRIBE_WORK;\n{}\nint main(int argc, char **argv) {{\n    \
+         subscribe_options.flags = KLOG_SUBSCRIBE_WORK; job_filter.state = KLOG_JOBS_SCHEDULED;\n{}\nint main(int argc, char **argv) {{\n    \
          if (argc != 2) {{ return 2; }}\n    root = argv[1];\n    (void)large; (void)scratch; (void)buf;\n{calls}    \
          printf(\"%d checks\\n\", checks);\n    return wrong == 0 ? 0 : 1;\n}}\n",
         program.body

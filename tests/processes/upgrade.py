@@ -8,6 +8,7 @@ from __future__ import annotations
 import itertools
 import os
 import random
+import subprocess
 import sys
 import tempfile
 from collections import Counter
@@ -34,6 +35,48 @@ def replace_in_turn(run: Run, first: str, other: str, rounds: int, kill: bool) -
     return owners
 
 
+# Each step runs on one release, in a store that is open as `store`, with the queue `jobs`.
+ROLLBACK = [
+    (
+        "new",
+        """
+        jobs.send_many(["a", "b", "c"])
+        jobs.work("g", lambda job: job.reject("down"), stop_at_end=True)
+        assert jobs.discard_jobs("g", id="0:1") == 1
+        jobs.send_later("later", delay=1)
+        jobs.send_later("never", delay=1, id="n")
+        assert jobs.cancel_send("n")
+        """,
+    ),
+    (
+        "old",
+        """
+        time.sleep(1)
+        jobs.work("g", lambda job: sys.exit("a job has run again"), stop_at_end=True)
+        store.verify()
+        """,
+    ),
+    (
+        "new",
+        """
+        assert sorted(job.value for job in jobs.list_jobs("g", state="dead").jobs) == [b"a", b"c"]
+        done = []
+        jobs.work("g", lambda job: done.append(job.value), stop_at_end=True)
+        assert done == [b"later"], done
+        """,
+    ),
+]
+
+
+def roll_back_and_forth(sites: dict[str, str]) -> None:
+    """The last release keeps the timers and the dead letters that this one has left."""
+    with tempfile.TemporaryDirectory() as directory:
+        for release, step in ROLLBACK:
+            opening = f"import klog, sys, time\nwith klog.open({directory!r}) as store:\n        jobs = store.topic('jobs', klog.QUEUE)"
+            subprocess.run(["env", f"PYTHONPATH={sites[release]}", sys.executable, "-c", opening + step], check=True)
+    print("timers and single dead letters have outlasted a rollback", flush=True)
+
+
 def main() -> None:
     member = str(Path(__file__).with_name("member.py"))
     sites = {"new": sys.argv[2], "old": sys.argv[1]}
@@ -41,6 +84,7 @@ def main() -> None:
     seed = int(os.environ.get("KLOG_SEED", "1"))
     print(f"KLOG_SEED={seed}", flush=True)
     random.seed(seed)
+    roll_back_and_forth(sites)
     for (first, other), kill in itertools.product(itertools.permutations(sites), (False, True)):
         with tempfile.TemporaryDirectory() as directory:
             run = Run(directory, commands, [first] * PROCESSES)

@@ -3,7 +3,7 @@
 use crate::architecture::sources;
 
 /// The modules of `src/bin/klog`, the highest first.
-const LAYERS: [&str; 14] = [
+const LAYERS: [&str; 15] = [
     "main",
     "command_line",
     "help",
@@ -14,6 +14,7 @@ const LAYERS: [&str; 14] = [
     "read",
     "options",
     "records",
+    "attention",
     "store",
     "memory",
     "select",

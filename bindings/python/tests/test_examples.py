@@ -28,3 +28,7 @@ def test_a_readmes_program_runs_each_job_once(tmp_path, folder):
     program = re.search(r"```python\n(.*?)```", (folder / "README.md").read_text(), re.S)[1]
     for _ in range(2):
         assert subprocess.check_output([sys.executable, "-c", program], cwd=tmp_path) == b"b'alice@example.com'\n"
+
+
+def test_a_reminder_is_tested_without_waiting(path):
+    assert run("reminder", path) == "paid in time: True\nb'please pay order-1'\npaid in time: False\n"

@@ -7,6 +7,7 @@
 #[macro_use]
 mod output;
 
+mod attention;
 #[cfg(feature = "cluster")]
 mod cluster;
 mod command_line;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use klog::io::{FileLock, FileSystem, Holder, RealFs};
 use klog::log::escape;
 use klog::store::admin::{self, Found};
-use klog::store::{GroupStatus, Status, StoreOptions};
+use klog::store::{GroupStatus, JobFilter, JobInfo, Status, StoreOptions, Topic};
 use klog::{Error, ErrorKind, Log, Patience, Result, Store, TopicKind};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
@@ -122,7 +122,14 @@ pub(crate) fn allow_full_disk(closed: Result<()>) -> Result<()> {
 }
 
 /// Reads the files, so that it needs neither write access nor an owner that responds.
-fn open_read_only(dir: &Path) -> Result<Store> {
+pub(crate) fn open_read_only(dir: &Path) -> Result<Store> {
+    // The index of the scheduled sends is as large as in the application.
+    if RealFs
+        .stat(&dir.join(format!("{}-0", admin::TIMERS_TOPIC)))
+        .is_ok()
+    {
+        memory::lift();
+    }
     let mut options = options();
     options.read_only = true;
     admin::open_alone(memory::files(), dir, options)
@@ -130,6 +137,23 @@ fn open_read_only(dir: &Path) -> Result<Store> {
 
 pub(crate) fn status(dir: &Path) -> Result<Status> {
     open_read_only(dir)?.status(&Patience::ENDLESS)
+}
+
+/// Passes all jobs that match to `visit`, page by page.
+pub(crate) fn each_job(
+    topic: &Topic,
+    filter: &JobFilter,
+    mut visit: impl FnMut(JobInfo),
+) -> Result<()> {
+    let mut after = None;
+    loop {
+        let page = topic.list_jobs(filter, after.as_deref(), 4096, &Patience::ENDLESS)?;
+        page.jobs.into_iter().for_each(&mut visit);
+        after = page.next;
+        if after.is_none() {
+            return Ok(());
+        }
+    }
 }
 
 /// The store's own metrics as OpenMetrics text. Those of its logs count what the owner has done, which the files do not tell.

@@ -1,5 +1,6 @@
 //! The store in the C ABI.
 
+pub mod jobs;
 pub mod lifecycle;
 mod records;
 pub mod subscription;

@@ -14,7 +14,10 @@ use crate::ffi::handles::{self, Kind, Object};
 use crate::ffi::types::*;
 use crate::store::Transaction;
 
-fn with_txn(txn: klog_txn, work: impl FnOnce(&mut Transaction) -> Result<()>) -> Result<()> {
+pub(super) fn with_txn<T>(
+    txn: klog_txn,
+    work: impl FnOnce(&mut Transaction) -> Result<T>,
+) -> Result<T> {
     handles::with_object(Kind::Transaction, txn.id, |object| match object {
         Object::Transaction(open) => work(
             &mut *open

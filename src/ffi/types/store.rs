@@ -1,6 +1,6 @@
 //! The handles and structs of the store.
 
-use std::ffi::c_char;
+use std::ffi::{c_char, c_void};
 
 use super::*;
 
@@ -140,4 +140,44 @@ pub struct klog_message {
     pub record: klog_record,
     /// Its partition, and what acknowledges it.
     pub delivery: klog_delivery,
+}
+
+/// When the store makes a send. Times follow the wall clock.
+#[repr(C)]
+#[derive(Clone, Copy, Debug)]
+pub struct klog_when {
+    /// sizeof(klog_when).
+    pub struct_size: u32,
+    /// A KLOG_WHEN_ constant.
+    pub kind: u32,
+    /// The delay, the time since 1970 or the interval, in milliseconds. 0 with KLOG_WHEN_CRON.
+    pub ms: i64,
+    /// Names the send within its topic, with 1 to 512 bytes. A schedule needs one. NUL-terminated; may be null.
+    pub id: *const c_char,
+    /// With KLOG_WHEN_CRON, an expression such as "30 7 * * MON-FRI", NUL-terminated. Otherwise null.
+    pub expression: *const c_char,
+    /// With KLOG_WHEN_CRON, an IANA time zone such as "Europe/Berlin". NUL-terminated; null is UTC.
+    pub zone: *const c_char,
+    /// Reserved; must be 0.
+    pub reserved: [u64; 4],
+}
+
+/// Selects the jobs of a topic that match every field that is not zero.
+#[repr(C)]
+#[derive(Clone, Copy, Debug)]
+pub struct klog_job_filter {
+    /// sizeof(klog_job_filter).
+    pub struct_size: u32,
+    /// A KLOG_JOBS_ constant.
+    pub state: u32,
+    /// The group whose unfinished and dead jobs are selected. NUL-terminated; null selects the scheduled sends.
+    pub group: *const c_char,
+    /// "PARTITION:OFFSET" of one job, or the id of a scheduled send. NUL-terminated; may be null.
+    pub id: *const c_char,
+    /// The key of their records; may be null.
+    pub key: *const c_void,
+    /// Its length.
+    pub key_len: u64,
+    /// Reserved; must be 0.
+    pub reserved: [u64; 4],
 }

@@ -191,16 +191,16 @@ impl Compaction {
         self.flush_checkpoints(options).map(|()| done)
     }
 
-    pub(super) fn erase_key(
+    pub(super) fn erase(
         &self,
         log: &Arc<Log>,
-        key: &[u8],
+        is_erased: crate::cleaner::erase::Choice<'_>,
         pass: Pass,
         batch_bytes_max: Option<usize>,
     ) -> Result<Erased> {
         self.context.check_open()?;
         log.check_open()?;
-        let mut eraser = Eraser::new(log, key, batch_bytes_max);
+        let mut eraser = Eraser::new(log, is_erased, batch_bytes_max);
         if pass == Pass::DryRun {
             return eraser.count();
         }
@@ -222,10 +222,16 @@ impl Compaction {
         Self::take_headroom(log, &work, None)?;
         dir.health().journal().erase(self.context.fs())?;
         let erased = eraser.erase().map_err(|e| dir.record_error(e))?;
+        let end = log.ends().0.segment_base;
+        let is_queue = log.config().kind() == Some(crate::config::TopicKind::Queue);
+        if is_queue && erased.records > 0 && self.dirs.cleaner_offset(log)? < Some(end) {
+            // The counts of a queue's records look for gaps only below this offset.
+            self.store_checkpoint(log, end, Store::Now)?;
+        }
         drop(work);
         // The future log may also hold records that the log has lost to retention or compaction.
         let is_clean = self.registry.future(partition).is_some_and(|future| {
-            let found = Eraser::new(&future, key, batch_bytes_max).count();
+            let found = Eraser::new(&future, is_erased, batch_bytes_max).count();
             found.is_ok_and(|found| found.records == 0)
         });
         // Without a truncation, this still removes the files of its deleted segments.

@@ -74,6 +74,7 @@ pub(super) enum Keeper {
     Queue(Option<(Offset, String)>),
     History,
     DeadLetters,
+    Timers,
     LatestValues,
     /// With `delete.retention.ms`.
     Tombstones(i64),
@@ -98,6 +99,7 @@ impl fmt::Display for Keeper {
             Self::Queue(Some((position, group))) => write!(f, "group {group} has not acknowledged the records from offset {position}; consume them, or delete the group"),
             Self::Queue(None) => f.write_str("a queue without a group keeps all records; subscribe with a group and consume them"),
             Self::DeadLetters => f.write_str("dead letters stay; requeue them, or delete that topic"),
+            Self::Timers => f.write_str("sends for later stay until they are due; cancel some, or raise the limit"),
             Self::History => f.write_str("a history keeps all records; raise the limit, or declare a maximum age"),
             Self::LatestValues => f.write_str("compaction keeps the latest value of each key; delete keys, a few at a time, or raise the limit"),
             Self::Tombstones(ms) => write!(f, "tombstones stay for delete.retention.ms={ms} after their first compaction; wait or raise the limit, and lower that key \

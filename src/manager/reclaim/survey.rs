@@ -50,7 +50,7 @@ impl<'a> Survey<'a> {
                 Keeper::Queue(group.clone())
             }
             Some((position, group)) if *position < end => Keeper::Group(group.clone(), *position),
-            _ if config.cleanup_policy.compact => Keeper::LatestValues,
+            _ if config.cleanup_policy.compact => keeper_of_latest(log),
             Some(_) => Keeper::TooLittle,
             None => Keeper::NoGroups,
         };
@@ -234,7 +234,7 @@ impl<'a> Survey<'a> {
             && !self.config.cleanup_policy.delete
             && self.state.availability != Availability::Paused
         {
-            self.state.keeper = Keeper::LatestValues;
+            self.state.keeper = keeper_of_latest(self.log);
         }
         if matches!(self.state.keeper, Keeper::LatestValues)
             && memory.tombstone_bytes() > cleanable / 4
@@ -272,6 +272,15 @@ pub(crate) fn keeper_of(log: &Log, broker: &BrokerConfig) -> Result<String> {
         }
         keeper => keeper.to_string(),
     })
+}
+
+/// What keeps the records that compaction leaves.
+fn keeper_of_latest(log: &Log) -> Keeper {
+    if &*log.partition().topic == crate::format::timer::TOPIC {
+        Keeper::Timers
+    } else {
+        Keeper::LatestValues
+    }
 }
 
 /// Corruption only rules out a split. The segment can still be deleted.

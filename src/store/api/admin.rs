@@ -4,18 +4,21 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::{Store, Topic};
+use crate::cleaner::erase::Erased;
 use crate::error::Result;
 use crate::format::store_file::{FILE, OWNER_LOCK, SOCKET};
 use crate::io::socket::Socket;
 use crate::io::{FileLock, FileSystem, Holder, RealFs, Stopwatch, SystemClock, absolute, thread};
 use crate::log::Log;
-use crate::manager::Manager;
+use crate::manager::{Manager, Pass};
 use crate::service::Patience;
 use crate::store::engine::{self, Host, is_brokers, source_of};
 use crate::store::node::{Election, Node, Sockets, Vote, pause};
 use crate::store::protocol::{Admin, Call, Request};
 use crate::store::{Position, StoreOptions};
 use crate::types::Offset;
+
+pub use crate::store::engine::Requeued;
 
 /// What a command that wants to change a directory finds there.
 #[derive(Debug)]
@@ -138,8 +141,16 @@ pub fn dead_letter_source(name: &str) -> Option<(&str, &str)> {
     source_of(name)
 }
 
-/// The offset from which a subscription reads a log by default. In a dead-letter queue, the letters before it were put back.
-/// The manager must have loaded the committed offsets.
-pub fn earliest_offset(manager: &Manager, log: &Log) -> Result<Offset> {
-    engine::earliest_offset(manager, log)
+/// The topic that holds a store's scheduled sends.
+pub const TIMERS_TOPIC: &str = crate::format::timer::TOPIC;
+
+/// Erases from the log of [`TIMERS_TOPIC`] the sends of `key` to these topics, pending or not.
+pub fn erase_timers(
+    manager: &Manager,
+    log: &Arc<Log>,
+    topics: &[&str],
+    key: &[u8],
+    pass: Pass,
+) -> Result<Erased> {
+    engine::erase_timers(manager, log, topics, key, pass)
 }

@@ -2,6 +2,7 @@
 
 pub mod admin;
 mod holdings;
+mod jobs;
 mod own_sends;
 mod store;
 mod subscription;

@@ -2,15 +2,18 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::{Store, Topic};
 use crate::error::{Error, ErrorKind, Result};
+use crate::format::timer::whole_ms;
 use crate::service::Patience;
 use crate::store::node::Node;
 use crate::store::protocol::{
-    Call, Condition, Contender, Reply, Request, View, Write, unexpected_reply,
+    Call, Condition, Contender, JobsRequest, Reply, Request, TimerAction, TimerChange, View, Write,
+    unexpected_reply,
 };
-use crate::store::{Delivery, Message, Position, Token};
+use crate::store::{Delivery, Message, Position, Token, When};
 use crate::types::Offset;
 
 const OWN_CONFLICTS_MAX: u32 = 100;
@@ -166,6 +169,65 @@ impl Transaction {
         Ok(())
     }
 
+    /// Adds a send for later, as for [`Topic::send_later`]. The commit checks it. If the result no longer holds by then, the
+    /// transaction runs again.
+    pub fn send_later(
+        &mut self,
+        topic: &Topic,
+        record: Message,
+        when: When,
+        id: Option<&str>,
+        patience: &Patience<'_>,
+    ) -> Result<bool> {
+        let rounded = |length| Duration::from_millis(whole_ms(length).unsigned_abs());
+        let when = match when {
+            When::After(delay) => When::After(rounded(delay)),
+            When::Every(interval) => When::Every(rounded(interval)),
+            other => other,
+        };
+        self.change_timer(topic, id, TimerAction::Set(when, record), patience)
+    }
+
+    /// Adds a cancellation, as for [`Topic::cancel_send`]. If the send is made before the commit, the transaction runs again.
+    pub fn cancel_send(
+        &mut self,
+        topic: &Topic,
+        id: &str,
+        patience: &Patience<'_>,
+    ) -> Result<bool> {
+        self.change_timer(topic, Some(id), TimerAction::Cancel, patience)
+    }
+
+    /// Returns whether the id is pending, as of the transaction's earlier changes.
+    fn change_timer(
+        &mut self,
+        topic: &Topic,
+        id: Option<&str>,
+        action: TimerAction,
+        patience: &Patience<'_>,
+    ) -> Result<bool> {
+        self.check_own(topic)?;
+        let mut change = TimerChange {
+            topic: topic.name.clone(),
+            id: id.map(str::to_owned),
+            was_pending: None,
+            action,
+        };
+        if let Some(id) = id {
+            let is_same =
+                |other: &&mut TimerChange| other.id == change.id && other.topic == change.topic;
+            if let Some(earlier) = self.write.timers.iter_mut().find(is_same) {
+                let replaced = std::mem::replace(&mut earlier.action, change.action);
+                return Ok(matches!(replaced, TimerAction::Set(..)));
+            }
+            let count = topic.count(JobsRequest::IsPending(id.to_owned()), patience)?;
+            change.was_pending = Some(count > 0);
+        }
+        let was_pending = change.was_pending == Some(true);
+        self.write.timers.push(change);
+        Ok(was_pending)
+    }
+
     /// Adds an acknowledgement. The whole transaction fails with NOT_HELD if the record is finished or no longer held at the commit.
     pub fn ack(&mut self, token: Token) -> Result<()> {
         let member = self.store.node().member(token.member)?;
@@ -245,10 +307,14 @@ impl Transaction {
         }
     }
 
-    /// Checks only the gets.
+    /// Checks only what it has read.
     pub(crate) fn discard(&mut self, patience: &Patience<'_>) -> Result<()> {
         self.write.sends.clear();
         self.write.acks.clear();
+        self.write.timers.retain_mut(|timer| {
+            timer.action = TimerAction::Keep;
+            timer.id.is_some()
+        });
         self.ack_views.clear();
         self.commit(patience)
     }

@@ -2,14 +2,13 @@
 
 use std::sync::Arc;
 
-use super::Parts;
 use super::catalog::{Topic, is_internal, log_id, source_of};
 use super::declare::{check_group, listed_groups, set_listed};
 use super::group::{Group, Mode, Scope};
 use super::quota::{self, Share};
-use super::read::distance;
 use super::receipts::{PlannedSend, Recorder};
 use super::work::Work;
+use super::{Parts, timers};
 use crate::config::{ConfigSet, TopicKind};
 use crate::error::{Error, ErrorKind, Result};
 use crate::log::{AppendOptions, WriteDurability};
@@ -37,7 +36,7 @@ pub(super) fn store_limit(parts: &Parts, limit: Option<u64>) -> Result<()> {
 }
 
 /// Must precede a change that cannot be repeated. The owner's own calls have no recorder.
-fn admit(recorder: Option<&Arc<Recorder>>, intent: Intent) -> Result<()> {
+pub(super) fn admit(recorder: Option<&Arc<Recorder>>, intent: Intent) -> Result<()> {
     recorder.map_or(Ok(()), |recorder| recorder.admit(|| Ok(intent)))
 }
 
@@ -54,7 +53,7 @@ pub(super) fn has_group(parts: &Parts, topic: &str, group: &str) -> Result<bool>
     Ok(false)
 }
 
-fn check_group_exists(parts: &Parts, topic: &str, group: &str) -> Result<()> {
+pub(super) fn check_group_exists(parts: &Parts, topic: &str, group: &str) -> Result<()> {
     has_group(parts, topic, group)?
         .then_some(())
         .ok_or_else(|| {
@@ -81,6 +80,13 @@ pub(super) fn delete_topic(
         };
         return discard_dead(scope, dead, recorder);
     }
+    // The timers come first, so that a later topic of this name cannot inherit them. Their claims precede the catalog's lock.
+    timers::discard_all(parts, name)?;
+    delete_with_letters(parts, name, recorder)?;
+    timers::discard_all(parts, name)
+}
+
+fn delete_with_letters(parts: &Parts, name: &str, recorder: Option<&Arc<Recorder>>) -> Result<()> {
     let (catalog, _no_change) = (&parts.catalog, parts.catalog.block_changes());
     let logs = catalog.logs_of(name)?;
     let Some(first) = logs.first().filter(|_| !is_internal(name)) else {
@@ -173,15 +179,27 @@ pub(super) fn delete_group(
 
 /// Finishes what a group has below these positions, and nothing else. It lowers no offset, so it can be repeated.
 fn skip(scope: Scope<'_>, below: &[Position]) -> Result<()> {
+    check_group_exists(scope.parts, &scope.topic.name, scope.group)?;
+    skip_in(
+        scope,
+        &mut scope.topic.groups.slot(scope.group).lock(),
+        below,
+    )
+}
+
+/// As [`skip`], for a group that is locked.
+pub(super) fn skip_in(
+    scope: Scope<'_>,
+    slot: &mut Option<Group>,
+    below: &[Position],
+) -> Result<()> {
     let Scope {
         parts,
         topic,
         group,
     } = scope;
-    check_group_exists(parts, &topic.name, group)?;
-    let slot = topic.groups.slot(group);
-    let mut slot = slot.lock();
     *slot = None;
+    topic.signal.wake();
     let mut stored = Group::load(scope, false)?;
     for &Position { partition, offset } in below {
         let mut logs = topic.logs.iter();
@@ -285,7 +303,7 @@ pub(super) fn requeue(
         return Ok(0);
     };
     let letters = work.dead_letters();
-    let count = distance(letters.start, letters.end) + work.jobs.failed().len() as u64;
+    let count = work.dead_count(scope);
     let intent = if letters.is_empty() {
         Intent::Change
     } else {

@@ -13,6 +13,8 @@ use crate::store::state::TIME_LIMIT_PASSED;
 const BLOCKED_MS: i64 = 10_000;
 const BLOCKED_INTERVAL_MS: i64 = 60_000;
 
+pub(super) const PAUSED: &str = "it is paused";
+
 /// When a blocked group is reported next, on the monotonic clock.
 #[derive(Default)]
 pub(super) struct Blockage(Option<i64>);
@@ -38,8 +40,14 @@ pub(super) fn report_failures(scope: Scope<'_>, session: &Session, work: &mut Wo
 }
 
 /// Follows a request for work. Reports a group whose workers have found nothing for long, although jobs wait.
-pub(super) fn report_blockage(scope: Scope<'_>, session: &Session, work: &mut Work, is_idle: bool) {
-    let Some(why) = is_idle.then(|| blocker(scope, work)).flatten() else {
+pub(super) fn report_blockage(
+    scope: Scope<'_>,
+    session: &Session,
+    work: &mut Work,
+    is_paused: bool,
+    is_idle: bool,
+) {
+    let Some(why) = is_idle.then(|| blocker(scope, work, is_paused)).flatten() else {
         work.blockage = Blockage::default();
         return;
     };
@@ -56,9 +64,10 @@ pub(super) fn report_blockage(scope: Scope<'_>, session: &Session, work: &mut Wo
     scope.wake_within(Duration::from_millis(due_ms.abs_diff(now_ms)));
 }
 
-/// All reasons for which jobs wait for another job.
-pub(super) fn blocker(scope: Scope<'_>, work: &Work) -> Option<String> {
+/// All reasons for which due jobs do not start.
+pub(super) fn blocker(scope: Scope<'_>, work: &Work, is_paused: bool) -> Option<String> {
     let reasons = [
+        is_paused.then(|| PAUSED.to_owned()),
         unmoved_letter(work),
         suspect(work),
         full_window(scope, work),

@@ -65,6 +65,10 @@ impl Topic {
         self.config().kind()
     }
 
+    pub(super) fn has_timers(&self) -> bool {
+        self.name == crate::format::timer::TOPIC
+    }
+
     pub(super) fn bytes(&self) -> u64 {
         self.logs.iter().map(|log| log.size_bytes()).sum()
     }

@@ -63,6 +63,7 @@ impl Engine {
     pub(in crate::store) fn close(&self, is_clean: bool) -> Result<()> {
         self.retire();
         drop(self.gate.write());
+        self.join_timer_thread();
         drop(self.background.lock().take());
         let manager = &self.parts.manager;
         let failure = self.failure().cloned();

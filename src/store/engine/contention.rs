@@ -227,6 +227,7 @@ mod tests {
             offset: None,
         };
         Write {
+            timers: Vec::new(),
             sends: vec![("t".into(), vec![Message::new(key, "v")])],
             conditions: vec![condition],
             acks: Vec::new(),

@@ -18,6 +18,8 @@ const PARTITIONS_MAX: u32 = 1024;
 const PARTITION_BYTES_MIN: u64 = 16 << 10;
 /// Bounds the configuration file of a topic other than a queue, where short-lived groups cost nothing else and may never be deleted.
 const LISTED_GROUPS_MAX: usize = 100;
+/// The `max.message.bytes` of a topic that holds the records of others.
+pub(super) const ANY_RECORD_BYTES: &str = "1073741824";
 const GROUPS_KEY: &str = "klog.retention.groups";
 /// The keys that cannot break the rules of a kind.
 const KEYS: [&str; 6] = [
@@ -377,18 +379,22 @@ pub(super) fn ensure_dead_letters(parts: &Parts, topic: &Topic, group: &str) -> 
         ));
     }
     // It takes any record of its source, with more headers.
-    set.set("max.message.bytes", &(1 << 30).to_string())?;
-    let create = || {
-        create(
-            parts,
-            &name,
-            Declared {
-                kind: TopicKind::Queue,
-                partitions: 1,
-            },
-            &set,
-        )
+    set.set("max.message.bytes", ANY_RECORD_BYTES)?;
+    create_own(parts, &name, TopicKind::Queue, &set)
+}
+
+/// Creates a topic that the store itself needs, if possible even when the store is full.
+pub(super) fn create_own(
+    parts: &Parts,
+    name: &str,
+    kind: TopicKind,
+    set: &ConfigSet,
+) -> Result<Arc<Topic>> {
+    let declared = Declared {
+        kind,
+        partitions: 1,
     };
+    let create = || create(parts, name, declared, set);
     if parts.manager.usage().is_some_and(|usage| {
         usage.taken + 4 * usage.budget.roll_bytes() > usage.budget.upkeep_ceiling() + usage.excess
     }) {

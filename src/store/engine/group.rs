@@ -1,6 +1,6 @@
 //! The groups of a topic: their members, and whether they are ordered or parallel. A group is in memory while it has members.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use super::work::Work;
 use super::write::TransactionQueue;
 use super::{Parts, views};
 use crate::error::{Error, ErrorKind, Result};
-use crate::format::group_notes::{ACTIVE, Active, MemberId, Note};
+use crate::format::group_notes::{ACTIVE, Active, MARKS, Marks, MemberId, Note, Renaming};
 use crate::log::Log;
 use crate::manager::{Noted, WriteBatch};
 use crate::store::protocol::{Reader, View, random_id};
@@ -112,6 +112,35 @@ impl Scope<'_> {
             .collect()
     }
 
+    pub(super) fn marks(self) -> Result<Marks> {
+        Ok(marks_in(
+            &self.parts.manager.noted(&self.topic.logs[0], self.group)?,
+        ))
+    }
+
+    /// Returns the log that the caller must sync.
+    pub(super) fn store_marks(self, marks: &Marks) -> Result<Arc<Log>> {
+        self.store(&self.topic.logs[0], None, &[(MARKS, marks.write())])
+    }
+
+    pub(super) fn renamed(self, renaming: &Renaming) -> Error {
+        let text = format!(
+            "group {} of topic {} was renamed to {}; use that name, and repeat the rename to remove the old one",
+            self.group, self.topic.name, renaming.to
+        );
+        Error::new(ErrorKind::Closed, text)
+    }
+
+    /// Runs `look` on the locked group, or on its stored state if it is not in memory.
+    pub(super) fn inspect<T>(self, look: impl FnOnce(&Group) -> Result<T>) -> Result<T> {
+        let slot = self.topic.groups.slot(self.group);
+        let slot = slot.lock();
+        if let Some(group) = &*slot {
+            return look(group);
+        }
+        look(&Group::load(self, false)?)
+    }
+
     fn turn(self, noted: &[Noted]) -> Turn {
         let of = |(noted, log): (&Noted, &Arc<Log>)| {
             (
@@ -143,6 +172,12 @@ impl Scope<'_> {
     }
 }
 
+/// Takes the notes of the first partition.
+fn marks_in(noted: &Noted) -> Marks {
+    let note = noted.notes.get(&MARKS);
+    note.and_then(|note| Marks::parse(note)).unwrap_or_default()
+}
+
 pub(super) enum Mode {
     Ordered(Turn),
     Parallel(Box<Work>),
@@ -150,6 +185,7 @@ pub(super) enum Mode {
 
 pub(super) struct Group {
     pub(super) mode: Mode,
+    pub(super) is_paused: bool,
     /// Each has the number of its last request for work, if this owner has seen one.
     members: BTreeMap<MemberId, Option<u64>>,
     /// The changes of the sessions as of which all members were attached.
@@ -172,16 +208,22 @@ impl Group {
                 ),
             ));
         }
+        let marks = marks_in(&noted[0]);
+        if let Some(renaming) = marks
+            .renaming
+            .filter(|renaming| will_run && renaming.is_copied)
+        {
+            return Err(scope.renamed(&renaming));
+        }
         let turn = scope.turn(&noted);
-        Ok(Self::new(
-            match scope.dead_letters()?.filter(|_| turn.member().is_none()) {
-                Some(dead) => Mode::Parallel(Work::load(scope, noted, dead, will_run)?),
-                None => Mode::Ordered(turn),
-            },
-        ))
+        let mode = match scope.dead_letters()?.filter(|_| turn.member().is_none()) {
+            Some(dead) => Mode::Parallel(Work::load(scope, noted, dead, will_run)?),
+            None => Mode::Ordered(turn),
+        };
+        Ok(Self::new(mode, marks.is_paused))
     }
 
-    fn new(mode: Mode) -> Self {
+    fn new(mode: Mode, is_paused: bool) -> Self {
         let members = match &mode {
             Mode::Ordered(turn) => turn
                 .member()
@@ -192,6 +234,7 @@ impl Group {
         };
         Self {
             mode,
+            is_paused,
             members,
             checked: None,
         }
@@ -223,7 +266,7 @@ impl Group {
                     ),
                 ));
             }
-            *group = Self::new(match policy {
+            let mode = match policy {
                 Some(_) => Mode::Parallel(Work::load(
                     scope,
                     scope.noted()?,
@@ -231,7 +274,8 @@ impl Group {
                     true,
                 )?),
                 None => Mode::Ordered(scope.turn(&scope.noted()?)),
-            });
+            };
+            *group = Self::new(mode, group.is_paused);
         }
         group.update(scope, policy)?;
         Ok(group)
@@ -300,6 +344,15 @@ impl Group {
 
     pub(super) fn members(&self) -> impl Iterator<Item = MemberId> {
         self.members.keys().copied()
+    }
+
+    /// The members whose subscriptions are open.
+    pub(super) fn live_members(&self, scope: Scope<'_>) -> BTreeSet<MemberId> {
+        let lives = |member: &MemberId| {
+            let liveness = scope.parts.sessions.liveness(*member);
+            matches!(liveness, Liveness::Attached | Liveness::Detached)
+        };
+        self.members().filter(lives).collect()
     }
 
     /// Records a member's request for work, and returns its latest one before that.

@@ -4,9 +4,12 @@ use std::str::FromStr;
 
 use super::Parts;
 use super::catalog::source_of;
-use super::group::{Group, Mode, Scope};
+use super::group::{Mode, Scope};
 use super::work::Work;
 use crate::error::Result;
+use crate::format::group_notes::{HEAD, Head, Phase, read_jobs};
+use crate::log::Log;
+use crate::manager::Manager;
 use crate::store::protocol::{Progress, Reader};
 use crate::store::state::JobId;
 use crate::store::{Delivery, Message, Start};
@@ -14,6 +17,8 @@ use crate::types::{Offset, to_usize};
 
 const PARTITION: &str = "klog.partition";
 const OFFSET: &str = "klog.offset";
+const ATTEMPTS: &str = "klog.attempts";
+const ERROR: &str = "klog.error";
 /// A listing's cursor has the lane above the offset. No queue gets near this many records in one partition.
 const CURSOR_OFFSET_BITS: u32 = 51;
 const LISTING_BYTES: usize = 1 << 20;
@@ -33,10 +38,7 @@ pub(super) fn dead_letter(
             (OFFSET, record.offset.to_string()),
         ]);
     }
-    added.extend([
-        ("klog.attempts", attempts.to_string()),
-        ("klog.error", reason.to_owned()),
-    ]);
+    added.extend([(ATTEMPTS, attempts.to_string()), (ERROR, reason.to_owned())]);
     let mut letter = record.message;
     letter
         .headers
@@ -54,6 +56,58 @@ pub(super) fn restore_identity(letter: &mut Delivery) {
     if let Some((partition, offset)) = number(letter, PARTITION).zip(number(letter, OFFSET)) {
         letter.partition = partition;
         letter.offset = Offset(offset);
+    }
+}
+
+/// The attempts of a letter's job, and the error of the last one.
+pub(super) fn last_failure(letter: &Message) -> (u32, Option<String>) {
+    let error = letter.header(ERROR).map(String::from_utf8_lossy);
+    (
+        number(letter, ATTEMPTS).unwrap_or(0),
+        error.map(String::from),
+    )
+}
+
+/// Which records of a dead-letter queue were put back or discarded. They stay in the log until their segment is deleted.
+#[derive(Debug, Default)]
+pub struct Requeued {
+    below: Offset,
+    /// The offsets below that whose jobs are still dead, in ascending order.
+    except: Vec<Offset>,
+}
+
+impl Requeued {
+    /// Any other log has none. The manager must have loaded the committed offsets.
+    pub fn of(manager: &Manager, log: &Log) -> Result<Self> {
+        let source = source_of(&log.partition().topic);
+        let Some((_, group)) = source.filter(|_| log.config().kind().is_some()) else {
+            return Ok(Self::default());
+        };
+        let noted = manager.noted(log, group)?;
+        let committed = noted.position.unwrap_or_default();
+        let mut except = Vec::new();
+        read_jobs(committed, &noted.notes, |_, job| {
+            except.extend((job.phase == Phase::Letter).then_some(job.offset));
+        });
+        except.sort_unstable();
+        let head = noted.notes.get(&HEAD).and_then(|head| Head::parse(head));
+        let below = head.map_or(committed, |head| {
+            head.requeued.max(head.next).max(committed)
+        });
+        Ok(Self { below, except })
+    }
+
+    /// The offset of the first record that may still be dead.
+    #[must_use]
+    pub fn first_dead(&self) -> Offset {
+        self.except.first().copied().unwrap_or(self.below)
+    }
+
+    /// Whether a record was put back or discarded, although an earlier one was not.
+    #[must_use]
+    pub fn is_amid_dead(&self, offset: Offset) -> bool {
+        (self.first_dead()..self.below).contains(&offset)
+            && self.except.binary_search(&offset).is_err()
     }
 }
 
@@ -81,16 +135,10 @@ fn with_listed_group<T>(
         topic: &topic,
         group,
     };
-    let slot = topic.groups.slot(group);
-    let slot = slot.lock();
-    let loaded = slot
-        .is_none()
-        .then(|| Group::load(scope, false))
-        .transpose()?;
-    match slot.as_ref().or(loaded.as_ref()).map(|group| &group.mode) {
-        Some(Mode::Parallel(work)) => then(scope, work).map(Some),
-        _ => Ok(None),
-    }
+    scope.inspect(|group| match &group.mode {
+        Mode::Parallel(work) => then(scope, work).map(Some),
+        Mode::Ordered(_) => Ok(None),
+    })
 }
 
 /// The cursor of a new reader over the dead jobs that a full store has not moved yet. Must precede the choice of its end.

@@ -1,6 +1,6 @@
 //! The owner's side of a store: it executes requests on a [`Manager`].
 //!
-//! **Lock order**, outermost first: the gate, the groups by topic and name, the catalog, a topic's quota or table, the manager's locks.
+//! **Lock order**, outermost first: the gate, the claims on timers, the groups by topic and name, the catalog, a topic's quota or table, the manager's locks.
 
 mod admin;
 mod alerts;
@@ -10,6 +10,7 @@ mod contention;
 mod declare;
 mod group;
 mod heal;
+mod jobs;
 mod letters;
 mod open;
 mod prefetch;
@@ -22,6 +23,7 @@ mod sessions;
 mod settle;
 mod stall;
 mod subscribe;
+mod timers;
 mod upkeep;
 mod views;
 mod work;
@@ -31,6 +33,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+use std::thread::JoinHandle;
 
 use parking_lot::{Mutex, RwLock};
 
@@ -45,6 +48,7 @@ use crate::service::Background;
 use catalog::Catalog;
 pub(super) use catalog::{dead_letters_of, source_of};
 use contention::Contention;
+pub use letters::Requeued;
 pub(super) use open::{Host, Warnings, is_brokers};
 use read::Cursors;
 pub(super) use read::MaxAge;
@@ -52,7 +56,8 @@ use receipts::{ReceiptPlace, Recorder};
 pub(super) use report::finished_ahead;
 use sessions::Sessions;
 pub(super) use sessions::{Peer, Session};
-pub(super) use subscribe::earliest_offset;
+use timers::Timers;
+pub(super) use timers::erase_timers;
 use upkeep::Upkeep;
 
 /// What the operations work on.
@@ -65,6 +70,7 @@ struct Parts {
     contention: Contention,
     cursors: Cursors,
     sessions: Sessions,
+    timers: Timers,
     upkeep: Upkeep,
 }
 
@@ -76,6 +82,7 @@ pub(super) struct Engine {
     is_retired: AtomicBool,
     has_panicked: Arc<AtomicBool>,
     is_for_command: bool,
+    has_threads: bool,
     opened: Stopwatch,
     /// Whether it was opened with salvage, and whether a client has asked for that.
     has_salvaged: bool,
@@ -85,6 +92,7 @@ pub(super) struct Engine {
     /// Spaces out the attempts to load a log again.
     loading: Mutex<Backoff>,
     background: Mutex<Option<Background>>,
+    timer_thread: Mutex<Option<JoinHandle<()>>>,
 }
 
 impl Engine {
@@ -263,6 +271,7 @@ impl Engine {
                 admin::requeue(parts, topic, group, recorder).map(Reply::Count)
             }
             Request::Admin(topic, change) => admin::change(parts, topic, change, recorder),
+            Request::Jobs(topic, request) => jobs::execute(parts, topic, request, recorder),
             Request::Negotiate(revision) => Ok(Reply::Count(REVISION.min(*revision).into())),
             Request::Sync(sends) => {
                 parts.sync()?;
@@ -283,7 +292,7 @@ impl Engine {
     }
 
     /// Runs the syncs and wake-ups that are due, or all if `is_forced`. Returns when the next is due.
-    pub(super) fn maintain(&self, is_forced: bool) -> Deadline {
+    pub(super) fn maintain(self: &Arc<Self>, is_forced: bool) -> Deadline {
         let (parts, _running) = (&self.parts, self.gate.read());
         if self.is_retired() {
             return Deadline::NEVER;
@@ -295,6 +304,7 @@ impl Engine {
             // A failed task is reported as a warning.
             let _ = parts.manager.tick();
         }
+        self.tend_timers();
         let next = parts.upkeep.run(is_forced, &parts.warnings);
         if self.is_retired() {
             Deadline::AT_ONCE
@@ -314,6 +324,15 @@ impl Parts {
         let mut logs = self.manager.logs();
         logs.retain(|log| log.published().durable_offset() < log.end_offset());
         Log::flush_each(&logs, |log| log.flush_appended(log.end_offset()))
+    }
+
+    /// Syncs the commits and notes that were stored so far.
+    fn sync_offsets(&self) -> Result<()> {
+        let logs = self
+            .catalog
+            .logs_of(crate::format::offset_commit::OFFSETS_TOPIC)?;
+        logs.iter()
+            .try_for_each(|log| log.flush_appended(log.end_offset()))
     }
 
     fn limit(&self) -> Option<u64> {

@@ -7,11 +7,11 @@ use std::sync::atomic::AtomicBool;
 
 use parking_lot::{Mutex, RwLock};
 
-use super::{Catalog, Contention, Cursors, Engine, Parts, Sessions, Upkeep, admin};
+use super::{Catalog, Contention, Cursors, Engine, Parts, Sessions, Timers, Upkeep, admin};
 use crate::config::{ConfigSet, Resolved};
 use crate::error::Result;
 use crate::format::names::CLUSTER_METADATA_TOPIC;
-use crate::format::{meta_properties, store_file};
+use crate::format::{meta_properties, store_file, timer};
 use crate::io::{Bell, Clock, FileSystem, Stopwatch, exists};
 use crate::log::{Event, EventKind, EventListener, FindingKind};
 use crate::manager::{Access, Manager, ManagerOptions, read_stored_limit};
@@ -123,14 +123,19 @@ impl Engine {
             recovery_threads: (!host.has_threads).then_some(0),
             ..ManagerOptions::new(vec![host.dir.clone()], Arc::new(config(options, limit)?))
         })?);
+        let catalog = Catalog::new(&manager);
+        let has_timers = !catalog
+            .logs_of(timer::TOPIC)
+            .is_ok_and(|logs| logs.is_empty());
         let parts = Parts {
             dir: host.dir.clone(),
             fs: Arc::clone(&host.fs),
             warnings: Arc::clone(warnings),
-            catalog: Catalog::new(&manager),
+            catalog,
             contention: Contention::default(),
             cursors: Cursors::default(),
             sessions: Sessions::new(host),
+            timers: Timers::new(has_timers)?,
             upkeep: Upkeep::new(&host.bell),
             manager,
         };
@@ -140,12 +145,14 @@ impl Engine {
             is_retired: AtomicBool::new(false),
             has_panicked: Arc::default(),
             is_for_command: options.is_for_command,
+            has_threads: host.has_threads,
             opened: Stopwatch::start(),
             has_salvaged: options.salvage,
             has_met_corruption: false.into(),
             wants_salvage: AtomicBool::new(false),
             loading: Mutex::default(),
             background: Mutex::default(),
+            timer_thread: Mutex::default(),
         };
         if !options.read_only {
             engine

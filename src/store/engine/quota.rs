@@ -45,6 +45,28 @@ impl Drop for Claim<'_> {
     }
 }
 
+/// How far a write may fill a topic, if that is limited. Fails if the write can never fit.
+pub(super) fn ceiling_for(topic: &Topic, bytes: u64, share: Share) -> Result<Option<u64>> {
+    let config = topic.config();
+    let Some((limit, kind)) = config.retention_bytes.zip(config.kind()) else {
+        return Ok(None);
+    };
+    let ceiling = match (kind, share) {
+        (_, Share::Unlimited) => return Ok(None),
+        (TopicKind::Queue, Share::Plain) => limit - limit / 16,
+        (TopicKind::Queue, Share::Handler) => limit - limit / 32,
+        _ => limit,
+    };
+    if bytes > ceiling {
+        let text = format!(
+            "a send of {bytes} bytes can never fit in topic {}, whose limit is {limit}; send less at once, or raise the limit",
+            topic.name
+        );
+        return Err(Error::new(ErrorKind::RecordListTooLarge, text));
+    }
+    Ok(Some(ceiling))
+}
+
 /// Sets space aside, after freeing what the topic's kind allows. Fails with LOG_FULL.
 pub(super) fn claim<'t>(
     manager: &Manager,
@@ -53,22 +75,8 @@ pub(super) fn claim<'t>(
     share: Share,
 ) -> Result<Claim<'t>> {
     let (config, name, mut state) = (topic.config(), &topic.name, topic.quota.0.lock());
-    if let Some((limit, kind)) = config
-        .retention_bytes
-        .zip(config.kind())
-        .filter(|_| share != Share::Unlimited)
-    {
-        let ceiling = match (kind, share) {
-            (TopicKind::Queue, Share::Plain) => limit - limit / 16,
-            (TopicKind::Queue, Share::Handler) => limit - limit / 32,
-            _ => limit,
-        };
-        if bytes > ceiling {
-            let text = format!(
-                "a send of {bytes} bytes can never fit in topic {name}, whose limit is {limit}; send less at once, or raise the limit"
-            );
-            return Err(Error::new(ErrorKind::RecordListTooLarge, text));
-        }
+    let limit = config.retention_bytes.unwrap_or(0);
+    if let Some((ceiling, kind)) = ceiling_for(topic, bytes, share)?.zip(config.kind()) {
         while state.estimate.is_none_or(|used| used + bytes > ceiling) {
             let used = topic.bytes() + state.running;
             state.estimate = Some(used);

@@ -4,24 +4,26 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::Parts;
-use super::alerts::blocker;
+use super::alerts::{PAUSED, blocker};
 use super::catalog::source_of;
 use super::group::{Group, Mode, Scope};
+use super::jobs::job_state;
 use super::read::distance;
-use super::sessions::Liveness;
 use super::views::identity;
 use crate::error::Result;
-use crate::format::group_notes::{MemberId, Phase};
+use crate::format::group_notes::Phase;
+use crate::format::timer;
 use crate::log::Log;
 use crate::manager::{GroupOffset, Manager, read_stored_limit};
 use crate::store::state::Lane;
-use crate::store::{GroupStatus, Status, TopicStatus};
+use crate::store::{GroupStatus, JobState, Status, TopicStatus};
 use crate::types::Offset;
 
 pub(super) fn metrics(parts: &Parts) -> Result<String> {
     let mut text = String::new();
     // Writing to a string cannot fail.
     let _ = status(parts)?.write_metrics(&mut text);
+    super::timers::write_metrics(parts, &mut text);
     Ok(text + &crate::service::metrics::text(&parts.manager)?)
 }
 
@@ -40,11 +42,22 @@ pub(super) fn status(parts: &Parts) -> Result<Status> {
             topics.push(topic);
         }
     }
+    // The timers' topic is listed only if it fails.
+    let timers = parts.catalog.logs_of(timer::TOPIC).unwrap_or_else(|error| {
+        topics.push(TopicStatus {
+            name: timer::TOPIC.to_owned(),
+            error: Some(error.to_string()),
+            ..TopicStatus::default()
+        });
+        topics.sort_by(|a, b| a.name.cmp(&b.name));
+        Vec::new()
+    });
+    let timer_bytes: u64 = timers.iter().map(|log| log.size_bytes()).sum();
     Ok(Status {
         bytes: parts
             .manager
             .used_bytes()
-            .unwrap_or_else(|| topics.iter().map(|topic| topic.bytes).sum()),
+            .unwrap_or_else(|| topics.iter().map(|topic| topic.bytes).sum::<u64>() + timer_bytes),
         max_bytes: parts
             .limit()
             .or_else(|| read_stored_limit(&*parts.fs, &parts.dir).ok()?),
@@ -109,13 +122,7 @@ fn describe_topic(
 }
 
 fn describe_group(scope: Scope<'_>, group: &Group) -> GroupStatus {
-    let lives = |member: &MemberId| {
-        matches!(
-            scope.parts.sessions.liveness(*member),
-            Liveness::Attached | Liveness::Detached
-        )
-    };
-    let members: BTreeSet<_> = group.members().filter(lives).collect();
+    let members = group.live_members(scope);
     let mut status = GroupStatus {
         name: scope.group.to_owned(),
         members: members.len() as u64,
@@ -127,25 +134,29 @@ fn describe_group(scope: Scope<'_>, group: &Group) -> GroupStatus {
                 add_lag(scope, &mut status, log, *committed, log.end_offset());
             }
             status.waiting = status.lag;
+            status.blocked = group.is_paused.then(|| PAUSED.to_owned());
         }
         Mode::Parallel(work) => {
             for (lane, log, end) in work.lanes() {
-                add_lag(scope, &mut status, log, lane.first_unfinished(), end);
+                let mut unfinished = lane.jobs().filter(|job| job.phase != Phase::Letter);
+                let first = unfinished.next().map_or(lane.next(), |job| job.offset);
+                add_lag(scope, &mut status, log, first, end);
                 status.waiting += count(scope.parts, log, lane.next().max(log.start_offset()), end);
-                let now = log.now().0;
+                let now_ms = log.now().0;
                 for job in lane.jobs() {
-                    match job.phase {
-                        Phase::Held { member, .. } if members.contains(&member) => {
-                            status.running += 1;
+                    match job_state(&job, &members, now_ms) {
+                        JobState::Running => status.running += 1,
+                        JobState::Delayed => status.delayed += 1,
+                        JobState::Dead if job.phase == Phase::Letter && job.offset > first => {
+                            status.lag = status.lag.saturating_sub(1);
                         }
-                        Phase::Delayed(timer) if timer.due_ms > now => status.delayed += 1,
-                        Phase::Failed => status.dead += 1,
-                        _ => status.waiting += 1,
+                        JobState::Dead => {}
+                        JobState::Waiting | JobState::Scheduled => status.waiting += 1,
                     }
                 }
             }
-            status.dead += distance(work.dead_letters().start, work.dead_letters().end);
-            status.blocked = blocker(scope, work);
+            status.dead = work.dead_count(scope);
+            status.blocked = blocker(scope, work, group.is_paused);
         }
     }
     status
@@ -167,7 +178,7 @@ pub(in crate::store) fn finished_ahead(manager: &Manager, log: &Log, group: &str
 }
 
 /// If a segment cannot be read, all its offsets count.
-fn count(parts: &Parts, log: &Log, from: Offset, to: Offset) -> u64 {
+pub(super) fn count(parts: &Parts, log: &Log, from: Offset, to: Offset) -> u64 {
     let records = parts.manager.count_records(log, from..to);
     records.unwrap_or_else(|_| distance(from, to))
 }

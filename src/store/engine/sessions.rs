@@ -11,7 +11,7 @@ use super::Host;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::group_notes::MemberId;
 use crate::format::store_file::{is_session_lock, session_lock};
-use crate::io::{File, FileSystem, OpenMode};
+use crate::io::{File, FileSystem, Holder, OpenMode};
 use crate::store::protocol::{Hello, WARNING};
 use crate::types::TimestampMs;
 
@@ -191,6 +191,11 @@ impl Sessions {
             // Without proof of its death, its records stay with it.
             Ok(true) | Err(_) => Liveness::Detached,
         }
+    }
+
+    /// The id of a session's process, if this one may inspect that.
+    pub(super) fn process_of(&self, session: u64) -> Option<u32> {
+        Holder::of(&self.dir.join(session_lock(session))).map(|holder| holder.pid)
     }
 
     /// As [`Self::remove_stale_locks`], if a session has come or gone since the last call.

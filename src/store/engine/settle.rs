@@ -3,15 +3,17 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::catalog::{dead_letters_of, log_id, source_of};
+use super::catalog::{dead_letters_of, log_id};
 use super::group::Group;
-use super::subscribe::{requeued_below, scope_of, topic_of};
+use super::letters::Requeued;
+use super::subscribe::{scope_of, topic_of};
 use super::{Parts, Session, admin, views};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::partitioner::partition_for_key;
+use crate::format::timer;
 use crate::format::writer_history::WrittenBy;
 use crate::store::protocol::receipt::{Intent, Sent};
-use crate::store::protocol::{Admin, Reply, Request, Write};
+use crate::store::protocol::{Admin, JobsRequest, Reply, Request, Write};
 use crate::store::state::Standing;
 use crate::store::{Message, Position};
 use crate::types::{Offset, TopicPartition};
@@ -35,9 +37,11 @@ pub(super) fn earlier_reply(
         (Request::Write(write), Intent::Write(sends)) => {
             let has_records = sends.iter().any(|sent| !sent.appended.is_empty());
             let is_stored = if has_records {
-                are_stored(parts, write.sends.iter().map(|(topic, _)| topic).zip(sends))?
+                let topics = write.sends.iter().map(|(topic, _)| topic.as_str());
+                are_stored(parts, topics.chain([timer::TOPIC]).zip(sends))?
             } else {
-                are_finished(parts, session, write)?
+                // A write without records or acknowledgements has changed nothing.
+                !write.acks.is_empty() && are_finished(parts, session, write)?
             };
             let positions = || {
                 let all = write.sends.iter().zip(sends);
@@ -52,27 +56,27 @@ pub(super) fn earlier_reply(
                 partition: batch.partition,
                 offset: batch.first,
             });
-            are_stored(parts, [topic].into_iter().zip(sends))?
+            are_stored(parts, [topic.as_str()].into_iter().zip(sends))?
                 .then(|| Reply::Stored(positions.collect()))
         }
         (Request::DeleteTopic(topic), &Intent::DeleteTopic(id, below)) => {
             let is_deleted = match parts.catalog.logs_of(topic)?.first() {
                 Some(log) if log_id(log)? == id => {
-                    let skipped = source_of(topic)
-                        .map(|(_, group)| requeued_below(&parts.manager, log, group));
-                    let start = skipped.transpose()?.max(Some(log.start_offset()));
-                    below.is_some() && start >= below
+                    let start = Requeued::of(&parts.manager, log)?.first_dead();
+                    below.is_some_and(|below| start.max(log.start_offset()) >= below)
                 }
                 _ => true,
             };
             is_deleted.then_some(Reply::Done)
         }
-        (Request::DeleteGroup(topic, group), Intent::Change) => {
-            (!admin::has_group(parts, topic, group)?).then_some(Reply::Done)
-        }
+        (
+            Request::DeleteGroup(topic, group)
+            | Request::Jobs(topic, JobsRequest::Rename(group, _)),
+            Intent::Change,
+        ) => (!admin::has_group(parts, topic, group)?).then_some(Reply::Done),
         (Request::Requeue(topic, group), &Intent::Requeue(end, count)) => {
             let dead = parts.catalog.topic(&dead_letters_of(topic, group))?;
-            let is_requeued = requeued_below(&parts.manager, &dead.logs[0], group)? >= end;
+            let is_requeued = Requeued::of(&parts.manager, &dead.logs[0])?.first_dead() >= end;
             is_requeued.then_some(Reply::Count(count))
         }
         // It had no letter to put back. The dead jobs that it has requeued in place are no longer dead.
@@ -89,15 +93,15 @@ pub(super) fn earlier_reply(
             }
             None
         }
+        (Request::Jobs(_, JobsRequest::Retry(_)), Intent::Change) => {
+            return Err(no_proof("the extra send of a schedule leaves no trace"));
+        }
         _ => return Err(no_proof("the receipt does not fit the call")),
     })
 }
 
 /// A write is atomic, so one topic that still exists decides for all.
-fn are_stored<'a>(
-    parts: &Parts,
-    sends: impl Iterator<Item = (&'a String, &'a Sent)>,
-) -> Result<bool> {
+fn are_stored<'a>(parts: &Parts, sends: impl Iterator<Item = (&'a str, &'a Sent)>) -> Result<bool> {
     let mut verdict = None;
     for (name, sent) in sends {
         let topic = parts.catalog.find(name)?;

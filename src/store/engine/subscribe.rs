@@ -6,12 +6,10 @@ use std::sync::Arc;
 use super::catalog::{Topic, source_of};
 use super::declare::{check_group, check_work_group, ensure_group};
 use super::group::{Group, Mode, Scope, not_held};
+use super::letters::Requeued;
 use super::read::{Bounds, MaxAge, start_of, visible_end};
-use super::{Parts, Session, alerts, letters, views};
+use super::{Parts, Session, alerts, letters, timers, views};
 use crate::error::{Error, ErrorKind, Result};
-use crate::format::group_notes::{HEAD, Head};
-use crate::log::Log;
-use crate::manager::Manager;
 use crate::store::protocol::{Call, Place, Progress, Reader, Reply, Take, View};
 use crate::store::state::Standing;
 use crate::store::{Nack, Start, Token};
@@ -95,6 +93,11 @@ pub(super) fn join(parts: &Parts, session: &Session, reader: &Reader) -> Result<
             .map(|_| Reply::Joined(0, Progress::default()));
     }
     let (topic, options) = (parts.catalog.topic(&reader.topic)?, &reader.options);
+    if options.stop_at_end {
+        // A short program would otherwise end before the owner's thread has made the sends that were due at its start.
+        // That thread also reports a failure.
+        let _ = timers::fire_all_due(parts, Some(&topic.name));
+    }
     let mut progress = Progress {
         epoch: letters::first_cursor(parts, reader)?,
         ..Progress::default()
@@ -113,7 +116,9 @@ pub(super) fn join(parts: &Parts, session: &Session, reader: &Reader) -> Result<
         });
     }
     if source.is_some() && options.start == Start::Earliest {
-        progress.places[0].offset = earliest_offset(&parts.manager, &topic.logs[0])?;
+        progress.places[0].offset = Requeued::of(&parts.manager, &topic.logs[0])?
+            .first_dead()
+            .max(topic.logs[0].start_offset());
     }
     if reader.group.is_some() {
         session.add_member(reader.id.number)?;
@@ -129,22 +134,6 @@ pub(super) fn join(parts: &Parts, session: &Session, reader: &Reader) -> Result<
         )?;
     }
     Ok(Reply::Joined(topic.instance, progress))
-}
-
-/// Where a plain reader starts by default. Dead letters that were put back stay in the log until their segment is deleted.
-pub(in crate::store) fn earliest_offset(manager: &Manager, log: &Log) -> Result<Offset> {
-    match source_of(&log.partition().topic).filter(|_| log.config().kind().is_some()) {
-        Some((_, group)) => Ok(requeued_below(manager, log, group)?.max(log.start_offset())),
-        None => Ok(log.start_offset()),
-    }
-}
-
-/// The offset below which a group's dead letters were put back.
-pub(super) fn requeued_below(manager: &Manager, dead: &Log, group: &str) -> Result<Offset> {
-    let noted = manager.noted(dead, group)?;
-    let head = noted.notes.get(&HEAD).and_then(|head| Head::parse(head));
-    let requeued = head.map(|head| head.requeued);
-    Ok(requeued.max(noted.position).unwrap_or_default())
 }
 
 /// Moves the places back that are beyond records which were replaced since they were read. Returns whether there were any.
@@ -205,7 +194,7 @@ pub(super) fn fetch(
         if has_moved {
             group.restart_turn(scope, reader.id, progress.epoch)?;
         }
-        if !claim_turn(group, scope, reader, &mut progress)? {
+        if !claim_turn(group, scope, reader, &mut progress)? || group.is_paused {
             return wait(parts, &topic, session, version);
         }
     }
@@ -230,6 +219,13 @@ pub(super) fn fetch(
             max_age: MaxAge::of(log),
         };
         failure = parts.cursors.read(log, place, bounds, &mut records).err();
+        if reader.group.is_none()
+            && reader.options.start == Start::Earliest
+            && records.len() > count
+        {
+            let requeued = Requeued::of(&parts.manager, log)?;
+            records.retain(|record| !requeued.is_amid_dead(record.offset));
+        }
         for record in &mut records[count..] {
             bytes += record.bytes();
             if reader.group.is_some() {
@@ -287,6 +283,11 @@ pub(super) fn take(
     let mut slot = slot.lock();
     let group = Group::enter(&mut slot, scope, reader)?;
     let latest = group.note_request(reader.id, take.serial);
+    let is_paused = group.is_paused;
+    let take = Take {
+        max: if is_paused { 0 } else { take.max },
+        ..take
+    };
     let (Mode::Parallel(work), Some(policy), false) = (
         &mut group.mode,
         &reader.options.work,
@@ -305,6 +306,7 @@ pub(super) fn take(
         scope,
         session,
         work,
+        is_paused,
         taken.as_ref().is_ok_and(Vec::is_empty),
     );
     match taken? {

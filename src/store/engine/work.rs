@@ -135,6 +135,19 @@ impl Work {
             .map(|(at, (lane, log))| (lane, log, self.end_of(at)))
     }
 
+    /// The logs of the lanes.
+    pub(super) fn logs(&self) -> &[Arc<Log>] {
+        &self.logs
+    }
+
+    /// How many jobs are dead, with or without a letter.
+    pub(super) fn dead_count(&self, scope: Scope<'_>) -> u64 {
+        let letters = self.dead_letters();
+        let in_lanes = self.jobs.failed().len() + self.jobs.letters();
+        super::report::count(scope.parts, &self.dead.logs[0], letters.start, letters.end)
+            + in_lanes as u64
+    }
+
     /// Where a job's record is, for a message.
     pub(super) fn place_of(&self, (lane, offset): JobId) -> String {
         format!("offset {offset} of {}", self.logs[lane].partition())
@@ -195,7 +208,7 @@ impl Work {
             self.jobs.advance_lane(lane, next, Offset::ZERO);
         }
         self.jobs.advance_lane(lane, end, end);
-        self.store_lane(scope, lane, &[])?
+        self.store_lane(scope, lane, &self.jobs.letter_offsets())?
             .map_or(Ok(()), |offsets| offsets.flush())?;
         Ok(self.jobs.lanes()[lane].first_unfinished())
     }
@@ -268,7 +281,7 @@ impl Work {
 
     /// Whether every record is finished or dead.
     fn is_done(&self) -> bool {
-        self.jobs.unfinished() == self.jobs.failed().len()
+        self.jobs.unfinished() == self.jobs.failed().len() + self.jobs.letters()
             && self.lanes().all(|(lane, _, end)| lane.next() >= end)
     }
 
@@ -278,7 +291,11 @@ impl Work {
 
     /// How many more records may become unfinished.
     pub(super) fn window(&self, scope: Scope<'_>) -> usize {
-        let unfinished = self.jobs.unfinished();
+        Self::window_beside(scope, self.jobs.unfinished())
+    }
+
+    /// As [`Self::window`], for a group with so many `unfinished` records.
+    pub(super) fn window_beside(scope: Scope<'_>, unfinished: usize) -> usize {
         let relief = Request {
             rank: Rank::Relief { loan: 0 },
             ..Request::default()
@@ -570,6 +587,7 @@ impl Work {
     /// Moves the dead jobs to the dead-letter queue. Those for which there is no space stay in their lanes.
     pub(super) fn bury(&mut self, scope: Scope<'_>, skips_corrupt: bool) -> Result<()> {
         if self.jobs.failed().is_empty() {
+            self.refusal = None;
             return Ok(());
         }
         let now = scope.parts.manager.clock().monotonic();

@@ -347,6 +347,17 @@ impl Node {
             // Calls work without a session file, and a subscription with a group reports the error.
             let _ = self.presence.renew();
         }
+        let timers = self
+            .host
+            .dir
+            .join(format!("{}-0", crate::format::timer::TOPIC));
+        if link.revision() == 0 && self.host.fs.stat(&timers).is_ok() {
+            self.warnings.warn(format_args!(
+                "the owner of the store {} runs klog 0.4.0, so scheduled sends wait until that process ends{}",
+                self.host.dir.display(),
+                self.owner_clause()
+            ));
+        }
         self.links.fetch_add(1, SeqCst);
         *self.link.write() = Some(link);
         self.unsynced.note_link();

@@ -12,7 +12,10 @@ pub(super) mod wire;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::{Delivery, Message, Nack, Position, Status, SubscribeOptions, Token, TopicOptions};
+use super::{
+    Delivery, JobFilter, JobPage, Message, Nack, Position, Status, SubscribeOptions, Token,
+    TopicOptions, When,
+};
 use crate::config::TopicKind;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::group_notes::MemberId;
@@ -124,6 +127,39 @@ pub(super) struct Write {
     pub(super) sends: Vec<(String, Vec<Message>)>,
     pub(super) conditions: Vec<Condition>,
     pub(super) acks: Vec<(Arc<Reader>, Token)>,
+    /// No two have the same topic and id.
+    pub(super) timers: Vec<TimerChange>,
+}
+
+/// What a write does to one send for later.
+#[derive(Debug)]
+pub(super) struct TimerChange {
+    pub(super) topic: String,
+    /// Without one, the owner chooses a new one.
+    pub(super) id: Option<String>,
+    /// What the caller was told about that id, which must still hold.
+    pub(super) was_pending: Option<bool>,
+    pub(super) action: TimerAction,
+}
+
+#[derive(Debug)]
+pub(super) enum TimerAction {
+    Keep,
+    Cancel,
+    Set(When, Message),
+}
+
+/// A request about the jobs of one topic. A leading string names a group.
+#[derive(Debug)]
+pub(super) enum JobsRequest {
+    /// Counts the pending sends with this id.
+    IsPending(String),
+    /// With the place to continue at, and the most jobs. The page may have fewer, or none, even before the end.
+    List(JobFilter, Option<String>, u32),
+    Retry(JobFilter),
+    Discard(JobFilter),
+    Pause(String, bool),
+    Rename(String, String),
 }
 
 /// A change by the command to one topic.
@@ -168,6 +204,7 @@ pub(super) enum Request {
     Salvage,
     /// The lanes and offsets of all the records that a worker has not answered. It does not hold any other.
     Holds(Arc<Reader>, Vec<(u32, Offset)>),
+    Jobs(String, JobsRequest),
 }
 
 #[derive(Debug)]
@@ -195,6 +232,7 @@ pub(super) enum Reply {
     NoReceipt,
     /// As `Stored`, for a call that wants a view and whose records are not synced yet.
     Deferred(Vec<Position>, Stretch),
+    Jobs(JobPage),
 }
 
 impl Request {
@@ -205,6 +243,12 @@ impl Request {
             Self::Admin(_, Admin::Skip(..)) => {
                 Some((1, "skip jobs without repeating finished ones"))
             }
+            Self::Write(write) if !write.timers.is_empty() => Some((1, "send later")),
+            Self::Jobs(_, JobsRequest::IsPending(_)) => Some((1, "send later")),
+            Self::Jobs(..) => Some((
+                1,
+                "list jobs, change single ones, or pause or rename a group",
+            )),
             Self::Salvage => Some((1, "salvage for another process")),
             Self::Holds(..) => Some((1, "take back the records whose answers were lost")),
             _ => None,
@@ -235,7 +279,17 @@ impl Request {
     /// Whether executing it twice has the effect of executing it once.
     pub(super) fn is_repeatable(&self) -> bool {
         match self {
-            Self::Write(write) => write.sends.is_empty() && write.acks.is_empty(),
+            Self::Write(write) => {
+                let only_checks = |timer: &TimerChange| matches!(timer.action, TimerAction::Keep);
+                write.sends.is_empty()
+                    && write.acks.is_empty()
+                    && write.timers.iter().all(only_checks)
+            }
+            // Only its id selects a schedule, which each retry would send again.
+            Self::Jobs(_, JobsRequest::Retry(filter)) => {
+                filter.id.is_none() || filter.group_in_use().is_some()
+            }
+            Self::Jobs(_, JobsRequest::Rename(..)) => false,
             Self::Admin(_, Admin::Skip(..)) => true,
             Self::DeleteTopic(_) | Self::DeleteGroup(..) | Self::Requeue(..) | Self::Admin(..) => {
                 false
@@ -262,7 +316,11 @@ impl Request {
                     }
             }
             Self::Join(reader) | Self::Fetch(reader, _) => reader.group.is_none(),
-            Self::Get(..) | Self::Status | Self::Metrics | Self::Negotiate(_) => true,
+            Self::Get(..)
+            | Self::Status
+            | Self::Metrics
+            | Self::Negotiate(_)
+            | Self::Jobs(_, JobsRequest::IsPending(_) | JobsRequest::List(..)) => true,
             _ => false,
         }
     }
@@ -275,10 +333,17 @@ impl Write {
             .sends
             .iter()
             .flat_map(|(_, all)| all)
+            .chain(self.timers.iter().filter_map(|timer| match &timer.action {
+                TimerAction::Set(_, record) => Some(record),
+                _ => None,
+            }))
             .map(|one| one.bytes() + size_of::<Message>() * (1 + one.headers.len()));
         let keys = self.conditions.iter().map(|condition| condition.key.len());
         let bytes = records.chain(keys).sum::<usize>()
-            + 512 * (self.sends.len() + self.conditions.len() + 2 * self.acks.len());
+            + 512
+                * (self.sends.len()
+                    + self.conditions.len()
+                    + 2 * (self.acks.len() + self.timers.len()));
         if bytes <= REQUEST_BYTES_MAX {
             return Ok(());
         }

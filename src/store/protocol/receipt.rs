@@ -55,11 +55,11 @@ pub(in crate::store) struct Appended {
 /// At least the size of the receipt for a request.
 pub(in crate::store) fn bytes_for(request: &Request) -> u64 {
     let parts = match request {
-        Request::Write(write) => write
-            .sends
-            .iter()
-            .map(|(_, records)| 1 + records.len().min(PARTITIONS_MAX))
-            .sum(),
+        Request::Write(write) => {
+            let sends = write.sends.iter();
+            let sends = sends.map(|(_, records)| 1 + records.len().min(PARTITIONS_MAX));
+            sends.sum::<usize>() + 2 * usize::from(!write.timers.is_empty())
+        }
         Request::Admin(_, Admin::Append(..)) => 2,
         _ => 0,
     };

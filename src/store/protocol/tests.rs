@@ -8,7 +8,7 @@ use super::receipt::{self, Appended, Intent, Sent};
 use super::wire::{Wire, decode, frame};
 use super::*;
 use crate::format::writer_history::WrittenBy;
-use crate::store::{GroupStatus, Retries, Setting, Start, TopicStatus};
+use crate::store::{GroupStatus, JobInfo, JobState, Retries, Setting, Start, TopicStatus};
 use crate::types::TimestampMs;
 
 const RECORDED: &str = include_str!("../../../tests/data/protocol-v1.txt");
@@ -144,6 +144,7 @@ fn write() -> Write {
         sends: vec![("jobs".into(), vec![message(), Message::default()])],
         conditions: vec![condition],
         acks: vec![(reader(Start::Earliest), TOKEN)],
+        timers: Vec::new(),
     }
 }
 
@@ -346,6 +347,72 @@ fn the_additions_of_revision_1_keep_their_bytes() {
         ("change", Intent::Change),
     ];
     check("revision-1/intent", intents.into());
+}
+
+#[test]
+fn the_frames_about_jobs_keep_their_bytes() {
+    let set = |when| TimerAction::Set(when, Message::unkeyed("value"));
+    let actions = [
+        TimerAction::Keep,
+        TimerAction::Cancel,
+        set(When::At(TimestampMs(93))),
+        set(When::After(Duration::from_millis(94))),
+        set(When::Every(Duration::from_millis(95))),
+        set(When::Cron("@daily".into(), "UTC".into())),
+    ];
+    let timers = actions.map(|action| TimerChange {
+        topic: "jobs".into(),
+        id: Some("id".into()),
+        was_pending: Some(true),
+        action,
+    });
+    let write = Write {
+        timers: timers.into(),
+        ..Write::default()
+    };
+    let filter = |state| JobFilter {
+        group: Some("mail".into()),
+        state: Some(state),
+        key: Some(b"key".into()),
+        id: Some("0:1".into()),
+    };
+    let jobs = |request| Request::Jobs("jobs".into(), request);
+    let requests = [
+        ("later", Request::Write(write)),
+        ("is-pending", jobs(JobsRequest::IsPending("id".into()))),
+        (
+            "list",
+            jobs(JobsRequest::List(
+                filter(JobState::Scheduled),
+                Some("s1.2".into()),
+                96,
+            )),
+        ),
+        ("retry", jobs(JobsRequest::Retry(filter(JobState::Delayed)))),
+        (
+            "discard",
+            jobs(JobsRequest::Discard(filter(JobState::Dead))),
+        ),
+        ("pause", jobs(JobsRequest::Pause("mail".into(), true))),
+        (
+            "rename",
+            jobs(JobsRequest::Rename("mail".into(), "post".into())),
+        ),
+    ];
+    check("revision-1/jobs/request", requests.into());
+    let job = |state| JobInfo {
+        attempts: 97,
+        due_ms: Some(98),
+        holder: Some(99),
+        error: Some("busy".into()),
+        schedule: Some("every 1s".into()),
+        ..JobInfo::new("0:1".into(), state, &message())
+    };
+    let page = JobPage {
+        jobs: vec![job(JobState::Waiting), job(JobState::Running)],
+        next: Some("g0.2".into()),
+    };
+    check("revision-1/jobs/reply", vec![("page", Reply::Jobs(page))]);
 }
 
 #[test]

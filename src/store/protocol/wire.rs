@@ -8,8 +8,9 @@ use std::time::Duration;
 
 use super::receipt::{Appended, Intent, Sent};
 use super::{
-    Admin, Call, Condition, Contender, DeferredSends, Greeting, Hello, OwnedCall, Place, Progress,
-    Reader, Reply, Request, Response, Stretch, Take, Ticket, View, Write,
+    Admin, Call, Condition, Contender, DeferredSends, Greeting, Hello, JobsRequest, OwnedCall,
+    Place, Progress, Reader, Reply, Request, Response, Stretch, Take, Ticket, TimerAction,
+    TimerChange, View, Write,
 };
 use crate::config::TopicKind;
 use crate::error::{Error, ErrorKind, Result};
@@ -18,14 +19,16 @@ use crate::format::uuid::Uuid;
 use crate::format::varint::{read_varlong, write_varlong};
 use crate::format::writer_history::WrittenBy;
 use crate::store::{
-    Delivery, GroupStatus, Message, Nack, Position, Retries, Setting, Start, Status,
-    SubscribeOptions, Token, TopicOptions, TopicStatus,
+    Delivery, GroupStatus, JobFilter, JobInfo, JobPage, JobState, Message, Nack, Position, Retries,
+    Setting, Start, Status, SubscribeOptions, Token, TopicOptions, TopicStatus, When,
 };
 use crate::types::{Offset, TimestampMs};
 
 pub(crate) const HEADER_BYTES: usize = 4;
 /// Stands in place of a request's tag, before the other fields of a [`Call`] and then the request.
 const CALL_TAG: i64 = -1;
+/// Stands in place of the number of a write's sends, before its timers and then its other fields.
+const TIMERS_TAG: i64 = -1;
 
 pub(crate) struct Input<'a> {
     bytes: &'a [u8],
@@ -227,6 +230,34 @@ impl Wire for OwnedCall {
     }
 }
 
+impl Wire for Write {
+    fn put(&self, out: &mut Vec<u8>) {
+        if !self.timers.is_empty() {
+            TIMERS_TAG.put(out);
+            self.timers.put(out);
+        }
+        self.sends.put(out);
+        self.conditions.put(out);
+        self.acks.put(out);
+    }
+
+    fn get(input: &mut Input<'_>) -> Option<Self> {
+        let whole = input.bytes;
+        let timers = if i64::get(input)? == TIMERS_TAG {
+            Wire::get(input)?
+        } else {
+            input.bytes = whole;
+            Vec::new()
+        };
+        Some(Self {
+            sends: Wire::get(input)?,
+            conditions: Wire::get(input)?,
+            acks: Wire::get(input)?,
+            timers,
+        })
+    }
+}
+
 impl Wire for Uuid {
     fn put(&self, out: &mut Vec<u8>) {
         out.extend(self.0);
@@ -315,7 +346,10 @@ structs! {
     Progress { epoch, places }
     Take { serial, confirmed, max }
     Condition { topic, key, offset }
-    Write { sends, conditions, acks }
+    TimerChange { topic, id, was_pending, action }
+    JobFilter { group, state, key, id }
+    JobInfo { id, state, key, value, attempts, due_ms, holder, error, schedule }
+    JobPage { jobs, next }
     Ticket { id, inode, position, bytes, is_repeated }
     View { instance, writers }
     Contender { number, may_wait }
@@ -346,12 +380,16 @@ enums! {
     Request {
         0 Declare(a, b, c), 1 Write(a), 2 Get(a, b), 3 Join(a), 4 Fetch(a, b), 5 Take(a, b), 6 Answer(a, b, c), 7 Leave(a),
         8 Status, 9 Metrics, 10 DeleteTopic(a), 11 DeleteGroup(a, b), 12 Requeue(a, b), 13 SetLimit(a), 14 Admin(a, b),
-        15 Negotiate(a), 16 Sync(a), 17 Salvage, 18 Holds(a, b),
+        15 Negotiate(a), 16 Sync(a), 17 Salvage, 18 Holds(a, b), 19 Jobs(a, b),
     }
     Reply {
         0 Done, 1 Empty, 2 Full(a), 3 Reset, 4 Stored(a), 5 Found(a), 6 Joined(a, b), 7 Records(a, b), 8 Status(a), 9 Text(a),
-        10 Count(a), 11 FoundIn(a, b), 12 RecordsIn(a, b, c, d), 13 NoReceipt, 14 Deferred(a, b),
+        10 Count(a), 11 FoundIn(a, b), 12 RecordsIn(a, b, c, d), 13 NoReceipt, 14 Deferred(a, b), 15 Jobs(a),
     }
+    When { 0 At(a), 1 After(a), 2 Every(a), 3 Cron(a, b) }
+    TimerAction { 0 Keep, 1 Cancel, 2 Set(a, b) }
+    JobState { 1 Scheduled, 2 Waiting, 3 Running, 4 Delayed, 5 Dead }
+    JobsRequest { 0 IsPending(a), 1 List(a, b, c), 2 Retry(a), 3 Discard(a), 4 Pause(a, b), 5 Rename(a, b) }
     WrittenBy { 0 Creator, 1 Writer(a), 2 Unknown }
     Intent { 0 Write(a), 1 DeleteTopic(a, b), 2 Requeue(a, b), 3 Change }
     Response { 0 Reply(a, b), 1 Wake(a), 2 Goodbye }

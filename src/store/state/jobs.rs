@@ -49,6 +49,8 @@ pub(in crate::store) struct Jobs {
     held: BTreeSet<(MemberId, JobId)>,
     /// The dead jobs that are not in the dead-letter queue yet, with their last errors.
     failed: BTreeMap<JobId, Arc<str>>,
+    /// How many jobs are in [`Phase::Letter`].
+    letters: usize,
     /// Jobs whose process has died once.
     died: BTreeSet<JobId>,
     /// The only session that suspects hold up: it runs one, or finishes its other jobs to do so.
@@ -59,6 +61,10 @@ pub(in crate::store) struct Jobs {
     /// What each lane may keep of the texts of errors.
     error_bytes_max: usize,
     now: Now,
+}
+
+fn is_dead(job: Job) -> bool {
+    matches!(job.phase, Phase::Failed | Phase::Letter)
 }
 
 fn toggle<T: Ord>(set: &mut BTreeSet<T>, element: T, is_in: bool) {
@@ -107,7 +113,7 @@ impl Jobs {
             },
         );
         for place in places {
-            if jobs.at(place).is_some_and(|job| job.phase != Phase::Failed) {
+            if jobs.at(place).is_some_and(|job| !is_dead(job)) {
                 jobs.keys.join(place);
             }
             jobs.index(place, true);
@@ -152,6 +158,17 @@ impl Jobs {
         &self.failed
     }
 
+    pub(in crate::store) fn letters(&self) -> usize {
+        self.letters
+    }
+
+    /// The offsets of those jobs. They are in the last lane.
+    pub(in crate::store) fn letter_offsets(&self) -> Vec<Offset> {
+        let jobs = self.lanes.last().into_iter().flat_map(Lane::jobs);
+        let letters = jobs.filter(|job| job.phase == Phase::Letter);
+        letters.take(self.letters).map(|job| job.offset).collect()
+    }
+
     /// Why the last attempt of a job has failed, if that is known.
     pub(in crate::store) fn error_of(&self, (lane, offset): JobId) -> Option<&Arc<str>> {
         self.lanes[lane].error_of(offset)
@@ -188,6 +205,15 @@ impl Jobs {
         self.keys.set(place, key);
         self.keys.join(place);
         self.index(place, true);
+    }
+
+    /// As [`Self::admit`], for a dead letter that stays dead.
+    pub(in crate::store) fn admit_letter(&mut self, id: JobId, key: KeyHash) {
+        self.admit(id, key);
+        self.change(id, |job| job.phase = Phase::Letter);
+        self.place_of(id)
+            .into_iter()
+            .for_each(|place| self.leave_key(place));
     }
 
     /// Raises how far a lane was read, and how far its dead letters are put back.
@@ -236,6 +262,8 @@ impl Jobs {
                 self.failed.insert(id, Arc::clone(reason));
             }
             Phase::Failed => _ = self.failed.remove(&id),
+            Phase::Letter if is_in => self.letters += 1,
+            Phase::Letter => self.letters -= 1,
         }
     }
 
@@ -260,9 +288,8 @@ impl Jobs {
         let Some(place) = self.place_of(id) else {
             return;
         };
-        let is_dead = self.failed.contains_key(&id);
         self.index(place, false);
-        if !is_dead {
+        if !self.at(place).is_some_and(is_dead) {
             self.leave_key(place);
         }
         self.lanes[id.0].remove(id.1);
@@ -272,15 +299,33 @@ impl Jobs {
 
     /// Gives the dead jobs that are still in their lanes new attempts.
     pub(in crate::store) fn requeue_failed(&mut self) {
-        for id in std::mem::take(&mut self.failed).into_keys() {
-            self.place_of(id)
-                .into_iter()
-                .for_each(|place| self.keys.join(place));
-            self.change(id, |job| {
-                job.attempts = 0;
-                job.is_suspect = false;
-                job.phase = Phase::Waiting;
-            });
+        let last = self.lanes.len() - 1;
+        let mut dead: Vec<_> = self
+            .letter_offsets()
+            .into_iter()
+            .map(|offset| (last, offset))
+            .collect();
+        dead.extend(self.failed.keys());
+        dead.into_iter().for_each(|id| self.retry_now(id));
+    }
+
+    /// Ends a job's delay, takes it from its worker at no cost, or gives it new attempts if it is dead.
+    pub(in crate::store) fn retry_now(&mut self, id: JobId) {
+        let Some((place, job)) = self.place_of(id).zip(self.get(id)) else {
+            return;
+        };
+        match job.phase {
+            Phase::Waiting => {}
+            Phase::Delayed(_) => self.change(id, |job| job.phase = Phase::Waiting),
+            Phase::Held { .. } => self.refund(id, Phase::Waiting),
+            Phase::Failed | Phase::Letter => {
+                self.keys.join(place);
+                self.change(id, |job| {
+                    job.attempts = 0;
+                    job.is_suspect = false;
+                    job.phase = Phase::Waiting;
+                });
+            }
         }
     }
 

@@ -41,6 +41,7 @@ enum State {
     Delayed,
     Held,
     Failed,
+    Letter,
 }
 
 #[derive(Debug, Default)]
@@ -179,6 +180,15 @@ impl Lane {
         self.slots().filter_map(|slot| self.at(slot))
     }
 
+    pub(in crate::store) fn jobs_from(&self, first: Offset) -> impl Iterator<Item = Job> {
+        let skipped = self
+            .order
+            .partition_point(|slot| self.offset_at(*slot) < first);
+        self.order
+            .range(skipped..)
+            .filter_map(|slot| self.at(*slot))
+    }
+
     fn offset_at(&self, slot: Slot) -> Offset {
         Offset(self.entries[slot as usize].offset)
     }
@@ -210,6 +220,7 @@ impl Lane {
             }),
             State::Held => *self.held.get(&slot)?,
             State::Failed => Phase::Failed,
+            State::Letter => Phase::Letter,
         };
         Some(Job {
             offset: Offset(entry.offset),
@@ -219,7 +230,7 @@ impl Lane {
         })
     }
 
-    pub(super) fn advance(&mut self, next: Offset, requeued: Offset) {
+    pub(in crate::store) fn advance(&mut self, next: Offset, requeued: Offset) {
         self.is_head_changed |= next > self.next || requeued > self.requeued;
         (self.next, self.requeued) = (next.max(self.next), requeued.max(self.requeued));
     }
@@ -246,6 +257,24 @@ impl Lane {
         slot
     }
 
+    /// Adds at `offset` the job that `source` has at `from`, with its last error. Returns false if it has none there.
+    pub(in crate::store) fn push_copy(
+        &mut self,
+        offset: Offset,
+        source: &Self,
+        from: Offset,
+    ) -> bool {
+        let Some(job) = source.slot_of(from).and_then(|slot| source.at(slot)) else {
+            return false;
+        };
+        let slot = self.push(offset);
+        self.set(slot, Job { offset, ..job });
+        if let Some(error) = source.error_of(from) {
+            self.set_error(offset, error, usize::MAX);
+        }
+        true
+    }
+
     /// Replaces a job in memory. [`Self::note_change`] has it stored.
     pub(super) fn set(&mut self, slot: Slot, job: Job) {
         let mut entry = Entry {
@@ -268,6 +297,7 @@ impl Lane {
                 State::Held
             }
             Phase::Failed => State::Failed,
+            Phase::Letter => State::Letter,
         };
         self.entries[slot as usize] = entry;
     }

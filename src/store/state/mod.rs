@@ -1,5 +1,6 @@
 //! Membership and acknowledgements as state machines, without I/O or locks.
 
+mod agenda;
 mod errors;
 mod jobs;
 mod keys;
@@ -7,6 +8,7 @@ mod lane;
 mod timers;
 mod turn;
 
+pub(super) use agenda::{Agenda, Appointment, TimerHash};
 pub(super) use jobs::{JobId, Jobs, TIME_LIMIT_PASSED};
 pub(super) use keys::{KeyHash, LANES_MAX};
 pub(super) use lane::Lane;

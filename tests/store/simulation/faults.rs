@@ -26,7 +26,7 @@ fn is_unknown(outcome: &Outcome) -> bool {
 
 impl Run {
     /// Lets the owner die during the next call. Returns it.
-    fn doom_owner(&mut self, at: usize) -> usize {
+    pub(super) fn doom_owner(&mut self, at: usize) -> usize {
         let victim = self.world.owner().unwrap_or(at);
         let steps = *self.random.pick(&[0, 0, 1, 1, 2, 3, 4, 5, 7, 10, 15, 30]);
         self.world.process(victim).sim.die_after(steps);

@@ -1,6 +1,6 @@
 //! Three processes use a queue, a ring, a history and a table at random, through kills, changes of the owner, delayed requests,
 //! timeouts, I/O errors, full disks, power cuts, truncations, resets, restores, changes of the limit, and the [`situations`]. No
-//! worker may be idle beside a due job. After the faults, the same processes must finish all work.
+//! worker may be idle beside a due job. Two thirds of the runs also have [`timers`]. After the faults, the same processes must finish all work.
 //!
 //! `KLOG_SEED` is the first seed, and `KLOG_SEEDS` their number.
 
@@ -8,8 +8,10 @@ mod backlog;
 mod calls;
 mod faults;
 mod model;
+mod operator;
 mod situations;
 mod syncs;
+mod timers;
 mod world;
 
 use std::cell::RefCell;
@@ -247,6 +249,10 @@ impl Run {
             "max age",
             "shared sync",
             "power cut after a kill",
+            "one job",
+            "one job",
+            "pause",
+            "rename",
         ]);
         self.note(what, at);
         let (store, world) = (self.world.store(at), &mut self.world);
@@ -271,6 +277,9 @@ impl Run {
                 let limit = *self.random.pick(&[None, Some(1_500_000), Some(2_000_000)]);
                 self.world.set_limit(at, limit);
             }
+            "one job" => self.change_one_job(at),
+            "pause" => self.pause(at),
+            "rename" => self.rename(at),
             "truncate" => self.truncate(),
             "reset" => self.reset(at),
             "long wait" => self.pass_waiting_jobs(at),
@@ -308,8 +317,16 @@ impl Run {
                 self.deliver(at);
             }
         }
+        if self.world.model.timers.is_some() {
+            match self.random.below(200) {
+                0..16 => self.use_timers(at),
+                16..19 => self.interrupt_firing(at),
+                19 => self.fill_with_timers(at),
+                _ => {}
+            }
+        }
         match self.random.below(100) {
-            0..7 | 29..31 => self.operate(at),
+            0..7 | 29..33 => self.operate(at),
             7..12 => self.kill_inside(at),
             12 | 22..24 => self.fail_inside(at),
             24..29 => self.delay_inside(at),
@@ -386,6 +403,15 @@ fn every_rule_of_the_store_holds() {
         "recovery without a restart",
         "lost records that a member has received",
         "unknown outcome beside an old process",
+        "takeover in the change of a timer",
+        "power cut in the change of a timer",
+        "takeover in a firing",
+        "power cut in a firing",
+        "store full of timers",
+        "retry of one job",
+        "discard of one job",
+        "pause",
+        "rename and back",
     ];
     for what in faults.chain(others.map(String::from)) {
         assert!(seeds < SEEDS || counts.contains_key(&what), "no {what}");
@@ -402,6 +428,7 @@ fn with_the_defaults_a_power_cut_at_every_operation_loses_nothing() {
             limit: None,
             has_own_limits: false,
             has_deferring: false,
+            has_timers: true,
             old: None,
             codec: "producer",
         }

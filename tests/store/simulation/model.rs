@@ -4,6 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use klog::store::Delivery;
 
+use super::timers::Timers;
+
 pub(super) const ATTEMPTS: u32 = 3;
 pub(super) const DELAY_MS: i64 = 1000;
 /// A wait during which far more jobs pass than the store can hold.
@@ -89,7 +91,7 @@ pub(super) struct Job {
 }
 
 impl Job {
-    fn may_be_dead(&self) -> bool {
+    pub(super) fn may_be_dead(&self) -> bool {
         self.finished <= Finished::Maybe
             && self.holder.is_none()
             && (self.is_rejected || self.attempts >= ATTEMPTS || self.is_vague)
@@ -122,6 +124,7 @@ pub(super) struct Model {
     pub(super) is_pending_deferred: bool,
     pub(super) limit: Option<u64>,
     pub(super) was_limited: bool,
+    pub(super) timers: Option<Timers>,
 }
 
 impl Model {
@@ -515,8 +518,8 @@ impl Model {
             );
         }
         live.extend(self.letters.iter().filter(|_| only.is_none()));
-        live.iter()
-            .map(|record| 200 + record.bytes.unwrap_or(0))
-            .sum()
+        let timers = self.timers.iter().filter(|_| only.is_none());
+        let records = live.iter().map(|record| 200 + record.bytes.unwrap_or(0));
+        records.chain(timers.map(Timers::live_bytes)).sum()
     }
 }

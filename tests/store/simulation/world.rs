@@ -20,6 +20,7 @@ pub(super) const OWN_LIMIT: usize = 200_000;
 
 #[derive(Clone, Debug)]
 pub(super) struct Shape {
+    pub(super) has_timers: bool,
     pub(super) partitions: u32,
     pub(super) keys: usize,
     pub(super) record_bytes: usize,
@@ -43,6 +44,7 @@ impl Shape {
             has_deferring: random.once_in(3),
             old: random.once_in(5).then(|| random.below(PROCESSES)),
             codec: if random.once_in(4) { "lz4" } else { "producer" },
+            has_timers: !random.once_in(3),
         }
     }
 }
@@ -115,6 +117,9 @@ impl World {
             );
         }
         worker(&store.named("q"), &retries(1, 0));
+        if shape.has_timers {
+            world.start_timers();
+        }
         world.set_limit(0, shape.limit);
         world
     }
@@ -283,6 +288,7 @@ impl World {
             store.status(NOW)
         );
         self.find_letters();
+        self.check_timers();
         let (manager, model) = (self.sim.manager(Access::ReadOnly, &[]), &mut self.model);
         let is_durable = !std::mem::take(&mut model.is_pending_deferred);
         let pending = std::mem::take(&mut model.pending);
@@ -543,6 +549,8 @@ impl World {
                 "{name:?} was not delivered to its end"
             );
         }
+        self.tick();
+        self.check_timers_progress(self.may_be_full(1000));
         let status = topic_status(&self.store(0), "q").groups.remove(1);
         assert_eq!(
             (status.lag, status.dead as usize),
@@ -570,7 +578,7 @@ impl World {
     }
 
     /// Whether the live data and so many more `bytes` exceed half of the store's limit.
-    fn may_be_full(&self, bytes: usize) -> bool {
+    pub(super) fn may_be_full(&self, bytes: usize) -> bool {
         let needed =
             self.model.live_bytes(None) + bytes + 48_000 * (self.model.partitions.len() + 2);
         self.model

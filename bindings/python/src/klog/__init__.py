@@ -23,6 +23,7 @@ from ._errors import (
     StorageError,
     TimedOutError,
 )
+from ._jobs import JobInfo, JobPage, JobState
 from ._records import Data, Headers, Message, Position, Record, StoredRecord
 from ._status import GroupStatus, Kind, Status, TopicStatus
 from ._store import Store, open
@@ -54,6 +55,9 @@ __all__ = [
     "GroupStatus",
     "Headers",
     "InvalidError",
+    "JobInfo",
+    "JobPage",
+    "JobState",
     "Kind",
     "Message",
     "NotFoundError",

@@ -28,6 +28,26 @@ def text(value: str, name: str) -> tuple[bytes, int]:
     return encoded, len(encoded)
 
 
+def terminated(value: str | None, name: str) -> Any:
+    """Returns a C string, or NULL for None."""
+    if value is None:
+        return ffi.NULL
+    encoded, _ = text(value, name)
+    if b"\0" in encoded:
+        raise invalid(f"{name} is {value!r}; it must not contain NUL")
+    return ffi.new("char[]", encoded)
+
+
+def copied(data: bytes | bytearray | memoryview | str | None, name: str) -> tuple[Any, int]:
+    """Returns a C copy of a key or a value, or NULL for None, and its length."""
+    if data is None:
+        return ffi.NULL, 0
+    if not isinstance(data, bytes | bytearray | memoryview | str):
+        raise TypeError(f"{name} must be bytes, str or None, not {type(data).__name__}")
+    encoded = data.encode() if isinstance(data, str) else bytes(data)
+    return ffi.new("char[]", encoded), len(encoded)
+
+
 def joined(items: list[str], separator: str, name: str) -> Any:
     for item in items:
         if not text(item, name)[1] or separator in item or "\0" in item:

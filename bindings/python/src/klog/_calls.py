@@ -60,10 +60,10 @@ class Token:
 
 
 def request_once(
-    function: Callable[..., int], args: tuple[object, ...], limit_ms: int, out: tuple[object, ...] = ()
+    function: Callable[..., int], args: tuple[object, ...], limit_ms: int, out: tuple[object, ...] = (), flags: int = 0
 ) -> bool:
     """Calls a function with `args`, a klog_call, `out` and a klog_error. Returns False if SIGINT has cancelled it."""
-    call, err = ffi.new("klog_call *", [limit_ms]), new_error()
+    call, err = ffi.new("klog_call *", [limit_ms, [0], flags]), new_error()
     status = _native.invoke(function, (*args, call, *out, err), int(ffi.cast("uintptr_t", call)))
     if status:
         raise convert(err)

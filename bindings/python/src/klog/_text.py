@@ -1,4 +1,4 @@
-"""Reads the text that the library returns: events, the status and metrics."""
+"""Reads the text that the library returns: events, the status, metrics and jobs."""
 
 import re
 from collections.abc import Callable
@@ -12,12 +12,12 @@ _ESCAPE = re.compile(r"\\(.)")
 _ESCAPED = {"t": "\t", "n": "\n", "r": "\r"}
 
 
-def fetch(function: Callable[..., int], store: object, timeout: Duration | None) -> str:
+def fetch(function: Callable[..., int], store: object, timeout: Duration | None, *args: object) -> str:
     needed = ffi.new("size_t *", 4096)
     while True:
         buffer = ffi.new("char[]", 2 * needed[0])
         try:
-            request(function, store, timeout=timeout, out=(buffer, len(buffer), needed))
+            request(function, store, *args, timeout=timeout, out=(buffer, len(buffer), needed))
         except BufferTooSmall:
             continue
         return str(ffi.buffer(buffer, needed[0])[:].rstrip(b"\0"), errors="replace")

@@ -3,19 +3,23 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from datetime import datetime
 from functools import partial
 from typing import TYPE_CHECKING
 
-from . import _arguments, _native, _work
+from . import _arguments, _jobs, _native, _text, _work
 from ._arguments import Duration, timeout_ms
 from ._calls import request
 from ._errors import WouldBlock
 from ._events import SPACE, is_in_handler
+from ._jobs import Filter, JobPage, JobState
+from ._later import LaterSend, When, ask
 from ._native import ffi, lib
 from ._records import Data, Headers, Message, Position, Records, Rows, StoredRecord, rows
 from ._subscription import Options, Receiver, Start, Subscription
 
 if TYPE_CHECKING:
+    from ._handle import Handle
     from ._store import Store
 
 
@@ -58,6 +62,45 @@ class Topic:
         except WouldBlock:
             attempt = partial(_native.send, handle.id, 0, self.name, records, is_in_handler())
         return handle.events.wait(SPACE, attempt, limit)
+
+    def send_later(
+        self,
+        value: Data | None,
+        *,
+        key: Data | None = None,
+        headers: Headers | None = None,
+        delay: Duration | None = None,
+        at: datetime | None = None,
+        every: Duration | None = None,
+        cron: str | None = None,
+        zone: str | None = None,
+        id: str | None = None,
+        timeout: Duration | None = None,
+    ) -> bool:
+        """Stores a send that the store makes later, exactly once and never early. Waits and fails as `send` does.
+
+        Pass one of these:
+        delay, at: send once. A naive datetime is in local time.
+        every: a schedule with this interval.
+        cron: a schedule such as "30 7 * * MON-FRI", in the IANA time `zone` [default: UTC].
+
+        id: replace the pending send of this id; the result tells whether there was one. A schedule needs an id.
+            Declare it at each start: it keeps its next time unless its rule has changed.
+        """
+        send = LaterSend(value, key, headers, When(delay, at, every, cron, zone), id)
+        handle = self.store._handle()
+        attempt = self._timer_call(handle, lib.klog_store_send_later, *send.arguments())
+        return handle.events.wait(SPACE, attempt, timeout_ms(timeout))
+
+    def cancel_send(self, id: str, *, timeout: Duration | None = None) -> bool:
+        """Cancels a send for later, or a schedule. Returns False if none of this id is pending: it is too late."""
+        handle = self.store._handle()
+        attempt = self._timer_call(handle, lib.klog_store_cancel_send, *_arguments.text(id, "id"))
+        return handle.events.wait(SPACE, attempt, timeout_ms(timeout))
+
+    def _timer_call(self, handle: Handle, function: Callable[..., int], *args: object) -> Callable[[int], bool]:
+        flags = lib.KLOG_CALL_IN_HANDLER if is_in_handler() else 0
+        return partial(ask, function, (handle.store, *self._name(), *args), flags)
 
     def get(self, key: Data, *, timeout: Duration | None = None) -> bytes | None:
         """Returns the latest value of a key in a table or a history, or None. The first get reads the whole topic."""
@@ -137,5 +180,74 @@ class Topic:
         """Deletes a group, so that a queue no longer keeps records for it. Its dead letters stay."""
         request(lib.klog_store_delete_group, self.store._handle().store, *self._names(group), timeout=timeout)
 
+    def list_jobs(
+        self,
+        group: str | None = None,
+        *,
+        state: JobState | None = None,
+        key: Data | None = None,
+        id: str | None = None,
+        after: str | None = None,
+        limit: int = 100,
+        timeout: Duration | None = None,
+    ) -> JobPage:
+        """Lists a group's unfinished and dead jobs, or without a group the scheduled sends, that match all arguments.
+
+        after: the `next` of the previous page.
+        """
+        selected = Filter(group, state, key, id)
+        place = _arguments.terminated(after, "after"), min(_arguments.positive(limit, "limit"), 2**31)
+        store = self.store._handle().store
+        return _jobs.parse(_text.fetch(lib.klog_store_list_jobs, store, timeout, *self._name(), selected.struct, *place))
+
+    def retry_jobs(
+        self,
+        group: str | None = None,
+        *,
+        state: JobState | None = None,
+        key: Data | None = None,
+        id: str | None = None,
+        timeout: Duration | None = None,
+    ) -> int:
+        """Makes the jobs that `list_jobs` selects due now, and returns their number. It needs a state, a key or an id.
+
+        A scheduled send is made, a delayed job stops waiting, and a dead one gets new attempts. A schedule is affected
+        only by its id, and a running job by its id or state.
+        """
+        return self._change_jobs(lib.klog_store_retry_jobs, Filter(group, state, key, id), timeout)
+
+    def discard_jobs(
+        self,
+        group: str | None = None,
+        *,
+        state: JobState | None = None,
+        key: Data | None = None,
+        id: str | None = None,
+        timeout: Duration | None = None,
+    ) -> int:
+        """Finishes jobs without running them. It selects them as `retry_jobs` does, and also waiting ones."""
+        return self._change_jobs(lib.klog_store_discard_jobs, Filter(group, state, key, id), timeout)
+
+    def _change_jobs(self, function: Callable[..., int], selected: Filter, timeout: Duration | None) -> int:
+        count = ffi.new("uint64_t *")
+        request(function, self.store._handle().store, *self._name(), selected.struct, timeout=timeout, out=(count,))
+        return int(count[0])
+
+    def pause_group(self, group: str, *, timeout: Duration | None = None) -> None:
+        """Durably stops the deliveries to a group. Its members can still answer the records that they have."""
+        request(lib.klog_store_pause_group, self.store._handle().store, *self._names(group), 1, timeout=timeout)
+
+    def resume_group(self, group: str, *, timeout: Duration | None = None) -> None:
+        """Undoes `pause_group`."""
+        request(lib.klog_store_pause_group, self.store._handle().store, *self._names(group), 0, timeout=timeout)
+
+    def rename_group(self, group: str, name: str, *, timeout: Duration | None = None) -> None:
+        """Renames a group with its offsets, jobs and dead letters. Raises BusyError while it has members."""
+        names = *self._names(group), *_arguments.text(name, "name")
+        request(lib.klog_store_rename_group, self.store._handle().store, *names, timeout=timeout)
+
+    def _name(self) -> tuple[bytes, int]:
+        return _arguments.text(self.name, "the topic's name")
+
     def _names(self, group: str) -> tuple[bytes, int, bytes, int]:
-        return *_arguments.text(self.name, "the topic's name"), *_arguments.text(group, "group")
+        return *self._name(), *_arguments.text(group, "group")

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import time
+from collections.abc import Callable
+from datetime import datetime
 from typing import TYPE_CHECKING
 
 from . import _arguments, _native
@@ -10,6 +12,7 @@ from ._arguments import Duration
 from ._calls import request_once
 from ._errors import Conflict, Error, check, error
 from ._events import left_ms
+from ._later import LaterSend, When, ask
 from ._native import ffi, lib
 from ._records import Data, Headers, Records, StoredRecord, rows
 from ._topic import Topic
@@ -56,6 +59,32 @@ class Transaction:
     def send_many(self, topic: Topic, records: Records) -> None:
         """Adds records, as for `Topic.send_many`."""
         _native.send(0, self._txn.id, self._name(topic), rows(records), False, 0)
+
+    def send_later(
+        self,
+        topic: Topic,
+        value: Data | None,
+        *,
+        key: Data | None = None,
+        headers: Headers | None = None,
+        delay: Duration | None = None,
+        at: datetime | None = None,
+        every: Duration | None = None,
+        cron: str | None = None,
+        zone: str | None = None,
+        id: str | None = None,
+    ) -> bool:
+        """Like `Topic.send_later`. If the result no longer holds at the commit, the function runs again."""
+        send = LaterSend(value, key, headers, When(delay, at, every, cron, zone), id)
+        return self._change_timer(lib.klog_txn_send_later, topic, *send.arguments())
+
+    def cancel_send(self, topic: Topic, id: str) -> bool:
+        """Like `Topic.cancel_send`. If the send is made before the commit, the function runs again."""
+        return self._change_timer(lib.klog_txn_cancel_send, topic, *_arguments.text(id, "id"))
+
+    def _change_timer(self, function: Callable[..., int], topic: Topic, *args: object) -> bool:
+        name = _arguments.text(self._name(topic), "the topic's name")
+        return ask(function, (self._txn[0], *name, *args), 0, self._left_ms())
 
     def ack(self, message: StoredRecord) -> None:
         """Adds an acknowledgement. The update raises NotHeldError if the record is finished or no longer held."""

@@ -11,16 +11,19 @@ import asyncio
 import sys
 import time
 from collections.abc import Awaitable, Callable, Coroutine, Generator, Iterable, Mapping, Sequence
+from datetime import datetime
 from functools import partial
 from typing import Any, TypeVar
 
-from . import _native, _store, _tasks, _topic, _transaction, _work
+from . import _arguments, _native, _store, _tasks, _topic, _transaction, _work
 from ._arguments import Duration, Path, timeout_ms
 from ._background import Background
 from ._errors import EndError
 from ._events import SPACE, is_in_handler, left_ms
 from ._handle import Handle
+from ._jobs import JobPage, JobState
 from ._last_job import raised
+from ._later import LaterSend, When
 from ._native import lib
 from ._outcomes import require_finished
 from ._records import Data, Headers, Position, Record, Records, StoredRecord, rows
@@ -171,6 +174,30 @@ class Topic:
         attempt = partial(_native.send, handle.id, 0, self.name, rows(records), is_in_handler())
         return list(map(Position._make, await _tasks.wait(handle.events, SPACE, attempt, timeout_ms(timeout))))
 
+    async def send_later(
+        self,
+        value: Data | None,
+        *,
+        key: Data | None = None,
+        headers: Headers | None = None,
+        delay: Duration | None = None,
+        at: datetime | None = None,
+        every: Duration | None = None,
+        cron: str | None = None,
+        zone: str | None = None,
+        id: str | None = None,
+        timeout: Duration | None = None,
+    ) -> bool:
+        send = LaterSend(value, key, headers, When(delay, at, every, cron, zone), id)
+        handle = await self.store._handle()
+        attempt = self._topic._timer_call(handle, lib.klog_store_send_later, *send.arguments())
+        return await _tasks.wait(handle.events, SPACE, attempt, timeout_ms(timeout))
+
+    async def cancel_send(self, id: str, *, timeout: Duration | None = None) -> bool:
+        handle = await self.store._handle()
+        attempt = self._topic._timer_call(handle, lib.klog_store_cancel_send, *_arguments.text(id, "id"))
+        return await _tasks.wait(handle.events, SPACE, attempt, timeout_ms(timeout))
+
     async def get(self, key: Data, *, timeout: Duration | None = None) -> bytes | None:
         return await _tasks.call(self._topic.get, key, timeout=timeout)
 
@@ -242,6 +269,51 @@ class Topic:
     async def delete_group(self, group: str, *, timeout: Duration | None = None) -> None:
         await _tasks.call(self._topic.delete_group, group, timeout=timeout)
 
+    async def list_jobs(
+        self,
+        group: str | None = None,
+        *,
+        state: JobState | None = None,
+        key: Data | None = None,
+        id: str | None = None,
+        after: str | None = None,
+        limit: int = 100,
+        timeout: Duration | None = None,
+    ) -> JobPage:
+        listing = partial(self._topic.list_jobs, group, state=state, key=key, id=id)
+        return await _tasks.call(listing, after=after, limit=limit, timeout=timeout)
+
+    async def retry_jobs(
+        self,
+        group: str | None = None,
+        *,
+        state: JobState | None = None,
+        key: Data | None = None,
+        id: str | None = None,
+        timeout: Duration | None = None,
+    ) -> int:
+        return await _tasks.call(self._topic.retry_jobs, group, state=state, key=key, id=id, timeout=timeout)
+
+    async def discard_jobs(
+        self,
+        group: str | None = None,
+        *,
+        state: JobState | None = None,
+        key: Data | None = None,
+        id: str | None = None,
+        timeout: Duration | None = None,
+    ) -> int:
+        return await _tasks.call(self._topic.discard_jobs, group, state=state, key=key, id=id, timeout=timeout)
+
+    async def pause_group(self, group: str, *, timeout: Duration | None = None) -> None:
+        await _tasks.call(self._topic.pause_group, group, timeout=timeout)
+
+    async def resume_group(self, group: str, *, timeout: Duration | None = None) -> None:
+        await _tasks.call(self._topic.resume_group, group, timeout=timeout)
+
+    async def rename_group(self, group: str, name: str, *, timeout: Duration | None = None) -> None:
+        await _tasks.call(self._topic.rename_group, group, name, timeout=timeout)
+
 
 class Message(StoredRecord):
     """Like `klog.Message`."""
@@ -302,7 +374,7 @@ class Subscription:
 
 
 class Transaction:
-    """Like `klog.Transaction`. Only the gets are awaited; the other calls do no I/O."""
+    """Like `klog.Transaction`. The gets, `send_later` and `cancel_send` are awaited; the others do no I/O."""
 
     def __init__(self, tx: _transaction.Transaction) -> None:
         self._tx = tx
@@ -330,6 +402,28 @@ class Transaction:
 
     def send_many(self, topic: Topic, records: Records) -> None:
         self._tx.send_many(_unwrap(topic), records)
+
+    async def send_later(
+        self,
+        topic: Topic,
+        value: Data | None,
+        *,
+        key: Data | None = None,
+        headers: Headers | None = None,
+        delay: Duration | None = None,
+        at: datetime | None = None,
+        every: Duration | None = None,
+        cron: str | None = None,
+        zone: str | None = None,
+        id: str | None = None,
+    ) -> bool:
+        send = partial(self._tx.send_later, _unwrap(topic), value, key=key, headers=headers, id=id)
+        async with self._getting:
+            return await _tasks.call(send, delay=delay, at=at, every=every, cron=cron, zone=zone)
+
+    async def cancel_send(self, topic: Topic, id: str) -> bool:
+        async with self._getting:
+            return await _tasks.call(self._tx.cancel_send, _unwrap(topic), id)
 
     def ack(self, message: Message) -> None:
         self._tx.ack(message)

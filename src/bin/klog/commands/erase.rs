@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use klog::TopicPartition;
 use klog::error::{Error, Result};
 use klog::format::builder::BatchBuilder;
 use klog::format::names::MAX_NAME_BYTES;
@@ -13,6 +12,7 @@ use klog::io::{FileSystem, RealFs};
 use klog::log::{AppendOptions, Log};
 use klog::manager::{Manager, Pass};
 use klog::store::admin;
+use klog::{Erased, TopicPartition};
 
 use crate::options::args::TopicArgs;
 use crate::options::values;
@@ -36,7 +36,7 @@ Examples:
 /// Print a plan to erase the records with one key from the disk; --apply carries it out.
 ///
 /// Rewrites the segments that hold the key, whatever the cleanup.policy is. Other records keep their offsets. In a store
-/// it includes the topic's dead letters. Replicas, backups and quarantine directories are not reached.
+/// it includes the topic's dead letters and scheduled sends. Replicas, backups and quarantine directories are not reached.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = MANUAL)]
 pub(crate) struct EraseArgs {
@@ -87,7 +87,7 @@ fn erase(args: &EraseArgs) -> Exit {
         None => args.key.clone().unwrap_or_default().into_bytes(),
     };
     let (named, has_deleted) = named_logs(args)?;
-    let scope = with_dead_letters(&args.log.dir.dirs(), &named)?;
+    let scope = with_copies(&args.log.dir.dirs(), &named)?;
     let run = Invocation::without_repairs(&args.log.dir, scope, !args.apply)?;
     memory::allow_batches(args.max_batch_bytes);
     carry_out(&run, |manager, notes| {
@@ -100,9 +100,9 @@ fn erase(args: &EraseArgs) -> Exit {
             lines.extend(erase_from(manager, topic, &key, home, args, notes));
             notes.extend(replicas.map(|replicas| format!("warning: {replicas}; run this on each")));
         }
-        for dead in run.scope.iter().filter(|log| !named.contains(log)) {
-            let erased = erase_dead_letters(manager, dead, &key, args);
-            lines.extend(erased.map_err(|e| e.context(dead)).transpose());
+        for copy in run.scope.iter().filter(|log| !named.contains(log)) {
+            let erased = erase_copies(manager, copy, &named, &key, args);
+            lines.extend(erased.map_err(|e| e.context(copy)).transpose());
         }
         if has_deleted {
             note_deleted(&run, notes);
@@ -174,13 +174,14 @@ fn named_logs(args: &EraseArgs) -> Result<(Vec<TopicPartition>, bool)> {
     Ok((logs.into_iter().collect(), has_deleted))
 }
 
-/// Adds the logs into which a store copies the dead jobs of the `named` ones.
-fn with_dead_letters(dirs: &[PathBuf], named: &[TopicPartition]) -> Result<Vec<TopicPartition>> {
+/// Adds the logs in which a store keeps the dead jobs and the scheduled sends of the `named` ones.
+fn with_copies(dirs: &[PathBuf], named: &[TopicPartition]) -> Result<Vec<TopicPartition>> {
     let mut logs = named.to_vec();
     if store::dir_of(dirs).is_some() {
         let is_copy = |log: &TopicPartition| {
             let source = admin::dead_letter_source(&log.topic);
-            source.is_some_and(|(topic, _)| named.iter().any(|named| *named.topic == *topic))
+            *log.topic == *admin::TIMERS_TOPIC
+                || source.is_some_and(|(topic, _)| named.iter().any(|named| *named.topic == *topic))
         };
         logs.extend(select::partitions(dirs)?.into_iter().filter(is_copy));
         logs.sort();
@@ -248,23 +249,32 @@ fn erase_log(
     args: &EraseArgs,
 ) -> Result<(u64, String)> {
     let erased = manager.erase_key(log, key, args.pass(), Some(args.max_batch_bytes))?;
-    let line = format!(
+    Ok((erased.records, line_of(log, erased)))
+}
+
+fn line_of(log: &Log, erased: Erased) -> String {
+    format!(
         "erase {} records={} segments={}",
         log.partition(),
         erased.records,
         erased.segments
-    );
-    Ok((erased.records, line))
+    )
 }
 
-/// Returns a line only if the key was there. The queue gets no tombstone, which would count as a dead job.
-fn erase_dead_letters(
+/// Returns a line only if the key was there. A dead-letter queue gets no tombstone, which would count as a dead job.
+fn erase_copies(
     manager: &Manager,
-    dead: &TopicPartition,
+    copy: &TopicPartition,
+    named: &[TopicPartition],
     key: &[u8],
     args: &EraseArgs,
 ) -> Result<Option<String>> {
-    let log = manager.log(dead)?;
+    let log = manager.log(copy)?;
+    if *copy.topic == *admin::TIMERS_TOPIC {
+        let topics: Vec<_> = named.iter().map(|log| &*log.topic).collect();
+        let erased = admin::erase_timers(manager, &log, &topics, key, args.pass())?;
+        return Ok((erased.records > 0).then(|| line_of(&log, erased)));
+    }
     // A topic without a kind only has such a name.
     if log.config().kind().is_none() {
         return Ok(None);

@@ -15,6 +15,7 @@ mod dump_log;
 mod erase;
 mod get;
 mod groups;
+mod jobs;
 mod ls;
 mod man;
 mod offsets;
@@ -65,6 +66,7 @@ verbs! {
     Offsets(offsets::OffsetsArgs),
     Transactions(transactions::TransactionsArgs),
     Groups(groups::GroupsArgs),
+    Jobs(jobs::JobsArgs),
     Producers(producers::ProducersArgs),
     Config(config::TopicConfigArgs),
     Retain(retain::RetainArgs),
@@ -113,8 +115,8 @@ pub(crate) const TASKS: [(&str, &[&str]); 8] = [
         ],
     ),
     (
-        "Manage topics and groups",
-        &["config", "groups", "delete-topic"],
+        "Manage topics, groups and jobs",
+        &["config", "groups", "jobs", "delete-topic"],
     ),
     ("Free disk space", &["retain", "clean"]),
     (
@@ -159,8 +161,9 @@ See also:
 /// klog works on the files directly, without a broker or a JVM. Read-only commands take no lock, so a broker may be
 /// running on the directory. Commands that write require the broker to be stopped.
 ///
-/// The directory may also be an application's store, with its queues, histories and tables. `status` and `groups --jobs`
-/// show its jobs. `append`, `config`, `groups`, `delete-records` and `delete-topic` also work while it is open.
+/// The directory may also be an application's store, with its queues, histories and tables. `status` shows what needs
+/// attention there, and `jobs` lists stuck jobs with their errors, and retries or discards them. These, `append`, `config`,
+/// `groups`, `delete-records` and `delete-topic` also work while it is open.
 ///
 /// Results go to standard output. Progress, warnings and errors go to standard error.
 #[derive(Debug, Parser)]

@@ -1,17 +1,17 @@
 //! `klog status`.
 
 use std::collections::BTreeMap;
-use std::io::Write;
+use std::io::{IsTerminal, Write};
 use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Arc;
 
 use klog::inspect::stat::explain_cleaning;
 use klog::inspect::{self, Selection};
-use klog::io::{FileSystem, Holder, RealFs, free_bytes};
+use klog::io::{Clock, FileSystem, Holder, RealFs, SystemClock, free_bytes};
 use klog::log::escape;
-use klog::store::{GroupStatus, TopicStatus};
-use klog::{FindingKind, Log, Manager, Result};
+use klog::store::{GroupStatus, Status, TopicStatus};
+use klog::{FindingKind, Log, Manager, Patience, Result};
 use serde_json::{Value, json};
 
 use crate::options::args::DirArgs;
@@ -20,7 +20,7 @@ use crate::output::{Exit, output_error, progress, tell, terminal, units};
 use crate::read::disk::{DEPTH_MAX, allocated};
 use crate::read::positions::{Position, positions};
 use crate::verb::{Loads, Verb};
-use crate::{memory, store};
+use crate::{attention, memory, store};
 
 const MANUAL: &str = "\
 Examples:
@@ -28,6 +28,8 @@ Examples:
   klog status data --config klog.dir.max.bytes=10MB --json";
 
 /// Show who holds a directory, its space, what keeps its records, and each group's lag (read-only).
+///
+/// For a store it shows what needs attention, before the topics.
 ///
 /// Only a store keeps its size limit in the directory. Pass any other with --config or --properties, like the owner's other manager keys.
 #[derive(Debug, clap::Args)]
@@ -79,7 +81,7 @@ impl Verb for StatusArgs {
         } else {
             config.broker.dir_max_bytes
         };
-        let of_store = store::dir_of(&selection.dirs).map(store::status);
+        let of_store = store::dir_of(&selection.dirs).map(read_store);
         let manager = progress::show("reading", || selection.open(&memory::files(), &config))?;
         let mut findings = manager.report().to_vec();
         config_args::warn(&findings);
@@ -90,7 +92,8 @@ impl Verb for StatusArgs {
             eprintln!("klog: {}: {e}", e.kind());
             code = ExitCode::FAILURE;
         };
-        let of_store = of_store
+        let is_store = of_store.is_some();
+        let (of_store, attention) = of_store
             .and_then(|status| status.map_err(&mut report).ok())
             .unwrap_or_default();
         let logs = manager.logs();
@@ -101,13 +104,23 @@ impl Verb for StatusArgs {
             .chunk_by(|a, b| a.partition.topic == b.partition.topic)
             .map(|of_topic| (&of_topic[0].partition.topic, of_topic))
             .collect();
-        let dirs: Vec<_> = (selection.dirs.iter())
+        let mut dirs: Vec<_> = (selection.dirs.iter())
             .flat_map(|dir| directory(dir, limit).map_err(&mut report))
             .collect();
+        if let Some(section) = dirs.first_mut() {
+            let lines = attention
+                .iter()
+                .map(|finding| format!("attention: {finding}"));
+            section.lines.extend(lines);
+        }
         let mut topics: Vec<_> = logs
             .chunk_by(|a, b| a.partition().topic == b.partition().topic)
             .collect();
         topics.sort_by_cached_key(|logs| std::cmp::Reverse(bytes_of(logs)));
+        // Scripts get these lines whatever the state of the store is.
+        let is_for_person = is_store && !self.json && std::io::stdout().is_terminal();
+        let explains_limit =
+            limit.is_some() && (!is_for_person || attention::is_nearly_full(&of_store));
         let describe = |logs: &[Arc<Log>]| {
             let positions = by_topic
                 .get(&logs[0].partition().topic)
@@ -117,7 +130,7 @@ impl Verb for StatusArgs {
                 .topics
                 .iter()
                 .find(|topic| *topic.name == *logs[0].partition().topic);
-            topic(&manager, logs, positions, declared, limit.is_some()).map_err(&mut report)
+            topic(&manager, logs, positions, declared, explains_limit).map_err(&mut report)
         };
         let topics: Vec<_> = topics.into_iter().flat_map(describe).collect();
         let text = if self.json {
@@ -126,7 +139,11 @@ impl Verb for StatusArgs {
                     .map(|section| section.json)
                     .collect::<Value>()
             });
-            json!({"dirs": dirs, "topics": topics}).to_string()
+            let mut object = json!({"dirs": dirs, "topics": topics});
+            if is_store {
+                object["attention"] = attention.into();
+            }
+            object.to_string()
         } else {
             let sections = dirs
                 .iter()
@@ -137,6 +154,14 @@ impl Verb for StatusArgs {
         writeln!(terminal::stdout(), "{text}").map_err(|e| output_error(&e))?;
         Ok(code)
     }
+}
+
+/// The status of a store, and what needs attention in it.
+fn read_store(dir: &Path) -> Result<(Status, Vec<String>)> {
+    let store = store::open_read_only(dir)?;
+    let status = store.status(&Patience::ENDLESS)?;
+    let findings = attention::findings(&store, &status, SystemClock.now().0);
+    Ok((status, findings))
 }
 
 fn bytes_of(logs: &[Arc<Log>]) -> u64 {

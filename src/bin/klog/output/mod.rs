@@ -4,6 +4,7 @@
 #[macro_use]
 pub(crate) mod terminal;
 
+mod columns;
 mod failure;
 pub(crate) mod findings;
 pub(crate) mod progress;
@@ -11,5 +12,6 @@ pub(crate) mod units;
 pub(crate) mod verdict;
 pub(crate) mod warnings;
 
+pub(crate) use columns::write_columns;
 pub(crate) use failure::{Exit, Failure, output_error, until_pipe_closes};
 pub(crate) use findings::{tell, tell_done};

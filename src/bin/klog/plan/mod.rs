@@ -37,6 +37,12 @@ pub(crate) fn invocation(
 }
 
 pub(crate) fn check_not_internal(topic: &str) -> Result<()> {
+    if topic == klog::store::admin::TIMERS_TOPIC {
+        let text = format!(
+            "{topic} holds a store's scheduled sends; discard them with `klog jobs`, or erase a key from their topic"
+        );
+        return Err(Error::new(ErrorKind::InvalidTopic, text));
+    }
     if INTERNAL_TOPICS.contains(&topic) {
         let text = format!(
             "{topic} holds the state of groups or transactions, which removing records would corrupt; \

@@ -18,7 +18,7 @@ use crate::store::{Nack, Retries};
 
 /// The consumers of a queue must store their results before they free anything. So a queue leaves as much space as it takes, up to
 /// an eighth of the limit. A full queue thus cannot lock out other topics, nor an empty queue that it feeds. A handler's send
-/// leaves half as much, because its job frees space too.
+/// leaves half as much, because its job frees space too. Timers leave as much as a queue, for the sends that they make.
 pub(super) fn leave_space_for_consumers(
     target @ Target { topic, .. }: &Target<'_>,
     share: Share,
@@ -26,7 +26,7 @@ pub(super) fn leave_space_for_consumers(
     let log = &topic.logs[0];
     let Some(budget) = log
         .budget()
-        .filter(|_| topic.kind() == Some(TopicKind::Queue))
+        .filter(|_| topic.kind() == Some(TopicKind::Queue) || topic.has_timers())
     else {
         return Ok(());
     };
@@ -47,7 +47,7 @@ pub(super) fn leave_space_for_consumers(
             Err(_) if topic.bytes() / divisor < margin => {}
             Err(e)
                 if e.kind() == ErrorKind::LogFull
-                    && topic.logs.iter().any(|log| is_temporary(log)) =>
+                    && (topic.has_timers() || topic.logs.iter().any(|log| is_temporary(log))) =>
             {
                 return Err(e);
             }

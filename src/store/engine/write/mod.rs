@@ -2,6 +2,7 @@
 
 mod batches;
 mod full;
+mod own;
 mod together;
 
 use std::cell::RefCell;
@@ -13,7 +14,7 @@ use super::group::{Finishing, Group, Scope, not_held};
 use super::quota::{self, Claim, Share};
 use super::receipts::Recorder;
 use super::subscribe::{scope_of, topic_of};
-use super::{Parts, Session, read, views};
+use super::{Parts, Session, read, timers, views};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::builder::BatchBuilder;
 use crate::io::Stopwatch;
@@ -26,6 +27,7 @@ use crate::types::Offset;
 
 use batches::{Chunk, Target, chunks_of};
 use full::{leave_space_for_consumers, should_wait};
+pub(super) use own::{Growth, check_sendable, store_own};
 pub(super) use together::TransactionQueue;
 
 const KEPT_BUILDER_BYTES: usize = 256 << 10;
@@ -59,15 +61,23 @@ pub(super) fn write(
     call: Call<'_>,
     recorder: Option<&Arc<Recorder>>,
 ) -> Result<Reply> {
-    let is_plain_send =
-        write.sends.len() == 1 && write.conditions.is_empty() && write.acks.is_empty();
+    let is_plain_send = write.sends.len() == 1
+        && write.conditions.is_empty()
+        && write.acks.is_empty()
+        && write.timers.is_empty();
+    let timers = timers::prepare(parts, &write.timers)?;
     let defers = session.defers_sync && is_plain_send;
     let mut targets = Vec::new();
     let mut count = 0;
     for (name, records) in &write.sends {
         let topic = parts.catalog.topic(name)?;
+        check_not_own(&topic)?;
         targets.push(Target::new(topic, (count..).zip(records), defers)?);
         count += records.len();
+    }
+    if let Some(timers) = timers.as_ref().filter(|timers| !timers.records.is_empty()) {
+        let records = (count..).zip(&timers.records);
+        targets.push(Target::new(Arc::clone(&timers.topic), records, false)?);
     }
     let plan = Plan {
         parts,
@@ -179,17 +189,9 @@ impl Plan<'_> {
     /// Wakes whoever waits for the write, and returns its reply.
     fn report_stored(&self, positions: Vec<Position>) -> Result<Reply> {
         let parts = self.parts;
-        for target in &self.targets {
-            target.topic.signal.wake();
-        }
-        if !self.write.acks.is_empty() || self.targets.iter().any(|target| target.only_deletes) {
+        note_stored(parts, &self.targets);
+        if !self.write.acks.is_empty() {
             parts.upkeep.space_changed();
-        }
-        if parts
-            .upkeep
-            .note_written(self.targets.iter().map(Target::bytes).sum())
-        {
-            parts.manager.checkpoint_soon();
         }
         let is_deferred = self.session.defers_sync && self.call.wants_view;
         let Some((topic, chunk)) = self.only_batch().filter(|_| is_deferred) else {
@@ -209,7 +211,9 @@ impl Plan<'_> {
             &self.write.acks[..],
             &self.write.conditions[..],
         ) {
-            ([Target { topic, chunks, .. }], [], []) if chunks.len() == 1 => {
+            ([Target { topic, chunks, .. }], [], [])
+                if chunks.len() == 1 && self.write.timers.is_empty() =>
+            {
                 Some((topic, &chunks[0]))
             }
             _ => None,
@@ -320,7 +324,11 @@ impl Plan<'_> {
         let mut positions = vec![unknown; count];
         for (item, (log, chunk)) in chunks_of(&self.targets).enumerate() {
             let first = first_offset(item);
-            for (delta, (index, _)) in (0..).zip(&chunk.records) {
+            // The records of timers come last, and have no positions.
+            for (delta, (index, _)) in (0..)
+                .zip(&chunk.records)
+                .filter(|(_, (index, _))| *index < count)
+            {
                 positions[*index] = Position {
                     partition: log.partition().partition,
                     offset: first + delta,
@@ -328,6 +336,33 @@ impl Plan<'_> {
             }
         }
         positions
+    }
+}
+
+fn check_not_own(topic: &Topic) -> Result<()> {
+    if topic.has_timers() {
+        let text = format!(
+            "{} is internal to the store; send to one of your topics",
+            topic.name
+        );
+        return Err(Error::new(ErrorKind::InvalidTopic, text));
+    }
+    Ok(())
+}
+
+/// Wakes the readers of a stored write, and whoever waits for the space that it frees.
+fn note_stored(parts: &Parts, targets: &[Target<'_>]) {
+    for target in targets {
+        target.topic.signal.wake();
+    }
+    if targets.iter().any(|target| target.only_deletes) {
+        parts.upkeep.space_changed();
+    }
+    if parts
+        .upkeep
+        .note_written(targets.iter().map(Target::bytes).sum())
+    {
+        parts.manager.checkpoint_soon();
     }
 }
 

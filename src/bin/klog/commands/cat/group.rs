@@ -55,11 +55,19 @@ pub(super) fn add_to_queue(dir: &Path, log: &Log, group: &str) {
 
 /// Refuses to undo the work of a group's workers.
 pub(super) fn check_nothing_repeats(manager: &Manager, log: &Log, group: &str) -> Result<()> {
+    let source = admin::dead_letter_source(&log.partition().topic);
+    if source.is_some_and(|(_, own)| own == group) && log.config().kind().is_some() {
+        return Err(Error::invalid_argument(format!(
+            "a commit of `cat` in {} would drop the dead and requeued jobs of group {}; omit --group, or use `klog jobs`",
+            log.partition(),
+            escape(group)
+        )));
+    }
     match admin::finished_ahead(manager, log, group)? {
         0 => Ok(()),
         finished => Err(Error::invalid_argument(format!(
             "the workers of group {} have finished {finished} of the records after its offset in {}, and a commit of `cat` would \
-             run those again; look with --no-commit, or skip jobs with `klog groups --reset-offsets --shift-by N`",
+             run those again; look with --no-commit, or skip jobs with `klog jobs --discard`",
             escape(group),
             log.partition()
         ))),

@@ -329,8 +329,9 @@ impl<W: Write> Printer<W> {
                         .commit(&mut reader.group, record.offset, true)
                         .map(|()| true);
                 }
-                let is_wanted =
-                    reader.range.has_time(record.timestamp) && self.filter.wants(&record);
+                let is_wanted = reader.range.has_time(record.timestamp)
+                    && !reader.range.requeued.is_amid_dead(record.offset)
+                    && self.filter.wants(&record);
                 let Some(batch) = records.batch_of(i).filter(|_| is_wanted) else {
                     continue;
                 };

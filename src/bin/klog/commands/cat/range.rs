@@ -24,6 +24,7 @@ pub(crate) struct Range {
     pub(crate) upto: Offset,
     since: Option<TimestampMs>,
     until: Option<TimestampMs>,
+    pub(crate) requeued: admin::Requeued,
 }
 
 impl Range {
@@ -42,6 +43,7 @@ impl Range {
             upto,
             since: time(args.from),
             until: args.to.and_then(time),
+            requeued: admin::Requeued::default(),
         })
     }
 
@@ -60,7 +62,8 @@ impl Range {
 
     /// Leaves out the dead letters that were put back, as a subscription does.
     pub(crate) fn skip_requeued(&mut self, manager: &Manager, log: &Log) -> Result<()> {
-        let first = admin::earliest_offset(manager, log)?.min(log.end_offset());
+        self.requeued = admin::Requeued::of(manager, log)?;
+        let first = self.requeued.first_dead().min(log.end_offset());
         if self.from < first {
             eprintln!(
                 "klog: {}: offsets {from}..{first} were requeued or discarded; --from {from} prints them",

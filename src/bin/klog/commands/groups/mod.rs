@@ -19,7 +19,7 @@ use crate::memory;
 use crate::options::args::DirArgs;
 use crate::options::config_args;
 use crate::output::warnings::{Topics, Warnings};
-use crate::output::{Exit, output_error, progress, tell};
+use crate::output::{Exit, output_error, progress, tell, write_columns};
 use crate::verb::{Loads, Verb};
 
 const MANUAL: &str = "\
@@ -143,23 +143,4 @@ fn write_table(out: &mut dyn Write, rows: &[GroupOffset]) -> std::io::Result<()>
         ]
     };
     write_columns(out, header, &rows.iter().map(cells))
-}
-
-fn write_columns(
-    out: &mut dyn Write,
-    header: [&str; 6],
-    rows: &(impl Iterator<Item = [String; 6]> + Clone),
-) -> std::io::Result<()> {
-    let lines = || std::iter::once(header.map(String::from)).chain(rows.clone());
-    // One very long name must not widen every row.
-    let widths = lines().fold([0; 5], |widths, line| {
-        std::array::from_fn(|column| widths[column].max(line[column].chars().count()).min(80))
-    });
-    for [cells @ .., lag] in lines() {
-        for (cell, width) in cells.iter().zip(widths) {
-            write!(out, "{cell:width$} ")?;
-        }
-        writeln!(out, "{lag}")?;
-    }
-    Ok(())
 }

@@ -11,7 +11,7 @@ use klog::log::Log;
 use klog::types::{Offset, ProducerId, TimestampMs, TopicPartition};
 
 use super::gather::ROWS_MAX;
-use super::html::{Table, cell};
+use super::html::{Table, cell, section};
 use crate::output::units;
 use crate::read::transactions;
 use crate::{memory, select};
@@ -144,14 +144,4 @@ impl Clients {
             self.open_count,
         )
     }
-}
-
-fn section(id: &str, title: &str, text: &str, mut table: Table, rows: usize) -> String {
-    if rows > ROWS_MAX {
-        table.rest(&format!("and {} more", rows - ROWS_MAX));
-    }
-    format!(
-        "<section id=\"{id}\"><h2>{title}</h2>\n<p>{text}</p>\n{}</section>\n",
-        table.end()
-    )
 }

@@ -3,6 +3,8 @@
 
 use std::fmt::{self, Display, Write as _};
 
+use super::gather::ROWS_MAX;
+
 /// Text to be shown as it is.
 pub(crate) struct Text<'a>(pub(crate) &'a str);
 
@@ -78,6 +80,17 @@ impl Table {
         self.out.push_str("</tbody></table></div>\n");
         self.out
     }
+}
+
+/// A section with a table of the first of its `rows`. `text` is HTML.
+pub(crate) fn section(id: &str, title: &str, text: &str, mut table: Table, rows: usize) -> String {
+    if rows > ROWS_MAX {
+        table.rest(&format!("and {} more", rows - ROWS_MAX));
+    }
+    format!(
+        "<section id=\"{id}\"><h2>{title}</h2>\n<p>{text}</p>\n{}</section>\n",
+        table.end()
+    )
 }
 
 /// Escaped text as a cell.

@@ -13,6 +13,7 @@ mod page;
 mod plot;
 mod scale;
 mod sections;
+mod store;
 
 use std::path::PathBuf;
 
@@ -29,6 +30,7 @@ use clients::Clients;
 use gather::Gathered;
 use output::Target;
 use page::Content;
+use store::StoreFacts;
 
 const MANUAL: &str = "\
 Examples:
@@ -39,7 +41,8 @@ Examples:
 /// Write the output of `stat` as an HTML page with charts (read-only).
 ///
 /// The page is self-contained and has no scripts. It shows the largest logs and totals for the rest. Name a
-/// partition for a page about that log alone.
+/// partition for a page about that log alone. The page of a whole store starts with its space, its jobs, their commonest
+/// errors and its schedules.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = MANUAL)]
 pub(crate) struct ReportArgs {
@@ -94,7 +97,11 @@ fn report(args: &ReportArgs) -> Exit {
             .then(|| selection.disk_use(&*fs))
             .transpose()?;
         let verdict = args.verify.then(|| selection.verify(&*fs)).transpose()?;
+        let store_dir = crate::store::dir_of(&selection.dirs).filter(|_| args.name.is_none());
         let content = Content {
+            store: store_dir
+                .map(|dir| StoreFacts::read(dir, now.0))
+                .transpose()?,
             dir: dir.display().to_string(),
             only: args.name.as_ref().map(|name| name.text.clone()),
             clients,

@@ -11,6 +11,7 @@ use klog::types::TimestampMs;
 use super::clients::Clients;
 use super::gather::Gathered;
 use super::html::Text;
+use super::store::StoreFacts;
 use super::{charts, details, plot, sections};
 use crate::output::units;
 
@@ -26,6 +27,7 @@ pub(crate) struct Content {
     pub(crate) only: Option<String>,
     pub(crate) now: TimestampMs,
     pub(crate) gathered: Gathered,
+    pub(crate) store: Option<StoreFacts>,
     pub(crate) clients: Clients,
     pub(crate) disk: Option<BTreeMap<FileUse, Taken>>,
     pub(crate) verdict: Option<Verdict>,
@@ -51,11 +53,17 @@ pub(crate) fn render(content: &Content, findings: &[Finding]) -> String {
     );
     let _ = write!(
         out,
-        "<header><h1>Kafka logs <code>{}</code></h1>\n<p>As of {}, by klog {}. Times are UTC, sizes in powers of 1024.</p></header>\n<main>\n",
+        "<header><h1>{} <code>{}</code></h1>\n<p>As of {}, by klog {}. Times are UTC, sizes in powers of 1024.</p></header>\n<main>\n",
+        if content.store.is_some() {
+            "Store"
+        } else {
+            "Kafka logs"
+        },
         Text(&what),
         Text(&units::time(content.now.0)),
         env!("CARGO_PKG_VERSION")
     );
+    out.extend(content.store.iter().map(StoreFacts::sections));
     out.push_str(&glance(content, findings));
     let gathered = &content.gathered;
     if gathered.logs > 0 {

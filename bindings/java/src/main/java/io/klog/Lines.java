@@ -1,6 +1,7 @@
 package io.klog;
 
 import java.util.ArrayList;
+import java.util.Arrays;
 import java.util.List;
 
 /** The texts that klog gives: lines of fields with tabs between, in which tab, LF and backslash are \t, \n and \\. */
@@ -10,12 +11,21 @@ final class Lines {
 
     /** The fields of each line; a field "-" is empty. */
     static List<String[]> of(String text) {
+        List<String[]> lines = verbatim(text);
+        for (String[] fields : lines) {
+            Arrays.asList(fields).replaceAll(field -> field.equals("-") ? "" : field);
+        }
+        return lines;
+    }
+
+    /** As {@link #of}, and keeps a field "-". */
+    static List<String[]> verbatim(String text) {
         List<String[]> lines = new ArrayList<>();
         int from = 0;
         for (int end = text.indexOf('\n'); end >= 0; end = text.indexOf('\n', from)) {
             String[] fields = text.substring(from, end).split("\t", -1);
             for (int i = 0; i < fields.length; i++) {
-                fields[i] = fields[i].equals("-") ? "" : unescaped(fields[i]);
+                fields[i] = unescaped(fields[i]);
             }
             lines.add(fields);
             from = end + 1;

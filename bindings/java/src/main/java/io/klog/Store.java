@@ -179,7 +179,7 @@ public final class Store implements AutoCloseable {
                 Library.calls().storeMetrics(handle.id, call, buffer, capacity, needed, frame.error()));
     }
 
-    private static String text(Duration timeout, BiFunction<Frame, Long, Frame.TextCall> call) {
+    static String text(Duration timeout, BiFunction<Frame, Long, Frame.TextCall> call) {
         Frame frame = Frame.take();
         try {
             return frame.read(call.apply(frame, StoreCall.in(frame, timeout)));

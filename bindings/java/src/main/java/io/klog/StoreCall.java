@@ -84,6 +84,14 @@ interface StoreCall {
         return duration.plusNanos(999_999).toMillis();
     }
 
+    /** Writes a text that the library reads up to its NUL. */
+    static long terminated(Frame frame, String text) {
+        if (text != null && text.indexOf('\0') >= 0) {
+            throw new IllegalArgumentException("the text \"" + text + "\" must not contain NUL");
+        }
+        return frame.put(text);
+    }
+
     static byte[] utf8(String text) {
         return text == null ? null : text.getBytes(StandardCharsets.UTF_8);
     }

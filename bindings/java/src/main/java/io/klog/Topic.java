@@ -104,6 +104,75 @@ public final class Topic {
     }
 
     /**
+     * Durably stores a send that the store makes later, exactly once and never early, or a schedule that repeats it. Declare a
+     * schedule at each start: it keeps its next time unless its rule has changed. It waits and fails as a send does.
+     *
+     * @param key chooses the partition; may be null except in a table
+     * @param value in a table, null deletes the key
+     * @param when its time, or the rule of a schedule
+     * @param id replaces the pending send of this id; may be null except for a schedule
+     * @return whether a send of this id was pending
+     * @throws InterruptedException if the thread is interrupted
+     */
+    public boolean sendLater(byte[] key, byte[] value, When when, String id) throws InterruptedException {
+        return sendLater(RecordBatchBuilder.of(key, value), when, id, null);
+    }
+
+    /**
+     * As {@link #sendLater(byte[], byte[], When, String)}, for text in UTF-8.
+     *
+     * @param key chooses the partition; may be null except in a table
+     * @param value in a table, null deletes the key
+     * @param when its time, or the rule of a schedule
+     * @param id replaces the pending send of this id; may be null except for a schedule
+     * @return whether a send of this id was pending
+     * @throws InterruptedException if the thread is interrupted
+     */
+    public boolean sendLater(String key, String value, When when, String id) throws InterruptedException {
+        return sendLater(StoreCall.utf8(key), StoreCall.utf8(value), when, id);
+    }
+
+    /**
+     * As {@link #sendLater(byte[], byte[], When, String)}, with headers and a limit on the wait for space.
+     *
+     * @param record one record without a timestamp
+     * @param when its time, or the rule of a schedule
+     * @param id replaces the pending send of this id; may be null except for a schedule
+     * @param timeout null for no limit
+     * @return whether a send of this id was pending
+     * @throws InterruptedException if the thread is interrupted
+     */
+    public boolean sendLater(RecordBatchBuilder record, When when, String id, Duration timeout) throws InterruptedException {
+        return store.events.write(Deadline.in(timeout), (calls, frame, call) -> calls.storeSendLaterPacked(store.handle.id,
+                frame.put(name), frame.length(), record.packed(frame), record.sizeInBytes(), when.in(frame, id), call, frame.number(),
+                frame.error()), frame -> frame.numberInt() != 0);
+    }
+
+    /**
+     * Durably cancels a send for later, or a schedule.
+     *
+     * @param id its id
+     * @return false if none of this id is pending: it is too late
+     * @throws InterruptedException if the thread is interrupted
+     */
+    public boolean cancelSend(String id) throws InterruptedException {
+        return cancelSend(id, null);
+    }
+
+    /**
+     * As {@link #cancelSend(String)}, with a timeout.
+     *
+     * @param id its id
+     * @param timeout null for no limit
+     * @return false if none of this id is pending: it is too late
+     * @throws InterruptedException if the thread is interrupted
+     */
+    public boolean cancelSend(String id, Duration timeout) throws InterruptedException {
+        return store.events.write(Deadline.in(timeout), (calls, frame, call) -> calls.storeCancelSend(store.handle.id, frame.put(name),
+                frame.length(), frame.put(id), frame.length(), call, frame.number(), frame.error()), frame -> frame.numberInt() != 0);
+    }
+
+    /**
      * Returns the latest record of a key in a table or a history.
      *
      * @param key the key
@@ -295,6 +364,145 @@ public final class Topic {
     public void deleteGroup(String group, Duration timeout) {
         Call.run((calls, frame) -> calls.storeDeleteGroup(store.handle.id, frame.put(name), frame.length(), frame.put(group),
                 frame.length(), StoreCall.in(frame, timeout), frame.error()));
+    }
+
+    /**
+     * Lists a page of jobs.
+     *
+     * @param filter selects them
+     * @param after null, or the {@link JobPage#next} of the previous page
+     * @param limit the most jobs
+     * @return the page
+     */
+    public JobPage listJobs(JobFilter filter, String after, int limit) {
+        return listJobs(filter, after, limit, null);
+    }
+
+    /**
+     * As {@link #listJobs(JobFilter, String, int)}, with a timeout.
+     *
+     * @param filter selects them
+     * @param after null, or the {@link JobPage#next} of the previous page
+     * @param limit the most jobs
+     * @param timeout limits the wait for the owner process; null for 30 seconds
+     * @return the page
+     */
+    public JobPage listJobs(JobFilter filter, String after, int limit, Duration timeout) {
+        return new JobPage(Store.text(timeout, (frame, call) -> {
+            long selected = filter.in(frame);
+            return (buffer, capacity, needed) -> Library.calls().storeListJobs(store.handle.id, frame.put(name), frame.length(),
+                    selected, StoreCall.terminated(frame, after), Math.max(limit, 0), call, buffer, capacity, needed, frame.error());
+        }));
+    }
+
+    /**
+     * Durably makes the selected jobs due now. A scheduled send is made, a delayed job stops waiting, and a dead one gets new
+     * attempts. A schedule is affected only by its id, and a running job by its id or state.
+     *
+     * @param filter needs a state, a key or an id
+     * @return their number
+     */
+    public long retryJobs(JobFilter filter) {
+        return retryJobs(filter, null);
+    }
+
+    /**
+     * As {@link #retryJobs(JobFilter)}, with a timeout.
+     *
+     * @param filter needs a state, a key or an id
+     * @param timeout limits the wait for the owner process; null for 30 seconds
+     * @return their number
+     */
+    public long retryJobs(JobFilter filter, Duration timeout) {
+        return Call.number((calls, frame) -> calls.storeRetryJobs(store.handle.id, frame.put(name), frame.length(),
+                filter.in(frame), StoreCall.in(frame, timeout), frame.number(), frame.error()));
+    }
+
+    /**
+     * Durably finishes jobs without running them. It selects them as {@link #retryJobs(JobFilter)} does, and also waiting ones.
+     *
+     * @param filter needs a state, a key or an id
+     * @return their number
+     */
+    public long discardJobs(JobFilter filter) {
+        return discardJobs(filter, null);
+    }
+
+    /**
+     * As {@link #discardJobs(JobFilter)}, with a timeout.
+     *
+     * @param filter needs a state, a key or an id
+     * @param timeout limits the wait for the owner process; null for 30 seconds
+     * @return their number
+     */
+    public long discardJobs(JobFilter filter, Duration timeout) {
+        return Call.number((calls, frame) -> calls.storeDiscardJobs(store.handle.id, frame.put(name), frame.length(),
+                filter.in(frame), StoreCall.in(frame, timeout), frame.number(), frame.error()));
+    }
+
+    /**
+     * Durably stops the deliveries to a group. Its members can still answer the records that they have.
+     *
+     * @param group the group
+     */
+    public void pauseGroup(String group) {
+        pauseGroup(group, null);
+    }
+
+    /**
+     * As {@link #pauseGroup(String)}, with a timeout.
+     *
+     * @param group the group
+     * @param timeout limits the wait for the owner process; null for 30 seconds
+     */
+    public void pauseGroup(String group, Duration timeout) {
+        setPaused(group, 1, timeout);
+    }
+
+    /**
+     * Undoes {@link #pauseGroup(String)}.
+     *
+     * @param group the group
+     */
+    public void resumeGroup(String group) {
+        resumeGroup(group, null);
+    }
+
+    /**
+     * As {@link #resumeGroup(String)}, with a timeout.
+     *
+     * @param group the group
+     * @param timeout limits the wait for the owner process; null for 30 seconds
+     */
+    public void resumeGroup(String group, Duration timeout) {
+        setPaused(group, 0, timeout);
+    }
+
+    private void setPaused(String group, int paused, Duration timeout) {
+        Call.run((calls, frame) -> calls.storePauseGroup(store.handle.id, frame.put(name), frame.length(), frame.put(group),
+                frame.length(), paused, StoreCall.in(frame, timeout), frame.error()));
+    }
+
+    /**
+     * Renames a group that has no members, with its offsets, jobs and dead letters. After a crash, repeat the call.
+     *
+     * @param group the group
+     * @param to its new name
+     */
+    public void renameGroup(String group, String to) {
+        renameGroup(group, to, null);
+    }
+
+    /**
+     * As {@link #renameGroup(String, String)}, with a timeout.
+     *
+     * @param group the group
+     * @param to its new name
+     * @param timeout limits the wait for the owner process; null for 30 seconds
+     */
+    public void renameGroup(String group, String to, Duration timeout) {
+        Call.run((calls, frame) -> calls.storeRenameGroup(store.handle.id, frame.put(name), frame.length(), frame.put(group),
+                frame.length(), frame.put(to), frame.length(), StoreCall.in(frame, timeout), frame.error()));
     }
 
     @Override

@@ -127,6 +127,62 @@ public final class Tx {
     }
 
     /**
+     * As {@link Topic#sendLater(byte[], byte[], When, String)}. If the result no longer holds at the commit, the body runs again.
+     *
+     * @param topic its topic
+     * @param key chooses the partition; may be null except in a table
+     * @param value in a table, null deletes the key
+     * @param when its time, or the rule of a schedule
+     * @param sendId replaces the pending send of this id; may be null except for a schedule
+     * @return whether a send of this id was pending
+     */
+    public boolean sendLater(Topic topic, byte[] key, byte[] value, When when, String sendId) {
+        return sendLater(topic, RecordBatchBuilder.of(key, value), when, sendId);
+    }
+
+    /**
+     * As {@link #sendLater(Topic, byte[], byte[], When, String)}, for text in UTF-8.
+     *
+     * @param topic its topic
+     * @param key chooses the partition; may be null except in a table
+     * @param value in a table, null deletes the key
+     * @param when its time, or the rule of a schedule
+     * @param sendId replaces the pending send of this id; may be null except for a schedule
+     * @return whether a send of this id was pending
+     */
+    public boolean sendLater(Topic topic, String key, String value, When when, String sendId) {
+        return sendLater(topic, StoreCall.utf8(key), StoreCall.utf8(value), when, sendId);
+    }
+
+    /**
+     * As {@link #sendLater(Topic, byte[], byte[], When, String)}, with headers.
+     *
+     * @param topic its topic
+     * @param record one record without a timestamp
+     * @param when its time, or the rule of a schedule
+     * @param sendId replaces the pending send of this id; may be null except for a schedule
+     * @return whether a send of this id was pending
+     */
+    public boolean sendLater(Topic topic, RecordBatchBuilder record, When when, String sendId) {
+        checkSame(topic.store);
+        return Call.number((calls, frame) -> calls.txnSendLaterPacked(id, frame.put(topic.name()), frame.length(), record.packed(frame),
+                record.sizeInBytes(), when.in(frame, sendId), StoreCall.in(frame, deadline), frame.number(), frame.error())) != 0;
+    }
+
+    /**
+     * As {@link Topic#cancelSend(String)}. If the send is made before the commit, the body runs again.
+     *
+     * @param topic its topic
+     * @param sendId its id
+     * @return false if none of this id is pending: it is too late
+     */
+    public boolean cancelSend(Topic topic, String sendId) {
+        checkSame(topic.store);
+        return Call.number((calls, frame) -> calls.txnCancelSend(id, frame.put(topic.name()), frame.length(), frame.put(sendId),
+                frame.length(), StoreCall.in(frame, deadline), frame.number(), frame.error())) != 0;
+    }
+
+    /**
      * Adds an acknowledgement. The update throws {@link io.klog.errors.NotHeldException} if the record is finished or no longer
      * held.
      *

@@ -1,0 +1,152 @@
+//! Turns the timer changes of a write into records of the timers' topic.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering::SeqCst;
+
+use super::claims::Claim;
+use super::index::Reading;
+use super::{Book, Pending, timer_record};
+use crate::config::{ConfigSet, TopicKind};
+use crate::error::{Error, ErrorKind, Result};
+use crate::format::timer::{self, TOPIC};
+use crate::store::engine::Parts;
+use crate::store::engine::catalog::Topic;
+use crate::store::engine::declare::{ANY_RECORD_BYTES, create_own};
+use crate::store::engine::write::check_sendable;
+use crate::store::protocol::{TimerAction, TimerChange, random_id};
+use crate::store::{Message, When};
+
+const ID_BYTES_MAX: usize = 512;
+
+/// What a write adds to the timers' topic. Nobody else changes those timers until it is dropped.
+pub(in crate::store::engine) struct Prepared<'a> {
+    pub(in crate::store::engine) topic: Arc<Topic>,
+    pub(in crate::store::engine) records: Vec<Message>,
+    _claim: Claim<'a>,
+}
+
+/// Returns `None` if there is nothing to store. Fails with KEY_MISMATCH if a timer is not as the caller has found it.
+pub(in crate::store::engine) fn prepare<'a>(
+    parts: &'a Parts,
+    changes: &[TimerChange],
+) -> Result<Option<Prepared<'a>>> {
+    if changes.is_empty() {
+        return Ok(None);
+    }
+    let now_ms = parts.manager.clock().now().0;
+    let mut sets_any = false;
+    for change in changes {
+        change.id.as_deref().map_or(Ok(()), check_id)?;
+        if let TimerAction::Set(when, record) = &change.action {
+            check_send(parts, change, when, record)?;
+            parts.timers.calendar.first(when, now_ms)?;
+            sets_any = true;
+        }
+    }
+    let book = match Book::find(parts)? {
+        Some(book) => book,
+        None if sets_any => create(parts)?,
+        None => {
+            let mut all = changes.iter();
+            return all
+                .try_for_each(|change| check_found(change, false))
+                .map(|()| None);
+        }
+    };
+    let mut keys = Vec::with_capacity(changes.len());
+    for change in changes {
+        keys.push(match &change.id {
+            Some(id) => timer::write_key(&change.topic, id),
+            None => timer::write_key(&change.topic, &new_id()?),
+        });
+    }
+    let timers = &parts.timers;
+    let claim = timers
+        .claims
+        .all(keys.iter().map(|key| timers.hash(key)).collect());
+    let mut records = Vec::new();
+    for (change, key) in changes.iter().zip(keys) {
+        records.extend(record_for(&book, change, key)?);
+    }
+    Ok(Some(Prepared {
+        topic: book.topic,
+        records,
+        _claim: claim,
+    }))
+}
+
+fn record_for(book: &Book<'_>, change: &TimerChange, key: Vec<u8>) -> Result<Option<Message>> {
+    // A send without an id does not wait for the index to load.
+    let earlier = match &change.id {
+        Some(id) => Reading::new(book).find(&change.topic, id)?,
+        None => None,
+    };
+    check_found(change, earlier.is_some())?;
+    let (when, record) = match &change.action {
+        TimerAction::Keep => return Ok(None),
+        TimerAction::Cancel => return Ok(earlier.map(|_| Message::tombstone(key))),
+        TimerAction::Set(when, record) => (when, record),
+    };
+    let has_same_rule = |earlier: &Pending| when.is_schedule() && earlier.when == *when;
+    let due_ms = match earlier.filter(has_same_rule) {
+        Some(earlier) if earlier.record == *record => return Ok(None),
+        Some(earlier) if !super::is_misdated(when, earlier.set_ms, book.now_ms()) => earlier.due_ms,
+        _ => book.parts.timers.calendar.first(when, book.now_ms())?,
+    };
+    Ok(Some(timer_record(key, when, due_ms, record)))
+}
+
+fn check_found(change: &TimerChange, is_pending: bool) -> Result<()> {
+    if change
+        .was_pending
+        .is_none_or(|was_pending| was_pending == is_pending)
+    {
+        return Ok(());
+    }
+    let text = format!(
+        "the send {} to topic {} was made, set or cancelled after the transaction looked at it",
+        change.id.as_deref().unwrap_or_default(),
+        change.topic
+    );
+    Err(Error::new(ErrorKind::KeyMismatch, text))
+}
+
+pub(super) fn check_id(id: &str) -> Result<()> {
+    if (1..=ID_BYTES_MAX).contains(&id.len()) && !id.contains(char::is_control) {
+        return Ok(());
+    }
+    Err(Error::invalid_argument(format!(
+        "invalid id {id:.80?}: use 1 to {ID_BYTES_MAX} bytes without control characters"
+    )))
+}
+
+fn check_send(parts: &Parts, change: &TimerChange, when: &When, record: &Message) -> Result<()> {
+    if when.is_schedule() && change.id.is_none() {
+        return Err(Error::invalid_argument(
+            "a schedule needs an id, so that the next start does not add it again",
+        ));
+    }
+    if record.timestamp.is_some() {
+        return Err(Error::invalid_argument(
+            "a send for later gets the time at which it is made as its timestamp; omit the timestamp",
+        ));
+    }
+    check_sendable(parts.catalog.topic(&change.topic)?, record)
+}
+
+/// 124 random bits.
+fn new_id() -> Result<String> {
+    Ok(format!("{:016x}{:016x}", random_id()?, random_id()?))
+}
+
+fn create(parts: &Parts) -> Result<Book<'_>> {
+    let _no_change = parts.catalog.block_changes();
+    let mut set = ConfigSet::topic();
+    set.set("max.message.bytes", ANY_RECORD_BYTES)?;
+    // Only the index reads tombstones, and it copes without them.
+    set.set("delete.retention.ms", "0")?;
+    let topic = create_own(parts, TOPIC, TopicKind::Table, &set)?;
+    parts.timers.is_in_use.store(true, SeqCst);
+    parts.upkeep.ring();
+    Ok(Book { parts, topic })
+}

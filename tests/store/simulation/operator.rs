@@ -1,0 +1,103 @@
+//! The steps of an operator: retrying or discarding one job, and pausing or renaming the workers' group.
+
+use klog::ErrorKind;
+use klog::store::JobFilter;
+
+use super::Run;
+use super::calls::Call;
+use super::model::{Ack, DEAD, Finished};
+use super::world::PROCESSES;
+use crate::setup::*;
+
+impl Run {
+    pub(super) fn change_one_job(&mut self, at: usize) {
+        self.world.tick();
+        self.world.find_letters();
+        let now_ms = self.world.sim.now().0;
+        let model = &self.world.model;
+        let certain = model.jobs.iter().filter(|(id, job)| {
+            id.0 != DEAD
+                && job.finished == Finished::No
+                && job.holder.is_none()
+                && !job.may_be_dead()
+        });
+        let mut ids: Vec<_> = certain
+            .map(|(id, job)| (job.not_before > now_ms, *id))
+            .collect();
+        if ids.iter().any(|(is_delayed, _)| *is_delayed) {
+            ids.retain(|(is_delayed, _)| *is_delayed);
+        }
+        if ids.is_empty() {
+            return;
+        }
+        let (is_delayed, id) = *self.random.pick(&ids);
+        let filter = with(|filter: &mut JobFilter| {
+            filter.group = Some("w".into());
+            filter.id = Some(format!("{}:{}", id.0, id.1));
+        });
+        let queue = self.world.store(at).named("q");
+        let is_retry = is_delayed && !self.random.once_in(3);
+        let outcome = if is_retry {
+            queue.retry_jobs(&filter, NOW)
+        } else {
+            queue.discard_jobs(&filter, NOW)
+        };
+        match outcome.map_err(|e| e.kind()) {
+            Ok(1) if is_retry => {
+                self.note("retry of one job", at);
+                self.world.model.jobs.get_mut(&id).unwrap().not_before = 0;
+            }
+            Ok(1) => {
+                self.note("discard of one job", at);
+                self.world.model.acknowledge(Ack::Job(id), Finished::Yes);
+            }
+            Err(ErrorKind::Unsupported) if self.world.shape.old.is_some() => {}
+            Err(ErrorKind::Busy) if self.world.model.limit.is_some() => {}
+            other => panic!("{id:?}: {other:?}"),
+        }
+        self.complete(&Call::Take(20), at);
+    }
+
+    /// The pause outlasts a power cut.
+    pub(super) fn pause(&mut self, at: usize) {
+        if self.world.shape.old.is_some() {
+            return;
+        }
+        self.world
+            .store(at)
+            .named("q")
+            .pause_group("w", NOW)
+            .unwrap();
+        if self.random.once_in(2) {
+            self.world = self.cut_power_now();
+        }
+        self.send_jobs(at, 1, None, 1);
+        assert_eq!(self.world.take(at, 20).unwrap(), []);
+        self.world
+            .store(at)
+            .named("q")
+            .resume_group("w", NOW)
+            .unwrap();
+        self.complete(&Call::Take(20), at);
+    }
+
+    /// Renames the group and back. The model knows dead letters by their offsets, which a rename changes.
+    pub(super) fn rename(&mut self, at: usize) {
+        self.world.find_letters();
+        if self.world.shape.old.is_some()
+            || !self.world.model.letters.is_empty()
+            || self.world.may_be_full(100_000)
+        {
+            return;
+        }
+        while self.world.sim.machine.delayed() > 0 {
+            self.world.sim.machine.deliver(0);
+        }
+        (0..PROCESSES).for_each(|process| self.world.unsubscribe(process));
+        let queue = self.world.store(at).named("q");
+        queue.rename_group("w", "x", NOW).unwrap();
+        queue.rename_group("x", "w", NOW).unwrap();
+        self.note("rename and back", at);
+        self.complete(&Call::Take(20), at);
+    }
+}
