@@ -8,7 +8,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use once_cell::sync::Lazy;
+use once_cell::race::OnceBox;
 use parking_lot::{Condvar, Mutex};
 
 use super::args::text;
@@ -55,7 +55,11 @@ struct Script {
     changed: Condvar,
 }
 
-static SCRIPT: Lazy<Arc<Script>> = Lazy::new(Arc::default);
+/// The first use takes no lock, which would stay locked in a child that is forked meanwhile.
+fn script() -> &'static Arc<Script> {
+    static ONE: OnceBox<Arc<Script>> = OnceBox::new();
+    ONE.get_or_init(Box::default)
+}
 
 impl Script {
     fn change(&self, change: impl FnOnce(&mut Rules)) {
@@ -106,24 +110,24 @@ impl FileWatch for Script {
 
 /// A file system that does as tests tell.
 pub(super) fn watched(base: Arc<dyn FileSystem>) -> Arc<dyn FileSystem> {
-    Arc::new(WatchedFs::new(base, Arc::clone(&SCRIPT) as _))
+    Arc::new(WatchedFs::new(base, Arc::clone(script()) as _))
 }
 
 /// The next call of the exported function `name` panics.
 pub fn panic_in(name: &str) {
-    SCRIPT.rules.lock().panic_in = Some(name.to_owned());
-    SCRIPT.has_panic.store(true, Ordering::SeqCst);
+    script().rules.lock().panic_in = Some(name.to_owned());
+    script().has_panic.store(true, Ordering::SeqCst);
 }
 
 #[allow(clippy::panic, reason = "told to")]
 pub(super) fn panic_if_told(name: &str) {
-    if !SCRIPT.has_panic.load(Ordering::Relaxed) {
+    if !script().has_panic.load(Ordering::Relaxed) {
         return;
     }
-    let mut rules = SCRIPT.rules.lock();
+    let mut rules = script().rules.lock();
     if rules.panic_in.as_deref() == Some(name) {
         rules.panic_in = None;
-        SCRIPT.has_panic.store(false, Ordering::SeqCst);
+        script().has_panic.store(false, Ordering::SeqCst);
         drop(rules);
         panic!("as told");
     }
@@ -133,7 +137,7 @@ fn add_rule(operation: &str, part: &str, skip: u64, does: Does) -> Result<()> {
     let known = FileOperation::ALL.iter().find(|op| op.name() == operation);
     let operation = *known
         .ok_or_else(|| Error::invalid_argument(format!("{operation} is no operation on files")))?;
-    SCRIPT.change(|rules| {
+    script().change(|rules| {
         rules.of_files.push(Rule {
             operation,
             part: part.to_owned(),
@@ -180,24 +184,24 @@ pub extern "C" fn klog_testing_hold(operation: *const c_char, part: *const c_cha
 /// Waits until so many operations are held.
 #[unsafe(no_mangle)]
 pub extern "C" fn klog_testing_await_held(count: u32) {
-    let mut rules = SCRIPT.rules.lock();
+    let mut rules = script().rules.lock();
     while rules.held < count {
-        SCRIPT.changed.wait(&mut rules);
+        script().changed.wait(&mut rules);
     }
 }
 
 /// Ends what was told of paths that contain part, and lets go what is held there: other threads may have told something else.
 pub fn let_go(part: &str) {
-    SCRIPT.change(|rules| rules.of_files.retain(|rule| !rule.part.contains(part)));
+    script().change(|rules| rules.of_files.retain(|rule| !rule.part.contains(part)));
 }
 
 /// Ends all that was told, and lets go what is held.
 #[unsafe(no_mangle)]
 pub extern "C" fn klog_testing_clear() {
-    SCRIPT.change(|rules| {
+    script().change(|rules| {
         rules.of_files.clear();
         rules.panic_in = None;
-        SCRIPT.has_panic.store(false, Ordering::SeqCst);
+        script().has_panic.store(false, Ordering::SeqCst);
     });
 }
 
