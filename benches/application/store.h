@@ -19,7 +19,7 @@ static const char *root;
 static char dir[4096], db_name[32];
 static klog_store store;
 static database db;
-static pthread_mutex_t db_lock = PTHREAD_MUTEX_INITIALIZER;
+__attribute__((unused)) static pthread_mutex_t db_lock = PTHREAD_MUTEX_INITIALIZER;
 
 static inline void open_store(void) { OK(klog_store_open(dir, KLOG_NTS, NULL, NULL, &store, &err)); }
 

@@ -10,6 +10,7 @@
 #include <signal.h>
 
 enum { PENDING = 1000000, PER_COMMIT = 5000, CALLS = 200, LATE_TIMERS = 200, TOGETHER = 10000, IDLE_SECONDS = 5 };
+enum { CHECKPOINT_SECONDS = 12 };
 
 static double now_ms(void) { return clock_ns(CLOCK_REALTIME) / 1e6; }
 
@@ -56,6 +57,8 @@ static takeover_costs take_over(int count) {
     if (owner == 0) {
         open_store();
         set_timers(count, now_ms() + 3600000, 86400000);
+        /* After its next checkpoint, recovery has no recent writes to read. */
+        sleep(CHECKPOINT_SECONDS);
         require(write(ready[1], &byte, 1) == 1, "pipe", "cannot write");
         pause();
     }
@@ -117,7 +120,7 @@ static void late(void) {
 
 static void together(void) {
     begin("off");
-    const klog_subscription reader = subscribe(NULL, 0);
+    const klog_subscription reader = subscribe("g", 0);
     const double due_ms = now_ms() + 1000;
     set_timers(TOGETHER, due_ms, 1);
     disk->is_slow = 1;

@@ -330,6 +330,45 @@ fn call_store_by_name(name: &str, e: *mut klog_error) -> klog_status {
         "klog_store_requeue" => {
             klog_store_requeue(store, null(), 0, null(), 0, null(), null_mut(), e)
         }
+        "klog_store_subscribe" => {
+            klog_store_subscribe(store, null(), 0, null(), 0, null(), null(), null_mut(), e)
+        }
+        "klog_subscription_receive" => {
+            klog_subscription_receive(subscription, null(), null_mut(), 0, null_mut(), e)
+        }
+        "klog_subscription_receive_packed" => {
+            klog_subscription_receive_packed(subscription, null(), null_mut(), 0, null_mut(), 0, e)
+        }
+        "klog_subscription_close" => klog_subscription_close(subscription),
+        "klog_store_ack" => klog_store_ack(store, null(), null(), e),
+        "klog_store_nack" => klog_store_nack(store, null(), 0, 0, null(), 0, null(), e),
+        "klog_txn_begin" => klog_txn_begin(store, null_mut(), e),
+        "klog_txn_get" => klog_txn_get(txn, null(), 0, null(), 0, null(), null_mut(), e),
+        "klog_txn_get_packed" => klog_txn_get_packed(
+            txn,
+            null(),
+            0,
+            null(),
+            0,
+            null(),
+            null_mut(),
+            null_mut(),
+            0,
+            e,
+        ),
+        "klog_txn_send" => klog_txn_send(txn, null(), 0, null(), 0, e),
+        "klog_txn_send_packed" => klog_txn_send_packed(txn, null(), 0, null(), 0, e),
+        "klog_txn_ack" => klog_txn_ack(txn, null(), e),
+        "klog_txn_commit" => klog_txn_commit(txn, 0, null(), e),
+        "klog_txn_close" => klog_txn_close(txn),
+        other => call_jobs_by_name(other, e),
+    }
+}
+
+fn call_jobs_by_name(name: &str, e: *mut klog_error) -> klog_status {
+    let store = klog_store { id: 0 };
+    let txn = klog_txn { id: 0 };
+    match name {
         "klog_store_send_later" => {
             klog_store_send_later(store, null(), 0, null(), null(), null(), null_mut(), e)
         }
@@ -373,37 +412,6 @@ fn call_store_by_name(name: &str, e: *mut klog_error) -> klog_status {
         "klog_txn_cancel_send" => {
             klog_txn_cancel_send(txn, null(), 0, null(), 0, null(), null_mut(), e)
         }
-        "klog_store_subscribe" => {
-            klog_store_subscribe(store, null(), 0, null(), 0, null(), null(), null_mut(), e)
-        }
-        "klog_subscription_receive" => {
-            klog_subscription_receive(subscription, null(), null_mut(), 0, null_mut(), e)
-        }
-        "klog_subscription_receive_packed" => {
-            klog_subscription_receive_packed(subscription, null(), null_mut(), 0, null_mut(), 0, e)
-        }
-        "klog_subscription_close" => klog_subscription_close(subscription),
-        "klog_store_ack" => klog_store_ack(store, null(), null(), e),
-        "klog_store_nack" => klog_store_nack(store, null(), 0, 0, null(), 0, null(), e),
-        "klog_txn_begin" => klog_txn_begin(store, null_mut(), e),
-        "klog_txn_get" => klog_txn_get(txn, null(), 0, null(), 0, null(), null_mut(), e),
-        "klog_txn_get_packed" => klog_txn_get_packed(
-            txn,
-            null(),
-            0,
-            null(),
-            0,
-            null(),
-            null_mut(),
-            null_mut(),
-            0,
-            e,
-        ),
-        "klog_txn_send" => klog_txn_send(txn, null(), 0, null(), 0, e),
-        "klog_txn_send_packed" => klog_txn_send_packed(txn, null(), 0, null(), 0, e),
-        "klog_txn_ack" => klog_txn_ack(txn, null(), e),
-        "klog_txn_commit" => klog_txn_commit(txn, 0, null(), e),
-        "klog_txn_close" => klog_txn_close(txn),
         other => panic!("no call of {other} here"),
     }
 }

@@ -48,6 +48,8 @@ static size_t packed_len, batches_len;
 static klog_append_item item;
 static klog_packed_item packed_item;
 static klog_record later_record;
+static unsigned char later_packed[512];
+static uint64_t later_packed_len;
 static uint64_t ticket;
 
 static void must(klog_status status, int line) {
@@ -148,6 +150,19 @@ static void begin(void) {
     packed_item.len = packed_len;
 }
 
+/* The first record of the packed buffer alone, without its timestamp. */
+static void pack_one_for_later(void) {
+    const uint32_t count = 1;
+    const int64_t now = KLOG_TIMESTAMP_NOW;
+    uint32_t len;
+    memcpy(later_packed, packed, sizeof later_packed);
+    memcpy(&len, packed + 32, sizeof len);
+    later_packed_len = 32 + (len + 7) / 8 * 8;
+    memcpy(later_packed + 8, &count, sizeof count);
+    memcpy(later_packed + 24, &later_packed_len, sizeof later_packed_len);
+    memcpy(later_packed + 48, &now, sizeof now);
+}
+
 /* Adds a store with a pending event, and a worker that holds one record and can receive another. */
 static void begin_store(void) {
     char dir[600];
@@ -159,6 +174,7 @@ static void begin_store(void) {
     work.flags = KLOG_SUBSCRIBE_WORK;
     jobs[1].key_len = 1;
     later_record = one_record();
+    pack_one_for_later();
     snprintf(dir, sizeof dir, "%s-store", path);
     MUST(klog_store_open(dir, KLOG_NTS, &options, NULL, &store, &err));
     MUST(klog_store_declare(store, "t", 1, KLOG_TOPIC_HISTORY, NULL, NULL, &err));

@@ -45,7 +45,7 @@ fn a_newcomer_finds_a_stuck_job_and_retries_or_discards_it() {
         site.run("help", "`jobs` lists stuck jobs");
         site.run(
             "status d",
-            "group mail of topic jobs has 1 dead job; see `klog jobs DIR jobs --state dead`",
+            "group mail of topic jobs has 1 dead job; see `klog jobs d jobs --state dead`",
         );
         let table = site.run("jobs d jobs --state dead", "");
         let words: Vec<_> = table.lines().nth(1).unwrap().split_whitespace().collect();
@@ -177,6 +177,28 @@ fn erase_reaches_timers_and_lowers_the_count_of_dead_jobs() {
         "klog jobs",
     );
     site.run("verify d", "");
+}
+
+#[test]
+fn an_erased_letter_before_a_discarded_one_is_no_longer_counted() {
+    let (site, store) = Site::new();
+    let jobs = worker(&store, "jobs");
+    for _ in 0..3 {
+        store.named("jobs").send("u", "x").unwrap();
+        store
+            .nack(next(&jobs).token, Nack::Reject("no".into()), ENDLESS)
+            .unwrap();
+    }
+    drop((jobs, store));
+    remind(&site, "u", "r");
+    site.run(
+        "jobs d jobs --key u --discard",
+        "this leaves the scheduled sends",
+    );
+    site.run("delete-topic d jobs", "its scheduled sends");
+    site.run("jobs d jobs --id 0:2 --discard --apply", "jobs=1");
+    site.run("erase d jobs --key u --apply", "");
+    site.run("status d", "0 waiting, 0 running, 0 delayed, 0 dead");
 }
 
 fn report_with_hostile_text() -> String {

@@ -271,7 +271,7 @@ void sends_are_made_later_replaced_and_cancelled(const klog::Store &store) {
     klog::Batch batch;
     batch.add("k", "v", KLOG_TIMESTAMP_NOW, {{"a", "b"}});
     CHECK(!must(topic.send_later(batch, klog::When::at(std::chrono::system_clock::now() + 5ms))));
-    CHECK(must(must(topic.subscribe("")).receive()).offset() == 0);
+    CHECK(present(must(topic.subscribe("")).receive()).offset() == 0);
     CHECK(!must(topic.send_later("k", "v", klog::When::after(1h), "a")));
     must(store.update([&](klog::Tx &tx) {
         CHECK(must(tx.cancel_send(topic, "a")));

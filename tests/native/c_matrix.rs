@@ -163,10 +163,7 @@ fn parameter(text: &str) -> Parameter {
 }
 
 /// Functions that answer something else than KLOG_OK when all is well with their arguments.
-const ANSWERS: [(&str, &str); 10] = [
-    // The packed buffer has two records.
-    ("klog_store_send_later_packed", "KLOG_ERR_INVALID_ARGUMENT"),
-    ("klog_txn_send_later_packed", "KLOG_ERR_INVALID_ARGUMENT"),
+const ANSWERS: [(&str, &str); 8] = [
     // The group has a member.
     ("klog_store_rename_group", "KLOG_ERR_BUSY"),
     ("klog_manager_open_progress", "KLOG_ERR_END"),
@@ -266,7 +263,11 @@ fn argument(function: &Function, parameter: &Parameter) -> String {
         "metrics_text.cap" | "metrics_list.cap" => "65536",
         _ => "",
     };
-    let by_place = if uses_store(&function.name) {
+    let by_place = if own.ends_with("send_later_packed.buf") {
+        "later_packed"
+    } else if own.ends_with("send_later_packed.len") {
+        "later_packed_len"
+    } else if uses_store(&function.name) {
         store_argument(parameter)
     } else {
         by_place

@@ -136,7 +136,7 @@ fn a_write_whose_owner_died_sets_its_timer_once() {
 fn bad_input_is_refused_at_once() {
     both(|store, _| {
         let queue = declare(store, "q", Queue, |options| {
-            options.max_bytes = Setting::Limit(1 << 16)
+            options.max_bytes = Setting::Limit(1 << 16);
         })
         .unwrap();
         let table = store.topic("t", Table).unwrap();
@@ -171,7 +171,7 @@ fn bad_input_is_refused_at_once() {
                 topic.send_later(record, after(1), None, &soon()),
                 kind,
                 part,
-            )
+            );
         };
         let stamped = with(|record: &mut Message| record.timestamp = Some(1));
         refused(&queue, stamped, ErrorKind::InvalidArgument, "timestamp");
@@ -273,7 +273,7 @@ fn a_full_topic_delays_only_its_own_timers() {
     let process = sim.start_with(recording());
     let store = process.store();
     let full = declare(store, "brimming", Queue, |options| {
-        options.max_bytes = Setting::Limit(1 << 16)
+        options.max_bytes = Setting::Limit(1 << 16);
     })
     .unwrap();
     let jobs = full.subscribe("g").unwrap();
@@ -324,6 +324,64 @@ fn a_store_that_is_full_of_timers_fires_them_all() {
 }
 
 #[test]
+fn the_largest_send_fires_in_a_store_full_of_timers_and_holds_up_none_in_one_full_of_records() {
+    for is_full_of_timers in [true, false] {
+        let sim = Sim::new();
+        let process = sim.start_with(limited(8 << 20));
+        let store = process.store();
+        let queue = store.topic("q", Queue).unwrap();
+        let history = store.topic("h", History).unwrap();
+        let later =
+            |bytes, when| queue.send_later(Message::unkeyed(vec![b'x'; bytes]), when, None, NOW);
+        fails(
+            later(1 << 18, after(1)),
+            ErrorKind::MessageTooLarge,
+            "send at most 262144",
+        );
+        later(262_000, after(1)).unwrap();
+        later(5, after(2)).unwrap();
+        for bytes in [50_000, 500] {
+            let fill = || {
+                if is_full_of_timers {
+                    return later(bytes, after(HOUR_MS)).is_ok();
+                }
+                let messages = vec![Message::unkeyed(vec![0; bytes])];
+                history.send_all(messages, NOW).is_ok()
+            };
+            while fill() {}
+        }
+        sim.clock.advance(5000);
+        process.tick();
+        let sizes: Vec<_> = read(&queue).iter().map(|job| text(job).len()).collect();
+        assert!(
+            sizes == [262_000, 5] || sizes == [5] && !is_full_of_timers,
+            "{sizes:?}"
+        );
+    }
+}
+
+#[test]
+fn a_schedule_that_waits_for_space_counts_as_overdue() {
+    let sim = Sim::new();
+    let process = sim.start();
+    let store = process.store();
+    let full = declare(store, "q", Queue, |options| {
+        options.max_bytes = Setting::Limit(1 << 16);
+    })
+    .unwrap();
+    while full.send_all(vec![Message::new("k", "s")], NOW).is_ok() {}
+    set(&full, "s", every(100), Some("s"));
+    sim.clock.advance(5100);
+    process.tick();
+    assert!(
+        store
+            .metrics(NOW)
+            .unwrap()
+            .contains("klog_store_overdue_ms{topic=\"q\"} 5000\n")
+    );
+}
+
+#[test]
 fn timers_that_are_due_together_share_syncs() {
     let sim = Sim::new();
     let process = sim.start();
@@ -369,7 +427,7 @@ fn a_short_run_gets_the_sends_that_are_due_at_its_start() {
     sim.clock.advance(10);
     let process = sim.start();
     let once = reader(&process.store().named("q"), |options| {
-        options.stop_at_end = true
+        options.stop_at_end = true;
     });
     assert_eq!(text(&once.receive(NOW).unwrap()), "due");
 }

@@ -91,7 +91,7 @@ fn a_listing_has_every_state_with_its_facts() {
                 queue.list_jobs(filter, after, 1, NOW),
                 ErrorKind::InvalidArgument,
                 part,
-            )
+            );
         };
         invalid(&of("typo", |_| ()), None, "no group typo");
         invalid(
@@ -357,4 +357,41 @@ fn a_rename_outlasts_the_death_of_the_owner() {
         owner.kill();
         check_renamed(client.store(), &expected);
     }
+}
+
+#[test]
+fn a_rename_keeps_the_limits_of_the_dead_letters_and_spares_their_readers() {
+    both(|store, _| {
+        stopped_group(store);
+        let queue = store.named("q");
+        let dead = queue.dead_letters("w");
+        admin::configure(
+            &dead,
+            vec![("retention.ms".into(), Some(HOUR_MS.to_string()))],
+        )
+        .unwrap();
+        drop(dead.subscribe("alerts").unwrap());
+        fails(
+            queue.rename_group("w", "v", NOW),
+            ErrorKind::InvalidArgument,
+            "group alerts reads",
+        );
+        dead.delete_group("alerts", NOW).unwrap();
+        queue.rename_group("w", "v", &soon()).unwrap();
+        assert_eq!(topic_status(store, "q.dead.v").max_age_ms, Some(HOUR_MS));
+    });
+}
+
+#[test]
+fn a_pause_ends_only_with_the_whole_group() {
+    both(|store, _| {
+        let queue = declare(store, "q", Queue, |options| options.partitions = Some(2)).unwrap();
+        drop(queue.subscribe("w").unwrap());
+        queue.pause_group("w", NOW).unwrap();
+        admin::reset(&queue, "w", vec![(0, None)]).unwrap();
+        assert!(group_status(store).blocked.is_some());
+        admin::reset(&queue, "w", vec![(1, None)]).unwrap();
+        drop(queue.subscribe("w").unwrap());
+        assert_eq!(group_status(store).blocked, None);
+    });
 }

@@ -1,5 +1,7 @@
 //! What an operator should look at in a store, for `status` and `report`.
 
+use std::path::Path;
+
 use klog::store::{JobFilter, Status, TopicStatus};
 use klog::{Patience, Store};
 
@@ -21,11 +23,12 @@ pub(crate) fn is_nearly_full(status: &Status) -> bool {
 }
 
 /// One sentence for each finding, with what to do. A healthy store has none.
-pub(crate) fn findings(store: &Store, status: &Status, now_ms: i64) -> Vec<String> {
+pub(crate) fn findings(dir: &Path, store: &Store, status: &Status, now_ms: i64) -> Vec<String> {
+    let dir = dir.display();
     let mut found = Vec::new();
     if let Some(limit) = status.max_bytes.filter(|_| is_nearly_full(status)) {
         found.push(format!(
-            "the store uses {} of its {}, so senders may soon wait; `klog config DIR --max-bytes` raises the limit",
+            "the store uses {} of its {}, so senders may soon wait; `klog config {dir} --max-bytes` raises the limit",
             units::bytes(status.bytes),
             units::bytes(limit)
         ));
@@ -51,7 +54,7 @@ pub(crate) fn findings(store: &Store, status: &Status, now_ms: i64) -> Vec<Strin
                     let jobs =
                         units::counted(count, &format!("{state} job"), &format!("{state} jobs"));
                     found.push(format!(
-                        "{subject} has {jobs}; see `klog jobs DIR {name} --state {state}`"
+                        "{subject} has {jobs}; see `klog jobs {dir} {name} --state {state}`"
                     ));
                 }
             }

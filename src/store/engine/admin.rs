@@ -11,6 +11,7 @@ use super::work::Work;
 use super::{Parts, timers};
 use crate::config::{ConfigSet, TopicKind};
 use crate::error::{Error, ErrorKind, Result};
+use crate::format::group_notes::Marks;
 use crate::log::{AppendOptions, WriteDurability};
 use crate::manager::CreateOptions;
 use crate::store::protocol::receipt::Intent;
@@ -237,6 +238,7 @@ fn reset(
         check_group(&topic.name, group)?;
         set_listed(parts, topic, group, true)?;
     }
+    let marks = scope.marks()?;
     for (partition, offset) in offsets {
         let log = manager.log(&TopicPartition::new(&*topic.name, *partition))?;
         match offset {
@@ -244,12 +246,14 @@ fn reset(
             None => manager.delete_offset(&log, group)?,
         }
     }
-    if topic
-        .logs
-        .iter()
-        .all(|log| matches!(manager.committed_offset(log, group), Ok(None)))
-        && source_of(&topic.name).is_none_or(|(_, own)| own != group)
-    {
+    let mut logs = topic.logs.iter();
+    let is_deleted = logs.all(|log| matches!(manager.committed_offset(log, group), Ok(None)));
+    // The marks are deleted with the offset of the first partition, but they belong to the whole group.
+    let marks = if is_deleted { Marks::default() } else { marks };
+    if scope.marks()? != marks {
+        scope.store_marks(&marks)?.flush()?;
+    }
+    if is_deleted && source_of(&topic.name).is_none_or(|(_, own)| own != group) {
         set_listed(parts, topic, group, false)?;
         if let Some(dead) = scope
             .dead_letters()?
@@ -331,8 +335,9 @@ pub(super) fn change(
     recorder: Option<&Arc<Recorder>>,
 ) -> Result<Reply> {
     if is_internal(name) {
-        let text =
-            format!("{name} is internal to the store; change a group's offsets with `klog groups`");
+        let text = format!(
+            "{name} is internal to the store; change offsets with `klog groups`, and scheduled sends with `klog jobs`"
+        );
         return Err(Error::new(ErrorKind::InvalidTopic, text));
     }
     if let &Admin::Create(partition) = change {

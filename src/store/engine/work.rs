@@ -106,8 +106,10 @@ impl Work {
             };
             lanes.push((lane, keys));
         }
+        let mut jobs = Jobs::new(lanes, &extras.died, scope.now());
+        drop_erased_letters(scope, &mut jobs, &dead.logs[0])?;
         Ok(Box::new(Self {
-            jobs: Jobs::new(lanes, &extras.died, scope.now()),
+            jobs,
             prefetch: Prefetch::default(),
             oldest: vec![(Offset::NONE, None); logs.len()],
             logs,
@@ -654,6 +656,20 @@ impl Work {
         scope.parts.upkeep.space_changed();
         Ok(())
     }
+}
+
+/// A job without a record ends at its delivery, but a letter has none. Only a stopped store is erased, so loading is early enough.
+fn drop_erased_letters(scope: Scope<'_>, jobs: &mut Jobs, log: &Arc<Log>) -> Result<()> {
+    let lane = jobs.lanes().len() - 1;
+    for offset in jobs.letter_offsets() {
+        // A corrupt letter is left to a repair.
+        match scope.parts.cursors.read_one(log, offset, false) {
+            Ok(None) => jobs.finish((lane, offset)),
+            Err(e) if !e.is_corrupt_data() => return Err(e),
+            _ => {}
+        }
+    }
+    Ok(())
 }
 
 /// Compaction loses nothing, and dead letters are deleted only on request.

@@ -289,11 +289,12 @@ impl Request {
             Self::Jobs(_, JobsRequest::Retry(filter)) => {
                 filter.id.is_none() || filter.group_in_use().is_some()
             }
-            Self::Jobs(_, JobsRequest::Rename(..)) => false,
             Self::Admin(_, Admin::Skip(..)) => true,
-            Self::DeleteTopic(_) | Self::DeleteGroup(..) | Self::Requeue(..) | Self::Admin(..) => {
-                false
-            }
+            Self::DeleteTopic(_)
+            | Self::DeleteGroup(..)
+            | Self::Requeue(..)
+            | Self::Admin(..)
+            | Self::Jobs(_, JobsRequest::Rename(..)) => false,
             _ => true,
         }
     }

@@ -306,7 +306,9 @@ impl Jobs {
             .map(|offset| (last, offset))
             .collect();
         dead.extend(self.failed.keys());
-        dead.into_iter().for_each(|id| self.retry_now(id));
+        for id in dead {
+            self.retry_now(id);
+        }
     }
 
     /// Ends a job's delay, takes it from its worker at no cost, or gives it new attempts if it is dead.

@@ -218,10 +218,10 @@ impl Run {
                     .world
                     .process(at)
                     .sim
-                    .set_mishap(Some(SimMishap::BreakBeforeReply))
+                    .set_mishap(Some(SimMishap::BreakBeforeReply));
             }
             3 => {
-                drop(declare_schedule(&self.world.store(at)).inspect(|is_known| assert!(is_known)))
+                drop(declare_schedule(&self.world.store(at)).inspect(|is_known| assert!(is_known)));
             }
             _ => {}
         }

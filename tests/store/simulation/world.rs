@@ -366,16 +366,8 @@ impl World {
             );
         }
         for key in 0..self.shape.keys as u8 {
-            assert_eq!(
-                store
-                    .named("t")
-                    .get([key], NOW)
-                    .unwrap()
-                    .as_ref()
-                    .map(Rec::of)
-                    .as_ref(),
-                model.table.get(&key)
-            );
+            let found = store.named("t").get([key], NOW).unwrap();
+            assert_eq!(found.as_ref().map(Rec::of).as_ref(), model.table.get(&key));
         }
     }
 

@@ -197,8 +197,8 @@ class Topic:
         """
         selected = Filter(group, state, key, id)
         place = _arguments.terminated(after, "after"), min(_arguments.positive(limit, "limit"), 2**31)
-        store = self.store._handle().store
-        return _jobs.parse(_text.fetch(lib.klog_store_list_jobs, store, timeout, *self._name(), selected.struct, *place))
+        arguments = *self._name(), selected.struct, *place
+        return _jobs.parse(_text.fetch(lib.klog_store_list_jobs, self.store._handle().store, timeout, *arguments))
 
     def retry_jobs(
         self,

@@ -2,7 +2,7 @@
 
 use klog::error::{Error, ErrorKind, Result};
 use klog::manager::{BrokerTopic, stored_log_id};
-use klog::store::admin::dead_letter_source;
+use klog::store::admin::{TIMERS_TOPIC, dead_letter_source};
 
 use crate::options::args::DirArgs;
 use crate::output::Exit;
@@ -53,8 +53,10 @@ fn delete_topic(args: &DeleteTopicArgs) -> Exit {
     check_no_broker(&run, &args.topic.text)?;
     let (topic, store_dir) = (&*args.topic.text, run.through_store()?);
     let is_store = store::dir_of(&run.selection.dirs).is_some();
+    let mut has_timers = false;
     if is_store {
         let mut dead = select::partitions(&run.selection.dirs)?;
+        has_timers = dead.iter().any(|log| *log.topic == *TIMERS_TOPIC);
         dead.retain(|log| dead_letter_source(&log.topic).is_some_and(|(of, _)| of == topic));
         run.selection.only.extend(dead);
     }
@@ -64,6 +66,12 @@ fn delete_topic(args: &DeleteTopicArgs) -> Exit {
         if let Some((_, group)) = dead_letter_source(topic).filter(|_| is_store) {
             notes.push(format!(
                 "while group {group} exists, its dead-letter queue is only emptied"
+            ));
+        }
+        if has_timers {
+            notes.push(format!(
+                "a topic is deleted with its scheduled sends; `klog jobs {} {topic} --state scheduled` lists them",
+                args.dir.dir.display()
             ));
         }
         let line = |info: klog::log::LogInfo, partition| {

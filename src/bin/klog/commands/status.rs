@@ -160,7 +160,7 @@ impl Verb for StatusArgs {
 fn read_store(dir: &Path) -> Result<(Status, Vec<String>)> {
     let store = store::open_read_only(dir)?;
     let status = store.status(&Patience::ENDLESS)?;
-    let findings = attention::findings(&store, &status, SystemClock.now().0);
+    let findings = attention::findings(dir, &store, &status, SystemClock.now().0);
     Ok((status, findings))
 }
 

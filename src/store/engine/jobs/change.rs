@@ -113,9 +113,9 @@ fn apply(
     } else if action == Action::Discard {
         finishing = offsets;
     } else {
-        offsets
-            .iter()
-            .for_each(|offset| work.jobs.retry_now((lane, *offset)));
+        for offset in offsets {
+            work.jobs.retry_now((lane, *offset));
+        }
     }
     work.store_lane(scope, lane, finishing).map(drop)
 }

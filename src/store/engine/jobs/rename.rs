@@ -8,13 +8,15 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use crate::config::ConfigSet;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::group_notes::{ACTIVE, Active, MARKS, Marks, Note, Renaming};
+use crate::log::Log;
 use crate::manager::WriteBatch;
 use crate::store::engine::admin::{admit, has_group};
 use crate::store::engine::catalog::Topic;
 use crate::store::engine::declare::{
-    check_group, check_work_group, ensure_dead_letters, set_listed,
+    check_group, check_work_group, ensure_dead_letters, listed_groups, set_listed,
 };
 use crate::store::engine::group::{Group, Mode, Scope};
 use crate::store::engine::receipts::Recorder;
@@ -45,7 +47,8 @@ pub(super) fn rename(old: Scope<'_>, name: &str, recorder: Option<&Arc<Recorder>
     } else {
         stop(old, slot)?;
         check_free(new, earlier.is_some_and(|earlier| earlier.to == name))?;
-        if old.dead_letters()?.is_some() {
+        if let Some(dead) = old.dead_letters()? {
+            check_no_readers(old, &dead)?;
             check_work_group(&old.topic.name, name)?;
         }
         admit(recorder, Intent::Change)?;
@@ -94,6 +97,34 @@ fn stop(scope: Scope<'_>, slot: &mut Option<Group>) -> Result<()> {
     }
     *slot = None;
     Ok(())
+}
+
+/// The copied letters get other offsets, so the positions of another group in their queue cannot move with them.
+fn check_no_readers(old: Scope<'_>, dead: &Topic) -> Result<()> {
+    let groups = listed_groups(old.parts, &dead.logs[0]);
+    let Some(reader) = groups.iter().find(|group| *group != old.group) else {
+        return Ok(());
+    };
+    Err(Error::invalid_argument(format!(
+        "group {reader} reads {}, which a rename replaces; let it finish, and delete it first",
+        dead.name
+    )))
+}
+
+/// Gives the new queue the limits that an operator has set for the old one.
+fn copy_limits(new: Scope<'_>, source: &Log, target: &Topic) -> Result<()> {
+    let config = source.config();
+    let mut set = ConfigSet::topic();
+    set.set(
+        "retention.ms",
+        &config.retention_ms.unwrap_or(-1).to_string(),
+    )?;
+    set.set(
+        "retention.bytes",
+        &config.retention_bytes.map_or(-1, i128::from).to_string(),
+    )?;
+    let manager = &new.parts.manager;
+    manager.alter_topic_config(&target.name, &set.topic_overrides()?, &[])
 }
 
 fn check_free(new: Scope<'_>, may_have_leftovers: bool) -> Result<()> {
@@ -151,8 +182,8 @@ fn copy(old: Scope<'_>, new: Scope<'_>, is_paused: bool) -> Result<()> {
 /// Appends the letters that the old group still needs to the new group's queue, and adds their state to `batch`.
 fn copy_letters(work: &Work, new: Scope<'_>, batch: &mut WriteBatch) -> Result<()> {
     let parts = new.parts;
-    let target = ensure_dead_letters(parts, new.topic, new.group)?;
-    let target = &target.logs[0];
+    let queue = ensure_dead_letters(parts, new.topic, new.group)?;
+    let target = &queue.logs[0];
     let lane = new.topic.logs.len();
     let source = &work.logs()[lane];
     let state = &work.jobs.lanes()[lane];
@@ -191,6 +222,7 @@ fn copy_letters(work: &Work, new: Scope<'_>, batch: &mut WriteBatch) -> Result<(
         }
         parts.manager.write(&mut appends)?;
     }
+    copy_limits(new, source, &queue)?;
     let (_, notes) = copy.changes(&[], &*identity(target)?);
     batch.commit_noted(target, new.group, copy.first_unfinished(), notes);
     Ok(())

@@ -17,6 +17,8 @@ use crate::store::protocol::{TimerAction, TimerChange, random_id};
 use crate::store::{Message, When};
 
 const ID_BYTES_MAX: usize = 512;
+/// Timers leave an eighth of the size limit free, and making a send needs its size twice, beside a new segment.
+const LIMIT_PER_RECORD_BYTE: u64 = 32;
 
 /// What a write adds to the timers' topic. Nobody else changes those timers until it is dropped.
 pub(in crate::store::engine) struct Prepared<'a> {
@@ -130,6 +132,17 @@ fn check_send(parts: &Parts, change: &TimerChange, when: &When, record: &Message
         return Err(Error::invalid_argument(
             "a send for later gets the time at which it is made as its timestamp; omit the timestamp",
         ));
+    }
+    if let Some(limit) = parts
+        .limit()
+        .filter(|limit| record.bytes() as u64 > limit / LIMIT_PER_RECORD_BYTE)
+    {
+        let text = format!(
+            "a send for later of {} bytes could not be made in a full store; under its limit of {limit}, send at most {}",
+            record.bytes(),
+            limit / LIMIT_PER_RECORD_BYTE
+        );
+        return Err(Error::new(ErrorKind::MessageTooLarge, text));
     }
     check_sendable(parts.catalog.topic(&change.topic)?, record)
 }

@@ -15,9 +15,6 @@ use crate::store::state::Appointment;
 use crate::types::to_usize;
 
 const ROUND_TIMERS: usize = 4096;
-/// What the topics of a round share. Under a size limit it is less, so that the write fits in the reserve for relief.
-const ROUND_BYTES: u64 = 1 << 20;
-const LIMIT_PER_ROUND_BYTE: u64 = 512;
 /// Each topic of a round gets at least one timer, until they take this much.
 const ROUND_BYTES_MAX: usize = 16 << 20;
 /// How long a full or missing topic is left alone, at least.
@@ -101,12 +98,7 @@ impl Book<'_> {
         now_ms: i64,
         rests: &mut Rests,
     ) -> Vec<Pending> {
-        let limit = self
-            .parts
-            .manager
-            .usage()
-            .map_or(u64::MAX, |usage| usage.budget.limit);
-        let share = ROUND_BYTES.min(limit / LIMIT_PER_ROUND_BYTE) / topics.len() as u64;
+        let share = self.write_bytes() / topics.len() as u64;
         let mut reading = Reading::new(self);
         let mut due = Vec::new();
         let mut total = 0;
@@ -158,7 +150,10 @@ impl Book<'_> {
         let is_topics = error.lacks_space() || error.kind() == ErrorKind::UnknownTopicOrPartition;
         if by_topic().nth(1).is_some() {
             return by_topic().try_for_each(|own| self.fire(own, growth, rests));
-        } else if is_topics && growth == Growth::None {
+        } else if is_topics
+            && growth == Growth::None
+            && !self.is_too_large_for_reserve(first, &error)
+        {
             self.rest(&first.topic, &error, rest_ms, rests);
         } else if is_topics || timers.len() == 1 {
             self.postpone(timers, &error, rest_ms.max(RETRY_MS), rests);
@@ -168,6 +163,11 @@ impl Book<'_> {
             self.fire(later, growth, rests)?;
         }
         Ok(())
+    }
+
+    /// Whether the store, and not the topic, has refused a timer that is larger than a usual write. Smaller ones may still fit.
+    fn is_too_large_for_reserve(&self, timer: &Pending, error: &Error) -> bool {
+        error.path() == Some(&self.parts.dir) && timer.record.bytes() as u64 > self.write_bytes()
     }
 
     fn store_fired(&self, timers: &[Pending], growth: Growth) -> Result<()> {
@@ -217,6 +217,10 @@ impl Book<'_> {
         let at_ms = self.now_ms().saturating_add(length_ms);
         for timer in timers {
             self.move_to(timer, at_ms);
+            let mut index = self.parts.timers.index.lock();
+            index
+                .postponed
+                .insert(timer.hash, (timer.topic.clone(), timer.due_ms));
         }
         self.warn(
             &timers[0].topic,

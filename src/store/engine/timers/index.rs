@@ -1,11 +1,13 @@
 //! Keeps the agenda up to date with the timers' log, and reads the timers that it names.
 
+use std::collections::BTreeMap;
+
 use super::{Book, CORRECTION_MS, Pending, is_misdated};
 use crate::error::Result;
 use crate::format::record::Record;
 use crate::format::timer::{self, TOPIC, Timer};
 use crate::log::{Cursor, CursorOptions};
-use crate::store::state::{Agenda, Appointment};
+use crate::store::state::{Agenda, Appointment, TimerHash};
 use crate::store::{Message, When};
 use crate::types::Offset;
 
@@ -15,6 +17,8 @@ const STEP_RECORDS: usize = 16_384;
 #[derive(Default)]
 pub(super) struct Index {
     pub(super) agenda: Agenda,
+    /// The topic and the due time of each timer that the agenda has later, because it has failed.
+    pub(super) postponed: BTreeMap<TimerHash, (String, i64)>,
     /// The agenda reflects the records below this offset.
     position: Offset,
     /// The latest time of the clock from which a due time in the agenda was computed.
@@ -83,8 +87,9 @@ impl Index {
         };
         let offset = record.offset;
         let appointment = at_ms.map(|at_ms| Appointment { at_ms, offset });
-        self.agenda
-            .set(topic, book.parts.timers.hash(key), appointment);
+        let hash = book.parts.timers.hash(key);
+        self.postponed.remove(&hash);
+        self.agenda.set(topic, hash, appointment);
     }
 }
 

@@ -19,10 +19,8 @@ use crate::store::state::Appointment;
 use crate::store::{JobFilter, JobInfo, JobPage, JobState};
 use crate::types::{Offset, to_usize};
 
-/// One step reads at most so many timers, and keeps at most about so many bytes.
+/// One step reads at most so many timers.
 const STEP_TIMERS: usize = 4096;
-const STEP_BYTES: u64 = 1 << 20;
-const LIMIT_PER_STEP_BYTE: u64 = 512;
 
 fn describe(timer: &Pending) -> JobInfo {
     JobInfo {
@@ -53,12 +51,7 @@ impl Book<'_> {
             .of(topic, first)
             .take(STEP_TIMERS + 1)
             .collect();
-        let limit = self
-            .parts
-            .manager
-            .usage()
-            .map_or(u64::MAX, |usage| usage.budget.limit);
-        let bytes_max = to_usize(STEP_BYTES.min(limit / LIMIT_PER_STEP_BYTE));
+        let bytes_max = to_usize(self.write_bytes());
         let mut found = Vec::new();
         let mut bytes = 0;
         for (read, appointment) in appointments.into_iter().enumerate() {
@@ -225,7 +218,11 @@ pub(in crate::store::engine) fn write_metrics(parts: &Parts, out: &mut String) {
         && let Ok(index) = book.index()
     {
         for (topic, first, count) in index.agenda.topics() {
-            let late_ms = (book.now_ms() - first.at_ms).max(0);
+            let postponed = index.postponed.values().filter(|(own, _)| own == topic);
+            let due_ms = postponed
+                .map(|(_, due_ms)| *due_ms)
+                .fold(first.at_ms, i64::min);
+            let late_ms = (book.now_ms() - due_ms).max(0);
             // Writing to a string cannot fail.
             let _ = writeln!(
                 counts,

@@ -38,6 +38,10 @@ pub(super) use manage::{discard, discard_all, is_pending, list, send_now, write_
 /// A clock that shows this much less than the time at which a timer was set counts as corrected, as in cron.
 const CORRECTION_MS: i64 = 3 * 3_600_000;
 
+/// What one write of timers may take. Under a size limit it is less, so that the write fits in the reserve for relief.
+const WRITE_BYTES: u64 = 1 << 20;
+const LIMIT_PER_WRITE_BYTE: u64 = 512;
+
 pub(super) struct Timers {
     hasher: SipHasher13,
     calendar: Calendar,
@@ -93,6 +97,13 @@ impl<'a> Book<'a> {
 
     fn now_ms(&self) -> i64 {
         self.parts.manager.clock().now().0
+    }
+
+    fn write_bytes(&self) -> u64 {
+        let usage = self.parts.manager.usage();
+        usage.map_or(WRITE_BYTES, |usage| {
+            WRITE_BYTES.min(usage.budget.limit / LIMIT_PER_WRITE_BYTE)
+        })
     }
 
     /// The index, as of every write that has ended.

@@ -28,6 +28,9 @@ pub(super) fn run(args: &JobsArgs, dir: &Path, mut filter: JobFilter) -> Exit {
         .then(|| only_group(args, topic))
         .transpose()?;
     filter.group = group.map(|group| group.name.clone());
+    if !is_scheduled && filter.key.is_some() && filter.state.is_none() {
+        note_scheduled(&seen.named(&topic.name), &filter)?;
+    }
     let count = if args.apply {
         drop(seen);
         store::change(dir, |store| apply(args, &store.named(&topic.name), &filter))?
@@ -45,6 +48,11 @@ pub(super) fn run(args: &JobsArgs, dir: &Path, mut filter: JobFilter) -> Exit {
     )
     .map_err(|e| output_error(&e))?;
     if count == Some(0) {
+        if args.retry {
+            eprintln!(
+                "klog: a waiting job is due already; it needs a worker, or the end of an earlier job of its key"
+            );
+        }
         eprintln!(
             "klog: no job is affected; without --retry or --discard, the same options list the selected jobs"
         );
@@ -58,6 +66,18 @@ pub(super) fn run(args: &JobsArgs, dir: &Path, mut filter: JobFilter) -> Exit {
         eprintln!("klog: {ONLY_A_PLAN}");
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// A listing of a key includes its scheduled sends, but they belong to no group.
+fn note_scheduled(topic: &Topic, filter: &JobFilter) -> Result<()> {
+    let mut scheduled = JobFilter::default();
+    scheduled.key.clone_from(&filter.key);
+    if !topic.list_jobs(&scheduled, None, 1, WAIT)?.jobs.is_empty() {
+        eprintln!(
+            "klog: this leaves the scheduled sends of the key; --state scheduled selects those"
+        );
+    }
+    Ok(())
 }
 
 fn only_group<'t>(args: &JobsArgs, topic: &'t TopicStatus) -> Result<&'t GroupStatus> {

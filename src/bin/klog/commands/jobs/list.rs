@@ -154,10 +154,15 @@ fn cells(Row { topic, group, job }: &Row) -> [String; 10] {
         shown(job.key.as_ref().map(start)),
         shown(job.value.as_ref().map(start)),
         job.attempts.to_string(),
-        shown(job.due_ms.map(units::time)),
+        shown(job.due_ms.map(to_the_second)),
         shown(job.holder.map(|holder| holder.to_string())),
         shown(job.error.clone().or_else(|| job.schedule.clone())),
     ]
+}
+
+fn to_the_second(ms: i64) -> String {
+    let time = jiff::Timestamp::from_second(ms / 1000);
+    time.map_or_else(|_| units::time(ms), |time| time.to_string())
 }
 
 fn as_json(Row { topic, group, job }: &Row) -> Value {

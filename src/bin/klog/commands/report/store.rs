@@ -49,7 +49,7 @@ impl StoreFacts {
         let store = store::open_read_only(dir)?;
         let status = store.status(&Patience::ENDLESS)?;
         let mut facts = Self {
-            attention: attention::findings(&store, &status, now_ms),
+            attention: attention::findings(dir, &store, &status, now_ms),
             ..Self::default()
         };
         for topic in status.topics.iter().filter(|topic| topic.error.is_none()) {
@@ -71,7 +71,7 @@ impl StoreFacts {
                 filter.group = Some(group.name.clone());
                 filter.state = Some(state);
                 store::each_job(&named, &filter, |job| {
-                    self.add_error(topic, &group.name, job)
+                    self.add_error(topic, &group.name, job);
                 })?;
             }
         }
@@ -126,7 +126,7 @@ impl StoreFacts {
             out.push_str("<p class=\"good\">Nothing in the store needs attention.</p>\n");
         }
         for finding in self.attention.iter().take(ROWS_MAX) {
-            let _ = writeln!(out, "<p class=\"bad\">{}</p>", Text(finding));
+            let _ = writeln!(out, "<p class=\"bad\">{}</p>", with_code(finding));
         }
         out + "</section>\n"
     }
@@ -157,6 +157,14 @@ impl StoreFacts {
                     .map_or_else(|| "none".to_owned(), units::bytes),
                 bar(topic.bytes, total, "one"),
             ]);
+        }
+        // The status of a read-only store counts only these and the topics.
+        let timer_bytes = status.bytes.saturating_sub(total);
+        if timer_bytes > 0 {
+            table.rest(&format!(
+                "The scheduled sends take {}.",
+                units::bytes(timer_bytes)
+            ));
         }
         let used = units::bytes(status.bytes);
         let text = match status.max_bytes {
@@ -253,6 +261,15 @@ impl StoreFacts {
         let text = "A schedule fires only while an application has the store open.";
         unless_empty("schedules", "Schedules", text, table, self.schedule_count)
     }
+}
+
+/// Escapes a text, and shows its parts between backticks as code.
+fn with_code(text: &str) -> String {
+    let show = |(index, part): (usize, &str)| match index % 2 {
+        0 => cell(part),
+        _ => format!("<code>{}</code>", Text(part)),
+    };
+    text.split('`').enumerate().map(show).collect()
 }
 
 fn key_cell(job: &JobInfo) -> String {
