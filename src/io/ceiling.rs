@@ -18,8 +18,12 @@ use once_cell::sync::OnceCell;
 use super::platform::ResidentMemory;
 use crate::types::to_usize;
 
-/// Code and stacks, which nobody allocates.
-const PROGRAM_BYTES: usize = 9 << 20;
+/// Code and stacks, which nobody allocates. The cluster client adds the code of OpenSSL and librdkafka.
+const PROGRAM_BYTES: usize = if cfg!(feature = "cluster") {
+    13 << 20
+} else {
+    9 << 20
+};
 /// What the system's allocator adds to a block.
 const BLOCK_BYTES: usize = 16;
 /// The system is asked each time that so much was allocated.
