@@ -24,9 +24,11 @@ var notCalled = map[string]string{
 	"klog_write_batch_append": "records cross packed: klog_write_batch_append_packed",
 
 	"klog_store_send":           "records cross packed: klog_store_send_packed",
+	"klog_store_send_later":     "records cross packed: klog_store_send_later_packed",
 	"klog_store_get":            "records cross packed: klog_store_get_packed",
 	"klog_subscription_receive": "records cross packed: klog_subscription_receive_packed",
 	"klog_txn_send":             "records cross packed: klog_txn_send_packed",
+	"klog_txn_send_later":       "records cross packed: klog_txn_send_later_packed",
 	"klog_txn_get":              "records cross packed: klog_txn_get_packed",
 	"klog_store_fd":             "one goroutine per store waits in klog_store_events",
 }

@@ -3,10 +3,14 @@
 use std::fs;
 use std::path::Path;
 use std::process::{Command, Stdio};
+use std::time::Duration;
 
+use klog::store::{Message, Nack, TopicOptions, When};
+use klog::{Patience, Store, TopicKind};
 use tempfile::TempDir;
 
 use crate::support::command::{binary, klog};
+use crate::support::jobs::{next, worker};
 use crate::support::{fixture, skip, tree};
 
 /// Makes `users` a compacted topic, and writes a properties file.
@@ -29,6 +33,29 @@ impl Shell {
     pub(crate) fn on(name: &str) -> Self {
         let shell = Self(tree::scratch());
         fs::rename(&fixture::extract(name).dir, shell.0.path().join("data")).unwrap();
+        shell
+    }
+
+    /// With a store as `data`, whose queue `jobs` has 18 dead jobs of the group `mail`, and a reminder.
+    fn on_jobs() -> Self {
+        let shell = Self(tree::scratch());
+        let endless = &Patience::ENDLESS;
+        let store = Store::open(shell.path().join("data")).unwrap();
+        let kind = Some(TopicKind::Queue);
+        let options = TopicOptions::default();
+        store.declare("jobs", kind, &options, endless).unwrap();
+        let queue = store.named("jobs");
+        let jobs = worker(&store, "jobs");
+        for user in 0..18 {
+            queue.send(format!("user-{user}"), "x").unwrap();
+            let reject = Nack::Reject("invalid".into());
+            store.nack(next(&jobs).token, reject, endless).unwrap();
+        }
+        let reminder = Message::new("user-7", "x");
+        let when = When::After(Duration::from_hours(1));
+        queue
+            .send_later(reminder, when, Some("reminder-7"), endless)
+            .unwrap();
         shell
     }
 
@@ -134,6 +161,12 @@ fn the_help_examples_run() {
             .take_while(|line| !line.is_empty())
             .map(confined)
         {
+            if example.contains("klog jobs") {
+                let printed = Shell::on_jobs().run(&example);
+                assert!(!printed.is_empty(), "{example}");
+                assert!(!printed.contains("jobs=0"), "{example}: {printed}");
+                continue;
+            }
             let shell = Shell::new();
             shell.run(FILES);
             shell.run(COMPACTED);

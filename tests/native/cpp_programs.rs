@@ -94,7 +94,13 @@ fn every_function_of_the_library_is_in_the_header() {
         .filter_map(|line| line.trim().strip_suffix(';'))
         .filter(|name| name.starts_with("klog_"))
         .filter(|name| {
-            !headers.contains(&format!("{name}(")) && !headers.contains(&format!(", {name}>"))
+            // It is called, or passed to a template or a function.
+            let uses = [
+                format!("{name}("),
+                format!(", {name}>"),
+                format!("({name}, "),
+            ];
+            !uses.iter().any(|text| headers.contains(text))
         })
         .collect();
     assert_eq!(missing, LEFT_IN_C);
