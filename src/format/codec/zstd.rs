@@ -128,8 +128,8 @@ pub(super) struct State {
     /// What `produced` must be at the end of the current frame, if that declares its content size.
     frame_end: Option<u64>,
     /// Where memory is bounded: as large as the filled part of the window, and never touched. The library allocates by itself;
-    /// this shows an allocator that counts what it took.
-    window_share: Vec<u8>,
+    /// this shows an allocator that counts what it took. It has a block per step, because growing one can copy and so touch it.
+    window_share: Vec<Vec<u8>>,
 }
 
 impl State {
@@ -192,9 +192,12 @@ impl<'d, 'r, 'i> Reader<'d, 'r, 'i> {
         }
         if limit < usize::MAX && self.state.produced >= SHARE_STEP_BYTES {
             let filled = self.state.produced.min(self.context.sizeof());
-            let share = filled - filled % SHARE_STEP_BYTES;
-            let reserved = self.state.window_share.try_reserve_exact(share);
-            reserved.map_err(|_| no_memory(share))?;
+            while self.state.window_share.len() < filled / SHARE_STEP_BYTES {
+                let mut step = Vec::new();
+                let reserved = step.try_reserve_exact(SHARE_STEP_BYTES);
+                reserved.map_err(|_| no_memory(SHARE_STEP_BYTES))?;
+                self.state.window_share.push(step);
+            }
         }
         while !(self.state.between_frames && self.input.is_empty()) {
             let produced = self.decode_step(out, max)?;
