@@ -1180,7 +1180,7 @@ inline Struct klog_init() {
 /**
  * Identifies the struct layouts and constants of this header, for klog_abi_check.
  */
-#define KLOG_LAYOUT_HASH 4816039434479936394
+#define KLOG_LAYOUT_HASH 7857309505499781522
 
 /**
  * The result of a call: KLOG_OK or a KLOG_ERR_ constant.
@@ -3093,8 +3093,7 @@ klog_status klog_store_send_packed(klog_store store,
 
 /**
  * Returns the latest record of a key in a table or a history. If the key is absent, out->record.value is null. The
- * pointers are valid until this thread's next klog_store_get or klog_txn_get returns. The first get reads the whole
- * topic.
+ * pointers are valid until this thread's next klog_store_get or klog_txn_get returns.
  *
  * Thread class T0 (thread-safe), cost class C4 (may wait). topic, key and out are required; call and err are nullable.
  */
@@ -3126,6 +3125,22 @@ klog_status klog_store_get_packed(klog_store store,
                                   void *buf,
                                   size_t cap,
                                   klog_error *err);
+
+/**
+ * Writes for each partition the offset after its last record. That covers every send that has returned before the call.
+ * count receives the number of partitions, also with KLOG_ERR_BUFFER_TOO_SMALL.
+ *
+ * Thread class T0 (thread-safe), cost class C4 (may wait). topic and buf are required; call, count and err are nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_store_end_offsets(klog_store store,
+                                   const char *topic,
+                                   size_t topic_len,
+                                   const klog_call *call,
+                                   klog_position *buf,
+                                   size_t cap,
+                                   size_t *count,
+                                   klog_error *err);
 
 /**
  * Deletes a topic with its records, groups and dead letters. For the dead-letter queue of an existing group,
@@ -3246,6 +3261,19 @@ klog_status klog_store_ack(klog_store store,
                            klog_error *err);
 
 /**
+ * Acknowledges count records, on all their partitions. For a subscription in order that takes one step for each partition.
+ * It is not atomic: after KLOG_ERR_NOT_HELD the other records are acknowledged, and after another error only some may be.
+ *
+ * Thread class T0 (thread-safe), cost class C4 (may wait). deliveries is required; call and err are nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_store_ack_many(klog_store store,
+                                const klog_delivery *deliveries,
+                                size_t count,
+                                const klog_call *call,
+                                klog_error *err);
+
+/**
  * Ends a worker's attempt without acknowledging the record. how is a KLOG_NACK_ constant. reason goes into the dead
  * letter, and may be empty. delay_ms is for KLOG_NACK_POSTPONE, and otherwise 0. Returns KLOG_ERR_NOT_HELD if the
  * attempt has already ended.
@@ -3357,6 +3385,19 @@ klog_status klog_txn_commit(klog_txn txn,
                             uint32_t flags,
                             const klog_call *call,
                             klog_error *err);
+
+/**
+ * Writes where the last commit has stored its records, in the order in which they were added. There are none if it has
+ * failed, and none for sends for later. count receives their number, also with KLOG_ERR_BUFFER_TOO_SMALL.
+ *
+ * Thread class T1 (one thread at a time), cost class C1 (no I/O). buf is required; count and err are nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_txn_positions(klog_txn txn,
+                               klog_position *buf,
+                               size_t cap,
+                               size_t *count,
+                               klog_error *err);
 
 /**
  * Closes a transaction, and drops what it has not committed.

@@ -114,6 +114,7 @@ pub mod inspect;
 #[doc(hidden)]
 pub mod io;
 mod job;
+mod keys;
 #[doc(hidden)]
 pub mod log;
 #[doc(hidden)]
@@ -169,6 +170,9 @@ pub use {
     table::{Table, TableCursor, TableRecord},
     types::{LeaderEpoch, Offset, ProducerId, TimestampMs, TopicPartition},
 };
+
+#[doc(hidden)]
+pub use keys::KeyReader;
 
 #[cfg(feature = "sim")]
 #[doc(inline)]

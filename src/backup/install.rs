@@ -116,6 +116,8 @@ impl Target {
             ..
         } = staged.copied;
         store(fs, &dir.join(epoch_checkpoint::FILE), &staged.epochs)?;
+        // A copy that was opened as a store may have indexed keys that were erased in the source since.
+        crate::log::key_files::remove_all(fs, dir)?;
 
         let health = DirHealth::new(self.path.clone());
         let (place, mut options) =

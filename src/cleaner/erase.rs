@@ -63,6 +63,8 @@ impl<'a> Eraser<'a> {
         self.log.resume()?;
         let (_, shape) = self.log.segments_and_shape();
         let (found, holders) = self.find()?;
+        // The index may have the key even after its records are gone.
+        self.log.key_files().erase()?;
         if let Some(last) = holders.last() {
             if last.base_offset() == self.log.ends().0.segment_base {
                 self.log.roll_for_upkeep()?;

@@ -136,6 +136,7 @@ layout! {
     klog_message { record, delivery }
     klog_when { struct_size, kind, ms, id, expression, zone, reserved }
     klog_job_filter { struct_size, state, group, id, key, key_len, reserved }
+    klog_key_range { struct_size, flags, prefix, prefix_len, start, start_len, end, end_len, after, after_len, reserved }
 }
 
 /// FNV-1a over all names and numbers, cut to 63 bits so that it is a plain constant in C.

@@ -23,6 +23,7 @@ pub(crate) mod group_file;
 pub(crate) mod group_notes;
 pub(crate) mod incomplete;
 pub(crate) mod journal;
+pub(crate) mod key_index;
 pub mod legacy;
 pub(crate) mod log_properties;
 pub mod marker;

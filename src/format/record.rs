@@ -72,6 +72,48 @@ impl<'a> Record<'a> {
     }
 }
 
+impl<'a> Record<'a> {
+    /// Decodes the end of a record of magic 2, from the first byte of its key on. It has no facts of its batch.
+    pub(crate) fn from_key_on(
+        mut bytes: &'a [u8],
+        key_len: usize,
+        offset: Offset,
+        timestamp: TimestampMs,
+    ) -> Option<Self> {
+        let key = bytes.split_off(..key_len)?;
+        let (value_len, varint_len) = read_varint(bytes).ok()?;
+        bytes.split_off(..varint_len)?;
+        let value = match usize::try_from(value_len) {
+            Ok(len) => Some(bytes.split_off(..len)?),
+            Err(_) => None,
+        };
+        let (count, varint_len) = read_varint(bytes).ok()?;
+        Some(Self {
+            offset,
+            timestamp,
+            timestamp_type: TimestampType::CreateTime,
+            key: Some(key),
+            value,
+            headers: Headers {
+                bytes: bytes.get(varint_len..)?,
+                count: count.try_into().ok()?,
+            },
+            leader_epoch: LeaderEpoch(-1),
+            sequence: -1,
+            is_control: false,
+            is_transactional: false,
+        })
+    }
+
+    /// Returns the start of `stored` that [`Self::from_key_on`] decodes as this record. `stored` starts at its key, in a batch of
+    /// magic 2.
+    pub(crate) fn bytes_from_key_on<'s>(&self, stored: &'s [u8]) -> Option<&'s [u8]> {
+        let longer = Record::from_key_on(stored, self.key?.len(), self.offset, self.timestamp)?;
+        let headers_start = stored.len() - longer.headers.bytes.len();
+        stored.get(..headers_start + self.headers.bytes.len())
+    }
+}
+
 impl Record<'_> {
     /// The size of the key, the value and the encoded headers.
     pub(crate) fn payload_bytes(&self) -> usize {

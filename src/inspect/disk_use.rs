@@ -76,7 +76,16 @@ fn add_dir(fs: &dyn FileSystem, dir: &Path, found: &mut BTreeMap<FileUse, Taken>
                 DirKind::ClusterMetadata => FileUse::ClusterMetadata,
                 _ => FileUse::Other,
             };
-            add(fs, &path.join(&file.name), what, found)?;
+            let path = path.join(&file.name);
+            add(fs, &path, what, found)?;
+            if file.name == crate::format::key_index::DIR {
+                let is_live = matches!(kind, DirKind::Log(_));
+                let what = if is_live { FileUse::Indexes } else { what };
+                // Its owner may remove it at any time.
+                for run in fs.list(&path).unwrap_or_default() {
+                    add(fs, &path.join(&run.name), what, found)?;
+                }
+            }
         }
     }
     Ok(())

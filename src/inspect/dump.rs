@@ -300,6 +300,7 @@ fn write_files(text: &mut String, fs: &dyn FileSystem, dir: &Path) -> Result<()>
         .iter()
         .map(|name| name.display().to_string())
         .filter(|name| !name.ends_with(".deleted") && name != QUARANTINE_DIR)
+        .filter(|name| name != crate::format::key_index::DIR)
     {
         let _ = writeln!(text, "file {name}");
     }

@@ -17,6 +17,7 @@ mod epoch_file;
 mod flush;
 pub(crate) mod group_files;
 mod identity;
+pub(crate) mod key_files;
 mod load;
 mod local;
 mod lock_order;
@@ -89,6 +90,7 @@ use api::Link;
 use counters::LogCounters;
 use dir::spill::{self, SpillFs};
 use flush::Flusher;
+use key_files::KeyFiles;
 use load::{Loaded, Source};
 use local::LocalLog;
 use published::Published;
@@ -108,6 +110,7 @@ pub struct Log {
     remover: Remover,
     /// Present if the log is read-only.
     refresher: Option<Box<Refresher>>,
+    key_files: KeyFiles,
     link: Link,
     counters: LogCounters,
 }
@@ -176,6 +179,7 @@ impl Log {
             &options.config,
             loaded.topic_id,
         ));
+        let key_files = KeyFiles::new(&local, loaded.has_key_files);
         let published = Arc::new(Published::new(&local, &loaded, options));
         let writer = Arc::new(Writer::new(&local, &published, loaded, options));
         let flusher = Arc::new(Flusher::new(&local, &published, &writer));
@@ -187,6 +191,7 @@ impl Log {
             writer,
             flusher,
             refresher: None,
+            key_files,
             link: Link::default(),
             counters: LogCounters::default(),
         };
@@ -196,6 +201,15 @@ impl Log {
     /// The part that waiters enlist with. Only the log can change it.
     pub(crate) fn published(&self) -> &Published {
         &self.published
+    }
+
+    /// Counts bytes that were read from a segment directly.
+    pub(crate) fn count_read(&self, bytes: usize) {
+        self.counters.gave(bytes);
+    }
+
+    pub(crate) fn key_files(&self) -> &KeyFiles {
+        &self.key_files
     }
 
     pub(crate) fn version(&self) -> Version {

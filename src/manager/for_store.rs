@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 
-use super::cleaning::Work;
+use super::cleaning::{Availability, Work};
 use super::compaction::Roll;
 use super::groups::Noted;
 use super::queues::choose;
@@ -174,6 +174,11 @@ impl Manager {
             .begin(log.partition())?
             .ok_or_else(|| self.cleaning.not_free(log.partition()))?;
         log.resume().map(|()| work)
+    }
+
+    /// Whether a compaction or retention is running on a log.
+    pub(crate) fn is_in_upkeep(&self, log: &Log) -> bool {
+        self.cleaning.availability(log.partition()) == Availability::Busy
     }
 
     /// Waits for the compaction or retention that is running on a log.

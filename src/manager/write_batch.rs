@@ -106,7 +106,11 @@ impl WriteBatch {
         key: &[u8],
         expected: Option<Offset>,
     ) {
-        self.push(log).key = Some(KeyCondition::new(table, key, expected));
+        self.expect(log, KeyCondition::new(table, key, expected));
+    }
+
+    pub(crate) fn expect(&mut self, log: &Arc<Log>, condition: KeyCondition) {
+        self.push(log).key = Some(condition);
     }
 
     /// Has `witness` check the write last. Must follow the first item.

@@ -40,4 +40,7 @@ pub use options::{Retries, Setting, Start, StoreOptions, SubscribeOptions, Topic
 pub use status::{GroupStatus, Status, TopicStatus};
 pub use values::{Delivery, Message, Nack, Position, Token};
 
+pub(crate) use api::page_size;
+
 pub use crate::format::timer::When;
+pub use crate::keys::KeyRange;

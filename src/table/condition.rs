@@ -3,23 +3,64 @@
 //! The condition is evaluated with no lock of the log held. Under the append lock, only the records that were appended since are
 //! searched for the key. Records of other keys therefore neither fail an append nor make it start again.
 
+use std::fmt;
 use std::sync::Arc;
 
-use super::{Table, TableRecord};
+use super::{SpareCursors, Table};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::batches::Batches;
 use crate::format::builder::BatchBuilder;
 use crate::format::decoder::RecordDecoder;
 use crate::format::record::Record;
 use crate::log::{AppendOptions, AppendResult, Log, Precondition, Version};
-use crate::types::Offset;
+use crate::types::{Offset, ProducerId};
+
+/// An index that can evaluate a [`KeyCondition`].
+pub(crate) trait KeyLookup: fmt::Debug + Send + Sync {
+    /// Catches up, and returns what it knows of `key` for an append to `log`.
+    fn state_of(&self, log: &Arc<Log>, key: &[u8]) -> Result<KeyState>;
+
+    fn cursors(&self) -> &SpareCursors;
+}
+
+/// A key at the moment when a log had `version` and ended at `end`.
+pub(crate) struct KeyState {
+    /// An index may leave out a tombstone.
+    pub(crate) latest: Option<LatestRecord>,
+    pub(crate) version: Version,
+    pub(crate) end: Offset,
+    /// A producer whose open transaction has a later record of the key.
+    pub(crate) open_writer: Option<ProducerId>,
+}
+
+#[derive(Clone, Copy)]
+pub(crate) struct LatestRecord {
+    pub(crate) partition: i32,
+    pub(crate) offset: Offset,
+    pub(crate) is_tombstone: bool,
+}
+
+/// What the latest record of a key must be.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Expected {
+    At(Offset),
+    /// None, or a tombstone.
+    Absent,
+    NoRecord,
+}
+
+impl From<Option<Offset>> for Expected {
+    fn from(offset: Option<Offset>) -> Self {
+        offset.map_or(Self::Absent, Self::At)
+    }
+}
 
 /// The condition that a key has an offset, or is absent.
 #[derive(Clone, Debug)]
 pub(crate) struct KeyCondition {
-    table: Table,
+    index: Arc<dyn KeyLookup>,
     key: Arc<[u8]>,
-    expected: Option<Offset>,
+    expected: Expected,
 }
 
 /// A condition that held when its log ended at `end`.
@@ -70,8 +111,9 @@ impl Unchanged {
 
     fn lacks_key_below(&self, end: Offset) -> Result<bool> {
         self.condition
-            .table
-            .with_cursor(&self.log, self.end, |cursor| {
+            .index
+            .cursors()
+            .with(&self.log, self.end, |cursor| {
                 while cursor.position() < end {
                     let records = cursor.next_records(256)?;
                     if records.is_empty() {
@@ -111,10 +153,46 @@ impl Table {
     }
 }
 
+impl KeyLookup for Table {
+    fn state_of(&self, log: &Arc<Log>, key: &[u8]) -> Result<KeyState> {
+        let hash = self.hash(key);
+        let name = log.partition();
+        let (found, state) = self.find(hash, Some(key), |state| {
+            let Some(partition) = state.partition(name.partition).filter(|p| Arc::ptr_eq(&p.log, log)) else {
+                log.check_open()?;
+                let source = &self.0.settings.source;
+                let text = format!("the log {name} is not part of this table of {source}; use a table of that log, from the same manager");
+                return Err(Error::invalid_argument(text).in_partition(name.partition));
+            };
+            let latest = state.index().get(hash).iter().find(|entry| entry.partition() == name.partition);
+            Ok(KeyState {
+                latest: None,
+                version: partition.version,
+                end: partition.position,
+                open_writer: partition.open_writer(hash, latest.map_or(Offset::NONE, |entry| entry.offset)),
+            })
+        })?;
+        let latest = found.map(|found| LatestRecord {
+            partition: found.partition(),
+            offset: found.offset(),
+            is_tombstone: false,
+        });
+        Ok(KeyState { latest, ..state })
+    }
+
+    fn cursors(&self) -> &SpareCursors {
+        &self.0.settings.cursors
+    }
+}
+
 impl KeyCondition {
     pub(crate) fn new(table: &Table, key: &[u8], expected: Option<Offset>) -> Self {
+        Self::in_index(Arc::new(table.clone()), key, expected.into())
+    }
+
+    pub(crate) fn in_index(index: Arc<dyn KeyLookup>, key: &[u8], expected: Expected) -> Self {
         Self {
-            table: table.clone(),
+            index,
             key: key.into(),
             expected,
         }
@@ -122,23 +200,17 @@ impl KeyCondition {
 
     /// Fails as [`Table::append_if`] does, unless the condition holds now. The caller holds no lock of the manager or a log.
     pub(crate) fn evaluate(&self, log: &Arc<Log>) -> Result<Unchanged> {
-        let (table, key, expected) = (&self.table, &*self.key, self.expected);
-        let (hash, name) = (table.hash(key), log.partition());
+        let name = log.partition();
         let error = |kind, text: String| Error::new(kind, text).in_partition(name.partition);
-        let (found, (version, end, open_writer)) = table.find(hash, Some(key), |state| {
-            let Some(partition) = state.partition(name.partition).filter(|p| Arc::ptr_eq(&p.log, log)) else {
-                log.check_open()?;
-                let source = &table.0.settings.source;
-                let text = format!("the log {name} is not part of this table of {source}; use a table of that log, from the same manager");
-                return Err(error(ErrorKind::InvalidArgument, text));
-            };
-            let latest = state.index().get(hash).iter().find(|entry| entry.partition() == name.partition);
-            let open_writer = partition.open_writer(hash, latest.map_or(Offset::NONE, |entry| entry.offset));
-            Ok((partition.version, partition.position, open_writer))
-        })?;
-        let offset = found.as_ref().map(TableRecord::offset);
-        if let Some(other) = found
-            .map(|found| found.partition())
+        let KeyState {
+            latest,
+            version,
+            end,
+            open_writer,
+        } = self.index.state_of(log, &self.key)?;
+        let present = latest.filter(|latest| !latest.is_tombstone);
+        if let Some(other) = present
+            .map(|found| found.partition)
             .filter(|&other| other != name.partition)
         {
             let text = format!(
@@ -146,6 +218,12 @@ impl KeyCondition {
             );
             return Err(error(ErrorKind::InvalidArgument, text));
         }
+        let (found, expected) = match self.expected {
+            Expected::At(offset) => (latest, Some(offset)),
+            Expected::Absent => (present, None),
+            Expected::NoRecord => (latest, None),
+        };
+        let offset = found.map(|found| found.offset);
         if offset != expected {
             let describe = |offset: Option<Offset>| {
                 offset.map_or("absent".to_owned(), |at| format!("at offset {at}"))

@@ -98,15 +98,15 @@ impl TableCursor {
             Arc::ptr_eq(cursor.log(), log)
                 && (0..=SKIPPED_OFFSETS_MAX).contains(&(entry.offset - cursor.position()))
         };
-        let cursor = match self.reader.take() {
-            Some((cursor, read_in)) if read_in == version && is_near(&cursor) => cursor,
-            other => {
-                self.table
-                    .0
-                    .settings
-                    .cursor(other.map(|(cursor, _)| cursor), log, entry.offset)
-            }
-        };
+        let cursor =
+            match self.reader.take() {
+                Some((cursor, read_in)) if read_in == version && is_near(&cursor) => cursor,
+                other => self.table.0.settings.cursors.at(
+                    other.map(|(cursor, _)| cursor),
+                    log,
+                    entry.offset,
+                ),
+            };
         let (cursor, _) = self.reader.insert((cursor, version));
         while cursor.next_records(1).ok()?.get(0)?.offset < entry.offset {}
         TableRecord::last_of(cursor).filter(|found| {

@@ -4,32 +4,29 @@
 
 mod condition;
 mod cursor;
+mod cursors;
 mod index;
 mod large;
 mod record;
 mod source;
 mod state;
-mod unsynced;
 
 use std::fmt;
 use std::sync::Arc;
 
-use parking_lot::{Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use crate::error::{Error, ErrorKind, Result};
 use crate::log::{Cursor, Log, Version};
-use crate::types::Offset;
 
-pub(crate) use condition::KeyCondition;
+pub(crate) use condition::{Expected, KeyCondition, KeyLookup, KeyState, LatestRecord};
 pub use cursor::TableCursor;
+pub(crate) use cursors::SpareCursors;
 use index::{Entry, Hash, Hasher};
 use large::LargeBatches;
 pub use record::TableRecord;
 pub(crate) use source::{Catalog, Source};
 use state::{ATTEMPTS_MAX, Settings, State};
-
-/// How many cursors a table keeps for its lookups.
-const SPARE_CURSORS: usize = 16;
 
 /// The latest record of each key in a log ([`Log::table`]) or a topic ([`crate::Manager::table`]).
 ///
@@ -55,7 +52,6 @@ pub struct Table(Arc<Shared>);
 struct Shared {
     settings: Settings,
     state: RwLock<State>,
-    cursors: [Mutex<Option<Box<Cursor>>>; SPARE_CURSORS],
 }
 
 /// An entry, and the state of its log when it was the latest one.
@@ -72,28 +68,12 @@ impl Table {
         bytes_max: usize,
         check_cancel: &dyn Fn() -> Result<()>,
     ) -> Result<Self> {
-        Self::build(source, bytes_max, false, check_cancel)
-    }
-
-    /// Builds a table that has [`Self::get_below`].
-    pub(crate) fn open_for_store(logs: Vec<Arc<Log>>) -> Result<Self> {
-        let is_owned = !logs.iter().any(|log| log.is_followed());
-        Self::build(Source::Logs(logs), usize::MAX, is_owned, &|| Ok(()))
-    }
-
-    fn build(
-        source: Source,
-        bytes_max: usize,
-        tracks_unsynced: bool,
-        check_cancel: &dyn Fn() -> Result<()>,
-    ) -> Result<Self> {
         let table = Self::empty(Settings {
             source,
             hasher: Hasher::new()?,
             bytes_max,
             only_key: None,
-            batch_bytes_max: 0,
-            tracks_unsynced,
+            cursors: SpareCursors::new(0),
             large: LargeBatches::within(bytes_max),
         });
         table
@@ -108,7 +88,6 @@ impl Table {
         Self(Arc::new(Shared {
             settings,
             state: RwLock::default(),
-            cursors: Default::default(),
         }))
     }
 
@@ -140,8 +119,7 @@ impl Table {
             hasher: Hasher::new()?,
             bytes_max: usize::MAX,
             only_key,
-            batch_bytes_max,
-            tracks_unsynced: false,
+            cursors: SpareCursors::new(batch_bytes_max),
             large: LargeBatches::within(0),
         }))
     }
@@ -152,30 +130,6 @@ impl Table {
     /// keys exceed the memory limit. The first call after a truncation or a move reads the log again.
     pub fn get(&self, key: &[u8]) -> Result<Option<TableRecord>> {
         Ok(self.find(self.hash(key), Some(key), |_| Ok(()))?.0)
-    }
-
-    /// As [`Self::get`], but may ignore the records of `partition` from `end()` on, which is at least its durable offset. Also
-    /// returns an offset of that partition below which the records decide the result.
-    pub(crate) fn get_below(
-        &self,
-        key: &[u8],
-        partition: i32,
-        end: impl Fn() -> Offset,
-    ) -> Result<(Option<TableRecord>, Offset)> {
-        let hash = self.hash(key);
-        self.find_among(Some(key), |state| {
-            let mut entries = state.index().get(hash).to_vec();
-            let decided_below = state.partition(partition).map_or(Offset::ZERO, |indexed| {
-                let decided = indexed.unsynced.rewind(
-                    &mut entries,
-                    hash,
-                    indexed.log.published().durable_offset(),
-                    end(),
-                );
-                decided.unwrap_or(indexed.position)
-            });
-            Ok((decided_below, candidates(state, &entries)))
-        })
     }
 
     /// Returns the number of keys. It reads a log again if compaction may have removed keys that the table still has.
@@ -235,20 +189,12 @@ impl Table {
         key: Option<&[u8]>,
         inspect: impl Fn(&State) -> Result<T>,
     ) -> Result<(Option<TableRecord>, T)> {
-        self.find_among(key, |state| {
-            Ok((inspect(state)?, candidates(state, state.index().get(hash))))
-        })
-    }
-
-    /// As [`Self::find`], among the candidates that `choose` returns.
-    fn find_among<T>(
-        &self,
-        key: Option<&[u8]>,
-        choose: impl Fn(&State) -> Result<(T, Vec<Candidate>)>,
-    ) -> Result<(Option<TableRecord>, T)> {
         let mut failures = 0;
         'again: loop {
-            let (seen, candidates) = choose(&*self.current()?)?;
+            let state = self.current()?;
+            let seen = inspect(&state)?;
+            let candidates = candidates(&state, state.index().get(hash));
+            drop(state);
             let mut latest = None;
             for candidate in candidates {
                 let read = self.read(&candidate, key);
@@ -287,7 +233,11 @@ impl Table {
             Ok(found.inspect(|found| large.note(log, candidate.version, found.batch())))
         };
         let found = match large.read(log, candidate.version, entry.offset) {
-            None => self.with_cursor(log, entry.offset, read_batch)?,
+            None => self
+                .0
+                .settings
+                .cursors
+                .with(log, entry.offset, read_batch)?,
             found => found,
         };
         match found {
@@ -299,19 +249,6 @@ impl Table {
             )),
             other => Ok(other),
         }
-    }
-
-    /// Runs `work` with a cursor at `offset`. Never waits for another thread.
-    fn with_cursor<T>(
-        &self,
-        log: &Arc<Log>,
-        offset: Offset,
-        work: impl FnOnce(&mut Cursor) -> Result<T>,
-    ) -> Result<T> {
-        let (mut free, mut own) = (self.0.cursors.iter().find_map(Mutex::try_lock), None);
-        let slot = free.as_deref_mut().unwrap_or(&mut own);
-        let cursor = self.0.settings.cursor(slot.take(), log, offset);
-        work(slot.insert(cursor))
     }
 }
 

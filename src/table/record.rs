@@ -25,7 +25,7 @@ impl TableRecord {
         ))
     }
 
-    pub(super) fn new(partition: i32, record: &Record<'_>, batch: BatchHeader) -> Self {
+    pub(crate) fn new(partition: i32, record: &Record<'_>, batch: BatchHeader) -> Self {
         Self {
             partition,
             record: OwnedRecord::new(record),

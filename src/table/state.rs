@@ -9,13 +9,13 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
+use super::cursors::SpareCursors;
 use super::index::{Entry, Hash, Hasher, Index};
 use super::large::LargeBatches;
 use super::source::Source;
-use super::unsynced::Unsynced;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::control;
-use crate::log::{ControlRecords, Cursor, CursorOptions, Log, RecordSlice, Version};
+use crate::log::{Cursor, Log, RecordSlice, Version};
 use crate::types::{Offset, ProducerId};
 
 const RECORDS_AT_ONCE: usize = 256;
@@ -48,7 +48,6 @@ pub(super) struct Partition {
     pub(super) version: Version,
     /// The next offset to read.
     pub(super) position: Offset,
-    pub(super) unsynced: Unsynced,
     open: BTreeMap<ProducerId, Transaction>,
     drift: Drift,
     /// The index has no entry below this offset.
@@ -63,7 +62,6 @@ impl Partition {
             log,
             version,
             position: start,
-            unsynced: Unsynced::default(),
             open: BTreeMap::new(),
             drift: Drift::None,
             purged_below: start,
@@ -102,7 +100,6 @@ impl Partition {
             if rewrites.below > settled {
                 // Aborted records and their marker may be gone, and the producer's next marker must not commit them.
                 self.open.clear();
-                self.unsynced.forget_below(self.position);
                 self.position = settled;
             }
             let may_lack_keys = rewrites.below > settled || rewrites.last_erasure > old.rewrites;
@@ -150,31 +147,8 @@ pub(super) struct Settings {
     pub(super) bytes_max: usize,
     /// The only key to index, for a single lookup.
     pub(super) only_key: Option<Box<[u8]>>,
-    pub(super) batch_bytes_max: usize,
-    /// Whether each partition keeps its [`Unsynced`].
-    pub(super) tracks_unsynced: bool,
+    pub(super) cursors: SpareCursors,
     pub(super) large: LargeBatches,
-}
-
-impl Settings {
-    /// Returns a cursor that reads all records of `log` from `offset` on, with the buffers of `spare`.
-    pub(super) fn cursor(
-        &self,
-        spare: Option<Box<Cursor>>,
-        log: &Arc<Log>,
-        offset: Offset,
-    ) -> Box<Cursor> {
-        if let Some(mut cursor) = spare {
-            cursor.seek_in(log, offset);
-            return cursor;
-        }
-        let options = CursorOptions {
-            control_records: ControlRecords::Show,
-            batch_bytes_max: self.batch_bytes_max,
-            ..CursorOptions::default()
-        };
-        Box::new(log.cursor(offset, options).without_refresh())
-    }
 }
 
 #[derive(Default)]
@@ -231,8 +205,6 @@ impl State {
         };
         let partition = &mut self.partitions[at];
         if !is_indexed {
-            // It may be what an unsynced record has replaced.
-            partition.unsynced.forget_below(partition.position);
             return true;
         }
         let drift = &mut partition.drift;
@@ -386,18 +358,12 @@ impl State {
             partition.version,
             partition.log.end_offset(),
         );
-        let mut cursor = settings.cursor(
+        let mut cursor = settings.cursors.at(
             self.cursor.get_mut().take(),
             &partition.log,
             partition.position,
         );
         let log = Arc::clone(&partition.log);
-        let durable = if settings.tracks_unsynced {
-            log.published().durable_offset()
-        } else {
-            Offset::MAX
-        };
-        self.partitions[at].unsynced.forget_durable(durable);
         let mut changes = Vec::new();
         while self.partitions[at].position < end {
             check_cancel()?;
@@ -418,7 +384,6 @@ impl State {
                     _ => None,
                 }));
             for change in changes.drain(..) {
-                self.note_unsynced(at, change, durable);
                 self.partitions[at].position = self.apply(at, change, settings)?.saturating_next();
             }
             self.partitions[at].position = cursor.position();
@@ -428,27 +393,6 @@ impl State {
         }
         *self.cursor.get_mut() = Some(cursor);
         self.partitions[at].check_readable()
-    }
-
-    /// Must precede [`Self::apply`].
-    #[inline]
-    fn note_unsynced(&mut self, at: usize, change: Change, durable: Offset) {
-        let unsynced = &mut self.partitions[at].unsynced;
-        match change {
-            Change::Put(new) if new.offset >= durable => {
-                let mut entries = self.index.get(new.hash()).iter();
-                unsynced.add(
-                    new,
-                    entries
-                        .find(|old| old.partition() == new.partition())
-                        .copied(),
-                );
-            }
-            Change::EndTransaction { offset, .. } if offset >= durable => {
-                unsynced.forget_below(offset.saturating_next());
-            }
-            _ => {}
-        }
     }
 
     /// Returns the offset of the change. A change that has failed can be applied again.

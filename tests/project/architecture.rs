@@ -6,13 +6,14 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 /// The layers, the highest first. Those in one row do not see each other.
-const LAYERS: [&[&str]; 14] = [
+const LAYERS: [&[&str]; 15] = [
     &["ffi", "bin"],
     &["store"],
     &["job"],
     &["backup", "repair"],
     &["inspect", "service"],
     &["manager"],
+    &["keys"],
     &["cleaner", "table"],
     &["log"],
     &["segment"],

@@ -1,6 +1,7 @@
 //! The store in the C ABI.
 
 pub mod jobs;
+pub mod keys;
 pub mod lifecycle;
 mod records;
 pub mod subscription;

@@ -11,7 +11,8 @@ use crate::ffi::cursor::{lend, lend_header};
 use crate::ffi::types::*;
 use crate::format::packed::{HEAD_BYTES, PackedReader, PackedWriter};
 use crate::format::record::Record;
-use crate::store::{Delivery, Message, Token};
+use crate::keys::{Page, PageSize};
+use crate::store::{Delivery, Message, Position, Token, page_size};
 use crate::types::TimestampMs;
 
 /// KLOG_TIMESTAMP_NOW.
@@ -23,6 +24,7 @@ type Lent = RefCell<(Vec<Delivery>, Vec<klog_header>)>;
 thread_local! {
     pub(super) static RECEIVED: Lent = Lent::default();
     static FOUND: Lent = Lent::default();
+    static LISTED: Lent = Lent::default();
 }
 
 pub(super) fn from_array(records: *const klog_record, count: usize) -> Result<Vec<Message>> {
@@ -164,4 +166,58 @@ pub(super) fn pack_found(
         buffer,
     )
     .map(drop)
+}
+
+pub(super) fn give_listed(
+    out: *mut klog_message,
+    max: usize,
+    count: *mut usize,
+    list: impl FnOnce() -> Result<Vec<Delivery>>,
+) -> Result<()> {
+    let count = array_mut(count, 1, "count")?;
+    count.fill(0);
+    let out = array_mut(out, max, "out")?;
+    let all = list()?;
+    count.fill(all.len());
+    lend_all(&LISTED, all, out);
+    Ok(())
+}
+
+pub(super) fn pack_page(
+    out: *mut klog_delivery,
+    max: usize,
+    buf: *mut c_void,
+    cap: usize,
+    more: *mut u32,
+    read: impl FnOnce(PageSize) -> Result<Page<Delivery>>,
+) -> Result<()> {
+    let more = array_mut(more, 1, "more")?;
+    let out = array_mut(out, max, "out")?;
+    let buffer = buffer(buf, cap, "buf")?;
+    let page = read(page_size(max, cap)?)?;
+    if page.records.is_empty() && cap < HEAD_BYTES {
+        let text = format!("an empty page needs {HEAD_BYTES} bytes");
+        return Err(Error::new(ErrorKind::BufferTooSmall, text).at_position(HEAD_BYTES as u64));
+    }
+    let count = pack(&page.records, out, buffer)?;
+    more.fill((!page.is_last || count < page.records.len()).into());
+    Ok(())
+}
+
+pub(super) fn position(at: Position) -> klog_position {
+    klog_position {
+        offset: at.offset.0,
+        partition: at.partition,
+        reserved: 0,
+    }
+}
+
+pub(super) fn give_positions(
+    all: &[Position],
+    buf: *mut klog_position,
+    cap: usize,
+    count: *mut usize,
+) -> Result<()> {
+    let all: Vec<_> = all.iter().copied().map(position).collect();
+    crate::ffi::args::give_array(&all, buf, cap, count)
 }

@@ -11,7 +11,7 @@ use crate::ffi::constants::*;
 use crate::ffi::guard::guard;
 use crate::ffi::handles::{self, Kind, Object, Removed};
 use crate::ffi::types::*;
-use crate::store::{Nack, Retries, Start, SubscribeOptions, Subscription};
+use crate::store::{Nack, Retries, Start, SubscribeOptions, Subscription, Token};
 use crate::types::{Offset, TimestampMs};
 
 /// Subscribes to a whole topic from the position of group, which is created if necessary. A group has one active member,
@@ -219,6 +219,27 @@ pub extern "C" fn klog_store_ack(
     guard("klog_store_ack", err, |_| {
         with_store(store, call, |store, patience| {
             store.ack(records::token(delivery)?, patience)
+        })
+    })
+}
+
+/// Acknowledges count records, on all their partitions. For a subscription in order that takes one step for each partition.
+/// It is not atomic: after KLOG_ERR_NOT_HELD the other records are acknowledged, and after another error only some may be.
+///
+/// Thread class T0 (thread-safe), cost class C4 (may wait). deliveries is required; call and err are nullable.
+#[unsafe(no_mangle)]
+#[must_use]
+pub extern "C" fn klog_store_ack_many(
+    store: klog_store,
+    deliveries: *const klog_delivery,
+    count: usize,
+    call: *const klog_call,
+    err: *mut klog_error,
+) -> klog_status {
+    guard("klog_store_ack_many", err, |_| {
+        with_store(store, call, |store, patience| {
+            let all = args::array(deliveries, count, "deliveries")?.iter();
+            store.ack_many(all.map(|one| Token::from_words(one.token)), patience)
         })
     })
 }

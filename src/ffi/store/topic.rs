@@ -144,18 +144,13 @@ fn send(
 ) -> Result<()> {
     let out = args::array_mut(out, if out.is_null() { 0 } else { all.len() }, "positions")?;
     for (place, at) in out.iter_mut().zip(topic.send_all(all, patience)?) {
-        *place = klog_position {
-            offset: at.offset.0,
-            partition: at.partition,
-            reserved: 0,
-        };
+        *place = records::position(at);
     }
     Ok(())
 }
 
 /// Returns the latest record of a key in a table or a history. If the key is absent, out->record.value is null. The
-/// pointers are valid until this thread's next klog_store_get or klog_txn_get returns. The first get reads the whole
-/// topic.
+/// pointers are valid until this thread's next klog_store_get or klog_txn_get returns.
 ///
 /// Thread class T0 (thread-safe), cost class C4 (may wait). topic, key and out are required; call and err are nullable.
 #[unsafe(no_mangle)]
@@ -207,6 +202,30 @@ pub extern "C" fn klog_store_get_packed(
                     .named(args::topic(topic, topic_len)?)
                     .get(args::bytes(key, key_len, "key")?, patience)
             })
+        })
+    })
+}
+
+/// Writes for each partition the offset after its last record. That covers every send that has returned before the call.
+/// count receives the number of partitions, also with KLOG_ERR_BUFFER_TOO_SMALL.
+///
+/// Thread class T0 (thread-safe), cost class C4 (may wait). topic and buf are required; call, count and err are nullable.
+#[unsafe(no_mangle)]
+#[must_use]
+pub extern "C" fn klog_store_end_offsets(
+    store: klog_store,
+    topic: *const c_char,
+    topic_len: usize,
+    call: *const klog_call,
+    buf: *mut klog_position,
+    cap: usize,
+    count: *mut usize,
+    err: *mut klog_error,
+) -> klog_status {
+    guard("klog_store_end_offsets", err, |_| {
+        with_store(store, call, |store, patience| {
+            let topic = store.named(args::topic(topic, topic_len)?);
+            records::give_positions(&topic.end_offsets(patience)?, buf, cap, count)
         })
     })
 }

@@ -205,6 +205,26 @@ pub extern "C" fn klog_txn_commit(
     })
 }
 
+/// Writes where the last commit has stored its records, in the order in which they were added. There are none if it has
+/// failed, and none for sends for later. count receives their number, also with KLOG_ERR_BUFFER_TOO_SMALL.
+///
+/// Thread class T1 (one thread at a time), cost class C1 (no I/O). buf is required; count and err are nullable.
+#[unsafe(no_mangle)]
+#[must_use]
+pub extern "C" fn klog_txn_positions(
+    txn: klog_txn,
+    buf: *mut klog_position,
+    cap: usize,
+    count: *mut usize,
+    err: *mut klog_error,
+) -> klog_status {
+    guard("klog_txn_positions", err, |_| {
+        with_txn(txn, |txn| {
+            records::give_positions(txn.positions(), buf, cap, count)
+        })
+    })
+}
+
 /// Closes a transaction, and drops what it has not committed.
 ///
 /// Thread class T0 (thread-safe), cost class C1 (no I/O).

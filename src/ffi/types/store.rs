@@ -181,3 +181,31 @@ pub struct klog_job_filter {
     /// Reserved; must be 0.
     pub reserved: [u64; 4],
 }
+
+/// Selects the keys that match every key here that is not null. Keys compare as unsigned bytes.
+#[repr(C)]
+#[derive(Clone, Copy, Debug)]
+pub struct klog_key_range {
+    /// sizeof(klog_key_range).
+    pub struct_size: u32,
+    /// Reserved; must be 0.
+    pub flags: u32,
+    /// What the keys start with.
+    pub prefix: *const c_void,
+    /// Its length.
+    pub prefix_len: u64,
+    /// The lowest key.
+    pub start: *const c_void,
+    /// Its length.
+    pub start_len: u64,
+    /// The key before which the range ends.
+    pub end: *const c_void,
+    /// Its length.
+    pub end_len: u64,
+    /// The key after which the range starts. It may point into the records of the previous scan.
+    pub after: *const c_void,
+    /// Its length.
+    pub after_len: u64,
+    /// Reserved; must be 0.
+    pub reserved: [u64; 4],
+}

@@ -291,7 +291,7 @@ fn sort(
                         &path,
                         "the name has the suffix of a segment file but is not an offset",
                     );
-                } else if !is_known {
+                } else if !is_known && entry.name != crate::format::key_index::DIR {
                     report.note(&path, None, "not a Kafka file", IGNORED);
                 }
             }

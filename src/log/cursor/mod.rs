@@ -340,6 +340,14 @@ impl Cursor {
         }
     }
 
+    /// For a slice of a record that was given last: its position in its segment, and the bytes that were read from there on.
+    /// Returns `None` if it was decompressed.
+    pub(crate) fn stored_from(&self, part: &[u8]) -> Option<(u64, &[u8])> {
+        let read = self.buffer.get(..self.filled)?;
+        let start = part.as_ptr().addr().checked_sub(read.as_ptr().addr())?;
+        Some((self.origin.1 + start as u64, read.get(start..)?))
+    }
+
     /// Up to `max` records from the cursor's place on; none at the log end. They are lent until the next call. A corrupt
     /// range fails one call, after the records before it. The next call resumes at [`Error::resume_offset`].
     ///

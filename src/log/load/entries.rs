@@ -7,7 +7,9 @@ use super::super::report::{FindingKind, LoadNotes};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::names::{QUARANTINE_DIR, SegmentFile, SegmentFileKind};
 use crate::format::uuid::Uuid;
-use crate::format::{epoch_checkpoint, log_properties, partition_metadata, writer_history};
+use crate::format::{
+    epoch_checkpoint, key_index, log_properties, partition_metadata, writer_history,
+};
 use crate::io::{DirEntry, EntryKind, FileSystem, SMALL_FILE_BYTES_MAX, read_parsed};
 
 /// The files of a directory whose names are Kafka's, by offset and kind.
@@ -39,7 +41,7 @@ pub(super) fn note_foreign_entries(entries: &[DirEntry], notes: &mut LoadNotes) 
     for entry in names {
         let known = entry.kind == EntryKind::File
             && (SegmentFile::parse(&entry.name).is_some() || is_fixed_name(&entry.name));
-        if !known && entry.name != QUARANTINE_DIR {
+        if !known && entry.name != QUARANTINE_DIR && entry.name != key_index::DIR {
             notes.note(
                 FindingKind::Ignored,
                 format!("left {} alone: no file of Kafka's", entry.name.display()),

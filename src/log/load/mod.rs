@@ -108,6 +108,7 @@ pub(super) struct Loaded {
     pub(super) producers: ProducerLog,
     pub(super) epochs: EpochFile,
     pub(super) topic_id: Option<Uuid>,
+    pub(super) has_key_files: bool,
     pub(super) notes: LoadNotes,
     /// The base offsets of the segments that loading renamed to `.deleted`.
     pub(super) retired: Vec<Offset>,
@@ -269,7 +270,11 @@ fn load_once(source: Source<'_>, restart: &mut Option<Restart>) -> Result<Loaded
     if has_marker {
         marker_file::remove(&**fs, dir)?;
     }
-    loader.finish(segments, writer, topic_id, &epoch_state, changed)
+    let mut loaded = loader.finish(segments, writer, topic_id, &epoch_state, changed)?;
+    loaded.has_key_files = entries
+        .iter()
+        .any(|entry| entry.name == crate::format::key_index::DIR);
+    Ok(loaded)
 }
 
 /// Whether its process may have been killed before the first flush, so that nothing of the log is durable by itself.
@@ -609,6 +614,7 @@ impl Loader<'_> {
             files: self.files,
             producers,
             epochs: self.epochs,
+            has_key_files: false,
             topic_id,
             notes: self.notes,
             retired: self.retired,

@@ -25,6 +25,7 @@ use super::queues::Queues;
 use super::registry::Registry;
 use super::topics::Topics;
 use crate::error::{Error, ErrorKind, Result};
+use crate::format::key_index;
 use crate::format::names::QUARANTINE_DIR;
 use crate::format::offset_commit::OFFSETS_TOPIC;
 use crate::io::{Budget, Rank, Request, Usage, Waiters};
@@ -194,6 +195,21 @@ impl Reclaim {
         space.removals() > before || space.forget_missing(self.context.fs(), QUARANTINE_DIR)
     }
 
+    /// Removes key indexes until the change fits. They go before any record does.
+    fn remove_key_files(&self, call: &mut Call<'_>) {
+        if matches!(call.shortage, Shortage::OwnLimit(_)) {
+            return;
+        }
+        for log in self.registry.logs() {
+            if log.key_files().is_present() && call.covers(&log) && !call.is_met() {
+                call.has_acted |= log.key_files().give_way();
+                log.dir_health()
+                    .space()
+                    .forget_missing(self.context.fs(), key_index::DIR);
+            }
+        }
+    }
+
     fn decide(&self, call: &mut Call<'_>, memory: &mut Memory) -> Result<Verdict> {
         memory.forget_deleted();
         self.context.check_writable()?;
@@ -203,6 +219,7 @@ impl Reclaim {
                 Shortage::Disk => self.dirs.online().any(|dir| self.remove_waiting(dir)),
                 _ => call.dir().is_some_and(|dir| self.remove_waiting(dir)),
             };
+            self.remove_key_files(call);
         }
         while !call.is_met() {
             self.context.check_writable()?;

@@ -48,6 +48,7 @@ pub fn open_alone(fs: Arc<dyn FileSystem>, dir: &Path, mut options: StoreOptions
         clock: Arc::new(SystemClock),
         has_threads: false,
         bell: Arc::default(),
+        index_tail_bytes: crate::keys::TAIL_BYTES,
     };
     options.is_for_command = true;
     Node::open(host, Box::new(Sockets), &options, &Patience::ENDLESS).map(Store::of)

@@ -3,6 +3,7 @@
 pub mod admin;
 mod holdings;
 mod jobs;
+mod keys;
 mod own_sends;
 mod store;
 mod subscription;
@@ -15,3 +16,5 @@ pub(super) use subscription::Member;
 pub use subscription::Subscription;
 pub use topic::Topic;
 pub use transaction::Transaction;
+
+pub(crate) use keys::page_size;

@@ -72,6 +72,7 @@ impl Store {
             clock: Arc::new(SystemClock),
             has_threads: true,
             bell: Arc::default(),
+            index_tail_bytes: crate::keys::TAIL_BYTES,
         };
         Node::open(host, Box::new(Sockets), options, patience).map(Self::of)
     }
@@ -167,6 +168,37 @@ impl Store {
     /// within 100 ms, and can be repeated. Fails with NOT_HELD if the record will be delivered again.
     pub fn ack(&self, token: Token, patience: &Patience<'_>) -> Result<()> {
         self.answer(token, None, patience)
+    }
+
+    /// Acknowledges a batch of records, on all their partitions. For a subscription in order that takes one call for each
+    /// partition. It is not atomic: after NOT_HELD the other records are acknowledged, and after another error only some may be.
+    pub fn ack_many(
+        &self,
+        tokens: impl IntoIterator<Item = Token>,
+        patience: &Patience<'_>,
+    ) -> Result<()> {
+        let mut tokens: Vec<_> = tokens.into_iter().collect();
+        let run_of = |token: &Token| {
+            (
+                token.member.session,
+                token.member.number,
+                token.lane,
+                token.serial,
+            )
+        };
+        tokens.sort_by_key(|token| (run_of(token), token.offset));
+        let mut outcome = Ok(());
+        for run in tokens.chunk_by(|a, b| run_of(a) == run_of(b)) {
+            let member = self.node().member(run[0].member)?;
+            let is_ordered = member.reader.options.work.is_none();
+            for token in &run[if is_ordered { run.len() - 1 } else { 0 }..] {
+                match self.ack(*token, patience) {
+                    Err(e) if e.kind() != ErrorKind::NotHeld => return Err(e),
+                    acked => outcome = outcome.and(acked),
+                }
+            }
+        }
+        outcome
     }
 
     /// Ends a worker's attempt without acknowledging the record. Fails with NOT_HELD if it has already ended.

@@ -56,7 +56,7 @@ impl Topic {
             .inspect(|positions| self.store.own_sends().add(&self.name, positions))
     }
 
-    /// Returns the latest record of a key in a table or a history. The first get reads the whole topic.
+    /// Returns the latest record of a key in a table or a history.
     pub fn get(
         &self,
         key: impl Into<Vec<u8>>,

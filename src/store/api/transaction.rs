@@ -4,14 +4,16 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::keys::{collect_pages, resume_at};
 use super::{Store, Topic};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::timer::whole_ms;
+use crate::keys::{Page, PageSize};
 use crate::service::Patience;
 use crate::store::node::Node;
 use crate::store::protocol::{
-    Call, Condition, Contender, JobsRequest, Reply, Request, TimerAction, TimerChange, View, Write,
-    unexpected_reply,
+    Call, Condition, Contender, JobsRequest, KeysRequest, Reply, Request, TimerAction, TimerChange,
+    View, Write, unexpected_reply,
 };
 use crate::store::{Delivery, Message, Position, Token, When};
 use crate::types::Offset;
@@ -26,6 +28,10 @@ pub struct Transaction {
     /// The view in which each condition was read, and in which each acknowledged record was.
     condition_views: Vec<Option<View>>,
     ack_views: Vec<Option<View>>,
+    /// For each call that has added records: the index of their topic among the sends of the write, and their number.
+    send_order: Vec<(usize, usize)>,
+    /// Where the last commit has stored its records, in the order in which they were added.
+    positions: Vec<Position>,
     /// What a get returns, by topic.
     known: HashMap<String, Known>,
     /// How many commits in a row have conflicted with a plain send of the same handle.
@@ -46,15 +52,49 @@ impl Store {
     pub fn update<T, E: From<Error>>(
         &self,
         patience: &Patience<'_>,
-        mut body: impl FnMut(&mut Transaction) -> std::result::Result<T, E>,
+        body: impl FnMut(&mut Transaction) -> std::result::Result<T, E>,
     ) -> std::result::Result<T, E> {
+        self.begin().run(patience, body)
+    }
+
+    /// As [`Self::update`], and returns where the records were stored, in the order in which `body` has sent them.
+    pub fn update_with_positions<E: From<Error>>(
+        &self,
+        patience: &Patience<'_>,
+        body: impl FnMut(&mut Transaction) -> std::result::Result<(), E>,
+    ) -> std::result::Result<Vec<Position>, E> {
         let mut transaction = self.begin();
+        transaction.run(patience, body)?;
+        Ok(transaction.positions)
+    }
+
+    pub(crate) fn begin(&self) -> Transaction {
+        Transaction {
+            store: self.clone(),
+            write: Write::default(),
+            condition_views: Vec::new(),
+            ack_views: Vec::new(),
+            send_order: Vec::new(),
+            positions: Vec::new(),
+            known: HashMap::new(),
+            own_conflicts: 0,
+            number: self.node().number_transaction(),
+        }
+    }
+}
+
+impl Transaction {
+    fn run<T, E: From<Error>>(
+        &mut self,
+        patience: &Patience<'_>,
+        mut body: impl FnMut(&mut Self) -> std::result::Result<T, E>,
+    ) -> std::result::Result<T, E> {
         loop {
-            let outcome = body(&mut transaction);
+            let outcome = body(self);
             match if outcome.is_ok() {
-                transaction.commit(patience)
+                self.commit(patience)
             } else {
-                transaction.discard(patience)
+                self.discard(patience)
             } {
                 Err(e)
                     if e.kind() == ErrorKind::KeyMismatch
@@ -67,20 +107,10 @@ impl Store {
         }
     }
 
-    pub(crate) fn begin(&self) -> Transaction {
-        Transaction {
-            store: self.clone(),
-            write: Write::default(),
-            condition_views: Vec::new(),
-            ack_views: Vec::new(),
-            known: HashMap::new(),
-            own_conflicts: 0,
-            number: self.node().number_transaction(),
-        }
+    pub(crate) fn positions(&self) -> &[Position] {
+        &self.positions
     }
-}
 
-impl Transaction {
     pub(crate) fn topic(&self, name: &str) -> Topic {
         self.store.named(name)
     }
@@ -144,6 +174,55 @@ impl Transaction {
         Ok(found)
     }
 
+    /// As [`Topic::read_key`]. The transaction runs again if the key has got another record by the commit, and it takes turns as
+    /// for a get. It returns only stored records, and not the transaction's own sends.
+    pub fn read_key(
+        &mut self,
+        topic: &Topic,
+        key: impl Into<Vec<u8>>,
+        start: Offset,
+        limit: usize,
+        patience: &Patience<'_>,
+    ) -> Result<Vec<Delivery>> {
+        let key = key.into();
+        collect_pages(limit, |last, size| {
+            self.read_key_page(topic, &key, resume_at(start, last)?, size, patience)
+        })
+    }
+
+    pub(crate) fn read_key_page(
+        &mut self,
+        topic: &Topic,
+        key: &[u8],
+        start: Offset,
+        size: PageSize,
+        patience: &Patience<'_>,
+    ) -> Result<Page<Delivery>> {
+        self.check_own(topic)?;
+        let read = KeysRequest::Read(key.to_vec(), resume_at(start, None)?, size);
+        let request = Request::Keys(topic.name.clone(), read);
+        patience.check()?;
+        let reply = get_in_turn(self.store.node(), self.number, &request, patience)?;
+        let Reply::PageIn(page, latest, view) = reply else {
+            return Err(unexpected_reply());
+        };
+        self.known.entry(topic.name.clone()).or_default();
+        let condition = Condition {
+            topic: topic.name.clone(),
+            key: key.to_vec(),
+            offset: latest.or(Some(Offset::NONE)),
+        };
+        let view = Some(view);
+        // The pages of one read have the same condition.
+        if self.write.conditions.last() != Some(&condition)
+            || self.condition_views.last() != Some(&view)
+        {
+            self.write.conditions.push(condition);
+            self.condition_views.push(view);
+        }
+        Ok(page)
+    }
+
     /// Adds one record.
     pub fn send(
         &mut self,
@@ -157,14 +236,13 @@ impl Transaction {
     /// Adds records. The commit checks them.
     pub fn send_all(&mut self, topic: &Topic, records: Vec<Message>) -> Result<()> {
         self.check_own(topic)?;
-        match self
-            .write
-            .sends
-            .iter_mut()
-            .find(|(name, _)| *name == topic.name)
-        {
-            Some((_, sent)) => sent.extend(records),
-            None => self.write.sends.push((topic.name.clone(), records)),
+        let sends = &mut self.write.sends;
+        let known = sends.iter().position(|(name, _)| *name == topic.name);
+        self.send_order
+            .push((known.unwrap_or(sends.len()), records.len()));
+        match known {
+            Some(index) => sends[index].1.extend(records),
+            None => sends.push((topic.name.clone(), records)),
         }
         Ok(())
     }
@@ -240,6 +318,8 @@ impl Transaction {
     pub(crate) fn commit(&mut self, patience: &Patience<'_>) -> Result<()> {
         let request = Request::Write(std::mem::take(&mut self.write));
         let known = std::mem::take(&mut self.known);
+        let send_order = std::mem::take(&mut self.send_order);
+        self.positions.clear();
         let mut views = std::mem::take(&mut self.condition_views);
         views.append(&mut self.ack_views);
         let contender = Contender {
@@ -258,6 +338,7 @@ impl Transaction {
                 self.ack_views = views.split_off(write.conditions.len());
                 self.condition_views = views;
                 self.known = known;
+                self.send_order = send_order;
                 self.write = write;
             }
             (Err(ErrorKind::NotHeld), Request::Write(write)) => {
@@ -269,7 +350,8 @@ impl Transaction {
                         .inspect(|member| member.drop_read_ahead(token));
                 }
             }
-            (Ok(_), Request::Write(write)) => {
+            (Ok(by_topic), Request::Write(write)) => {
+                self.positions = in_send_order(&write, by_topic, &send_order);
                 for (_, token) in write.acks {
                     let member = self.store.node().member(token.member);
                     drop(member.map(|member| member.note_answered(token)));
@@ -310,6 +392,7 @@ impl Transaction {
     /// Checks only what it has read.
     pub(crate) fn discard(&mut self, patience: &Patience<'_>) -> Result<()> {
         self.write.sends.clear();
+        self.send_order.clear();
         self.write.acks.clear();
         self.write.timers.retain_mut(|timer| {
             timer.action = TimerAction::Keep;
@@ -320,7 +403,25 @@ impl Transaction {
     }
 }
 
-/// Executes a get. If other transactions want the same key, it first waits for those before it, but never beyond the timeout.
+/// Sorts the positions of a write, which are grouped by topic, into the order of [`Transaction::send_order`].
+fn in_send_order(
+    write: &Write,
+    mut by_topic: &[Position],
+    order: &[(usize, usize)],
+) -> Vec<Position> {
+    let mut of_topic: Vec<_> = write
+        .sends
+        .iter()
+        .map(|(_, records)| by_topic.split_off(..records.len()).unwrap_or_default())
+        .collect();
+    order
+        .iter()
+        .flat_map(|&(topic, count)| of_topic[topic].split_off(..count).unwrap_or_default())
+        .copied()
+        .collect()
+}
+
+/// Executes a get or a read of one key. If other transactions want the same key, it first waits for those before it, but never beyond the timeout.
 fn get_in_turn(
     node: &Node,
     number: u64,

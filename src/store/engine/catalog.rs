@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering::Relaxed, Ordering::SeqCst};
 
-use once_cell::sync::OnceCell;
 use parking_lot::{ReentrantMutex, RwLock};
 
 use super::group::Groups;
@@ -13,12 +12,11 @@ use super::upkeep::Signal;
 use crate::config::{Declared, LogConfig, TopicKind, TopicOverrides};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::names::check_topic;
-use crate::format::partitioner::partition_for_key;
 use crate::format::store_file::DEAD_LETTERS;
 use crate::io::changes::AsOf;
+use crate::keys::{KeyIndex, lane_of};
 use crate::log::Log;
 use crate::manager::{Access, Manager};
-use crate::table::Table;
 use crate::types::Offset;
 
 pub(in crate::store) fn dead_letters_of(topic: &str, group: &str) -> String {
@@ -41,6 +39,10 @@ pub(super) fn log_id(log: &Log) -> Result<u64> {
     Ok(id.map_or(0, u64::from_le_bytes))
 }
 
+fn has_keys(kind: Option<TopicKind>) -> bool {
+    !matches!(kind, Some(TopicKind::Queue | TopicKind::Ring))
+}
+
 pub(super) struct Topic {
     pub(super) name: String,
     /// Never empty. Only an undeclared topic may have gaps in its partition numbers.
@@ -50,7 +52,8 @@ pub(super) struct Topic {
     pub(super) signal: Arc<Signal>,
     pub(super) quota: Quota,
     pub(super) groups: Groups,
-    table: OnceCell<Table>,
+    /// Only a topic that may have keys to look up has one.
+    keys: Option<Arc<KeyIndex>>,
     unkeyed_sends: AtomicUsize,
     /// For each lane, the offset after the last send that has returned without a sync.
     deferred_ends: Vec<AtomicI64>,
@@ -74,12 +77,7 @@ impl Topic {
     }
 
     pub(super) fn lane_of(&self, key: &[u8]) -> usize {
-        match i32::try_from(self.logs.len()) {
-            Ok(count @ 2..) => {
-                partition_for_key(key, count).map_or(0, |lane| lane.unsigned_abs() as usize)
-            }
-            _ => 0,
-        }
+        lane_of(key, self.logs.len())
     }
 
     /// The partitions take turns with the records that have no key.
@@ -98,15 +96,19 @@ impl Topic {
         deferred.max(self.logs[lane].published().durable_offset())
     }
 
-    pub(super) fn table(&self) -> Result<&Table> {
-        self.table.get_or_try_init(|| match self.kind() {
-            Some(kind @ (TopicKind::Queue | TopicKind::Ring)) => {
-                Err(Error::invalid_argument(format!(
-                    "topic {} is a {kind}, and only a table or a history has get",
-                    self.name
-                )))
-            }
-            _ => Table::open_for_store(self.logs.clone()),
+    /// Its key index, unless it is a queue or a ring.
+    pub(super) fn keys_if_any(&self) -> Option<&Arc<KeyIndex>> {
+        // It may have got its kind after it was loaded.
+        self.keys.as_ref().filter(|_| has_keys(self.kind()))
+    }
+
+    pub(super) fn keys(&self) -> Result<&Arc<KeyIndex>> {
+        self.keys_if_any().ok_or_else(|| {
+            Error::invalid_argument(format!(
+                "topic {} is a {}, and only a table or a history has get, scan and count",
+                self.name,
+                self.kind().unwrap_or(TopicKind::Queue)
+            ))
         })
     }
 
@@ -128,14 +130,17 @@ pub(super) struct Catalog {
     loaded: RwLock<BTreeMap<String, Arc<Topic>>>,
     /// Held while a topic is loaded, created, configured or deleted.
     changing: ReentrantMutex<()>,
+    /// See [`super::Host::index_tail_bytes`].
+    index_tail_bytes: u64,
 }
 
 impl Catalog {
-    pub(super) fn new(manager: &Arc<Manager>) -> Self {
+    pub(super) fn new(manager: &Arc<Manager>, index_tail_bytes: u64) -> Self {
         Self {
             manager: Arc::clone(manager),
             loaded: RwLock::default(),
             changing: ReentrantMutex::new(()),
+            index_tail_bytes,
         }
     }
 
@@ -252,12 +257,12 @@ None => format!("there is no topic {name}; declare it with a kind"),
             name: name.to_owned(),
             instance: log_id(&logs[0])? ^ logs.len() as u64,
             deferred_ends: logs.iter().map(|_| AtomicI64::new(0)).collect(),
+            keys: has_keys(config.kind())
+                .then(|| Arc::new(KeyIndex::new(&logs, self.index_tail_bytes, 0))),
             logs,
             signal: Signal::new(name),
             quota: Quota::default(),
             groups: Groups::default(),
-
-            table: OnceCell::new(),
             unkeyed_sends: AtomicUsize::new(0),
         })))
     }

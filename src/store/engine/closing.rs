@@ -6,6 +6,7 @@ use std::time::Duration;
 use super::Engine;
 use crate::config::TopicKind;
 use crate::error::{ErrorKind, Result};
+use crate::keys::Scope;
 use crate::log::Log;
 use crate::manager::Pass;
 
@@ -64,6 +65,7 @@ impl Engine {
         self.retire();
         drop(self.gate.write());
         self.join_timer_thread();
+        self.join_indexer();
         drop(self.background.lock().take());
         let manager = &self.parts.manager;
         let failure = self.failure().cloned();
@@ -76,6 +78,9 @@ impl Engine {
             let _ = manager.retain_all(Pass::Apply);
         }
         let is_durable = manager.flush_all().is_ok();
+        if is_durable && !self.is_for_command {
+            self.index_keys(Scope::Closing);
+        }
         manager.close().or_else(|error| {
             if !(is_durable && error.lacks_space()) {
                 return Err(error);

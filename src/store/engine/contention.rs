@@ -209,6 +209,7 @@ mod tests {
             clock: Arc::new(ManualClock::new(TimestampMs(0))),
             has_threads: false,
             bell: Arc::default(),
+            index_tail_bytes: crate::keys::TAIL_BYTES,
         };
         let hello = Hello {
             version: 1,

@@ -1,6 +1,6 @@
 //! The owner's side of a store: it executes requests on a [`Manager`].
 //!
-//! **Lock order**, outermost first: the gate, the claims on timers, the groups by topic and name, the catalog, a topic's quota or table, the manager's locks.
+//! **Lock order**, outermost first: the gate, the claims on timers, the groups by topic and name, the catalog, a topic's quota or key index, the manager's locks.
 
 mod admin;
 mod alerts;
@@ -10,7 +10,9 @@ mod contention;
 mod declare;
 mod group;
 mod heal;
+mod indexer;
 mod jobs;
+mod keys;
 mod letters;
 mod open;
 mod prefetch;
@@ -48,6 +50,7 @@ use crate::service::Background;
 use catalog::Catalog;
 pub(super) use catalog::{dead_letters_of, source_of};
 use contention::Contention;
+use indexer::Indexer;
 pub use letters::Requeued;
 pub(super) use open::{Host, Warnings, is_brokers};
 use read::Cursors;
@@ -93,6 +96,7 @@ pub(super) struct Engine {
     loading: Mutex<Backoff>,
     background: Mutex<Option<Background>>,
     timer_thread: Mutex<Option<JoinHandle<()>>>,
+    indexer: Indexer,
 }
 
 impl Engine {
@@ -230,19 +234,9 @@ impl Engine {
                 }
                 reply
             }
-            Request::Get(topic, key) => {
-                let must_wait = |contender| !parts.contention.admit(session, contender, topic, key);
-                if call.contender.is_some_and(must_wait) {
-                    return Ok(Reply::Empty);
-                }
-                let topic = parts.catalog.topic(topic)?;
-                let found = read::get(&topic, session, key, call.wants_view)?;
-                if !call.wants_view {
-                    return Ok(Reply::Found(found));
-                }
-                let view = views::after_read(parts, &topic, [topic.lane_of(key)].into_iter())?;
-                Ok(Reply::FoundIn(found, view))
-            }
+            Request::Get(topic, key) => keys::get(parts, session, call, topic, key),
+            Request::Keys(topic, request) => keys::execute(parts, session, call, topic, request),
+            Request::EndOffsets(topic) => keys::end_offsets(parts, session, topic),
             Request::Join(reader) => subscribe::join(parts, session, reader),
             Request::Fetch(reader, progress) => {
                 subscribe::fetch(parts, session, reader, progress.clone(), call)
@@ -306,6 +300,7 @@ impl Engine {
         }
         self.tend_timers();
         let next = parts.upkeep.run(is_forced, &parts.warnings);
+        self.tend_indexes();
         if self.is_retired() {
             Deadline::AT_ONCE
         } else {

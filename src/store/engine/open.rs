@@ -7,7 +7,9 @@ use std::sync::atomic::AtomicBool;
 
 use parking_lot::{Mutex, RwLock};
 
-use super::{Catalog, Contention, Cursors, Engine, Parts, Sessions, Timers, Upkeep, admin};
+use super::{
+    Catalog, Contention, Cursors, Engine, Indexer, Parts, Sessions, Timers, Upkeep, admin,
+};
 use crate::config::{ConfigSet, Resolved};
 use crate::error::Result;
 use crate::format::names::CLUSTER_METADATA_TOPIC;
@@ -34,6 +36,8 @@ pub(in crate::store) struct Host {
     pub(in crate::store) has_threads: bool,
     /// Wakes the thread that calls [`Engine::maintain`].
     pub(in crate::store) bell: Arc<Bell>,
+    /// The backlog of a topic at which its key index gets a file. A simulation lowers it.
+    pub(in crate::store) index_tail_bytes: u64,
 }
 
 /// Passes the warnings of a store and its manager to the program.
@@ -123,7 +127,7 @@ impl Engine {
             recovery_threads: (!host.has_threads).then_some(0),
             ..ManagerOptions::new(vec![host.dir.clone()], Arc::new(config(options, limit)?))
         })?);
-        let catalog = Catalog::new(&manager);
+        let catalog = Catalog::new(&manager, host.index_tail_bytes);
         let has_timers = !catalog
             .logs_of(timer::TOPIC)
             .is_ok_and(|logs| logs.is_empty());
@@ -153,6 +157,7 @@ impl Engine {
             loading: Mutex::default(),
             background: Mutex::default(),
             timer_thread: Mutex::default(),
+            indexer: Indexer::default(),
         };
         if !options.read_only {
             engine

@@ -1,4 +1,4 @@
-//! Reads records for subscriptions and gets. The owner keeps nothing for a reader, apart from a few cursors that all share.
+//! Reads records for subscriptions. The owner keeps nothing for a reader, apart from a few cursors that all share.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -6,7 +6,6 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use super::Session;
-use super::catalog::Topic;
 use crate::error::{ErrorKind, Result};
 use crate::log::{Cursor, CursorOptions, Isolation, Log, TimeTarget};
 use crate::store::protocol::Place;
@@ -299,53 +298,4 @@ pub(super) fn start_of(log: &Log, start: Start) -> Result<Offset> {
             .offset_for_timestamp(TimeTarget::At(time))?
             .map_or(end, |found| found.offset.min(end)),
     })
-}
-
-/// Returns the latest durable record of a key, unless the session defers syncs. A send that has not returned yet is ignored, but
-/// not for a transaction, whose condition would fail because of it.
-pub(super) fn get(
-    topic: &Topic,
-    session: &Session,
-    key: &[u8],
-    is_for_transaction: bool,
-) -> Result<Option<Delivery>> {
-    topic.logs.iter().try_for_each(|log| topic.refresh(log))?;
-    let lane = topic.lane_of(key);
-    let home = &topic.logs[lane];
-    let needs_durable = !session.defers_sync && !home.is_followed();
-    let end = || {
-        if needs_durable && !is_for_transaction {
-            topic.returned_below(lane)
-        } else {
-            Offset::MAX
-        }
-    };
-    let (found, decided_below) = topic
-        .table()?
-        .get_below(key, home.partition().partition, end)?;
-    let found = found.map(|found| Delivery::of(found.partition(), &found.record()));
-    let holder = found.as_ref().and_then(|found| {
-        let mut logs = topic.logs.iter();
-        logs.find(|log| log.partition().partition == found.partition)
-    });
-    let log = holder.unwrap_or(home);
-    let needed = found
-        .as_ref()
-        .map_or(decided_below, |found| found.offset.next());
-    if needs_durable && log.published().durable_offset() < needed {
-        log.flush_appended(needed)?;
-    }
-    Ok(found.filter(|found| !MaxAge::of(log).has_passed(found.timestamp)))
-}
-
-/// The offset of a key's latest record, if a get no longer returns that.
-pub(super) fn expired_offset(topic: &Topic, key: &[u8]) -> Result<Option<Offset>> {
-    let log = &topic.logs[topic.lane_of(key)];
-    if MaxAge::length_ms(log).is_none() {
-        return Ok(None);
-    }
-    let found = topic.table()?.get(key)?;
-    let record = found.as_ref().map(|found| found.record());
-    let expired = record.filter(|record| MaxAge::of(log).has_passed(Some(record.timestamp.0)));
-    Ok(expired.map(|record| record.offset))
 }

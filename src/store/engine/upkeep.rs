@@ -20,6 +20,8 @@ const SYNC_DELAY: Duration = Duration::from_millis(50);
 const SPACE_RECHECK: Duration = Duration::from_millis(250);
 /// After so many bytes the checkpoints are written early. That bounds what the next owner reads after a kill.
 const CHECKPOINT_BYTES: u64 = 12 << 20;
+/// After so many bytes the owner checks whether a key index needs its upkeep.
+const INDEX_CHECK_BYTES: u64 = 512 << 10;
 const SPACE_REST_MIN: Duration = Duration::from_millis(2);
 
 /// The sessions that wait for one topic, or for space. Each is woken once.
@@ -102,6 +104,9 @@ impl Upkeep {
     /// Counts the bytes of a write. Returns whether a checkpoint is due.
     pub(super) fn note_written(&self, bytes: u64) -> bool {
         let before = self.written_bytes.fetch_add(bytes, SeqCst);
+        if before % INDEX_CHECK_BYTES + bytes >= INDEX_CHECK_BYTES {
+            self.ring();
+        }
         before % CHECKPOINT_BYTES + bytes >= CHECKPOINT_BYTES
     }
 

@@ -20,6 +20,7 @@ use crate::config::TopicKind;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::group_notes::MemberId;
 use crate::format::uuid::Uuid;
+use crate::keys::{KeyRange, Page, PageSize};
 use crate::types::Offset;
 
 pub(super) use call::{Call, Contender, DeferredSends, OwnedCall, Stretch, Ticket, View};
@@ -113,8 +114,8 @@ pub(super) struct Take {
     pub(super) max: u32,
 }
 
-/// The latest offset of a key, or its absence.
-#[derive(Clone, Debug)]
+/// The latest offset of a key, or its absence. The offset -1 means that it has no record, not even one with a null value.
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Condition {
     pub(super) topic: String,
     pub(super) key: Vec<u8>,
@@ -162,6 +163,15 @@ pub(super) enum JobsRequest {
     Rename(String, String),
 }
 
+/// A request about the keys of one topic.
+#[derive(Debug)]
+pub(super) enum KeysRequest {
+    Scan(KeyRange, PageSize),
+    Count(KeyRange),
+    /// The records of a key, from an offset on.
+    Read(Vec<u8>, Offset, PageSize),
+}
+
 /// A change by the command to one topic.
 #[derive(Debug)]
 pub(super) enum Admin {
@@ -205,6 +215,8 @@ pub(super) enum Request {
     /// The lanes and offsets of all the records that a worker has not answered. It does not hold any other.
     Holds(Arc<Reader>, Vec<(u32, Offset)>),
     Jobs(String, JobsRequest),
+    Keys(String, KeysRequest),
+    EndOffsets(String),
 }
 
 #[derive(Debug)]
@@ -233,6 +245,10 @@ pub(super) enum Reply {
     /// As `Stored`, for a call that wants a view and whose records are not synced yet.
     Deferred(Vec<Position>, Stretch),
     Jobs(JobPage),
+    Page(Page<Delivery>),
+    /// As `Page`, for a read of one key that wants a view. With the offset of the key's latest record.
+    PageIn(Page<Delivery>, Option<Offset>, View),
+    Positions(Vec<Position>),
 }
 
 impl Request {
@@ -249,6 +265,8 @@ impl Request {
                 1,
                 "list jobs, change single ones, or pause or rename a group",
             )),
+            Self::Keys(..) => Some((1, "scan or count keys, or read the records of one")),
+            Self::EndOffsets(_) => Some((1, "return end offsets")),
             Self::Salvage => Some((1, "salvage for another process")),
             Self::Holds(..) => Some((1, "take back the records whose answers were lost")),
             _ => None,
@@ -318,6 +336,8 @@ impl Request {
             }
             Self::Join(reader) | Self::Fetch(reader, _) => reader.group.is_none(),
             Self::Get(..)
+            | Self::Keys(..)
+            | Self::EndOffsets(_)
             | Self::Status
             | Self::Metrics
             | Self::Negotiate(_)

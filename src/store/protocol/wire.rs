@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use super::receipt::{Appended, Intent, Sent};
 use super::{
-    Admin, Call, Condition, Contender, DeferredSends, Greeting, Hello, JobsRequest, OwnedCall,
-    Place, Progress, Reader, Reply, Request, Response, Stretch, Take, Ticket, TimerAction,
-    TimerChange, View, Write,
+    Admin, Call, Condition, Contender, DeferredSends, Greeting, Hello, JobsRequest, KeysRequest,
+    OwnedCall, Place, Progress, Reader, Reply, Request, Response, Stretch, Take, Ticket,
+    TimerAction, TimerChange, View, Write,
 };
 use crate::config::TopicKind;
 use crate::error::{Error, ErrorKind, Result};
@@ -18,6 +18,7 @@ use crate::format::group_notes::MemberId;
 use crate::format::uuid::Uuid;
 use crate::format::varint::{read_varlong, write_varlong};
 use crate::format::writer_history::WrittenBy;
+use crate::keys::{KeyRange, Page, PageSize};
 use crate::store::{
     Delivery, GroupStatus, JobFilter, JobInfo, JobPage, JobState, Message, Nack, Position, Retries,
     Setting, Start, Status, SubscribeOptions, Token, TopicOptions, TopicStatus, When,
@@ -337,6 +338,8 @@ converted! {
     String as Vec<u8>: text => text.as_bytes().to_vec(), Self::from_utf8(text).ok();
 }
 
+type RecordPage = Page<Delivery>;
+
 structs! {
     Greeting { version, process, directory, is_full }
     Hello { version, session, defers_sync, members }
@@ -350,6 +353,9 @@ structs! {
     JobFilter { group, state, key, id }
     JobInfo { id, state, key, value, attempts, due_ms, holder, error, schedule }
     JobPage { jobs, next }
+    KeyRange { prefix, start, end, after }
+    PageSize { records, bytes }
+    RecordPage { records, is_last }
     Ticket { id, inode, position, bytes, is_repeated }
     View { instance, writers }
     Contender { number, may_wait }
@@ -380,16 +386,18 @@ enums! {
     Request {
         0 Declare(a, b, c), 1 Write(a), 2 Get(a, b), 3 Join(a), 4 Fetch(a, b), 5 Take(a, b), 6 Answer(a, b, c), 7 Leave(a),
         8 Status, 9 Metrics, 10 DeleteTopic(a), 11 DeleteGroup(a, b), 12 Requeue(a, b), 13 SetLimit(a), 14 Admin(a, b),
-        15 Negotiate(a), 16 Sync(a), 17 Salvage, 18 Holds(a, b), 19 Jobs(a, b),
+        15 Negotiate(a), 16 Sync(a), 17 Salvage, 18 Holds(a, b), 19 Jobs(a, b), 20 Keys(a, b), 21 EndOffsets(a),
     }
     Reply {
         0 Done, 1 Empty, 2 Full(a), 3 Reset, 4 Stored(a), 5 Found(a), 6 Joined(a, b), 7 Records(a, b), 8 Status(a), 9 Text(a),
-        10 Count(a), 11 FoundIn(a, b), 12 RecordsIn(a, b, c, d), 13 NoReceipt, 14 Deferred(a, b), 15 Jobs(a),
+        10 Count(a), 11 FoundIn(a, b), 12 RecordsIn(a, b, c, d), 13 NoReceipt, 14 Deferred(a, b), 15 Jobs(a), 16 Page(a),
+        17 PageIn(a, b, c), 18 Positions(a),
     }
     When { 0 At(a), 1 After(a), 2 Every(a), 3 Cron(a, b) }
     TimerAction { 0 Keep, 1 Cancel, 2 Set(a, b) }
     JobState { 1 Scheduled, 2 Waiting, 3 Running, 4 Delayed, 5 Dead }
     JobsRequest { 0 IsPending(a), 1 List(a, b, c), 2 Retry(a), 3 Discard(a), 4 Pause(a, b), 5 Rename(a, b) }
+    KeysRequest { 0 Scan(a, b), 1 Count(a), 2 Read(a, b, c) }
     WrittenBy { 0 Creator, 1 Writer(a), 2 Unknown }
     Intent { 0 Write(a), 1 DeleteTopic(a, b), 2 Requeue(a, b), 3 Change }
     Response { 0 Reply(a, b), 1 Wake(a), 2 Goodbye }

@@ -14,7 +14,7 @@ use super::group::{Finishing, Group, Scope, not_held};
 use super::quota::{self, Claim, Share};
 use super::receipts::Recorder;
 use super::subscribe::{scope_of, topic_of};
-use super::{Parts, Session, read, timers, views};
+use super::{Parts, Session, keys, timers, views};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::builder::BatchBuilder;
 use crate::io::Stopwatch;
@@ -287,16 +287,8 @@ impl Plan<'_> {
         for (index, condition) in self.write.conditions.iter().enumerate() {
             let topic = self.parts.catalog.topic(&condition.topic)?;
             check_not_replaced(&topic, condition, self.call.view(index))?;
-            let expected = match condition.offset {
-                None => read::expired_offset(&topic, &condition.key)?,
-                found => found,
-            };
-            batch.expect_key(
-                topic.table()?,
-                &topic.logs[topic.lane_of(&condition.key)],
-                &condition.key,
-                expected,
-            );
+            let log = &topic.logs[topic.lane_of(&condition.key)];
+            batch.expect(log, keys::condition(&topic, condition)?);
         }
         Ok(batch)
     }

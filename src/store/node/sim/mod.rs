@@ -30,6 +30,7 @@ pub struct SimMachine {
     clock: Arc<dyn Clock>,
     dir: PathBuf,
     network: Arc<Network>,
+    index_tail_bytes: u64,
 }
 
 /// A process that has the store open. Dropping it closes the store.
@@ -104,7 +105,13 @@ impl SimMachine {
             clock,
             dir: dir.into(),
             network: Arc::default(),
+            index_tail_bytes: crate::keys::TAIL_BYTES,
         }
+    }
+
+    /// Lets the processes that start later write a file of a key index for every so many bytes of a topic, instead of 2 MiB.
+    pub fn set_index_tail_bytes(&mut self, bytes: u64) {
+        self.index_tail_bytes = bytes;
     }
 
     /// Starts a process that opens the store.
@@ -142,6 +149,7 @@ impl SimMachine {
             clock: Arc::clone(&self.clock),
             has_threads: false,
             bell: Arc::default(),
+            index_tail_bytes: self.index_tail_bytes,
         };
         let transport = Wires {
             network: Arc::clone(&self.network),

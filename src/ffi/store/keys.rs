@@ -1,0 +1,245 @@
+//! Scans, counts and reads of one key.
+
+use std::ffi::{c_char, c_void};
+
+use super::transaction::with_txn;
+use super::{records, waiting, with_store};
+use crate::error::Result;
+use crate::ffi::args;
+use crate::ffi::guard::guard;
+use crate::ffi::types::*;
+use crate::store::KeyRange;
+use crate::types::Offset;
+
+fn read_range(range: *const klog_key_range) -> Result<KeyRange> {
+    let given = args::read_input(range)?;
+    args::check_flags(given.flags, 0, "range.flags")?;
+    args::check_reserved(&given.reserved, "range")?;
+    let key = |pointer: *const c_void, len: u64, name: &str| -> Result<Option<Vec<u8>>> {
+        let bytes = args::bytes(pointer, args::size(len, name)?, name)?;
+        Ok((!pointer.is_null()).then(|| bytes.to_vec()))
+    };
+    Ok(KeyRange {
+        prefix: key(given.prefix, given.prefix_len, "range.prefix")?.unwrap_or_default(),
+        start: key(given.start, given.start_len, "range.start")?,
+        end: key(given.end, given.end_len, "range.end")?,
+        after: key(given.after, given.after_len, "range.after")?,
+    })
+}
+
+/// Returns what klog_store_get would for the first max keys in a range, in the order of their bytes. count receives their
+/// number, which is below max only at the end. To continue, set range->after to the last key. The pointers are valid until
+/// this thread's next klog_store_scan, klog_store_read_key or klog_txn_read_key returns.
+///
+/// A scan holds up no writer. It returns once each key that exists throughout it, with a record that was its latest
+/// meanwhile.
+///
+/// Thread class T0 (thread-safe), cost class C4 (may wait). topic, out and count are required; range, call and err are
+/// nullable.
+#[unsafe(no_mangle)]
+#[must_use]
+pub extern "C" fn klog_store_scan(
+    store: klog_store,
+    topic: *const c_char,
+    topic_len: usize,
+    range: *const klog_key_range,
+    call: *const klog_call,
+    out: *mut klog_message,
+    max: usize,
+    count: *mut usize,
+    err: *mut klog_error,
+) -> klog_status {
+    guard("klog_store_scan", err, |_| {
+        with_store(store, call, |store, patience| {
+            records::give_listed(out, max, count, || {
+                let topic = store.named(args::topic(topic, topic_len)?);
+                topic.scan(&read_range(range)?, max, patience)
+            })
+        })
+    })
+}
+
+/// As klog_store_scan, but writes a packed buffer, and for each of its records an entry of out. It may return fewer than
+/// max records before the end, but at least one. more receives 1 if further records follow, and otherwise 0. With
+/// KLOG_ERR_BUFFER_TOO_SMALL, err->position is the size needed.
+///
+/// Thread class T0 (thread-safe), cost class C4 (may wait). topic, out, buf and more are required; range, call and err are
+/// nullable.
+#[unsafe(no_mangle)]
+#[must_use]
+pub extern "C" fn klog_store_scan_packed(
+    store: klog_store,
+    topic: *const c_char,
+    topic_len: usize,
+    range: *const klog_key_range,
+    call: *const klog_call,
+    out: *mut klog_delivery,
+    max: usize,
+    buf: *mut c_void,
+    cap: usize,
+    more: *mut u32,
+    err: *mut klog_error,
+) -> klog_status {
+    guard("klog_store_scan_packed", err, |_| {
+        with_store(store, call, |store, patience| {
+            records::pack_page(out, max, buf, cap, more, |size| {
+                let topic = store.named(args::topic(topic, topic_len)?);
+                topic.scan_page(read_range(range)?, size, patience)
+            })
+        })
+    })
+}
+
+/// Counts the keys that klog_store_scan would return, without reading their records.
+///
+/// Thread class T0 (thread-safe), cost class C4 (may wait). topic and count are required; range, call and err are nullable.
+#[unsafe(no_mangle)]
+#[must_use]
+pub extern "C" fn klog_store_count_keys(
+    store: klog_store,
+    topic: *const c_char,
+    topic_len: usize,
+    range: *const klog_key_range,
+    call: *const klog_call,
+    count: *mut u64,
+    err: *mut klog_error,
+) -> klog_status {
+    guard("klog_store_count_keys", err, |_| {
+        with_store(store, call, |store, patience| {
+            let out = args::array_mut(count, 1, "count")?;
+            let topic = store.named(args::topic(topic, topic_len)?);
+            out.fill(topic.count_keys(&read_range(range)?, patience)?);
+            Ok(())
+        })
+    })
+}
+
+/// Returns the first max records of a key in a history, in order, from the offset start on. Records with a null value are
+/// included. count and the pointers are as for klog_store_scan.
+///
+/// Thread class T0 (thread-safe), cost class C4 (may wait). topic, key, out and count are required; call and err are
+/// nullable.
+#[unsafe(no_mangle)]
+#[must_use]
+pub extern "C" fn klog_store_read_key(
+    store: klog_store,
+    topic: *const c_char,
+    topic_len: usize,
+    key: *const c_void,
+    key_len: usize,
+    start: i64,
+    call: *const klog_call,
+    out: *mut klog_message,
+    max: usize,
+    count: *mut usize,
+    err: *mut klog_error,
+) -> klog_status {
+    guard("klog_store_read_key", err, |_| {
+        with_store(store, call, |store, patience| {
+            records::give_listed(out, max, count, || {
+                let topic = store.named(args::topic(topic, topic_len)?);
+                let key = args::bytes(key, key_len, "key")?;
+                topic.read_key(key, Offset(start), max, patience)
+            })
+        })
+    })
+}
+
+/// As klog_store_read_key, with the result of klog_store_scan_packed.
+///
+/// Thread class T0 (thread-safe), cost class C4 (may wait). topic, key, out, buf and more are required; call and err are
+/// nullable.
+#[unsafe(no_mangle)]
+#[must_use]
+pub extern "C" fn klog_store_read_key_packed(
+    store: klog_store,
+    topic: *const c_char,
+    topic_len: usize,
+    key: *const c_void,
+    key_len: usize,
+    start: i64,
+    call: *const klog_call,
+    out: *mut klog_delivery,
+    max: usize,
+    buf: *mut c_void,
+    cap: usize,
+    more: *mut u32,
+    err: *mut klog_error,
+) -> klog_status {
+    guard("klog_store_read_key_packed", err, |_| {
+        with_store(store, call, |store, patience| {
+            records::pack_page(out, max, buf, cap, more, |size| {
+                let topic = store.named(args::topic(topic, topic_len)?);
+                let key = args::bytes(key, key_len, "key")?;
+                topic.read_key_page(key, Offset(start), size, patience)
+            })
+        })
+    })
+}
+
+/// As klog_store_read_key. The commit fails if the key has got another record by then, and the call takes turns as
+/// klog_txn_get does. It returns only stored records, and not the transaction's own sends.
+///
+/// Thread class T1 (one thread at a time), cost class C4 (may wait). topic, key, out and count are required; call and err
+/// are nullable.
+#[unsafe(no_mangle)]
+#[must_use]
+pub extern "C" fn klog_txn_read_key(
+    txn: klog_txn,
+    topic: *const c_char,
+    topic_len: usize,
+    key: *const c_void,
+    key_len: usize,
+    start: i64,
+    call: *const klog_call,
+    out: *mut klog_message,
+    max: usize,
+    count: *mut usize,
+    err: *mut klog_error,
+) -> klog_status {
+    guard("klog_txn_read_key", err, |_| {
+        with_txn(txn, |txn| {
+            records::give_listed(out, max, count, || {
+                let topic = txn.topic(args::topic(topic, topic_len)?);
+                let key = args::bytes(key, key_len, "key")?;
+                waiting(call, |patience| {
+                    txn.read_key(&topic, key, Offset(start), max, patience)
+                })
+            })
+        })
+    })
+}
+
+/// As klog_txn_read_key, with the result of klog_store_scan_packed.
+///
+/// Thread class T1 (one thread at a time), cost class C4 (may wait). topic, key, out, buf and more are required; call and
+/// err are nullable.
+#[unsafe(no_mangle)]
+#[must_use]
+pub extern "C" fn klog_txn_read_key_packed(
+    txn: klog_txn,
+    topic: *const c_char,
+    topic_len: usize,
+    key: *const c_void,
+    key_len: usize,
+    start: i64,
+    call: *const klog_call,
+    out: *mut klog_delivery,
+    max: usize,
+    buf: *mut c_void,
+    cap: usize,
+    more: *mut u32,
+    err: *mut klog_error,
+) -> klog_status {
+    guard("klog_txn_read_key_packed", err, |_| {
+        with_txn(txn, |txn| {
+            records::pack_page(out, max, buf, cap, more, |size| {
+                let topic = txn.topic(args::topic(topic, topic_len)?);
+                let key = args::bytes(key, key_len, "key")?;
+                waiting(call, |patience| {
+                    txn.read_key_page(&topic, key, Offset(start), size, patience)
+                })
+            })
+        })
+    })
+}

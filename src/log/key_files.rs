@@ -1,0 +1,169 @@
+//! The files of a log's key index. They are a cache: never synced, written only into spare space, and removed when records need it.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering::SeqCst};
+
+use parking_lot::Mutex;
+
+use super::local::LocalLog;
+use crate::error::{Error, ErrorKind, Result};
+use crate::format::key_index::{DIR, RunId};
+use crate::io::{File, FileSystem, OpenMode, remove_file_if_exists};
+use crate::types::TimestampMs;
+
+/// After a lack of space or a failure, no file is written for so long. The index would otherwise be rebuilt again and again.
+const PAUSE_MS: i64 = 600_000;
+/// The files leave this part of a size limit free. It exceeds the margin that a queue keeps for its consumers.
+const LIMIT_PER_SPARE_BYTE: u64 = 5;
+
+#[derive(Debug)]
+pub(crate) struct KeyFiles {
+    local: Arc<LocalLog>,
+    /// Whether the directory may exist.
+    is_present: AtomicBool,
+    /// On the monotonic clock.
+    paused_until_ms: AtomicI64,
+    /// Held for each change, so that no file appears during a removal of all.
+    changing: Mutex<()>,
+}
+
+impl KeyFiles {
+    pub(super) fn new(local: &Arc<LocalLog>, is_present: bool) -> Self {
+        Self {
+            local: Arc::clone(local),
+            is_present: is_present.into(),
+            paused_until_ms: i64::MIN.into(),
+            changing: Mutex::default(),
+        }
+    }
+
+    pub(crate) fn is_present(&self) -> bool {
+        self.is_present.load(SeqCst)
+    }
+
+    /// The time on the monotonic clock.
+    pub(crate) fn now(&self) -> TimestampMs {
+        self.local.clock().monotonic()
+    }
+
+    fn dir(&self) -> PathBuf {
+        self.local.dir().join(DIR)
+    }
+
+    fn path(&self, id: RunId) -> PathBuf {
+        self.dir().join(id.file_name())
+    }
+
+    fn check_changeable(&self) -> Result<()> {
+        self.local.check_changeable()?;
+        self.local.health().check()
+    }
+
+    /// A directory that cannot be listed has no files.
+    pub(crate) fn list(&self) -> Vec<RunId> {
+        // The owner of a read-only log may have created it since the load.
+        if !self.is_present() && self.local.check_owned().is_ok() {
+            return Vec::new();
+        }
+        let entries = self.local.fs().list(&self.dir()).unwrap_or_default();
+        let mut ids: Vec<_> = entries
+            .iter()
+            .filter_map(|entry| RunId::of_file(&entry.name))
+            .collect();
+        ids.sort();
+        ids
+    }
+
+    pub(crate) fn open(&self, id: RunId) -> Result<Arc<dyn File>> {
+        self.local.fs().open(&self.path(id), OpenMode::Read)
+    }
+
+    fn with_margin(&self, bytes: u64) -> u64 {
+        bytes + self.local.health().space().limit().unwrap_or(0) / LIMIT_PER_SPARE_BYTE
+    }
+
+    /// Whether a file of this size may be written now.
+    pub(crate) fn has_space(&self, bytes: u64) -> bool {
+        let health = self.local.health();
+        self.now().0 >= self.paused_until_ms.load(SeqCst)
+            && self.check_changeable().is_ok()
+            && !health.is_full()
+            && health
+                .space()
+                .if_spare(self.with_margin(bytes), || ())
+                .is_some()
+    }
+
+    pub(crate) fn pause(&self) {
+        self.paused_until_ms
+            .store(self.now().0.saturating_add(PAUSE_MS), SeqCst);
+    }
+
+    /// Writes a part of a file, which position 0 creates. The file is not kept open, because the pool of descriptors syncs a
+    /// written file before it closes that.
+    pub(crate) fn write(&self, id: RunId, bytes: &[u8], position: u64) -> Result<()> {
+        let _changing = self.changing.lock();
+        self.check_changeable()?;
+        let fs = self.local.fs();
+        let write = || {
+            let mode = if position == 0 {
+                self.is_present.store(true, SeqCst);
+                fs.create_dir(&self.dir())?;
+                OpenMode::Truncate
+            } else {
+                OpenMode::ReadWrite
+            };
+            fs.open(&self.path(id), mode)?.write_at(bytes, position)
+        };
+        let needed = self.with_margin(bytes.len() as u64);
+        let written = self.local.health().space().if_spare(needed, write);
+        written.unwrap_or_else(|| Err(Error::new(ErrorKind::LogFull, "no space is spare")))
+    }
+
+    /// The next load of the index removes a file that stays.
+    pub(crate) fn remove(&self, id: RunId) {
+        if self.check_changeable().is_ok() {
+            let _changing = self.changing.lock();
+            let _ = remove_file_if_exists(self.local.fs(), &self.path(id));
+        }
+    }
+
+    /// Removes all files for the sake of records. Returns whether it has.
+    pub(crate) fn give_way(&self) -> bool {
+        let _changing = self.changing.lock();
+        self.pause();
+        let is_gone = self.check_changeable().is_ok()
+            && remove_all(self.local.fs(), &self.local.dir()).is_ok();
+        self.is_present.store(!is_gone, SeqCst);
+        is_gone
+    }
+
+    /// Removes all files durably.
+    pub(crate) fn erase(&self) -> Result<()> {
+        let _changing = self.changing.lock();
+        if remove_all(self.local.fs(), &self.local.dir())? {
+            self.local.sync_dir()?;
+        }
+        self.is_present.store(false, SeqCst);
+        Ok(())
+    }
+}
+
+/// Removes the key index of a partition directory. Returns whether it had one.
+pub(crate) fn remove_all(fs: &dyn FileSystem, partition_dir: &Path) -> Result<bool> {
+    let dir = partition_dir.join(DIR);
+    let entries = match fs.list(&dir) {
+        Err(e) if e.is_not_found() => return Ok(false),
+        entries => entries?,
+    };
+    for entry in entries {
+        let path = dir.join(&entry.name);
+        if RunId::of_file(&entry.name).is_some() {
+            // An open file would keep its blocks.
+            drop(fs.open(&path, OpenMode::Truncate));
+        }
+        remove_file_if_exists(fs, &path)?;
+    }
+    fs.remove_dir(&dir).map(|()| true)
+}

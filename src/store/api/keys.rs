@@ -1,0 +1,143 @@
+//! Listing the keys of a topic, and reading the records of one.
+
+use super::Topic;
+use crate::error::{Error, Result};
+use crate::keys::{KeyRange, Page, PageSize};
+use crate::service::Patience;
+use crate::store::protocol::{KeysRequest, Reply, Request, unexpected_reply};
+use crate::store::{Delivery, Position};
+use crate::types::Offset;
+
+/// Joins pages until they have `limit` records or end. `next` returns the page of a size after the records so far.
+pub(super) fn collect_pages(
+    limit: usize,
+    mut next: impl FnMut(Option<&Delivery>, PageSize) -> Result<Page<Delivery>>,
+) -> Result<Vec<Delivery>> {
+    let mut all = Vec::new();
+    loop {
+        let page = next(all.last(), page_size(limit - all.len(), usize::MAX)?)?;
+        if all.is_empty() {
+            all = page.records;
+        } else {
+            all.extend(page.records);
+        }
+        if page.is_last || all.len() >= limit {
+            return Ok(all);
+        }
+    }
+}
+
+pub(crate) fn page_size(records: usize, bytes: usize) -> Result<PageSize> {
+    if records == 0 {
+        let text = "the limit is 0; ask for at least 1 record";
+        return Err(Error::invalid_argument(text));
+    }
+    Ok(PageSize { records, bytes })
+}
+
+/// The offset at which a read of a key continues after the `last` record so far.
+pub(super) fn resume_at(start: Offset, last: Option<&Delivery>) -> Result<Offset> {
+    if start < Offset::ZERO {
+        return Err(Error::invalid_argument(format!(
+            "the start offset is {start}; use 0 for the first record"
+        )));
+    }
+    Ok(last.map_or(start, |last| last.offset.next()))
+}
+
+impl Topic {
+    /// Returns what [`Self::get`] would for the first `limit` keys in `range`, in the order of their bytes. It returns fewer only at
+    /// the end. To continue, set [`KeyRange::after`] to the last key.
+    ///
+    /// A scan holds up no writer. It returns once each key that exists throughout it, with a record that was its latest meanwhile.
+    ///
+    /// ```
+    /// use klog::store::KeyRange;
+    /// use klog::{Patience, Store, TopicKind};
+    ///
+    /// # let temporary = tempfile::tempdir().unwrap();
+    /// let users = Store::open(temporary.path())?.topic("users", TopicKind::Table)?;
+    /// for key in ["uk/bob", "fr/eve", "uk/ada"] {
+    ///     users.send(key, "…")?;
+    /// }
+    /// let british = users.scan(&KeyRange::prefix("uk/"), 100, &Patience::ENDLESS)?;
+    /// assert_eq!(british.len(), 2);
+    /// assert_eq!(british[0].key.as_deref(), Some(&b"uk/ada"[..]));
+    /// # Ok::<(), klog::Error>(())
+    /// ```
+    pub fn scan(
+        &self,
+        range: &KeyRange,
+        limit: usize,
+        patience: &Patience<'_>,
+    ) -> Result<Vec<Delivery>> {
+        collect_pages(limit, |last, size| {
+            let mut rest = range.clone();
+            if let Some(last) = last {
+                rest.after.clone_from(&last.key);
+            }
+            self.scan_page(rest, size, patience)
+        })
+    }
+
+    pub(crate) fn scan_page(
+        &self,
+        range: KeyRange,
+        size: PageSize,
+        patience: &Patience<'_>,
+    ) -> Result<Page<Delivery>> {
+        self.page(KeysRequest::Scan(range, size), patience)
+    }
+
+    /// Counts the keys that [`Self::scan`] would return, without reading their records.
+    pub fn count_keys(&self, range: &KeyRange, patience: &Patience<'_>) -> Result<u64> {
+        let request = Request::Keys(self.name.clone(), KeysRequest::Count(range.clone()));
+        match self.store.call(&request, patience)? {
+            Reply::Count(count) => Ok(count),
+            _ => Err(unexpected_reply()),
+        }
+    }
+
+    /// Returns the first `limit` records of a key in a history, in order, from the offset `start` on. It returns fewer only at the
+    /// end. Records with a null value are included.
+    pub fn read_key(
+        &self,
+        key: impl Into<Vec<u8>>,
+        start: Offset,
+        limit: usize,
+        patience: &Patience<'_>,
+    ) -> Result<Vec<Delivery>> {
+        let key = key.into();
+        collect_pages(limit, |last, size| {
+            self.read_key_page(&key, resume_at(start, last)?, size, patience)
+        })
+    }
+
+    pub(crate) fn read_key_page(
+        &self,
+        key: &[u8],
+        start: Offset,
+        size: PageSize,
+        patience: &Patience<'_>,
+    ) -> Result<Page<Delivery>> {
+        let start = resume_at(start, None)?;
+        self.page(KeysRequest::Read(key.to_vec(), start, size), patience)
+    }
+
+    fn page(&self, request: KeysRequest, patience: &Patience<'_>) -> Result<Page<Delivery>> {
+        let request = Request::Keys(self.name.clone(), request);
+        match self.store.call(&request, patience)? {
+            Reply::Page(page) => Ok(page),
+            _ => Err(unexpected_reply()),
+        }
+    }
+
+    /// Returns for each partition the offset after its last record. It covers every send that has returned before the call.
+    pub fn end_offsets(&self, patience: &Patience<'_>) -> Result<Vec<Position>> {
+        let request = Request::EndOffsets(self.name.clone());
+        match self.store.call(&request, patience)? {
+            Reply::Positions(ends) => Ok(ends),
+            _ => Err(unexpected_reply()),
+        }
+    }
+}
