@@ -40,6 +40,7 @@ mod header {
         "version.rs",
         "store/lifecycle.rs",
         "store/topic.rs",
+        "store/keys.rs",
         "store/subscription.rs",
         "store/transaction.rs",
         "store/jobs.rs",

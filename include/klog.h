@@ -1489,6 +1489,66 @@ typedef struct {
 } klog_message;
 
 /**
+ * Selects the keys that match every key here that is not null. Keys compare as unsigned bytes.
+ */
+typedef struct {
+    /**
+     * sizeof(klog_key_range).
+     */
+    uint32_t struct_size;
+    /**
+     * Reserved; must be 0.
+     */
+    uint32_t flags;
+    /**
+     * What the keys start with.
+     */
+    const void *prefix;
+    /**
+     * Its length.
+     */
+    uint64_t prefix_len;
+    /**
+     * The lowest key.
+     */
+    const void *start;
+    /**
+     * Its length.
+     */
+    uint64_t start_len;
+    /**
+     * The key before which the range ends.
+     */
+    const void *end;
+    /**
+     * Its length.
+     */
+    uint64_t end_len;
+    /**
+     * The key after which the range starts. It may point into the records of the previous scan.
+     */
+    const void *after;
+    /**
+     * Its length.
+     */
+    uint64_t after_len;
+    /**
+     * Reserved; must be 0.
+     */
+    uint64_t reserved[4];
+} klog_key_range;
+
+/**
+ * Handle of a transaction of a store.
+ */
+typedef struct {
+    /**
+     * Opaque.
+     */
+    uint64_t id;
+} klog_txn;
+
+/**
  * Options of a subscription. Every field except struct_size defaults to zero.
  */
 typedef struct {
@@ -1539,16 +1599,6 @@ typedef struct {
      */
     uint64_t id;
 } klog_subscription;
-
-/**
- * Handle of a transaction of a store.
- */
-typedef struct {
-    /**
-     * Opaque.
-     */
-    uint64_t id;
-} klog_txn;
 
 /**
  * When the store makes a send. Times follow the wall clock.
@@ -3185,6 +3235,145 @@ klog_status klog_store_requeue(klog_store store,
                                const klog_call *call,
                                uint64_t *count,
                                klog_error *err);
+
+/**
+ * Returns what klog_store_get would for the first max keys in a range, in the order of their bytes. count receives their
+ * number, which is below max only at the end. To continue, set range->after to the last key. The pointers are valid until
+ * this thread's next klog_store_scan, klog_store_read_key or klog_txn_read_key returns.
+ *
+ * A scan holds up no writer. It returns once each key that exists throughout it, with a record that was its latest
+ * meanwhile.
+ *
+ * Thread class T0 (thread-safe), cost class C4 (may wait). topic, out and count are required; range, call and err are
+ * nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_store_scan(klog_store store,
+                            const char *topic,
+                            size_t topic_len,
+                            const klog_key_range *range,
+                            const klog_call *call,
+                            klog_message *out,
+                            size_t max,
+                            size_t *count,
+                            klog_error *err);
+
+/**
+ * As klog_store_scan, but writes a packed buffer, and for each of its records an entry of out. It may return fewer than
+ * max records before the end, but at least one. more receives 1 if further records follow, and otherwise 0. With
+ * KLOG_ERR_BUFFER_TOO_SMALL, err->position is the size needed.
+ *
+ * Thread class T0 (thread-safe), cost class C4 (may wait). topic, out, buf and more are required; range, call and err are
+ * nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_store_scan_packed(klog_store store,
+                                   const char *topic,
+                                   size_t topic_len,
+                                   const klog_key_range *range,
+                                   const klog_call *call,
+                                   klog_delivery *out,
+                                   size_t max,
+                                   void *buf,
+                                   size_t cap,
+                                   uint32_t *more,
+                                   klog_error *err);
+
+/**
+ * Counts the keys that klog_store_scan would return, without reading their records.
+ *
+ * Thread class T0 (thread-safe), cost class C4 (may wait). topic and count are required; range, call and err are nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_store_count_keys(klog_store store,
+                                  const char *topic,
+                                  size_t topic_len,
+                                  const klog_key_range *range,
+                                  const klog_call *call,
+                                  uint64_t *count,
+                                  klog_error *err);
+
+/**
+ * Returns the first max records of a key in a history, in order, from the offset start on. Records with a null value are
+ * included. count and the pointers are as for klog_store_scan.
+ *
+ * Thread class T0 (thread-safe), cost class C4 (may wait). topic, key, out and count are required; call and err are
+ * nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_store_read_key(klog_store store,
+                                const char *topic,
+                                size_t topic_len,
+                                const void *key,
+                                size_t key_len,
+                                int64_t start,
+                                const klog_call *call,
+                                klog_message *out,
+                                size_t max,
+                                size_t *count,
+                                klog_error *err);
+
+/**
+ * As klog_store_read_key, with the result of klog_store_scan_packed.
+ *
+ * Thread class T0 (thread-safe), cost class C4 (may wait). topic, key, out, buf and more are required; call and err are
+ * nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_store_read_key_packed(klog_store store,
+                                       const char *topic,
+                                       size_t topic_len,
+                                       const void *key,
+                                       size_t key_len,
+                                       int64_t start,
+                                       const klog_call *call,
+                                       klog_delivery *out,
+                                       size_t max,
+                                       void *buf,
+                                       size_t cap,
+                                       uint32_t *more,
+                                       klog_error *err);
+
+/**
+ * As klog_store_read_key. The commit fails if the key has got another record by then, and the call takes turns as
+ * klog_txn_get does. It returns only stored records, and not the transaction's own sends.
+ *
+ * Thread class T1 (one thread at a time), cost class C4 (may wait). topic, key, out and count are required; call and err
+ * are nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_txn_read_key(klog_txn txn,
+                              const char *topic,
+                              size_t topic_len,
+                              const void *key,
+                              size_t key_len,
+                              int64_t start,
+                              const klog_call *call,
+                              klog_message *out,
+                              size_t max,
+                              size_t *count,
+                              klog_error *err);
+
+/**
+ * As klog_txn_read_key, with the result of klog_store_scan_packed.
+ *
+ * Thread class T1 (one thread at a time), cost class C4 (may wait). topic, key, out, buf and more are required; call and
+ * err are nullable.
+ */
+KLOG_NODISCARD
+klog_status klog_txn_read_key_packed(klog_txn txn,
+                                     const char *topic,
+                                     size_t topic_len,
+                                     const void *key,
+                                     size_t key_len,
+                                     int64_t start,
+                                     const klog_call *call,
+                                     klog_delivery *out,
+                                     size_t max,
+                                     void *buf,
+                                     size_t cap,
+                                     uint32_t *more,
+                                     klog_error *err);
 
 /**
  * Subscribes to a whole topic from the position of group, which is created if necessary. A group has one active member,
