@@ -59,12 +59,16 @@ int end_call(const klog_call *call, klog_status status) {
 
 static PyObject *invoke(PyObject *Py_UNUSED(module), PyObject *args) {
     PyObject *function, *arguments, *address;
-    if (!PyArg_ParseTuple(args, "OO!O!", &function, &PyTuple_Type, &arguments, &PyLong_Type, &address)) {
+    int waits;
+    if (!PyArg_ParseTuple(args, "OO!O!p", &function, &PyTuple_Type, &arguments, &PyLong_Type, &address, &waits)) {
         return NULL;
     }
     klog_call *call = PyLong_AsVoidPtr(address);
     if (call == NULL || !begin_call(call)) {
         return NULL;
+    }
+    if (waits) {
+        call->flags &= ~(uint32_t)KLOG_CALL_NOTIFY;
     }
     PyObject *status = PyObject_CallObject(function, arguments);
     if (end_call(call, status == NULL ? KLOG_OK : (klog_status)PyLong_AsLong(status))) {

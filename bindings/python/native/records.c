@@ -10,9 +10,8 @@
 #include "cancel.h"
 #include "fork.h"
 #include "klog.h"
+#include "klog_pack.h"
 #include "loop.h"
-
-enum { RECEIVE_MAX = 128 };
 
 /* Raises the exception for an error, unless a signal handler has raised one. */
 static PyObject *fail(const klog_error *err) {
@@ -204,6 +203,41 @@ static PyObject *new_messages(PyObject *type, PyObject *topic, const klog_messag
     return list;
 }
 
+static PyObject *new_unpacked(PyObject *type, PyObject *topic, klog_unpacked *entry, const klog_delivery *delivery) {
+    klog_message message = {.record = entry->record, .delivery = *delivery};
+    klog_header *headers = PyMem_Calloc(message.record.header_count, sizeof *headers);
+    if (headers == NULL) {
+        return PyErr_NoMemory();
+    }
+    for (uint64_t i = 0; i < message.record.header_count; i++) {
+        klog_unpack_header(entry, &headers[i]);
+    }
+    message.record.headers = headers;
+    PyObject *result = new_message(type, topic, &message);
+    PyMem_Free(headers);
+    return result;
+}
+
+/* Takes the addresses of a packed buffer that the library has written, and of its deliveries. */
+static PyObject *unpack_page(PyObject *Py_UNUSED(module), PyObject *args) {
+    PyObject *packed_at, *deliveries_at, *type, *topic;
+    Py_ssize_t size;
+    if (!PyArg_ParseTuple(args, "O!nO!OO", &PyLong_Type, &packed_at, &size, &PyLong_Type, &deliveries_at, &type, &topic)) {
+        return NULL;
+    }
+    const klog_delivery *delivery = PyLong_AsVoidPtr(deliveries_at);
+    klog_unpacker unpacker;
+    klog_unpacked entry = {0};
+    klog_unpack_begin(&unpacker, PyLong_AsVoidPtr(packed_at), (size_t)size);
+    PyObject *list = PyList_New(0);
+    while (list != NULL && klog_unpack_next(&unpacker, &entry) == 1) {
+        if (keep(list, new_unpacked(type, topic, &entry, delivery++)) == NULL) {
+            Py_CLEAR(list);
+        }
+    }
+    return list;
+}
+
 static PyObject *new_positions(const klog_position *positions, Py_ssize_t count) {
     PyObject *list = PyList_New(count);
     for (Py_ssize_t i = 0; list != NULL && i < count; i++) {
@@ -291,22 +325,27 @@ static PyObject *get_record(PyObject *Py_UNUSED(module), PyObject *args) {
 static PyObject *receive_records(PyObject *Py_UNUSED(module), PyObject *args) {
     unsigned long long subscription;
     long long timeout_ms;
-    int many;
+    Py_ssize_t max;
+    int reads_ahead;
     PyObject *type, *topic, *ready;
-    if (!PyArg_ParseTuple(args, "KpOOOL", &subscription, &many, &type, &topic, &ready, &timeout_ms)) {
+    if (!PyArg_ParseTuple(args, "KnpOOOL", &subscription, &max, &reads_ahead, &type, &topic, &ready, &timeout_ms)) {
         return NULL;
     }
-    klog_message messages[RECEIVE_MAX];
+    klog_message *messages = PyMem_New(klog_message, max);
+    if (messages == NULL) {
+        return PyErr_NoMemory();
+    }
     size_t count = 0;
-    klog_call call = {.timeout_ms = timeout_ms, .flags = KLOG_CALL_READ_AHEAD};
+    klog_call call = {.timeout_ms = timeout_ms, .flags = reads_ahead ? KLOG_CALL_READ_AHEAD : 0};
     klog_error err = KLOG_INIT(klog_error);
     klog_status status = KLOG_ERR_CANCELLED;
     for (int again = 1; again && begin_call(&call); again = end_call(&call, status)) {
         PyThreadState *thread = PyEval_SaveThread();
-        status = klog_subscription_receive((klog_subscription){subscription}, &call, messages, many ? RECEIVE_MAX : 1, &count, &err);
+        status = klog_subscription_receive((klog_subscription){subscription}, &call, messages, (size_t)max, &count, &err);
         PyEval_RestoreThread(thread);
     }
     PyObject *list = status == KLOG_OK ? new_messages(type, topic, messages, count) : fail(&err);
+    PyMem_Free(messages);
     PyObject *result = list == NULL ? NULL : PySequence_InPlaceConcat(ready, list);
     Py_XDECREF(list);
     return result;
@@ -318,6 +357,7 @@ int add_record_functions(void) {
         {"send", send_records, METH_VARARGS, NULL},
         {"get", get_record, METH_VARARGS, NULL},
         {"receive", receive_records, METH_VARARGS, NULL},
+        {"unpack", unpack_page, METH_VARARGS, NULL},
         {0},
     };
     static PyMemberDef members[] = {

@@ -191,4 +191,5 @@ def test_calls_leak_no_objects(store):
 def test_every_function_of_the_store_is_wrapped():
     source = "".join(file.read_text() for file in [*BINDING.glob("src/klog/*.py"), BINDING / "native/records.c"])
     functions = {name for name in dir(klog._native.lib) if name.startswith("klog_") and not name.endswith("_packed")}
-    assert len(functions) > 25 and not functions - set(re.findall(r"klog_\w+", source))
+    called = {name.removesuffix("_packed") for name in re.findall(r"klog_\w+", source)}
+    assert len(functions) > 25 and not functions - called

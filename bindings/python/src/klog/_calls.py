@@ -60,11 +60,19 @@ class Token:
 
 
 def request_once(
-    function: Callable[..., int], args: tuple[object, ...], limit_ms: int, out: tuple[object, ...] = (), flags: int = 0
+    function: Callable[..., int],
+    args: tuple[object, ...],
+    limit_ms: int,
+    out: tuple[object, ...] = (),
+    flags: int = 0,
+    waits: bool = False,
 ) -> bool:
-    """Calls a function with `args`, a klog_call, `out` and a klog_error. Returns False if SIGINT has cancelled it."""
+    """Calls a function with `args`, a klog_call, `out` and a klog_error. Returns False if SIGINT has cancelled it.
+
+    waits: omit KLOG_CALL_NOTIFY, so that a transaction takes turns with a key.
+    """
     call, err = ffi.new("klog_call *", [limit_ms, [0], flags]), new_error()
-    status = _native.invoke(function, (*args, call, *out, err), int(ffi.cast("uintptr_t", call)))
+    status = _native.invoke(function, (*args, call, *out, err), int(ffi.cast("uintptr_t", call)), waits)
     if status:
         raise convert(err)
     return status is not None

@@ -81,6 +81,8 @@ class Conflict(Error):
 class BufferTooSmall(Error):
     """Internal: repeat the call with a larger buffer."""
 
+    needed = 0
+
 
 _STATUSES: dict[type[Error], str] = {
     InvalidError: "INVALID_ARGUMENT INVALID_RECORD INVALID_TIMESTAMP INVALID_TOPIC_EXCEPTION INVALID_PARTITIONS "
@@ -128,6 +130,8 @@ def convert(err: Any) -> Error:
     result.path = os.fsdecode(ffi.string(err.path)) or None
     result.partition = err.partition if err.partition >= 0 else None
     result.offset = err.offset if err.offset >= 0 else None
+    if isinstance(result, BufferTooSmall):
+        result.needed = err.position
     return result
 
 

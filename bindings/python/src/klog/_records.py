@@ -72,6 +72,19 @@ class StoredRecord(_native.Fields):
         request(lib.klog_store_nack, self._topic.store._handle().store, self._token(), *answer, timeout=timeout)
 
 
+def checked(messages: Iterable[StoredRecord]) -> list[StoredRecord]:
+    batch = list(messages)
+    for message in batch:
+        if not isinstance(message, StoredRecord):
+            raise TypeError(f"each message must be a Message, not {type(message).__name__}")
+    return batch
+
+
+def ack_batch(batch: list[StoredRecord], timeout: Duration | None) -> None:
+    deliveries = ffi.from_buffer("klog_delivery[]", b"".join(message._delivery for message in batch))
+    request(lib.klog_store_ack_many, batch[0]._topic.store._handle().store, deliveries, len(batch), timeout=timeout)
+
+
 class Message(StoredRecord):
     """One delivery of a record. Answer it while its subscription is open. Only workers retry, reject and postpone."""
 
@@ -80,6 +93,15 @@ class Message(StoredRecord):
     def ack(self, *, timeout: Duration | None = None) -> None:
         """Acknowledges the record. In a subscription in order, this covers the earlier records of its partition."""
         self._ack(timeout)
+
+    @staticmethod
+    def ack_many(messages: Iterable["Message"], *, timeout: Duration | None = None) -> None:
+        """Acknowledges records of one store, on all their partitions.
+
+        It is not atomic: after NotHeldError the other records are acknowledged, and after another error some may be.
+        """
+        if batch := checked(messages):
+            ack_batch(batch, timeout)
 
     def retry(self, reason: str = "", *, timeout: Duration | None = None) -> None:
         """Fails this attempt. The record returns after its delay, or becomes a dead letter after the last attempt."""

@@ -18,6 +18,7 @@ from ._handle import Handle
 from ._last_job import raised
 from ._native import lib
 from ._outcomes import require_finished
+from ._records import Position
 from ._status import Kind, Status
 from ._topic import Topic
 from ._transaction import Transaction
@@ -119,19 +120,33 @@ class Store:
         """
         tx = Transaction(self, timeout)
         try:
-            while True:
-                try:
-                    result = function(tx)
-                except Exception:
-                    if tx._discard():
-                        raise
-                else:
-                    require_finished(result)
-                    if self._handle().events.wait(SPACE, tx._commit, tx._left_ms()):
-                        return result
-                tx._check_deadline()
+            return self._run(tx, function)
         finally:
             tx._close()
+
+    def update_with_positions(
+        self, function: Callable[[Transaction], object], *, timeout: Duration | None = None
+    ) -> list[Position]:
+        """Like `update`, but returns the positions of the sends, in the order sent. A send for later has none."""
+        tx = Transaction(self, timeout)
+        try:
+            self._run(tx, function)
+            return tx._stored_positions()
+        finally:
+            tx._close()
+
+    def _run(self, tx: Transaction, function: Callable[[Transaction], T]) -> T:
+        while True:
+            try:
+                result = function(tx)
+            except Exception:
+                if tx._discard():
+                    raise
+            else:
+                require_finished(result)
+                if self._handle().events.wait(SPACE, tx._commit, tx._left_ms()):
+                    return result
+            tx._check_deadline()
 
     def delete_topic(self, name: str, *, timeout: Duration | None = None) -> None:
         """Deletes a topic with its records, groups and dead letters."""

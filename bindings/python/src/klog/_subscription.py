@@ -10,6 +10,7 @@ from collections import deque
 from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import datetime
+from functools import partial
 from typing import TYPE_CHECKING, Generic, Literal, TypeAlias, TypeVar
 
 from . import _arguments, _native
@@ -25,6 +26,9 @@ if TYPE_CHECKING:
 
 M = TypeVar("M", bound=StoredRecord)
 T = TypeVar("T")
+
+_READ_AHEAD_RECORDS = 128
+_BATCH_RECORDS = 4096
 
 Start: TypeAlias = Literal["earliest", "latest"] | int | datetime
 """Where a plain reader or a new group starts. An int is an offset in each partition."""
@@ -52,6 +56,10 @@ def _start(start: Start) -> dict[str, int]:
         case str():
             raise _arguments.invalid(f"start is {start!r}; use 'earliest', 'latest', an offset or a datetime")
     return {"start": lib.KLOG_START_OFFSET, "start_at": operator.index(start)}
+
+
+def batch_size(max: int) -> int:
+    return min(_arguments.positive(operator.index(max), "max"), _BATCH_RECORDS)
 
 
 class Receiver(Generic[M]):
@@ -82,7 +90,7 @@ class Receiver(Generic[M]):
         self.handle = topic.store._handle()
         self.ready: deque[M] = deque()
         self._class = cls
-        self._is_plain = group is None
+        self._read_ahead = _READ_AHEAD_RECORDS if group is None else 1
         self._filling = threading.RLock()
         out = ffi.new("klog_subscription *")
         names = topic._names("" if group is None else group)
@@ -109,13 +117,21 @@ class Receiver(Generic[M]):
             self._last_job.note_received(message._delivery)
         return message
 
-    def fill(self, timeout_ms: int) -> None:
+    def pop_many(self, most: int) -> list[M]:
+        messages: list[M] = []
+        while len(messages) < most and (message := self.pop()) is not None:
+            messages.append(message)
+        return messages
+
+    def fill(self, timeout_ms: int, most: int | None = None) -> None:
+        """Receives a batch of up to `most` records for the caller, or with None reads ahead."""
         # The lock keeps the records in order. Only its holder can release it, wherever Ctrl-C interrupts.
         try:
             if not self._filling.acquire(blocking=False):
                 acquire(self._filling, timeout_ms)
             if not self.ready:
-                _native.receive(self._open_id(), self._is_plain, self._class, self.topic, self.ready, timeout_ms)
+                size = most or self._read_ahead
+                _native.receive(self._open_id(), size, most is None, self._class, self.topic, self.ready, timeout_ms)
         finally:
             try:  # noqa: SIM105 - Ctrl-C could interrupt `suppress` before the release.
                 self._filling.release()
@@ -127,10 +143,15 @@ class Receiver(Generic[M]):
             self.fill(timeout_ms)
         return message
 
+    def take_many(self, most: int, timeout_ms: int) -> list[M]:
+        while not (messages := self.pop_many(most)):
+            self.fill(timeout_ms, most)
+        return messages
+
     def claim(self, timeout_ms: int) -> M:
         """Like `take`, for workers, which are never interrupted and need no lock."""
         claimed: list[M] = []
-        _native.receive(self._open_id(), False, self._class, self.topic, claimed, timeout_ms)
+        _native.receive(self._open_id(), 1, False, self._class, self.topic, claimed, timeout_ms)
         return claimed[0]
 
     def note_exit(self, failure: object) -> None:
@@ -171,6 +192,12 @@ class Subscription:
         receiver = self._receiver
         limit = _arguments.timeout_ms(timeout)
         return receiver.handle.events.wait(receiver.topic.name, receiver.take, limit, line=receiver)
+
+    def receive_many(self, max: int, timeout: Duration | None = None) -> list[Message]:
+        """Like `receive`, for 1 to `max` records. It waits only for the first. For a worker, each starts an attempt."""
+        receiver = self._receiver
+        take = partial(receiver.take_many, batch_size(max))
+        return receiver.handle.events.wait(receiver.topic.name, take, _arguments.timeout_ms(timeout), line=receiver)
 
     def close(self) -> None:
         """Leaves the group, which gets the unacknowledged records again. Waiting calls raise ClosedError.

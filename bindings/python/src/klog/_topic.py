@@ -2,17 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from datetime import datetime
 from functools import partial
 from typing import TYPE_CHECKING
 
-from . import _arguments, _jobs, _native, _text, _work
+from . import _arguments, _jobs, _keys, _native, _positions, _text, _work
 from ._arguments import Duration, timeout_ms
 from ._calls import request
 from ._errors import WouldBlock
 from ._events import SPACE, is_in_handler
 from ._jobs import Filter, JobPage, JobState
+from ._keys import KeyRange, Scan
 from ._later import LaterSend, When, ask
 from ._native import ffi, lib
 from ._records import Data, Headers, Message, Position, Records, Rows, StoredRecord, rows
@@ -103,7 +104,7 @@ class Topic:
         return partial(ask, function, (handle.store, *self._name(), *args), flags)
 
     def get(self, key: Data, *, timeout: Duration | None = None) -> bytes | None:
-        """Returns the latest value of a key in a table or a history, or None. The first get reads the whole topic."""
+        """Returns the latest value of a key in a table or a history, or None."""
         record = self.get_record(key, timeout=timeout)
         return record.value if record else None
 
@@ -111,6 +112,55 @@ class Topic:
         """Like `get`, but returns the whole record."""
         found = _native.get(self.store._handle().id, 0, self.name, key, StoredRecord, self, timeout_ms(timeout))
         return found[0] if found else None
+
+    def scan(
+        self,
+        *,
+        prefix: Data | None = None,
+        start: Data | None = None,
+        end: Data | None = None,
+        after: Data | None = None,
+        limit: int | None = None,
+        timeout: Duration | None = None,
+    ) -> Iterator[StoredRecord]:
+        """Iterates over what `get_record` would return for each key that matches all arguments, in byte order.
+
+        It reads a page at a time, and holds up no writer. It returns once each key that exists throughout the scan.
+        The records cannot be acknowledged.
+
+        start, end: the lowest key, and the key before which the scan ends.
+        after: the last key of an earlier scan, to resume it.
+        timeout: for each page.
+        """
+        return iter(Scan(self, KeyRange(prefix, start, end, after), limit, timeout))
+
+    def count_keys(
+        self,
+        *,
+        prefix: Data | None = None,
+        start: Data | None = None,
+        end: Data | None = None,
+        after: Data | None = None,
+        timeout: Duration | None = None,
+    ) -> int:
+        """Counts the keys that `scan` would return, without reading their records."""
+        selected = KeyRange(prefix, start, end, after)
+        count = ffi.new("uint64_t *")
+        store = self.store._handle().store
+        request(lib.klog_store_count_keys, store, *self._name(), selected.struct, timeout=timeout, out=(count,))
+        return int(count[0])
+
+    def read_key(
+        self, key: Data, start: int = 0, limit: int | None = None, *, timeout: Duration | None = None
+    ) -> list[StoredRecord]:
+        """Returns the records of a key in a history, in order, from the offset `start`. Their values may be None."""
+        store = self.store._handle().store
+        return _keys.read_key(lib.klog_store_read_key_packed, store, self, key, start, limit, timeout_ms(timeout))
+
+    def end_offsets(self, *, timeout: Duration | None = None) -> list[Position]:
+        """Returns for each partition the offset after its last record. It covers every send that has returned."""
+        args = self.store._handle().store, *self._name()
+        return _positions.fetch(lambda out: request(lib.klog_store_end_offsets, *args, timeout=timeout, out=out))
 
     def subscribe(
         self,

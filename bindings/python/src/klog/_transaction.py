@@ -7,14 +7,14 @@ from collections.abc import Callable
 from datetime import datetime
 from typing import TYPE_CHECKING
 
-from . import _arguments, _native
+from . import _arguments, _keys, _native, _positions
 from ._arguments import Duration
 from ._calls import request_once
 from ._errors import Conflict, Error, check, error
 from ._events import left_ms
 from ._later import LaterSend, When, ask
 from ._native import ffi, lib
-from ._records import Data, Headers, Records, StoredRecord, rows
+from ._records import Data, Headers, Position, Records, StoredRecord, rows
 from ._topic import Topic
 
 if TYPE_CHECKING:
@@ -43,6 +43,12 @@ class Transaction:
         name = self._name(topic)
         found = _native.get(0, self._txn.id, name, key, StoredRecord, topic, self._left_ms(), self._takes_turns)
         return found[0] if found else None
+
+    def read_key(self, topic: Topic, key: Data, start: int = 0, limit: int | None = None) -> list[StoredRecord]:
+        """Like `Topic.read_key`, without this transaction's sends. If the key changes, the function runs again."""
+        self._name(topic)
+        function = lib.klog_txn_read_key_packed
+        return _keys.read_key(function, self._txn[0], topic, key, start, limit, self._left_ms(), self._takes_turns)
 
     def send(
         self,
@@ -116,6 +122,9 @@ class Transaction:
             return self._commit(self._left_ms(), lib.KLOG_TXN_DISCARD)
         except Error:
             return True
+
+    def _stored_positions(self) -> list[Position]:
+        return _positions.fetch(lambda out: check(lib.klog_txn_positions, self._txn[0], *out))
 
     def _check_deadline(self) -> None:
         if self._left_ms() in (0, 1):

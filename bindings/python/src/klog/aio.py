@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 import sys
 import time
-from collections.abc import Awaitable, Callable, Coroutine, Generator, Iterable, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Generator, Iterable, Mapping, Sequence
 from datetime import datetime
 from functools import partial
 from typing import Any, TypeVar
@@ -22,17 +22,19 @@ from ._errors import EndError
 from ._events import SPACE, is_in_handler, left_ms
 from ._handle import Handle
 from ._jobs import JobPage, JobState
+from ._keys import KeyRange, Scan
 from ._last_job import raised
 from ._later import LaterSend, When
 from ._native import lib
 from ._outcomes import require_finished
-from ._records import Data, Headers, Position, Record, Records, StoredRecord, rows
+from ._records import Data, Headers, Position, Record, Records, StoredRecord, ack_batch, checked, rows
 from ._status import Kind, Status
-from ._subscription import Options, Receiver, Start
+from ._subscription import Options, Receiver, Start, batch_size
 
 __all__ = ["Message", "Store", "Subscription", "Topic", "Transaction", "open"]
 
 _T = TypeVar("_T")
+_R = TypeVar("_R")
 _C = TypeVar("_C", "Store", "Subscription")
 
 
@@ -100,6 +102,19 @@ class Store:
         return Topic(self, name)
 
     async def update(self, function: Callable[[Transaction], Awaitable[_T]], *, timeout: Duration | None = None) -> _T:
+        return await self._update(function, timeout, lambda _, result: result)
+
+    async def update_with_positions(
+        self, function: Callable[[Transaction], Awaitable[object]], *, timeout: Duration | None = None
+    ) -> list[Position]:
+        return await self._update(function, timeout, lambda tx, _: tx._stored_positions())
+
+    async def _update(
+        self,
+        function: Callable[[Transaction], Awaitable[_T]],
+        timeout: Duration | None,
+        finish: Callable[[_transaction.Transaction, _T], _R],
+    ) -> _R:
         handle = await self._handle()
         tx = _transaction.Transaction(self._store, timeout)
         # Tasks that waited for their turn with a key would take all threads of the executor.
@@ -116,7 +131,7 @@ class Store:
                     require_finished(result)
                     executor = _tasks.executor_for(handle, timeout) if wrapped._has_acks else None
                     if await _tasks.wait(handle.events, SPACE, tx._commit, tx._left_ms(), executor):
-                        return result
+                        return finish(tx, result)
                 tx._check_deadline()
         finally:
             tx._close()
@@ -203,6 +218,46 @@ class Topic:
 
     async def get_record(self, key: Data, *, timeout: Duration | None = None) -> StoredRecord | None:
         return await _tasks.call(self._topic.get_record, key, timeout=timeout)
+
+    def scan(
+        self,
+        *,
+        prefix: Data | None = None,
+        start: Data | None = None,
+        end: Data | None = None,
+        after: Data | None = None,
+        limit: int | None = None,
+        timeout: Duration | None = None,
+    ) -> AsyncIterator[StoredRecord]:
+        """Use it with `async for`."""
+        scan = Scan(self._topic, KeyRange(prefix, start, end, after), limit, timeout)
+
+        async def records() -> AsyncIterator[StoredRecord]:
+            while not scan.is_finished:
+                for record in await _tasks.call(scan.next_page):
+                    yield record
+
+        return records()
+
+    async def count_keys(
+        self,
+        *,
+        prefix: Data | None = None,
+        start: Data | None = None,
+        end: Data | None = None,
+        after: Data | None = None,
+        timeout: Duration | None = None,
+    ) -> int:
+        count = partial(self._topic.count_keys, prefix=prefix, start=start, end=end, after=after)
+        return await _tasks.call(count, timeout=timeout)
+
+    async def read_key(
+        self, key: Data, start: int = 0, limit: int | None = None, *, timeout: Duration | None = None
+    ) -> list[StoredRecord]:
+        return await _tasks.call(self._topic.read_key, key, start, limit, timeout=timeout)
+
+    async def end_offsets(self, *, timeout: Duration | None = None) -> list[Position]:
+        return await _tasks.call(self._topic.end_offsets, timeout=timeout)
 
     def subscribe(
         self,
@@ -327,6 +382,12 @@ class Message(StoredRecord):
     async def ack(self, *, timeout: Duration | None = None) -> None:
         await self._answer(self._ack, timeout)
 
+    @staticmethod
+    async def ack_many(messages: Iterable[Message], *, timeout: Duration | None = None) -> None:
+        if batch := checked(messages):
+            executor = _tasks.executor_for(batch[0]._topic.store._current, timeout)
+            await _tasks.call_on(executor, partial(ack_batch, batch, timeout))
+
     async def retry(self, reason: str = "", *, timeout: Duration | None = None) -> None:
         await self._answer(partial(self._nack, lib.KLOG_NACK_RETRY, reason, 0), timeout)
 
@@ -352,6 +413,18 @@ class Subscription:
             await _tasks.wait(receiver.handle.events, receiver.topic.name, receiver.fill, left, executor, receiver)
         return message
 
+    async def receive_many(self, max: int, timeout: Duration | None = None) -> list[Message]:
+        receiver = self._receiver
+        most = batch_size(max)
+        limit = timeout_ms(timeout)
+        started = time.monotonic()
+        fill = partial(receiver.fill, most=most)
+        while not (messages := receiver.pop_many(most)):
+            executor = _tasks.executor_for(receiver.handle, timeout)
+            left = left_ms(limit, started)
+            await _tasks.wait(receiver.handle.events, receiver.topic.name, fill, left, executor, receiver)
+        return messages
+
     async def close(self) -> None:
         self._receiver.note_exit(sys.exc_info()[1])
         await _tasks.close(self._receiver.close)
@@ -374,7 +447,7 @@ class Subscription:
 
 
 class Transaction:
-    """Like `klog.Transaction`. The gets, `send_later` and `cancel_send` are awaited; the others do no I/O."""
+    """Like `klog.Transaction`. The reads, `send_later` and `cancel_send` are awaited; the others do no I/O."""
 
     def __init__(self, tx: _transaction.Transaction) -> None:
         self._tx = tx
@@ -388,6 +461,10 @@ class Transaction:
     async def get_record(self, topic: Topic, key: Data) -> StoredRecord | None:
         async with self._getting:
             return await _tasks.call(self._tx.get_record, _unwrap(topic), key)
+
+    async def read_key(self, topic: Topic, key: Data, start: int = 0, limit: int | None = None) -> list[StoredRecord]:
+        async with self._getting:
+            return await _tasks.call(self._tx.read_key, _unwrap(topic), key, start, limit)
 
     def send(
         self,

@@ -1,0 +1,117 @@
+"""Scans and reads of one key, which the library returns in pages."""
+
+from __future__ import annotations
+
+import sys
+import time
+from collections.abc import Callable, Iterator
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from . import _arguments, _native
+from ._arguments import Duration
+from ._calls import request_once
+from ._errors import BufferTooSmall
+from ._events import left_ms
+from ._native import ffi, lib
+from ._records import Data, StoredRecord
+
+if TYPE_CHECKING:
+    from ._topic import Topic
+
+_PAGE_RECORDS = 1024
+_PAGE_BYTES = 256 << 10
+
+_allocate = ffi.new_allocator(should_clear_after_alloc=False)
+
+
+class KeyRange:
+    """A klog_key_range, with copies of the keys that it points to."""
+
+    def __init__(self, prefix: Data | None, start: Data | None, end: Data | None, after: Data | None) -> None:
+        self.struct = _arguments.struct("klog_key_range")
+        self._kept: dict[str, Any] = {}
+        for name, key in ("prefix", prefix), ("start", start), ("end", end), ("after", after):
+            self.set(name, key)
+
+    def set(self, name: str, key: Data | None) -> None:
+        self._kept[name], length = _arguments.copied(key, name)
+        setattr(self.struct, name, self._kept[name])
+        setattr(self.struct, f"{name}_len", length)
+
+
+class _Page(NamedTuple):
+    records: list[StoredRecord]
+    has_more: bool
+
+
+def _read_page(
+    function: Callable[..., int], args: tuple[object, ...], topic: Topic, most: int, limit_ms: int, waits: bool = False
+) -> _Page:
+    deliveries = _allocate("klog_delivery[]", min(most, _PAGE_RECORDS))
+    more = ffi.new("uint32_t *")
+    size = _PAGE_BYTES
+    while True:
+        packed = _allocate("char[]", size)
+        try:
+            if request_once(function, args, limit_ms, (deliveries, len(deliveries), packed, size, more), waits=waits):
+                records = _native.unpack(_address(packed), size, _address(deliveries), StoredRecord, topic)
+                return _Page(records, bool(more[0]))
+        except BufferTooSmall as failure:
+            size = failure.needed
+
+
+def _address(array: object) -> int:
+    return int(ffi.cast("uintptr_t", array))
+
+
+def _most(limit: int | None) -> int:
+    return _arguments.positive(limit, "limit") or sys.maxsize
+
+
+class Scan:
+    """The progress of a scan. It holds nothing in the store between its pages."""
+
+    def __init__(self, topic: Topic, selected: KeyRange, limit: int | None, timeout: Duration | None) -> None:
+        self.is_finished = False
+        self._topic = topic
+        self._range = selected
+        self._left = _most(limit)
+        self._timeout_ms = _arguments.timeout_ms(timeout)
+
+    def next_page(self) -> list[StoredRecord]:
+        args = self._topic.store._handle().store, *self._topic._name(), self._range.struct
+        page = _read_page(lib.klog_store_scan_packed, args, self._topic, self._left, self._timeout_ms)
+        self._left -= len(page.records)
+        self.is_finished = not page.has_more or self._left == 0
+        if not self.is_finished:
+            self._range.set("after", page.records[-1].key)
+        return page.records
+
+    def __iter__(self) -> Iterator[StoredRecord]:
+        while not self.is_finished:
+            yield from self.next_page()
+
+
+def read_key(
+    function: Callable[..., int],
+    handle: object,
+    topic: Topic,
+    key: Data,
+    start: int,
+    limit: int | None,
+    timeout_ms: int,
+    waits: bool = False,
+) -> list[StoredRecord]:
+    """Joins the pages of the function of a store or of a transaction. `waits` is as for `request_once`."""
+    if not isinstance(key, Data):
+        raise TypeError(f"the key must be bytes or str, not {type(key).__name__}")
+    args = handle, *topic._name(), *_arguments.copied(key, "the key")
+    most = _most(limit)
+    started = time.monotonic()
+    records: list[StoredRecord] = []
+    while True:
+        page = _read_page(function, (*args, start), topic, most - len(records), left_ms(timeout_ms, started), waits)
+        records += page.records
+        if not page.has_more or len(records) == most:
+            return records
+        start = records[-1].offset + 1
