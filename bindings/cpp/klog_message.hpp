@@ -2,6 +2,7 @@
 #ifndef KLOG_MESSAGE_HPP
 #define KLOG_MESSAGE_HPP
 
+#include <algorithm>
 #include <atomic>
 #include <exception>
 #include <memory>
@@ -88,6 +89,16 @@ public:
     /** Acknowledges the record and, in a subscription in order, the earlier ones of its partition. See klog_store_ack. */
     Result<void> ack() const {
         return detail::call_with(answering, [&](auto... rest) { return klog_store_ack(store_, &delivery(), rest...); });
+    }
+    /** Acknowledges records of one store, on all their partitions. By default it waits as ack does. See klog_store_ack_many. */
+    static Result<void> ack_many(const std::vector<Message> &messages, const CallOptions &options = answering) {
+        if (messages.empty()) return {};
+        std::vector<klog_delivery> deliveries;
+        deliveries.reserve(messages.size());
+        for (const Message &message : messages) deliveries.push_back(message.delivery());
+        return detail::call_with(options, [&](auto... rest) {
+            return klog_store_ack_many(messages[0].store_, deliveries.data(), deliveries.size(), rest...);
+        });
     }
     /** Ends a worker's attempt as failed. After the last attempt the record becomes a dead letter with this reason. */
     Result<void> retry(std::string_view reason) const { return nack(KLOG_NACK_RETRY, 0, reason); }
@@ -204,16 +215,38 @@ public:
         });
         if (received && watch_) watch_->note(message.delivery);
         if (received) return std::optional<Message>(std::in_place, store_, message);
-        // Without a timeout, KLOG_ERR_TIMED_OUT means that the owner does not answer.
-        const bool gave_up = received.status() == KLOG_ERR_TIMED_OUT && options.timeout.count() >= 0;
-        if (gave_up || received.status() == KLOG_ERR_END) return std::optional<Message>();
+        if (has_no_record(received.status(), options)) return std::optional<Message>();
         return received.error();
+    }
+    /**
+     * As receive, for up to max records. It waits only for the first, and returns none where receive returns std::nullopt.
+     * For a worker, each record starts an attempt.
+     */
+    Result<std::vector<Message>> receive_many(std::size_t max, const CallOptions &options = {}) const {
+        std::vector<klog_message> batch(std::min(max, batch_records));
+        std::size_t count = 0;
+        auto received = detail::call_with(options, [&](const klog_call *call, klog_error *err) {
+            return klog_subscription_receive(raw(), call, batch.data(), batch.size(), &count, err);
+        });
+        if (!received && !has_no_record(received.status(), options)) return received.error();
+        if (count > 0 && watch_) watch_->note(batch[0].delivery);
+        std::vector<Message> messages;
+        messages.reserve(count);
+        for (std::size_t i = 0; i < count; ++i) messages.emplace_back(store_, batch[i]);
+        return messages;
     }
     /** Leaves the group. Unacknowledged records are delivered again, at no cost of an attempt. */
     Result<void> close() noexcept { return close_now(); }
 
 private:
     friend class Topic;
+
+    static constexpr std::size_t batch_records = 4096;
+
+    /** Without a timeout, KLOG_ERR_TIMED_OUT means that the owner does not answer. */
+    static bool has_no_record(klog_status status, const CallOptions &options) noexcept {
+        return status == KLOG_ERR_END || (status == KLOG_ERR_TIMED_OUT && options.timeout.count() >= 0);
+    }
 
     klog_store store_{};
     /** Null unless it is a worker's. */

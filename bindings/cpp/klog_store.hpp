@@ -3,6 +3,7 @@
 #define KLOG_STORE_HPP
 
 #include "klog_jobs.hpp"
+#include "klog_keys.hpp"
 #include "klog_status.hpp"
 #include "klog_workers.hpp"
 
@@ -100,6 +101,42 @@ public:
         return detail::look_up(store_, options, [&](auto... rest) {
             return klog_store_get(store_, name_.data(), name_.size(), detail::chars(key), key.size(), rest...);
         });
+    }
+    /**
+     * Returns what get would for the first limit keys in a range, in byte order. It returns fewer only at the end. To continue,
+     * set KeyRange::after to the last key. The timeout applies to each page of a long scan. See klog_store_scan.
+     */
+    Result<std::vector<Message>> scan(KeyRange range = {}, std::size_t limit = no_limit, const CallOptions &options = {}) const {
+        return detail::collect_pages(store_, limit, options, [&](const Message *last, auto... rest) {
+            if (last != nullptr) range.after = std::string(last->key_text());
+            const klog_key_range raw = range.raw();
+            return klog_store_scan(store_, name_.data(), name_.size(), &raw, rest...);
+        });
+    }
+    /** Counts the keys that scan would return, without reading their records. */
+    Result<std::uint64_t> count_keys(const KeyRange &range = {}, const CallOptions &options = {}) const {
+        const klog_key_range raw = range.raw();
+        const klog_call call = options.raw();
+        return detail::call_for(std::uint64_t{0}, [&](auto... output) {
+            return klog_store_count_keys(store_, name_.data(), name_.size(), &raw, &call, output...);
+        });
+    }
+    /**
+     * Returns the first limit records of a key in a history, in order, from the offset start. Records with a null value are
+     * included. The timeout is as for scan.
+     */
+    Result<std::vector<Message>> read_key(std::string_view key, std::int64_t start = 0, std::size_t limit = no_limit,
+                                          const CallOptions &options = {}) const {
+        return detail::collect_pages(store_, limit, options, [&](const Message *last, auto... rest) {
+            const std::int64_t from = last != nullptr ? last->offset() + 1 : start;
+            return klog_store_read_key(store_, name_.data(), name_.size(), detail::chars(key), key.size(), from, rest...);
+        });
+    }
+    /** Returns for each partition the offset after its last record. It covers every send that has returned. */
+    Result<std::vector<klog_position>> end_offsets(const CallOptions &options = {}) const {
+        const klog_call call = options.raw();
+        return detail::call_for_positions(
+            [&](auto... output) { return klog_store_end_offsets(store_, name_.data(), name_.size(), &call, output...); });
     }
 
     /** Reads in order from the position of a group. The group "" gives a plain reader. See klog_store_subscribe. */
@@ -230,6 +267,18 @@ public:
         });
         if (!found) state_ = found.error();
         return found;
+    }
+    /** As Topic::read_key, without the transaction's own sends. If the key gets another record, the body runs again. */
+    Result<std::vector<Message>> read_key(const Topic &topic, std::string_view key, std::int64_t start = 0,
+                                          std::size_t limit = no_limit) {
+        if (!accepts(topic.store_)) return state_.error();
+        auto records = detail::collect_pages(store_, limit, options_, [&](const Message *last, auto... rest) {
+            const std::int64_t from = last != nullptr ? last->offset() + 1 : start;
+            return klog_txn_read_key(txn_.raw(), topic.name_.data(), topic.name_.size(), detail::chars(key), key.size(), from,
+                                     rest...);
+        });
+        if (!records) state_ = records.error();
+        return records;
     }
     void send(const Topic &topic, NullableBytes key, NullableBytes value) {
         const klog_record record = detail::plain_record(key, value, KLOG_TIMESTAMP_NOW);
@@ -380,6 +429,15 @@ public:
         auto txn = detail::call_for(klog_txn{}, [&](auto... output) { return klog_txn_begin(raw(), output...); });
         if (!txn) return txn.error();
         return Tx(raw(), *txn, options).run(body);
+    }
+    /** As update, and returns the positions of the sends, in the order sent. A send for later has none. */
+    template <class Body>
+    Result<std::vector<klog_position>> update_with_positions(Body &&body, const CallOptions &options = {}) const {
+        auto txn = detail::call_for(klog_txn{}, [&](auto... output) { return klog_txn_begin(raw(), output...); });
+        if (!txn) return txn.error();
+        Tx tx(raw(), *txn, options);
+        if (auto stored = tx.run(body); !stored) return stored.error();
+        return detail::call_for_positions([&](auto... output) { return klog_txn_positions(*txn, output...); });
     }
 
     /** Lists the topics with their sizes, and their groups with their lag. */

@@ -8,6 +8,7 @@
 #include <cstdio>
 #include <fstream>
 #include <future>
+#include <set>
 #include <stdexcept>
 
 namespace {
@@ -300,6 +301,75 @@ void single_jobs_are_retried_and_discarded(const klog::Store &store) {
     CHECK(must(store.status()).topics["single"].groups["h"].blocker.empty());
 }
 
+using Keys = std::vector<std::string>;
+
+Keys keys_of(const std::vector<klog::Message> &records) {
+    Keys keys;
+    keys.reserve(records.size());
+    for (const auto &record : records) keys.emplace_back(record.key_text());
+    return keys;
+}
+
+void a_scan_joins_its_pages_in_key_order(const klog::Store &store) {
+    const auto table = must(store.topic("listed", KLOG_TOPIC_TABLE, {3}));
+    const std::string zero("a\0", 2);
+    Keys all{"", "a", zero, zero + "b"};
+    for (int n = 1000; n < 1600; ++n) all.push_back("n" + std::to_string(n));
+    klog::Batch batch;
+    for (const auto &key : all) batch.add(key, "v");
+    must(table.send(batch));
+    CHECK(keys_of(must(table.scan())) == all && must(table.count_keys()) == all.size());
+    CHECK(keys_of(must(table.scan({}, 300))) == Keys(all.begin(), all.begin() + 300));
+    CHECK(keys_of(must(table.scan({zero}))) == Keys{zero, zero + "b"});
+    CHECK(keys_of(must(table.scan({"", std::nullopt, zero, ""}))) == Keys{"a"});
+    CHECK(must(table.count_keys({"", "n1100", "n1200"})) == 100 && must(table.scan({"", std::nullopt, ""})).empty());
+    CHECK(table.scan({}, 0).status() == KLOG_ERR_INVALID_ARGUMENT);
+    CHECK(must(table.scan({}, 1)).at(0).ack().status() == KLOG_ERR_INVALID_ARGUMENT);
+}
+
+void reading_a_key_is_a_condition(const klog::Store &store) {
+    const auto history = must(store.topic("entities", KLOG_TOPIC_HISTORY));
+    const auto log = queue(store, "entity-log", {});
+    klog::Batch batch;
+    for (int n = 0; n < 600; ++n) batch.add(n % 2 == 0 ? "" : "other", "v");
+    must(history.send(batch));
+    CHECK(must(history.read_key("")).at(299).offset() == 598 && must(history.read_key("absent")).empty());
+    const auto part = must(history.read_key("", 3, 2));
+    CHECK(part.size() == 2 && part[0].offset() == 4);
+    std::vector<std::size_t> seen;
+    const auto positions = must(store.update_with_positions([&](klog::Tx &tx) {
+        tx.send(history, "", "own");
+        seen.push_back(must(tx.read_key(history, "")).size());
+        if (seen.size() == 1) must(history.send("", std::nullopt));
+        tx.send(log, "k", "v");
+        tx.send(history, batch);
+    }));
+    CHECK(seen == std::vector<std::size_t>{300, 301} && positions.size() == 602);
+    CHECK(positions[0].offset == 601 && positions[1].offset == 0 && positions[2].offset == 602);
+    CHECK(must(history.end_offsets()).at(0).offset == 1202);
+    const auto ignore_the_error = [&](klog::Tx &tx) { CHECK(!tx.read_key(history, "", -1)); };
+    CHECK(store.update_with_positions(ignore_the_error).status() == KLOG_ERR_INVALID_ARGUMENT);
+}
+
+void a_batch_is_acknowledged_on_all_partitions(const klog::Store &store) {
+    const auto topic = must(store.topic("batches", KLOG_TOPIC_QUEUE, {4}));
+    for (int n = 0; n < 40; ++n) must(topic.send(std::to_string(n), "v"));
+    const auto from = must(topic.subscribe("g"));
+    std::vector<klog::Message> all;
+    while (all.size() < 40) {
+        const auto batch = must(from.receive_many(15));
+        CHECK(!batch.empty() && batch.size() <= 15);
+        all.insert(all.end(), batch.begin(), batch.end());
+    }
+    std::set<std::int32_t> partitions;
+    for (const auto &message : all) partitions.insert(message.partition());
+    CHECK(partitions.size() == 4 && must(topic.end_offsets()).size() == 4);
+    CHECK(must(from.receive_many(15, {1ms})).empty() && from.receive_many(0).status() == KLOG_ERR_INVALID_ARGUMENT);
+    must(klog::Message::ack_many({}));
+    must(klog::Message::ack_many(all));
+    CHECK(must(store.status()).topics["batches"].groups["g"].lag == 0);
+}
+
 void a_close_ends_the_waiting_workers(klog::Store &store) {
     const auto worked = queue(store, "closed", {"a"}).work("g", 4, [&](const klog::Message &) { must(store.close()); });
     CHECK(worked.status() == KLOG_ERR_CLOSED);
@@ -321,6 +391,9 @@ int main(int argc, char **argv) { // NOLINT(bugprone-exception-escape): an excep
     work_answers_each_result(store);
     sends_are_made_later_replaced_and_cancelled(store);
     single_jobs_are_retried_and_discarded(store);
+    a_scan_joins_its_pages_in_key_order(store);
+    reading_a_key_is_a_condition(store);
+    a_batch_is_acknowledged_on_all_partitions(store);
     for (const auto time_limit : {0ms, 3600000ms}) each_outcome_has_the_effect_in_the_table(store, argv[2], time_limit);
     a_handler_may_use_space_that_a_full_queue_leaves(store);
     hung_handlers_are_replaced_up_to_a_bound(store);

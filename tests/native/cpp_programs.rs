@@ -5,6 +5,7 @@
 use crate::native;
 use crate::skip;
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -72,12 +73,15 @@ fn the_header_compiles_in_every_mode_without_a_warning() {
 }
 
 /// What is as good as it is in C, without a class.
-const LEFT_IN_C: [&str; 5] = [
+const LEFT_IN_C: [&str; 8] = [
     "klog_features",
     "klog_version_number",
     "klog_version_string",
     "klog_store_get_packed",
     "klog_txn_get_packed",
+    "klog_store_scan_packed",
+    "klog_store_read_key_packed",
+    "klog_txn_read_key_packed",
 ];
 
 #[test]
@@ -89,7 +93,7 @@ fn every_function_of_the_library_is_in_the_header() {
         .map(|path| std::fs::read_to_string(path).unwrap())
         .collect();
     let script = std::fs::read_to_string(format!("{ROOT}/packaging/klog.map")).unwrap();
-    let missing: Vec<&str> = script
+    let missing: BTreeSet<&str> = script
         .lines()
         .filter_map(|line| line.trim().strip_suffix(';'))
         .filter(|name| name.starts_with("klog_"))
@@ -103,7 +107,7 @@ fn every_function_of_the_library_is_in_the_header() {
             !uses.iter().any(|text| headers.contains(text))
         })
         .collect();
-    assert_eq!(missing, LEFT_IN_C);
+    assert_eq!(missing, BTreeSet::from(LEFT_IN_C));
 }
 
 #[test]
