@@ -21,7 +21,7 @@ use klog::ffi::metrics::*;
 use klog::ffi::moving::*;
 use klog::ffi::offsets::*;
 use klog::ffi::read::*;
-use klog::ffi::store::{jobs::*, lifecycle::*, subscription::*, topic::*, transaction::*};
+use klog::ffi::store::{jobs::*, keys::*, lifecycle::*, subscription::*, topic::*, transaction::*};
 use klog::ffi::table::*;
 use klog::ffi::topic_config::*;
 use klog::ffi::truncate::*;
@@ -341,6 +341,7 @@ fn call_store_by_name(name: &str, e: *mut klog_error) -> klog_status {
         }
         "klog_subscription_close" => klog_subscription_close(subscription),
         "klog_store_ack" => klog_store_ack(store, null(), null(), e),
+        "klog_store_ack_many" => klog_store_ack_many(store, null(), 0, null(), e),
         "klog_store_nack" => klog_store_nack(store, null(), 0, 0, null(), 0, null(), e),
         "klog_txn_begin" => klog_txn_begin(store, null_mut(), e),
         "klog_txn_get" => klog_txn_get(txn, null(), 0, null(), 0, null(), null_mut(), e),
@@ -412,6 +413,101 @@ fn call_jobs_by_name(name: &str, e: *mut klog_error) -> klog_status {
         "klog_txn_cancel_send" => {
             klog_txn_cancel_send(txn, null(), 0, null(), 0, null(), null_mut(), e)
         }
+        other => call_keys_by_name(other, e),
+    }
+}
+
+fn call_keys_by_name(name: &str, e: *mut klog_error) -> klog_status {
+    let store = klog_store { id: 0 };
+    let txn = klog_txn { id: 0 };
+    match name {
+        "klog_store_scan" => klog_store_scan(
+            store,
+            null(),
+            0,
+            null(),
+            null(),
+            null_mut(),
+            0,
+            null_mut(),
+            e,
+        ),
+        "klog_store_scan_packed" => klog_store_scan_packed(
+            store,
+            null(),
+            0,
+            null(),
+            null(),
+            null_mut(),
+            0,
+            null_mut(),
+            0,
+            null_mut(),
+            e,
+        ),
+        "klog_store_count_keys" => {
+            klog_store_count_keys(store, null(), 0, null(), null(), null_mut(), e)
+        }
+        "klog_store_read_key" => klog_store_read_key(
+            store,
+            null(),
+            0,
+            null(),
+            0,
+            0,
+            null(),
+            null_mut(),
+            0,
+            null_mut(),
+            e,
+        ),
+        "klog_store_read_key_packed" => klog_store_read_key_packed(
+            store,
+            null(),
+            0,
+            null(),
+            0,
+            0,
+            null(),
+            null_mut(),
+            0,
+            null_mut(),
+            0,
+            null_mut(),
+            e,
+        ),
+        "klog_txn_read_key" => klog_txn_read_key(
+            txn,
+            null(),
+            0,
+            null(),
+            0,
+            0,
+            null(),
+            null_mut(),
+            0,
+            null_mut(),
+            e,
+        ),
+        "klog_txn_read_key_packed" => klog_txn_read_key_packed(
+            txn,
+            null(),
+            0,
+            null(),
+            0,
+            0,
+            null(),
+            null_mut(),
+            0,
+            null_mut(),
+            0,
+            null_mut(),
+            e,
+        ),
+        "klog_store_end_offsets" => {
+            klog_store_end_offsets(store, null(), 0, null(), null_mut(), 0, null_mut(), e)
+        }
+        "klog_txn_positions" => klog_txn_positions(txn, null_mut(), 0, null_mut(), e),
         other => panic!("no call of {other} here"),
     }
 }

@@ -38,6 +38,7 @@ static klog_store store, second_store;
 static klog_subscription subscription, second_subscription;
 static klog_txn txn, second_txn;
 static klog_message received;
+static klog_position positions[4];
 static const klog_call one_minute = {60000, {0}, 0, 0};
 
 static char path[512], second_path[512];

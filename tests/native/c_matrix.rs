@@ -177,8 +177,9 @@ const ANSWERS: [(&str, &str); 8] = [
     ("klog_clean_await", "KLOG_ERR_TIMED_OUT"),
 ];
 
-/// Functions that answer something else than KLOG_ERR_CLOSED after the close of the manager: what is known stays known.
-const ANSWERS_AFTER_CLOSE: [(&str, &str); 2] = [
+/// Functions that do not return KLOG_ERR_CLOSED after the close of the manager or the store: what is known stays known.
+const ANSWERS_AFTER_CLOSE: [(&str, &str); 3] = [
+    ("klog_txn_positions", "KLOG_OK"),
     ("klog_appender_wait", "KLOG_OK"),
     ("klog_appender_flush", "KLOG_OK"),
 ];
@@ -186,6 +187,13 @@ const ANSWERS_AFTER_CLOSE: [(&str, &str); 2] = [
 fn answer(function: &Function) -> &'static str {
     let known = ANSWERS.iter().find(|(name, _)| *name == function.name);
     known.map_or("KLOG_OK", |(_, answer)| answer)
+}
+
+fn answer_after_close(function: &Function) -> &'static str {
+    let known = ANSWERS_AFTER_CLOSE
+        .iter()
+        .find(|(name, _)| *name == function.name);
+    known.map_or("KLOG_ERR_CLOSED", |(_, answer)| answer)
 }
 
 /// A valid argument for a function of the store, or "" for the general one.
@@ -200,10 +208,11 @@ fn store_argument(parameter: &Parameter) -> &'static str {
         | ("limit", _) => "1",
         ("buf", "const void *") => "packed",
         ("len", _) => "packed_len",
+        ("buf", "klog_position *") => "positions",
         ("buf", _) => "large",
         ("cap", _) => "sizeof large",
         ("call", _) => "&one_minute",
-        ("delivery", _) => "&received.delivery",
+        ("delivery" | "deliveries", _) => "&received.delivery",
         (_, "klog_store *") => "&second_store",
         (_, "klog_subscription *") => "&second_subscription",
         (_, "klog_txn *") => "&second_txn",
@@ -267,6 +276,8 @@ fn argument(function: &Function, parameter: &Parameter) -> String {
         "later_packed"
     } else if own.ends_with("send_later_packed.len") {
         "later_packed_len"
+    } else if ["store_end_offsets.cap", "txn_positions.cap"].contains(&own.as_str()) {
+        "sizeof positions / sizeof *positions"
     } else if uses_store(&function.name) {
         store_argument(parameter)
     } else {
@@ -521,7 +532,7 @@ fn handles(program: &mut Program, function: &Function) {
     }
 }
 
-/// The subscriptions and transactions of a closed store return CLOSED from every call but their close.
+/// The subscriptions and transactions of a closed store return CLOSED from every call that needs the store.
 fn after_the_store(program: &mut Program, function: &Function) {
     if function.handles().any(|p| p.of != "klog_store") {
         program.expect(
@@ -530,7 +541,7 @@ fn after_the_store(program: &mut Program, function: &Function) {
             if function.is_close() {
                 "KLOG_OK"
             } else {
-                "KLOG_ERR_CLOSED"
+                answer_after_close(function)
             },
             &format!("{}, after the close of the store", function.name),
         );
@@ -550,10 +561,7 @@ fn after_the_manager(program: &mut Program, function: &Function) {
     } else if function.is_close() {
         "KLOG_OK"
     } else {
-        let own = ANSWERS_AFTER_CLOSE
-            .iter()
-            .find(|(name, _)| *name == function.name);
-        own.map_or("KLOG_ERR_CLOSED", |(_, answer)| answer)
+        answer_after_close(function)
     };
     let is_of_both = function.handles().any(|p| p.of == "klog_manager")
         && function.handles().any(|p| p.of == "klog_log");
