@@ -5,6 +5,8 @@
 
 #include "klog.h"
 
+enum { PAGE = 100 };
+
 static klog_error err = KLOG_INIT(klog_error);
 
 /* Exits after an error. Returns 0 at the end of a subscription. */
@@ -55,9 +57,44 @@ static void apply(klog_store store, const klog_message *transfer) {
     klog_txn_close(txn);
 }
 
+/* A page that is not full is the last one. */
+static void list_balances(klog_store store) {
+    char text[64];
+    klog_key_range range = KLOG_INIT(klog_key_range);
+    klog_message rows[PAGE];
+    size_t count;
+
+    do {
+        must(klog_store_scan(store, "balances", KLOG_NTS, &range, NULL, rows, PAGE, &count, &err));
+        for (size_t i = 0; i < count; i++) {
+            const klog_record *row = &rows[i].record;
+            if (row->key_len != 4 || memcmp(row->key, "bank", 4) != 0) {
+                printf("%.*s has %s\n", (int)row->key_len, (const char *)row->key, value_of(&rows[i], text));
+            }
+            range.after = row->key;
+            range.after_len = row->key_len;
+        }
+    } while (count == PAGE);
+}
+
+static void list_transfers(klog_store store, const char *payer) {
+    char text[64];
+    int64_t start = 0;
+    klog_message events[PAGE];
+    size_t count;
+
+    do {
+        must(klog_store_read_key(store, "transfers", KLOG_NTS, payer, strlen(payer), start, NULL, events, PAGE, &count, &err));
+        for (size_t i = 0; i < count; i++) {
+            printf("%s: %s\n", payer, value_of(&events[i], text));
+            start = events[i].record.offset + 1;
+        }
+    } while (count == PAGE);
+}
+
 int main(int argc, char **argv) {
-    const klog_record transfers[] = {{.value = "bank alice 100", .value_len = 14}, {.value = "alice bob 30", .value_len = 12}};
-    const char *accounts[] = {"alice", "bob"};
+    const klog_record transfers[] = {{.key = "bank", .key_len = 4, .value = "bank alice 100", .value_len = 14},
+                                     {.key = "alice", .key_len = 5, .value = "alice bob 30", .value_len = 12}};
     klog_subscribe_options options = KLOG_INIT(klog_subscribe_options);
     klog_store store;
     klog_subscription pending;
@@ -74,11 +111,8 @@ int main(int argc, char **argv) {
         apply(store, &message);
     }
     klog_subscription_close(pending);
-    for (int i = 0; i < 2; i++) {
-        char text[64];
-        must(klog_store_get(store, "balances", KLOG_NTS, accounts[i], strlen(accounts[i]), NULL, &message, &err));
-        printf("%s has %s\n", accounts[i], value_of(&message, text));
-    }
+    list_balances(store);
+    list_transfers(store, "alice");
     must(klog_store_close(store, &err));
     return 0;
 }

@@ -5,6 +5,8 @@
 
 #include "klog.h"
 
+enum { BATCH = 100 };
+
 static klog_error err = KLOG_INIT(klog_error);
 
 /* Exits after an error. Returns 0 at the end of a subscription. */
@@ -24,7 +26,9 @@ int main(int argc, char **argv) {
     klog_subscribe_options options = KLOG_INIT(klog_subscribe_options);
     klog_store store;
     klog_subscription readings;
-    klog_message reading;
+    klog_message batch[BATCH];
+    klog_delivery deliveries[BATCH];
+    size_t count;
     uint64_t uploaded = 0, missed = 0;
 
     fast.flags = KLOG_STORE_DEFER_SYNC;
@@ -38,13 +42,16 @@ int main(int argc, char **argv) {
 
     options.flags = KLOG_SUBSCRIBE_STOP_AT_END;
     must(klog_store_subscribe(store, "readings", KLOG_NTS, "uploader", KLOG_NTS, &options, NULL, &readings, &err));
-    while (must(klog_subscription_receive(readings, NULL, &reading, 1, NULL, &err))) {
-        if (reading.delivery.missed > 0) {
-            fprintf(stderr, "gap of %" PRIu64 " readings before offset %" PRId64 "\n", reading.delivery.missed, reading.record.offset);
+    while (must(klog_subscription_receive(readings, NULL, batch, BATCH, &count, &err))) {
+        for (size_t i = 0; i < count; i++) {
+            deliveries[i] = batch[i].delivery;
+            if (deliveries[i].missed > 0) {
+                fprintf(stderr, "gap of %" PRIu64 " readings before offset %" PRId64 "\n", deliveries[i].missed, batch[i].record.offset);
+            }
+            missed += deliveries[i].missed;
         }
-        missed += reading.delivery.missed;
-        uploaded++;
-        must(klog_store_ack(store, &reading.delivery, NULL, &err));
+        uploaded += count;
+        must(klog_store_ack_many(store, deliveries, count, NULL, &err));
     }
     klog_subscription_close(readings);
     printf("%" PRIu64 " readings uploaded or reported as missed\n", uploaded + missed);

@@ -9,8 +9,8 @@ int main(int argc, char **argv) try {
     auto store = klog::Store::open(argc > 1 ? argv[1] : "data").value();
     auto transfers = store.topic("transfers", KLOG_TOPIC_HISTORY).value();
     auto balances = store.topic("balances", KLOG_TOPIC_TABLE).value();
-    transfers.send(std::nullopt, "bank alice 100").value();
-    transfers.send(std::nullopt, "alice bob 30").value();
+    transfers.send("bank", "bank alice 100").value();
+    transfers.send("alice", "alice bob 30").value();
 
     const auto add = [&](klog::Tx &tx, const std::string &account, long amount) {
         const auto old = tx.get(balances, account).value();
@@ -29,9 +29,11 @@ int main(int argc, char **argv) try {
             tx.ack(*transfer);
         }).value();
     }
-    for (const char *account : {"alice", "bob"}) {
-        if (auto balance = balances.get(account).value()) std::cout << account << " has " << balance->value_text() << '\n';
+
+    for (const auto &row : balances.scan().value()) {
+        if (row.key_text() != "bank") std::cout << row.key_text() << " has " << row.value_text() << '\n';
     }
+    for (const auto &event : transfers.read_key("alice").value()) std::cout << "alice: " << event.value_text() << '\n';
     store.close().value();
 } catch (const std::exception &error) {
     std::cerr << error.what() << '\n';

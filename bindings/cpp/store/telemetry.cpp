@@ -16,13 +16,17 @@ int main(int argc, char **argv) try {
 
     auto readings = ring.subscribe("uploader", {KLOG_SUBSCRIBE_STOP_AT_END}).value();
     std::uint64_t uploaded = 0, missed = 0;
-    while (auto reading = readings.receive().value()) {
-        if (reading->missed() > 0) {
-            std::cerr << "gap of " << reading->missed() << " readings before offset " << reading->offset() << '\n';
+    for (;;) {
+        const auto batch = readings.receive_many(100).value();
+        if (batch.empty()) break;
+        for (const auto &reading : batch) {
+            if (reading.missed() > 0) {
+                std::cerr << "gap of " << reading.missed() << " readings before offset " << reading.offset() << '\n';
+            }
+            missed += reading.missed();
         }
-        missed += reading->missed();
-        uploaded++;
-        reading->ack().value();
+        uploaded += batch.size();
+        klog::Message::ack_many(batch).value();
     }
     std::cout << uploaded + missed << " readings uploaded or reported as missed\n";
     store.close().value();

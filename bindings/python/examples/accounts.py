@@ -8,7 +8,8 @@ import klog
 with klog.open(sys.argv[1]) as store:
     transfers = store.topic("transfers", klog.HISTORY)
     balances = store.topic("balances", klog.TABLE)
-    transfers.send_many(["bank alice 100", "alice bob 30"])
+    transfers.send("bank alice 100", key="bank")
+    transfers.send("alice bob 30", key="alice")
 
     def book(transfer: klog.Message, tx: klog.Transaction) -> None:
         payer, payee, amount = (transfer.value or b"").split()
@@ -19,5 +20,9 @@ with klog.open(sys.argv[1]) as store:
 
     for transfer in transfers.subscribe("ledger", stop_at_end=True):
         store.update(partial(book, transfer))
-    for name in "alice", "bob":
-        print(name, "has", int(balances.get(name) or 0))
+
+    for row in balances.scan():
+        if row.key != b"bank":
+            print((row.key or b"").decode(), "has", int(row.value or 0))
+    for event in transfers.read_key("alice"):
+        print("alice:", (event.value or b"").decode())
