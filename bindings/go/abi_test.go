@@ -30,12 +30,15 @@ var notCalled = map[string]string{
 	"klog_txn_send":             "records cross packed: klog_txn_send_packed",
 	"klog_txn_send_later":       "records cross packed: klog_txn_send_later_packed",
 	"klog_txn_get":              "records cross packed: klog_txn_get_packed",
+	"klog_store_scan":           "records cross packed: klog_store_scan_packed",
+	"klog_store_read_key":       "records cross packed: klog_store_read_key_packed",
+	"klog_txn_read_key":         "records cross packed: klog_txn_read_key_packed",
 	"klog_store_fd":             "one goroutine per store waits in klog_store_events",
 }
 
 // Constants of the header that this package does not use, each with the reason.
 var notUsed = map[string]string{
-	"KLOG_CALL_READ_AHEAD":               "Receive takes one record at a time",
+	"KLOG_CALL_READ_AHEAD":               "a receive returns all its records to the caller at once",
 	"KLOG_H":                             "guards the header",
 	"KLOG_STATIC_ASSERT":                 "is C's",
 	"KLOG_NODISCARD":                     "is C's",

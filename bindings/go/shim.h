@@ -113,6 +113,37 @@ static inline klog_status klog_go_get(klog_store store, klog_txn txn, const char
                        : klog_store_get_packed(store, topic, topic_len, key, key_len, call, out, buf, cap, err);
 }
 
+/* Reads in txn, unless that is the null handle. */
+static inline klog_status klog_go_read_key(klog_store store, klog_txn txn, const char *topic, size_t topic_len,
+                                           const char *key, size_t key_len, int64_t start, const klog_call *call,
+                                           klog_delivery *out, size_t max, char *buf, size_t cap, uint32_t *more,
+                                           klog_error *err) {
+    return txn.id != 0
+               ? klog_txn_read_key_packed(txn, topic, topic_len, key, key_len, start, call, out, max, buf, cap, more, err)
+               : klog_store_read_key_packed(store, topic, topic_len, key, key_len, start, call, out, max, buf, cap, more, err);
+}
+
+static inline klog_status klog_go_scan_keys(klog_store store, const char *topic, size_t topic_len, klog_key_range range,
+                                            const char *prefix, const char *start, const char *end, const char *after,
+                                            const klog_call *call, klog_delivery *out, size_t max, char *buf, size_t cap,
+                                            uint32_t *more, klog_error *err) {
+    range.prefix = prefix;
+    range.start = start;
+    range.end = end;
+    range.after = after;
+    return klog_store_scan_packed(store, topic, topic_len, &range, call, out, max, buf, cap, more, err);
+}
+
+static inline klog_status klog_go_count_keys(klog_store store, const char *topic, size_t topic_len, klog_key_range range,
+                                             const char *prefix, const char *start, const char *end, const char *after,
+                                             const klog_call *call, uint64_t *count, klog_error *err) {
+    range.prefix = prefix;
+    range.start = start;
+    range.end = end;
+    range.after = after;
+    return klog_store_count_keys(store, topic, topic_len, &range, call, count, err);
+}
+
 /* Sends in txn, unless that is the null handle. */
 static inline klog_status klog_go_send_later(klog_store store, klog_txn txn, const char *topic, size_t topic_len,
                                              const char *buf, size_t len, klog_when when, const char *id, const char *cron,

@@ -87,7 +87,11 @@ func (r *messageReader) message(store *Store) (*Message, error) {
 		return nil, err
 	}
 	r.decoder.buf = bytes.Clone(r.decoder.buf)
-	d := r.delivery
-	m := &Message{Partition: int32(d.partition), Missed: uint64(d.missed), Attempt: int(d.attempt), store: store.c, delivery: d}
+	m := newMessage(store, r.delivery)
 	return m, r.decoder.next(&m.Record)
+}
+
+// newMessage returns a message without its Record.
+func newMessage(store *Store, d C.klog_delivery) *Message {
+	return &Message{Partition: int32(d.partition), Missed: uint64(d.missed), Attempt: int(d.attempt), store: store.c, delivery: d}
 }

@@ -133,21 +133,27 @@ func (s *Subscription) Receive(ctx context.Context) (*Message, error) {
 		return nil, err
 	}
 	defer func() { <-s.turn }()
-	r, events := messageReaders.Get().(*messageReader), s.topic.store.events
+	r := messageReaders.Get().(*messageReader)
 	defer messageReaders.Put(r)
+	if err := s.receive(ctx, r, &r.delivery, 1); err != nil {
+		return nil, err
+	}
+	return r.message(s.topic.store)
+}
+
+// receive waits for 1 to most records, and writes them to r and out. The caller has the turn.
+func (s *Subscription) receive(ctx context.Context, r *messageReader, out *C.klog_delivery, most C.size_t) error {
+	events := s.topic.store.events
 	_, err := events.await(ctx, s.topic.name, events.receives, r.fitting(func(call *C.klog_call, err *C.klog_error) C.klog_status {
 		if s.stop.id != 0 {
 			call.cancel = s.stop
 		}
-		return C.klog_subscription_receive_packed(s.c, call, &r.delivery, 1, unsafe.Pointer(&r.buf[0]), C.size_t(len(r.buf)), err)
+		return C.klog_subscription_receive_packed(s.c, call, out, most, unsafe.Pointer(&r.buf[0]), C.size_t(len(r.buf)), err)
 	}))
 	if errors.Is(err, statusEnd) {
-		return nil, io.EOF
+		return io.EOF
 	}
-	if err != nil {
-		return nil, err
-	}
-	return r.message(s.topic.store)
+	return err
 }
 
 // All yields what Receive returns. It ends at io.EOF, or after yielding any other error. If a panic leaves a worker's

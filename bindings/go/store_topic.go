@@ -129,11 +129,7 @@ func (t *Topic) SendRecords(ctx context.Context, records ...Record) ([]Position,
 	}); err != nil {
 		return nil, err
 	}
-	positions := make([]Position, len(records))
-	for i := range positions {
-		positions[i] = Position{int32(stored[i].partition), int64(stored[i].offset)}
-	}
-	return positions, nil
+	return positionsOf(stored[:len(records)]), nil
 }
 
 // Get returns the latest record of a key in a table or a history, or nil if the key is absent.

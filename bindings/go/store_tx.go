@@ -23,6 +23,11 @@ type Tx struct {
 // meanwhile, fn runs again, so it should have no other effects. If fn fails, nothing is stored and Update returns its
 // error. Otherwise Update waits and fails as Topic.Send does.
 func (s *Store) Update(ctx context.Context, fn func(*Tx) error) error {
+	return s.update(ctx, fn, func(C.klog_txn) error { return nil })
+}
+
+// update calls onCommit after the write is stored, while the transaction is still open.
+func (s *Store) update(ctx context.Context, fn func(*Tx) error, onCommit func(C.klog_txn) error) error {
 	tx, err := &Tx{ctx: ctx, store: s}, cError()
 	if status := C.klog_txn_begin(s.c, &tx.c, &err); status != C.KLOG_OK {
 		return newError(status, &err)
@@ -36,6 +41,9 @@ func (s *Store) Update(ctx context.Context, fn func(*Tx) error) error {
 		committed := s.events.write(ctx, func(call *C.klog_call, err *C.klog_error) C.klog_status {
 			return C.klog_txn_commit(tx.c, flagIf(failed != nil, C.KLOG_TXN_DISCARD), call, err)
 		})
+		if failed == nil && committed == nil {
+			return onCommit(tx.c)
+		}
 		if !errors.Is(committed, ErrKeyMismatch) {
 			return cmp.Or(failed, committed)
 		}

@@ -27,7 +27,9 @@ func main() {
 	check(err)
 	balances, err := store.Topic(ctx, "balances", klog.KindTable, nil)
 	check(err)
-	_, err = transfers.SendRecords(ctx, klog.Record{Value: []byte("bank alice 100")}, klog.Record{Value: []byte("alice bob 30")})
+	_, err = transfers.SendRecords(ctx,
+		klog.Record{Key: []byte("bank"), Value: []byte("bank alice 100")},
+		klog.Record{Key: []byte("alice"), Value: []byte("alice bob 30")})
 	check(err)
 	add := func(tx *klog.Tx, account string, amount int) error {
 		old, err := tx.Get(balances, []byte(account))
@@ -49,9 +51,15 @@ func main() {
 			return errors.Join(add(tx, from, -amount), add(tx, to, amount), tx.Ack(transfer))
 		}))
 	}
-	for _, account := range []string{"alice", "bob"} {
-		balance, err := balances.Get(ctx, []byte(account))
+	for balance, err := range balances.Scan(ctx, klog.KeyRange{}, klog.NoLimit) {
 		check(err)
-		fmt.Printf("%s has %s\n", account, balance.Value)
+		if string(balance.Key) != "bank" {
+			fmt.Printf("%s has %s\n", balance.Key, balance.Value)
+		}
+	}
+	events, err := transfers.ReadKey(ctx, []byte("alice"), 0, klog.NoLimit)
+	check(err)
+	for _, event := range events {
+		fmt.Printf("alice: %s\n", event.Value)
 	}
 }

@@ -1,0 +1,62 @@
+package klog_test
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"testing"
+
+	klog "klog/bindings/go"
+)
+
+func TestAckManyAcknowledgesEveryPartition(t *testing.T) {
+	for _, isWorker := range []bool{false, true} {
+		t.Run(fmt.Sprint("work=", isWorker), func(t *testing.T) {
+			asOwnerAndClient(t, func(t *testing.T, store *klog.Store) {
+				records := numbered(40)
+				records[20].Value = oversized
+				queue := partitioned(t, store, "t", klog.KindQueue, 4, records...)
+				opts := &klog.SubscribeOptions{StopAtEnd: true, Work: isWorker}
+				from := subscribed(t, queue, "g", opts)
+				all, keys := []*klog.Message{received(t, from)}, map[string]bool{}
+				for len(all) < 40 {
+					batch := must[[]*klog.Message](t)(from.ReceiveMany(within(t), 16))
+					expectEqual(t, len(batch) >= 1 && len(batch) <= 16, true)
+					all = append(all, batch...)
+				}
+				for _, message := range all {
+					keys[string(message.Key)] = true
+				}
+				expectEqual(t, len(keys), 40)
+				expectError(t, klog.AckMany(all), nil)
+				expectError(t, from.Close(), nil)
+				expectError(t, errorOf(subscribed(t, queue, "g", opts).ReceiveMany(within(t), 16)), io.EOF)
+			})
+		})
+	}
+}
+
+func TestReceiveManyWaitsOnlyForTheFirstRecord(t *testing.T) {
+	queue := topicOf(t, storeAt(t, t.TempDir(), nil), "t", klog.KindQueue)
+	from := subscribed(t, queue, "g", nil)
+	expectError(t, errorOf(from.ReceiveMany(ctx, 0)), klog.ErrInvalidArgument)
+	waiting, cancel := context.WithCancel(ctx)
+	done := started(func() error { return errorOf(from.ReceiveMany(waiting, 10)) })
+	awaitParked(t, 1)
+	cancel()
+	expectError(t, <-done, context.Canceled)
+
+	var batch []*klog.Message
+	done = started(func() (err error) {
+		batch, err = from.ReceiveMany(within(t), klog.NoLimit)
+		return err
+	})
+	awaitParked(t, 1)
+	must[[]klog.Position](t)(queue.SendRecords(ctx, numbered(3)...))
+	expectError(t, <-done, nil)
+	expectEqual(t, len(batch), 3)
+
+	other := subscribed(t, topicOf(t, storeAt(t, t.TempDir(), nil), "t", klog.KindQueue, "v"), "g", nil)
+	expectError(t, klog.AckMany(append(batch, received(t, other))), klog.ErrInvalidArgument)
+	expectError(t, klog.AckMany(nil), nil)
+}
