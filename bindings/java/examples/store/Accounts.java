@@ -7,8 +7,8 @@ public class Accounts {
         try (Store store = Store.open(Paths.get(args[0]))) {
             Topic transfers = store.topic("transfers", TopicKind.HISTORY);
             Topic balances = store.topic("balances", TopicKind.TABLE);
-            transfers.send(null, "bank alice 100");
-            transfers.send(null, "alice bob 30");
+            transfers.send("bank", "bank alice 100");
+            transfers.send("alice", "alice bob 30");
             try (Subscription pending = transfers.subscribe("ledger", new SubscribeOptions().stopAtEnd(true))) {
                 for (Message transfer : pending) {
                     String[] words = transfer.valueText().split(" ");
@@ -21,8 +21,14 @@ public class Accounts {
                     });
                 }
             }
-            System.out.println("alice has " + balances.get("alice").valueText());
-            System.out.println("bob has " + balances.get("bob").valueText());
+            for (Message balance : balances.scan(new KeyRange())) {
+                if (!balance.keyText().equals("bank")) {
+                    System.out.println(balance.keyText() + " has " + balance.valueText());
+                }
+            }
+            for (Message event : transfers.readKey("alice")) {
+                System.out.println("alice: " + event.valueText());
+            }
         }
     }
 

@@ -330,6 +330,15 @@
     FIELD(klog_job_filter, id);
     FIELD(klog_job_filter, key);
     FIELD(klog_job_filter, key_len);
+    SIZE(klog_key_range);
+    FIELD(klog_key_range, prefix);
+    FIELD(klog_key_range, prefix_len);
+    FIELD(klog_key_range, start);
+    FIELD(klog_key_range, start_len);
+    FIELD(klog_key_range, end);
+    FIELD(klog_key_range, end_len);
+    FIELD(klog_key_range, after);
+    FIELD(klog_key_range, after_len);
     CONSTANT(KLOG_WHEN_AFTER);
     CONSTANT(KLOG_WHEN_AT);
     CONSTANT(KLOG_WHEN_EVERY);

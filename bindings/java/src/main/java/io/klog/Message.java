@@ -1,7 +1,10 @@
 package io.klog;
 
+import java.nio.ByteBuffer;
+import java.nio.ByteOrder;
 import java.nio.charset.StandardCharsets;
 import java.time.Duration;
+import java.util.Collection;
 import java.util.List;
 
 /** A record that a {@link Store} returns. The caller may keep it. An interrupt does not affect its answers, such as {@link #ack}. */
@@ -16,13 +19,14 @@ public final class Message {
     private final int partition;
     private final int attempt;
 
-    Message(Store store, RecordCopy record, Frame frame) {
+    Message(Store store, RecordCopy record, byte[] delivery) {
         this.store = store;
         this.record = record;
-        delivery = frame.outBytes(0, Layout.DELIVERY_SIZE);
-        missed = frame.outLong(Layout.DELIVERY_MISSED);
-        partition = frame.outInt(Layout.DELIVERY_PARTITION);
-        attempt = frame.outInt(Layout.DELIVERY_ATTEMPT);
+        this.delivery = delivery;
+        ByteBuffer fields = ByteBuffer.wrap(delivery).order(ByteOrder.LITTLE_ENDIAN);
+        missed = fields.getLong(Layout.DELIVERY_MISSED);
+        partition = fields.getInt(Layout.DELIVERY_PARTITION);
+        attempt = fields.getInt(Layout.DELIVERY_ATTEMPT);
     }
 
     /**
@@ -124,6 +128,30 @@ public final class Message {
     public void ack() {
         Call.run((calls, frame) -> calls.storeAck(store.handle.id, in(frame), StoreCall.in(frame, ANSWER_TIMEOUT_MS, 0, 0),
                 frame.error()));
+    }
+
+    /**
+     * As {@link #ack} for several records, on all their partitions. It is not atomic: after a NotHeldException the other records
+     * are acknowledged, and after another exception only some may be.
+     *
+     * @param messages records of one {@link Store}
+     * @throws io.klog.errors.NotHeldException if a record will be delivered again
+     */
+    public static void ackMany(Collection<Message> messages) {
+        Message[] all = messages.toArray(new Message[0]);
+        if (all.length == 0) {
+            return;
+        }
+        Store store = all[0].store;
+        ByteBuffer deliveries = ByteBuffer.allocate(Math.multiplyExact(all.length, Layout.DELIVERY_SIZE));
+        for (Message message : all) {
+            if (message.store != store) {
+                throw new IllegalArgumentException("the messages belong to different Stores; acknowledge those of each Store separately");
+            }
+            deliveries.put(message.delivery);
+        }
+        Call.run((calls, frame) -> calls.storeAckMany(store.handle.id, frame.put(deliveries.array()), all.length,
+                StoreCall.in(frame, ANSWER_TIMEOUT_MS, 0, 0), frame.error()));
     }
 
     /**

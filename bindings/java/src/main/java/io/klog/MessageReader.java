@@ -30,7 +30,7 @@ final class MessageReader implements StoreCall {
             RecordView view = new RecordView();
             view.open(buffer.bytes);
             view.moveTo(Packed.HEAD);
-            message = new Message(store, view.copy(), frame);
+            message = new Message(store, view.copy(), frame.outBytes(0, Layout.DELIVERY_SIZE));
         }
         return status;
     }

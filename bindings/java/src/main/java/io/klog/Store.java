@@ -2,6 +2,7 @@ package io.klog;
 
 import java.nio.file.Path;
 import java.time.Duration;
+import java.util.List;
 import java.util.concurrent.locks.ReentrantLock;
 import java.util.function.BiFunction;
 
@@ -136,7 +137,34 @@ public final class Store implements AutoCloseable {
      * @throws InterruptedException if the thread is interrupted
      */
     public <E extends Exception> void update(Tx.Body<E> body, Duration timeout) throws E, InterruptedException {
-        Tx.run(this, body, Deadline.in(timeout));
+        Tx.run(this, body, Deadline.in(timeout), tx -> null);
+    }
+
+    /**
+     * As {@link #update(Tx.Body)}, and returns where the records are stored. Sends for later have no position.
+     *
+     * @param <E> what the function throws
+     * @param body the function
+     * @return the positions, in the order in which the last run of the function sent the records
+     * @throws E if the function does; nothing is stored then
+     * @throws InterruptedException if the thread is interrupted
+     */
+    public <E extends Exception> List<Position> updateWithPositions(Tx.Body<E> body) throws E, InterruptedException {
+        return updateWithPositions(body, null);
+    }
+
+    /**
+     * As {@link #updateWithPositions(Tx.Body)}, with a limit on the waits for space and for the owner process.
+     *
+     * @param <E> what the function throws
+     * @param body the function
+     * @param timeout null for no limit
+     * @return the positions, in the order in which the last run of the function sent the records
+     * @throws E if the function does; nothing is stored then
+     * @throws InterruptedException if the thread is interrupted
+     */
+    public <E extends Exception> List<Position> updateWithPositions(Tx.Body<E> body, Duration timeout) throws E, InterruptedException {
+        return Tx.run(this, body, Deadline.in(timeout), Tx::positions);
     }
 
     /**

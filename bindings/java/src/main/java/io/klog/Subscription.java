@@ -2,6 +2,7 @@ package io.klog;
 
 import java.time.Duration;
 import java.util.Iterator;
+import java.util.List;
 import java.util.NoSuchElementException;
 import java.util.concurrent.locks.ReentrantLock;
 
@@ -42,10 +43,45 @@ public final class Subscription implements Iterable<Message>, AutoCloseable {
         return receive(Deadline.in(timeout), null);
     }
 
+    /**
+     * Waits for the next record, and returns it with those that are ready. A batch has at most 1024 records and about 256 KiB, or
+     * one larger record. {@link Message#ackMany} acknowledges it.
+     *
+     * <p>For a worker, each record starts an attempt. So does a ready record that does not fit; the next receive returns it.
+     *
+     * @param max the most records; at least 1
+     * @return the records; empty after the last one with {@link SubscribeOptions#stopAtEnd}
+     * @throws InterruptedException if the thread is interrupted
+     */
+    public List<Message> receiveMany(int max) throws InterruptedException {
+        return receiveMany(max, null);
+    }
+
+    /**
+     * As {@link #receiveMany(int)}, with a timeout.
+     *
+     * @param max the most records; at least 1
+     * @param timeout null for no limit
+     * @return the records; empty also at the timeout
+     * @throws InterruptedException if the thread is interrupted
+     */
+    public List<Message> receiveMany(int max, Duration timeout) throws InterruptedException {
+        PageReader reader = new PageReader(store, max, (frame, call) -> (out, most, buffer, capacity) ->
+                Library.calls().subscriptionReceivePacked(handle.id, call, out, most, buffer, capacity, frame.error()));
+        await(reader, Deadline.in(timeout), null);
+        return reader.messages;
+    }
+
     Message receive(Deadline deadline, CancelToken stop) throws InterruptedException {
         MessageReader reader = new MessageReader(store, (frame, call, out, buffer) ->
                 Library.calls().subscriptionReceivePacked(handle.id, call, out, 1, buffer.address, buffer.capacity(), frame.error()));
-        return store.events.await(records, turn, stop, deadline, reader, (status, frame) -> {
+        await(reader, deadline, stop);
+        return reader.message;
+    }
+
+    /** Repeats a receive until it succeeds, or until the end, the deadline or the stop. */
+    private void await(StoreCall reader, Deadline deadline, CancelToken stop) throws InterruptedException {
+        store.events.await(records, turn, stop, deadline, reader, (status, frame) -> {
             // Any other timeout means that the owner does not answer, which must not look like the end.
             boolean gaveUp = (status == Status.TIMED_OUT.code() || status == Status.CANCELLED.code())
                     && (deadline.passed() || stop != null && stop.signal.hasEnded());
@@ -54,7 +90,7 @@ public final class Subscription implements Iterable<Message>, AutoCloseable {
             if (status != Status.END.code() && !gaveUp && !isStopped) {
                 frame.check(status);
             }
-            return reader.message;
+            return null;
         });
     }
 

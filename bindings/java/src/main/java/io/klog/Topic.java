@@ -2,7 +2,6 @@ package io.klog;
 
 import io.klog.errors.KlogCancelledException;
 import java.time.Duration;
-import java.util.ArrayList;
 import java.util.List;
 import java.util.Objects;
 
@@ -93,14 +92,7 @@ public final class Topic {
             out[0] = frame.bulk(size);
             return calls.storeSendPacked(store.handle.id, frame.put(name), frame.length(), records.packed(frame), records.sizeInBytes(),
                     call, out[0].address, frame.error());
-        }, frame -> {
-            List<Position> positions = new ArrayList<>(records.count());
-            for (int at = 0; at < size; at += Layout.POSITION_SIZE) {
-                positions.add(new Position(out[0].bytes.getInt(at + Layout.POSITION_PARTITION),
-                        out[0].bytes.getLong(at + Layout.POSITION_OFFSET)));
-            }
-            return positions;
-        });
+        }, frame -> Positions.of(out[0], records.count()));
     }
 
     /**
@@ -203,6 +195,154 @@ public final class Topic {
      */
     public Message get(String key) {
         return get(StoreCall.utf8(key));
+    }
+
+    /**
+     * Returns what {@link #get(byte[])} would for the first keys in a range, in key order. To resume, pass the last key to {@link
+     * KeyRange#after(byte[])}. The messages cannot be acknowledged.
+     *
+     * <p>A scan blocks no writer, and is not a snapshot. It returns once each key that exists throughout it, with a record that was
+     * its latest meanwhile.
+     *
+     * @param range null for all keys
+     * @param limit the most records; at least 1
+     * @return the records; fewer than limit only at the end
+     */
+    public List<Message> scan(KeyRange range, int limit) {
+        return scan(range, limit, null);
+    }
+
+    /**
+     * As {@link #scan(KeyRange, int)}, with a timeout.
+     *
+     * @param range null for all keys
+     * @param limit the most records; at least 1
+     * @param timeout limits the wait for the owner process; null for 30 seconds
+     * @return the records; fewer than limit only at the end
+     */
+    public List<Message> scan(KeyRange range, int limit, Duration timeout) {
+        return Pages.ofRange(this, range).take(limit, Deadline.in(timeout));
+    }
+
+    /**
+     * As {@link #scan(KeyRange, int)}, for the whole range. It reads a page at a time while the caller iterates.
+     *
+     * @param range null for all keys
+     * @return the records; each of its iterators starts a new scan
+     */
+    public Iterable<Message> scan(KeyRange range) {
+        return scan(range, null);
+    }
+
+    /**
+     * As {@link #scan(KeyRange)}, with a timeout for each page.
+     *
+     * @param range null for all keys
+     * @param timeout limits the wait for the owner process; null for 30 seconds
+     * @return the records; each of its iterators starts a new scan
+     */
+    public Iterable<Message> scan(KeyRange range, Duration timeout) {
+        KeyRange fixed = KeyRange.copyOf(range);
+        return () -> Pages.ofRange(this, fixed).iterator(timeout);
+    }
+
+    /**
+     * Counts the keys that {@link #scan(KeyRange)} would return, without reading their records.
+     *
+     * @param range null for all keys
+     * @return their number
+     */
+    public long countKeys(KeyRange range) {
+        return countKeys(range, null);
+    }
+
+    /**
+     * As {@link #countKeys(KeyRange)}, with a timeout.
+     *
+     * @param range null for all keys
+     * @param timeout limits the wait for the owner process; null for 30 seconds
+     * @return their number
+     */
+    public long countKeys(KeyRange range, Duration timeout) {
+        return Call.number((calls, frame) -> calls.storeCountKeys(store.handle.id, frame.put(name), frame.length(),
+                range == null ? 0 : range.in(frame), StoreCall.in(frame, timeout), frame.number(), frame.error()));
+    }
+
+    /**
+     * Returns all records of a key in a history, in order, including those with a null value. The messages cannot be acknowledged.
+     *
+     * @param key the key
+     * @return the records; empty if the key has none
+     */
+    public List<Message> readKey(byte[] key) {
+        return readKey(key, 0, Integer.MAX_VALUE);
+    }
+
+    /**
+     * As {@link #readKey(byte[])}, for a key in UTF-8.
+     *
+     * @param key the key
+     * @return the records; empty if the key has none
+     */
+    public List<Message> readKey(String key) {
+        return readKey(StoreCall.utf8(key));
+    }
+
+    /**
+     * As {@link #readKey(byte[])}, for the first records from an offset on.
+     *
+     * @param key the key
+     * @param start the lowest offset; 0 for the first record
+     * @param limit the most records; at least 1
+     * @return the records; fewer than limit only at the end
+     */
+    public List<Message> readKey(byte[] key, long start, int limit) {
+        return readKey(key, start, limit, null);
+    }
+
+    /**
+     * As {@link #readKey(byte[], long, int)}, for a key in UTF-8.
+     *
+     * @param key the key
+     * @param start the lowest offset; 0 for the first record
+     * @param limit the most records; at least 1
+     * @return the records; fewer than limit only at the end
+     */
+    public List<Message> readKey(String key, long start, int limit) {
+        return readKey(StoreCall.utf8(key), start, limit);
+    }
+
+    /**
+     * As {@link #readKey(byte[], long, int)}, with a timeout.
+     *
+     * @param key the key
+     * @param start the lowest offset; 0 for the first record
+     * @param limit the most records; at least 1
+     * @param timeout limits the wait for the owner process; null for 30 seconds
+     * @return the records; fewer than limit only at the end
+     */
+    public List<Message> readKey(byte[] key, long start, int limit, Duration timeout) {
+        return Pages.ofKey(this, 0, key, start).take(limit, Deadline.in(timeout));
+    }
+
+    /**
+     * Returns for each partition the offset after its last record. That covers every send that has returned before the call.
+     *
+     * @return the ends, by partition
+     */
+    public List<Position> endOffsets() {
+        return endOffsets(null);
+    }
+
+    /**
+     * As {@link #endOffsets()}, with a timeout.
+     *
+     * @param timeout limits the wait for the owner process; null for 30 seconds
+     * @return the ends, by partition
+     */
+    public List<Position> endOffsets(Duration timeout) {
+        return Positions.read((frame, buffer, capacity, count) -> Library.calls().storeEndOffsets(store.handle.id, frame.put(name),
+                frame.length(), StoreCall.in(frame, timeout), buffer, capacity, count, frame.error()));
     }
 
     /**

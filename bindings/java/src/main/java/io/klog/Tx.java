@@ -1,6 +1,8 @@
 package io.klog;
 
 import io.klog.errors.KeyMismatchException;
+import java.util.List;
+import java.util.function.Function;
 
 /** Collects the gets, sends and acknowledgements of {@link Store#update}. Not thread-safe. */
 public final class Tx {
@@ -30,15 +32,22 @@ public final class Tx {
         id = Call.number((calls, frame) -> calls.txnBegin(store.handle.id, frame.number(), frame.error()));
     }
 
-    static <E extends Exception> void run(Store store, Body<E> body, Deadline deadline) throws E, InterruptedException {
+    /** Applies result after the write is stored, while the transaction is still open. */
+    static <T, E extends Exception> T run(Store store, Body<E> body, Deadline deadline, Function<Tx, T> result)
+            throws E, InterruptedException {
         Tx tx = new Tx(store, deadline);
         try {
             while (!tx.attempt(body)) {
                 StoreCall.checkInterrupt();
             }
+            return result.apply(tx);
         } finally {
             Library.calls().txnClose(tx.id);
         }
+    }
+
+    List<Position> positions() {
+        return Positions.read((frame, buffer, capacity, count) -> Library.calls().txnPositions(id, buffer, capacity, count, frame.error()));
     }
 
     /** Returns false after a conflict. */
@@ -90,6 +99,56 @@ public final class Tx {
      */
     public Message get(Topic topic, String key) {
         return get(topic, StoreCall.utf8(key));
+    }
+
+    /**
+     * As {@link Topic#readKey(byte[])}. If the key gets another record before the commit, the body runs again. It returns only
+     * stored records, and not the transaction's own sends.
+     *
+     * @param topic a history
+     * @param key the key
+     * @return the records; empty if the key has none
+     */
+    public List<Message> readKey(Topic topic, byte[] key) {
+        return readKey(topic, key, 0, Integer.MAX_VALUE);
+    }
+
+    /**
+     * As {@link #readKey(Topic, byte[])}, for a key in UTF-8.
+     *
+     * @param topic a history
+     * @param key the key
+     * @return the records; empty if the key has none
+     */
+    public List<Message> readKey(Topic topic, String key) {
+        return readKey(topic, StoreCall.utf8(key));
+    }
+
+    /**
+     * As {@link #readKey(Topic, byte[])}, for the first records from an offset on.
+     *
+     * @param topic a history
+     * @param key the key
+     * @param start the lowest offset; 0 for the first record
+     * @param limit the most records; at least 1
+     * @return the records; fewer than limit only at the end
+     */
+    public List<Message> readKey(Topic topic, byte[] key, long start, int limit) {
+        checkSame(topic.store);
+        return Pages.ofKey(topic, id, key, start).take(limit, deadline);
+    }
+
+    /**
+     * As {@link #readKey(Topic, byte[], long, int)}, for a key in UTF-8.
+     *
+     * @param topic a history
+     * @param key the key
+     * @param start the lowest offset; 0 for the first record
+     * @param limit the most records; at least 1
+     * @return the records; fewer than limit only at the end
+     */
+    public List<Message> readKey(Topic topic, String key, long start, int limit) {
+        return readKey(topic, StoreCall.utf8(key), start, limit);
     }
 
     /**
