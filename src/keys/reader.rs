@@ -41,10 +41,10 @@ impl KeyReader {
         Self(KeyIndex::new(logs, TAIL_BYTES, batch_bytes_max))
     }
 
-    /// Whether every partition with records has index files. They may be stale.
+    /// Whether a store has written index files for a partition. They may be stale.
     pub fn has_files(&self) -> bool {
-        let mut logs = self.0.partitions.iter().map(|one| &one.lane.log);
-        logs.all(|log| log.key_files().is_present() || log.size_bytes() < TAIL_BYTES)
+        let mut partitions = self.0.partitions.iter();
+        partitions.any(|one| one.lane.log.key_files().is_present())
     }
 
     /// The latest record of a key, unless that is a tombstone.

@@ -120,3 +120,58 @@ fn all_prints_the_current_record_of_each_key() {
     );
     shell.run("klog get app t a --all # exits with 2");
 }
+
+#[test]
+fn it_lists_and_counts_a_range_in_key_order_and_prints_the_history_of_a_key() {
+    let shell = Shell::on("klog-0.1.0");
+    shell.run(r"printf '%s\n' 'uk/c 1' 'uk/b 2' 'fr/a 3' 'uk/c 4' 'uk/b \N' 'uk/a 5' 'uk/c 6' | klog append app t --create --partitions 2 --template '%k %v'");
+    let get = |options: &str| shell.run(&format!("klog get app t --template %v {options} | xargs"));
+    assert_eq!(get("--prefix ''"), "3 5 6\n");
+    assert_eq!(get("--all --limit 2"), "3 5\n");
+    assert_eq!(get("--prefix uk/ --after uk/a"), "6\n");
+    assert_eq!(get("--start uk/a --end uk/c"), "5\n");
+    assert_eq!(get("--prefix dWsv --base64 --count"), "2\n");
+    assert_eq!(get("--count"), "3\n");
+    assert_eq!(get("--prefix zz"), "\n");
+    assert_eq!(get("uk/c --history"), "1 4 6\n");
+    assert_eq!(get("uk/c --history --from 1 --limit 1"), "4\n");
+    shell.run("klog get app t zz --history # exits with 3");
+    for invalid in [
+        "uk/c --prefix uk",
+        "uk/c --limit 1",
+        "uk/c --from 1",
+        "--history",
+    ] {
+        shell.run(&format!("klog get app t {invalid} # exits with 2"));
+    }
+}
+
+#[test]
+fn it_uses_the_index_of_a_store_and_erase_removes_that() {
+    let shell = Shell::on("keys-v1");
+    let files = || shell.run("find data -name '*.keys' | sort | xargs -r cksum");
+    let before = files();
+    assert_eq!(
+        shell.run("klog get data t --prefix key-0001 --count"),
+        "100\n"
+    );
+    assert_eq!(
+        shell.run("klog get data t key-000007 --template %V | xargs"),
+        "new\n"
+    );
+    assert_eq!(
+        shell.run("klog get data h key-000007 --history --template %V | xargs"),
+        "old new\n"
+    );
+    assert_eq!(
+        shell.run("klog get data h --prefix key | wc -l").trim(),
+        "1000"
+    );
+    let refusal = shell.run("klog get data t key-000007 --history 2>&1 # exits with 1");
+    assert!(refusal.contains("use a history"), "{refusal}");
+    assert!(!shell.run("klog verify data 2>&1").contains("klog-keys"));
+    assert!(!before.is_empty() && files() == before);
+    shell.run("klog erase data t h --key key-000007 --apply");
+    assert_eq!(files(), "");
+    assert_eq!(shell.run("klog get data t --count"), "999\n");
+}

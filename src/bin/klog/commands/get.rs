@@ -1,13 +1,14 @@
 //! `klog get`.
 
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
 use std::io::Write;
 use std::os::unix::ffi::OsStrExt;
 use std::process::ExitCode;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use klog::{Error, ErrorKind, Table, TableRecord, TopicPartition};
+use klog::store::KeyRange;
+use klog::{Error, ErrorKind, KeyReader, Offset, Table, TableRecord, TopicPartition};
 
 use crate::options::args::{FormatArgs, TopicArgs};
 use crate::options::{config_args, values};
@@ -23,29 +24,43 @@ Every partition of the topic in DIR is read, so the producer's partitioner does 
 with the highest timestamp is used. Records of open and aborted transactions are ignored.
 
 Exit status:
-  0  The record was printed.
+  0  The result was printed. A listing may be empty.
   1  An error occurred or corruption was found.
   2  Invalid usage.
-  3  The key is absent: it has no record, or its latest one is a tombstone.
+  3  The key is absent: it has no record, or its latest one is a tombstone. With --history: no record was found.
 
 Examples:
   klog get /var/lib/kafka/data orders order-7
   klog get /var/lib/kafka/data orders order-7 --template %V
-  klog get /var/lib/kafka/data users --all";
+  klog get /var/lib/kafka/data users --all
+  klog get /var/lib/kafka/data orders --prefix order- --limit 20
+  klog get /var/lib/kafka/data users --count
+  klog get /var/lib/kafka/data orders order-7 --history";
 
-/// Print the latest record of a key, or of every key, in a partition or topic (read-only).
+/// Print the latest record of a key or of a range of keys, or all records of one key (read-only).
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = MANUAL)]
 pub(crate) struct GetArgs {
     #[command(flatten)]
     log: TopicArgs,
     /// The key, verbatim or with the escapes that `cat` prints. Put -- before a key that starts with a hyphen.
-    #[arg(value_name = "KEY", required_unless_present = "all")]
+    #[arg(value_name = "KEY", required_unless_present_any = ["all", "listing"])]
     key: Option<OsString>,
     /// Print the current record of every key, as a table has them. Deleted keys are left out.
     #[arg(long, conflicts_with_all = ["key", "base64"])]
     all: bool,
-    /// Decode KEY from base64, in which `cat --format json` prints binary keys.
+    #[command(flatten)]
+    listing: Listing,
+    /// Print every record of KEY, in order.
+    #[arg(long, requires = "key")]
+    history: bool,
+    /// With --history, start at this offset [default: 0].
+    #[arg(long, value_name = "OFFSET", requires = "history", value_parser = clap::value_parser!(i64).range(0..))]
+    from: Option<i64>,
+    /// Print at most this many records: the first keys in key order, or the first records with --history.
+    #[arg(long, value_name = "N", conflicts_with = "count")]
+    limit: Option<usize>,
+    /// Decode KEY and the keys of a range from base64, in which `cat --format json` prints binary keys.
     #[arg(long)]
     base64: bool,
     #[command(flatten)]
@@ -56,6 +71,90 @@ pub(crate) struct GetArgs {
     /// Fail at a batch larger than this, stored or decompressed.
     #[arg(long, value_name = "SIZE", value_parser = values::size::<usize>, default_value_t = memory::BATCH_BYTES)]
     max_batch_bytes: usize,
+}
+
+/// Any of these lists keys in the order of their bytes. Their keys may have the escapes that `cat` prints.
+#[derive(Debug, clap::Args)]
+#[group(id = "listing", multiple = true, conflicts_with = "key")]
+struct Listing {
+    /// List the keys that start with this, in key order. Pass '' for all keys.
+    #[arg(long, value_name = "KEY", allow_hyphen_values = true)]
+    prefix: Option<OsString>,
+    /// List the keys from this one on.
+    #[arg(long, value_name = "KEY", allow_hyphen_values = true)]
+    start: Option<OsString>,
+    /// List the keys before this one.
+    #[arg(long, value_name = "KEY", allow_hyphen_values = true)]
+    end: Option<OsString>,
+    /// List the keys after this one. To resume, pass the last key that was printed.
+    #[arg(long, value_name = "KEY", allow_hyphen_values = true)]
+    after: Option<OsString>,
+    /// Print only the number of keys.
+    #[arg(long)]
+    count: bool,
+}
+
+fn usage(text: String) -> Failure {
+    Failure::Usage(Error::invalid_argument(text))
+}
+
+impl GetArgs {
+    fn decode(&self, typed: &OsStr) -> Result<Vec<u8>, Failure> {
+        if !self.base64 {
+            return Ok(typed.as_bytes().to_vec());
+        }
+        let invalid = |e| {
+            usage(format!(
+                "the key {} is not valid base64: {e}",
+                typed.display()
+            ))
+        };
+        STANDARD.decode(typed.as_bytes()).map_err(invalid)
+    }
+
+    /// The keys to list in order, if that is the task.
+    fn range(&self) -> Result<Option<KeyRange>, Failure> {
+        let bound = |typed: &Option<OsString>| {
+            let key = typed
+                .as_deref()
+                .map(|typed| self.decode(typed))
+                .transpose()?;
+            let unescaped = key.as_deref().and_then(unescaped_key);
+            Ok::<_, Failure>(unescaped.filter(|_| !self.base64).or(key))
+        };
+        let listing = &self.listing;
+        let mut range = KeyRange::prefix(bound(&listing.prefix)?.unwrap_or_default());
+        range.start = bound(&listing.start)?;
+        range.end = bound(&listing.end)?;
+        range.after = bound(&listing.after)?;
+        let is_listing = range != KeyRange::default()
+            || listing.prefix.is_some()
+            || listing.count
+            || self.all && self.limit.is_some();
+        Ok(is_listing.then_some(range))
+    }
+}
+
+/// Joins pages of up to `limit` records in all. `next` gets the last record so far and the number that is left.
+fn paged(
+    limit: Option<usize>,
+    mut next: impl FnMut(Option<&TableRecord>, usize) -> klog::Result<Vec<TableRecord>>,
+) -> impl Iterator<Item = klog::Result<TableRecord>> {
+    let mut left = limit.unwrap_or(usize::MAX);
+    let mut page = Vec::new().into_iter();
+    let mut last = None;
+    std::iter::from_fn(move || {
+        if page.len() == 0 && left > 0 {
+            let records = match next(last.as_ref(), left) {
+                Ok(records) => records,
+                Err(error) => return Some(Err(error)),
+            };
+            left -= records.len();
+            last = records.last().cloned();
+            page = records.into_iter();
+        }
+        page.next().map(Ok)
+    })
 }
 
 impl Verb for GetArgs {
@@ -70,9 +169,7 @@ impl Verb for GetArgs {
 
 const ABSENT: u8 = 3;
 
-/// Prints the latest record of a key.
 fn get(args: &GetArgs) -> Exit {
-    let usage = |text: String| Failure::Usage(Error::invalid_argument(text));
     let format = args.format.resolve().map_err(Failure::Usage)?;
     if matches!(format, Format::Raw) {
         return Err(usage(
@@ -81,18 +178,20 @@ fn get(args: &GetArgs) -> Exit {
     }
     let text = args.key.as_deref().unwrap_or_default();
     let (typed, name) = (text.display(), &args.log.name);
-    let mut key = text.as_bytes().to_vec();
-    if args.base64 {
-        key = STANDARD
-            .decode(key)
-            .map_err(|e| usage(format!("the key {typed} is not valid base64: {e}")))?;
+    let key = args.decode(text)?;
+    let range = args.range()?;
+    if args.limit.is_some() && range.is_none() && !args.history {
+        return Err(usage(
+            "--limit needs --history, or a listing such as --prefix or --all".into(),
+        ));
     }
     let selection = select::logs(args.log.dir.dirs(), std::slice::from_ref(name))?;
     let config = config_args::resolve(&args.log.dir.config, selection.only.first())?;
     memory::allow_batches(args.max_batch_bytes);
     let (is_topic, partitions) = (name.is_topic(&selection), selection.only.clone());
     let opened = Followed::open(selection, None, &config, false)?;
-    let logs = || opened.logs().cloned().collect();
+    let logs = || opened.logs().cloned().collect::<Vec<_>>();
+    let index = KeyReader::new(&logs(), args.max_batch_bytes);
     let advise = |e: Error| match e.kind() {
         ErrorKind::TooLarge => e.context(format_args!(
             "{}: raise --max-batch-bytes to read it",
@@ -113,12 +212,37 @@ fn get(args: &GetArgs) -> Exit {
         out.flush().map_err(|e| output_error(&e))?;
         Ok(ExitCode::SUCCESS)
     };
-    if args.all {
+    if args.all || args.history || range.is_some() || index.has_files() {
         opened.logs().for_each(|log| memory::allow_keys(log));
+    }
+    if let Some(mut range) = range {
+        if args.listing.count {
+            let count = index.count(&range).map_err(advise)?;
+            writeln!(terminal::stdout(), "{count}").map_err(|e| output_error(&e))?;
+            return Ok(ExitCode::SUCCESS);
+        }
+        return print(&mut paged(args.limit, |last, left| {
+            if let Some(last) = last {
+                range.after = Some(last.key().to_vec());
+            }
+            index.scan(&range, left)
+        }));
+    }
+    if args.all {
         let mut cursor = Table::scan_all(logs(), args.max_batch_bytes).map_err(advise)?;
         return print(&mut std::iter::from_fn(|| cursor.next_record().transpose()));
     }
-    let find = |key: &[u8]| Table::scan_for(logs(), key, args.max_batch_bytes).map_err(advise);
+    let start = Offset(args.from.unwrap_or(0));
+    let find = |key: &[u8]| {
+        if args.history {
+            index.read_key(key, start, 1).map(|mut first| first.pop())
+        } else if index.has_files() {
+            index.get(key)
+        } else {
+            Table::scan_for(logs(), key, args.max_batch_bytes)
+        }
+        .map_err(advise)
+    };
     let found = match (find(&key)?, unescaped_key(&key)) {
         (None, Some(key)) if !args.base64 => find(&key)?,
         (found, _) => found,
@@ -134,5 +258,11 @@ fn get(args: &GetArgs) -> Exit {
         }
         return Ok(ExitCode::from(ABSENT));
     };
-    print(&mut std::iter::once(Ok(found)))
+    if !args.history {
+        return print(&mut std::iter::once(Ok(found)));
+    }
+    print(&mut paged(args.limit, |last, left| {
+        let start = last.map_or(start, |last| last.offset().next());
+        index.read_key(found.key(), start, left)
+    }))
 }
