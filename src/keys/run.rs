@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 
 use once_cell::race::OnceBox;
-use tantivy_common::HasLen;
+use tantivy_common::{HasLen, OwnedBytes};
 use tantivy_common::file_slice::FileSlice;
 use tantivy_sstable::{Dictionary, Reader, SSTable};
 
@@ -20,8 +20,8 @@ use crate::format::key_index::{Footer, Locator, RunId, TRAILER_BYTES, offset_of}
 use crate::log::Log;
 use crate::types::{Offset, to_usize};
 
-/// A reader fetches so many entries at first, and then four times as many up to the second figure.
-const READ_AHEAD_FIRST: u64 = 4;
+/// After its first block, a reader fetches so many entries, and then four times as many up to the second figure.
+const READ_AHEAD_FIRST: u64 = 16;
 const READ_AHEAD_MAX: u64 = 1024;
 
 pub(super) struct Run {
@@ -155,7 +155,7 @@ impl Run {
             run: self,
             span,
             blocks: None,
-            read_ahead: READ_AHEAD_FIRST,
+            read_ahead: 0,
         }
     }
 
@@ -205,6 +205,7 @@ pub(super) struct RunReader<'a> {
     /// It starts after the blocks that were read before the present ones.
     span: Span,
     blocks: Option<Reader<Locators>>,
+    /// 0 until it has read its first block.
     read_ahead: u64,
 }
 
@@ -216,19 +217,29 @@ impl RunReader<'_> {
                 return Ok(true);
             }
             self.span.from = successor(blocks.key());
-            self.read_ahead = READ_AHEAD_MAX.min(self.read_ahead * 4);
         }
         self.blocks = None;
         let section = self.run.section_from(&self.span.from);
         if section == self.run.loaded.len() || self.span.is_empty() {
             return Ok(false);
         }
+        let table = self.run.table(section)?;
+        let read_ahead = self.read_ahead;
+        self.read_ahead = (read_ahead * 4).clamp(READ_AHEAD_FIRST, READ_AHEAD_MAX);
+        if read_ahead == 0
+            && let Some(block) = table.sstable_index.get_block_with_key(&self.span.from)
+            && self.seek_in(table.sstable_slice.read_bytes_slice(block.byte_range)?)?
+        {
+            return Ok(true);
+        }
         // These include the block after that of the start, unless the span ends before that.
-        let slice = self
-            .run
-            .table(section)?
-            .file_slice_for_range(self.span.bounds(), Some(self.read_ahead));
-        let blocks = self.blocks.insert(Entries::reader(slice.read_bytes()?));
+        let blocks = table.file_slice_for_range(self.span.bounds(), Some(read_ahead));
+        self.seek_in(blocks.read_bytes()?)
+    }
+
+    /// Moves to the first entry of these `blocks` that is not before the span. Returns false if there is none.
+    fn seek_in(&mut self, blocks: OwnedBytes) -> io::Result<bool> {
+        let blocks = self.blocks.insert(Entries::reader(blocks));
         while blocks.advance()? {
             if *blocks.key() >= *self.span.from {
                 return Ok(true);

@@ -24,6 +24,7 @@ mod group_file;
 mod indexes;
 mod internal_topics;
 mod journal;
+mod key_index;
 mod legacy;
 mod names;
 mod own_files;
@@ -230,6 +231,12 @@ pub(crate) const TARGETS: &[Target] = &[
         body: store::note,
         seeds: store::note_seeds,
         mutations: 200,
+    },
+    Target {
+        name: "key_index",
+        body: key_index::file,
+        seeds: key_index::seeds,
+        mutations: 100,
     },
     Target {
         name: "timer",

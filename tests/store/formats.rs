@@ -44,7 +44,7 @@ fn write() -> Sim {
 }
 
 /// Copies an archive of `tests/data` to the root of the simulated disk.
-fn unpack(name: &str, sim: Sim) -> Sim {
+pub(crate) fn unpack(name: &str, sim: Sim) -> Sim {
     let file = std::fs::File::open(fixture::path(&format!("{name}.tar.gz"))).unwrap();
     let mut archive = tar::Archive::new(flate2::read::GzDecoder::new(file));
     let entries = archive.entries().unwrap().map(Result::unwrap);

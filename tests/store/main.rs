@@ -21,6 +21,8 @@ mod gate;
 mod handler_sends;
 mod handlers;
 mod healing;
+mod key_index;
+mod keys;
 mod last_errors;
 mod later;
 mod limits;

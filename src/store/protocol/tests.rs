@@ -416,6 +416,45 @@ fn the_frames_about_jobs_keep_their_bytes() {
 }
 
 #[test]
+fn the_frames_about_keys_keep_their_bytes() {
+    let range = KeyRange {
+        prefix: b"p".into(),
+        start: Some(b"s".into()),
+        end: Some(b"e".into()),
+        after: Some(b"a".into()),
+    };
+    let size = PageSize {
+        records: 1,
+        bytes: 2,
+    };
+    let keys = |request| Request::Keys("t".into(), request);
+    let requests = vec![
+        ("scan", keys(KeysRequest::Scan(range.clone(), size))),
+        ("count", keys(KeysRequest::Count(range))),
+        (
+            "read",
+            keys(KeysRequest::Read(b"k".into(), Offset(3), size)),
+        ),
+        ("ends", Request::EndOffsets("t".into())),
+    ];
+    check("revision-1/keys/request", requests);
+    let page = || Page {
+        records: Vec::new(),
+        is_last: true,
+    };
+    let view = View {
+        instance: 5,
+        writers: Vec::new(),
+    };
+    let replies = vec![
+        ("page", Reply::Page(page())),
+        ("page-in", Reply::PageIn(page(), Some(Offset(4)), view)),
+        ("positions", Reply::Positions(vec![POSITION])),
+    ];
+    check("revision-1/keys/reply", replies);
+}
+
+#[test]
 fn a_receipt_of_version_1_is_read_and_written() {
     let appended = Appended {
         partition: 1,

@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use klog::store::{Delivery, Message, Nack, Token};
-use klog::{ErrorKind, Patience};
+use klog::{ErrorKind, Offset, Patience};
 
+use super::keys::recs;
 use super::model::{Ack, DELAY_MS, Finished, Model, Name, Rec, Write};
 use super::world::{TOPICS, World};
 use crate::setup::*;
@@ -13,7 +14,7 @@ use crate::support::random::Random;
 #[derive(Debug)]
 pub(super) enum Call {
     Send(Write),
-    /// Gets a key, and writes to the table, the history and perhaps the queue together with an acknowledgement.
+    /// Looks up keys, and writes to the table, the history and perhaps the queue together with an acknowledgement.
     Transfer(Write, Token),
     Receive(Name, usize),
     Take(usize),
@@ -226,7 +227,13 @@ fn transfer(world: &mut World, at: usize, write: &Write, token: Token) -> klog::
         write.records[0].1.key.unwrap(),
     );
     let is_finished = matches!(ack, Ack::Ordered(topic, number, offset) if offset < world.model.partition(topic, number).commit[1]);
+    world.check_keys(&store, key)?;
+    let events = world.model.events().remove(&key).unwrap_or_default();
     let outcome = store.update(NOW, |tx| {
+        if world.shape.old.is_none() {
+            let read = tx.read_key(&store.named("h"), [key], Offset::ZERO, 999, NOW)?;
+            assert!(recs(&read).iter().eq(events.iter().map(|(_, one)| one)));
+        }
         assert_eq!(
             tx.get(&store.named("t"), [key], NOW)?
                 .as_ref()

@@ -1,12 +1,13 @@
 //! Three processes use a queue, a ring, a history and a table at random, through kills, changes of the owner, delayed requests,
 //! timeouts, I/O errors, full disks, power cuts, truncations, resets, restores, changes of the limit, and the [`situations`]. No
-//! worker may be idle beside a due job. Two thirds of the runs also have [`timers`]. After the faults, the same processes must finish all work.
+//! worker may be idle beside a due job. Lookups of [`keys`] must agree with sorted maps. Two thirds of the runs also have [`timers`]. After the faults, the same processes must finish all work.
 //!
 //! `KLOG_SEED` is the first seed, and `KLOG_SEEDS` their number.
 
 mod backlog;
 mod calls;
 mod faults;
+mod keys;
 mod model;
 mod operator;
 mod situations;
@@ -41,6 +42,8 @@ struct Run {
     seed: u64,
     world: World,
     random: Random,
+    /// For the faults of the key index.
+    aside: Random,
     next_id: i64,
     backups: Vec<(String, Model)>,
     trace: Vec<String>,
@@ -66,11 +69,14 @@ impl Run {
     fn new(seed: u64, adjust: impl FnOnce(&mut Shape)) -> Self {
         let mut random = Random::new(seed);
         let mut shape = Shape::draw(&mut random);
+        let mut aside = Random::new(!seed);
+        shape.index_tail_bytes = *aside.pick(&[300, 300, 5000, 50_000, 2 << 20]);
         adjust(&mut shape);
         Self {
             seed,
             world: World::new(&shape),
             random,
+            aside,
             next_id: 0,
             backups: Vec::new(),
             trace: Vec::new(),
@@ -325,6 +331,9 @@ impl Run {
                 _ => {}
             }
         }
+        if self.aside.once_in(25) {
+            self.damage_index(at);
+        }
         match self.random.below(100) {
             0..7 | 29..33 => self.operate(at),
             7..12 => self.kill_inside(at),
@@ -412,6 +421,7 @@ fn every_rule_of_the_store_holds() {
         "discard of one job",
         "pause",
         "rename and back",
+        "damaged key index",
     ];
     for what in faults.chain(others.map(String::from)) {
         assert!(seeds < SEEDS || counts.contains_key(&what), "no {what}");
@@ -431,6 +441,7 @@ fn with_the_defaults_a_power_cut_at_every_operation_loses_nothing() {
             has_timers: true,
             old: None,
             codec: "producer",
+            index_tail_bytes: 2 << 20,
         }
     });
     let mut cuts = BTreeMap::<_, usize>::new();

@@ -31,6 +31,8 @@ pub(super) struct Shape {
     /// The process that knows no addition to the protocol.
     pub(super) old: Option<usize>,
     pub(super) codec: &'static str,
+    /// The backlog at which a key index gets a file.
+    pub(super) index_tail_bytes: u64,
 }
 
 impl Shape {
@@ -45,6 +47,7 @@ impl Shape {
             old: random.once_in(5).then(|| random.below(PROCESSES)),
             codec: if random.once_in(4) { "lz4" } else { "producer" },
             has_timers: !random.once_in(3),
+            index_tail_bytes: 2 << 20,
         }
     }
 }
@@ -146,6 +149,8 @@ impl World {
         let mut options = StoreOptions::default();
         options.defer_sync = self.defers(at);
         options.on_warning = Some(|text| assert!(!text.contains("unreadable, so"), "{text}"));
+        let tail_bytes = self.shape.index_tail_bytes;
+        self.sim.machine.set_index_tail_bytes(tail_bytes);
         self.processes[at].get_or_insert_with(|| Process {
             sim: if self.shape.old == Some(at) {
                 self.sim.machine.start_old(&options).unwrap()
@@ -369,6 +374,8 @@ impl World {
             let found = store.named("t").get([key], NOW).unwrap();
             assert_eq!(found.as_ref().map(Rec::of).as_ref(), model.table.get(&key));
         }
+        let key = model.table.len() % self.shape.keys;
+        self.check_keys(&store, key as u8).unwrap();
     }
 
     /// Receives in order. Returns how many records came.
