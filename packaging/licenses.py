@@ -14,6 +14,8 @@ from pathlib import Path
 LICENCE_FILE = re.compile(r"(licen[cs]e|copying|copyright|notice)(?!.*\.(rs|pm|py|sh)$)", re.I)
 # Directories of bundled C libraries whose code is not linked.
 NOT_LINKED = {"build", "contrib", "examples", "external", "packaging", "programs", "tests", "util"}
+# The crates of these repositories ship no licence file, so a directory here has that of the repository.
+NOTICES = {"https://github.com/quickwit-oss/tantivy": Path(__file__).parent / "notices/tantivy"}
 
 
 def cargo(*arguments):
@@ -36,6 +38,9 @@ def components(target, features):
     for crate in linked_crates(target, features):
         root = Path(crate["manifest_path"]).parent
         files = [path.relative_to(root) for path in root.rglob("*") if LICENCE_FILE.match(path.name) and path.is_file()]
+        if not files and crate["repository"] in NOTICES:
+            root = NOTICES[crate["repository"]]
+            files = [path.relative_to(root) for path in root.iterdir()]
         # Apache-2.0 is klog's own licence, so its text is in every package.
         if not files and "Apache-2.0" not in (crate["license"] or ""):
             sys.exit(f"{crate['name']} has no licence file in {root}")

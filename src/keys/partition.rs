@@ -140,7 +140,7 @@ impl Partition {
 
     /// Puts consecutive runs in the place of those with their offsets. `version` is that of the log before they were built. Does
     /// nothing if they no longer fit.
-    pub(super) fn install(&self, new: Vec<Arc<Run>>, version: Version) {
+    pub(super) fn install(&self, new: &[Arc<Run>], version: Version) {
         let mut slot = self.state.write();
         let (Some(state), Some(first), Some(last)) = (slot.as_mut(), new.first(), new.last())
         else {
@@ -165,7 +165,7 @@ impl Partition {
             .iter()
             .position(|run| run.offsets().start == offsets.end);
         let later = after.map_or(&[][..], |after| &old[after..]);
-        let all = [&old[..before], &new, later].concat();
+        let all = [&old[..before], new, later].concat();
         let kept = all
             .into_iter()
             .filter(|run| run.offsets().end > state.version.start);

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 
 use once_cell::race::OnceBox;
-use tantivy_common::{HasLen, OwnedBytes};
 use tantivy_common::file_slice::FileSlice;
+use tantivy_common::{HasLen, OwnedBytes};
 use tantivy_sstable::{Dictionary, Reader, SSTable};
 
 use super::content::{Content, Entries, Locators, Pages};

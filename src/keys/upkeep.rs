@@ -170,7 +170,7 @@ impl Partition {
         if let Some(first) = due_for_merge(&runs, entries_max) {
             let builder = self.builder(upkeep.meanwhile);
             let merged = self.in_one_version(|_| builder.merge(&runs[first..]))?;
-            self.install(vec![Arc::new(merged)], version);
+            self.install(&[Arc::new(merged)], version);
         }
         Ok(())
     }
@@ -191,7 +191,7 @@ impl Partition {
             if runs.is_empty() {
                 return self.inspect(|state| state.stuck_backlog = state.backlog(&self.lane.log));
             }
-            self.install(runs, version);
+            self.install(&runs, version);
         }
         Ok(())
     }
@@ -220,7 +220,7 @@ impl Partition {
                 state.set_runs(&self.lane, kept.cloned().collect());
             });
         }
-        self.install(runs, version);
+        self.install(&runs, version);
         Ok(())
     }
 }

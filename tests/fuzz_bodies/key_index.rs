@@ -63,7 +63,7 @@ pub(super) fn file(data: &[u8]) {
         [7, KEYS + 7]
     );
     let latest = values(history.scan(&KeyRange::default(), 99, NO_WAIT));
-    assert_eq!(latest, Vec::from_iter(KEYS..2 * KEYS));
+    assert_eq!(latest, (KEYS..2 * KEYS).collect::<Vec<_>>());
 }
 
 pub(super) fn seeds() -> Vec<Vec<u8>> {

@@ -74,7 +74,7 @@ fn assert_right(sim: &Sim) {
     for read_only in [true, false] {
         let before = index_files(sim);
         let process = sim.start_with(with(|options: &mut StoreOptions| {
-            options.read_only = read_only
+            options.read_only = read_only;
         }));
         for topic in ["t", "h"].map(|name| process.store().named(name)) {
             let mut by_key = BTreeMap::<_, Vec<_>>::new();

@@ -162,7 +162,13 @@ fn the_records_of_a_key_come_in_order_from_an_offset() {
     both(|store, _| {
         let history = partitioned(store, "h", History);
         // The key fills several sections of a run, and continues in the tail.
-        let key_of = |number: usize| if number % 8 == 0 { "other" } else { "hot" };
+        let key_of = |number: usize| {
+            if number.is_multiple_of(8) {
+                "other"
+            } else {
+                "hot"
+            }
+        };
         let records = (0..70_000).map(|number| Message::new(key_of(number), number.to_string()));
         history.send_all(records.collect(), NOW).unwrap();
         assert_eq!(events(&history, "other").len(), 8750);

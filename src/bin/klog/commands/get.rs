@@ -40,6 +40,7 @@ Examples:
 /// Print the latest record of a key or of a range of keys, or all records of one key (read-only).
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = MANUAL)]
+#[expect(clippy::struct_excessive_bools, reason = "they are flags")]
 pub(crate) struct GetArgs {
     #[command(flatten)]
     log: TopicArgs,
