@@ -77,10 +77,17 @@ fn a_view_is_counted_and_outlives_log_and_manager() {
     assert_eq!(klog_log_close(t), KLOG_OK);
     close(owner);
     assert_eq!(lent(&info), &buf[..read.bytes as usize]);
+    // Another test may get the number of the descriptor at once, so this compares the files that it names.
+    let descriptor = format!("/dev/fd/{}", info.fd);
+    let file = || {
+        let inode = std::os::unix::fs::MetadataExt::ino(&std::fs::metadata(&descriptor).ok()?);
+        Some((inode, std::fs::read_link(&descriptor).ok()))
+    };
+    let viewed = file();
+    assert!(viewed.is_some());
     assert_eq!(klog_view_close(handle), KLOG_OK);
     assert_eq!(klog_view_close(handle), KLOG_ERR_STALE_HANDLE);
-    // SAFETY: a look at a number that names no descriptor of ours any more.
-    assert_eq!(unsafe { libc::fcntl(info.fd, libc::F_GETFD) }, -1);
+    assert_ne!(file(), viewed);
 }
 
 #[test]
