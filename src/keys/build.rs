@@ -16,11 +16,11 @@ use crate::types::Offset;
 
 /// The memory in which entries are sorted.
 const SORT_BYTES: usize = 6 << 20;
-/// A run is merged with all later ones once those have so many times its entries.
+/// A run is merged with all later ones once those have so many times its size.
 const MERGE_RATIO: u64 = 3;
 /// With more runs, whoever adds one merges at once.
 pub(super) const RUNS_MAX: usize = 32;
-const ENTRIES_PER_STEP: u64 = 8 << 10;
+const KEY_BYTES_PER_STEP: usize = 512 << 10;
 
 pub(super) struct Builder<'a> {
     pub(super) lane: &'a Lane,
@@ -42,13 +42,13 @@ pub(super) fn end_of(runs: &[Arc<Run>], start: Offset) -> Offset {
     runs.last().map_or(start, |last| last.offsets().end)
 }
 
-/// The index from which the `runs` should be merged into one of at most `entries_max`.
-pub(super) fn due_for_merge(runs: &[Arc<Run>], entries_max: u64) -> Option<usize> {
+/// The index from which the `runs` should be merged into one of at most `bytes_max`.
+pub(super) fn due_for_merge(runs: &[Arc<Run>], bytes_max: u64) -> Option<usize> {
     let mut later = 0;
     let mut first = None;
     for (index, run) in runs.iter().enumerate().rev() {
-        let own = run.entries.max(1);
-        if own + later > entries_max {
+        let own = run.bytes();
+        if own + later > bytes_max {
             break;
         }
         if own * MERGE_RATIO <= later {
@@ -158,14 +158,15 @@ impl Builder<'_> {
             for run in runs {
                 merged.add((), run.read(Span::default()))?;
             }
-            let mut count = 0;
+            let mut step_bytes = 0;
             while let Some(head) = merged.peek() {
                 if offset_of(&head.sort_key) >= start {
                     writer.add(&head.sort_key, head.locator)?;
                 }
+                step_bytes += head.sort_key.len();
                 merged.advance()?;
-                count += 1;
-                if count % ENTRIES_PER_STEP == 0 {
+                if step_bytes >= KEY_BYTES_PER_STEP {
+                    step_bytes = 0;
                     (self.between)()?;
                 }
             }

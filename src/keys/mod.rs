@@ -17,6 +17,7 @@ mod state;
 mod upkeep;
 mod write;
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 
@@ -147,16 +148,21 @@ impl KeyIndex {
     /// Repeats `attempt` until it has a result, and has the unusable runs rebuilt in between.
     fn retrying<T>(&self, mut attempt: impl FnMut() -> Outcome<T>) -> Result<T> {
         let mut attempts = 0;
+        let mut failed_partitions = BTreeSet::new();
         while attempts < ATTEMPTS_MAX {
             match attempt() {
                 Ok(result) => return Ok(result),
                 Err(Fault::Failed(error)) => return Err(error),
                 Err(Fault::Changed) => attempts += 1,
                 Err(Fault::Unusable(id)) => {
-                    // A power loss can leave any number of unusable files, but each is rejected only once.
                     let mut partitions = self.partitions.iter();
                     let rejected = partitions.find_map(|partition| partition.reject(id));
-                    attempts += usize::from(rejected.is_none_or(|run| run.is_new));
+                    // The files of all partitions mostly vanish together, and each would otherwise cost an attempt.
+                    self.partitions.iter().for_each(Partition::reject_vanished);
+                    // Any number of files may be corrupt. Only a partition whose new ones fail too can fail for ever.
+                    let is_repeated = rejected
+                        .is_none_or(|run| !failed_partitions.insert(run.partition()) && run.is_new);
+                    attempts += usize::from(is_repeated);
                 }
             }
         }
@@ -264,13 +270,7 @@ impl KeyIndex {
     /// keys that an erasure has removed.
     pub(crate) fn count(&self, range: &KeyRange, visible: Visible<'_>) -> Result<u64> {
         for partition in &self.partitions {
-            self.retrying(|| {
-                drop(partition.current()?);
-                partition.rebuild(
-                    |runs| runs.iter().position(|run| run.is_stale()),
-                    &|| Ok(()),
-                )
-            })?;
+            self.retrying(|| partition.make_exact())?;
         }
         self.retrying(|| {
             let mut count = 0;

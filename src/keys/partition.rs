@@ -31,6 +31,8 @@ pub(super) struct Partition {
     pub(super) state: RwLock<Option<Box<State>>>,
     /// The runs that have proved unusable. Their files may be out of reach for a removal.
     rejected: Mutex<BTreeSet<RunId>>,
+    /// Held while stale runs are rebuilt, and taken before the state.
+    pub(super) rebuilding: Mutex<()>,
     is_looked_up: AtomicBool,
     /// After a failure the upkeep leaves it alone until this time on the monotonic clock.
     pub(super) rests_until_ms: AtomicI64,
@@ -44,6 +46,7 @@ impl Partition {
             tail_bytes,
             state: RwLock::default(),
             rejected: Mutex::default(),
+            rebuilding: Mutex::default(),
             is_looked_up: false.into(),
             rests_until_ms: i64::MIN.into(),
         }
@@ -117,6 +120,7 @@ impl Partition {
         };
         let state = slot.insert(state);
         state.update(&self.lane, version)?;
+        self.lane.log.key_files().note_updated(version);
         Ok(state)
     }
 
@@ -138,13 +142,13 @@ impl Partition {
         Ok(state.read_tail(&self.lane, &self.cursors)?)
     }
 
-    /// Puts consecutive runs in the place of those with their offsets. `version` is that of the log before they were built. Does
-    /// nothing if they no longer fit.
-    pub(super) fn install(&self, new: &[Arc<Run>], version: Version) {
+    /// Puts consecutive runs in the place of those with their offsets. `version` is that of the log before they were built. Fails
+    /// if they no longer fit.
+    pub(super) fn install(&self, new: &[Arc<Run>], version: Version) -> Outcome<()> {
         let mut slot = self.state.write();
         let (Some(state), Some(first), Some(last)) = (slot.as_mut(), new.first(), new.last())
         else {
-            return;
+            return Err(Fault::Changed);
         };
         let offsets = first.offsets().start..last.offsets().end;
         let old = Arc::clone(state.runs());
@@ -158,7 +162,7 @@ impl Partition {
             || state.version.truncations != version.truncations
             || new.iter().any(|run| rejected.contains(&run.id()))
         {
-            return;
+            return Err(Fault::Changed);
         }
         drop(rejected);
         let after = old
@@ -172,6 +176,23 @@ impl Partition {
         state.set_runs(&self.lane, kept.collect());
         // The next update checks the new runs against the compactions since.
         state.version.rewrites = state.version.rewrites.min(version.rewrites);
+        Ok(())
+    }
+
+    /// Rejects a run whose file is gone, if it has one.
+    pub(super) fn reject_vanished(&self) {
+        let runs = self
+            .state
+            .read()
+            .as_ref()
+            .map(|state| Arc::clone(state.runs()));
+        if let Some(run) = runs
+            .iter()
+            .flat_map(|runs| runs.iter())
+            .find(|run| run.has_vanished())
+        {
+            self.reject(run.id());
+        }
     }
 
     /// Stops using a run and returns it, if it is one of this partition. The next lookup builds it again.

@@ -28,7 +28,6 @@ pub(super) struct Run {
     log: Arc<Log>,
     content: Arc<Content>,
     pub(super) footer: Footer,
-    pub(super) entries: u64,
     /// Whether this process has built it.
     pub(super) is_new: bool,
     /// For each section, what lookups have needed so far.
@@ -85,7 +84,6 @@ impl Run {
         Self {
             log: Arc::clone(log),
             content: Arc::new(content),
-            entries: footer.sections.iter().map(|section| section.entries).sum(),
             loaded: footer.sections.iter().map(|_| Loaded::default()).collect(),
             footer,
             is_new,
@@ -96,6 +94,10 @@ impl Run {
 
     pub(super) fn id(&self) -> RunId {
         self.content.id
+    }
+
+    pub(super) fn partition(&self) -> i32 {
+        self.log.partition().partition
     }
 
     pub(super) fn offsets(&self) -> &Range<Offset> {
@@ -110,6 +112,14 @@ impl Run {
         matches!(self.content.pages, Pages::Memory(_))
     }
 
+    /// Whether its file was emptied, or can no longer be opened.
+    pub(super) fn has_vanished(&self) -> bool {
+        match &self.content.pages {
+            Pages::File(file) => file.len().map_or_else(|e| e.is_not_found(), |len| len == 0),
+            Pages::Memory(_) => false,
+        }
+    }
+
     pub(super) fn is_stale(&self) -> bool {
         self.is_stale.load(SeqCst)
     }
@@ -122,7 +132,7 @@ impl Run {
         self.is_in_use.store(is_in_use, SeqCst);
     }
 
-    /// The section with the first entry at or after `sort_key`, or the number of sections.
+    /// The first section that may have an entry at or after `sort_key`, or the number of sections.
     fn section_from(&self, sort_key: &[u8]) -> usize {
         let sections = &self.footer.sections;
         sections.partition_point(|section| *section.last < *sort_key)
@@ -218,11 +228,21 @@ impl RunReader<'_> {
             }
             self.span.from = successor(blocks.key());
         }
-        self.blocks = None;
-        let section = self.run.section_from(&self.span.from);
-        if section == self.run.loaded.len() || self.span.is_empty() {
-            return Ok(false);
+        loop {
+            self.blocks = None;
+            let section = self.run.section_from(&self.span.from);
+            if section == self.run.loaded.len() || self.span.is_empty() {
+                return Ok(false);
+            }
+            if self.seek_in_section(section)? {
+                return Ok(true);
+            }
+            self.span.from = successor(&self.run.footer.sections[section].last);
         }
+    }
+
+    /// Moves to the first entry of a section that is not before the span. Returns false if the section or the span ends first.
+    fn seek_in_section(&mut self, section: usize) -> io::Result<bool> {
         let table = self.run.table(section)?;
         let read_ahead = self.read_ahead;
         self.read_ahead = (read_ahead * 4).clamp(READ_AHEAD_FIRST, READ_AHEAD_MAX);

@@ -16,7 +16,7 @@ use crate::log::{Log, Version};
 const REST_MS: i64 = 10_000;
 /// A closing store leaves a larger backlog, and a larger merge, to its next owner.
 const CLOSING_BACKLOG_MAX: u64 = 256 << 20;
-const CLOSING_MERGE_ENTRIES_MAX: u64 = 256 << 10;
+const CLOSING_MERGE_BYTES_MAX: u64 = 16 << 20;
 /// It builds a run at this part of the usual backlog, so that the next owner has little to read.
 const CLOSING_TAIL_DIVISOR: u64 = 16;
 
@@ -114,6 +114,7 @@ impl Partition {
         };
         let version = log.version();
         let is_due = match slot.as_deref() {
+            None if log.key_files().is_outdated(version) => true,
             // The index of a log that this owner has not changed waits for a lookup.
             None => {
                 (log.counts().bytes_in > 0 || version.rewrites > 0)
@@ -157,20 +158,22 @@ impl Partition {
             return Ok(());
         }
         drop(runs);
-        if !(upkeep.is_compacting)(log) {
+        if !(upkeep.is_compacting)(log)
+            && let Some(_alone) = self.rebuilding.try_lock()
+        {
             self.rebuild(|runs| self.first_to_rebuild(runs), upkeep.meanwhile)?;
         }
         self.clear_backlog(upkeep)?;
         let (runs, version) = self.runs()?;
-        let entries_max = if is_closing && runs.len() < RUNS_MAX / 2 {
-            CLOSING_MERGE_ENTRIES_MAX
+        let bytes_max = if is_closing && runs.len() < RUNS_MAX / 2 {
+            CLOSING_MERGE_BYTES_MAX
         } else {
             u64::MAX
         };
-        if let Some(first) = due_for_merge(&runs, entries_max) {
+        if let Some(first) = due_for_merge(&runs, bytes_max) {
             let builder = self.builder(upkeep.meanwhile);
             let merged = self.in_one_version(|_| builder.merge(&runs[first..]))?;
-            self.install(&[Arc::new(merged)], version);
+            self.install(&[Arc::new(merged)], version)?;
         }
         Ok(())
     }
@@ -191,13 +194,32 @@ impl Partition {
             if runs.is_empty() {
                 return self.inspect(|state| state.stuck_backlog = state.backlog(&self.lane.log));
             }
-            self.install(&runs, version);
+            self.install(&runs, version)?;
+        }
+        Ok(())
+    }
+
+    /// Replaces the stale runs. Afterwards the index has no key that was removed before the call.
+    pub(super) fn make_exact(&self) -> Outcome<()> {
+        let log = &self.lane.log;
+        let first_stale = |runs: &[Arc<Run>]| runs.iter().position(|run| run.is_stale());
+        if first_stale(self.current()?.runs()).is_none() {
+            return Ok(());
+        }
+        let _alone = self.rebuilding.lock();
+        let started = log.now();
+        self.rebuild(first_stale, &|| Ok(()))?;
+        // A compaction meanwhile does no harm, unless a tombstone had the time to expire before it was read.
+        let may_lack_tombstone =
+            log.now().0.saturating_sub(started.0) >= log.config().delete_retention_ms;
+        if may_lack_tombstone && first_stale(self.current()?.runs()).is_some() {
+            return Err(Fault::Changed);
         }
         Ok(())
     }
 
     /// Builds the runs from the one that `choose` returns on again, while lookups use the old ones.
-    pub(super) fn rebuild(
+    fn rebuild(
         &self,
         choose: impl Fn(&[Arc<Run>]) -> Option<usize>,
         between: &dyn Fn() -> Result<()>,
@@ -220,7 +242,6 @@ impl Partition {
                 state.set_runs(&self.lane, kept.cloned().collect());
             });
         }
-        self.install(&runs, version);
-        Ok(())
+        self.install(&runs, version)
     }
 }

@@ -13,11 +13,15 @@ use crate::format::key_index::{Footer, Locator, RunId, Section, pages, stem_of};
 use crate::format::uuid::Uuid;
 use crate::log::Log;
 
-/// A lookup decodes one block, which ends beyond so many bytes of keys. As a key takes at least 2, one byte can count its entries.
-const BLOCK_KEY_BYTES: usize = 480;
+/// A lookup decodes one block, which ends so many bytes of keys after its first key. Each key adds at least 2, so one byte can count
+/// the entries.
+const BLOCK_KEY_BYTES: usize = 440;
 /// A section is built in memory, and a lookup loads its filter and its list of blocks as a whole.
 const SECTION_ENTRIES_MAX: u64 = 16 << 10;
 const SECTION_KEY_BYTES_MAX: usize = 1 << 20;
+/// A longer key gets sections of its own, each of one block. A list of blocks would take far too long to build.
+const LONG_KEY_BYTES: usize = 16 << 10;
+const LONG_KEY_ENTRIES_MAX: u64 = 32;
 
 pub(super) struct RunWriter<'a> {
     log: &'a Arc<Log>,
@@ -42,10 +46,8 @@ struct OpenSection {
 
 impl OpenSection {
     fn new() -> Self {
-        let mut table = Entries::writer(Vec::new());
-        table.set_block_len(BLOCK_KEY_BYTES);
         Self {
-            table,
+            table: Entries::writer(Vec::new()),
             hashes: Vec::new(),
             entries: 0,
             key_bytes: 0,
@@ -58,6 +60,21 @@ fn bug(error: &std::io::Error) -> Error {
     Error::new(
         ErrorKind::Bug,
         format!("cannot encode a key index: {error}"),
+    )
+}
+
+/// A short byte string that is at least `last`. It is below the stem of `next`, unless both have the same.
+fn upper_bound(last: &[u8], next: Option<&[u8]>) -> Vec<u8> {
+    let kept = match next {
+        Some(next) if stem_of(next) == stem_of(last) => return last.to_vec(),
+        Some(next) => 1 + last.iter().zip(next).take_while(|(a, b)| a == b).count(),
+        None => 0,
+    };
+    // The first byte of the offset is such a one.
+    let raised = (kept..last.len()).find(|at| last[*at] < 0xff);
+    raised.map_or_else(
+        || last.to_vec(),
+        |at| [&last[..at], &[last[at] + 1]].concat(),
     )
 }
 
@@ -90,25 +107,35 @@ impl<'a> RunWriter<'a> {
         if is_same_key && (!self.footer.has_all_records || *sort_key == *self.last_sort_key) {
             return Ok(());
         }
+        let is_long = sort_key.len().max(self.last_sort_key.len()) > LONG_KEY_BYTES;
+        let is_full = |section: &OpenSection| {
+            if is_long {
+                !is_same_key || section.entries == LONG_KEY_ENTRIES_MAX
+            } else {
+                section.entries == SECTION_ENTRIES_MAX || section.key_bytes >= SECTION_KEY_BYTES_MAX
+            }
+        };
+        if self.section.as_ref().is_some_and(is_full) {
+            self.end_section(Some(sort_key))?;
+            let whole = self.pending.len() / pages::CONTENT_BYTES;
+            self.write_pages(whole * pages::CONTENT_BYTES)?;
+        }
         let section = self.section.get_or_insert_with(OpenSection::new);
         if !is_same_key || section.entries == 0 {
             section.hashes.push(KeyHash::of(stem));
         }
         let table = &mut section.table;
+        table.set_block_len(sort_key.len() + BLOCK_KEY_BYTES);
         table.insert(sort_key, &locator).map_err(|e| bug(&e))?;
         section.entries += 1;
         section.key_bytes += sort_key.len();
         self.last_sort_key.clear();
         self.last_sort_key.extend_from_slice(sort_key);
-        if section.entries == SECTION_ENTRIES_MAX || section.key_bytes >= SECTION_KEY_BYTES_MAX {
-            self.end_section()?;
-            let whole = self.pending.len() / pages::CONTENT_BYTES;
-            self.write_pages(whole * pages::CONTENT_BYTES)?;
-        }
         Ok(())
     }
 
-    fn end_section(&mut self) -> Outcome<()> {
+    /// `next` is the first sort key of the following section.
+    fn end_section(&mut self, next: Option<&[u8]>) -> Outcome<()> {
         let Some(section) = self.section.take() else {
             return Ok(());
         };
@@ -121,7 +148,7 @@ impl<'a> RunWriter<'a> {
             .map_or(0, |last| last.filter.end);
         let middle = start + table.len();
         self.footer.sections.push(Section {
-            last: self.last_sort_key.clone(),
+            last: upper_bound(&self.last_sort_key, next),
             entries: section.entries,
             table: start..middle,
             filter: middle..middle + filter.len(),
@@ -148,7 +175,7 @@ impl<'a> RunWriter<'a> {
     }
 
     pub(super) fn finish(mut self) -> Outcome<Run> {
-        self.end_section()?;
+        self.end_section(None)?;
         self.footer.write(&mut self.pending);
         self.write_pages(self.pending.len())?;
         let content = match &mut self.memory {

@@ -7,9 +7,10 @@ use std::sync::atomic::{AtomicBool, AtomicI64, Ordering::SeqCst};
 use parking_lot::Mutex;
 
 use super::local::LocalLog;
+use super::published::Version;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::key_index::{DIR, RunId};
-use crate::io::{File, FileSystem, OpenMode, remove_file_if_exists};
+use crate::io::{DirEntry, EntryKind, File, FileSystem, OpenMode, remove_file_if_exists};
 use crate::types::TimestampMs;
 
 /// After a lack of space or a failure, no file is written for so long. The index would otherwise be rebuilt again and again.
@@ -22,6 +23,8 @@ pub(crate) struct KeyFiles {
     local: Arc<LocalLog>,
     /// Whether the directory may exist.
     is_present: AtomicBool,
+    /// The version of the log at its load, or the last one that an index has applied to the files.
+    updated_for: Mutex<Version>,
     /// On the monotonic clock.
     paused_until_ms: AtomicI64,
     /// Held for each change, so that no file appears during a removal of all.
@@ -29,10 +32,11 @@ pub(crate) struct KeyFiles {
 }
 
 impl KeyFiles {
-    pub(super) fn new(local: &Arc<LocalLog>, is_present: bool) -> Self {
+    pub(super) fn new(local: &Arc<LocalLog>, is_present: bool, version: Version) -> Self {
         Self {
             local: Arc::clone(local),
             is_present: is_present.into(),
+            updated_for: Mutex::new(version),
             paused_until_ms: i64::MIN.into(),
             changing: Mutex::default(),
         }
@@ -40,6 +44,15 @@ impl KeyFiles {
 
     pub(crate) fn is_present(&self) -> bool {
         self.is_present.load(SeqCst)
+    }
+
+    /// Whether records were removed up to `version` while no index has maintained the files, which may still have their keys.
+    pub(crate) fn is_outdated(&self, version: Version) -> bool {
+        self.is_present() && *self.updated_for.lock() != version
+    }
+
+    pub(crate) fn note_updated(&self, version: Version) {
+        *self.updated_for.lock() = version;
     }
 
     /// The time on the monotonic clock.
@@ -129,8 +142,8 @@ impl KeyFiles {
         }
     }
 
-    /// Removes all files for the sake of records. Returns whether it has.
-    pub(crate) fn give_way(&self) -> bool {
+    /// Removes all files, and pauses the writing of new ones. Returns whether it has.
+    pub(crate) fn discard(&self) -> bool {
         let _changing = self.changing.lock();
         self.pause();
         let is_gone = self.check_changeable().is_ok()
@@ -154,16 +167,23 @@ impl KeyFiles {
 pub(crate) fn remove_all(fs: &dyn FileSystem, partition_dir: &Path) -> Result<bool> {
     let dir = partition_dir.join(DIR);
     let entries = match fs.list(&dir) {
-        Err(e) if e.is_not_found() => return Ok(false),
+        Err(e) if e.is_not_found() || e.os_errno() == Some(libc::ENOTDIR) => return Ok(false),
         entries => entries?,
     };
-    for entry in entries {
+    let is_run =
+        |entry: &&DirEntry| entry.kind == EntryKind::File && RunId::of_file(&entry.name).is_some();
+    for entry in entries.iter().filter(is_run) {
         let path = dir.join(&entry.name);
-        if RunId::of_file(&entry.name).is_some() {
-            // An open file would keep its blocks.
-            drop(fs.open(&path, OpenMode::Truncate));
-        }
+        // An open file would keep its blocks.
+        drop(fs.open(&path, OpenMode::Truncate));
         remove_file_if_exists(fs, &path)?;
     }
-    fs.remove_dir(&dir).map(|()| true)
+    match fs.remove_dir(&dir) {
+        // It has entries that are not klog's, or is a link. The caller syncs only its parent.
+        Err(e) if matches!(e.os_errno(), Some(libc::ENOTEMPTY | libc::ENOTDIR)) => {
+            fs.sync_dir(&dir)?;
+        }
+        removed => removed?,
+    }
+    Ok(true)
 }

@@ -179,8 +179,8 @@ impl Log {
             &options.config,
             loaded.topic_id,
         ));
-        let key_files = KeyFiles::new(&local, loaded.has_key_files);
         let published = Arc::new(Published::new(&local, &loaded, options));
+        let key_files = KeyFiles::new(&local, loaded.has_key_files, published.version());
         let writer = Arc::new(Writer::new(&local, &published, loaded, options));
         let flusher = Arc::new(Flusher::new(&local, &published, &writer));
         let log = Self {

@@ -34,7 +34,7 @@ const OWNERS: [Owner; 2] = [
             ),
             ("flush", "Flusher FlushGuard", "dir local published writer"),
             ("read_only", "Refresher", "local published writer"),
-            ("key_files", "KeyFiles", "dir local"),
+            ("key_files", "KeyFiles", "dir local published"),
             ("remove", "Remover", "dir local published writer flush"),
         ],
     },

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use klog::TopicKind::{History, Ring, Table};
-use klog::io::sim::OpKind;
+use klog::io::sim::{Fault, OpKind};
 use klog::io::{OpenMode, create_dir_all};
-use klog::store::{KeyRange, Message, SimProcess, StoreOptions, Topic};
+use klog::store::{KeyRange, Message, Setting, SimProcess, StoreOptions, Topic};
 use klog::{
     Access, AppendOptions, BackupOptions, BatchBuilder, CleanOptions, ErrorKind, FileSystem, Log,
     Manager, Offset, Pass, ProducerId, ProducerStamp, Roll, SimFs, TopicPartition, TxnMarker,
@@ -484,4 +484,96 @@ fn the_index_files_of_version_1_are_used() {
         );
     }
     assert_eq!(index_files(&sim), files);
+}
+
+#[test]
+fn a_topic_of_many_partitions_is_scanned_after_all_their_files_gave_way() {
+    let sim = machine(SimFs::new());
+    let process = sim.start_with(limited(16 << 20));
+    let table = declare(process.store(), "t", Table, |options| {
+        options.partitions = Some(48);
+    })
+    .unwrap();
+    fill(&process, &table, 0..2000, "v");
+    assert_eq!(count(&table), 2000);
+    assert!(index_files(&sim).len() >= 48);
+    let ring = process.store().topic("r", Ring).unwrap();
+    for _ in 0..200 {
+        ring.send("", vec![0; 100_000]).unwrap();
+    }
+    assert_eq!(index_files(&sim), []);
+    assert_eq!(all(&table).len(), 2000);
+}
+
+#[test]
+fn the_files_of_a_topic_that_cannot_be_loaded_give_way_beside_foreign_entries() {
+    let sim = indexed();
+    let killed = sim.start();
+    killed.store().named("h").send("k", "v").unwrap();
+    killed.kill();
+    let foreign = [
+        ("/data/h-0/klog-keys/notes/mine".into(), b"kept".to_vec()),
+        ("/data/t-0/klog-keys/mine".into(), b"kept".to_vec()),
+    ];
+    put_files(&sim, &foreign.to_vec());
+    sim.fs.inject(Fault {
+        times: u64::MAX,
+        ..Fault::once(OpKind::Open, "h-0/00000000000000000000.log", libc::EACCES)
+    });
+    let process = sim.start_with(limited(2 << 20));
+    assert!(topic_status(process.store(), "h").error.is_some());
+    let other = process.store().topic("other", History).unwrap();
+    while other.send("", vec![0; 20_000]).is_ok() {}
+    assert_eq!(index_files(&sim), foreign);
+}
+
+#[test]
+fn it_goes_with_the_records_even_if_nobody_looks_up_a_key() {
+    let stopped = indexed();
+    let manager = stopped.manager(Access::Own, &[]);
+    let log = manager.log(&TopicPartition::new("h", 0)).unwrap();
+    manager.delete_records(&log, log.end_offset()).unwrap();
+    manager.close().unwrap();
+    let running = indexed();
+    let process = running.start();
+    declare(process.store(), "h", History, |options| {
+        options.max_age_ms = Setting::Limit(1000);
+    })
+    .unwrap();
+    running.clock.advance(YEAR_MS);
+    process.tick();
+    for sim in [&stopped, &running] {
+        let files = index_files(sim);
+        assert!(!files.is_empty() && files.iter().all(|(path, _)| path.starts_with("/data/t-0")));
+    }
+}
+
+#[test]
+fn long_keys_are_stored_once_and_found() {
+    let sim = machine(SimFs::new());
+    let process = sim.start();
+    let history = process.store().topic("h", History).unwrap();
+    let mut random = crate::support::random::Random::new(3);
+    let mut keys: Vec<_> = [3, 300, 3000, 20_000, 300_000]
+        .repeat(3)
+        .into_iter()
+        .map(|len| random.bytes(len))
+        .collect();
+    keys.extend([vec![0xff; 20_000], vec![0xff; 20_001], vec![0; 20_000]]);
+    let copies = |key: &[u8]| if key.len() < 100_000 { 40 } else { 1 };
+    for key in &keys {
+        history
+            .send_all(vec![Message::new(key.clone(), "v"); copies(key)], NOW)
+            .unwrap();
+    }
+    keys.sort();
+    assert!(crate::keys::keys_of(&all(&history)) == keys);
+    for key in &keys {
+        assert_eq!(events(&history, key.clone()).len(), copies(key));
+    }
+    let bytes: usize = index_files(&sim)
+        .iter()
+        .map(|(_, content)| content.len())
+        .sum();
+    assert!(bytes < 2_000_000, "{bytes}");
 }

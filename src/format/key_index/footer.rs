@@ -45,7 +45,7 @@ pub(crate) struct SegmentSize {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Section {
-    /// The sort key of its last entry.
+    /// At least the sort key of its last entry, and below that of the next section's first.
     pub(crate) last: Vec<u8>,
     pub(crate) entries: u64,
     /// Positions in the content of the file. The filter follows the table, and the next section follows the filter.

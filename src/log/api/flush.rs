@@ -159,6 +159,9 @@ impl Log {
             return Ok(());
         }
         let resumed = self.resume();
+        if self.key_files.is_outdated(self.version()) {
+            self.key_files.discard();
+        }
         self.flusher.close().map_err(|e| resumed.err().unwrap_or(e))
     }
 

@@ -29,7 +29,7 @@ use crate::format::key_index;
 use crate::format::names::QUARANTINE_DIR;
 use crate::format::offset_commit::OFFSETS_TOPIC;
 use crate::io::{Budget, Rank, Request, Usage, Waiters};
-use crate::log::{Log, Need};
+use crate::log::{Log, Need, key_files};
 use crate::types::TopicPartition;
 
 use memory::Memory;
@@ -200,13 +200,26 @@ impl Reclaim {
         if matches!(call.shortage, Shortage::OwnLimit(_)) {
             return;
         }
+        let mut has_removed = false;
         for log in self.registry.logs() {
             if log.key_files().is_present() && call.covers(&log) && !call.is_met() {
-                call.has_acted |= log.key_files().give_way();
-                log.dir_health()
-                    .space()
-                    .forget_missing(self.context.fs(), key_index::DIR);
+                has_removed |= log.key_files().discard();
+                call.has_acted |= has_removed;
             }
+        }
+        if call.is_met() {
+            return;
+        }
+        let fs = self.context.fs();
+        let failed = self.registry.read_failed().clone();
+        for log in failed {
+            if call.dir().is_none_or(|dir| log.dir.starts_with(dir.path())) {
+                call.has_acted |= key_files::remove_all(fs, &log.dir).unwrap_or(false);
+            }
+        }
+        // Somebody else may have deleted some.
+        if let Some(dir) = call.dir().filter(|_| has_removed) {
+            dir.health().space().forget_missing(fs, key_index::DIR);
         }
     }
 

@@ -58,7 +58,7 @@ impl Topic {
     /// # let temporary = tempfile::tempdir().unwrap();
     /// let users = Store::open(temporary.path())?.topic("users", TopicKind::Table)?;
     /// for key in ["uk/bob", "fr/eve", "uk/ada"] {
-    ///     users.send(key, "…")?;
+    ///     users.send(key, "active")?;
     /// }
     /// let british = users.scan(&KeyRange::prefix("uk/"), 100, &Patience::ENDLESS)?;
     /// assert_eq!(british.len(), 2);
