@@ -1,9 +1,10 @@
 //! A stock broker and its consumers on the files of a store.
 
-use klog::Store;
+use klog::store::Message;
+use klog::{Offset, Patience, Store, TopicKind};
 
 use crate::broker::place;
-use crate::support::broker::{Broker, Wants};
+use crate::support::broker::{Broker, Seen, Wants};
 use crate::support::child::{self, Worker};
 use crate::support::command::{klog, recover};
 use crate::support::{jobs, tree};
@@ -76,4 +77,47 @@ fn a_stock_consumer_resumes_the_work_of_a_killed_store() {
     let stuck = compacted.iter().filter(|record| record.value == "stuck");
     assert!(stuck.count() == 2 && compacted.len() < 100);
     broker.stop();
+}
+
+#[test]
+fn a_broker_ignores_a_key_index_and_lookups_see_what_it_has_written() {
+    let endless = &Patience::ENDLESS;
+    let (_root, dir) = place();
+    let source = tree::scratch();
+    let store = Store::open(source.path()).unwrap();
+    let history = store.topic("events", TopicKind::History).unwrap();
+    let records = (0..5000).map(|number| Message::new(format!("k{}", number % 100), "klog"));
+    history.send_all(records.collect(), endless).unwrap();
+    history.get("k1", endless).unwrap();
+    store.close().unwrap();
+
+    let mut broker = Broker::start(&dir);
+    broker.create("events", 1, &[]);
+    broker.stop();
+    let [from, to] = [source.path(), &dir].map(|path| path.to_str().unwrap());
+    let run = klog(["adopt", from, to, "events-0"]);
+    assert_eq!(run.code, 0, "{run:?}");
+    let index = dir.join("events-0/klog-keys");
+    std::fs::create_dir(&index).unwrap();
+    tree::copy(&source.path().join("events-0/klog-keys"), &index);
+    let files = tree::content(&index);
+    assert!(!files.is_empty());
+
+    let mut broker = Broker::start(&dir);
+    assert_eq!(broker.remarks_at_start(), [""; 0]);
+    broker.produce("events-0", "lz4", "idempotent", 0, 50);
+    let mut expected = broker.consume("events-0", Wants::Committed);
+    expected.retain(|record| record.key == "k1");
+    assert!(expected.len() > 50);
+    broker.stop();
+
+    let history = Store::open(&dir).unwrap().named("events");
+    let read = history.read_key("k1", Offset::ZERO, 999, endless).unwrap();
+    let seen = read.into_iter().map(|record| Seen {
+        offset: record.offset.0,
+        key: "k1".to_owned(),
+        value: String::from_utf8(record.message.value.unwrap()).unwrap(),
+    });
+    assert_eq!(seen.collect::<Vec<_>>(), expected);
+    assert_eq!(tree::content(&index), files);
 }
