@@ -7,11 +7,12 @@
  */
 #include "store.h"
 
+#include <ftw.h>
 #include <malloc.h>
 #include <signal.h>
 #include <stdatomic.h>
 
-enum { ROUNDS = 7, BATCH = 100, VALUE_BYTES = 100, GROUP_BYTES = 17, PREFIX_KEYS = 100, ENTITY_EVENTS = 20 };
+enum { ROUNDS = 7, SHORT_ROUNDS = 21, BATCH = 100, VALUE_BYTES = 100, GROUP_BYTES = 17, PREFIX_KEYS = 100, ENTITY_EVENTS = 20 };
 enum { GETS = 20000, LISTS = 500, SENDS_BEFORE_KILL = 30000, BULK_SENDS = 200000, SINGLE_SENDS = 2000 };
 
 /* The milliseconds of a first get, and of the open before it. */
@@ -20,7 +21,7 @@ typedef struct {
 } start_cost;
 
 typedef struct {
-    start_cost restart[ROUNDS], kill[ROUNDS];
+    start_cost restart[SHORT_ROUNDS], kill[SHORT_ROUNDS];
 } start_costs;
 
 /* The size that is being measured. */
@@ -116,6 +117,35 @@ static void settle(void) {
     } while (clock_ns(CLOCK_PROCESS_CPUTIME_ID) - before > 1e8);
 }
 
+/* Also waits for the compactions that start after the cleaner's pause of 15 seconds. Its map is not part of the index. */
+static void await_cleaner(void) {
+    double before = 0;
+    do {
+        settle();
+        before = clock_ns(CLOCK_PROCESS_CPUTIME_ID);
+        sleep(16);
+    } while (clock_ns(CLOCK_PROCESS_CPUTIME_ID) - before > 1e9);
+}
+
+static int read_file(const char *path, const struct stat *found, int kind) {
+    static char buffer[1 << 20];
+    FILE *file = kind == FTW_F && S_ISREG(found->st_mode) ? fopen(path, "rb") : NULL;
+    while (file != NULL && fread(buffer, 1, sizeof buffer, file) > 0) {
+    }
+    return file != NULL ? fclose(file) : 0;
+}
+
+/* Reads the files below a path into the page cache, from which some systems evict idle pages. It uses another process,
+ * because closing a file would release this one's locks on it. */
+static void warm(const char *path) {
+    const pid_t child = fork();
+    require(child >= 0, "fork", "it has failed");
+    if (child == 0) {
+        _exit(ftw(path, read_file, 16));
+    }
+    waitpid(child, NULL, 0);
+}
+
 static void get(const char *topic, const char *key) {
     klog_message found;
     OK(klog_store_get(store, topic, KLOG_NTS, key, KEY_BYTES, NULL, &found, &err));
@@ -172,6 +202,7 @@ static void measure_lookups(void) {
     double own = 0;
     double other = 0;
     for (int round = 0; round < ROUNDS; round++) {
+        warm(root);
         MEASURE(own, GETS, table_key(key, random() % records), get("t", key));
         MEASURE(other, GETS, table_key(key, random() % records), select_rows(by_key, key, KEY_BYTES, 1));
         add_round(row_name("get, ns"), 1.5, own, other);
@@ -188,7 +219,7 @@ static void measure_lookups(void) {
 static void measure_sends(const char *what, long count, int batch) {
     double own = 0;
     double other = 0;
-    for (int round = 0; round < ROUNDS; round++) {
+    for (int round = 0; round < SHORT_ROUNDS; round++) {
         MEASURE(other, 1, send_range("plain", other_entity_key, round * count, count, batch));
         MEASURE(own, 1, send_range("h", other_entity_key, round * count, count, batch));
         add_round(row_name(what), 0.9, own / (double)count, other / (double)count);
@@ -227,12 +258,14 @@ static start_costs measure_size(void) {
     declare("t", KLOG_TOPIC_TABLE);
     declare("h", KLOG_TOPIC_HISTORY);
     declare("plain", KLOG_TOPIC_HISTORY);
+    pthread_t watcher = start_watching();
     send_range("t", table_key, 0, records, BATCH);
-    settle();
-    /* This compacts the table. The cleaner's map is not part of the index, so the heap is watched only afterwards. */
+    await_cleaner();
+    add_round(row_name("most heap while the table is compacted, MB"), 0, stop_watching(watcher), 0);
     close_store();
     open_store();
-    const pthread_t watcher = start_watching();
+    await_cleaner();
+    watcher = start_watching();
     send_range("h", entity_key, 0, records, BATCH);
     entity_key(key, 0);
     double build = 0;
@@ -249,7 +282,10 @@ static start_costs measure_size(void) {
     settle();
     end();
     start_costs costs;
-    for (int round = 0; round < ROUNDS; round++) {
+    char table_dir[sizeof dir + 4];
+    snprintf(table_dir, sizeof table_dir, "%s/t-0", dir);
+    for (int round = 0; round < SHORT_ROUNDS; round++) {
+        warm(table_dir);
         costs.restart[round] = measure_start();
         close_store();
         send_and_die(round);
@@ -267,7 +303,7 @@ int main(int argc, char **argv) {
     const start_costs small = measure_size();
     records *= 10;
     const start_costs large = measure_size();
-    for (int round = 0; round < ROUNDS; round++) {
+    for (int round = 0; round < SHORT_ROUNDS; round++) {
         add_round("first get after a restart / at a tenth, ms", 0.5, large.restart[round].get, small.restart[round].get);
         add_round("first get after a kill / at a tenth, ms", 0.5, large.kill[round].get, small.kill[round].get);
         add_round("the open before it, after a restart / at a tenth, ms", 0, large.restart[round].open, small.restart[round].open);
