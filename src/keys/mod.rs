@@ -282,13 +282,15 @@ impl KeyIndex {
         })
     }
 
-    /// Returns the first records of a key from the offset `lowest` on, and the offset of its latest one at the same moment.
+    /// Returns the first records of a key from the offset `lowest` on. For a condition it also returns the offset of its
+    /// latest one at the same moment, which takes another search.
     pub(crate) fn read_key<T: Found>(
         &self,
         key: &[u8],
         lowest: Offset,
         size: PageSize,
         visible: Visible<'_>,
+        is_condition: bool,
     ) -> Result<(Page<T>, Option<Offset>)> {
         if !has_all_records(self.log(0)) {
             return Err(Error::invalid_argument(format!(
@@ -319,8 +321,12 @@ impl KeyIndex {
                 }
             }
             let is_last = page.records.len() == hits.len();
-            let latest = snapshot.latest(&stem)?.map(|hit| hit.offset);
-            Ok((page.finish(is_last), latest))
+            let latest = if is_condition {
+                snapshot.latest(&stem)?
+            } else {
+                None
+            };
+            Ok((page.finish(is_last), latest.map(|hit| hit.offset)))
         })
     }
 

@@ -16,7 +16,10 @@ use crate::segment::Segment;
 use crate::types::Offset;
 
 /// The segments that may have records at `offsets`.
-fn holding<'s>(segments: &'s SegmentList, offsets: &Range<Offset>) -> &'s [Arc<Segment>] {
+pub(super) fn holding<'s>(
+    segments: &'s SegmentList,
+    offsets: &Range<Offset>,
+) -> &'s [Arc<Segment>] {
     let all = segments.as_slice();
     let above = all.partition_point(|segment| segment.base_offset() <= offsets.start);
     let end = all.partition_point(|segment| segment.base_offset() < offsets.end);

@@ -64,7 +64,9 @@ impl KeyReader {
 
     /// The first 1 to `limit` records of a key from the offset `start` on, or none if it has none.
     pub fn read_key(&self, key: &[u8], start: Offset, limit: usize) -> Result<Vec<TableRecord>> {
-        let (page, _) = self.0.read_key(key, start, page_of(limit), Visible::ALL)?;
+        let (page, _) = self
+            .0
+            .read_key(key, start, page_of(limit), Visible::ALL, false)?;
         Ok(page.records)
     }
 }

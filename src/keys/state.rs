@@ -165,9 +165,7 @@ pub(super) fn backlog_after(log: &Log, last: Option<&Run>) -> u64 {
     let start = log.start_offset();
     let end = last.map_or(start, |run| run.offsets().end.max(start));
     let segments = log.segments();
-    let all = segments.as_slice();
-    let above = all.partition_point(|segment| segment.base_offset() <= end);
-    let later = &all[above.saturating_sub(1)..];
+    let later = proof::holding(&segments, &(end..Offset::MAX));
     let covered = last
         .and_then(|run| run.footer.proof.segments.last())
         .filter(|size| {

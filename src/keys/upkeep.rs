@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
 
-use super::build::{RUNS_MAX, due_for_merge, end_of};
+use super::build::{Builder, RUNS_MAX, due_for_merge, end_of};
 use super::partition::Partition;
 use super::run::Run;
 use super::state::{Runs, State, backlog_after};
@@ -11,6 +11,7 @@ use super::{Fault, KeyIndex, Outcome};
 use crate::config::TopicKind;
 use crate::error::{ErrorKind, Result};
 use crate::log::{Log, Version};
+use crate::types::Offset;
 
 /// A failure is mostly a lack of space or a corrupt batch. A lookup reports the latter.
 const REST_MS: i64 = 10_000;
@@ -178,6 +179,19 @@ impl Partition {
         Ok(())
     }
 
+    /// Extends the `kept` runs up to `until`, and returns those that are new.
+    fn build_after(
+        &self,
+        kept: &[Arc<Run>],
+        until: Offset,
+        builder: &Builder<'_>,
+    ) -> Outcome<Vec<Arc<Run>>> {
+        let mut runs = kept.to_vec();
+        self.in_one_version(|_| builder.extend(&mut runs, until))?;
+        runs.retain(|run| kept.iter().all(|known| known.id() != run.id()));
+        Ok(runs)
+    }
+
     /// Builds runs for the records that are durable now, one at a time, so that a close or a kill loses little.
     fn clear_backlog(&self, upkeep: &Upkeep<'_>) -> Outcome<()> {
         let builder = self.builder(upkeep.between);
@@ -188,9 +202,7 @@ impl Partition {
             if end >= limit {
                 break;
             }
-            let mut runs = old.to_vec();
-            self.in_one_version(|_| builder.extend(&mut runs, end.saturating_next()))?;
-            runs.retain(|run| old.iter().all(|known| known.id() != run.id()));
+            let runs = self.build_after(&old, end.saturating_next(), &builder)?;
             if runs.is_empty() {
                 return self.inspect(|state| state.stuck_backlog = state.backlog(&self.lane.log));
             }
@@ -228,10 +240,8 @@ impl Partition {
         let Some(first) = choose(&old) else {
             return Ok(());
         };
-        let mut runs = old[..first].to_vec();
         let end = end_of(&old, version.start);
-        self.in_one_version(|_| self.builder(between).extend(&mut runs, end))?;
-        runs.retain(|run| old.iter().all(|known| known.id() != run.id()));
+        let runs = self.build_after(&old[..first], end, &self.builder(between))?;
         if runs.is_empty() {
             // No run can end in what compaction has left, so the tail takes that.
             return self.inspect(|state| {

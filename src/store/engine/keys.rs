@@ -143,7 +143,9 @@ pub(super) fn execute(
             Ok(Reply::Empty)
         }
         KeysRequest::Read(key, start, size) => {
-            let read = |visible: Visible<'_>| index.read_key(key, *start, bounded(size), visible);
+            let read = |visible: Visible<'_>| {
+                index.read_key(key, *start, bounded(size), visible, call.wants_view)
+            };
             let (page, latest): (Page<Delivery>, _) = sight.look(read)?;
             let last = page.records.last();
             let holder = |last: &Delivery| {
