@@ -79,7 +79,7 @@ struct Tail<'a> {
     entries: BTreeMap<u64, Vec<(TopicPartition, Offset, [u64; 2])>>,
 }
 
-fn overtaken() -> Error {
+pub(super) fn overtaken() -> Error {
     Error::new(ErrorKind::Busy, "the journal was recycled meanwhile").as_cut_meanwhile()
 }
 

@@ -6,6 +6,7 @@
 
 mod checkpoints;
 mod compare;
+pub(crate) mod ends;
 mod install;
 mod instant;
 mod kraft;

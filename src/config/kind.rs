@@ -50,7 +50,10 @@ impl TopicKind {
         }
     }
 
-    pub(crate) fn from_name(name: &str) -> Option<Self> {
+    /// The kind with this [`Self::name`].
+    #[doc(hidden)]
+    #[must_use]
+    pub fn from_name(name: &str) -> Option<Self> {
         [Self::Queue, Self::Ring, Self::History, Self::Table]
             .into_iter()
             .find(|kind| kind.name() == name)
@@ -139,6 +142,13 @@ impl LogConfig {
     #[must_use]
     pub fn declared_partitions(&self) -> Option<u32> {
         self.declared.map(|declared| declared.partitions)
+    }
+
+    /// Whether `retention.bytes` makes appends fail, where a broker would delete records.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn refuses_at_limit(&self) -> bool {
+        self.refuses_above.is_some() || self.kind().is_some_and(|kind| kind != TopicKind::Ring)
     }
 
     /// Sizes the segments of a declared topic, where its overrides do not.

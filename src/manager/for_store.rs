@@ -168,6 +168,12 @@ impl Manager {
         self.reclaim.queues().count_records(log, offsets)
     }
 
+    /// Records that any offset of a queue may lack its record, as after compaction.
+    pub(crate) fn note_gaps(&self, log: &Log) -> Result<()> {
+        log.roll_for_upkeep()?;
+        self.dirs.store_cleaner_offset(log, log.end_offset())
+    }
+
     fn begin_upkeep<'a>(&'a self, log: &'a Log) -> Result<Work<'a>> {
         let work = self
             .cleaning

@@ -33,6 +33,7 @@ mod roles;
 mod setup;
 mod simulation;
 mod single_jobs;
+mod snapshots;
 mod subscriptions;
 mod takeover;
 mod topics;

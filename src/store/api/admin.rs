@@ -18,7 +18,9 @@ use crate::store::protocol::{Admin, Call, Request};
 use crate::store::{Position, StoreOptions};
 use crate::types::Offset;
 
-pub use crate::store::engine::Requeued;
+pub use crate::store::engine::{
+    Declaration, GroupProgress, LogSnapshot, Requeued, Restore, Snapshot, Unfinished,
+};
 
 /// What a command that wants to change a directory finds there.
 #[derive(Debug)]
@@ -144,6 +146,12 @@ pub fn dead_letter_source(name: &str) -> Option<(&str, &str)> {
 
 /// The topic that holds a store's scheduled sends.
 pub const TIMERS_TOPIC: &str = crate::format::timer::TOPIC;
+
+/// The topic that gets the send of the timer with this key.
+#[must_use]
+pub fn timer_topic(key: &[u8]) -> Option<&str> {
+    crate::format::timer::parse_key(key).map(|(topic, _)| topic)
+}
 
 /// Erases from the log of [`TIMERS_TOPIC`] the sends of `key` to these topics, pending or not.
 pub fn erase_timers(

@@ -109,11 +109,33 @@ pub(super) fn declare(
     }
     let set = changes(parts, name, declared, options, known.as_deref())?;
     let topic = create(parts, name, declared, &set)?;
+    if stored.is_none() {
+        adopt_dead_letters(parts, &topic)?;
+    }
     parts.upkeep.space_changed();
     options
         .groups
         .iter()
         .try_for_each(|group| ensure_group(parts, session, &topic, group, Start::Earliest))
+}
+
+/// Gives their kind to the dead-letter queues that were copied together with a topic. The application cannot declare them.
+fn adopt_dead_letters(parts: &Parts, topic: &Topic) -> Result<()> {
+    for name in parts.catalog.names() {
+        if let Some((_, group)) = source_of(&name).filter(|(source, _)| *source == topic.name)
+            && parts
+                .catalog
+                .logs_of(&name)
+                .is_ok_and(|logs| logs.len() == 1)
+            && parts
+                .manager
+                .committed_offset(&topic.logs[0], group)?
+                .is_some()
+        {
+            ensure_dead_letters(parts, topic, group)?;
+        }
+    }
+    Ok(())
 }
 
 /// Checks the options, and returns the overrides to set.
@@ -238,6 +260,13 @@ fn create(parts: &Parts, name: &str, declared: Declared, set: &ConfigSet) -> Res
                 .try_for_each(|log| log.flush())
         };
         create().inspect_err(|_| drop(before.is_empty().then(|| catalog.delete(name))))?;
+        // A copy of a cluster's topic lacks the offsets of its transaction markers, which must not count as jobs.
+        let is_copy = |log: &&Arc<Log>| log.topic_id().is_some() && log.size_bytes() > 0;
+        for log in before.iter().filter(is_copy) {
+            if declared.kind == TopicKind::Queue {
+                manager.note_gaps(log)?;
+            }
+        }
     }
     manager.declare_topic(name, declared, &overrides)?;
     catalog.topic(name)

@@ -173,7 +173,7 @@ impl Scope<'_> {
 }
 
 /// Takes the notes of the first partition.
-fn marks_in(noted: &Noted) -> Marks {
+pub(super) fn marks_in(noted: &Noted) -> Marks {
     let note = noted.notes.get(&MARKS);
     note.and_then(|note| Marks::parse(note)).unwrap_or_default()
 }

@@ -116,6 +116,9 @@ impl Engine {
         limit: Setting,
         warnings: &Arc<Warnings>,
     ) -> Result<Arc<Self>> {
+        if !options.read_only {
+            super::restore::check_finished(&*host.fs, &host.dir)?;
+        }
         let manager = Arc::new(Manager::open(ManagerOptions {
             access: if options.read_only {
                 Access::ReadOnly

@@ -257,6 +257,18 @@ impl Lane {
         slot
     }
 
+    /// As [`Self::push`], for a job in any phase. A failed one has had an attempt, which tells it from a letter.
+    pub(in crate::store) fn push_in(&mut self, offset: Offset, phase: Phase) {
+        let slot = self.push(offset);
+        let job = Job {
+            offset,
+            attempts: (phase == Phase::Failed).into(),
+            is_suspect: false,
+            phase,
+        };
+        self.set(slot, job);
+    }
+
     /// Adds at `offset` the job that `source` has at `from`, with its last error. Returns false if it has none there.
     pub(in crate::store) fn push_copy(
         &mut self,

@@ -11,6 +11,7 @@ mod keys;
 mod model;
 mod operator;
 mod situations;
+mod snapshots;
 mod syncs;
 mod timers;
 mod world;
@@ -386,6 +387,7 @@ fn every_rule_of_the_store_holds() {
         .flat_map(|fault| ["send", "transfer", "take"].map(|call| format!("{fault} in {call}")));
     let others = [
         "refusal",
+        "snapshot",
         "idle worker",
         "outage that fills the store",
         "listed dead job without a letter",

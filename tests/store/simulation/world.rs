@@ -376,6 +376,7 @@ impl World {
         }
         let key = model.table.len() % self.shape.keys;
         self.check_keys(&store, key as u8).unwrap();
+        self.check_snapshot(&manager);
     }
 
     /// Receives in order. Returns how many records came.

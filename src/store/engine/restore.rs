@@ -1,0 +1,138 @@
+//! Turns the logs that `klog pull` has copied into a store.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use super::group::marks_in;
+use super::snapshot::{Declaration, GroupProgress, Unfinished};
+use super::views::identity;
+use crate::config::{ConfigSet, Declared, TopicKind};
+use crate::error::{Error, ErrorKind, Result};
+use crate::format::group_notes::{MARKS, Marks, Phase};
+use crate::format::incomplete::{FILE, Incomplete};
+use crate::io::{FileSystem, remove_file_if_exists, replace_file};
+use crate::log::Log;
+use crate::manager::{Manager, read_incomplete};
+use crate::store::state::Lane;
+
+/// Its entry in `klog.incomplete`.
+const ENTRY: &str = "the store that klog pull restores";
+
+/// Declares copied logs and their groups, between [`Self::begin`] and [`Self::finish`].
+#[derive(Debug)]
+pub struct Restore<'a> {
+    manager: &'a Manager,
+}
+
+fn change_marker(
+    fs: &dyn FileSystem,
+    dir: &Path,
+    change: impl FnOnce(&mut Incomplete),
+) -> Result<()> {
+    let mut marker = read_incomplete(fs, dir)?;
+    change(&mut marker);
+    let path = dir.join(FILE);
+    if marker.is_empty() {
+        remove_file_if_exists(fs, &path)?;
+    } else {
+        replace_file(fs, &path, &marker.write())?;
+    }
+    fs.sync_dir(dir)
+}
+
+/// Fails if a restore into `dir` has not finished. Its groups would start from the beginning.
+pub(super) fn check_finished(fs: &dyn FileSystem, dir: &Path) -> Result<()> {
+    if !Restore::is_unfinished(fs, dir)? {
+        return Ok(());
+    }
+    let text = format!(
+        "`klog pull` has not finished restoring the store {}; run it again",
+        dir.display()
+    );
+    Err(Error::new(ErrorKind::CorruptState, text))
+}
+
+impl<'a> Restore<'a> {
+    /// Whether a restore into `dir` is running or was interrupted.
+    pub fn is_unfinished(fs: &dyn FileSystem, dir: &Path) -> Result<bool> {
+        Ok(read_incomplete(fs, dir)?.names().any(|name| name == ENTRY))
+    }
+
+    /// Keeps applications from opening the store until [`Self::finish`], also after a crash. The caller owns `dir`.
+    pub fn begin(fs: &dyn FileSystem, dir: &Path) -> Result<()> {
+        change_marker(fs, dir, |marker| marker.add(ENTRY, 0))
+    }
+
+    /// For the logs of `manager`.
+    #[must_use]
+    pub fn new(manager: &'a Manager) -> Self {
+        Self { manager }
+    }
+
+    /// Declares the topic whose partitions are `logs`, and compacts it if it is a table.
+    pub fn declare(&self, logs: &[Arc<Log>], declaration: &Declaration) -> Result<()> {
+        let Some(topic) = logs.first().map(|log| &*log.partition().topic) else {
+            return Ok(());
+        };
+        let mut set = ConfigSet::topic();
+        for (key, value) in &declaration.config {
+            set.set(key, value)?;
+        }
+        let overrides = set.topic_overrides()?;
+        let Some(kind) = declaration.kind else {
+            return self.manager.alter_topic_config(topic, &overrides, &[]);
+        };
+        logs.iter().try_for_each(|log| log.flush())?;
+        let declared = Declared {
+            kind,
+            partitions: logs.len().try_into().unwrap_or(u32::MAX),
+        };
+        self.manager.declare_topic(topic, declared, &overrides)?;
+        self.manager.set_store_groups(topic, &declaration.groups)?;
+        for log in logs.iter().filter(|log| log.size_bytes() > 0) {
+            match kind {
+                // The cluster may still have far more old values than the limit allows.
+                TopicKind::Table => self.manager.compact_fully(log)?,
+                TopicKind::Queue => self.manager.note_gaps(log)?,
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+
+    /// Replaces the progress of a group. Its jobs have no attempts.
+    pub fn set_group(&self, log: &Log, progress: &GroupProgress) -> Result<()> {
+        let noted = self.manager.noted(log, &progress.group)?;
+        let mut lane = Lane::new(progress.first_unfinished(), &noted.notes);
+        for &(offset, why) in &progress.unfinished {
+            let phase = match why {
+                Unfinished::Due => Phase::Waiting,
+                Unfinished::Dead => Phase::Failed,
+                Unfinished::Letter => Phase::Letter,
+            };
+            lane.push_in(offset, phase);
+        }
+        let requeued = Some(progress.requeued).filter(|end| *end > progress.next);
+        lane.advance(progress.next, requeued.unwrap_or_default());
+        let (_, mut notes) = lane.changes(&[], &*identity(log)?);
+        if marks_in(&noted).is_paused != progress.is_paused {
+            let marks = Marks {
+                is_paused: progress.is_paused,
+                renaming: None,
+            };
+            notes.push((MARKS, marks.write()));
+        }
+        let position = Some(lane.first_unfinished());
+        self.manager
+            .commit_noted(log, &progress.group, position, &notes)
+            .map(drop)
+    }
+
+    /// Stores the size limit, and lets applications in.
+    pub fn finish(self, fs: &dyn FileSystem, dir: &Path, max_bytes: Option<u64>) -> Result<()> {
+        self.manager.flush_all()?;
+        self.manager.checkpoint()?;
+        self.manager.store_limit(dir, max_bytes)?;
+        change_marker(fs, dir, |marker| marker.remove(ENTRY))
+    }
+}
