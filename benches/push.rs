@@ -76,6 +76,42 @@ fn kafka_rate(home: &Home, cluster: &Cluster, records: u32) -> f64 {
         .unwrap()
 }
 
+struct Compared {
+    /// The median.
+    ratio: f64,
+    peak_kib: u64,
+}
+
+/// Runs both in turn. The `arguments` end in the name of a source, which gets a number.
+fn compare(home: &Home, cluster: &Cluster, records: u32, arguments: &str) -> Compared {
+    let mut ratios = Vec::new();
+    let mut peak_kib = 0;
+    for turn in 0..3 {
+        let began = Instant::now();
+        let pusher = push(home, cluster, &format!("{arguments}{turn}"));
+        peak_kib = peak_kib.max(watch(pusher, Duration::MAX));
+        let ours = f64::from(records) / began.elapsed().as_secs_f64();
+        let theirs = kafka_rate(home, cluster, records);
+        println!(
+            "klog push {arguments}: {ours:.0} records/s, kafka-producer-perf-test {theirs:.0}"
+        );
+        ratios.push(ours / theirs);
+    }
+    ratios.sort_by(f64::total_cmp);
+    Compared {
+        ratio: ratios[1],
+        peak_kib,
+    }
+}
+
+/// Makes the log `t` a history with a group, so that `--groups` sends states.
+fn make_store(home: &Home) {
+    let store = klog::Store::open(&home.dir).unwrap();
+    let history = store.topic("t", klog::TopicKind::History).unwrap();
+    drop(history.subscribe("reader").unwrap());
+    store.close().unwrap();
+}
+
 fn main() {
     let records: u32 =
         std::env::var("KLOG_RECORDS").map_or(5_000_000, |count| count.parse().unwrap());
@@ -112,28 +148,28 @@ fn main() {
         push(&home, &cluster, "tenth --rename tenth=t --create"),
         Duration::MAX,
     );
-    let (mut ratios, mut peak) = (Vec::new(), 0);
-    for turn in 0..3 {
-        let began = Instant::now();
-        peak = peak.max(watch(
-            push(&home, &cluster, &format!("t --source turn{turn}")),
-            Duration::MAX,
-        ));
-        let ours = f64::from(records) / began.elapsed().as_secs_f64();
-        let theirs = kafka_rate(&home, &cluster, records);
-        println!("klog push {ours:.0} records/s, kafka-producer-perf-test {theirs:.0}");
-        ratios.push(ours / theirs);
-    }
-    ratios.sort_by(f64::total_cmp);
+    let plain = compare(&home, &cluster, records, "t --source plain");
+    make_store(&home);
+    let with_states = compare(&home, &cluster, records, "t --groups --source store");
 
     let midway = cluster.stored_bytes("t-0") + u64::from(records) * 20;
-    let follower = push(&home, &cluster, "t --source outage --follow --timeout 5s");
+    let follower = push(
+        &home,
+        &cluster,
+        "t --groups --source outage --follow --timeout 5s",
+    );
     wait_until(|| cluster.stored_bytes("t-0") > midway);
     cluster.kill(0);
     let outage_peak = watch(follower, Duration::from_secs(30));
-    println!("median ratio {:.2} (target {RATIO_MIN})", ratios[1]);
     println!(
-        "peak KiB: {small_peak}, with ten times the backlog {peak}, in an outage {outage_peak} (limit {PEAK_KIB_MAX})"
+        "median ratio {:.2}, for a store with --groups {:.2} (target {RATIO_MIN})",
+        plain.ratio, with_states.ratio
     );
-    assert!(ratios[1] >= RATIO_MIN && peak.max(outage_peak) < PEAK_KIB_MAX);
+    println!(
+        "peak KiB: {small_peak}, with ten times the backlog {}, for a store {}, in an outage {outage_peak} (limit {PEAK_KIB_MAX})",
+        plain.peak_kib, with_states.peak_kib
+    );
+    for result in [plain, with_states] {
+        assert!(result.ratio >= RATIO_MIN && result.peak_kib.max(outage_peak) < PEAK_KIB_MAX);
+    }
 }

@@ -186,6 +186,14 @@ impl Site {
         );
     }
 
+    /// Returns standard error of a command that succeeds.
+    #[track_caller]
+    pub(crate) fn said(&self, line: &str) -> String {
+        let output = self.command(line).output().unwrap();
+        assert!(output.status.success(), "{line}: {output:?}");
+        String::from_utf8(output.stderr).unwrap()
+    }
+
     pub(crate) fn succeeds(&self, line: &str) -> bool {
         self.command(line).output().unwrap().status.success()
     }

@@ -97,6 +97,8 @@ fn a_broker_ignores_a_key_index_and_lookups_see_what_it_has_written() {
     let [from, to] = [source.path(), &dir].map(|path| path.to_str().unwrap());
     let run = klog(["adopt", from, to, "events-0"]);
     assert_eq!(run.code, 0, "{run:?}");
+    let warning = "events is a history, but Kafka's topic events deletes records after 7";
+    assert!(run.stderr.contains(warning), "{run:?}");
     let index = dir.join("events-0/klog-keys");
     std::fs::create_dir(&index).unwrap();
     tree::copy(&source.path().join("events-0/klog-keys"), &index);

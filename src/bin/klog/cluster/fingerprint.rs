@@ -88,6 +88,18 @@ pub(crate) fn in_range(
         .take_while(move |found| !found.as_ref().is_ok_and(|found| found.offset >= range.end))
 }
 
+pub(crate) fn last_record(log: &Arc<Log>) -> Result<Option<Fingerprint>> {
+    let (mut end, mut step) = (log.end_offset(), 16_i64);
+    while end > log.start_offset() {
+        let from = Offset(end.0.saturating_sub(step));
+        if let Some(last) = in_range(log, from..end).try_fold(None, |_, found| found.map(Some))? {
+            return Ok(Some(last));
+        }
+        (end, step) = (from, step.saturating_mul(2));
+    }
+    Ok(None)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

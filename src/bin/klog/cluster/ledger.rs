@@ -1,9 +1,11 @@
 //! The progress topic: how far each source was pushed, and which pusher may continue.
 //!
 //! It is compacted, so progress never expires. Values are JSON with a `version`. The key `SOURCE` holds the claim of
-//! the latest pusher, and `SOURCE LOG TARGET` holds a [`Progress`]. Other records are ignored.
+//! the latest pusher, and `SOURCE LOG TARGET` holds a [`Progress`]. Keys that start with `SOURCE store` hold the
+//! [state](super::state) of a store. Other records are ignored.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::time::Duration;
 
 use klog::error::{Error, ErrorKind, Result};
@@ -16,37 +18,129 @@ use crate::cluster::client::{Client, Event, POLL};
 use crate::cluster::fault::{Fault, Outcome, Stopwatch};
 use crate::cluster::fingerprint::Fingerprint;
 use crate::cluster::new_topic;
+use crate::cluster::state::{self, Parts};
 use crate::output::terminal::warn_once;
 
 const VERSION: i64 = 1;
 /// How long the open transaction of a killed pusher can hide later records: its timeout and the broker's check interval.
-const BLOCKED_MAX: Duration = Duration::from_secs(75);
+pub(crate) const BLOCKED_MAX: Duration = Duration::from_secs(75);
 /// With small segments, a progress topic holds fewer obsolete records than this.
 const OBSOLETE_MAX: usize = 50_000;
 
 /// How far one log was pushed to one topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Progress {
-    pub(super) log_id: Option<String>,
+pub(crate) struct Progress {
+    pub(crate) log_id: Option<String>,
     /// Every committed record before this offset was sent.
-    pub(super) next: Offset,
+    pub(crate) next: Offset,
     /// The last of them.
-    pub(super) last: Option<Fingerprint>,
+    pub(crate) last: Option<Fingerprint>,
     /// The leader epoch of that record.
-    pub(super) epoch: Option<i32>,
+    pub(crate) epoch: Option<i32>,
     /// The writer of the offset before `next`.
-    pub(super) writer: Option<Uuid>,
+    pub(crate) writer: Option<Uuid>,
     /// The offset after the last record in the cluster.
-    pub(super) target_next: i64,
+    pub(crate) target_next: i64,
     /// The id of the cluster's topic.
-    pub(super) target_id: Option<Uuid>,
+    pub(crate) target_id: Option<Uuid>,
     /// When the log last had no unsent record, or else when its first push began.
-    pub(super) complete_at: Option<TimestampMs>,
+    pub(crate) complete_at: Option<TimestampMs>,
+    /// Present once the log was pushed with the states of its store.
+    pub(crate) lineage: Option<Lineage>,
+}
+
+/// Which of the cluster's records belong to a store's log. Unlike a state, this is stored with each transaction.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Lineage {
+    /// Random. It changes whenever a local offset may come to mean another record.
+    pub(crate) id: String,
+    /// The earlier records are not from this log.
+    pub(crate) floor: i64,
+    /// How many records were sent since then, if that is known.
+    pub(crate) records: Option<u64>,
+    /// The records that were sent after a state, and that a restore of that state has undone.
+    pub(crate) undone: Vec<Range<i64>>,
+    /// Below this offset, a restore has given the local records the cluster's offsets.
+    pub(crate) restored_below: Offset,
+    /// Whether the cluster has records that the log has lost, or lacks some that were skipped.
+    pub(crate) has_diverged: bool,
+    /// Whether the pusher of the latest records was also sending states.
+    pub(crate) has_states: bool,
+}
+
+impl Lineage {
+    /// For a log whose first record will be sent to `floor` or beyond.
+    pub(crate) fn starting_at(floor: i64) -> Result<Self> {
+        Ok(Self {
+            floor,
+            records: Some(0),
+            ..Self::default().renewed()?
+        })
+    }
+
+    /// The same records, under other local offsets.
+    pub(crate) fn renewed(self) -> Result<Self> {
+        Ok(Self {
+            id: Uuid::random()?.to_string(),
+            restored_below: Offset::ZERO,
+            ..self
+        })
+    }
+
+    fn encode(&self) -> Value {
+        json!({
+            "id": self.id,
+            "floor": self.floor,
+            "records": self.records,
+            "undone": state::encode_ranges(&self.undone),
+            "restored_below": self.restored_below.0,
+            "diverged": self.has_diverged,
+            "states": self.has_states,
+        })
+    }
+
+    fn decode(value: &Value) -> Option<Self> {
+        Some(Self {
+            id: value["id"].as_str()?.to_owned(),
+            floor: value["floor"].as_i64()?,
+            records: value["records"].as_u64(),
+            undone: state::decode_ranges(&value["undone"])?,
+            restored_below: Offset(value["restored_below"].as_i64()?),
+            has_diverged: value["diverged"].as_bool()?,
+            has_states: value["states"].as_bool()?,
+        })
+    }
+}
+
+/// The key of a [`Progress`].
+pub(crate) fn progress_key(source: &str, log: impl std::fmt::Display, target: &str) -> String {
+    format!("{source} {log} {target}")
 }
 
 impl Progress {
+    /// That of a log of which nothing was sent.
+    pub(crate) fn new(log_id: Option<String>, next: Offset) -> Self {
+        Self {
+            log_id,
+            next,
+            last: None,
+            epoch: None,
+            writer: None,
+            target_next: 0,
+            target_id: None,
+            complete_at: None,
+            lineage: None,
+        }
+    }
+
+    /// The cluster's offsets that may have records of the log.
+    pub(crate) fn target_range(&self) -> Range<i64> {
+        let floor = self.lineage.as_ref().map_or(0, |lineage| lineage.floor);
+        floor..self.target_next.max(floor)
+    }
+
     /// `place` is the host and path of the source.
-    pub(super) fn encode(&self, place: &str) -> String {
+    pub(crate) fn encode(&self, place: &str) -> String {
         let last = self.last.map(
             |last| json!({"offset": last.offset.0, "timestamp": last.timestamp, "hash": last.hash}),
         );
@@ -61,6 +155,9 @@ impl Progress {
         }
         if let Some(time) = self.complete_at {
             value["complete_at"] = time.0.into();
+        }
+        if let Some(lineage) = &self.lineage {
+            value["lineage"] = lineage.encode();
         }
         value.to_string()
     }
@@ -88,26 +185,27 @@ impl Progress {
                 .ok()?,
             writer: id("writer")?,
             complete_at: value["complete_at"].as_i64().map(TimestampMs),
+            lineage: Lineage::decode(&value["lineage"]),
         };
         Some((progress, value["place"].as_str()?.to_owned()))
     }
 }
 
 /// The latest pusher of a source.
-pub(super) struct Claim {
+pub(crate) struct Claim {
     /// Its place and a random id.
     pusher: String,
     /// Whether it uses no transactions, and has fenced its predecessor that did.
-    pub(super) is_plain: bool,
+    pub(crate) is_plain: bool,
 }
 
 impl Claim {
-    pub(super) fn place(&self) -> &str {
+    pub(crate) fn place(&self) -> &str {
         self.pusher.rsplit_once(' ').map_or("", |(place, _)| place)
     }
 }
 
-pub(super) fn encode_claim(pusher: &str, is_plain: bool) -> String {
+pub(crate) fn encode_claim(pusher: &str, is_plain: bool) -> String {
     let mut value = json!({"version": VERSION, "pusher": pusher});
     if is_plain {
         value["transactional"] = false.into();
@@ -117,27 +215,29 @@ pub(super) fn encode_claim(pusher: &str, is_plain: bool) -> String {
 
 /// Why the latest record of a key is not used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Unreadable {
+pub(crate) enum Unreadable {
     Foreign,
     LaterVersion,
 }
 
 /// The progress of one log, with the parts of its key.
 #[derive(Clone, Copy)]
-pub(super) struct Entry<'a> {
-    pub(super) source: &'a str,
-    pub(super) log: &'a str,
-    pub(super) target: &'a str,
-    pub(super) place: &'a str,
-    pub(super) progress: &'a Progress,
+pub(crate) struct Entry<'a> {
+    pub(crate) source: &'a str,
+    pub(crate) log: &'a str,
+    pub(crate) target: &'a str,
+    pub(crate) place: &'a str,
+    pub(crate) progress: &'a Progress,
 }
 
 /// The latest value of each key.
 #[derive(Default)]
-pub(super) struct Ledger {
+pub(crate) struct Ledger {
     claims: BTreeMap<String, Claim>,
     progress: BTreeMap<String, (Progress, String)>,
     unreadable: BTreeMap<String, Unreadable>,
+    /// By source.
+    states: BTreeMap<String, Parts>,
     /// The sources that have records after another producer's open transaction.
     unconfirmed: BTreeSet<String>,
     records: usize,
@@ -146,7 +246,7 @@ pub(super) struct Ledger {
 impl Ledger {
     /// Reads the committed records with `reader`. An open transaction hides the later ones from it, so `client` reads those,
     /// except for the progress in that transaction.
-    pub(super) fn read(
+    pub(crate) fn read(
         client: &Client,
         reader: &Client,
         partition: &TopicPartition,
@@ -177,7 +277,7 @@ impl Ledger {
     }
 
     /// Reads up to the pusher's own claim, which proves that nothing committed before it was missed.
-    pub(super) fn read_to(
+    pub(crate) fn read_to(
         client: &Client,
         partition: &TopicPartition,
         claim_offset: i64,
@@ -198,7 +298,7 @@ impl Ledger {
         )))
     }
 
-    pub(super) fn replay(&mut self, record: &BorrowedMessage<'_>) {
+    pub(crate) fn replay(&mut self, record: &BorrowedMessage<'_>) {
         self.records += 1;
         let key = String::from_utf8_lossy(record.key().unwrap_or_default());
         if self.apply(&key, record.payload()) == Err(Unreadable::Foreign) {
@@ -214,6 +314,16 @@ impl Ledger {
     }
 
     fn apply(&mut self, key: &str, value: Option<&[u8]>) -> std::result::Result<(), Unreadable> {
+        if let Some((source, part)) = key.split_once(' ')
+            && part.split(' ').next() == Some(state::HEAD)
+        {
+            let parts = self.states.entry(source.to_owned()).or_default();
+            match value {
+                Some(value) => parts.insert(part.to_owned(), String::from_utf8_lossy(value).into()),
+                None => parts.remove(part),
+            };
+            return Ok(());
+        }
         self.unreadable.remove(key);
         let Some(value) = value else {
             self.claims.remove(key);
@@ -245,22 +355,27 @@ impl Ledger {
     }
 
     /// The latest readable progress of a key, and the place that it was pushed from.
-    pub(super) fn progress(&self, key: &str) -> Option<(&Progress, &str)> {
+    pub(crate) fn progress(&self, key: &str) -> Option<(&Progress, &str)> {
         self.progress
             .get(key)
             .map(|(progress, place)| (progress, &**place))
     }
 
-    pub(super) fn unreadable(&self, key: &str) -> Option<Unreadable> {
+    /// The parts of a source's state.
+    pub(crate) fn state_of(&self, source: &str) -> Parts {
+        self.states.get(source).cloned().unwrap_or_default()
+    }
+
+    pub(crate) fn unreadable(&self, key: &str) -> Option<Unreadable> {
         self.unreadable.get(key).copied()
     }
 
     /// Whether the latest records of `source` may be uncommitted.
-    pub(super) fn is_unconfirmed(&self, source: &str) -> bool {
+    pub(crate) fn is_unconfirmed(&self, source: &str) -> bool {
         self.unconfirmed.contains(source)
     }
 
-    pub(super) fn entries(&self) -> impl Iterator<Item = Entry<'_>> {
+    pub(crate) fn entries(&self) -> impl Iterator<Item = Entry<'_>> {
         self.progress.iter().filter_map(|(key, (progress, place))| {
             let (source, rest) = key.split_once(' ')?;
             let (log, target) = rest.rsplit_once(' ')?;
@@ -275,25 +390,25 @@ impl Ledger {
     }
 
     /// The topics that `source` has pushed to.
-    pub(super) fn targets_of(&self, source: &str) -> BTreeSet<&str> {
+    pub(crate) fn targets_of(&self, source: &str) -> BTreeSet<&str> {
         let own = self.entries().filter(|entry| entry.source == source);
         own.map(|entry| entry.target).collect()
     }
 
     /// The topics to which another source than `source` has sent records.
-    pub(super) fn targets_of_others(&self, source: &str) -> BTreeSet<&str> {
+    pub(crate) fn targets_of_others(&self, source: &str) -> BTreeSet<&str> {
         let others = self
             .entries()
             .filter(|entry| entry.source != source && entry.progress.last.is_some());
         others.map(|entry| entry.target).collect()
     }
 
-    pub(super) fn claim(&self, source: &str) -> Option<&Claim> {
+    pub(crate) fn claim(&self, source: &str) -> Option<&Claim> {
         self.claims.get(source)
     }
 
     /// Fails if another pusher has claimed the source since `pusher` did.
-    pub(super) fn check_claim(&self, source: &str, pusher: &str) -> Result<()> {
+    pub(crate) fn check_claim(&self, source: &str, pusher: &str) -> Result<()> {
         match self.claim(source).filter(|latest| latest.pusher != pusher) {
             Some(Claim { pusher: other, .. }) => Err(Error::new(
                 ErrorKind::ProducerFenced,
@@ -304,8 +419,9 @@ impl Ledger {
     }
 
     /// Warns of a topic that an earlier release or an operator created with large segments.
-    pub(super) fn warn_if_bloated(&self, topic: &str) {
-        if self.records > OBSOLETE_MAX + 4 * (self.progress.len() + self.claims.len()) {
+    pub(crate) fn warn_if_bloated(&self, topic: &str) {
+        let parts: usize = self.states.values().map(Parts::len).sum();
+        if self.records > OBSOLETE_MAX + 4 * (self.progress.len() + self.claims.len() + parts) {
             warn_once(
                 "bloated progress",
                 format_args!(
@@ -326,7 +442,7 @@ mod tests {
     fn version_1_is_read_and_written_and_later_versions_are_refused() {
         let (mut ledger, stored) = (
             Ledger::default(),
-            include_str!("../../../../../tests/data/push-progress-v1.txt"),
+            include_str!("../../../../tests/data/push-progress-v1.txt"),
         );
         for (key, value) in stored.lines().filter_map(|line| line.split_once('\t')) {
             ledger.apply(key, Some(value.as_bytes())).unwrap();
@@ -364,6 +480,9 @@ mod tests {
         let with_time = ledger.progress("shop orders-3 all").unwrap().0;
         assert_eq!(with_time.complete_at, Some(TimestampMs(1_767_000_000_001)));
         assert!(stored.contains(&with_time.encode("host:/data")));
+        let of_store = ledger.progress("shop orders-4 all").unwrap().0;
+        assert_eq!(of_store.target_range(), 7..40);
+        assert!(stored.contains(&of_store.encode("host:/data")));
         let claims = ["shop", "till"].map(|source| ledger.claim(source).unwrap());
         assert_eq!(claims.map(|claim| claim.is_plain), [false, true]);
         assert_eq!(claims[1].place(), "host:/my data");

@@ -21,7 +21,8 @@ const LOCAL: [&str; 5] = ["segment.", "index.", "flush.", "file.", "preallocate"
 /// topic that has none of these overrides.
 pub(crate) fn of_log(log: &Log, defaults: &TopicConfig, follows: bool) -> (Pairs, Pairs) {
     // The log is a broker's, or was pulled from one. Otherwise its limits size a buffer.
-    let is_from_cluster = log.topic_id().is_some();
+    let config = log.config();
+    let is_from_cluster = log.topic_id().is_some() && config.kind().is_none();
     let limit = |value: &str| value.parse::<u64>().unwrap_or(u64::MAX);
     let is_copied = |(key, value): &(&str, String)| {
         let default = defaults
@@ -37,11 +38,26 @@ pub(crate) fn of_log(log: &Log, defaults: &TopicConfig, follows: bool) -> (Pairs
             _ => is_from_cluster || !LOCAL.iter().any(|prefix| key.starts_with(prefix)),
         }
     };
-    let entries = log.config().entries().into_iter();
+    let entries = config.entries().into_iter();
     entries
         .filter(|entry| entry.source == ConfigSource::Topic && is_portable(entry.key))
-        .map(|entry| (entry.key, entry.value))
+        .map(|entry| match entry.key {
+            // Neither this limit nor the cluster's default may delete what the log keeps.
+            "retention.bytes" if config.refuses_at_limit() => (entry.key, "-1".to_owned()),
+            _ => (entry.key, entry.value),
+        })
         .partition(is_copied)
+}
+
+/// The configuration of the topic for a store's timers, which hold records of up to `message_bytes`.
+pub(crate) fn of_timers(message_bytes: u32) -> Pairs {
+    let message_bytes = message_bytes.saturating_add(64 << 10).min(1 << 30);
+    let segment_bytes = message_bytes.max(50 << 20);
+    vec![
+        ("cleanup.policy", "compact".to_owned()),
+        ("max.message.bytes", message_bytes.to_string()),
+        ("segment.bytes", segment_bytes.to_string()),
+    ]
 }
 
 /// The configuration of the progress topic, and one for services that forbid it.

@@ -14,7 +14,7 @@ use crate::options::args::{BrokerArgs, parse_partition};
 use crate::options::config_args;
 use crate::output::warnings::{Topics, Warnings};
 use crate::output::{Exit, output_error, progress, tell_done};
-use crate::read::expiry;
+use crate::read::{expiry, kinds};
 use crate::verb::{Loads, Verb};
 use crate::{memory, select};
 
@@ -27,8 +27,8 @@ Examples:
 /// The broker's partition must be empty. The copy gets the broker's topic id and leader epoch 0. Producer state is
 /// dropped, because the broker assigns the same producer ids to other clients. SRC keeps its log.
 ///
-/// Stop the whole cluster and adopt on every replica. A warning names the other replicas, and any retention limit
-/// that would delete the records.
+/// Stop the whole cluster and adopt on every replica. A warning names the other replicas, any retention limit
+/// that would delete the records, and a configuration that does not fit the kind of a store's topic.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = MANUAL)]
 pub(crate) struct AdoptArgs {
@@ -134,6 +134,20 @@ fn warn(source: &Log, target: &Log, other_replicas: Option<&[i32]>) {
         .ok()
         .flatten();
     let config = |key: &str| Some(target.config().entry(key)?.value);
+    match kinds::compare(source, &partition.topic, config) {
+        Some(difference) if difference.loses_records => eprintln!(
+            "klog: warning: {}. To keep the records:\n  \
+             1. Start every replica with log.initial.task.delay.ms=3600000 and log.cleaner.enable=false.\n  \
+             2. Run: {}\n  \
+             3. Restart them without these settings.",
+            difference.text, difference.remedy
+        ),
+        Some(difference) => eprintln!(
+            "klog: warning: {}. To set a limit, start the cluster and run: {}",
+            difference.text, difference.remedy
+        ),
+        None => {}
+    }
     if let Some(why) = expiry::exceeded(
         config,
         first.map(|record| record.timestamp),

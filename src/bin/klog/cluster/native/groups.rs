@@ -1,4 +1,4 @@
-//! `ListGroups` and `OffsetFetch` for any group. The rdkafka crate would need a client for each group.
+//! `ListGroups`, `OffsetFetch` and `TxnOffsetCommit` for any group. The rdkafka crate would need a client for each group.
 
 use std::ffi::{CStr, CString};
 use std::ptr;
@@ -7,7 +7,7 @@ use std::time::Duration;
 use klog::types::{Offset, TopicPartition};
 use rdkafka::client::Client;
 use rdkafka::error::RDKafkaErrorCode as Code;
-use rdkafka::{ClientContext, bindings as c};
+use rdkafka::{ClientContext, TopicPartitionList, bindings as c};
 
 use super::{Owned, request};
 
@@ -82,4 +82,32 @@ pub(crate) fn group_offsets<C: ClientContext>(
         }
     }
     Ok(offsets)
+}
+
+/// Adds offsets of a group to the open transaction of `producer`.
+pub(crate) fn commit_in_transaction<C: ClientContext>(
+    producer: &Client<C>,
+    group: &CStr,
+    offsets: &TopicPartitionList,
+    timeout: Duration,
+) -> Result<(), Code> {
+    let timeout_ms = timeout.as_millis().try_into().unwrap_or(i32::MAX);
+    // SAFETY: the arguments outlive the calls, and librdkafka copies them. The error is null after a success, and
+    // `rd_kafka_error_code` accepts that.
+    let code = unsafe {
+        let metadata = Owned(
+            c::rd_kafka_consumer_group_metadata_new(group.as_ptr()),
+            c::rd_kafka_consumer_group_metadata_destroy,
+        );
+        let client = producer.native_ptr();
+        let error = Owned(
+            c::rd_kafka_send_offsets_to_transaction(client, offsets.ptr(), metadata.0, timeout_ms),
+            c::rd_kafka_error_destroy,
+        );
+        c::rd_kafka_error_code(error.0)
+    };
+    match code.into() {
+        Code::NoError => Ok(()),
+        code => Err(code),
+    }
 }

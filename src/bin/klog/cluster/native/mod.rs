@@ -11,7 +11,7 @@ use rdkafka::client::Client;
 use rdkafka::error::RDKafkaErrorCode as Code;
 use rdkafka::{ClientContext, bindings as c};
 
-pub(crate) use groups::{group_names, group_offsets};
+pub(crate) use groups::{commit_in_transaction, group_names, group_offsets};
 pub(crate) use headers::headers_of;
 pub(crate) use topics::{Operation, TopicIds, check_allowed, topic_ids};
 

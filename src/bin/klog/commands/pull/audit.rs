@@ -10,10 +10,11 @@ use klog::types::{Offset, TimestampMs, TopicPartition};
 use rdkafka::message::Message;
 use siphasher::sip128::SipHasher13;
 
-use super::local_copy::{LocalCopy, last_record};
+use super::local_copy::LocalCopy;
 use crate::cluster::client::Client;
 use crate::cluster::fault::Outcome;
 use crate::cluster::fingerprint::committed_cursor;
+use crate::cluster::fingerprint::last_record;
 use crate::cluster::settings::Settings;
 use crate::cluster::tombstones::may_have_expired;
 use crate::output::units;

@@ -15,7 +15,7 @@ use klog::types::{LeaderEpoch, Offset, TimestampMs};
 use rdkafka::message::{BorrowedMessage, Message, Timestamp};
 
 use super::args::PullArgs;
-use crate::cluster::fingerprint::{Fingerprint, in_range};
+use crate::cluster::fingerprint::{Fingerprint, last_record};
 use crate::cluster::native::headers_of;
 
 const BATCH_BYTES: u32 = 64 << 10;
@@ -213,16 +213,4 @@ pub(super) fn diverged(log: &Log, why: &str) -> Error {
         log.partition()
     );
     Error::new(ErrorKind::LogEndMismatch, text)
-}
-
-pub(super) fn last_record(log: &Arc<Log>) -> Result<Option<Fingerprint>> {
-    let (mut end, mut step) = (log.end_offset(), 16_i64);
-    while end > log.start_offset() {
-        let from = Offset(end.0.saturating_sub(step));
-        if let Some(last) = in_range(log, from..end).try_fold(None, |_, found| found.map(Some))? {
-            return Ok(Some(last));
-        }
-        (end, step) = (from, step.saturating_mul(2));
-    }
-    Ok(None)
 }

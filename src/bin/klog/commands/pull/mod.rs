@@ -5,6 +5,7 @@ mod audit;
 mod local_copy;
 mod local_retention;
 mod pulled_groups;
+mod store;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
@@ -69,6 +70,10 @@ fn pull(args: &PullArgs) -> Exit {
     args.topics
         .iter()
         .try_for_each(|topic| select::check_changeable(topic))?;
+    if args.demands_store() && !args.may_restore() {
+        let text = "--follow, --retention-time and --retention-size need the names of the topics";
+        return Err(Failure::Usage(Error::invalid_argument(text)));
+    }
     if select::split(&args.dir)
         .iter()
         .any(|dir| select::exists(&dir.join(meta_properties::FILE)))
@@ -89,9 +94,11 @@ fn pull(args: &PullArgs) -> Exit {
         .chunks(1)
         .flat_map(select::partitions)
         .flatten();
-    let pulled: Vec<_> = held
-        .filter(|log| args.topics.iter().any(|topic| **topic == *log.topic))
-        .collect();
+    let mut pulled: Vec<_> = held.collect();
+    let destination = store::Destination::of(&options.dirs, &pulled)?;
+    if !(args.may_restore() && destination.may_become_store()) {
+        pulled.retain(|log| args.topics.iter().any(|topic| **topic == *log.topic));
+    }
     crate::store::lock(&options.dirs)?;
     let manager = Manager::open_for(options, &pulled)?;
     let mut puller = Puller {
@@ -107,6 +114,10 @@ fn pull(args: &PullArgs) -> Exit {
     // From here on, librdkafka's queue bounds the memory.
     memory::lift();
     let outcome = with_retries(&args.connect, &settings, |activity| {
+        if args.may_restore() && puller.restore(&destination, activity)? {
+            return Ok(());
+        }
+        destination.check_finished()?;
         puller.session(activity)
     });
     let line = |(partition, records)| {
@@ -354,6 +365,10 @@ impl Puller<'_> {
 
     /// Makes the overrides of the log's topic equal to the cluster's.
     fn configure(&self, log: &Log, config: &TopicConfig) -> Result<()> {
+        // The kind of a store's topic decides what it keeps.
+        if log.config().kind().is_some() {
+            return Ok(());
+        }
         let (topic, mut set) = (&log.partition().topic, ConfigSet::topic());
         for entry in config.0.iter().filter(|entry| is_portable(&entry.name)) {
             let is_set = entry.source == ConfigSource::DynamicTopic

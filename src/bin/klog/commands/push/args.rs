@@ -14,6 +14,7 @@ Output:
   group GROUP TOPIC-PARTITION offset=OFFSET
 
 With --json, a status has the keys topic, partition, target, next, end, unsent, held_from and error.
+For a store it also has repeats, by group, and timers.
 
 Examples:
   klog push data --bootstrap-server broker:9092 --create --follow
@@ -50,13 +51,14 @@ pub(crate) struct PushArgs {
     /// Use no transactions. After a failure, some records may arrive twice.
     #[arg(long)]
     pub(super) at_least_once: bool,
-    /// Also commit the positions of consumer groups, translated to the cluster's offsets.
+    /// Also commit the positions of consumer groups, translated to the cluster's offsets. A store is sent in consistent
+    /// states, with its timers, so that `klog pull --groups` can restore it.
     #[arg(long)]
     pub(super) groups: bool,
     /// Commit the progress as this consumer group in DIR, for `klog.retention.groups` and `klog groups`.
     #[arg(long, value_name = "GROUP", conflicts_with = "status")]
     pub(super) local_group: Option<String>,
-    /// Only print what is still unsent.
+    /// Only print what is still unsent and, for a store, the jobs that Kafka would repeat and the timers that it will not fire.
     #[arg(long, conflicts_with_all = ["follow", "create", "groups", "resume_at"])]
     pub(super) status: bool,
     /// Print the status as one JSON object per log, including the logs that cannot be pushed.

@@ -6,18 +6,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 
-use klog::error::ErrorKind;
-use klog::log::TimeTarget;
 use klog::manager::Manager;
-use klog::types::{Offset, TimestampMs, TopicPartition};
+use klog::types::{Offset, TopicPartition};
 use rdkafka::Offset as Remote;
 use rdkafka::consumer::{CommitMode, Consumer};
 use rdkafka::error::RDKafkaErrorCode as Code;
 
+use super::search::translate;
 use super::stream::Stream;
-use crate::cluster::client::{Client, POLL, offset_list};
-use crate::cluster::fault::{Fault, Outcome, Stopwatch, denied, fatal};
-use crate::cluster::fingerprint::{Fingerprint, in_range};
+use crate::cluster::client::{Client, offset_list};
+use crate::cluster::fault::{Fault, Outcome, denied};
 use crate::cluster::native::{Operation, group_offsets};
 use crate::cluster::settings::Settings;
 use crate::cluster::topics::TopicConfig;
@@ -92,12 +90,7 @@ impl Groups {
                         warn_once(&format!("group {group}"), format_args!("{e}"));
                     }
                     committed => {
-                        // A failure to print must not end the push.
-                        let _ = writeln!(
-                            crate::output::terminal::stdout(),
-                            "group {group} {target} offset={}",
-                            committed?
-                        );
+                        print_position(group, target, committed?);
                         self.carried.insert(key, local);
                     }
                 }
@@ -107,8 +100,16 @@ impl Groups {
     }
 }
 
+/// A failure to print must not end the push.
+pub(super) fn print_position(group: &str, target: &TopicPartition, offset: i64) {
+    let _ = writeln!(
+        crate::output::terminal::stdout(),
+        "group {group} {target} offset={offset}"
+    );
+}
+
 /// Creates a client for a group. An admin request reports a missing ACL, where a consumer would wait for its coordinator.
-fn connect(settings: &Settings, group: &str) -> Outcome<Client> {
+pub(super) fn connect(settings: &Settings, group: &str) -> Outcome<Client> {
     let client = Client::new(settings, &[("group.id", group)])?;
     // The consumer reports or retries any other failure.
     if let Ok(name) = std::ffi::CString::new(group)
@@ -139,105 +140,10 @@ fn first_unread(
     Ok(unread.into_iter().min().unwrap_or(end))
 }
 
-/// The cluster's offset of the first pushed record from `position` on, or `None` if there is no such record.
-fn translate(
-    client: &Client,
-    stream: &Stream,
-    config: &TopicConfig,
-    position: Offset,
-) -> Outcome<Option<i64>> {
-    let (log, target, progress) = (&stream.log, &stream.target, &stream.progress);
-    let Some(wanted) = in_range(log, position..progress.next)
-        .next()
-        .transpose()?
-        .or(progress.last.filter(|last| position <= last.offset))
-    else {
-        return Ok(None);
-    };
-    let (start, mut end) = client.range(target)?;
-    // The broker writes the markers after it has answered the commit.
-    let waiting = Stopwatch::start();
-    while end < progress.target_next {
-        if waiting.elapsed() >= client.timeout {
-            return fatal(
-                ErrorKind::TimedOut,
-                format!(
-                    "an open transaction in {target} prevents the translation of group positions"
-                ),
-            );
-        }
-        std::thread::park_timeout(POLL);
-        end = client.range(target)?.1;
-    }
-    // If the group's next record was deleted locally, nothing is known to search for.
-    let found = if position < log.start_offset() {
-        None
-    } else {
-        find(client, stream, config, wanted)?
-    };
-    Ok(found.or_else(|| {
-        eprintln!("klog: warning: offset {position} of {} was deleted or compacted away; its group reads {target} from the start", log.partition());
-        Some(start)
-    }))
-}
-
-/// The cluster's offset of a pushed record.
-fn find(
-    client: &Client,
-    stream: &Stream,
-    config: &TopicConfig,
-    wanted: Fingerprint,
-) -> Outcome<Option<i64>> {
-    let (log, target) = (&stream.log, &stream.target);
-    let has_time = wanted.timestamp > 0
-        && config
-            .get("message.timestamp.type")
-            .is_none_or(|kind| kind == "CreateTime");
-    let is_alike = |other: Fingerprint| {
-        other.hash == wanted.hash && (!has_time || other.timestamp == wanted.timestamp)
-    };
-    let (mut local_from, mut from) = (Offset::ZERO, Remote::Beginning);
-    if has_time {
-        local_from = log
-            .offset_for_timestamp(TimeTarget::At(TimestampMs(wanted.timestamp)))?
-            .map_or(local_from, |found| found.offset);
-        let found = client.consumer.offsets_for_times(
-            offset_list(&[(target, Remote::Offset(wanted.timestamp))])?,
-            client.timeout,
-        );
-        let found = found.map_err(|e| Fault::of(format_args!("search {target}"), &e))?;
-        from = found
-            .elements()
-            .first()
-            .filter(|entry| entry.error().is_ok())
-            .map_or(
-                from,
-                rdkafka::topic_partition_list::TopicPartitionListElem::offset,
-            );
-    }
-    // Identical records are told apart by counting.
-    let mut earlier = 0_u64;
-    for record in in_range(log, local_from..wanted.offset) {
-        earlier += u64::from(is_alike(record?));
-    }
-    let (mut seen, mut found) = (0, None);
-    client.scan(target, from, |record| {
-        let record = Fingerprint::remote(record);
-        if is_alike(record) {
-            if seen == 0 || seen == earlier {
-                found = Some(record.offset.0);
-            }
-            seen += 1;
-        }
-        Ok(seen <= earlier && record.offset.0 + 1 < stream.progress.target_next)
-    })?;
-    Ok(found)
-}
-
 /// Commits `offset`, unless the group has already read further in the cluster. Returns its position there.
 ///
 /// In a shared topic a position is not advanced either, because it may be that of another source's unread records.
-fn commit(
+pub(super) fn commit(
     client: &Client,
     group: &str,
     target: &TopicPartition,

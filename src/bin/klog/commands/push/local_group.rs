@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
 use klog::error::{ErrorKind, Result};
-use klog::{CursorOptions, Log, Manager, OffsetReset, TopicPartition, WriteDurability};
+use klog::{CursorOptions, Log, Manager, OffsetReset, TopicKind, TopicPartition, WriteDurability};
 
 use super::stream::Stream;
 use crate::output::terminal::warn_once;
@@ -86,6 +86,23 @@ impl<'a> LocalGroup<'a> {
 
 fn warn_unless_kept(log: &Log, group: &str) {
     let (topic, mut groups) = (&log.partition().topic, klog::inspect::holding_groups(log));
+    let config = log.config();
+    let warn = |kind: TopicKind, limit: &str| {
+        warn_once(
+            &format!("unkept {topic}"),
+            format_args!(
+                "topic {topic} is a {kind}, which deletes records {limit} even if they are not pushed yet; make that limit cover the \
+                 longest outage, or pass --continue-after deleted"
+            ),
+        );
+    };
+    // Only a queue keeps records for its groups. A table keeps the latest value of each key, which is what the target needs.
+    match config.kind() {
+        Some(TopicKind::Queue) | None => {}
+        Some(kind @ TopicKind::Ring) => return warn(kind, "at its size limit"),
+        Some(kind) if config.retention_ms.is_some() => return warn(kind, "at its maximum age"),
+        Some(_) => return,
+    }
     if !groups.iter().any(|holding| holding == group) {
         groups.push(group.to_owned());
         warn_once(

@@ -3,21 +3,24 @@
 pub(super) mod args;
 mod continuity;
 mod groups;
-mod ledger;
 mod local_group;
 mod refusal;
 mod resume;
+mod round;
+mod search;
 mod sender;
 mod session;
 mod signals;
 mod source;
 mod status;
+pub(super) mod store;
 mod stream;
 mod targets;
 
 use std::cell::Cell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,10 +32,12 @@ use klog::inspect::Selection;
 use klog::io::{Clock, FileSystem, RealFs, SystemClock};
 use klog::log::Log;
 use klog::manager::Manager;
+use klog::store::admin::TIMERS_TOPIC;
 use klog::types::{TimestampMs, TopicPartition};
 
 use crate::cluster::client::Client;
 use crate::cluster::fault::{Fault, Outcome, exit_code, with_retries};
+use crate::cluster::ledger::{Ledger, Progress};
 use crate::cluster::settings::Settings;
 use crate::output::warnings::{self, Warnings};
 use crate::output::{Exit, Failure, output_error};
@@ -40,11 +45,10 @@ use crate::verb::{Loads, Verb};
 use crate::{memory, select};
 use args::PushArgs;
 use groups::Groups;
-use ledger::{Ledger, Progress};
 use local_group::LocalGroup;
 use refusal::Suspect;
 use session::End;
-use stream::{Held, ResumeAt, Stream};
+use stream::{Held, ResumeAt, Stream, target_of};
 
 impl Verb for PushArgs {
     fn loads(&self) -> Loads<'_> {
@@ -73,18 +77,16 @@ fn push(args: &PushArgs) -> Exit {
     };
     // From here on, librdkafka's queue bounds the memory.
     memory::lift();
-    let place = format!(
-        "{}:{}",
-        hostname::get().unwrap_or_default().display(),
-        RealFs.canonicalize(&dirs[0])?.display()
-    );
+    let place = place_of(&dirs[0])?;
     let mut pusher = Pusher {
         args,
         settings: &settings,
         warnings: Warnings::of(&manager, warnings::Topics::None)?,
         manager,
         progress_log: TopicPartition::new(args.progress_topic.as_str(), 0),
-        id: format!("{place} {}", Uuid::random()?),
+        id: claim_id(&place)?,
+        dirs,
+        sends_states: false,
         place,
         claimed: None,
         resume_at: &args.resume_at,
@@ -103,6 +105,7 @@ fn push(args: &PushArgs) -> Exit {
         return Ok(exit_code(&args.connect, outcome)?);
     }
     pusher.claim_local_group(true)?;
+    pusher.warn_unless_restorable();
     signals::install()?;
     let outcome = with_retries(&args.connect, &settings, |activity| {
         while let End::Restart = pusher.session(activity)? {}
@@ -122,8 +125,20 @@ fn push(args: &PushArgs) -> Exit {
     Ok(exit_code(&args.connect, outcome)?)
 }
 
+/// The host and path of a directory.
+fn place_of(dir: &Path) -> Result<String> {
+    let host = hostname::get().unwrap_or_default();
+    let path = RealFs.canonicalize(dir)?;
+    Ok(format!("{}:{}", host.display(), path.display()))
+}
+
+/// Identifies a process in its claim.
+fn claim_id(place: &str) -> Result<String> {
+    Ok(format!("{place} {}", Uuid::random()?))
+}
+
 /// Waits for a directory. At the first boot, the application may create it after the pusher has started.
-fn wait_for(dir: &std::path::Path) {
+fn wait_for(dir: &Path) {
     let is_missing = || RealFs.stat(dir).is_err_and(|e| e.is_not_found());
     if is_missing() {
         eprintln!(
@@ -144,6 +159,9 @@ struct Pusher<'a> {
     settings: &'a Settings,
     manager: Manager,
     warnings: Warnings,
+    dirs: Vec<PathBuf>,
+    /// Whether this session sends the consistent states of a store.
+    sends_states: bool,
     progress_log: TopicPartition,
     /// The host and path of the directory.
     place: String,
@@ -178,6 +196,55 @@ impl Pusher<'_> {
     fn logs(&self) -> Vec<Arc<Log>> {
         let mut logs = self.manager.logs();
         logs.retain(|log| self.is_wanted(log.partition()));
+        logs
+    }
+
+    /// The directory, if it is a store whose groups are pushed. A follower may have started before the application created it.
+    fn store_with_groups(&self) -> Option<&Path> {
+        crate::store::dir_of(&self.dirs).filter(|_| self.args.groups)
+    }
+
+    /// Why these arguments rule out consistent states.
+    fn obstacle_to_states(&self) -> Option<&'static str> {
+        let logs = self.logs();
+        let targets = logs.iter().map(|log| target_of(log.partition(), self.args));
+        if self.args.at_least_once {
+            Some("--at-least-once uses no transactions")
+        } else if targets.collect::<BTreeSet<_>>().len() < logs.len() {
+            Some("--rename merges topics")
+        } else if logs
+            .iter()
+            .any(|log| log.partition().topic.starts_with("__"))
+        {
+            Some("an internal topic is named")
+        } else {
+            None
+        }
+    }
+
+    fn can_send_states(&self) -> bool {
+        self.store_with_groups().is_some() && self.obstacle_to_states().is_none()
+    }
+
+    fn warn_unless_restorable(&self) {
+        if let Some(why) = self.store_with_groups().and(self.obstacle_to_states()) {
+            store::warn_of_no_state(format_args!("{why}"));
+        }
+    }
+
+    /// The log of the store's timers, if they belong to the push.
+    fn timers(&self) -> Option<Result<Arc<Log>>> {
+        let found = self.manager.log(&TopicPartition::new(TIMERS_TOPIC, 0));
+        let is_absent = found
+            .as_ref()
+            .is_err_and(|e| e.kind() == ErrorKind::UnknownTopicOrPartition);
+        (self.sends_states && !is_absent).then_some(found)
+    }
+
+    /// The logs whose creation or deletion needs a new session.
+    fn watched_logs(&self) -> Vec<Arc<Log>> {
+        let mut logs = self.logs();
+        logs.extend(self.timers().and_then(Result::ok));
         logs
     }
 

@@ -2,11 +2,11 @@
 
 use klog::error::{Error, ErrorKind, Result};
 
-use super::ledger::{Ledger, Unreadable};
 use super::stream::Stream;
 use super::{Pusher, source};
 use crate::cluster::client::Client;
 use crate::cluster::fault::Outcome;
+use crate::cluster::ledger::{Ledger, Lineage, Unreadable};
 use crate::cluster::native::TopicIds;
 
 /// What the cluster knows about a source.
@@ -22,6 +22,13 @@ impl Pusher<'_> {
     pub(super) fn resume(&self, known: &Known<'_>, streams: &mut [Stream]) -> Outcome<()> {
         for stream in streams {
             stream.stuck = self.resume_one(known, stream)?.err();
+            if stream.timers_of.is_some() {
+                // Sending the timers again harms no consumer, and a restore uses only the latest series.
+                stream.warnings.clear();
+                if stream.stuck.take().is_some() || stream.progress.last.is_none() {
+                    stream.restart_timers(known.client.range(&stream.target)?.1)?;
+                }
+            }
         }
         Ok(())
     }
@@ -65,6 +72,10 @@ impl Pusher<'_> {
                 Some(_) => Ok(None),
                 None => source::check_others(ledger, source, stream),
             };
+            if self.sends_states && stream.named_in(self.resume_at).is_none() {
+                let floor = client.range(&stream.target)?.1;
+                stream.progress.lineage = Some(Lineage::starting_at(floor)?);
+            }
             return Ok(warning.and_then(|warning| {
                 stream.warnings.extend(warning);
                 stream.begin(self.resume_at)

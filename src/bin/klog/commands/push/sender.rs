@@ -2,24 +2,26 @@
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
+use std::ffi::CStr;
 use std::time::Duration;
 
 use klog::error::{Error, ErrorKind};
 use klog::format::record::Record;
 use klog::types::{Offset, TopicPartition};
 use parking_lot::Mutex;
-use rdkafka::ClientContext;
 use rdkafka::config::RDKafkaLogLevel;
 use rdkafka::error::{KafkaError, RDKafkaErrorCode as Code};
 use rdkafka::message::{Header, Message, OwnedHeaders};
 use rdkafka::producer::{
     BaseProducer, BaseRecord, DeliveryResult, Producer, ProducerContext, PurgeConfig,
 };
+use rdkafka::{ClientContext, TopicPartitionList};
 
 use super::refusal::Refusal;
 use super::signals;
 use crate::cluster::fault::{Fault, Outcome, SLOW_LINK, Stopwatch, code_of, fatal};
-use crate::cluster::native::{TopicIds, topic_ids};
+use crate::cluster::native::{TopicIds, commit_in_transaction, topic_ids};
+use crate::cluster::offset_map::{Run, add_record};
 use crate::cluster::settings::{Observer, Settings};
 
 /// rdkafka's own `flush` waits in steps of 100 ms, which would dominate a small transaction.
@@ -28,15 +30,38 @@ const STEP: Duration = Duration::from_millis(2);
 const BRIEF: Duration = Duration::from_secs(2);
 const UNCOUNTED_MAX: usize = 32 << 20;
 
+/// What a partition has acknowledged.
+#[derive(Default)]
+struct Acknowledged {
+    /// The offset after the last record.
+    end: i64,
+    /// The records since [`Sender::track`].
+    runs: Option<Vec<Run>>,
+}
+
 struct Reports {
     observer: Observer,
-    /// By topic and partition, the offset after the last acknowledged record.
-    ends: Mutex<BTreeMap<String, BTreeMap<i32, i64>>>,
+    /// By topic and partition.
+    acknowledged: Mutex<BTreeMap<String, BTreeMap<i32, Acknowledged>>>,
     fault: Mutex<Option<Fault>>,
     refusal: Mutex<Option<Refusal>>,
 }
 
 impl Reports {
+    fn with_partition<T>(
+        &self,
+        topic: &str,
+        partition: i32,
+        work: impl FnOnce(&mut Acknowledged) -> T,
+    ) -> T {
+        let mut topics = self.acknowledged.lock();
+        let partitions = match topics.get_mut(topic) {
+            Some(partitions) => partitions,
+            None => topics.entry(topic.to_owned()).or_default(),
+        };
+        work(partitions.entry(partition).or_default())
+    }
+
     fn note_failure(&self, target: TopicPartition, offset: Offset, error: &KafkaError) {
         let action = format!("send offset {offset} to {target}");
         let fault = Fault::needing(
@@ -99,22 +124,17 @@ impl ProducerContext for Reports {
     type DeliveryOpaque = usize;
 
     fn delivery(&self, result: &DeliveryResult<'_>, offset: usize) {
+        let offset = Offset(offset.try_into().unwrap_or_default());
         match result {
-            Ok(record) => {
-                let (mut ends, end) = (self.ends.lock(), record.offset() + 1);
-                if let Some(partitions) = ends.get_mut(record.topic()) {
-                    let known = partitions.entry(record.partition()).or_default();
-                    *known = end.max(*known);
-                } else {
-                    ends.insert(
-                        record.topic().to_owned(),
-                        [(record.partition(), end)].into(),
-                    );
+            Ok(record) => self.with_partition(record.topic(), record.partition(), |known| {
+                known.end = known.end.max(record.offset() + 1);
+                if let Some(runs) = &mut known.runs {
+                    add_record(runs, offset, record.offset());
                 }
-            }
+            }),
             Err((error, record)) => self.note_failure(
                 TopicPartition::new(record.topic(), record.partition()),
-                Offset(offset.try_into().unwrap_or_default()),
+                offset,
                 error,
             ),
         }
@@ -163,7 +183,7 @@ impl Sender {
         }
         let reports = Reports {
             observer: settings.observer(),
-            ends: Mutex::default(),
+            acknowledged: Mutex::default(),
             fault: Mutex::default(),
             refusal: Mutex::default(),
         };
@@ -261,6 +281,11 @@ impl Sender {
                 .key(key.as_bytes())
                 .payload(value.as_bytes()),
         )
+    }
+
+    pub(super) fn send_tombstone(&self, target: &TopicPartition, key: &str) -> Outcome<()> {
+        let record = BaseRecord::with_opaque_to(&target.topic, 0);
+        self.enqueue(target, record.key(key.as_bytes()))
     }
 
     fn enqueue(
@@ -365,10 +390,34 @@ impl Sender {
 
     /// The offset after the last record that the partition acknowledged to this sender, or 0.
     pub(super) fn end_of(&self, target: &TopicPartition) -> i64 {
-        let ends = self.producer.context().ends.lock();
-        ends.get(&*target.topic)
-            .and_then(|partitions| partitions.get(&target.partition))
-            .copied()
-            .unwrap_or(0)
+        self.with_target(target, |known| known.end)
+    }
+
+    /// Starts to note where the partition stores the records.
+    pub(super) fn track(&self, target: &TopicPartition) {
+        self.with_target(target, |known| known.runs = Some(Vec::new()));
+    }
+
+    /// Ends [`Self::track`], and returns the acknowledged records.
+    pub(super) fn take_runs(&self, target: &TopicPartition) -> Option<Vec<Run>> {
+        self.with_target(target, |known| known.runs.take())
+    }
+
+    fn with_target<T>(
+        &self,
+        target: &TopicPartition,
+        work: impl FnOnce(&mut Acknowledged) -> T,
+    ) -> T {
+        let reports = self.producer.context();
+        reports.with_partition(&target.topic, target.partition, work)
+    }
+
+    /// Adds a group's offsets to the transaction.
+    pub(super) fn commit_offsets(
+        &self,
+        group: &CStr,
+        offsets: &TopicPartitionList,
+    ) -> Result<(), Code> {
+        commit_in_transaction(self.producer.client(), group, offsets, self.timeout)
     }
 }

@@ -7,25 +7,21 @@ use std::time::Duration;
 use klog::error::{Error, ErrorKind};
 use klog::log::Log;
 
-use super::args::Loss;
-use super::ledger::{Ledger, encode_claim};
 use super::refusal::{Refusal, Suspect};
 use super::resume::{self, Known};
+use super::round::TRANSACTION_BYTES_MIN;
 use super::sender::Sender;
-use super::stream::{Sending, Stream, target_of};
+use super::store::{self, States};
+use super::stream::{Stream, target_of};
 use super::{Pusher, Stuck, targets};
-use crate::cluster::client::{Client, Event, POLL};
+use crate::cluster::client::{Client, POLL};
 use crate::cluster::fault::{Activity, Fault, Outcome, Stopwatch};
+use crate::cluster::ledger::{Ledger, encode_claim};
 use crate::cluster::native::{Operation, TopicIds};
 use crate::cluster::topics::{TopicConfig, Topics};
 
-/// The size of a transaction adapts within these bounds, so that it commits in time on a slow link too.
-const TRANSACTION_BYTES_MIN: usize = 128 << 10;
-const TRANSACTION_BYTES_MAX: usize = 128 << 20;
 /// How often `--follow` checks idle logs and carries group positions over.
 const UPKEEP: Duration = Duration::from_secs(5);
-/// How long the configuration of a target is trusted to tell that it refuses a record.
-const CONFIG_LIFETIME: Duration = Duration::from_secs(30);
 /// The longest pause before `--follow` tries stuck logs again.
 const RETRY_PAUSE_MAX: Duration = Duration::from_mins(15);
 
@@ -36,20 +32,21 @@ pub(super) enum End {
     Restart,
 }
 
-struct Session {
-    sender: Sender,
-    source: String,
-    ledger: Ledger,
+pub(super) struct Session {
+    pub(super) sender: Sender,
+    pub(super) source: String,
+    pub(super) ledger: Ledger,
     /// Reads later claims. Without transactions the broker fences nobody.
-    watcher: Option<Client>,
-    configs: BTreeMap<String, TopicConfig>,
+    pub(super) watcher: Option<Client>,
+    pub(super) configs: BTreeMap<String, TopicConfig>,
     /// All selected logs, to notice a change.
-    logs: Vec<Arc<Log>>,
-    streams: Vec<Stream>,
+    pub(super) logs: Vec<Arc<Log>>,
+    pub(super) streams: Vec<Stream>,
     /// The logs that have no stream.
-    stuck: Stuck,
-    budget: usize,
-    age: Stopwatch,
+    pub(super) stuck: Stuck,
+    pub(super) states: Option<States>,
+    pub(super) budget: usize,
+    pub(super) age: Stopwatch,
 }
 
 impl Session {
@@ -59,6 +56,10 @@ impl Session {
             .iter()
             .filter_map(|stream| stream.stuck.as_ref());
         self.stuck.values().chain(of_streams)
+    }
+
+    fn awaits_state(&self) -> bool {
+        self.states.as_ref().is_some_and(States::is_expected) && self.errors().next().is_none()
     }
 }
 
@@ -71,6 +72,12 @@ fn set_aside(streams: &mut Vec<Stream>, stuck: &mut Stuck) {
         stuck.insert(stream.log.partition().clone(), error);
         false
     });
+}
+
+/// Whether any of the user's topics can continue.
+fn has_topic(streams: &[Stream]) -> bool {
+    let mut topics = streams.iter().filter(|stream| stream.timers_of.is_none());
+    topics.any(|stream| stream.stuck.is_none())
 }
 
 /// The errors without the repetitions that the partitions of one topic cause.
@@ -108,7 +115,7 @@ impl Pusher<'_> {
             if records > 0 || follows {
                 activity.advance(records, unsent);
             }
-            let is_done = unsent == 0 && !follows;
+            let is_done = unsent == 0 && !follows && !session.awaits_state();
             if is_done || (follows && upkeep.elapsed() >= UPKEEP) {
                 if let Err(fault) = self.upkeep(&mut session) {
                     return self.after_fault(&session, fault, follows);
@@ -121,7 +128,7 @@ impl Pusher<'_> {
                     .iter()
                     .for_each(Stream::warn_of_open_transaction);
             }
-            if is_done || session.streams.iter().all(|stream| stream.stuck.is_some()) {
+            if is_done || !has_topic(&session.streams) {
                 return fail_with(session.errors()).map(|()| End::Done);
             }
             if unsent == 0 {
@@ -139,9 +146,8 @@ impl Pusher<'_> {
                     was_woken = waited.elapsed() < POLL;
                 }
             }
-            if follows
-                && (self.is_retry_due(&session, &mut reported)
-                    || self.have_logs_changed(&session)?)
+            if follows && self.is_retry_due(&session, &mut reported)
+                || (follows || session.states.is_some()) && self.have_logs_changed(&session)?
             {
                 return Ok(End::Restart);
             }
@@ -165,7 +171,9 @@ impl Pusher<'_> {
                 found => break found,
             }
         };
-        let logs = self.logs();
+        self.sends_states = self.can_send_states();
+        let logs = self.watched_logs();
+        let timers = self.timers();
         let (topics, reader) = (
             Topics::new(self.settings)?,
             Client::new(self.settings, &[])?,
@@ -179,12 +187,28 @@ impl Pusher<'_> {
             ledger.check_claim(&source, &self.id)?;
         }
         let fed = ledger.targets_of(&source);
-        let configs = targets::prepare(self.args, &topics, &client, &mut streams, &fed)?;
+        let mut configs = targets::prepare(self.args, &topics, &client, &mut streams, &fed)?;
         set_aside(&mut streams, &mut stuck);
         if streams.is_empty() {
             fail_with(stuck.values())?;
         }
         targets::create_progress_topic(self.args, &topics, &client)?;
+        let mut lacks_timers = timers.is_some();
+        match timers {
+            Some(Ok(log)) => {
+                let cluster = (&topics, &client);
+                if let Some(stream) =
+                    store::timers::stream(self.args, cluster, &source, log, &streams)?
+                {
+                    let name = &*stream.target.topic;
+                    configs.insert(name.to_owned(), topics.config(name)?);
+                    streams.push(stream);
+                    lacks_timers = false;
+                }
+            }
+            Some(Err(error)) => store::timers::warn_of_omission(&error),
+            None => {}
+        }
         drop(topics);
         let ids = targets::ids_of(&client, self.topics_of(streams.iter()))?;
         let mut known = Known {
@@ -204,17 +228,23 @@ impl Pusher<'_> {
         self.resume(&known, &mut streams)?;
         resume::warn(&streams, self.args.connect.follow);
         set_aside(&mut streams, &mut stuck);
-        if streams.is_empty() {
+        if !has_topic(&streams) {
             fail_with(stuck.values())?;
         }
         for stream in &mut streams {
-            targets::warn_of_retention(stream, &configs[&*stream.target.topic]);
+            let config = &configs[&*stream.target.topic];
+            targets::warn_of_retention(stream, config);
+            targets::warn_of_kind(stream, config);
             stream.suspect = self.suspects.get(stream.log.partition()).cloned();
         }
         if self.args.at_least_once {
             client.assign(&[(&self.progress_log, rdkafka::Offset::Offset(claim_offset))])?;
         }
+        let states = self
+            .sends_states
+            .then(|| States::new(reader, &ledger, &source, &mut streams, lacks_timers));
         Ok(Session {
+            states: states.transpose()?,
             sender,
             source,
             ledger,
@@ -240,7 +270,7 @@ impl Pusher<'_> {
         self.resume(known, &mut streams)?;
         set_aside(&mut streams, &mut stuck);
         let claim = known.ledger.claim(known.source);
-        if streams.is_empty() || claim.is_some_and(|claim| claim.place() != self.place) {
+        if !has_topic(&streams) || claim.is_some_and(|claim| claim.place() != self.place) {
             fail_with(stuck.values())?;
         }
         Ok(())
@@ -283,99 +313,6 @@ impl Pusher<'_> {
             )),
             offset => Ok((sender, offset)),
         }
-    }
-
-    /// Commits about `budget` bytes of records together with their progress. Returns the number of records.
-    fn round(&mut self, session: &mut Session) -> Outcome<u64> {
-        let Session {
-            sender,
-            source,
-            streams,
-            budget,
-            configs,
-            ..
-        } = session;
-        while let Some(watcher) = &session.watcher
-            && let Event::Record(record) = watcher.poll(Duration::ZERO)?
-        {
-            session.ledger.replay(&record);
-        }
-        session.ledger.check_claim(source, &self.id)?;
-        let searching = streams.iter().position(Stream::is_searching);
-        let is_due = |index, stream: &Stream| {
-            stream.unsent() > 0 && searching.is_none_or(|only| only == index)
-        };
-        let busy = (0..)
-            .zip(&*streams)
-            .filter(|(index, stream)| is_due(*index, stream))
-            .count();
-        let is_config_fresh = session.age.elapsed() < CONFIG_LIFETIME;
-        let seen_at = self.refreshed_at.get();
-        if busy > 0 || streams.iter().any(|stream| stream.is_dirty) {
-            let (took, mut bytes) = (Stopwatch::start(), 0);
-            sender.transaction(|| {
-                for (_, stream) in (0..)
-                    .zip(&mut *streams)
-                    .filter(|(index, stream)| is_due(*index, stream))
-                {
-                    let policy = configs[&*stream.target.topic].get("cleanup.policy");
-                    let sending = Sending {
-                        sender,
-                        quota: *budget / busy,
-                        needs_key: is_config_fresh
-                            && policy.is_some_and(|policy| policy.contains("compact")),
-                        skips_deleted: self.args.continue_after.contains(&Loss::Deleted),
-                        skips: self.args.continue_after.contains(&Loss::Refused),
-                    };
-                    bytes = bytes.max(stream.send(&sending)? * busy);
-                }
-                // Progress holds the acknowledged offsets. Without a transaction it also must not overtake the records.
-                sender.flush()?;
-                sender.check_unchanged(
-                    self.topics_of(streams.iter().filter(|stream| stream.is_dirty)),
-                )?;
-                for stream in streams.iter_mut().filter(|stream| stream.is_dirty) {
-                    stream.note_seen(seen_at);
-                    stream.progress.target_next = stream
-                        .progress
-                        .target_next
-                        .max(sender.end_of(&stream.target));
-                    sender.send_text(
-                        &self.progress_log,
-                        &stream.key(source),
-                        &stream.progress.encode(&self.place),
-                    )?;
-                }
-                Ok(())
-            })?;
-            *budget = match took.elapsed().as_secs() {
-                0..2 if bytes >= *budget => TRANSACTION_BYTES_MAX.min(*budget * 4),
-                0..8 => *budget,
-                _ => TRANSACTION_BYTES_MIN.max(*budget / 2),
-            };
-        }
-        self.resume_at = &[];
-        let records = streams.iter().map(|stream| stream.records).sum();
-        for stream in streams {
-            stream.note_seen(seen_at);
-            let name = stream.log.partition();
-            let earlier = self.pushed.get(name).map_or(0, |(records, _)| *records);
-            let total = earlier + std::mem::take(&mut stream.records);
-            self.pushed
-                .insert(name.clone(), (total, stream.progress.clone()));
-            stream
-                .suspect
-                .take_if(|suspect| suspect.is_passed(stream.progress.next));
-            match &stream.suspect {
-                Some(suspect) => self.suspects.insert(name.clone(), suspect.clone()),
-                None => self.suspects.remove(name),
-            };
-            stream.is_dirty = false;
-            if let Some(group) = &self.local_group {
-                group.commit(&self.manager, stream);
-            }
-        }
-        Ok(records)
     }
 
     /// Restarts after a fault that may concern only some logs, so that the next session can set them aside.
@@ -432,7 +369,19 @@ impl Pusher<'_> {
         session
             .sender
             .check_unchanged(self.topics_of(session.streams.iter()))?;
-        if self.args.groups {
+        let is_stuck = session.errors().next().is_some();
+        if let Some(states) = &mut session.states {
+            states.settle_groups(self)?;
+            if is_stuck {
+                store::warn_of_no_state(format_args!("one of its logs cannot be pushed"));
+            }
+        }
+        if self.args.groups
+            && session
+                .states
+                .as_ref()
+                .is_none_or(|states| is_stuck || states.is_overdue())
+        {
             // A group's position depends on all the logs that feed a partition.
             let unknown: Vec<_> = session
                 .stuck
@@ -475,13 +424,16 @@ impl Pusher<'_> {
         true
     }
 
+    /// Whether the directory had just these logs at its last refresh.
+    pub(super) fn has_logs(&self, logs: &[Arc<Log>]) -> bool {
+        let now = self.watched_logs();
+        now.iter().map(Arc::as_ptr).eq(logs.iter().map(Arc::as_ptr))
+    }
+
     fn have_logs_changed(&self, session: &Session) -> Outcome<bool> {
         self.refresh()?;
-        if self
-            .logs()
-            .iter()
-            .map(Arc::as_ptr)
-            .eq(session.logs.iter().map(Arc::as_ptr))
+        if self.has_logs(&session.logs)
+            && self.sends_states == self.can_send_states()
             && self
                 .failed_logs()
                 .keys()

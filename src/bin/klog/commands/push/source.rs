@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use klog::error::{Error, Result};
 
-use super::ledger::{Entry, Ledger};
 use super::stream::Stream;
 use crate::cluster::fingerprint::in_range;
+use crate::cluster::ledger::{Entry, Ledger};
 
 /// Names the source of the directory at `place`. Two pushers that start together on new logs derive the same name.
 ///

@@ -10,6 +10,7 @@ use serde_json::json;
 
 use super::Pusher;
 use super::resume::{self, Known};
+use super::store::leftovers::Leftovers;
 use super::stream::{Stream, target_of};
 use crate::cluster::client::{Client, POLL};
 use crate::cluster::fault::{Outcome, Stopwatch};
@@ -45,6 +46,15 @@ impl Pusher<'_> {
                 "klog: warning: another producer's open transaction in {topic} hides whether the latest progress was committed; it is shown as sent"
             );
         }
+        let store = crate::store::dir_of(&self.dirs);
+        let leftovers = store.and_then(|dir| {
+            let found = Leftovers::of(self, dir);
+            found
+                .inspect_err(|e| {
+                    eprintln!("klog: warning: cannot count the store's jobs and timers: {e}")
+                })
+                .ok()
+        });
         let (mut code, mut lines) = (ExitCode::SUCCESS, String::new());
         let of_streams = streams.iter().map(|stream| {
             (
@@ -60,13 +70,21 @@ impl Pusher<'_> {
                     code = ExitCode::FAILURE;
                 }
             }
-            lines.extend(self.status_line(name, state));
+            lines.extend(self.status_line(name, state, leftovers.as_ref()));
         }
         write!(crate::output::terminal::stdout(), "{lines}").map_err(|e| output_error(&e))?;
+        if let Some(leftovers) = leftovers.filter(|_| !self.args.json) {
+            leftovers.warn();
+        }
         Ok(code)
     }
 
-    fn status_line(&self, name: &TopicPartition, state: Result<&Stream, &Error>) -> Option<String> {
+    fn status_line(
+        &self,
+        name: &TopicPartition,
+        state: Result<&Stream, &Error>,
+        leftovers: Option<&Leftovers>,
+    ) -> Option<String> {
         let offsets = state
             .ok()
             .map(|stream| (stream.progress.next, stream.log.end_offset()));
@@ -77,7 +95,7 @@ impl Pusher<'_> {
                 end - next
             ));
         }
-        let line = json!({
+        let mut line = json!({
             "topic": &*name.topic,
             "partition": name.partition,
             "target": &*target_of(name, self.args).topic,
@@ -87,6 +105,10 @@ impl Pusher<'_> {
             "held_from": state.ok().and_then(Stream::held_from).map(|offset| offset.0),
             "error": state.err().map(ToString::to_string),
         });
+        if let Some(leftovers) = leftovers {
+            line["repeats"] = json!(leftovers.repeats_in(name));
+            line["timers"] = leftovers.timers_of(name).into();
+        }
         Some(format!("{line}\n"))
     }
 }

@@ -14,7 +14,7 @@ use crate::cluster::native::{Operation, TopicIds};
 use crate::cluster::new_topic;
 use crate::cluster::topics::{TopicConfig, Topics};
 use crate::output::terminal::warn_once;
-use crate::read::expiry;
+use crate::read::{expiry, kinds};
 
 /// Checks or creates the target topics, and marks the streams that have no usable target as stuck. `fed` has the topics that
 /// this source pushed to before. Returns the configurations of the targets.
@@ -158,6 +158,23 @@ pub(super) fn ids_of<'a>(
             "topic {name} is not available yet"
         ))),
         None => Ok(ids),
+    }
+}
+
+/// Warns if the target does not keep the records as the kind of a store's topic does.
+pub(super) fn warn_of_kind(stream: &Stream, config: &TopicConfig) {
+    let target = &*stream.target.topic;
+    let difference = kinds::compare(&stream.log, target, |key| config.get(key));
+    if let Some(difference) = difference.filter(|_| stream.timers_of.is_none()) {
+        let purpose = if difference.loses_records {
+            "To keep them all"
+        } else {
+            "To set a limit"
+        };
+        warn_once(
+            &format!("{} kind", stream.log.partition().topic),
+            format_args!("{}. {purpose}, run: {}", difference.text, difference.remedy),
+        );
     }
 }
 

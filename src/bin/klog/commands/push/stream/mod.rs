@@ -1,5 +1,6 @@
 //! One local log on its way to one partition of the cluster.
 
+mod lineage;
 mod position;
 mod send;
 
@@ -13,10 +14,11 @@ use klog::types::{Offset, TimestampMs, TopicPartition};
 
 use super::args::PushArgs;
 use super::continuity::{Continuity, Writers};
-use super::ledger::Progress;
 use super::refusal::Suspect;
 use crate::cluster::fault::{Fault, Outcome, Stopwatch};
 use crate::cluster::fingerprint::Fingerprint;
+use crate::cluster::ledger::{Progress, progress_key};
+use crate::cluster::offset_map::OffsetMap;
 
 pub(super) use position::ResumeAt;
 pub(super) use send::Sending;
@@ -48,10 +50,20 @@ pub(super) struct Stream {
     pub(super) warnings: Vec<String>,
     /// The last commit for `--local-group` since the log was truncated.
     pub(super) committed_locally: Option<Offset>,
+    /// It sends nothing from this offset on.
+    pub(super) bound: Offset,
+    /// Present if it is sent with the states of its store. It has no offset from `progress.next` on.
+    pub(super) map: Option<OffsetMap>,
+    /// Whether it has passed an offset without a record since this was last reset.
+    pub(super) has_met_gap: bool,
+    /// Present for a store's timers: the topics whose timers are sent, or none for all.
+    pub(super) timers_of: Option<Vec<String>>,
+    /// Whether the timers must be sent again. It sends nothing until then.
+    pub(super) has_missed_timer_end: bool,
     /// The log's truncation counter when it was last compared with the progress.
     checked_at: Option<u64>,
     has_reported_gap: bool,
-    /// What a queue's compaction has removed below this offset was gone when the push began or was resumed.
+    /// What the compaction of a queue or of the timers has removed below this offset was gone when the push began or was resumed.
     gaps_known_below: Offset,
     writers: Writers,
 }
@@ -64,21 +76,18 @@ pub(super) fn target_of(name: &TopicPartition, args: &PushArgs) -> TopicPartitio
 
 impl Stream {
     pub(super) fn new(log: Arc<Log>, args: &PushArgs) -> Result<Self> {
+        let target = target_of(log.partition(), args);
+        Self::to(log, target)
+    }
+
+    pub(super) fn to(log: Arc<Log>, target: TopicPartition) -> Result<Self> {
         let own_id = klog::manager::stored_log_id(&RealFs, &log.dir())?;
         let id = own_id.or(log.topic_id());
-        let progress = Progress {
-            log_id: id.map(|id| format!("{id}.{}", log.partition().partition)),
-            next: log.start_offset(),
-            last: None,
-            epoch: None,
-            writer: None,
-            target_next: 0,
-            target_id: None,
-            complete_at: None,
-        };
+        let log_id = id.map(|id| format!("{id}.{}", log.partition().partition));
+        let progress = Progress::new(log_id, log.start_offset());
         Ok(Self {
             writers: Writers::new(&log, own_id),
-            target: target_of(log.partition(), args),
+            target,
             log,
             progress,
             is_dirty: true,
@@ -87,6 +96,11 @@ impl Stream {
             suspect: None,
             warnings: Vec::new(),
             committed_locally: None,
+            bound: Offset::MAX,
+            map: None,
+            has_met_gap: false,
+            timers_of: None,
+            has_missed_timer_end: false,
             checked_at: None,
             has_reported_gap: false,
             gaps_known_below: Offset::NONE,
@@ -95,14 +109,19 @@ impl Stream {
 
     /// Its key in the progress topic.
     pub(super) fn key(&self, source: &str) -> String {
-        format!("{source} {} {}", self.log.partition(), self.target.topic)
+        progress_key(source, self.log.partition(), &self.target.topic)
+    }
+
+    /// The end of what can be sent now.
+    fn end(&self) -> Offset {
+        self.log.last_stable_offset().min(self.bound)
     }
 
     /// The offsets that can be sent now, including markers and aborted records.
     pub(super) fn unsent(&self) -> i64 {
         match self.stuck {
             Some(_) => 0,
-            None => (self.log.last_stable_offset() - self.progress.next).max(0),
+            None => (self.end() - self.progress.next).max(0),
         }
     }
 
@@ -118,9 +137,7 @@ impl Stream {
 
     /// Records that the log was refreshed at `time`.
     pub(super) fn note_seen(&mut self, time: TimestampMs) {
-        if self.progress.next >= self.log.last_stable_offset()
-            || self.progress.complete_at.is_none()
-        {
+        if self.progress.next >= self.end() || self.progress.complete_at.is_none() {
             self.progress.complete_at = Some(time);
         }
     }
@@ -144,7 +161,10 @@ impl Stream {
         (self.checked_at == Some(self.log.cut_count()) && !is_broken).then_some(next)
     }
 
-    fn move_to(&mut self, next: Offset) {
+    pub(super) fn move_to(&mut self, next: Offset) {
+        if let Some(map) = self.map.as_mut().filter(|_| next < self.progress.next) {
+            map.truncate(next);
+        }
         (self.progress.next, self.progress.writer) = (next, self.writers.before(next));
     }
 

@@ -7,9 +7,9 @@ use klog::types::{Offset, TopicPartition};
 use super::{Stream, identify};
 use crate::cluster::fault::{Fault, Outcome};
 use crate::cluster::fingerprint::{Fingerprint, in_range};
+use crate::cluster::ledger::{Lineage, Progress};
 use crate::commands::push::args::Loss;
 use crate::commands::push::continuity::Continuity;
-use crate::commands::push::ledger::Progress;
 
 const LOST: &str = "the log was truncated, restored from a backup or lost an unflushed tail";
 
@@ -57,7 +57,11 @@ impl Stream {
         resume_at: &ResumeAt,
         accepted: &[Loss],
     ) -> Result<()> {
-        let mismatch = if stored.log_id.is_some() && stored.log_id != self.progress.log_id {
+        let is_other_log = stored.log_id.is_some() && stored.log_id != self.progress.log_id;
+        if is_other_log && self.is_copy_of_target() && resume_at.is_empty() {
+            return Err(self.copy_refusal());
+        }
+        let mismatch = if is_other_log {
             Some(Remedy::Start(Loss::Recreated).of(format!(
                 "the log was re-created after it was pushed up to offset {} (if this is another directory or machine, give it its own --source NAME)",
                 stored.next
@@ -73,6 +77,7 @@ impl Stream {
         } else {
             (self.progress.target_next, self.progress.complete_at) =
                 (stored.target_next, stored.complete_at);
+            self.progress.lineage.clone_from(&stored.lineage);
             self.mismatch(stored)?
         };
         let Some(mismatch) = mismatch else {
@@ -97,9 +102,42 @@ impl Stream {
             .or(for_all.map(|(_, offset)| *offset))
             .or_else(|| self.recovery(&mismatch.remedy, accepted))
         {
-            Some(offset) => self.continue_at(offset, &mismatch),
-            None => Err(self.refusal(&mismatch)),
+            Some(offset) => self.continue_at(offset, &mismatch)?,
+            None => return Err(self.refusal(&mismatch)),
         }
+        if let Some(lineage) = stored.lineage.clone() {
+            let is_from_start = self.progress.next <= self.log.start_offset();
+            self.progress.lineage = Some(match mismatch.remedy {
+                Remedy::Start(Loss::Deleted) if is_from_start => lineage,
+                Remedy::Start(Loss::Recreated) if is_from_start => {
+                    Lineage::starting_at(target_end.unwrap_or(0))?
+                }
+                Remedy::Start(Loss::Recreated) => Lineage::default().renewed()?,
+                _ => Lineage {
+                    has_diverged: true,
+                    ..lineage.renewed()?
+                },
+            });
+        }
+        Ok(())
+    }
+
+    fn is_copy_of_target(&self) -> bool {
+        self.log.topic_id().is_some() && self.log.topic_id() == self.progress.target_id
+    }
+
+    fn copy_refusal(&self) -> Error {
+        let name = self.log.partition();
+        let remedy = match self.log.config().kind() {
+            Some(_) => {
+                "To continue as the store that was lost, restore it with `klog pull --take-over` before the application writes. Otherwise name"
+            }
+            None => "Name",
+        };
+        Error::invalid_argument(format!(
+            "{name} is a copy of {} in this cluster (the topic ids are equal), so a push would repeat its records. {remedy} only the other topics, use --rename, or pass --resume-at {name}=OFFSET with the first offset to send",
+            self.target
+        ))
     }
 
     /// Where to continue without an operator, if all that was lost is `accepted`.
@@ -123,11 +161,8 @@ impl Stream {
             let why = "the cluster has no progress for it".to_owned();
             return self.continue_at(offset, &Remedy::Start(Loss::Recreated).of(why));
         }
-        if self.log.topic_id().is_some() && self.log.topic_id() == self.progress.target_id {
-            return Err(Error::invalid_argument(format!(
-                "{name} is a copy of {} in this cluster (the topic ids are equal), so a push would repeat its records. Name only the other topics, use --rename, or pass --resume-at {name}=OFFSET with the first offset to send",
-                self.target
-            )));
+        if self.is_copy_of_target() {
+            return Err(self.copy_refusal());
         }
         if start > Offset::ZERO {
             self.warnings.push(format!(

@@ -59,11 +59,12 @@ impl Stream {
     pub(crate) fn send(&mut self, sending: &Sending<'_>) -> Outcome<usize> {
         self.check()?;
         let (log, from) = (self.log.clone(), self.progress.next);
-        let (end, mut bytes) = (log.last_stable_offset(), 0);
+        let (end, mut bytes) = (self.end(), 0);
         let mut limit = self
             .suspect
             .as_ref()
-            .map_or(Offset::MAX, |suspect| suspect.limit(from));
+            .map_or(Offset::MAX, |suspect| suspect.limit(from))
+            .min(self.bound);
         let (mut cursor, mut skipped) =
             (committed_cursor(&log, from), Skipped::new(log.partition()));
         // The last record of each read from the file. The owner may truncate and rewrite the log between two reads.
@@ -73,11 +74,16 @@ impl Stream {
                 .complete_at
                 .unwrap_or(TimestampMs(last.timestamp))
         });
-        let is_at_risk = complete_at.is_some_and(|time| tombstones::is_at_risk(&log, time));
+        let is_at_risk = self.timers_of.is_none()
+            && complete_at.is_some_and(|time| tombstones::is_at_risk(&log, time));
+        if self.map.is_some() {
+            sending.sender.track(&self.target);
+        }
         self.is_dirty = true;
         while bytes <= sending.quota
             && self.progress.next < limit
             && self.stuck.is_none()
+            && !self.has_missed_timer_end
             && !signals::is_pending()
         {
             let records = match cursor.next_records(RECORDS_AT_ONCE) {
@@ -100,11 +106,12 @@ impl Stream {
             // The number of records that were sent or skipped, and the offset to continue at.
             let (mut passed, mut next) = (0, self.progress.next);
             for record in records.iter() {
-                self.check_gap(is_at_risk, next, record.offset);
-                if !self.may_pass(next..record.offset, sending) {
+                let gap = next..record.offset.min(self.bound);
+                self.check_gap(is_at_risk, gap.start, gap.end);
+                if !self.may_pass(gap.clone(), sending) {
                     break;
                 }
-                next = record.offset;
+                next = gap.end;
                 if next >= limit || bytes > sending.quota {
                     break;
                 }
@@ -120,6 +127,7 @@ impl Stream {
                 }
                 let (all, uncounted) = sizes(&record);
                 match verdict.or_else(|| foresee(&record, &self.target, sending.needs_key)) {
+                    _ if self.is_foreign_timer(record.key) => {}
                     Some(error) if sending.skips => skipped.add(next, error),
                     Some(error) => {
                         let text = format!(
@@ -151,7 +159,15 @@ impl Stream {
 
     /// `gap` holds no committed record. If a queue's compaction has removed unsent ones there, that counts as `deleted`.
     fn may_pass(&mut self, gap: Range<Offset>, sending: &Sending<'_>) -> bool {
-        if gap.is_empty() || gap.start < self.gaps_known_below {
+        if gap.is_empty() {
+            return true;
+        }
+        self.has_met_gap = true;
+        if self.may_miss_timer_end(gap.end) {
+            self.has_missed_timer_end = true;
+            return false;
+        }
+        if gap.start < self.gaps_known_below {
             return true;
         }
         let compacted = match klog::inspect::compacted_below(&klog::RealFs, &self.log) {

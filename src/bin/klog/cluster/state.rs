@@ -1,0 +1,413 @@
+//! A *state*: what a store held at one instant, apart from the records. docs/format.md describes it.
+//!
+//! It is stored in the progress topic, in the transaction that completes its records. It is split into *parts* of bounded size, each
+//! with its own key, so that only the changed ones are sent.
+
+use std::collections::BTreeMap;
+use std::hash::Hasher;
+use std::ops::Range;
+
+use klog::TopicKind;
+use klog::format::names::parse_topic_partition;
+use klog::format::uuid::Uuid;
+use klog::store::admin::{Declaration, GroupProgress, LogSnapshot, Unfinished};
+use klog::types::{Offset, TimestampMs, TopicPartition};
+use serde_json::{Value, json};
+use siphasher::sip::SipHasher13;
+
+use super::offset_map::{OffsetMap, Place, Run};
+
+/// klog 0.4.0 ignores a record of this version without a warning.
+const VERSION: i64 = 2;
+/// The name of the first part, and the first word of the others. No log has this name.
+pub(crate) const HEAD: &str = "store";
+/// A part has the runs or the jobs of this many local offsets.
+const PAGE_OFFSETS: i64 = 8192;
+/// The most unfinished jobs that a group can have, generously.
+const JOBS_MAX: usize = 1 << 21;
+const REASONS: [(&str, Unfinished); 3] = [
+    ("due", Unfinished::Due),
+    ("dead", Unfinished::Dead),
+    ("letters", Unfinished::Letter),
+];
+
+/// The values by their keys, without the source.
+pub(crate) type Parts = BTreeMap<String, String>;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct State {
+    pub(crate) time: TimestampMs,
+    pub(crate) max_bytes: Option<u64>,
+    /// The topics that the push has named. The timers of others are not sent.
+    pub(crate) selection: Vec<String>,
+    /// The group of `--local-group`.
+    pub(crate) own_group: Option<String>,
+    /// Whether the store has timers that could not be sent.
+    pub(crate) lacks_timers: bool,
+    pub(crate) logs: BTreeMap<TopicPartition, LogState>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct LogState {
+    /// In local offsets. It starts at the first record that a restore needs.
+    pub(crate) snapshot: LogSnapshot,
+    /// The cluster's topic.
+    pub(crate) target: String,
+    pub(crate) target_id: Option<Uuid>,
+    /// The id of the [`Lineage`](super::ledger::Lineage) that `map` belongs to.
+    pub(crate) lineage: String,
+    /// Holds all offsets that `snapshot` names, apart from its end.
+    pub(crate) map: OffsetMap,
+    /// The cluster's offsets of the local offset 0, and of the end.
+    pub(crate) target_floor: i64,
+    pub(crate) target_end: i64,
+    /// How many records were sent between them, if that is known.
+    pub(crate) records: Option<u64>,
+    /// As in the lineage.
+    pub(crate) undone: Vec<Range<i64>>,
+    /// By group, the highest offset that a pusher has committed in the cluster.
+    pub(crate) committed: BTreeMap<String, i64>,
+}
+
+/// The offsets that a snapshot names, and that have no fixed place in the cluster.
+pub(crate) fn named_offsets(snapshot: &LogSnapshot) -> impl Iterator<Item = Offset> {
+    let of_groups = snapshot.groups.iter().flat_map(|group| {
+        let unfinished = group.unfinished.iter().map(|(offset, _)| *offset);
+        unfinished.chain([group.next, group.requeued])
+    });
+    let start = Some(snapshot.offsets.start).filter(|start| *start > Offset::ZERO);
+    let all = start.into_iter().chain(of_groups);
+    all.filter(|offset| *offset < snapshot.offsets.end)
+}
+
+/// Whether a topic deletes the records that all its groups have finished.
+pub(crate) fn drops_finished(declaration: &Declaration) -> bool {
+    let groups = declaration.config.get("klog.retention.groups");
+    declaration.kind == Some(TopicKind::Queue) && groups.is_some_and(|names| !names.is_empty())
+}
+
+impl LogState {
+    /// Where a local offset of the snapshot is in the cluster.
+    pub(crate) fn place_of(&self, local: Offset) -> Place {
+        let without_record = |offset| Place {
+            offset,
+            has_record: false,
+        };
+        if local >= self.snapshot.offsets.end {
+            return without_record(self.target_end);
+        }
+        self.map
+            .get(local)
+            .unwrap_or(without_record(self.target_floor))
+    }
+
+    fn encode(&self, name: &TopicPartition, parts: &mut Parts) {
+        let LogSnapshot {
+            offsets,
+            declaration,
+            groups,
+        } = &self.snapshot;
+        let position = |group: &GroupProgress| {
+            json!({
+                "name": group.group,
+                "next": group.next.0,
+                "requeued": group.requeued.0,
+                "paused": group.is_paused,
+                "committed": self.committed.get(&group.group),
+            })
+        };
+        let log = json!({
+            "version": VERSION,
+            "kind": declaration.kind.map(TopicKind::name),
+            "config": declaration.config,
+            "listed": declaration.groups,
+            "start": offsets.start.0,
+            "end": offsets.end.0,
+            "groups": groups.iter().map(position).collect::<Vec<_>>(),
+            "target": self.target,
+            "target_id": self.target_id.map(|id| id.to_string()),
+            "lineage": self.lineage,
+            "target_floor": self.target_floor,
+            "target_end": self.target_end,
+            "records": self.records,
+            "undone": encode_ranges(&self.undone),
+        });
+        parts.insert(format!("{HEAD} {name}"), log.to_string());
+
+        let runs: Vec<_> = self.map.runs().collect();
+        for runs in runs.chunk_by(|a, b| page_of(a.local.start) == page_of(b.local.start)) {
+            let fields = |run: &&Run| [run.local.start.0, run.local.end.0, run.target, run.records];
+            let value = json!({
+                "version": VERSION,
+                "runs": runs.iter().map(fields).collect::<Vec<_>>(),
+            });
+            let page = page_of(runs[0].local.start);
+            parts.insert(format!("{HEAD} {name} runs {page}"), value.to_string());
+        }
+        for group in groups {
+            for jobs in (group.unfinished).chunk_by(|a, b| page_of(a.0) == page_of(b.0)) {
+                let key = format!("{HEAD} {name} jobs {} {}", page_of(jobs[0].0), group.group);
+                parts.insert(key, encode_jobs(jobs).to_string());
+            }
+        }
+    }
+
+    fn decode(value: &Value) -> Option<Self> {
+        let offset = |value: &Value| number(value).map(Offset);
+        let mut groups = Vec::new();
+        let mut committed = BTreeMap::new();
+        for group in value["groups"].as_array()? {
+            let name = text(&group["name"])?;
+            committed.extend(number(&group["committed"]).map(|at| (name.clone(), at)));
+            groups.push(GroupProgress {
+                group: name,
+                next: offset(&group["next"])?,
+                requeued: offset(&group["requeued"])?,
+                unfinished: Vec::new(),
+                is_paused: group["paused"].as_bool()?,
+            });
+        }
+        let config = value["config"].as_object()?.iter();
+        let declaration = Declaration {
+            kind: match value["kind"].as_str() {
+                Some(name) => Some(TopicKind::from_name(name)?),
+                None => None,
+            },
+            config: config
+                .map(|(key, value)| Some((key.clone(), text(value)?)))
+                .collect::<Option<_>>()?,
+            groups: texts(&value["listed"])?,
+        };
+        Some(Self {
+            snapshot: LogSnapshot {
+                offsets: offset(&value["start"])?..offset(&value["end"])?,
+                declaration,
+                groups,
+            },
+            target: text(&value["target"])?,
+            target_id: value["target_id"]
+                .as_str()
+                .map(Uuid::parse)
+                .transpose()
+                .ok()?,
+            lineage: text(&value["lineage"])?,
+            map: OffsetMap::default(),
+            target_floor: number(&value["target_floor"])?,
+            target_end: number(&value["target_end"])?,
+            records: value["records"].as_u64(),
+            undone: decode_ranges(&value["undone"])?,
+            committed,
+        })
+    }
+
+    /// Adds a page, whose key continues with `rest` after the log's name.
+    fn decode_page(&mut self, rest: &str, value: &Value) -> Option<()> {
+        let words: Vec<_> = rest.splitn(3, ' ').collect();
+        match words[..] {
+            ["runs", _] => {
+                for run in value["runs"].as_array()? {
+                    self.map.insert(Run {
+                        local: Offset(number(&run[0])?)..Offset(number(&run[1])?),
+                        target: number(&run[2])?,
+                        records: number(&run[3])?,
+                    });
+                }
+                Some(())
+            }
+            ["jobs", _, name] => {
+                let mut groups = self.snapshot.groups.iter_mut();
+                let group = groups.find(|group| group.group == name)?;
+                decode_jobs(value, &mut group.unfinished)
+            }
+            _ => None,
+        }
+    }
+}
+
+fn page_of(offset: Offset) -> i64 {
+    offset.0 / PAGE_OFFSETS
+}
+
+/// No offset is so high that adding another overflows.
+fn number(value: &Value) -> Option<i64> {
+    value
+        .as_i64()
+        .filter(|number| (0..1 << 62).contains(number))
+}
+
+fn text(value: &Value) -> Option<String> {
+    value.as_str().map(str::to_owned)
+}
+
+fn texts(value: &Value) -> Option<Vec<String>> {
+    value.as_array()?.iter().map(text).collect()
+}
+
+pub(super) fn encode_ranges(ranges: &[Range<i64>]) -> Value {
+    let pairs = ranges.iter().map(|range| json!([range.start, range.end]));
+    pairs.collect()
+}
+
+pub(super) fn decode_ranges(value: &Value) -> Option<Vec<Range<i64>>> {
+    let range = |pair: &Value| Some(number(&pair[0])?..number(&pair[1])?);
+    value.as_array()?.iter().map(range).collect()
+}
+
+/// Lists the jobs of each reason as pairs of a first offset and a count.
+fn encode_jobs(jobs: &[(Offset, Unfinished)]) -> Value {
+    let mut value = json!({"version": VERSION});
+    for (name, reason) in REASONS {
+        let ranges = jobs.chunk_by(|a, b| a.0.next() == b.0 && a.1 == b.1);
+        let ranges: Vec<_> = ranges
+            .filter(|range| range[0].1 == reason)
+            .map(|range| json!([range[0].0.0, range.len()]))
+            .collect();
+        if !ranges.is_empty() {
+            value[name] = ranges.into();
+        }
+    }
+    value
+}
+
+fn decode_jobs(value: &Value, jobs: &mut Vec<(Offset, Unfinished)>) -> Option<()> {
+    for (name, reason) in REASONS {
+        for range in value[name].as_array().into_iter().flatten() {
+            let first = number(&range[0])?;
+            let count = number(&range[1]).filter(|count| *count <= PAGE_OFFSETS)?;
+            jobs.extend((first..first + count).map(|offset| (Offset(offset), reason)));
+            if jobs.len() > JOBS_MAX {
+                return None;
+            }
+        }
+    }
+    Some(())
+}
+
+/// Reveals a part that is missing, or that belongs to another state.
+fn digest(parts: &Parts) -> u64 {
+    let mut hasher = SipHasher13::new();
+    for (key, value) in parts.iter().filter(|(key, _)| *key != HEAD) {
+        for field in [key, value] {
+            hasher.write(field.as_bytes());
+            hasher.write(b"\n");
+        }
+    }
+    hasher.finish()
+}
+
+/// Why the parts of a source are not a state.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum NoState {
+    Absent,
+    Corrupt,
+    LaterVersion,
+}
+
+impl State {
+    pub(crate) fn encode(&self) -> Parts {
+        let mut parts = Parts::new();
+        for (name, log) in &self.logs {
+            log.encode(name, &mut parts);
+        }
+        let head = json!({
+            "version": VERSION,
+            "time": self.time.0,
+            "max_bytes": self.max_bytes,
+            "selection": self.selection,
+            "own_group": self.own_group,
+            "lacks_timers": self.lacks_timers,
+            "digest": digest(&parts),
+        });
+        parts.insert(HEAD.to_owned(), head.to_string());
+        parts
+    }
+
+    pub(crate) fn decode(parts: &Parts) -> Result<Self, NoState> {
+        let head = parts.get(HEAD).ok_or(NoState::Absent)?;
+        let head: Value = serde_json::from_str(head).unwrap_or_default();
+        if head["version"].as_i64() > Some(VERSION) {
+            return Err(NoState::LaterVersion);
+        }
+        let state = Self::decode_parts(&head, parts);
+        let is_whole = head["digest"] == digest(parts);
+        state.filter(|_| is_whole).ok_or(NoState::Corrupt)
+    }
+
+    fn decode_parts(head: &Value, parts: &Parts) -> Option<Self> {
+        let mut logs = BTreeMap::new();
+        // A log's key sorts before those of its pages.
+        for (key, value) in parts.iter().filter(|(key, _)| *key != HEAD) {
+            let value = serde_json::from_str(value).ok()?;
+            let mut words = key.splitn(3, ' ').skip(1);
+            let name = parse_topic_partition(words.next()?)?;
+            match words.next() {
+                None => _ = logs.insert(name, LogState::decode(&value)?),
+                Some(rest) => logs.get_mut(&name)?.decode_page(rest, &value)?,
+            }
+        }
+        for group in logs.values_mut().flat_map(|log| &mut log.snapshot.groups) {
+            group.unfinished.sort_unstable_by_key(|(offset, _)| *offset);
+        }
+        Some(Self {
+            time: TimestampMs(head["time"].as_i64()?),
+            max_bytes: head["max_bytes"].as_u64(),
+            selection: texts(&head["selection"])?,
+            own_group: text(&head["own_group"]),
+            lacks_timers: head["lacks_timers"].as_bool()?,
+            logs,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn fixture() -> Parts {
+        let lines = include_str!("../../../../tests/data/push-state-v2.txt").lines();
+        let pairs = lines.filter_map(|line| line.split_once('\t'));
+        pairs
+            .map(|(key, value)| (key.to_owned(), value.to_owned()))
+            .collect()
+    }
+
+    #[test]
+    fn version_2_is_read_and_written() {
+        let state = State::decode(&fixture()).unwrap();
+        assert_eq!(state.encode(), fixture());
+        let log = &state.logs[&TopicPartition::new("jobs", 0)];
+        let group = &log.snapshot.groups[0];
+        let place = |(local, why): &(Offset, _)| (log.place_of(*local).offset, *why);
+        let jobs: Vec<_> = group.unfinished.iter().map(place).collect();
+        assert_eq!(
+            jobs,
+            [
+                (8203, Unfinished::Due),
+                (8204, Unfinished::Due),
+                (8207, Unfinished::Dead)
+            ]
+        );
+        assert_eq!(log.place_of(group.next).offset, 8210);
+        assert_eq!(log.place_of(log.snapshot.offsets.end).offset, 8215);
+    }
+
+    #[test]
+    fn a_missing_or_changed_part_is_noticed() {
+        for (key, value) in fixture() {
+            let mut parts = fixture();
+            parts.remove(&key);
+            assert!(State::decode(&parts).is_err(), "{key}");
+            for at in 0..value.len() {
+                for replacement in ["", "-", "99999999999999999", "\""] {
+                    let mut changed = value.clone();
+                    changed.replace_range(at..=at, replacement);
+                    let is_harmless = changed == value || key == HEAD;
+                    parts.insert(key.clone(), changed);
+                    assert!(State::decode(&parts).is_err() || is_harmless, "{key} {at}");
+                }
+            }
+        }
+        let later = [(HEAD.to_owned(), r#"{"version":3}"#.to_owned())].into();
+        assert_eq!(State::decode(&later), Err(NoState::LaterVersion));
+    }
+}

@@ -1,0 +1,173 @@
+//! Copies the records that a [`LogPlan`] selects.
+
+use std::sync::Arc;
+
+use klog::error::ErrorKind;
+use klog::log::Log;
+use klog::manager::CreateOptions;
+use klog::store::admin::timer_topic;
+use klog::types::{Offset, TimestampMs};
+use rdkafka::message::Message;
+
+use super::plan::LogPlan;
+use crate::cluster::client::{Client, POLL};
+use crate::cluster::fault::{Activity, Fault, Outcome, Stopwatch, fatal};
+use crate::cluster::fingerprint::{Fingerprint, last_record};
+use crate::cluster::state::State;
+use crate::cluster::tombstones::may_have_expired;
+use crate::cluster::topics::Topics;
+use crate::commands::pull::local_copy::{LocalCopy, diverged};
+use crate::commands::pull::{Puller, check_topic_id};
+
+/// Returns the start of a partition, once it has committed all that the plan reads.
+fn await_end(client: &Client, plan: &LogPlan<'_>) -> Outcome<Offset> {
+    // An end without records is the floor, which a marker or an aborted record may precede.
+    let needed = plan.offsets.end.0.max(plan.later.end);
+    let waiting = Stopwatch::start();
+    loop {
+        let (start, end) = client.range(&plan.target)?;
+        if end >= needed {
+            return Ok(Offset(start));
+        }
+        if waiting.elapsed() >= client.timeout {
+            return Err(Fault::Transient(format!(
+                "{} ends at offset {end}, but was pushed up to {needed}: a transaction is open, or the cluster has lost records",
+                plan.target
+            )));
+        }
+        std::thread::park_timeout(POLL);
+    }
+}
+
+impl Puller<'_> {
+    /// Fails unless an existing log is an earlier copy that nobody has appended to.
+    pub(super) fn check_copy(&self, client: &Client, plan: &LogPlan<'_>) -> Outcome<()> {
+        let Ok(log) = self.manager.log(plan.name) else {
+            return Ok(());
+        };
+        if log.topic_id().is_none() || log.topic_id() != plan.state.target_id {
+            return Err(diverged(&log, "the local log is not a copy of it").into());
+        }
+        if log.end_offset() > plan.offsets.end {
+            let why = format!(
+                "the store's state ends at offset {}, before the local end",
+                plan.offsets.end
+            );
+            return Err(diverged(&log, &why).into());
+        }
+        self.continue_copy(client, plan, log, await_end(client, plan)?)
+            .map(drop)
+    }
+
+    /// Compares the last local record with the cluster's.
+    fn continue_copy(
+        &self,
+        client: &Client,
+        plan: &LogPlan<'_>,
+        log: Arc<Log>,
+        start: Offset,
+    ) -> Outcome<LocalCopy> {
+        let (mut copy, from) =
+            LocalCopy::new(log, start..plan.offsets.end, plan.is_table(), self.args)?;
+        if !copy.is_verified() {
+            let mut first = None;
+            client.scan(&plan.target, rdkafka::Offset::Offset(from.0), |record| {
+                first = Some(Fingerprint::remote(record));
+                Ok(false)
+            })?;
+            copy.verify(first)?;
+        }
+        Ok(copy)
+    }
+
+    /// Whether the records that a table has cannot be completed to those of the state.
+    fn needs_whole_copy(&self, plan: &LogPlan<'_>, log: &Arc<Log>) -> Outcome<bool> {
+        if !plan.is_table() || log.end_offset() == Offset::ZERO {
+            return Ok(false);
+        }
+        let Some(last) = last_record(log)?.filter(|_| !plan.is_timers() && plan.later.is_empty())
+        else {
+            return Ok(true);
+        };
+        let config = Topics::new(self.settings)?.config(&plan.target.topic)?;
+        let retention_ms = config.number("delete.retention.ms").unwrap_or(0);
+        let may_miss_tombstone = may_have_expired(TimestampMs(last.timestamp), retention_ms);
+        Ok(may_miss_tombstone && log.end_offset() < plan.offsets.end)
+    }
+
+    /// Opens the log of a plan, without the records that the plan does not keep. The cluster's partition starts at `start`.
+    fn prepare_log(&self, plan: &LogPlan<'_>, start: Offset) -> Outcome<Arc<Log>> {
+        let manager = &self.manager;
+        let log = manager.get_or_create_log(plan.name, &CreateOptions::default())?;
+        check_topic_id(&log, plan.state.target_id)?;
+        // An interrupted restore may have appended corrections.
+        if log.end_offset() > plan.offsets.end {
+            manager.truncate_to(&log, plan.offsets.end)?;
+        }
+        let first = plan.offsets.start;
+        let is_new = log.end_offset() <= first.max(log.start_offset())
+            || self.needs_whole_copy(plan, &log)?;
+        let needed = if is_new { first } else { log.end_offset() };
+        let start = start.min(plan.offsets.end);
+        if needed < start {
+            let gap = format!(
+                "{}: the cluster has deleted offsets {needed}..{}, which the store still had",
+                plan.target,
+                start + -1
+            );
+            if !is_new && !self.args.skip_gaps {
+                let text = format!("{gap}; --skip-gaps continues after them");
+                return fatal(ErrorKind::OffsetOutOfRange, text);
+            }
+            eprintln!("klog: warning: {gap}");
+        }
+        if is_new && log.end_offset().max(first).max(start) > Offset::ZERO {
+            manager.truncate_fully(&log, first.max(start), None)?;
+        } else if log.start_offset() < first && !plan.is_table() {
+            manager.delete_records(&log, first)?;
+        }
+        Ok(log)
+    }
+
+    pub(super) fn copy_log(
+        &mut self,
+        client: &Client,
+        state: &State,
+        plan: &LogPlan<'_>,
+        activity: &Activity,
+    ) -> Outcome<Arc<Log>> {
+        let start = await_end(client, plan)?;
+        let log = self.prepare_log(plan, start)?;
+        let mut copy = self.continue_copy(client, plan, Arc::clone(&log), start)?;
+        let is_selected = plan.filter();
+        let has_topic = |key: Option<&[u8]>| {
+            let topic = key.and_then(timer_topic);
+            self.args.topics.is_empty() || state.logs.keys().any(|log| Some(&*log.topic) == topic)
+        };
+        let end = plan.offsets.end;
+        let from = copy.next.max(start);
+        let mut unreported = 0;
+        let mut scanned = Ok(());
+        if from < end {
+            scanned = client.scan(&plan.target, rdkafka::Offset::Offset(from.0), |record| {
+                let offset = Offset(record.offset());
+                if offset < end
+                    && is_selected(offset)
+                    && (!plan.is_timers() || has_topic(record.key()))
+                {
+                    copy.add(record)?;
+                }
+                unreported += 1;
+                if unreported == 1000 {
+                    activity.advance(std::mem::take(&mut unreported), end - offset);
+                }
+                Ok(offset.next() < end)
+            });
+        }
+        let written = scanned.and_then(|()| Ok(copy.write_to(end)?));
+        *self.pulled.entry(plan.name.clone()).or_default() += copy.records;
+        written?;
+        activity.advance(unreported, 0);
+        Ok(log)
+    }
+}

@@ -1,0 +1,51 @@
+//! The directory that a store would be restored into.
+
+use std::path::PathBuf;
+
+use klog::error::{Error, Result};
+use klog::io::RealFs;
+use klog::store::admin::{Restore, is_store};
+use klog::types::TopicPartition;
+
+use crate::select::OFFSETS_TOPIC;
+
+pub(in crate::commands::pull) struct Destination {
+    /// `None` if there are several directories, or if one has logs and is no store.
+    pub(super) dir: Option<PathBuf>,
+    /// The logs that it had at the start, apart from the committed offsets.
+    pub(super) logs: Vec<TopicPartition>,
+}
+
+impl Destination {
+    pub(in crate::commands::pull) fn of(dirs: &[PathBuf], held: &[TopicPartition]) -> Result<Self> {
+        let logs = held.iter().filter(|log| &*log.topic != OFFSETS_TOPIC);
+        let logs: Vec<_> = logs.cloned().collect();
+        let dir = match dirs {
+            [dir] if logs.is_empty() || is_store(dir) || Restore::is_unfinished(&RealFs, dir)? => {
+                Some(dir.clone())
+            }
+            _ => None,
+        };
+        Ok(Self { dir, logs })
+    }
+
+    pub(in crate::commands::pull) fn may_become_store(&self) -> bool {
+        self.dir.is_some()
+    }
+
+    pub(super) fn is_unfinished(&self) -> Result<bool> {
+        let dir = self.dir.as_ref();
+        dir.map_or(Ok(false), |dir| Restore::is_unfinished(&RealFs, dir))
+    }
+
+    /// Fails if a restore has begun, which a plain copy cannot complete.
+    pub(in crate::commands::pull) fn check_finished(&self) -> Result<()> {
+        match &self.dir {
+            Some(dir) if self.is_unfinished()? => Err(Error::invalid_argument(format!(
+                "the restore of a store into {} has not finished; run `klog pull` with --groups and without topics to complete it, or use a new directory",
+                dir.display()
+            ))),
+            _ => Ok(()),
+        }
+    }
+}

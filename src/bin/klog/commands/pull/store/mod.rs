@@ -1,0 +1,342 @@
+//! `klog pull --groups` of topics that a store has fed: restores that store's latest [state](crate::cluster::state).
+
+mod copy;
+mod destination;
+mod later;
+mod plan;
+mod report;
+mod survey;
+
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::sync::Arc;
+
+use klog::error::{Error, ErrorKind, Result};
+use klog::io::RealFs;
+use klog::log::Log;
+use klog::store::admin::{GroupProgress, Restore};
+use klog::types::TopicPartition;
+
+use super::{Puller, pulled_groups};
+use crate::cluster::client::Client;
+use crate::cluster::fault::{Activity, Fault, Outcome, fatal};
+use crate::cluster::ledger::{Ledger, Lineage};
+use crate::cluster::native::Operation;
+use crate::cluster::state::State;
+use crate::commands::push::store::take_over::{Restored, TakeOver};
+use crate::output::terminal::warn_once;
+pub(super) use destination::Destination;
+use later::LaterKeys;
+use plan::LogPlan;
+use survey::{Observed, Verdict};
+
+/// A source, and what the cluster has of it.
+struct Found<'a> {
+    source: String,
+    ledger: Ledger,
+    state: State,
+    observed: Observed,
+    take_over: Option<TakeOver<'a>>,
+}
+
+/// A log that has all its records.
+struct Copied<'a> {
+    plan: LogPlan<'a>,
+    log: Arc<Log>,
+    later: LaterKeys,
+}
+
+/// Returns from a function with a [`Verdict`] if there is no store to restore.
+macro_rules! or_decline {
+    ($verdict:expr) => {
+        match $verdict {
+            Ok(value) => value,
+            Err(why) => return Ok(Err(why)),
+        }
+    };
+}
+
+impl Puller<'_> {
+    /// Returns false if the topics are to be copied as they are.
+    pub(super) fn restore(
+        &mut self,
+        destination: &Destination,
+        activity: &Activity,
+    ) -> Outcome<bool> {
+        let args = self.args;
+        let progress_log = TopicPartition::new(&*args.progress_topic, 0);
+        let isolation = [("isolation.level", "read_uncommitted")];
+        let uncommitted = Client::connect(self.settings, &args.progress_topic, &isolation)?;
+        let client = Client::new(self.settings, &[])?;
+        let clients = (&uncommitted, &client);
+        let ledger = match uncommitted.check_allowed(&args.progress_topic, &[Operation::Read]) {
+            Err(Fault::Fatal(_)) if !args.demands_store() => {
+                eprintln!(
+                    "klog: without the ACL Read on topic {}, the topics of a store are copied as plain ones",
+                    args.progress_topic
+                );
+                return Ok(false);
+            }
+            Err(fault) => return Err(fault),
+            Ok(()) if client.partitions(&args.progress_topic)?.is_none() => Ledger::default(),
+            Ok(()) => survey::read_ledger(clients, &progress_log, None)?,
+        };
+        let source = match (&args.source, survey::choose_source(&ledger, &args.topics)) {
+            (Some(source), _) => Ok(source.clone()),
+            (None, Some(source)) => source,
+            (None, None) if !args.demands_store() => return Ok(false),
+            (None, None) => Err(format!(
+                "topic {} has no consistent state of a store; `klog push --groups` sends one, and --progress-topic names another topic",
+                args.progress_topic
+            )),
+        };
+        let found = match source {
+            Ok(source) => self.find(clients, &progress_log, &ledger, source, destination)?,
+            Err(why) => Err(why),
+        };
+        let verdict = match found {
+            Ok(found) => self.restore_found(&client, found, destination, activity)?,
+            Err(why) => Err(why),
+        };
+        match verdict {
+            Ok(()) => Ok(true),
+            Err(why) if args.demands_store() => fatal(
+                ErrorKind::InvalidArgument,
+                format!(
+                    "cannot restore a store: {why}. To copy topics as they are, name them without --source"
+                ),
+            ),
+            Err(why) => {
+                warn_once(
+                    "plain",
+                    format_args!(
+                        "this is a plain copy of topics that a store has fed, so it lacks their kinds, limits and timers, and finished jobs may run again: {why}"
+                    ),
+                );
+                Ok(false)
+            }
+        }
+    }
+
+    /// Reads the latest state of `source`. A take-over fences its pusher only once an `earlier` state is known to be usable.
+    fn find<'p>(
+        &self,
+        clients @ (_, client): (&Client, &Client),
+        progress_log: &'p TopicPartition,
+        earlier: &Ledger,
+        source: String,
+        destination: &Destination,
+    ) -> Outcome<Verdict<Found<'p>>> {
+        let state = or_decline!(survey::state_of(earlier, &source, &self.args.topics));
+        let dir = or_decline!(self.check_state(client, &state, destination)?);
+        let observed = Observed::read(client, &state)?;
+        let (take_over, ledger) = if self.args.take_over {
+            let plans = or_decline!(self.plans(client, &observed, (earlier, &source), &state)?);
+            self.check_copies(client, &plans, destination)?;
+            let (take_over, ledger) =
+                TakeOver::claim(self.settings, client, progress_log, &source, dir)?;
+            (Some(take_over), ledger)
+        } else {
+            (
+                None,
+                survey::read_ledger(clients, progress_log, Some(&source))?,
+            )
+        };
+        Ok(Ok(Found {
+            state: or_decline!(survey::state_of(&ledger, &source, &self.args.topics)),
+            source,
+            ledger,
+            observed,
+            take_over,
+        }))
+    }
+
+    /// Checks that the cluster has the topics of a state, and that the destination can take them. Returns its directory.
+    fn check_state<'d>(
+        &self,
+        client: &Client,
+        state: &State,
+        destination: &'d Destination,
+    ) -> Outcome<Verdict<&'d Path>> {
+        let other = destination
+            .logs
+            .iter()
+            .find(|log| !state.logs.contains_key(log));
+        let (Some(dir), None) = (&destination.dir, other) else {
+            return Ok(Err(format!(
+                "{} has other logs; a store needs a new directory",
+                self.args.dir.display()
+            )));
+        };
+        let targets: BTreeSet<_> = state.logs.values().map(|log| &*log.target).collect();
+        for target in &targets {
+            match client.check_allowed(target, &[Operation::Read]) {
+                Err(Fault::Fatal(error)) => return Ok(Err(error.to_string())),
+                allowed => allowed?,
+            }
+        }
+        let ids = client.topic_ids(targets)?;
+        for (name, log) in &state.logs {
+            if ids.get(&*log.target) != Some(&log.target_id) {
+                return Ok(Err(format!(
+                    "topic {} was deleted or re-created since it was pushed",
+                    log.target
+                )));
+            }
+            let is_renamed = *name.topic != *log.target && self.args.topics.contains(&log.target);
+            if is_renamed && !self.args.demands_store() {
+                return Ok(Err(format!(
+                    "topic {} was {} in the store; without topic names, pull restores all of it",
+                    log.target, name.topic
+                )));
+            }
+        }
+        Ok(Ok(dir))
+    }
+
+    /// Tables come first, because the cluster may compact them meanwhile.
+    fn plans<'s>(
+        &self,
+        client: &Client,
+        observed: &Observed,
+        progress: (&Ledger, &str),
+        state: &'s State,
+    ) -> Outcome<Verdict<Vec<LogPlan<'s>>>> {
+        let mut plans = Vec::new();
+        for log in &state.logs {
+            plans.push(or_decline!(LogPlan::new(client, observed, progress, log)?));
+        }
+        // Without a state, a pusher may commit positions that belong to the later records.
+        if plans.iter().all(|plan| plan.later.is_empty()) {
+            for plan in &mut plans {
+                plan.follow_consumers(observed);
+            }
+        }
+        let is_outdated = |plan: &&LogPlan<'_>| {
+            plan.has_moved_on || !plan.later.is_empty() && !plan.lineage.has_states
+        };
+        if let Some(plan) = plans
+            .iter()
+            .find(is_outdated)
+            .filter(|_| !self.args.demands_store())
+        {
+            return Ok(Err(format!(
+                "{} has changed since the store's latest state; without topic names, pull restores the store all the same",
+                plan.target
+            )));
+        }
+        plans.sort_by_key(|plan| !plan.is_table());
+        Ok(Ok(plans))
+    }
+
+    /// No application can have written to the logs of an unfinished restore.
+    fn check_copies(
+        &self,
+        client: &Client,
+        plans: &[LogPlan<'_>],
+        destination: &Destination,
+    ) -> Outcome<()> {
+        if destination.is_unfinished()? {
+            return Ok(());
+        }
+        plans
+            .iter()
+            .try_for_each(|plan| self.check_copy(client, plan))
+    }
+
+    fn restore_found(
+        &mut self,
+        client: &Client,
+        found: Found<'_>,
+        destination: &Destination,
+        activity: &Activity,
+    ) -> Outcome<Verdict<()>> {
+        let Found {
+            source,
+            ledger,
+            state,
+            observed,
+            take_over,
+        } = found;
+        let dir = or_decline!(self.check_state(client, &state, destination)?);
+        let plans = or_decline!(self.plans(client, &observed, (&ledger, &source), &state)?);
+        self.check_copies(client, &plans, destination)?;
+        Restore::begin(&RealFs, dir)?;
+        let mut copies = Vec::new();
+        for plan in plans {
+            let log = self.copy_log(client, &state, &plan, activity)?;
+            let later = LaterKeys::read(client, &plan, &log)?;
+            report::check_doubtful_keys(&plan, &later, self.args.skip_gaps)?;
+            copies.push(Copied { plan, log, later });
+        }
+        if !self.args.demands_store() {
+            let topics: Vec<_> = self.args.topics.iter().map(String::as_str).collect();
+            pulled_groups::copy(client, &self.manager, &topics)?;
+        }
+        let restore = Restore::new(&self.manager);
+        declare(&restore, &state, &copies)?;
+        if let Some(take_over) = take_over {
+            self.manager.flush_all()?;
+            take_over.finish(
+                &ledger,
+                copies
+                    .iter()
+                    .map(Copied::as_pushed)
+                    .collect::<Result<_>>()?,
+            )?;
+            for copied in &copies {
+                copied.later.append_corrections(&copied.log)?;
+            }
+        }
+        restore.finish(&RealFs, dir, state.max_bytes)?;
+        let plans: Vec<_> = copies.into_iter().map(|copied| copied.plan).collect();
+        report::print(self.args, (&ledger, &source), &state, &plans);
+        Ok(Ok(()))
+    }
+}
+
+/// Gives the logs their kinds, limits and groups.
+fn declare(restore: &Restore<'_>, state: &State, copies: &[Copied<'_>]) -> Result<()> {
+    for topic in copies.chunk_by(|a, b| a.plan.name.topic == b.plan.name.topic) {
+        let logs: Vec<_> = topic.iter().map(|copied| Arc::clone(&copied.log)).collect();
+        let declared = restore.declare(&logs, &topic[0].plan.state.snapshot.declaration);
+        declared.map_err(|e: Error| {
+            e.context(format_args!("declare topic {}", topic[0].plan.name.topic))
+        })?;
+    }
+    for Copied { plan, log, .. } in copies {
+        // The cluster has all these records, so the pusher's own group has finished them.
+        let own = state.own_group.iter().filter(|_| !plan.is_timers());
+        let own: Vec<_> = own
+            .map(|group| GroupProgress {
+                group: group.clone(),
+                next: log.end_offset(),
+                ..GroupProgress::default()
+            })
+            .collect();
+        for group in plan.groups.iter().chain(&own) {
+            restore.set_group(log, group)?;
+        }
+    }
+    Ok(())
+}
+
+impl Copied<'_> {
+    fn as_pushed(&self) -> Result<Restored> {
+        let plan = &self.plan;
+        let is_counted = plan.lineage.id == plan.state.lineage && !plan.has_moved_on;
+        let lineage = Lineage {
+            records: plan.lineage.records.filter(|_| is_counted),
+            undone: plan.undone(),
+            restored_below: self.log.end_offset(),
+            has_states: true,
+            ..Lineage::starting_at(plan.state.target_floor)?
+        };
+        Ok(Restored {
+            log: Arc::clone(&self.log),
+            target: plan.target.clone(),
+            target_next: plan.later.end.max(plan.offsets.end.0),
+            lineage,
+        })
+    }
+}

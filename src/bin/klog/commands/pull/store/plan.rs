@@ -1,0 +1,159 @@
+//! What each log of a restored store gets from the cluster. All offsets here are the cluster's, which the restored logs keep.
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+
+use klog::TopicKind;
+use klog::store::admin::{GroupProgress, TIMERS_TOPIC};
+use klog::types::{Offset, TopicPartition};
+
+use super::survey::{Observed, Verdict, target_of};
+use crate::cluster::client::Client;
+use crate::cluster::fault::Outcome;
+use crate::cluster::ledger::{Ledger, Lineage, progress_key};
+use crate::cluster::state::{LogState, drops_finished};
+
+pub(super) struct LogPlan<'a> {
+    pub(super) name: &'a TopicPartition,
+    pub(super) state: &'a LogState,
+    pub(super) target: TopicPartition,
+    /// No record outside these offsets is copied.
+    pub(super) offsets: Range<Offset>,
+    /// What the pusher has sent after the state.
+    pub(super) later: Range<i64>,
+    /// That of the latest progress.
+    pub(super) lineage: Lineage,
+    pub(super) groups: Vec<GroupProgress>,
+    /// The unfinished jobs whose records the cluster never got or has deleted.
+    pub(super) lost_jobs: u64,
+    /// Whether other clients have appended records, or have advanced a group.
+    pub(super) has_moved_on: bool,
+}
+
+impl<'a> LogPlan<'a> {
+    pub(super) fn new(
+        client: &Client,
+        observed: &Observed,
+        (ledger, source): (&Ledger, &str),
+        (name, state): (&'a TopicPartition, &'a LogState),
+    ) -> Outcome<Verdict<Self>> {
+        let target = target_of(name, state);
+        let progress = ledger.progress(&progress_key(source, name, &state.target));
+        let progress = progress.map(|(progress, _)| progress);
+        let sent_end = progress.map_or(0, |progress| progress.target_next);
+        let start = state.place_of(state.snapshot.offsets.start).offset;
+        let mut plan = Self {
+            name,
+            state,
+            offsets: Offset(start)..Offset(state.target_end),
+            later: state.target_end..sent_end.max(state.target_end),
+            lineage: progress
+                .and_then(|progress| progress.lineage.clone())
+                .unwrap_or_default(),
+            groups: Vec::new(),
+            lost_jobs: 0,
+            has_moved_on: false,
+            target,
+        };
+        let suffix = format!("-{}", name.partition);
+        let other = ledger.entries().find(|entry| {
+            let is_same_partition = entry.target == state.target && entry.log.ends_with(&suffix);
+            entry.source != source && is_same_partition && entry.progress.target_next > start
+        });
+        match other {
+            Some(other) if !plan.offsets.is_empty() => {
+                return Ok(Err(format!(
+                    "the source {} also feeds {}, and its records cannot be told from those of {source}",
+                    other.source, plan.target
+                )));
+            }
+            Some(_) => {}
+            None => {
+                if let Some(added) = observed.records_from(client, &plan.target, plan.later.end)? {
+                    plan.offsets.end = Offset(added.end);
+                    plan.has_moved_on = true;
+                }
+            }
+        }
+        let cluster_start = Offset(client.range(&plan.target)?.0);
+        for group in &state.snapshot.groups {
+            plan.add_group(group, cluster_start);
+        }
+        Ok(Ok(plan))
+    }
+
+    fn add_group(&mut self, local: &GroupProgress, cluster_start: Offset) {
+        let mut group = GroupProgress {
+            next: Offset(self.state.place_of(local.next).offset),
+            requeued: Offset(self.state.place_of(local.requeued).offset),
+            unfinished: Vec::with_capacity(local.unfinished.len()),
+            group: local.group.clone(),
+            is_paused: local.is_paused,
+        };
+        for (offset, why) in &local.unfinished {
+            let place = self.state.place_of(*offset);
+            let offset = Offset(place.offset);
+            let is_in_order = group.unfinished.last().is_none_or(|last| last.0 < offset);
+            if place.has_record && is_in_order && offset >= cluster_start {
+                group.unfinished.push((offset, *why));
+                group.next = group.next.max(offset.next());
+            } else {
+                self.lost_jobs += 1;
+            }
+        }
+        self.groups.push(group);
+    }
+
+    /// Moves the groups to where Kafka's consumers have got.
+    pub(super) fn follow_consumers(&mut self, observed: &Observed) {
+        for group in &mut self.groups {
+            let pushed = self.state.committed.get(&group.group).copied();
+            let committed = observed.committed(&group.group, &self.target);
+            // A consumer at the end has passed the last marker too.
+            let committed = committed.map(|committed| committed.min(self.offsets.end));
+            if let Some(committed) = committed.filter(|at| Some(at.0) > pushed) {
+                group.unfinished.retain(|(offset, _)| *offset >= committed);
+                group.next = group.next.max(committed);
+                self.has_moved_on = true;
+            }
+        }
+    }
+
+    pub(super) fn is_timers(&self) -> bool {
+        &*self.name.topic == TIMERS_TOPIC
+    }
+
+    pub(super) fn is_table(&self) -> bool {
+        self.state.snapshot.declaration.kind == Some(TopicKind::Table)
+    }
+
+    /// The offsets whose records the restored store never had, or no longer has.
+    pub(super) fn undone(&self) -> Vec<Range<i64>> {
+        let earlier = self
+            .state
+            .undone
+            .iter()
+            .filter(|range| range.end > self.offsets.start.0);
+        let all = earlier
+            .chain([&self.later])
+            .filter(|range| !range.is_empty());
+        all.cloned().collect()
+    }
+
+    /// Returns a test of whether the record at an offset is copied.
+    pub(super) fn filter(&self) -> impl Fn(Offset) -> bool {
+        let undone = self.undone();
+        let mut unread_from = Offset::ZERO;
+        let mut unfinished = BTreeSet::new();
+        if drops_finished(&self.state.snapshot.declaration) {
+            let next = self.groups.iter().map(|group| group.next).min();
+            unread_from = next.unwrap_or(Offset(self.state.target_end));
+            let jobs = self.groups.iter().flat_map(|group| &group.unfinished);
+            unfinished.extend(jobs.map(|(offset, _)| *offset));
+        }
+        move |offset| {
+            let is_needed = offset >= unread_from || unfinished.contains(&offset);
+            is_needed && !undone.iter().any(|range| range.contains(&offset.0))
+        }
+    }
+}

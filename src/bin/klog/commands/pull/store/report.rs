@@ -1,0 +1,102 @@
+//! Tells the user what a restored store has, and what it lacks.
+
+use std::collections::BTreeSet;
+
+use klog::error::{Error, ErrorKind, Result};
+use klog::io::{Clock, SystemClock};
+use klog::log::escape;
+
+use super::later::LaterKeys;
+use super::plan::LogPlan;
+use crate::cluster::ledger::Ledger;
+use crate::cluster::state::State;
+use crate::commands::pull::args::PullArgs;
+use crate::output::units;
+
+/// Fails if the cluster may have compacted values of the state away, unless that is `accepted`.
+pub(super) fn check_doubtful_keys(
+    plan: &LogPlan<'_>,
+    later: &LaterKeys,
+    accepted: bool,
+) -> Result<()> {
+    let Some(first) = later.doubtful().next() else {
+        return Ok(());
+    };
+    let text = format!(
+        "the cluster may have no consistent state of {}: it has only later values of {}, such as {}, and may have compacted the earlier ones away",
+        plan.name,
+        units::counted(later.doubtful().count() as u64, "key", "keys"),
+        escape(&String::from_utf8_lossy(first))
+    );
+    if !accepted {
+        let text = format!("{text}; --skip-gaps restores the store without these keys");
+        return Err(Error::new(ErrorKind::OffsetOutOfRange, text));
+    }
+    eprintln!("klog: warning: {text}");
+    Ok(())
+}
+
+pub(super) fn print(
+    args: &PullArgs,
+    (ledger, source): (&Ledger, &str),
+    state: &State,
+    plans: &[LogPlan<'_>],
+) {
+    let age_ms = SystemClock.now().0.saturating_sub(state.time.0).max(0);
+    eprintln!(
+        "klog: restored the store of the source {source} as it was at {}, {} ago. It omits the attempts, retry delays and last errors of jobs, and what its queues had finished. Offsets and job ids are the cluster's. `klog copy` makes an exact backup",
+        units::time(state.time.0),
+        units::duration(age_ms.unsigned_abs())
+    );
+    for plan in plans {
+        warn_of_log(plan);
+    }
+    if state.lacks_timers {
+        eprintln!("klog: warning: the store had timers, but the cluster has refused them");
+    }
+    if args.topics.is_empty() {
+        let restored: BTreeSet<_> = state.logs.keys().map(ToString::to_string).collect();
+        let entries = ledger.entries().filter(|entry| entry.source == source);
+        let others =
+            entries.filter(|entry| entry.progress.last.is_some() && !restored.contains(entry.log));
+        let others: Vec<_> = others.map(|entry| entry.log).collect();
+        if !others.is_empty() {
+            eprintln!(
+                "klog: warning: these logs were pushed too, but are not part of that state: {}",
+                others.join(", ")
+            );
+        }
+    }
+    if args.take_over {
+        eprintln!(
+            "klog: `klog push` from {} now continues as that source",
+            args.dir.display()
+        );
+    }
+}
+
+fn warn_of_log(plan: &LogPlan<'_>) {
+    let name = plan.name;
+    if !plan.later.is_empty() && !plan.is_timers() {
+        eprintln!(
+            "klog: warning: {name}: offsets {}..{} of {} were pushed after that state, and are left out. Kafka's consumers may have read them",
+            plan.later.start,
+            plan.later.end - 1,
+            plan.target
+        );
+    }
+    if plan.lost_jobs > 0 {
+        eprintln!(
+            "klog: warning: {name}: the cluster lacks the records of {}",
+            units::counted(plan.lost_jobs, "unfinished job", "unfinished jobs")
+        );
+    }
+    if plan.lineage.has_diverged {
+        eprintln!(
+            "klog: warning: {name} was resumed at another offset than it was pushed to, so it may differ from the lost log"
+        );
+    }
+    if plan.has_moved_on {
+        eprintln!("klog: {name} includes what other clients have produced or consumed since");
+    }
+}

@@ -1,0 +1,165 @@
+//! Finds a store's latest state in the cluster, and what has happened there since.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ffi::CString;
+use std::ops::Range;
+
+use klog::store::admin::{TIMERS_TOPIC, dead_letter_source};
+use klog::types::{Offset, TopicPartition};
+use rdkafka::consumer::Consumer;
+use rdkafka::error::{KafkaError, RDKafkaErrorCode as Code};
+use rdkafka::message::Message;
+
+use crate::cluster::client::{Client, POLL};
+use crate::cluster::fault::{Fault, Outcome, Stopwatch};
+use crate::cluster::ledger::{BLOCKED_MAX, Ledger};
+use crate::cluster::native::group_offsets;
+use crate::cluster::state::{LogState, NoState, State};
+
+/// How long the markers of a committed transaction may take.
+const SETTLE: std::time::Duration = std::time::Duration::from_secs(2);
+
+/// The result, or why no store can be restored.
+pub(super) type Verdict<T> = Result<T, String>;
+
+pub(super) fn target_of(name: &TopicPartition, log: &LogState) -> TopicPartition {
+    TopicPartition::new(&*log.target, name.partition)
+}
+
+/// Reads the progress topic, once the transactions that have written to it so far have ended. An open one of `source` was never
+/// committed, and hides nothing.
+pub(super) fn read_ledger(
+    (uncommitted, client): (&Client, &Client),
+    log: &TopicPartition,
+    source: Option<&str>,
+) -> Outcome<Ledger> {
+    let end = uncommitted.range(log)?.1;
+    let waiting = Stopwatch::start();
+    loop {
+        while client.range(log)?.1 < end && waiting.elapsed() < SETTLE {
+            std::thread::park_timeout(POLL);
+        }
+        let ledger = Ledger::read(uncommitted, client, log)?;
+        if source.is_none_or(|source| !ledger.is_unconfirmed(source)) {
+            return Ok(ledger);
+        }
+        if waiting.elapsed() >= BLOCKED_MAX {
+            return Err(Fault::Transient(format!(
+                "an open transaction blocks {log}"
+            )));
+        }
+        std::thread::park_timeout(SETTLE);
+    }
+}
+
+/// The source of the store that has fed all `topics`. Returns `None` if no store has fed any.
+pub(super) fn choose_source(ledger: &Ledger, topics: &[String]) -> Option<Verdict<String>> {
+    let is_named = |target: &str| topics.is_empty() || topics.iter().any(|topic| topic == target);
+    let entries = ledger.entries();
+    let stores = entries.filter(|entry| entry.progress.lineage.is_some() && is_named(entry.target));
+    let stores: BTreeMap<_, _> = stores.map(|entry| (entry.source, entry.place)).collect();
+    let (first, _) = stores.first_key_value()?;
+    if stores.len() == 1 {
+        return Some(Ok((*first).to_owned()));
+    }
+    let listed = stores
+        .iter()
+        .take(20)
+        .map(|(source, place)| format!("{source} ({place})"));
+    Some(Err(format!(
+        "{} stores were pushed here; choose one with --source: {}",
+        stores.len(),
+        listed.collect::<Vec<_>>().join(", ")
+    )))
+}
+
+/// The state of `source`, with only the logs that the named `topics` need.
+pub(super) fn state_of(ledger: &Ledger, source: &str, topics: &[String]) -> Verdict<State> {
+    let mut state = State::decode(&ledger.state_of(source)).map_err(|why| match why {
+        NoState::Absent => format!(
+            "the cluster has no consistent state of the source {source}: no `klog push --groups` of it has caught up"
+        ),
+        NoState::Corrupt => format!("the state of the source {source} is incomplete; if it is being pushed, try again"),
+        NoState::LaterVersion => format!("a later release of klog has pushed the source {source}; upgrade klog"),
+    })?;
+    if topics.is_empty() {
+        return Ok(state);
+    }
+    let mut names = BTreeSet::from([TIMERS_TOPIC.to_owned()]);
+    for topic in topics {
+        let (name, _) =
+            (state.logs.iter().find(|(_, log)| log.target == *topic)).ok_or_else(|| {
+                format!("the latest state of the source {source} has no topic {topic}")
+            })?;
+        names.insert(name.topic.to_string());
+    }
+    state.logs.retain(|log, _| {
+        let source = dead_letter_source(&log.topic).map_or(&*log.topic, |(source, _)| source);
+        names.contains(source) || names.contains(&*log.topic)
+    });
+    Ok(state)
+}
+
+/// The ends and committed offsets of the cluster. They are read before the progress, so whatever is beyond that is not the pusher's.
+#[derive(Default)]
+pub(super) struct Observed {
+    ends: BTreeMap<TopicPartition, i64>,
+    committed: BTreeMap<String, BTreeMap<TopicPartition, Offset>>,
+}
+
+impl Observed {
+    pub(super) fn read(client: &Client, state: &State) -> Outcome<Self> {
+        let mut observed = Self::default();
+        for (name, log) in &state.logs {
+            let target = target_of(name, log);
+            observed
+                .ends
+                .insert(target.clone(), client.range(&target)?.1);
+            for group in log.snapshot.groups.iter().map(|group| &group.group) {
+                if !observed.committed.contains_key(group) {
+                    observed
+                        .committed
+                        .insert(group.clone(), committed_offsets(client, group)?);
+                }
+            }
+        }
+        Ok(observed)
+    }
+
+    pub(super) fn committed(&self, group: &str, target: &TopicPartition) -> Option<Offset> {
+        self.committed.get(group)?.get(target).copied()
+    }
+
+    /// The offsets from `from` on, if they have any committed record.
+    pub(super) fn records_from(
+        &self,
+        client: &Client,
+        target: &TopicPartition,
+        from: i64,
+    ) -> Outcome<Option<Range<i64>>> {
+        let end = self.ends.get(target).copied().unwrap_or(0);
+        let mut has_record = false;
+        // The marker of the last transaction has one offset.
+        if from + 1 < end {
+            let from = from.max(client.range(target)?.0);
+            client.scan(target, rdkafka::Offset::Offset(from), |record| {
+                has_record = record.offset() < end;
+                Ok(false)
+            })?;
+        }
+        Ok(has_record.then_some(from..end))
+    }
+}
+
+fn committed_offsets(client: &Client, group: &str) -> Outcome<BTreeMap<TopicPartition, Offset>> {
+    let name = CString::new(group).unwrap_or_default();
+    match group_offsets(client.consumer.client(), &name, client.timeout) {
+        Ok(offsets) => Ok(offsets.into_iter().collect()),
+        // The state has the group's position too.
+        Err(Code::GroupAuthorizationFailed) => Ok(BTreeMap::new()),
+        Err(code) => Err(Fault::of(
+            format_args!("get the offsets of group {group}"),
+            &KafkaError::AdminOp(code),
+        )),
+    }
+}

@@ -1,0 +1,379 @@
+//! `klog push --groups` of a store: sends it as a series of consistent [states](crate::cluster::state).
+//!
+//! A round sends each log up to its end in a [`Snapshot`], and the transaction that reaches all ends also has the state. A backlog
+//! may take several transactions, of which only the last has one.
+
+mod commits;
+pub(super) mod leftovers;
+pub(crate) mod take_over;
+pub(super) mod timers;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+use std::time::Duration;
+
+use klog::io::RealFs;
+use klog::store::admin::{LogSnapshot, Snapshot};
+use klog::types::{Offset, TimestampMs, TopicPartition};
+
+use super::Pusher;
+use super::search::locate;
+use super::sender::Sender;
+use super::stream::Stream;
+use crate::cluster::client::Client;
+use crate::cluster::fault::{Fault, Outcome, Stopwatch};
+use crate::cluster::ledger::Ledger;
+use crate::cluster::native::Operation;
+use crate::cluster::state::{LogState, Parts, State, drops_finished, named_offsets};
+use crate::cluster::topics::TopicConfig;
+use crate::output::terminal::warn_once;
+use commits::Commits;
+
+/// A snapshot is taken after this time even if no log has grown, for limits and for consumer processes. If none can be taken for so
+/// long, the records are sent without a state.
+const PATIENCE: Duration = Duration::from_secs(5);
+/// A single push ends without a state after this many snapshots, which take longer than [`PATIENCE`].
+const ATTEMPTS_MAX: u32 = 100;
+/// The pause after a snapshot is at least this many times what it took.
+const PAUSE_PER_COST: u32 = 3;
+/// How many of the latest runs a state has, and how many stay in memory, beside those that the state needs.
+const RUNS_STORED: usize = 16;
+const RUNS_KEPT: usize = 4096;
+
+/// A snapshot that is being sent.
+struct Goal {
+    snapshot: Snapshot,
+    /// Whether it will be a state. Otherwise it only keeps the transactions of the store whole.
+    is_whole: bool,
+}
+
+/// When the last snapshot was taken.
+struct Taken {
+    at: Stopwatch,
+    cost: Duration,
+    /// The ends of all logs just before.
+    ends: Vec<Offset>,
+}
+
+pub(super) struct States {
+    /// Reads committed records.
+    client: Client,
+    /// The latest state that was sent, and its parts.
+    latest: Option<State>,
+    parts: Parts,
+    goal: Option<Goal>,
+    taken: Option<Taken>,
+    /// Since when no snapshot has succeeded.
+    failing: Option<Stopwatch>,
+    /// The snapshots since the cluster was last known to have the latest state.
+    attempts: u32,
+    lacks_timers: bool,
+    commits: Commits,
+}
+
+impl States {
+    /// Continues after the state that `ledger` has. The streams have been resumed.
+    pub(super) fn new(
+        client: Client,
+        ledger: &Ledger,
+        source: &str,
+        streams: &mut [Stream],
+        lacks_timers: bool,
+    ) -> Outcome<Self> {
+        let parts = ledger.state_of(source);
+        let latest = State::decode(&parts).ok();
+        for stream in streams {
+            let name = stream.log.partition();
+            let stored = latest.as_ref().and_then(|state| state.logs.get(name));
+            stream.begin_tracking(stored)?;
+            stream.bound = stream.progress.next;
+            let selection = latest.as_ref().map(|state| &state.selection);
+            if stream.timers_of.is_some() && stream.timers_of.as_ref() != selection {
+                stream.restart_timers(stream.progress.target_range().end)?;
+            }
+        }
+        let shared = ledger.targets_of_others(source);
+        Ok(Self {
+            client,
+            latest,
+            parts,
+            goal: None,
+            taken: None,
+            failing: None,
+            attempts: 0,
+            lacks_timers,
+            commits: Commits::new(shared.into_iter().map(str::to_owned).collect()),
+        })
+    }
+
+    /// Whether more rounds will probably give the cluster a later state.
+    pub(super) fn is_expected(&self) -> bool {
+        (self.taken.is_none() || self.attempts > 0) && !self.is_overdue()
+    }
+
+    /// Whether so many snapshots have not become a state that the user must know.
+    pub(super) fn is_overdue(&self) -> bool {
+        self.attempts > ATTEMPTS_MAX
+    }
+
+    /// The instant up to which the streams are being sent.
+    pub(super) fn instant(&self) -> Option<TimestampMs> {
+        self.goal.as_ref().map(|goal| goal.snapshot.time)
+    }
+
+    /// Sets the bounds of the streams for the next transaction. `is_whole` tells after a refresh whether they are all the logs.
+    pub(super) fn prepare(
+        &mut self,
+        pusher: &Pusher<'_>,
+        dir: &Path,
+        streams: &mut [Stream],
+        configs: &BTreeMap<String, TopicConfig>,
+        is_whole: impl Fn() -> bool,
+    ) -> Outcome<()> {
+        for stream in streams
+            .iter_mut()
+            .filter(|stream| stream.has_missed_timer_end)
+        {
+            stream.restart_timers(stream.progress.target_range().end)?;
+        }
+        if self.goal.is_none() && self.is_snapshot_due(pusher) {
+            self.take_snapshot(pusher, dir, streams, is_whole)?;
+        }
+        let Some(goal) = self.goal.as_mut().filter(|goal| goal.is_whole) else {
+            return Ok(());
+        };
+        for stream in streams {
+            let snapshot = &goal.snapshot.logs[stream.log.partition()];
+            match map_pushed(
+                &self.client,
+                stream,
+                &configs[&*stream.target.topic],
+                snapshot,
+            ) {
+                Err(Fault::Fatal(error)) => {
+                    warn_of_no_state(format_args!("{error}"));
+                    goal.is_whole = false;
+                }
+                mapped => mapped?,
+            }
+            for group in &snapshot.groups {
+                let start = stream.progress.target_range().start;
+                (self.commits).probe(pusher.settings, &group.group, &stream.target, start)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn is_snapshot_due(&self, pusher: &Pusher<'_>) -> bool {
+        self.taken.as_ref().is_none_or(|taken| {
+            let pause = taken.at.elapsed();
+            let is_wanted =
+                self.is_expected() || pause >= PATIENCE || taken.ends != ends_of(pusher);
+            is_wanted && pause >= taken.cost * PAUSE_PER_COST
+        })
+    }
+
+    fn take_snapshot(
+        &mut self,
+        pusher: &Pusher<'_>,
+        dir: &Path,
+        streams: &mut [Stream],
+        is_whole: impl Fn() -> bool,
+    ) -> Outcome<()> {
+        let ends = ends_of(pusher);
+        let began = Stopwatch::start();
+        let snapshot = Snapshot::take(&pusher.manager, &RealFs, dir)
+            .inspect_err(|error| warn_of_no_state(format_args!("{error}")));
+        self.taken = Some(Taken {
+            at: Stopwatch::start(),
+            cost: began.elapsed(),
+            ends,
+        });
+        // A backlog outdates snapshots for as long as it has gaps.
+        let has_backlog = streams
+            .iter()
+            .any(|stream| stream.has_met_gap && stream.unsent() > 0);
+        self.attempts = self.attempts.saturating_add((!has_backlog).into());
+        if self.is_overdue() && snapshot.is_ok() && is_whole() {
+            warn_of_no_state(format_args!(
+                "its files change too fast, or its owner has died and no application has opened it since"
+            ));
+        }
+        let Ok(Some(mut snapshot)) = snapshot else {
+            if snapshot.is_err() || self.failing.get_or_insert(began).elapsed() >= PATIENCE {
+                for stream in streams {
+                    stream.bound = Offset::MAX;
+                }
+            }
+            return Ok(());
+        };
+        self.failing = None;
+        let mut is_whole = snapshot.has_groups && is_whole();
+        for stream in streams {
+            stream.has_met_gap = false;
+            let log = snapshot.logs.get_mut(stream.log.partition());
+            stream.bound = log.as_ref().map_or(Offset::ZERO, |log| log.offsets.end);
+            is_whole &=
+                log.is_some() && stream.stuck.is_none() && stream.progress.next <= stream.bound;
+            if let Some(log) = log {
+                trim(log, pusher.args.local_group.as_deref());
+                if let Some(map) = &mut stream.map
+                    && map.len() > named_offsets(log).count() + 4 * RUNS_KEPT
+                {
+                    *map = map.reduced(named_offsets(log), RUNS_KEPT);
+                }
+            }
+        }
+        self.goal = Some(Goal { snapshot, is_whole });
+        Ok(())
+    }
+
+    /// Ends the goal if the streams have reached it, or if it is outdated. Returns its state, unless the cluster has an equal one.
+    pub(super) fn reach(&mut self, pusher: &Pusher<'_>, streams: &[Stream]) -> Option<State> {
+        let is_outdated = streams.iter().any(|stream| stream.has_met_gap);
+        let is_reached = streams.iter().all(|stream| stream.unsent() == 0);
+        let mut goal = self.goal.take_if(|_| is_outdated || is_reached)?;
+        let is_at_end =
+            |stream: &Stream| stream.stuck.is_none() && stream.progress.next == stream.bound;
+        if is_outdated || !goal.is_whole || !streams.iter().all(is_at_end) {
+            return None;
+        }
+        let mut logs = BTreeMap::new();
+        for stream in streams {
+            let (name, snapshot) = goal.snapshot.logs.remove_entry(stream.log.partition())?;
+            logs.insert(name, self.log_state(stream, snapshot)?);
+        }
+        self.attempts = 0;
+        let mut state = State {
+            time: self
+                .latest
+                .as_ref()
+                .map_or(TimestampMs::NONE, |state| state.time),
+            max_bytes: goal.snapshot.max_bytes,
+            selection: pusher.args.topics.clone(),
+            own_group: pusher.args.local_group.clone(),
+            lacks_timers: self.lacks_timers,
+            logs,
+        };
+        if self.latest.as_ref() == Some(&state) {
+            return None;
+        }
+        state.time = goal.snapshot.time;
+        Some(state)
+    }
+
+    fn log_state(&mut self, stream: &Stream, snapshot: LogSnapshot) -> Option<LogState> {
+        let lineage = stream.progress.lineage.as_ref()?;
+        let map = stream.map.as_ref()?;
+        if named_offsets(&snapshot).any(|offset| map.get(offset).is_none()) {
+            return None;
+        }
+        let pushed = stream.progress.target_range();
+        let mut log = LogState {
+            target: stream.target.topic.to_string(),
+            target_id: stream.progress.target_id,
+            lineage: lineage.id.clone(),
+            map: map.reduced(named_offsets(&snapshot), RUNS_STORED),
+            target_floor: pushed.start,
+            target_end: pushed.end,
+            records: lineage.records,
+            undone: lineage.undone.clone(),
+            committed: BTreeMap::new(),
+            snapshot,
+        };
+        let earlier = self.latest_of(stream.log.partition());
+        let earlier = earlier.filter(|earlier| earlier.lineage == log.lineage);
+        let earlier = earlier.map(|log| log.committed.clone()).unwrap_or_default();
+        for group in &log.snapshot.groups {
+            let offset = log.place_of(group.first_unfinished()).offset;
+            self.commits.want(&group.group, &stream.target, offset);
+            let highest = earlier
+                .get(&group.group)
+                .map_or(offset, |at| offset.max(*at));
+            log.committed.insert(group.group.clone(), highest);
+        }
+        Some(log)
+    }
+
+    fn latest_of(&self, log: &TopicPartition) -> Option<&LogState> {
+        self.latest.as_ref()?.logs.get(log)
+    }
+
+    /// Adds a state to the open transaction. If that fails, this object must not be used again.
+    pub(super) fn send(
+        &mut self,
+        state: State,
+        sender: &Sender,
+        progress_log: &TopicPartition,
+        source: &str,
+    ) -> Outcome<()> {
+        let parts = state.encode();
+        for (key, value) in &parts {
+            if self.parts.get(key) != Some(value) {
+                sender.send_text(progress_log, &format!("{source} {key}"), value)?;
+            }
+        }
+        for key in self.parts.keys().filter(|key| !parts.contains_key(*key)) {
+            sender.send_tombstone(progress_log, &format!("{source} {key}"))?;
+        }
+        self.parts = parts;
+        self.latest = Some(state);
+        self.commits.send(&self.client, sender)
+    }
+
+    /// Commits the positions that the transactions could not take, and prints all that have changed.
+    pub(super) fn settle_groups(&mut self, pusher: &Pusher<'_>) -> Outcome<()> {
+        (self.commits).settle(pusher.settings, pusher.args.connect.follow)
+    }
+}
+
+pub(super) fn warn_of_no_state(why: std::fmt::Arguments<'_>) {
+    warn_once(
+        &format!("no state {why}"),
+        format_args!(
+            "the store is being pushed without consistent states, so `klog pull` can restore at most an earlier one: {why}"
+        ),
+    );
+}
+
+fn ends_of(pusher: &Pusher<'_>) -> Vec<Offset> {
+    let logs = pusher.manager.logs();
+    logs.iter().map(|log| log.end_offset()).collect()
+}
+
+/// Removes the pusher's own group, and makes a queue start at its first unfinished record.
+fn trim(log: &mut LogSnapshot, own_group: Option<&str>) {
+    log.groups.retain(|group| Some(&*group.group) != own_group);
+    if drops_finished(&log.declaration) {
+        let needed = log.groups.iter().map(|group| group.first_unfinished());
+        log.offsets.start = needed.min().unwrap_or(log.offsets.end);
+    }
+}
+
+/// Adds to the stream's map the offsets of a snapshot that earlier transactions have sent.
+fn map_pushed(
+    client: &Client,
+    stream: &mut Stream,
+    config: &TopicConfig,
+    snapshot: &LogSnapshot,
+) -> Outcome<()> {
+    let is_unknown = |stream: &Stream, offset: Offset| {
+        let map = stream.map.as_ref();
+        offset < stream.progress.next && map.is_some_and(|map| map.get(offset).is_none())
+    };
+    let unknown = named_offsets(snapshot).filter(|offset| is_unknown(stream, *offset));
+    let unknown: BTreeSet<_> = unknown.collect();
+    if !unknown.is_empty() {
+        client.check_allowed(&stream.target.topic, &[Operation::Read])?;
+    }
+    for offset in unknown {
+        if let Some(map) = stream.map.as_ref().filter(|_| is_unknown(stream, offset)) {
+            let found = locate(client, stream, config, map, offset)?;
+            stream.has_met_gap |= found.has_gap;
+            if let Some(map) = &mut stream.map {
+                map.cover(found.local, found.target, found.runs);
+            }
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,97 @@
+//! The cluster's side of `klog pull --take-over`: it fences the pusher of a lost store, and records the restored logs as pushed.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use klog::io::{Clock, SystemClock};
+use klog::log::Log;
+use klog::types::{Offset, TopicPartition};
+
+use crate::cluster::client::Client;
+use crate::cluster::fault::Outcome;
+use crate::cluster::fingerprint::last_record;
+use crate::cluster::ledger::{Ledger, Lineage, Progress, encode_claim, progress_key};
+use crate::cluster::native::TopicIds;
+use crate::cluster::settings::Settings;
+use crate::commands::push::sender::Sender;
+use crate::commands::push::stream::Stream;
+use crate::commands::push::{claim_id, place_of};
+
+/// A log whose offsets are the cluster's, and that has all it will get from there.
+pub(crate) struct Restored {
+    pub(crate) log: Arc<Log>,
+    pub(crate) target: TopicPartition,
+    /// The cluster's offset after the last record that was restored or undone.
+    pub(crate) target_next: i64,
+    pub(crate) lineage: Lineage,
+}
+
+pub(crate) struct TakeOver<'a> {
+    sender: Sender,
+    progress_log: &'a TopicPartition,
+    source: String,
+    place: String,
+}
+
+impl<'a> TakeOver<'a> {
+    /// Ends the open transaction of `source`, and makes its pusher exit. Returns the final progress too.
+    pub(crate) fn claim(
+        settings: &Settings,
+        reader: &Client,
+        progress_log: &'a TopicPartition,
+        source: &str,
+        dir: &Path,
+    ) -> Outcome<(Self, Ledger)> {
+        let place = place_of(dir)?;
+        let transactional_id = format!("klog-push-{source}");
+        let sender = Sender::new(settings, Some(&transactional_id), 1 << 19, TopicIds::new())?;
+        let claim = encode_claim(&claim_id(&place)?, false);
+        sender.transaction(|| sender.send_text(progress_log, source, &claim))?;
+        let ledger = Ledger::read_to(reader, progress_log, sender.end_of(progress_log) - 1)?;
+        let take_over = Self {
+            sender,
+            progress_log,
+            source: source.to_owned(),
+            place,
+        };
+        Ok((take_over, ledger))
+    }
+
+    /// Replaces the progress of the source. A push then recognises the directory by its log ids, and continues at their ends.
+    pub(crate) fn finish(self, ledger: &Ledger, logs: Vec<Restored>) -> Outcome<()> {
+        let mut records = std::collections::BTreeMap::new();
+        // The application will create the logs that are younger than the state again.
+        for entry in ledger.entries().filter(|entry| entry.source == self.source) {
+            let progress = Progress {
+                target_next: entry.progress.target_next,
+                target_id: entry.progress.target_id,
+                lineage: Some(Lineage::starting_at(entry.progress.target_range().end)?),
+                ..Progress::new(None, Offset::ZERO)
+            };
+            records.insert(
+                progress_key(entry.source, entry.log, entry.target),
+                progress,
+            );
+        }
+        for restored in logs {
+            let mut stream = Stream::to(Arc::clone(&restored.log), restored.target)?;
+            stream.read_writers()?;
+            stream.move_to(restored.log.end_offset());
+            let key = stream.key(&self.source);
+            let progress = Progress {
+                last: last_record(&restored.log)?,
+                target_next: restored.target_next,
+                target_id: restored.log.topic_id(),
+                complete_at: Some(SystemClock.now()),
+                lineage: Some(restored.lineage),
+                ..stream.progress
+            };
+            records.insert(key, progress);
+        }
+        self.sender.transaction(|| {
+            records.iter().try_for_each(|(key, progress)| {
+                (self.sender).send_text(self.progress_log, key, &progress.encode(&self.place))
+            })
+        })
+    }
+}

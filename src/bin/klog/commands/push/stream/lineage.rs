@@ -1,0 +1,75 @@
+//! Keeps track of which records in the cluster belong to a store's log, and where they are.
+
+use klog::error::Result;
+use klog::types::Offset;
+
+use super::Stream;
+use crate::cluster::ledger::Lineage;
+use crate::cluster::offset_map::{OffsetMap, Run};
+use crate::cluster::state::LogState;
+use crate::commands::push::sender::Sender;
+
+impl Stream {
+    /// Makes a resumed stream note where its records are. `stored` is its log in the latest state.
+    pub(crate) fn begin_tracking(&mut self, stored: Option<&LogState>) -> Result<()> {
+        let lineage = match &mut self.progress.lineage {
+            Some(lineage) => lineage,
+            none => none.insert(Lineage::default().renewed()?),
+        };
+        let stored = stored.filter(|stored| stored.lineage == lineage.id);
+        let mut map = stored.map_or_else(OffsetMap::default, |stored| stored.map.clone());
+        map.insert(Run {
+            local: Offset::ZERO..lineage.restored_below,
+            records: lineage.restored_below.0,
+            target: 0,
+        });
+        map.truncate(self.progress.next);
+        self.map = Some(map);
+        self.is_dirty |= !lineage.has_states;
+        Ok(())
+    }
+
+    /// Adds what the cluster has acknowledged to the progress. The transaction has sent the offsets from `from` on.
+    pub(crate) fn note_acknowledged(&mut self, sender: &Sender, from: Offset) {
+        let before = self.progress.target_range().end;
+        if let Some((map, runs)) = self.map.as_mut().zip(sender.take_runs(&self.target)) {
+            // A check may have moved the stream back, to offsets that were reused.
+            let from = runs.first().map_or(from, |run| run.local.start.min(from));
+            map.truncate(from);
+            map.cover(from..self.progress.next, before, runs);
+        }
+        let progress = &mut self.progress;
+        progress.target_next = progress.target_next.max(sender.end_of(&self.target));
+        if let Some(lineage) = &mut progress.lineage {
+            lineage.records = lineage.records.map(|records| records + self.records);
+            // A push that has sent nothing leaves the latest state valid.
+            lineage.has_states = self.map.is_some() || lineage.has_states && self.records == 0;
+        }
+    }
+
+    /// Sends all timers again, after the records that the cluster has. It may have missed a tombstone.
+    pub(crate) fn restart_timers(&mut self, target_end: i64) -> Result<()> {
+        self.progress.lineage = Some(Lineage::starting_at(target_end)?);
+        self.progress.last = None;
+        self.progress.epoch = None;
+        self.move_to(self.log.start_offset());
+        self.gaps_known_below = self.log.end_offset();
+        self.has_missed_timer_end = false;
+        self.is_dirty = true;
+        Ok(())
+    }
+
+    /// Whether compaction may have removed the tombstone of a timer that the cluster has.
+    pub(super) fn may_miss_timer_end(&self, gap_end: Offset) -> bool {
+        self.timers_of.is_some() && gap_end > self.gaps_known_below
+    }
+
+    /// Whether the record with this key is the timer of a topic that is not pushed.
+    pub(super) fn is_foreign_timer(&self, key: Option<&[u8]>) -> bool {
+        let Some(topics) = self.timers_of.as_ref().filter(|topics| !topics.is_empty()) else {
+            return false;
+        };
+        let topic = key.and_then(klog::store::admin::timer_topic);
+        topics.iter().all(|name| Some(&**name) != topic)
+    }
+}

@@ -1,0 +1,248 @@
+//! The states of a store stay consistent through backlogs, compaction and lost knowledge of the offsets.
+
+use std::time::Duration;
+
+use klog::TopicKind::{History, Queue, Table};
+use klog::store::{Message, Nack, Setting, When};
+use klog::{ErrorKind, Store};
+
+use crate::harness::wait_until;
+use crate::site::{Site, noise};
+use crate::stores::*;
+use crate::support::jobs::{next, pass_stuck_jobs};
+
+/// Sends records that the state lacks: the cluster refuses a large one, so the push cannot reach the next state.
+fn push_without_state(site: &Site, store: &Store, name: &str) {
+    let large = declare(store, &format!("{name}-large"), History, |options| {
+        options.config = vec![("max.message.bytes".to_owned(), "4000000".to_owned())];
+    });
+    site.kafka(&format!("create {name}-large 1"));
+    large.send("k", noise(1, 2_000_000)).unwrap();
+    let push = format!("push d {} --create --groups", cluster(name));
+    site.expect(&push, 1, "without consistent states");
+    store.close().unwrap();
+    std::fs::remove_dir_all(site.path("d")).unwrap();
+}
+
+#[test]
+fn records_after_the_last_state_are_undone_in_every_later_restore() {
+    let (site, cluster) = (Site::new(), cluster("undone"));
+    let push = format!("push d {cluster} --create --groups");
+    let store = open(&site, "d");
+    let events = store.topic("undone-events", History).unwrap();
+    let table = store.topic("undone-table", Table).unwrap();
+    let write = |key: &str, value: &str| {
+        events.send(key, value).unwrap();
+        table.send(key, value).unwrap();
+    };
+    write("old", "1");
+    site.run(&push);
+    write("old", "2");
+    write("new", "3");
+    push_without_state(&site, &store, "undone");
+    site.assert_committed("undone-events-0", "1 2 3");
+
+    let check = |dir: &str, expected: &str| {
+        let store = open(&site, dir);
+        assert_eq!(values(&records(&store.named("undone-events"))), expected);
+        let table = store.named("undone-table");
+        assert_eq!([get(&table, "old"), get(&table, "new")], ["1", "-"]);
+        store
+    };
+    let take_over = format!("pull d {cluster} --take-over");
+    site.expect(
+        &take_over,
+        0,
+        "were pushed after that state, and are left out",
+    );
+    let store = check("d", "1");
+    store.named("undone-events").send("k", "4").unwrap();
+    store
+        .topic("undone-large", History)
+        .unwrap()
+        .send("k", "small")
+        .unwrap();
+    site.run(&push);
+    site.assert_committed("undone-events-0", "1 2 3 4");
+    // Kafka's consumers of the table get the restored values too.
+    site.run(&format!("pull plain undone-table {cluster}"));
+    assert_eq!(site.run("get plain undone-table old --template %v"), "1\n");
+    assert!(!site.succeeds("get plain undone-table new"));
+    site.run(&format!("pull e {cluster} --groups"));
+    let restored = check("e", "1 4");
+    assert_eq!(values(&records(&restored.named("undone-large"))), "small");
+}
+
+#[test]
+fn a_state_that_the_cluster_has_compacted_away_is_not_restored_silently() {
+    let (site, cluster) = (Site::new(), cluster("gone"));
+    site.kafka("create gone 1 cleanup.policy=compact segment.ms=1 min.cleanable.dirty.ratio=0");
+    let store = open(&site, "d");
+    let table = store.topic("gone", Table).unwrap();
+    table.send("k", "1").unwrap();
+    site.run(&format!("push d {cluster} --groups"));
+    table.send("k", "2").unwrap();
+    push_without_state(&site, &store, "gone");
+    wait_until(|| {
+        site.kafka("put gone-0 filler x");
+        site.consume("gone-0 read_committed").starts_with('2')
+    });
+    let pull = format!("pull e {cluster} --groups");
+    site.expect(&pull, 1, "only later values of 1 key, such as k");
+    let refusal = Store::open(site.path("e")).unwrap_err();
+    assert_eq!(refusal.kind(), ErrorKind::CorruptState, "{refusal}");
+    site.expect(&format!("pull e gone {cluster}"), 1, "has not finished");
+    site.expect(&format!("{pull} --skip-gaps"), 0, "only later values");
+    assert_eq!(get(&open(&site, "e").named("gone"), "k"), "-");
+}
+
+#[test]
+fn a_backlog_of_many_transactions_ends_in_one_state() {
+    let (site, cluster) = (Site::new(), cluster("backlog"));
+    let store = open(&site, "d");
+    let queue = store.topic("backlog", Queue).unwrap();
+    let job = |number: u64| Message::unkeyed(format!("{number} {}", noise(number, 200)));
+    queue.send_all((0..3000).map(job).collect(), WAIT).unwrap();
+    for first in (3000..30_000).step_by(3000) {
+        queue
+            .send_all((first..first + 3000).map(job).collect(), WAIT)
+            .unwrap();
+    }
+    let worker = worker(&queue, "mail");
+    let mut expected = Vec::new();
+    while expected.len() < 6000 {
+        let taken = worker.receive_many(999, WAIT).unwrap();
+        let (held, done): (Vec<_>, Vec<_>) = taken.iter().partition(|job| job.offset.0 % 3 == 0);
+        store
+            .ack_many(done.iter().map(|job| job.token), WAIT)
+            .unwrap();
+        expected.extend(held.iter().map(|job| job.offset.0));
+    }
+    let unfinished = jobs(&queue, Some("mail"), None);
+    site.run(&format!("push d {cluster} --create --groups"));
+    site.run(&format!("pull e {cluster} --groups"));
+    let mut restored = jobs(&open(&site, "e").named("backlog"), Some("mail"), None);
+    let mut unfinished = unfinished;
+    restored.sort();
+    unfinished.sort();
+    assert!(
+        restored == unfinished,
+        "{} of {}",
+        restored.len(),
+        unfinished.len()
+    );
+}
+
+#[test]
+fn positions_among_records_of_an_earlier_push_are_found() {
+    let (site, cluster) = (Site::new(), cluster("earlier"));
+    let store = open(&site, "d");
+    let events = store.topic("earlier-events", History).unwrap();
+    let reader = events.subscribe("audit").unwrap();
+    let mut same = Message::new("k", "same");
+    same.timestamp = Some(1_700_000_000_000);
+    let queue = store.topic("earlier-jobs", Queue).unwrap();
+    let worker = worker(&queue, "mail");
+    for round in 0..4 {
+        events.send_all(vec![same.clone(); 5], WAIT).unwrap();
+        for value in ["done", "stuck", "done"] {
+            queue
+                .send_all(vec![Message::unkeyed(format!("{value}{round}"))], WAIT)
+                .unwrap();
+        }
+        site.run(&format!("push d {cluster} --create"));
+    }
+    for job in drain(&worker) {
+        if job.value.as_deref().unwrap().starts_with(b"done") {
+            store.ack(job.token, WAIT).unwrap();
+        } else {
+            let later = Nack::Postpone(Duration::from_hours(1));
+            store.nack(job.token, later, WAIT).unwrap();
+        }
+    }
+    // The cluster has lost the first unfinished job.
+    site.kafka("trim earlier-jobs 0 2");
+    for (round, left) in [13, 6].into_iter().enumerate() {
+        for _ in 0..7 {
+            store.ack(next(&reader).token, WAIT).unwrap();
+        }
+        site.run(&format!("push d {cluster} --groups"));
+        let dir = format!("e{round}");
+        site.expect(
+            &format!("pull {dir} {cluster} --groups"),
+            0,
+            "lacks the records of 1 unfinished job",
+        );
+        let restored = open(&site, &dir);
+        let unread = drain(&restored.named("earlier-events").subscribe("audit").unwrap());
+        assert_eq!(unread.len(), left);
+        let waiting = jobs(&restored.named("earlier-jobs"), Some("mail"), None);
+        assert_eq!(waiting, ["stuck1", "stuck2", "stuck3"]);
+    }
+    assert_eq!(
+        site.consume("earlier-events-0 read_committed audit resume"),
+        ["same"; 6].join(" ")
+    );
+}
+
+#[test]
+fn a_compacted_queue_comes_back_with_its_unfinished_jobs() {
+    let (site, cluster) = (Site::new(), cluster("thin"));
+    let store = open(&site, "d");
+    pass_stuck_jobs(&store, "thin");
+    site.run(&format!(
+        "push d {cluster} --create --groups --continue-after deleted"
+    ));
+    site.run(&format!("pull e {cluster} --groups"));
+    let restored = open(&site, "e");
+    assert_eq!(values(&records(&restored.named("thin"))), "stuck stuck");
+    let status = restored.status(WAIT).unwrap();
+    assert_eq!(status.topics[0].groups[0].waiting, 2, "{status}");
+}
+
+#[test]
+fn a_timer_whose_tombstone_was_never_pushed_does_not_come_back() {
+    let (site, cluster) = (Site::new(), cluster("tick"));
+    let push = format!("push d tick {cluster} --create --groups --source s");
+    let hour = || When::After(Duration::from_hours(1));
+    let store = open(&site, "d");
+    let queue = declare(&store, "tick", Queue, |options| {
+        options.max_bytes = Setting::Limit(1 << 20)
+    });
+    let private = store.topic("tick-private", Queue).unwrap();
+    private
+        .send_later(Message::unkeyed("secret"), hour(), None, WAIT)
+        .unwrap();
+    for id in ["kept", "cancelled"] {
+        queue
+            .send_later(Message::unkeyed(id), hour(), Some(id), WAIT)
+            .unwrap();
+    }
+    site.run(&push);
+    queue.cancel_send("cancelled", WAIT).unwrap();
+    store.close().unwrap();
+    wait_until(|| {
+        let store = open(&site, "d");
+        let queue = store.named("tick");
+        queue
+            .send_later(Message::unkeyed("moved"), hour(), Some("moved"), WAIT)
+            .unwrap();
+        store.close().unwrap();
+        site.run("clean d __klog_timers-0 --roll --config klog.unmanaged.topics=manage");
+        !site
+            .run("cat d __klog_timers-0 --template %k")
+            .contains("cancelled")
+    });
+    site.run(&push);
+    site.run(&format!("pull e {cluster} --groups"));
+    assert_eq!(
+        jobs(&open(&site, "e").named("tick"), None, None),
+        ["kept", "moved"]
+    );
+    site.run(&format!("pull raw tick.progress-timers-s {cluster}"));
+    assert!(
+        !site
+            .run("cat raw tick.progress-timers-s --template %k")
+            .contains("private")
+    );
+}
