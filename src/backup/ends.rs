@@ -3,17 +3,24 @@
 //!
 //! The offsets logs are refreshed before the others. The first journal entry that some log lacks is then excluded, with all later
 //! ones. An included commit cannot rely on an excluded record: that record's entry was not complete when the commit was read.
+//!
+//! Two passes that find the same ends have seen the logs at one moment. If the owner never pauses for that long, the ends may include
+//! a plain append that followed an excluded write, as those of a backup may.
 
 use std::collections::BTreeMap;
 use std::path::Path;
+use std::sync::Arc;
 
 use super::instant::{Owner, overtaken};
 use super::is_offsets;
 use crate::error::Result;
 use crate::format::journal::{self, Content, ENTRIES_AT, FILE_BYTES_MAX, Part};
 use crate::io::{FileSystem, OpenMode, read_parsed};
+use crate::log::Log;
 use crate::manager::Manager;
 use crate::types::{Offset, TopicPartition, to_usize};
+
+const PASSES_MAX: usize = 8;
 
 pub(crate) type Ends = BTreeMap<TopicPartition, Offset>;
 
@@ -29,10 +36,18 @@ pub(crate) fn refresh_to_one_instant(
     let header = read_header(fs, &path)?;
     let mut logs = manager.logs();
     logs.sort_by_key(|log| !is_offsets(log.partition()));
-    let mut ends = Ends::new();
-    for log in &logs {
-        manager.refresh_log(log)?;
-        ends.insert(log.partition().clone(), log.end_offset());
+    let refresh_all = || {
+        let refresh = |log: &Arc<Log>| {
+            manager.refresh_log(log)?;
+            Ok((log.partition().clone(), log.end_offset()))
+        };
+        logs.iter().map(refresh).collect::<Result<Ends>>()
+    };
+    let mut ends = refresh_all()?;
+    for _ in 1..PASSES_MAX {
+        if std::mem::replace(&mut ends, refresh_all()?) == ends {
+            break;
+        }
     }
     let exclude = |file: &[u8]| {
         // The owner is creating a journal that does not parse yet. A corrupt one is never replayed.

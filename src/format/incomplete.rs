@@ -9,6 +9,8 @@ use super::checksum_line;
 pub(crate) const FILE: &str = "klog.incomplete";
 
 const HEAD: &str = "# Written by klog. A copy into this directory has not finished.\nversion=1\n";
+/// The entry of an unfinished restore of a store.
+pub(crate) const RESTORE: &str = "the store that klog pull restores";
 /// Stands for the entries of a file that cannot be decoded. It belongs to every source.
 const UNKNOWN: &str = "logs";
 
@@ -67,6 +69,9 @@ impl Incomplete {
 impl fmt::Display for Incomplete {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         const NAMED_MAX: usize = 3;
+        if self.0.contains_key(RESTORE) {
+            return f.write_str("`klog pull` has not finished restoring this store");
+        }
         let named: Vec<_> = self.names().take(NAMED_MAX).collect();
         let named = named.join(", ");
         write!(f, "the directory is an incomplete copy: {named}")?;

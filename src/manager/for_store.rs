@@ -168,7 +168,7 @@ impl Manager {
         self.reclaim.queues().count_records(log, offsets)
     }
 
-    /// Records that any offset of a queue may lack its record, as after compaction.
+    /// Records that any offset of a log that is not a table may lack its record, as after the compaction of a queue.
     pub(crate) fn note_gaps(&self, log: &Log) -> Result<()> {
         log.roll_for_upkeep()?;
         self.dirs.store_cleaner_offset(log, log.end_offset())

@@ -317,8 +317,10 @@ impl Queues {
     /// How many records a queue has at `offsets`, without those that compaction has removed. Any other log has no such gaps.
     pub(super) fn count_records(&self, log: &Log, offsets: Range<Offset>) -> Result<u64> {
         let distance = |range: Range<Offset>| u64::try_from(range.end - range.start).unwrap_or(0);
-        let is_queue = log.config().kind() == Some(TopicKind::Queue);
-        let compacted = is_queue
+        let kind = log.config().kind();
+        // A history or a ring has gaps if it was restored from a cluster.
+        let compacted = kind
+            .is_some_and(|kind| kind != TopicKind::Table)
             .then(|| self.dirs.cleaner_offset(log))
             .transpose()?
             .flatten();

@@ -205,3 +205,23 @@ fn a_log_that_was_not_closed_in_order_is_recovered_first_and_an_empty_one_stays_
     );
     assert_eq!(crate::support::engine::repairs(&target.open()), []);
 }
+
+#[test]
+fn the_kind_of_a_stores_topic_decides_what_the_broker_needs() {
+    let source = Home::new();
+    let store = klog::Store::open(&source.dir).unwrap();
+    store
+        .topic("t", klog::TopicKind::Table)
+        .unwrap()
+        .send("k", "v")
+        .unwrap();
+    store.close().unwrap();
+    let empty = Home::new();
+    empty.open().close().unwrap();
+    let run = adopt(&source, &empty);
+    let creation = "--create --topic t --partitions 1 --config cleanup.policy=compact";
+    assert!(run.code == 1 && run.stderr.contains(creation), "{run:?}");
+    let run = adopt(&source, &broker());
+    let warning = "t is a table, but Kafka's topic t deletes records after 7";
+    assert!(run.code == 0 && run.stderr.contains(warning), "{run:?}");
+}

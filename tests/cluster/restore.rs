@@ -77,7 +77,14 @@ fn kinds_limits_positions_jobs_and_timers_come_back() {
     };
     assert_eq!(describe(&restored), describe(&store));
     let events = restored.named("whole-events");
-    assert_eq!(values(&drain(&events.subscribe("audit").unwrap())), "b c");
+    let lags = restored.status(WAIT).unwrap().topics.remove(0).groups;
+    assert_eq!(
+        lags.iter().map(|group| group.lag).collect::<Vec<_>>(),
+        [2, 3]
+    );
+    let unread = drain(&events.subscribe("audit").unwrap());
+    assert_eq!(values(&unread), "b c");
+    assert!(unread.iter().all(|record| record.missed == 0));
     let late = events.subscribe("late").unwrap();
     assert_eq!(values(&drain(&late)), "");
     events.resume_group("late", WAIT).unwrap();
@@ -140,6 +147,10 @@ fn an_outbox_and_a_table_fit_their_limit_and_continue_as_the_lost_source() {
             table.send("k", noise(seed, 20_000)).unwrap();
         }
         site.run(&push);
+        // The second one copies more than the limit.
+        if round % 9 == 0 {
+            site.run(&format!("pull backup {cluster} --groups"));
+        }
     }
     store.close().unwrap();
     std::fs::remove_dir_all(site.path("d")).unwrap();
@@ -191,7 +202,8 @@ fn a_take_over_fences_the_old_pusher() {
     site.run(&format!("pull e {cluster} --take-over"));
     old.named("fence").send("k", "old").unwrap();
     assert_eq!(pusher.wait().code(), Some(1), "{}", site.errors());
-    site.expect(&format!("push d {cluster} --groups"), 1, "re-created");
+    let again = format!("push d {cluster} --groups --continue-after recreated");
+    site.expect(&again, 1, "has replaced this store");
     open(&site, "e").named("fence").send("k", "b").unwrap();
     site.run(&format!("push e {cluster} --groups"));
     site.assert_committed("fence-0", "a b");
@@ -235,7 +247,7 @@ fn a_repeated_pull_updates_a_restored_store_unless_it_was_written_to() {
     site.expect(
         &format!("pull d {cluster} --take-over"),
         1,
-        "is not a copy of it",
+        "a store needs a new directory",
     );
     assert_eq!(
         values(&records(&open(&site, "e").named("nightly"))),
@@ -366,4 +378,90 @@ fn the_documented_acls_of_a_push_and_a_pull_suffice_for_a_store() {
         jobs(&open(&site, "f").named("strict-jobs"), None, None),
         ["x"]
     );
+}
+
+#[test]
+fn an_update_has_the_finished_jobs_that_a_backup_or_a_new_group_needs() {
+    let (site, cluster) = (Site::new(), cluster("again"));
+    let push = format!("push d {cluster} --create --groups");
+    let store = open(&site, "d");
+    let _holder = half_done(&store, "again");
+    site.run(&push);
+    let backup = format!("pull named again {cluster} --groups");
+    site.run(&backup);
+    site.run(&format!("pull trial {cluster} --groups"));
+    let queue = store.named("again");
+    queue.send("k", "v7").unwrap();
+    let mut filter = JobFilter::default();
+    filter.group = Some("mail".to_owned());
+    filter.state = Some(JobState::Waiting);
+    queue.discard_jobs(&filter, WAIT).unwrap();
+    site.run(&push);
+    site.run(&backup);
+    assert_eq!(
+        site.run("cat named again-0 --template %v"),
+        "v2\nv3\nv5\nv6\nv7\n"
+    );
+
+    drop(queue.subscribe("new").unwrap());
+    site.run(&push);
+    site.run(&backup);
+    site.run(&format!("pull trial {cluster} --take-over"));
+    for dir in ["named", "trial"] {
+        let unread = drain(&open(&site, dir).named("again").subscribe("new").unwrap());
+        assert_eq!(values(&unread), "v0 v1 v2 v3 v4 v5 v6 v7");
+    }
+}
+
+#[test]
+fn a_rewound_group_is_not_moved_to_its_old_offset_in_the_cluster() {
+    let (site, cluster) = (Site::new(), cluster("rewound"));
+    let push = format!("push d {cluster} --create --groups");
+    let store = open(&site, "d");
+    let events = store.topic("rewound", History).unwrap();
+    let reader = events.subscribe("audit").unwrap();
+    for value in ["a", "b", "c"] {
+        events.send("k", value).unwrap();
+        store.ack(next(&reader).token, WAIT).unwrap();
+    }
+    drop(reader);
+    site.run(&push);
+    events.delete_group("audit", WAIT).unwrap();
+    site.run(&push);
+    drop(events.subscribe("audit").unwrap());
+    site.run(&push);
+    store.close().unwrap();
+    for _ in 0..2 {
+        std::fs::remove_dir_all(site.path("d")).unwrap();
+        site.run(&format!("pull d {cluster} --take-over"));
+        let unread = drain(
+            &open(&site, "d")
+                .named("rewound")
+                .subscribe("audit")
+                .unwrap(),
+        );
+        assert_eq!(values(&unread), "a b c");
+        site.run(&push);
+    }
+}
+
+#[test]
+fn a_topic_is_restored_with_its_own_codec() {
+    let (site, cluster) = (Site::new(), cluster("codec"));
+    let store = open(&site, "d");
+    let ring = declare(&store, "codec", Ring, |options| {
+        options.max_bytes = Setting::Limit(1 << 20);
+        options.config = vec![("compression.type".to_owned(), "zstd".to_owned())];
+    });
+    for seed in 0..60 {
+        let hex = noise(seed, 20_000)
+            .bytes()
+            .map(|byte| b'a' + byte % 8)
+            .collect::<Vec<_>>();
+        ring.send("k", hex).unwrap();
+    }
+    site.run(&format!("push d {cluster} --create --groups"));
+    site.expect_no_warning(&format!("pull e {cluster} --groups"));
+    let bytes = |store: &Store| store.status(WAIT).unwrap().topics[0].bytes;
+    assert!(bytes(&open(&site, "e")) <= bytes(&store) / 10 * 11);
 }

@@ -1,5 +1,6 @@
 //! The states of a store stay consistent through backlogs, compaction and lost knowledge of the offsets.
 
+use std::sync::atomic::Ordering::SeqCst;
 use std::time::Duration;
 
 use klog::TopicKind::{History, Queue, Table};
@@ -81,6 +82,7 @@ fn a_state_that_the_cluster_has_compacted_away_is_not_restored_silently() {
     let table = store.topic("gone", Table).unwrap();
     table.send("k", "1").unwrap();
     site.run(&format!("push d {cluster} --groups"));
+    table.send("k", "overwritten").unwrap();
     table.send("k", "2").unwrap();
     push_without_state(&site, &store, "gone");
     wait_until(|| {
@@ -88,7 +90,14 @@ fn a_state_that_the_cluster_has_compacted_away_is_not_restored_silently() {
         site.consume("gone-0 read_committed").starts_with('2')
     });
     let pull = format!("pull e {cluster} --groups");
-    site.expect(&pull, 1, "only later values of 1 key, such as k");
+    site.expect_all(
+        &pull,
+        1,
+        &[
+            "only later values of 1 key, such as k",
+            "has compacted later records",
+        ],
+    );
     let refusal = Store::open(site.path("e")).unwrap_err();
     assert_eq!(refusal.kind(), ErrorKind::CorruptState, "{refusal}");
     site.expect(&format!("pull e gone {cluster}"), 1, "has not finished");
@@ -207,7 +216,7 @@ fn a_timer_whose_tombstone_was_never_pushed_does_not_come_back() {
     let hour = || When::After(Duration::from_hours(1));
     let store = open(&site, "d");
     let queue = declare(&store, "tick", Queue, |options| {
-        options.max_bytes = Setting::Limit(1 << 20)
+        options.max_bytes = Setting::Limit(1 << 20);
     });
     let private = store.topic("tick-private", Queue).unwrap();
     private
@@ -244,5 +253,113 @@ fn a_timer_whose_tombstone_was_never_pushed_does_not_come_back() {
         !site
             .run("cat raw tick.progress-timers-s --template %k")
             .contains("private")
+    );
+}
+
+#[test]
+fn a_queue_that_deletes_faster_than_it_is_pushed_still_gets_states() {
+    let (site, cluster) = (Site::new(), cluster("swift"));
+    let store = open_limited(&site.path("d"), 2 << 20);
+    let queue = store.topic("swift", Queue).unwrap();
+    let counter = store.topic("swift-count", Table).unwrap();
+    let worker = worker(&queue, "mail");
+    let push = format!("push d {cluster} --create --groups --follow --continue-after deleted");
+    let mut pusher = site.spawn(&push);
+    let is_done = std::sync::atomic::AtomicBool::new(false);
+    std::thread::scope(|scope| {
+        scope.spawn(|| {
+            for number in (0..).take_while(|_| !is_done.load(SeqCst)) {
+                queue
+                    .send("k", format!("{number} {}", "x".repeat(50_000)))
+                    .unwrap();
+                let token = next(&worker).token;
+                let finish = |tx: &mut klog::store::Transaction| {
+                    tx.send(&counter, "next", (number + 1).to_string())?;
+                    tx.ack(token)
+                };
+                store.update(WAIT, finish).unwrap();
+            }
+        });
+        let watch = std::panic::AssertUnwindSafe(|| {
+            site.wait_for(
+                &mut pusher,
+                &format!("pull first {cluster} --groups"),
+                "pulled",
+            );
+            pusher.signal("STOP");
+            let stopped = queue.end_offsets(WAIT).unwrap()[0].offset.0;
+            wait_until(|| queue.end_offsets(WAIT).unwrap()[0].offset.0 > stopped + 100);
+            pusher.signal("CONT");
+            site.wait_for_error(&mut pusher, "continuing at offset");
+            wait_until(|| {
+                let _ = std::fs::remove_dir_all(site.path("e"));
+                site.run(&format!("pull e {cluster} --groups"));
+                let restored = open(&site, "e");
+                let count = get(&restored.named("swift-count"), "next");
+                if let Some(job) = jobs(&restored.named("swift"), Some("mail"), None).first() {
+                    assert_eq!(job.split(' ').next(), Some(&*count.replace('-', "0")));
+                }
+                count.parse().is_ok_and(|count: i64| count > stopped + 100)
+            });
+        });
+        let watched = std::panic::catch_unwind(watch);
+        is_done.store(true, SeqCst);
+        watched.unwrap();
+    });
+    assert!(!site.errors().contains("retrying"), "{}", site.errors());
+}
+
+#[test]
+fn an_acknowledgement_waits_while_its_output_cannot_be_pushed() {
+    let (site, cluster) = (Site::new(), cluster("waits"));
+    let store = open(&site, "d");
+    let input = store.topic("waits-in", History).unwrap();
+    let reader = input.subscribe("copier").unwrap();
+    input.send("k", "a").unwrap();
+    site.run(&format!("push d {cluster} --create --groups"));
+    let output = store.topic("waits-out", Table).unwrap();
+    let token = next(&reader).token;
+    let copy = |tx: &mut klog::store::Transaction| {
+        tx.send(&output, "k", "a")?;
+        tx.ack(token)
+    };
+    store.update(WAIT, copy).unwrap();
+    site.expect(
+        &format!("push d {cluster} --groups"),
+        1,
+        "without consistent states",
+    );
+    assert_eq!(site.kafka("position copier waits-in-0"), ["0"]);
+    site.run(&format!("pull e {cluster} --take-over"));
+    let restored = open(&site, "e").named("waits-in");
+    assert_eq!(values(&drain(&restored.subscribe("copier").unwrap())), "a");
+}
+
+#[test]
+fn a_restore_warns_of_a_tombstone_that_expired_before_it_was_pushed() {
+    let (site, cluster) = (Site::new(), cluster("expired"));
+    let push = format!("push d {cluster} --create --groups");
+    let store = open(&site, "d");
+    let table = declare(&store, "expired", Table, |options| {
+        options.config = vec![("delete.retention.ms".to_owned(), "0".to_owned())];
+    });
+    table.send("gone", "1").unwrap();
+    site.run(&push);
+    table
+        .send_all(vec![Message::tombstone("gone")], WAIT)
+        .unwrap();
+    store.close().unwrap();
+    wait_until(|| {
+        let store = open(&site, "d");
+        store.named("expired").send("k", "v").unwrap();
+        store.close().unwrap();
+        site.run("clean d expired-0 --roll --config klog.unmanaged.topics=manage");
+        !site.run("cat d expired-0 --template %k").contains("gone")
+    });
+    site.expect(&push, 0, "tombstones may have expired");
+    site.expect(
+        &format!("pull e {cluster} --groups"),
+        0,
+        "expired-0 may differ from the lost log",
     );
 }

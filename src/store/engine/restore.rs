@@ -9,14 +9,12 @@ use super::views::identity;
 use crate::config::{ConfigSet, Declared, TopicKind};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::group_notes::{MARKS, Marks, Phase};
-use crate::format::incomplete::{FILE, Incomplete};
+use crate::format::incomplete::{FILE, Incomplete, RESTORE};
 use crate::io::{FileSystem, remove_file_if_exists, replace_file};
 use crate::log::Log;
-use crate::manager::{Manager, read_incomplete};
+use crate::manager::{Manager, ManagerOptions, read_incomplete};
 use crate::store::state::Lane;
-
-/// Its entry in `klog.incomplete`.
-const ENTRY: &str = "the store that klog pull restores";
+use crate::types::Offset;
 
 /// Declares copied logs and their groups, between [`Self::begin`] and [`Self::finish`].
 #[derive(Debug)]
@@ -55,12 +53,31 @@ pub(super) fn check_finished(fs: &dyn FileSystem, dir: &Path) -> Result<()> {
 impl<'a> Restore<'a> {
     /// Whether a restore into `dir` is running or was interrupted.
     pub fn is_unfinished(fs: &dyn FileSystem, dir: &Path) -> Result<bool> {
-        Ok(read_incomplete(fs, dir)?.names().any(|name| name == ENTRY))
+        Ok(read_incomplete(fs, dir)?
+            .names()
+            .any(|name| name == RESTORE))
     }
 
     /// Keeps applications from opening the store until [`Self::finish`], also after a crash. The caller owns `dir`.
     pub fn begin(fs: &dyn FileSystem, dir: &Path) -> Result<()> {
-        change_marker(fs, dir, |marker| marker.add(ENTRY, 0))
+        change_marker(fs, dir, |marker| marker.add(RESTORE, 0))
+    }
+
+    /// Makes a manager ignore the limit of an earlier restore. A table exceeds it until it is compacted.
+    pub fn lift_limit(options: &mut ManagerOptions) {
+        Arc::make_mut(&mut options.config).broker.uses_stored_limit = false;
+    }
+
+    /// Removes the limit of a topic that an earlier restore has declared, until [`Self::declare`].
+    pub fn lift_topic_limit(&self, log: &Log) -> Result<()> {
+        if log.config().kind().is_none() || log.config().retention_bytes.is_none() {
+            return Ok(());
+        }
+        let mut set = ConfigSet::topic();
+        set.set("retention.bytes", "-1")?;
+        let topic = &log.partition().topic;
+        self.manager
+            .alter_topic_config(topic, &set.topic_overrides()?, &[])
     }
 
     /// For the logs of `manager`.
@@ -93,11 +110,24 @@ impl<'a> Restore<'a> {
             match kind {
                 // The cluster may still have far more old values than the limit allows.
                 TopicKind::Table => self.manager.compact_fully(log)?,
-                TopicKind::Queue => self.manager.note_gaps(log)?,
-                _ => {}
+                _ => self.manager.note_gaps(log)?,
             }
         }
         Ok(())
+    }
+
+    /// Whether `wanted` needs no record that the stored progress of its group has finished.
+    pub fn is_continued_by(&self, log: &Log, wanted: &GroupProgress) -> Result<bool> {
+        if self.manager.committed_offset(log, &wanted.group)?.is_none() {
+            return Ok(false);
+        }
+        let offsets = log.start_offset()..log.end_offset();
+        let stored = GroupProgress::read(self.manager, log, &wanted.group, &offsets)?;
+        let is_kept = |(offset, _): &(Offset, Unfinished)| {
+            let listed = stored.unfinished.binary_search_by_key(offset, |job| job.0);
+            *offset >= stored.next || listed.is_ok()
+        };
+        Ok(wanted.next >= stored.next && wanted.unfinished.iter().all(is_kept))
     }
 
     /// Replaces the progress of a group. Its jobs have no attempts.
@@ -133,6 +163,6 @@ impl<'a> Restore<'a> {
         self.manager.flush_all()?;
         self.manager.checkpoint()?;
         self.manager.store_limit(dir, max_bytes)?;
-        change_marker(fs, dir, |marker| marker.remove(ENTRY))
+        change_marker(fs, dir, |marker| marker.remove(RESTORE))
     }
 }

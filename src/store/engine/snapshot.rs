@@ -93,7 +93,12 @@ impl GroupProgress {
         self.unfinished.first().map_or(self.next, |job| job.0)
     }
 
-    fn read(manager: &Manager, log: &Log, group: &str, offsets: &Range<Offset>) -> Result<Self> {
+    pub(super) fn read(
+        manager: &Manager,
+        log: &Log,
+        group: &str,
+        offsets: &Range<Offset>,
+    ) -> Result<Self> {
         let noted = manager.noted(log, group)?;
         let committed = noted.position.unwrap_or(offsets.start);
         let lane = Lane::load(committed, &noted.notes, &*identity(log)?, offsets.end);

@@ -62,7 +62,9 @@ pub(crate) struct Lineage {
     pub(crate) undone: Vec<Range<i64>>,
     /// Below this offset, a restore has given the local records the cluster's offsets.
     pub(crate) restored_below: Offset,
-    /// Whether the cluster has records that the log has lost, or lacks some that were skipped.
+    /// The ids of the lost logs that it was restored from.
+    pub(crate) replaced: Vec<String>,
+    /// Whether the cluster has records that the log has lost, or may lack some that it has had.
     pub(crate) has_diverged: bool,
     /// Whether the pusher of the latest records was also sending states.
     pub(crate) has_states: bool,
@@ -94,6 +96,7 @@ impl Lineage {
             "records": self.records,
             "undone": state::encode_ranges(&self.undone),
             "restored_below": self.restored_below.0,
+            "replaced": self.replaced,
             "diverged": self.has_diverged,
             "states": self.has_states,
         })
@@ -106,6 +109,7 @@ impl Lineage {
             records: value["records"].as_u64(),
             undone: state::decode_ranges(&value["undone"])?,
             restored_below: Offset(value["restored_below"].as_i64()?),
+            replaced: state::texts(&value["replaced"])?,
             has_diverged: value["diverged"].as_bool()?,
             has_states: value["states"].as_bool()?,
         })
@@ -131,6 +135,12 @@ impl Progress {
             complete_at: None,
             lineage: None,
         }
+    }
+
+    /// Whether its log was restored from the one with this id.
+    pub(crate) fn has_replaced(&self, log_id: &str) -> bool {
+        let mut replaced = self.lineage.iter().flat_map(|lineage| &lineage.replaced);
+        replaced.any(|id| id == log_id)
     }
 
     /// The cluster's offsets that may have records of the log.

@@ -41,6 +41,8 @@ pub(crate) fn of_log(log: &Log, defaults: &TopicConfig, follows: bool) -> (Pairs
     let entries = config.entries().into_iter();
     entries
         .filter(|entry| entry.source == ConfigSource::Topic && is_portable(entry.key))
+        // The store sets this for a table's lookups.
+        .filter(|entry| entry.key != "index.interval.bytes" || config.kind().is_none())
         .map(|entry| match entry.key {
             // Neither this limit nor the cluster's default may delete what the log keeps.
             "retention.bytes" if config.refuses_at_limit() => (entry.key, "-1".to_owned()),

@@ -65,7 +65,7 @@ pub(crate) struct LogState {
     pub(crate) records: Option<u64>,
     /// As in the lineage.
     pub(crate) undone: Vec<Range<i64>>,
-    /// By group, the highest offset that a pusher has committed in the cluster.
+    /// By group, the offset that the cluster has with this state. A higher one is from a consumer.
     pub(crate) committed: BTreeMap<String, i64>,
 }
 
@@ -107,15 +107,6 @@ impl LogState {
             declaration,
             groups,
         } = &self.snapshot;
-        let position = |group: &GroupProgress| {
-            json!({
-                "name": group.group,
-                "next": group.next.0,
-                "requeued": group.requeued.0,
-                "paused": group.is_paused,
-                "committed": self.committed.get(&group.group),
-            })
-        };
         let log = json!({
             "version": VERSION,
             "kind": declaration.kind.map(TopicKind::name),
@@ -123,7 +114,6 @@ impl LogState {
             "listed": declaration.groups,
             "start": offsets.start.0,
             "end": offsets.end.0,
-            "groups": groups.iter().map(position).collect::<Vec<_>>(),
             "target": self.target,
             "target_id": self.target_id.map(|id| id.to_string()),
             "lineage": self.lineage,
@@ -145,6 +135,17 @@ impl LogState {
             parts.insert(format!("{HEAD} {name} runs {page}"), value.to_string());
         }
         for group in groups {
+            let position = json!({
+                "version": VERSION,
+                "next": group.next.0,
+                "requeued": group.requeued.0,
+                "paused": group.is_paused,
+                "committed": self.committed.get(&group.group),
+            });
+            parts.insert(
+                format!("{HEAD} {name} group {}", group.group),
+                position.to_string(),
+            );
             for jobs in (group.unfinished).chunk_by(|a, b| page_of(a.0) == page_of(b.0)) {
                 let key = format!("{HEAD} {name} jobs {} {}", page_of(jobs[0].0), group.group);
                 parts.insert(key, encode_jobs(jobs).to_string());
@@ -154,19 +155,6 @@ impl LogState {
 
     fn decode(value: &Value) -> Option<Self> {
         let offset = |value: &Value| number(value).map(Offset);
-        let mut groups = Vec::new();
-        let mut committed = BTreeMap::new();
-        for group in value["groups"].as_array()? {
-            let name = text(&group["name"])?;
-            committed.extend(number(&group["committed"]).map(|at| (name.clone(), at)));
-            groups.push(GroupProgress {
-                group: name,
-                next: offset(&group["next"])?,
-                requeued: offset(&group["requeued"])?,
-                unfinished: Vec::new(),
-                is_paused: group["paused"].as_bool()?,
-            });
-        }
         let config = value["config"].as_object()?.iter();
         let declaration = Declaration {
             kind: match value["kind"].as_str() {
@@ -182,7 +170,7 @@ impl LogState {
             snapshot: LogSnapshot {
                 offsets: offset(&value["start"])?..offset(&value["end"])?,
                 declaration,
-                groups,
+                groups: Vec::new(),
             },
             target: text(&value["target"])?,
             target_id: value["target_id"]
@@ -196,15 +184,27 @@ impl LogState {
             target_end: number(&value["target_end"])?,
             records: value["records"].as_u64(),
             undone: decode_ranges(&value["undone"])?,
-            committed,
+            committed: BTreeMap::new(),
         })
     }
 
-    /// Adds a page, whose key continues with `rest` after the log's name.
-    fn decode_page(&mut self, rest: &str, value: &Value) -> Option<()> {
-        let words: Vec<_> = rest.splitn(3, ' ').collect();
-        match words[..] {
-            ["runs", _] => {
+    /// Adds another part, whose key continues with `rest` after the log's name. A group precedes its jobs.
+    fn decode_part(&mut self, rest: &str, value: &Value) -> Option<()> {
+        match rest.split_once(' ')? {
+            ("group", name) => {
+                let committed = number(&value["committed"]);
+                self.committed
+                    .extend(committed.map(|at| (name.to_owned(), at)));
+                self.snapshot.groups.push(GroupProgress {
+                    group: name.to_owned(),
+                    next: Offset(number(&value["next"])?),
+                    requeued: Offset(number(&value["requeued"])?),
+                    unfinished: Vec::new(),
+                    is_paused: value["paused"].as_bool()?,
+                });
+                Some(())
+            }
+            ("runs", _) => {
                 for run in value["runs"].as_array()? {
                     self.map.insert(Run {
                         local: Offset(number(&run[0])?)..Offset(number(&run[1])?),
@@ -214,7 +214,8 @@ impl LogState {
                 }
                 Some(())
             }
-            ["jobs", _, name] => {
+            ("jobs", page_and_name) => {
+                let (_, name) = page_and_name.split_once(' ')?;
                 let mut groups = self.snapshot.groups.iter_mut();
                 let group = groups.find(|group| group.group == name)?;
                 decode_jobs(value, &mut group.unfinished)
@@ -239,7 +240,7 @@ fn text(value: &Value) -> Option<String> {
     value.as_str().map(str::to_owned)
 }
 
-fn texts(value: &Value) -> Option<Vec<String>> {
+pub(super) fn texts(value: &Value) -> Option<Vec<String>> {
     value.as_array()?.iter().map(text).collect()
 }
 
@@ -335,14 +336,14 @@ impl State {
 
     fn decode_parts(head: &Value, parts: &Parts) -> Option<Self> {
         let mut logs = BTreeMap::new();
-        // A log's key sorts before those of its pages.
+        // A log's key sorts before its other parts.
         for (key, value) in parts.iter().filter(|(key, _)| *key != HEAD) {
             let value = serde_json::from_str(value).ok()?;
             let mut words = key.splitn(3, ' ').skip(1);
             let name = parse_topic_partition(words.next()?)?;
             match words.next() {
                 None => _ = logs.insert(name, LogState::decode(&value)?),
-                Some(rest) => logs.get_mut(&name)?.decode_page(rest, &value)?,
+                Some(rest) => logs.get_mut(&name)?.decode_part(rest, &value)?,
             }
         }
         for group in logs.values_mut().flat_map(|log| &mut log.snapshot.groups) {

@@ -97,6 +97,13 @@ fn apply(
         {
             warn(&from, &to, replicas.as_deref());
         }
+        if let (Ok(from), Err(_)) = (source.log(partition), broker.log(partition))
+            && let Some(command) = kinds::creation(&from)
+        {
+            eprintln!(
+                "klog: to create a topic that fits its kind, start the cluster and run: {command}"
+            );
+        }
         let adopted = broker.adopt(&source, partition);
         let closed = source.close();
         let mut findings = source.report().to_vec();

@@ -16,19 +16,33 @@ pub(crate) struct Difference {
     pub(crate) loses_records: bool,
 }
 
-/// The configuration under which Kafka deletes no record that the store would keep, as `kafka-configs.sh --add-config` takes it.
-fn faithful_config(kind: TopicKind, max_age_ms: Option<i64>) -> String {
-    match (kind, max_age_ms) {
-        (TopicKind::Table, None) => "cleanup.policy=compact".to_owned(),
-        (TopicKind::Table, Some(age)) => {
-            format!("cleanup.policy=[compact,delete],retention.ms={age},retention.bytes=-1")
-        }
-        (TopicKind::History, age) => format!(
-            "cleanup.policy=delete,retention.ms={},retention.bytes=-1",
-            age.unwrap_or(-1)
-        ),
-        _ => "cleanup.policy=delete".to_owned(),
+/// The `KEY=VALUE` pairs under which Kafka keeps the records that the kind promises. The retention of a queue or a ring is the
+/// operator's choice.
+fn faithful_config(kind: TopicKind, max_age_ms: Option<i64>) -> Vec<String> {
+    let policy = match kind {
+        TopicKind::Table if max_age_ms.is_some() => "compact,delete",
+        TopicKind::Table => "compact",
+        _ => "delete",
+    };
+    let mut pairs = vec![format!("cleanup.policy={policy}")];
+    if matches!(kind, TopicKind::Table | TopicKind::History) {
+        pairs.push(format!("retention.ms={}", max_age_ms.unwrap_or(-1)));
+        pairs.push("retention.bytes=-1".to_owned());
     }
+    pairs
+}
+
+/// The command that creates a topic for the kind of `log`, if it has one.
+pub(crate) fn creation(log: &Log) -> Option<String> {
+    let config = log.config();
+    let pairs = faithful_config(config.kind()?, config.retention_ms);
+    let options = pairs.iter().map(|pair| format!(" --config {pair}"));
+    Some(format!(
+        "kafka-topics.sh --bootstrap-server HOST:PORT --create --topic {} --partitions {}{}",
+        log.partition().topic,
+        config.declared_partitions()?,
+        options.collect::<Vec<_>>().concat()
+    ))
 }
 
 /// The limit by which a topic deletes records that are younger than `max_age_ms`.
@@ -62,7 +76,11 @@ pub(crate) fn compare(
     };
     let loss = |what: &str| Difference {
         text: format!("{topic} is a {kind}, but Kafka's topic {target} {what}"),
-        remedy: alter(&faithful_config(kind, max_age_ms)),
+        remedy: alter(
+            &faithful_config(kind, max_age_ms)
+                .join(",")
+                .replace("compact,delete", "[compact,delete]"),
+        ),
         loses_records: true,
     };
     match kind {

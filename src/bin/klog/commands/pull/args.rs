@@ -33,7 +33,7 @@ pub(crate) struct PullArgs {
     pub(super) topics: Vec<String>,
     #[command(flatten)]
     pub(super) connect: ConnectArgs,
-    /// Compress the local batches with this codec.
+    /// Compress the local batches with this codec, unless a restored topic has its own.
     #[arg(long, value_name = "CODEC", default_value = "lz4")]
     pub(super) codec: CodecName,
     /// Continue with a warning if the cluster deleted records before they were pulled, if it may have compacted values of a

@@ -47,7 +47,7 @@ pub(super) struct LocalCopy {
     builder: BatchBuilder,
     times: Times,
     batch_bytes: usize,
-    codec: Codec,
+    pub(super) codec: Codec,
     skips_gaps: bool,
 }
 

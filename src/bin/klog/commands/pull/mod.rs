@@ -96,7 +96,9 @@ fn pull(args: &PullArgs) -> Exit {
         .flatten();
     let mut pulled: Vec<_> = held.collect();
     let destination = store::Destination::of(&options.dirs, &pulled)?;
-    if !(args.may_restore() && destination.may_become_store()) {
+    if args.may_restore() && destination.may_become_store() {
+        klog::store::admin::Restore::lift_limit(&mut options);
+    } else {
         pulled.retain(|log| args.topics.iter().any(|topic| **topic == *log.topic));
     }
     crate::store::lock(&options.dirs)?;

@@ -65,12 +65,7 @@ pub(crate) struct PushArgs {
     #[arg(long, requires = "status")]
     pub(super) json: bool,
     /// Continue after these losses, separated by commas, and report the offsets [default: stop that log].
-    #[arg(
-        long,
-        value_name = "LOSS",
-        value_delimiter = ',',
-        conflicts_with = "status"
-    )]
+    #[arg(long, value_name = "LOSS", value_delimiter = ',')]
     pub(super) continue_after: Vec<Loss>,
     /// Where a log does not match the recorded progress, continue at this offset or at `start`. With a log's name,
     /// it also applies if there is no progress. Among several logs, an offset needs that name. May be repeated.

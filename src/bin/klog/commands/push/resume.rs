@@ -22,7 +22,7 @@ impl Pusher<'_> {
     pub(super) fn resume(&self, known: &Known<'_>, streams: &mut [Stream]) -> Outcome<()> {
         for stream in streams {
             stream.stuck = self.resume_one(known, stream)?.err();
-            if stream.timers_of.is_some() {
+            if stream.timers.is_some() {
                 // Sending the timers again harms no consumer, and a restore uses only the latest series.
                 stream.warnings.clear();
                 if stream.stuck.take().is_some() || stream.progress.last.is_none() {

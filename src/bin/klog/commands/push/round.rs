@@ -136,7 +136,7 @@ impl Pusher<'_> {
             if let Some(group) = self
                 .local_group
                 .as_ref()
-                .filter(|_| stream.timers_of.is_none())
+                .filter(|_| stream.timers.is_none())
             {
                 group.commit(&self.manager, stream);
             }

@@ -177,16 +177,13 @@ pub(super) fn locate(
         within.start = found;
     }
     located.runs = scan.in_step(&records, within.clone())?;
-    match (located.runs.first(), located.runs.last()) {
-        (Some(first), Some(last)) => {
-            located.target = first.target;
-            located.local.end = last.local.end;
-        }
+    if let (Some(first), Some(last)) = (located.runs.first(), located.runs.last()) {
+        located.target = first.target;
+        located.local.end = last.local.end;
+    } else {
         // The cluster has deleted or refused the first record.
-        _ => {
-            let present = scan.first_present(&records[1..], within)?;
-            located.local.end = present.unwrap_or(located.local.end);
-        }
+        let present = scan.first_present(&records[1..], within)?;
+        located.local.end = present.unwrap_or(located.local.end);
     }
     let count = records.partition_point(|record| record.offset < located.local.end);
     located.has_gap = Offset(from.0.saturating_add_unsigned(count as u64)) < located.local.end;

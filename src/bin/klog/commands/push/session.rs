@@ -76,7 +76,7 @@ fn set_aside(streams: &mut Vec<Stream>, stuck: &mut Stuck) {
 
 /// Whether any of the user's topics can continue.
 fn has_topic(streams: &[Stream]) -> bool {
-    let mut topics = streams.iter().filter(|stream| stream.timers_of.is_none());
+    let mut topics = streams.iter().filter(|stream| stream.timers.is_none());
     topics.any(|stream| stream.stuck.is_none())
 }
 
@@ -376,12 +376,8 @@ impl Pusher<'_> {
                 store::warn_of_no_state(format_args!("one of its logs cannot be pushed"));
             }
         }
-        if self.args.groups
-            && session
-                .states
-                .as_ref()
-                .is_none_or(|states| is_stuck || states.is_overdue())
-        {
+        // Without its state, a position would be ahead of the records that its transactions have written.
+        if self.args.groups && session.states.is_none() {
             // A group's position depends on all the logs that feed a partition.
             let unknown: Vec<_> = session
                 .stuck

@@ -18,11 +18,16 @@ pub(super) fn name(
     streams: &[Stream],
 ) -> Result<String> {
     let has_log = |entry: &Entry<'_>| {
-        entry
-            .progress
+        let progress = entry.progress;
+        let replaced = progress
+            .lineage
+            .iter()
+            .flat_map(|lineage| &lineage.replaced);
+        progress
             .log_id
-            .as_ref()
-            .is_some_and(|id| log_ids.contains(id))
+            .iter()
+            .chain(replaced)
+            .any(|id| log_ids.contains(id))
     };
     let has_record = |entry: &Entry<'_>| {
         streams

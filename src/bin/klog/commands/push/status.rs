@@ -51,7 +51,7 @@ impl Pusher<'_> {
             let found = Leftovers::of(self, dir);
             found
                 .inspect_err(|e| {
-                    eprintln!("klog: warning: cannot count the store's jobs and timers: {e}")
+                    eprintln!("klog: warning: cannot count the store's jobs and timers: {e}");
                 })
                 .ok()
         });

@@ -165,7 +165,7 @@ pub(super) fn ids_of<'a>(
 pub(super) fn warn_of_kind(stream: &Stream, config: &TopicConfig) {
     let target = &*stream.target.topic;
     let difference = kinds::compare(&stream.log, target, |key| config.get(key));
-    if let Some(difference) = difference.filter(|_| stream.timers_of.is_none()) {
+    if let Some(difference) = difference.filter(|_| stream.timers.is_none()) {
         let purpose = if difference.loses_records {
             "To keep them all"
         } else {

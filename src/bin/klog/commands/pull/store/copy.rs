@@ -5,7 +5,7 @@ use std::sync::Arc;
 use klog::error::ErrorKind;
 use klog::log::Log;
 use klog::manager::CreateOptions;
-use klog::store::admin::timer_topic;
+use klog::store::admin::{Restore, timer_topic};
 use klog::types::{Offset, TimestampMs};
 use rdkafka::message::Message;
 
@@ -13,11 +13,22 @@ use super::plan::LogPlan;
 use crate::cluster::client::{Client, POLL};
 use crate::cluster::fault::{Activity, Fault, Outcome, Stopwatch, fatal};
 use crate::cluster::fingerprint::{Fingerprint, last_record};
-use crate::cluster::state::State;
+use crate::cluster::state::{State, drops_finished};
 use crate::cluster::tombstones::may_have_expired;
 use crate::cluster::topics::Topics;
 use crate::commands::pull::local_copy::{LocalCopy, diverged};
 use crate::commands::pull::{Puller, check_topic_id};
+
+/// What an update does with the records of an earlier restore.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Earlier {
+    /// The log is copied again.
+    Replaced,
+    /// It keeps those that the store still has.
+    Trimmed,
+    /// A repeated pull of named topics is a backup: it deletes nothing, and also copies the jobs that were finished since.
+    Kept,
+}
 
 /// Returns the start of a partition, once it has committed all that the plan reads.
 fn await_end(client: &Client, plan: &LogPlan<'_>) -> Outcome<Offset> {
@@ -95,18 +106,54 @@ impl Puller<'_> {
         Ok(may_miss_tombstone && log.end_offset() < plan.offsets.end)
     }
 
-    /// Opens the log of a plan, without the records that the plan does not keep. The cluster's partition starts at `start`.
-    fn prepare_log(&self, plan: &LogPlan<'_>, start: Offset) -> Outcome<Arc<Log>> {
+    /// Decides what becomes of the records that an earlier restore has copied.
+    fn earlier_records(
+        &self,
+        plan: &LogPlan<'_>,
+        log: &Arc<Log>,
+        is_resumed: bool,
+    ) -> Outcome<Earlier> {
+        if log.end_offset() <= log.start_offset() && self.args.demands_store()
+            || log.end_offset() == Offset::ZERO
+            || self.needs_whole_copy(plan, log)?
+        {
+            return Ok(Earlier::Replaced);
+        }
+        let is_backup = !self.args.demands_store() && !is_resumed;
+        if drops_finished(&plan.state.snapshot.declaration) {
+            // They lack what was finished then, which a new or rewound group needs.
+            let restore = Restore::new(&self.manager);
+            for group in &plan.groups {
+                if !is_backup || !restore.is_continued_by(log, group)? {
+                    return Ok(Earlier::Replaced);
+                }
+            }
+        }
+        Ok(match log.end_offset() {
+            _ if is_backup => Earlier::Kept,
+            end if end <= plan.offsets.start => Earlier::Replaced,
+            _ => Earlier::Trimmed,
+        })
+    }
+
+    /// Opens the log of a plan, and removes the records that it does not keep. The cluster's partition starts at `start`.
+    fn prepare_log(
+        &self,
+        plan: &LogPlan<'_>,
+        start: Offset,
+        is_resumed: bool,
+    ) -> Outcome<(Arc<Log>, Earlier)> {
         let manager = &self.manager;
         let log = manager.get_or_create_log(plan.name, &CreateOptions::default())?;
         check_topic_id(&log, plan.state.target_id)?;
+        Restore::new(manager).lift_topic_limit(&log)?;
         // An interrupted restore may have appended corrections.
         if log.end_offset() > plan.offsets.end {
             manager.truncate_to(&log, plan.offsets.end)?;
         }
         let first = plan.offsets.start;
-        let is_new = log.end_offset() <= first.max(log.start_offset())
-            || self.needs_whole_copy(plan, &log)?;
+        let earlier = self.earlier_records(plan, &log, is_resumed)?;
+        let is_new = earlier == Earlier::Replaced;
         let needed = if is_new { first } else { log.end_offset() };
         let start = start.min(plan.offsets.end);
         if needed < start {
@@ -123,29 +170,35 @@ impl Puller<'_> {
         }
         if is_new && log.end_offset().max(first).max(start) > Offset::ZERO {
             manager.truncate_fully(&log, first.max(start), None)?;
-        } else if log.start_offset() < first && !plan.is_table() {
+        } else if earlier == Earlier::Trimmed && log.start_offset() < first {
             manager.delete_records(&log, first)?;
         }
-        Ok(log)
+        Ok((log, earlier))
     }
 
+    /// `is_resumed` tells whether an earlier restore into the directory was interrupted.
     pub(super) fn copy_log(
         &mut self,
         client: &Client,
         state: &State,
         plan: &LogPlan<'_>,
+        is_resumed: bool,
         activity: &Activity,
     ) -> Outcome<Arc<Log>> {
         let start = await_end(client, plan)?;
-        let log = self.prepare_log(plan, start)?;
+        let (log, earlier) = self.prepare_log(plan, start, is_resumed)?;
         let mut copy = self.continue_copy(client, plan, Arc::clone(&log), start)?;
-        let is_selected = plan.filter();
+        if let Some(codec) = plan.declared_codec() {
+            copy.codec = codec;
+        }
+        let is_selected = plan.filter(earlier == Earlier::Kept);
         let has_topic = |key: Option<&[u8]>| {
             let topic = key.and_then(timer_topic);
             self.args.topics.is_empty() || state.logs.keys().any(|log| Some(&*log.topic) == topic)
         };
         let end = plan.offsets.end;
         let from = copy.next.max(start);
+        let mut fetched = from;
         let mut unreported = 0;
         let mut scanned = Ok(());
         if from < end {
@@ -155,8 +208,13 @@ impl Puller<'_> {
                     && is_selected(offset)
                     && (!plan.is_timers() || has_topic(record.key()))
                 {
+                    // A store counts records by their batches, which is exact only without a marker's offset between them.
+                    if offset > fetched && !plan.is_table() {
+                        copy.write_to(copy.next)?;
+                    }
                     copy.add(record)?;
                 }
+                fetched = offset.next();
                 unreported += 1;
                 if unreported == 1000 {
                     activity.advance(std::mem::take(&mut unreported), end - offset);

@@ -1,16 +1,17 @@
 //! The directory that a store would be restored into.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use klog::error::{Error, Result};
+use klog::format::partition_metadata;
 use klog::io::RealFs;
 use klog::store::admin::{Restore, is_store};
 use klog::types::TopicPartition;
 
-use crate::select::OFFSETS_TOPIC;
+use crate::select::{OFFSETS_TOPIC, exists};
 
 pub(in crate::commands::pull) struct Destination {
-    /// `None` if there are several directories, or if one has logs and is no store.
+    /// `None` if there are several directories, or if one has other logs than those of an earlier restore.
     pub(super) dir: Option<PathBuf>,
     /// The logs that it had at the start, apart from the committed offsets.
     pub(super) logs: Vec<TopicPartition>,
@@ -20,8 +21,16 @@ impl Destination {
     pub(in crate::commands::pull) fn of(dirs: &[PathBuf], held: &[TopicPartition]) -> Result<Self> {
         let logs = held.iter().filter(|log| &*log.topic != OFFSETS_TOPIC);
         let logs: Vec<_> = logs.cloned().collect();
+        let is_restored = |dir: &Path| {
+            let has_topic_id = |log: &TopicPartition| {
+                exists(&dir.join(log.to_string()).join(partition_metadata::FILE))
+            };
+            is_store(dir) && logs.iter().all(has_topic_id)
+        };
         let dir = match dirs {
-            [dir] if logs.is_empty() || is_store(dir) || Restore::is_unfinished(&RealFs, dir)? => {
+            [dir]
+                if logs.is_empty() || is_restored(dir) || Restore::is_unfinished(&RealFs, dir)? =>
+            {
                 Some(dir.clone())
             }
             _ => None,

@@ -27,6 +27,8 @@ pub(super) struct LaterKeys {
     keys: BTreeMap<Vec<u8>, Option<Offset>>,
     /// Whether the restored log shows that compaction has not reached the later values.
     is_uncompacted: bool,
+    /// Whether the cluster lacks some of the later records, so that `keys` may lack a deleted one.
+    pub(super) is_incomplete: bool,
 }
 
 impl LaterKeys {
@@ -37,12 +39,16 @@ impl LaterKeys {
             return Ok(later);
         }
         let start = plan.later.start.max(client.range(&plan.target)?.0);
+        let mut found = 0;
         client.scan(&plan.target, rdkafka::Offset::Offset(start), |record| {
             if let Some(key) = record.key().filter(|_| record.offset() < plan.later.end) {
                 later.keys.insert(key.to_vec(), None);
+                found += 1;
             }
             Ok(record.offset() + 1 < plan.later.end)
         })?;
+        let counts = plan.lineage.records.zip(plan.state.records);
+        later.is_incomplete = counts.is_some_and(|(sent, in_state)| in_state + found < sent);
         let mut cursor = committed_cursor(log, log.start_offset());
         let hasher = RandomState::new();
         let mut recent = HashSet::new();
@@ -107,7 +113,7 @@ impl LaterKeys {
             }
             match record {
                 Some(record) => {
-                    builder.push(record.timestamp, record.key, record.value, record.headers)?
+                    builder.push(record.timestamp, record.key, record.value, record.headers)?;
                 }
                 None => builder.push(log.now(), Some(key), None, std::iter::empty())?,
             }

@@ -260,11 +260,19 @@ impl Puller<'_> {
         } = found;
         let dir = or_decline!(self.check_state(client, &state, destination)?);
         let plans = or_decline!(self.plans(client, &observed, (&ledger, &source), &state)?);
-        self.check_copies(client, &plans, destination)?;
+        match self.check_copies(client, &plans, destination) {
+            Err(Fault::Fatal(_)) if !self.args.demands_store() => {
+                return Ok(Err(
+                    "the directory has later records than the store's state".to_owned(),
+                ));
+            }
+            checked => checked?,
+        }
+        let is_resumed = destination.is_unfinished()?;
         Restore::begin(&RealFs, dir)?;
         let mut copies = Vec::new();
         for plan in plans {
-            let log = self.copy_log(client, &state, &plan, activity)?;
+            let log = self.copy_log(client, &state, &plan, is_resumed, activity)?;
             let later = LaterKeys::read(client, &plan, &log)?;
             report::check_doubtful_keys(&plan, &later, self.args.skip_gaps)?;
             copies.push(Copied { plan, log, later });
@@ -288,6 +296,8 @@ impl Puller<'_> {
                 copied.later.append_corrections(&copied.log)?;
             }
         }
+        let logs: Vec<_> = copies.iter().map(|copied| &*copied.log).collect();
+        report::warn_of_limits(&logs, state.max_bytes);
         restore.finish(&RealFs, dir, state.max_bytes)?;
         let plans: Vec<_> = copies.into_iter().map(|copied| copied.plan).collect();
         report::print(self.args, (&ledger, &source), &state, &plans);

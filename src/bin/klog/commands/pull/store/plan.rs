@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
+use clap::ValueEnum;
 use klog::TopicKind;
+use klog::format::codec::Codec;
 use klog::store::admin::{GroupProgress, TIMERS_TOPIC};
 use klog::types::{Offset, TopicPartition};
 
@@ -12,6 +14,7 @@ use crate::cluster::client::Client;
 use crate::cluster::fault::Outcome;
 use crate::cluster::ledger::{Ledger, Lineage, progress_key};
 use crate::cluster::state::{LogState, drops_finished};
+use crate::options::args::CodecName;
 
 pub(super) struct LogPlan<'a> {
     pub(super) name: &'a TopicPartition,
@@ -127,6 +130,17 @@ impl<'a> LogPlan<'a> {
         self.state.snapshot.declaration.kind == Some(TopicKind::Table)
     }
 
+    /// The codec under which the records have fitted the topic's limit, if the topic names one.
+    pub(super) fn declared_codec(&self) -> Option<Codec> {
+        let name = self
+            .state
+            .snapshot
+            .declaration
+            .config
+            .get("compression.type")?;
+        CodecName::from_str(name, false).ok().map(Codec::from)
+    }
+
     /// The offsets whose records the restored store never had, or no longer has.
     pub(super) fn undone(&self) -> Vec<Range<i64>> {
         let earlier = self
@@ -141,11 +155,11 @@ impl<'a> LogPlan<'a> {
     }
 
     /// Returns a test of whether the record at an offset is copied.
-    pub(super) fn filter(&self) -> impl Fn(Offset) -> bool {
+    pub(super) fn filter(&self, keeps_finished: bool) -> impl Fn(Offset) -> bool {
         let undone = self.undone();
         let mut unread_from = Offset::ZERO;
         let mut unfinished = BTreeSet::new();
-        if drops_finished(&self.state.snapshot.declaration) {
+        if drops_finished(&self.state.snapshot.declaration) && !keeps_finished {
             let next = self.groups.iter().map(|group| group.next).min();
             unread_from = next.unwrap_or(Offset(self.state.target_end));
             let jobs = self.groups.iter().flat_map(|group| &group.unfinished);

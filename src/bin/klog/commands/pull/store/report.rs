@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use klog::error::{Error, ErrorKind, Result};
 use klog::io::{Clock, SystemClock};
-use klog::log::escape;
+use klog::log::{Log, escape};
 
 use super::later::LaterKeys;
 use super::plan::LogPlan;
@@ -19,14 +19,27 @@ pub(super) fn check_doubtful_keys(
     later: &LaterKeys,
     accepted: bool,
 ) -> Result<()> {
-    let Some(first) = later.doubtful().next() else {
+    let mut doubts = Vec::new();
+    if let Some(first) = later.doubtful().next() {
+        doubts.push(format!(
+            "it has only later values of {}, such as {}, and may have compacted the earlier ones away",
+            units::counted(later.doubtful().count() as u64, "key", "keys"),
+            escape(&String::from_utf8_lossy(first))
+        ));
+    }
+    if later.is_incomplete {
+        doubts.push(
+            "it has compacted later records, so keys that were deleted later may be missing"
+                .to_owned(),
+        );
+    }
+    if doubts.is_empty() {
         return Ok(());
-    };
+    }
     let text = format!(
-        "the cluster may have no consistent state of {}: it has only later values of {}, such as {}, and may have compacted the earlier ones away",
+        "the cluster may have no consistent state of {}: {}",
         plan.name,
-        units::counted(later.doubtful().count() as u64, "key", "keys"),
-        escape(&String::from_utf8_lossy(first))
+        doubts.join("; ")
     );
     if !accepted {
         let text = format!("{text}; --skip-gaps restores the store without these keys");
@@ -75,6 +88,29 @@ pub(super) fn print(
     }
 }
 
+/// The records may take more space in other batches. `logs` has the partitions of a topic together.
+pub(super) fn warn_of_limits(logs: &[&Log], max_bytes: Option<u64>) {
+    let warn = |name: &str, logs: &[&Log], limit: Option<u64>| {
+        let bytes: u64 = logs.iter().map(|log| log.info().bytes).sum();
+        if let Some(limit) = limit.filter(|limit| bytes > *limit) {
+            eprintln!(
+                "klog: warning: {name} has {}, but its limit is {}; raise that with `klog config --max-bytes` and in the application, or restore into a new directory with --codec zstd",
+                units::bytes(bytes),
+                units::bytes(limit)
+            );
+        }
+    };
+    for topic in logs.chunk_by(|a, b| a.partition().topic == b.partition().topic) {
+        let config = topic[0].config();
+        warn(
+            &topic[0].partition().topic,
+            topic,
+            config.kind().and(config.retention_bytes),
+        );
+    }
+    warn("the store", logs, max_bytes);
+}
+
 fn warn_of_log(plan: &LogPlan<'_>) {
     let name = plan.name;
     if !plan.later.is_empty() && !plan.is_timers() {
@@ -93,7 +129,7 @@ fn warn_of_log(plan: &LogPlan<'_>) {
     }
     if plan.lineage.has_diverged {
         eprintln!(
-            "klog: warning: {name} was resumed at another offset than it was pushed to, so it may differ from the lost log"
+            "klog: warning: {name} may differ from the lost log: its push has skipped records, missed tombstones or resumed at another offset"
         );
     }
     if plan.has_moved_on {

@@ -88,9 +88,19 @@ impl Commits {
             let client = connect(settings, name)?;
             let mut offsets = committed_offsets(&client, name)?;
             let offset = *offsets.entry(target.clone()).or_insert(start);
-            let list = offset_list(&[(target, Remote::Offset(offset))])?;
-            let committed = client.consumer.commit(&list, CommitMode::Sync);
-            committed.map_err(|e| Fault::of(format_args!("commit for group {name}"), &e))?;
+            let fault = |e| Fault::of(format_args!("commit for group {name}"), &e);
+            // The fetched list also has the metadata that a consumer has stored.
+            let list = offset_list(&[(target, Remote::Invalid)])?;
+            let mut list = client
+                .consumer
+                .committed_offsets(list, client.timeout)
+                .map_err(fault)?;
+            list.set_all_offsets(Remote::Offset(offset))
+                .map_err(fault)?;
+            client
+                .consumer
+                .commit(&list, CommitMode::Sync)
+                .map_err(fault)?;
             for (target, offset) in offsets {
                 group
                     .positions
@@ -110,11 +120,13 @@ impl Commits {
         Ok(())
     }
 
-    pub(super) fn want(&mut self, group: &str, target: &TopicPartition, offset: i64) {
+    /// Returns the offset that the cluster will then have, as far as that is known. It is higher after a rewind.
+    pub(super) fn want(&mut self, group: &str, target: &TopicPartition, offset: i64) -> i64 {
         let group = self.groups.entry(group.to_owned()).or_default();
         let position = group.positions.entry(target.clone()).or_default();
         position.wanted = Some(offset);
         position.settled.take_if(|settled| *settled < offset);
+        position.own[0].map_or(offset, |own| own.max(offset))
     }
 
     /// Adds the wanted positions of the idle groups to the open transaction. None is moved back.

@@ -12,11 +12,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::Duration;
 
+use klog::error::ErrorKind;
 use klog::io::RealFs;
-use klog::store::admin::{LogSnapshot, Snapshot};
+use klog::store::admin::{GroupProgress, LogSnapshot, Snapshot};
 use klog::types::{Offset, TimestampMs, TopicPartition};
 
 use super::Pusher;
+use super::args::Loss;
 use super::search::locate;
 use super::sender::Sender;
 use super::stream::Stream;
@@ -88,7 +90,7 @@ impl States {
             stream.begin_tracking(stored)?;
             stream.bound = stream.progress.next;
             let selection = latest.as_ref().map(|state| &state.selection);
-            if stream.timers_of.is_some() && stream.timers_of.as_ref() != selection {
+            if (stream.timers.as_ref()).is_some_and(|timers| Some(&timers.topics) != selection) {
                 stream.restart_timers(stream.progress.target_range().end)?;
             }
         }
@@ -112,7 +114,7 @@ impl States {
     }
 
     /// Whether so many snapshots have not become a state that the user must know.
-    pub(super) fn is_overdue(&self) -> bool {
+    fn is_overdue(&self) -> bool {
         self.attempts > ATTEMPTS_MAX
     }
 
@@ -132,12 +134,12 @@ impl States {
     ) -> Outcome<()> {
         for stream in streams
             .iter_mut()
-            .filter(|stream| stream.has_missed_timer_end)
+            .filter(|stream| stream.must_restart_timers())
         {
             stream.restart_timers(stream.progress.target_range().end)?;
         }
         if self.goal.is_none() && self.is_snapshot_due(pusher) {
-            self.take_snapshot(pusher, dir, streams, is_whole)?;
+            self.take_snapshot(pusher, dir, streams, is_whole);
         }
         let Some(goal) = self.goal.as_mut().filter(|goal| goal.is_whole) else {
             return Ok(());
@@ -151,7 +153,10 @@ impl States {
                 snapshot,
             ) {
                 Err(Fault::Fatal(error)) => {
-                    warn_of_no_state(format_args!("{error}"));
+                    // Retention has overtaken the snapshot, and the next one starts later.
+                    if error.kind() != ErrorKind::OffsetOutOfRange {
+                        warn_of_no_state(format_args!("{error}"));
+                    }
                     goal.is_whole = false;
                 }
                 mapped => mapped?,
@@ -179,7 +184,7 @@ impl States {
         dir: &Path,
         streams: &mut [Stream],
         is_whole: impl Fn() -> bool,
-    ) -> Outcome<()> {
+    ) {
         let ends = ends_of(pusher);
         let began = Stopwatch::start();
         let snapshot = Snapshot::take(&pusher.manager, &RealFs, dir)
@@ -194,7 +199,8 @@ impl States {
             .iter()
             .any(|stream| stream.has_met_gap && stream.unsent() > 0);
         self.attempts = self.attempts.saturating_add((!has_backlog).into());
-        if self.is_overdue() && snapshot.is_ok() && is_whole() {
+        let is_whole = is_whole() && streams.iter().all(|stream| stream.stuck.is_none());
+        if self.is_overdue() && snapshot.is_ok() && is_whole {
             warn_of_no_state(format_args!(
                 "its files change too fast, or its owner has died and no application has opened it since"
             ));
@@ -205,18 +211,20 @@ impl States {
                     stream.bound = Offset::MAX;
                 }
             }
-            return Ok(());
+            return;
         };
         self.failing = None;
-        let mut is_whole = snapshot.has_groups && is_whole();
+        let mut is_whole = snapshot.has_groups && is_whole;
         for stream in streams {
             stream.has_met_gap = false;
             let log = snapshot.logs.get_mut(stream.log.partition());
             stream.bound = log.as_ref().map_or(Offset::ZERO, |log| log.offsets.end);
-            is_whole &=
-                log.is_some() && stream.stuck.is_none() && stream.progress.next <= stream.bound;
+            is_whole &= log.is_some() && stream.progress.next <= stream.bound;
             if let Some(log) = log {
                 trim(log, pusher.args.local_group.as_deref());
+                let may_skip =
+                    pusher.args.continue_after.contains(&Loss::Deleted) && stream.timers.is_none();
+                stream.needed_from = may_skip.then_some(log.offsets.start);
                 if let Some(map) = &mut stream.map
                     && map.len() > named_offsets(log).count() + 4 * RUNS_KEPT
                 {
@@ -225,7 +233,6 @@ impl States {
             }
         }
         self.goal = Some(Goal { snapshot, is_whole });
-        Ok(())
     }
 
     /// Ends the goal if the streams have reached it, or if it is outdated. Returns its state, unless the cluster has an equal one.
@@ -281,22 +288,12 @@ impl States {
             committed: BTreeMap::new(),
             snapshot,
         };
-        let earlier = self.latest_of(stream.log.partition());
-        let earlier = earlier.filter(|earlier| earlier.lineage == log.lineage);
-        let earlier = earlier.map(|log| log.committed.clone()).unwrap_or_default();
         for group in &log.snapshot.groups {
             let offset = log.place_of(group.first_unfinished()).offset;
-            self.commits.want(&group.group, &stream.target, offset);
-            let highest = earlier
-                .get(&group.group)
-                .map_or(offset, |at| offset.max(*at));
+            let highest = self.commits.want(&group.group, &stream.target, offset);
             log.committed.insert(group.group.clone(), highest);
         }
         Some(log)
-    }
-
-    fn latest_of(&self, log: &TopicPartition) -> Option<&LogState> {
-        self.latest.as_ref()?.logs.get(log)
     }
 
     /// Adds a state to the open transaction. If that fails, this object must not be used again.
@@ -345,7 +342,7 @@ fn ends_of(pusher: &Pusher<'_>) -> Vec<Offset> {
 fn trim(log: &mut LogSnapshot, own_group: Option<&str>) {
     log.groups.retain(|group| Some(&*group.group) != own_group);
     if drops_finished(&log.declaration) {
-        let needed = log.groups.iter().map(|group| group.first_unfinished());
+        let needed = log.groups.iter().map(GroupProgress::first_unfinished);
         log.offsets.start = needed.min().unwrap_or(log.offsets.end);
     }
 }

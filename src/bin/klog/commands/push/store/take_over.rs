@@ -1,5 +1,6 @@
 //! The cluster's side of `klog pull --take-over`: it fences the pusher of a lost store, and records the restored logs as pushed.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -17,6 +18,9 @@ use crate::commands::push::sender::Sender;
 use crate::commands::push::stream::Stream;
 use crate::commands::push::{claim_id, place_of};
 
+/// A lost store that turns up again is recognised after this many take-overs.
+const REPLACED_MAX: usize = 8;
+
 /// A log whose offsets are the cluster's, and that has all it will get from there.
 pub(crate) struct Restored {
     pub(crate) log: Arc<Log>,
@@ -31,6 +35,17 @@ pub(crate) struct TakeOver<'a> {
     progress_log: &'a TopicPartition,
     source: String,
     place: String,
+}
+
+/// The ids of the logs that a restore of the `lost` one replaces.
+fn replaced_by_successor(lost: &Progress) -> Vec<String> {
+    let earlier = lost.lineage.iter().flat_map(|lineage| &lineage.replaced);
+    lost.log_id
+        .iter()
+        .chain(earlier)
+        .take(REPLACED_MAX)
+        .cloned()
+        .collect()
 }
 
 impl<'a> TakeOver<'a> {
@@ -59,13 +74,16 @@ impl<'a> TakeOver<'a> {
 
     /// Replaces the progress of the source. A push then recognises the directory by its log ids, and continues at their ends.
     pub(crate) fn finish(self, ledger: &Ledger, logs: Vec<Restored>) -> Outcome<()> {
-        let mut records = std::collections::BTreeMap::new();
+        let mut records = BTreeMap::new();
         // The application will create the logs that are younger than the state again.
         for entry in ledger.entries().filter(|entry| entry.source == self.source) {
             let progress = Progress {
                 target_next: entry.progress.target_next,
                 target_id: entry.progress.target_id,
-                lineage: Some(Lineage::starting_at(entry.progress.target_range().end)?),
+                lineage: Some(Lineage {
+                    replaced: replaced_by_successor(entry.progress),
+                    ..Lineage::starting_at(entry.progress.target_range().end)?
+                }),
                 ..Progress::new(None, Offset::ZERO)
             };
             records.insert(
@@ -78,12 +96,19 @@ impl<'a> TakeOver<'a> {
             stream.read_writers()?;
             stream.move_to(restored.log.end_offset());
             let key = stream.key(&self.source);
+            let mut lineage = restored.lineage;
+            if let Some((lost, _)) = ledger.progress(&key) {
+                lineage.replaced = replaced_by_successor(lost);
+                lineage
+                    .replaced
+                    .retain(|id| Some(id) != stream.progress.log_id.as_ref());
+            }
             let progress = Progress {
                 last: last_record(&restored.log)?,
                 target_next: restored.target_next,
                 target_id: restored.log.topic_id(),
                 complete_at: Some(SystemClock.now()),
-                lineage: Some(restored.lineage),
+                lineage: Some(lineage),
                 ..stream.progress
             };
             records.insert(key, progress);

@@ -12,7 +12,7 @@ use crate::cluster::native::Operation;
 use crate::cluster::new_topic;
 use crate::cluster::topics::Topics;
 use crate::commands::push::args::PushArgs;
-use crate::commands::push::stream::Stream;
+use crate::commands::push::stream::{Stream, Timers};
 use crate::output::terminal::warn_once;
 
 /// The stream of the timers' `log`, beside the `others`. If the cluster refuses its topic, this warns and returns `None`.
@@ -39,7 +39,10 @@ pub(in crate::commands::push) fn stream(
     };
     match provide() {
         Ok(mut stream) => {
-            stream.timers_of = Some(args.topics.clone());
+            stream.timers = Some(Timers {
+                topics: args.topics.clone(),
+                must_restart: false,
+            });
             Ok(Some(stream))
         }
         Err(Fault::Fatal(error)) => {

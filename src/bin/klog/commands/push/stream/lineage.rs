@@ -54,19 +54,38 @@ impl Stream {
         self.progress.epoch = None;
         self.move_to(self.log.start_offset());
         self.gaps_known_below = self.log.end_offset();
-        self.has_missed_timer_end = false;
+        if let Some(timers) = &mut self.timers {
+            timers.must_restart = false;
+        }
         self.is_dirty = true;
         Ok(())
     }
 
-    /// Whether compaction may have removed the tombstone of a timer that the cluster has.
-    pub(super) fn may_miss_timer_end(&self, gap_end: Offset) -> bool {
-        self.timers_of.is_some() && gap_end > self.gaps_known_below
+    pub(crate) fn must_restart_timers(&self) -> bool {
+        self.timers
+            .as_ref()
+            .is_some_and(|timers| timers.must_restart)
+    }
+
+    /// Notes offsets without a record. Among the timers they may have had the tombstone of one that the cluster has.
+    pub(super) fn note_gap(&mut self, end: Offset) {
+        self.has_met_gap = true;
+        if let Some(timers) = &mut self.timers {
+            timers.must_restart |= end > self.gaps_known_below;
+        }
+    }
+
+    /// Notes that the cluster's records no longer add up to the log.
+    pub(super) fn note_divergence(&mut self) {
+        if let Some(lineage) = &mut self.progress.lineage {
+            lineage.has_diverged = true;
+        }
     }
 
     /// Whether the record with this key is the timer of a topic that is not pushed.
     pub(super) fn is_foreign_timer(&self, key: Option<&[u8]>) -> bool {
-        let Some(topics) = self.timers_of.as_ref().filter(|topics| !topics.is_empty()) else {
+        let topics = self.timers.as_ref().map(|timers| &timers.topics);
+        let Some(topics) = topics.filter(|topics| !topics.is_empty()) else {
             return false;
         };
         let topic = key.and_then(klog::store::admin::timer_topic);

@@ -35,6 +35,14 @@ pub(super) struct Held {
 }
 
 #[derive(Clone)]
+pub(super) struct Timers {
+    /// The topics whose timers are sent, or none for all.
+    pub(super) topics: Vec<String>,
+    /// Whether all must be sent again, because a tombstone may be missing. None is sent until then.
+    pub(super) must_restart: bool,
+}
+
+#[derive(Clone)]
 pub(super) struct Stream {
     pub(super) log: Arc<Log>,
     pub(super) target: TopicPartition,
@@ -56,10 +64,10 @@ pub(super) struct Stream {
     pub(super) map: Option<OffsetMap>,
     /// Whether it has passed an offset without a record since this was last reset.
     pub(super) has_met_gap: bool,
-    /// Present for a store's timers: the topics whose timers are sent, or none for all.
-    pub(super) timers_of: Option<Vec<String>>,
-    /// Whether the timers must be sent again. It sends nothing until then.
-    pub(super) has_missed_timer_end: bool,
+    /// Present if it passes the records that retention has deleted, without a new session: the first offset that its state needs.
+    pub(super) needed_from: Option<Offset>,
+    /// Present for a store's timers.
+    pub(super) timers: Option<Timers>,
     /// The log's truncation counter when it was last compared with the progress.
     checked_at: Option<u64>,
     has_reported_gap: bool,
@@ -99,8 +107,8 @@ impl Stream {
             bound: Offset::MAX,
             map: None,
             has_met_gap: false,
-            timers_of: None,
-            has_missed_timer_end: false,
+            needed_from: None,
+            timers: None,
             checked_at: None,
             has_reported_gap: false,
             gaps_known_below: Offset::NONE,

@@ -61,6 +61,21 @@ impl Stream {
         if is_other_log && self.is_copy_of_target() && resume_at.is_empty() {
             return Err(self.copy_refusal());
         }
+        if self
+            .progress
+            .log_id
+            .as_ref()
+            .is_some_and(|id| stored.has_replaced(id))
+            && resume_at.is_empty()
+        {
+            return Err(Error::new(
+                ErrorKind::ProducerFenced,
+                format!(
+                    "{}: `klog pull --take-over` has replaced this store with a restored one. To send its records all the same, give it its own --source NAME",
+                    self.log.partition()
+                ),
+            ));
+        }
         let mismatch = if is_other_log {
             Some(Remedy::Start(Loss::Recreated).of(format!(
                 "the log was re-created after it was pushed up to offset {} (if this is another directory or machine, give it its own --source NAME)",
@@ -220,7 +235,11 @@ impl Stream {
         if let Some(from) = from.filter(|from| *from < self.progress.next)
             && let Some(found) = in_range(&self.log, from..self.progress.next).next()
         {
-            self.move_to(found?.offset);
+            match found {
+                // Retention has just deleted these offsets.
+                Err(e) if e.kind() == ErrorKind::OffsetOutOfRange => {}
+                found => self.move_to(found?.offset),
+            }
         }
         Ok(())
     }
@@ -236,6 +255,7 @@ impl Stream {
     /// Ends the session if the log no longer continues from what was sent. The next one decides what to do.
     pub(super) fn check(&mut self) -> Outcome<()> {
         self.read_writers()?;
+        self.pass_deleted();
         let checked = match self.mismatch(&self.progress) {
             Ok(Some(mismatch)) => return Err(self.interruption(&mismatch)),
             Ok(None) => self.rewind_to_unsent(),
@@ -245,6 +265,22 @@ impl Stream {
             self.stop_reading(e);
         }
         Ok(())
+    }
+
+    /// A busy queue deletes its finished jobs sooner than a new session could start.
+    fn pass_deleted(&mut self) {
+        let (next, start) = (self.progress.next, self.log.start_offset());
+        let is_intact = !matches!(self.continuity(&self.progress), Continuity::Broken(_));
+        if let Some(needed) = self.needed_from.filter(|_| next < start && is_intact) {
+            eprintln!(
+                "klog: warning: {}: offsets {next}..{} were deleted locally before they were pushed; continuing at offset {start}",
+                self.log.partition(),
+                start + -1
+            );
+            self.has_met_gap |= needed < start;
+            self.is_dirty = true;
+            self.move_to(start);
+        }
     }
 
     /// As [`Self::check`], for records that were just sent.

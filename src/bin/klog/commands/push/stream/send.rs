@@ -36,7 +36,9 @@ impl Stream {
     pub(crate) fn check_idle(&mut self) -> Outcome<()> {
         self.check()?;
         match committed_cursor(&self.log, self.progress.next).next_records(1) {
-            Err(e) if e.is_log_truncation() => return self.check_idle(),
+            Err(e) if e.is_log_truncation() || self.progress.next < self.log.start_offset() => {
+                return self.check_idle();
+            }
             Err(e) => self.stop_reading(e),
             Ok(_) => {}
         }
@@ -74,7 +76,7 @@ impl Stream {
                 .complete_at
                 .unwrap_or(TimestampMs(last.timestamp))
         });
-        let is_at_risk = self.timers_of.is_none()
+        let is_at_risk = self.timers.is_none()
             && complete_at.is_some_and(|time| tombstones::is_at_risk(&log, time));
         if self.map.is_some() {
             sending.sender.track(&self.target);
@@ -83,14 +85,15 @@ impl Stream {
         while bytes <= sending.quota
             && self.progress.next < limit
             && self.stuck.is_none()
-            && !self.has_missed_timer_end
+            && !self.must_restart_timers()
             && !signals::is_pending()
         {
             let records = match cursor.next_records(RECORDS_AT_ONCE) {
                 Ok(records) => records,
                 Err(e) => {
+                    let position = self.progress.next;
                     self.check()?;
-                    if !e.is_log_truncation() {
+                    if !e.is_log_truncation() && self.progress.next <= position {
                         self.stop_reading(e);
                     }
                     break;
@@ -128,7 +131,10 @@ impl Stream {
                 let (all, uncounted) = sizes(&record);
                 match verdict.or_else(|| foresee(&record, &self.target, sending.needs_key)) {
                     _ if self.is_foreign_timer(record.key) => {}
-                    Some(error) if sending.skips => skipped.add(next, error),
+                    Some(error) if sending.skips => {
+                        self.note_divergence();
+                        skipped.add(next, error);
+                    }
                     Some(error) => {
                         let text = format!(
                             "{error}. --continue-after refused skips this record of {}",
@@ -162,9 +168,8 @@ impl Stream {
         if gap.is_empty() {
             return true;
         }
-        self.has_met_gap = true;
-        if self.may_miss_timer_end(gap.end) {
-            self.has_missed_timer_end = true;
+        self.note_gap(gap.end);
+        if self.must_restart_timers() {
             return false;
         }
         if gap.start < self.gaps_known_below {
@@ -199,6 +204,9 @@ impl Stream {
     fn check_gap(&mut self, is_at_risk: bool, from: Offset, to: Offset) {
         if is_at_risk && from < to && !self.has_reported_gap {
             self.has_reported_gap = tombstones::warn_of_local_gap(&self.log, from..to);
+            if self.has_reported_gap {
+                self.note_divergence();
+            }
         }
     }
 }
