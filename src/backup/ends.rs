@@ -33,7 +33,6 @@ pub(crate) fn refresh_to_one_instant(
 ) -> Result<Ends> {
     let path = dir.join(journal::FILE);
     let owner = Owner::of(fs, dir)?;
-    let header = read_header(fs, &path)?;
     let mut logs = manager.logs();
     logs.sort_by_key(|log| !is_offsets(log.partition()));
     let refresh_all = || {
@@ -43,8 +42,10 @@ pub(crate) fn refresh_to_one_instant(
         };
         logs.iter().map(refresh).collect::<Result<Ends>>()
     };
-    let mut ends = refresh_all()?;
-    for _ in 1..PASSES_MAX {
+    let mut header = None;
+    let mut ends = Ends::new();
+    for _ in 0..PASSES_MAX {
+        header = read_header(fs, &path)?;
         if std::mem::replace(&mut ends, refresh_all()?) == ends {
             break;
         }

@@ -352,13 +352,16 @@ fn the_documented_acls_of_a_push_and_a_pull_suffice_for_a_store() {
         .send_later(Message::unkeyed("x"), HOUR, None, WAIT)
         .unwrap();
     for acl in [
-        "topic strict-jobs* write describe_configs create read",
+        "topic strict-jobs* write describe_configs create",
         "topic strict.log read write describe_configs create",
         "transactional_id klog-push-strict write",
     ] {
         site.kafka(&format!("allow limited {acl}"));
     }
+    site.run(&format!("push d {LOGIN} --create --source strict"));
     let push = format!("push d {LOGIN} --create --groups --source strict");
+    site.expect(&push, 1, "needs the ACL Read on topic strict-jobs");
+    site.kafka("allow limited topic strict-jobs* read");
     site.expect(&push, 1, "needs the ACL Read on group mail");
     site.kafka("allow limited group mail read");
     site.expect_all(

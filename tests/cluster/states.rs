@@ -304,7 +304,7 @@ fn a_queue_that_deletes_faster_than_it_is_pushed_still_gets_states() {
         });
         let watched = std::panic::catch_unwind(watch);
         is_done.store(true, SeqCst);
-        watched.unwrap();
+        assert!(watched.is_ok(), "{}", site.errors());
     });
     assert!(!site.errors().contains("retrying"), "{}", site.errors());
 }

@@ -72,8 +72,8 @@ pub struct LogSnapshot {
 
 /// A store at one instant: it has all or none of each transaction, and no acknowledgement is ahead of an earlier send.
 ///
-/// Compaction may still remove a record that a later one supersedes, or that is finished later. A reader that meets a gap in the
-/// offsets therefore needs a new snapshot.
+/// Compaction may still remove a record that a later one supersedes, or that is finished later. A reader that may have missed
+/// such a record needs a new snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Snapshot {
     /// No later than the instant.

@@ -1,5 +1,7 @@
 //! Connecting to the cluster, and reading offsets and records from it.
 
+use std::collections::BTreeMap;
+use std::ffi::CString;
 use std::time::Duration;
 
 use klog::error::ErrorKind;
@@ -10,7 +12,7 @@ use rdkafka::message::BorrowedMessage;
 use rdkafka::{Offset, TopicPartitionList};
 
 use super::fault::{Fault, Outcome, SLOW_LINK, Stopwatch, fatal};
-use super::native::{Operation, TopicIds, check_allowed, topic_ids};
+use super::native::{Operation, TopicIds, check_allowed, group_offsets, topic_ids};
 use super::reach::bootstrap_remedy;
 use super::settings::{Observer, Settings};
 
@@ -149,6 +151,17 @@ impl Client {
                 }
             }
         }
+    }
+
+    /// The committed offsets of any group.
+    pub(crate) fn offsets_of_group(
+        &self,
+        group: &str,
+    ) -> Result<BTreeMap<TopicPartition, i64>, Code> {
+        let name = CString::new(group).unwrap_or_default();
+        // After a broker's restart this request may never be answered, and a new session recovers sooner.
+        let offsets = group_offsets(self.consumer.client(), &name, self.timeout / 4);
+        Ok(offsets?.into_iter().map(|(log, at)| (log, at.0)).collect())
     }
 
     pub(crate) fn assign(&self, starts: &[(&TopicPartition, Offset)]) -> Outcome<()> {

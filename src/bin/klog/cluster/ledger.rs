@@ -6,10 +6,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
+use std::path::Path;
 use std::time::Duration;
 
 use klog::error::{Error, ErrorKind, Result};
 use klog::format::uuid::Uuid;
+use klog::io::{FileSystem, RealFs};
 use klog::types::{Offset, TimestampMs, TopicPartition};
 use rdkafka::message::{BorrowedMessage, Message};
 use serde_json::{Value, json};
@@ -213,6 +215,18 @@ impl Claim {
     pub(crate) fn place(&self) -> &str {
         self.pusher.rsplit_once(' ').map_or("", |(place, _)| place)
     }
+}
+
+/// The host and path of a directory.
+pub(crate) fn place_of(dir: &Path) -> Result<String> {
+    let host = hostname::get().unwrap_or_default();
+    let path = RealFs.canonicalize(dir)?;
+    Ok(format!("{}:{}", host.display(), path.display()))
+}
+
+/// Identifies a process in its claim.
+pub(crate) fn claim_id(place: &str) -> Result<String> {
+    Ok(format!("{place} {}", Uuid::random()?))
 }
 
 pub(crate) fn encode_claim(pusher: &str, is_plain: bool) -> String {

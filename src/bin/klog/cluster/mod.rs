@@ -5,6 +5,7 @@
 
 pub(crate) mod args;
 pub(crate) mod client;
+pub(crate) mod continuity;
 pub(crate) mod fault;
 pub(crate) mod fingerprint;
 mod java;
@@ -13,7 +14,9 @@ pub(crate) mod native;
 pub(crate) mod new_topic;
 pub(crate) mod offset_map;
 mod reach;
+pub(crate) mod sender;
 pub(crate) mod settings;
+pub(crate) mod signals;
 pub(crate) mod state;
 pub(crate) mod tombstones;
 pub(crate) mod topics;

@@ -1,19 +1,16 @@
 //! `klog push`.
 
 pub(super) mod args;
-mod continuity;
 mod groups;
 mod local_group;
 mod refusal;
 mod resume;
 mod round;
 mod search;
-mod sender;
 mod session;
-mod signals;
 mod source;
 mod status;
-pub(super) mod store;
+mod store;
 mod stream;
 mod targets;
 
@@ -27,7 +24,6 @@ use std::time::Duration;
 
 use klog::config::{ConfigSet, Purpose};
 use klog::error::{Error, ErrorKind, Result};
-use klog::format::uuid::Uuid;
 use klog::inspect::Selection;
 use klog::io::{Clock, FileSystem, RealFs, SystemClock};
 use klog::log::Log;
@@ -37,8 +33,9 @@ use klog::types::{TimestampMs, TopicPartition};
 
 use crate::cluster::client::Client;
 use crate::cluster::fault::{Fault, Outcome, exit_code, with_retries};
-use crate::cluster::ledger::{Ledger, Progress};
+use crate::cluster::ledger::{Ledger, Progress, claim_id, place_of};
 use crate::cluster::settings::Settings;
+use crate::cluster::signals;
 use crate::output::warnings::{self, Warnings};
 use crate::output::{Exit, Failure, output_error};
 use crate::verb::{Loads, Verb};
@@ -123,18 +120,6 @@ fn push(args: &PushArgs) -> Exit {
         });
     let outcome = outcome.and_then(|code| printed.map(|()| code).map_err(|e| output_error(&e)));
     Ok(exit_code(&args.connect, outcome)?)
-}
-
-/// The host and path of a directory.
-fn place_of(dir: &Path) -> Result<String> {
-    let host = hostname::get().unwrap_or_default();
-    let path = RealFs.canonicalize(dir)?;
-    Ok(format!("{}:{}", host.display(), path.display()))
-}
-
-/// Identifies a process in its claim.
-fn claim_id(place: &str) -> Result<String> {
-    Ok(format!("{place} {}", Uuid::random()?))
 }
 
 /// Waits for a directory. At the first boot, the application may create it after the pusher has started.

@@ -13,17 +13,10 @@ use klog::log::Log;
 use klog::types::{Offset, TopicPartition};
 
 use crate::cluster::fingerprint::{Fingerprint, committed_cursor};
+use crate::cluster::sender::Refusal;
 
 /// Each step of the search splits the offsets into this many groups.
 const GROUPS: i64 = 16;
-
-/// Batches that a broker refused because of their records.
-pub(super) struct Refusal {
-    pub(super) target: TopicPartition,
-    /// The local offsets of those records.
-    pub(super) offsets: Range<Offset>,
-    pub(super) error: Error,
-}
 
 /// Offsets of a log among which the cluster refuses a record.
 #[derive(Clone)]

@@ -7,10 +7,9 @@ use std::time::Duration;
 use klog::error::{Error, ErrorKind};
 use klog::log::Log;
 
-use super::refusal::{Refusal, Suspect};
+use super::refusal::Suspect;
 use super::resume::{self, Known};
 use super::round::TRANSACTION_BYTES_MIN;
-use super::sender::Sender;
 use super::store::{self, States};
 use super::stream::{Stream, target_of};
 use super::{Pusher, Stuck, targets};
@@ -18,6 +17,7 @@ use crate::cluster::client::{Client, POLL};
 use crate::cluster::fault::{Activity, Fault, Outcome, Stopwatch};
 use crate::cluster::ledger::{Ledger, encode_claim};
 use crate::cluster::native::{Operation, TopicIds};
+use crate::cluster::sender::{Refusal, Sender};
 use crate::cluster::topics::{TopicConfig, Topics};
 
 /// How often `--follow` checks idle logs and carries group positions over.
@@ -372,8 +372,17 @@ impl Pusher<'_> {
         let is_stuck = session.errors().next().is_some();
         if let Some(states) = &mut session.states {
             states.settle_groups(self)?;
-            if is_stuck {
-                store::warn_of_no_state(format_args!("one of its logs cannot be pushed"));
+            match states.obstacle() {
+                _ if is_stuck => {
+                    store::warn_of_no_state(format_args!("one of its logs cannot be pushed"));
+                }
+                Some(error) if follows => store::warn_of_no_state(format_args!("{error}")),
+                Some(error) => {
+                    return Err(error
+                        .context("the records were pushed, but not the groups")
+                        .into());
+                }
+                None => {}
             }
         }
         // Without its state, a position would be ahead of the records that its transactions have written.

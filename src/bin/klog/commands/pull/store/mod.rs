@@ -6,6 +6,7 @@ mod later;
 mod plan;
 mod report;
 mod survey;
+mod take_over;
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -23,12 +24,12 @@ use crate::cluster::fault::{Activity, Fault, Outcome, fatal};
 use crate::cluster::ledger::{Ledger, Lineage};
 use crate::cluster::native::Operation;
 use crate::cluster::state::State;
-use crate::commands::push::store::take_over::{Restored, TakeOver};
 use crate::output::terminal::warn_once;
 pub(super) use destination::Destination;
 use later::LaterKeys;
 use plan::LogPlan;
 use survey::{Observed, Verdict};
+use take_over::{Restored, TakeOver};
 
 /// A source, and what the cluster has of it.
 struct Found<'a> {

@@ -1,19 +1,16 @@
 //! Finds a store's latest state in the cluster, and what has happened there since.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ffi::CString;
 use std::ops::Range;
 
 use klog::store::admin::{TIMERS_TOPIC, dead_letter_source};
 use klog::types::{Offset, TopicPartition};
-use rdkafka::consumer::Consumer;
 use rdkafka::error::{KafkaError, RDKafkaErrorCode as Code};
 use rdkafka::message::Message;
 
 use crate::cluster::client::{Client, POLL};
 use crate::cluster::fault::{Fault, Outcome, Stopwatch};
 use crate::cluster::ledger::{BLOCKED_MAX, Ledger};
-use crate::cluster::native::group_offsets;
 use crate::cluster::state::{LogState, NoState, State};
 
 /// How long the markers of a committed transaction may take.
@@ -104,7 +101,7 @@ pub(super) fn state_of(ledger: &Ledger, source: &str, topics: &[String]) -> Verd
 #[derive(Default)]
 pub(super) struct Observed {
     ends: BTreeMap<TopicPartition, i64>,
-    committed: BTreeMap<String, BTreeMap<TopicPartition, Offset>>,
+    committed: BTreeMap<String, BTreeMap<TopicPartition, i64>>,
 }
 
 impl Observed {
@@ -127,7 +124,7 @@ impl Observed {
     }
 
     pub(super) fn committed(&self, group: &str, target: &TopicPartition) -> Option<Offset> {
-        self.committed.get(group)?.get(target).copied()
+        self.committed.get(group)?.get(target).copied().map(Offset)
     }
 
     /// The offsets from `from` on, if they have any committed record.
@@ -151,10 +148,9 @@ impl Observed {
     }
 }
 
-fn committed_offsets(client: &Client, group: &str) -> Outcome<BTreeMap<TopicPartition, Offset>> {
-    let name = CString::new(group).unwrap_or_default();
-    match group_offsets(client.consumer.client(), &name, client.timeout) {
-        Ok(offsets) => Ok(offsets.into_iter().collect()),
+fn committed_offsets(client: &Client, group: &str) -> Outcome<BTreeMap<TopicPartition, i64>> {
+    match client.offsets_of_group(group) {
+        Ok(offsets) => Ok(offsets),
         // The state has the group's position too.
         Err(Code::GroupAuthorizationFailed) => Ok(BTreeMap::new()),
         Err(code) => Err(Fault::of(

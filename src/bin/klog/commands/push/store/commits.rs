@@ -13,10 +13,9 @@ use rdkafka::error::KafkaError;
 
 use crate::cluster::client::{Client, offset_list};
 use crate::cluster::fault::{Fault, Outcome};
-use crate::cluster::native::group_offsets;
+use crate::cluster::sender::Sender;
 use crate::cluster::settings::Settings;
 use crate::commands::push::groups::{commit, connect, print_position};
-use crate::commands::push::sender::Sender;
 use crate::output::terminal::warn_once;
 
 #[derive(Default)]
@@ -50,18 +49,14 @@ pub(super) struct Commits {
 }
 
 fn committed_offsets(client: &Client, group: &str) -> Outcome<BTreeMap<TopicPartition, i64>> {
-    let name = CString::new(group).unwrap_or_default();
-    let offsets =
-        group_offsets(client.consumer.client(), &name, client.timeout).map_err(|code| {
-            let action = format_args!("get the offsets of group {group}");
-            Fault::needing(
-                action,
-                &KafkaError::AdminOp(code),
-                format_args!("Read on group {group}"),
-            )
-        })?;
-    let offsets = offsets.into_iter().map(|(target, at)| (target, at.0));
-    Ok(offsets.collect())
+    client.offsets_of_group(group).map_err(|code| {
+        let action = format_args!("get the offsets of group {group}");
+        Fault::needing(
+            action,
+            &KafkaError::AdminOp(code),
+            format_args!("Read on group {group}"),
+        )
+    })
 }
 
 impl Commits {

@@ -5,14 +5,13 @@
 
 mod commits;
 pub(super) mod leftovers;
-pub(crate) mod take_over;
 pub(super) mod timers;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::Duration;
 
-use klog::error::ErrorKind;
+use klog::error::{Error, ErrorKind};
 use klog::io::RealFs;
 use klog::store::admin::{GroupProgress, LogSnapshot, Snapshot};
 use klog::types::{Offset, TimestampMs, TopicPartition};
@@ -20,12 +19,12 @@ use klog::types::{Offset, TimestampMs, TopicPartition};
 use super::Pusher;
 use super::args::Loss;
 use super::search::locate;
-use super::sender::Sender;
-use super::stream::Stream;
+use super::stream::{Needs, Stream};
 use crate::cluster::client::Client;
 use crate::cluster::fault::{Fault, Outcome, Stopwatch};
 use crate::cluster::ledger::Ledger;
 use crate::cluster::native::Operation;
+use crate::cluster::sender::Sender;
 use crate::cluster::state::{LogState, Parts, State, drops_finished, named_offsets};
 use crate::cluster::topics::TopicConfig;
 use crate::output::terminal::warn_once;
@@ -36,8 +35,9 @@ use commits::Commits;
 const PATIENCE: Duration = Duration::from_secs(5);
 /// A single push ends without a state after this many snapshots, which take longer than [`PATIENCE`].
 const ATTEMPTS_MAX: u32 = 100;
-/// The pause after a snapshot is at least this many times what it took.
+/// The pause after a snapshot is at least this many times what it took, and far longer if no log has grown.
 const PAUSE_PER_COST: u32 = 3;
+const IDLE_PAUSE_PER_COST: u32 = 200;
 /// How many of the latest runs a state has, and how many stay in memory, beside those that the state needs.
 const RUNS_STORED: usize = 16;
 const RUNS_KEPT: usize = 4096;
@@ -69,6 +69,8 @@ pub(super) struct States {
     failing: Option<Stopwatch>,
     /// The snapshots since the cluster was last known to have the latest state.
     attempts: u32,
+    /// Why the last snapshot could not be read or mapped.
+    error: Option<Error>,
     lacks_timers: bool,
     commits: Commits,
 }
@@ -103,6 +105,7 @@ impl States {
             taken: None,
             failing: None,
             attempts: 0,
+            error: None,
             lacks_timers,
             commits: Commits::new(shared.into_iter().map(str::to_owned).collect()),
         })
@@ -110,12 +113,19 @@ impl States {
 
     /// Whether more rounds will probably give the cluster a later state.
     pub(super) fn is_expected(&self) -> bool {
-        (self.taken.is_none() || self.attempts > 0) && !self.is_overdue()
+        (self.taken.is_none() || self.attempts > 0) && !self.is_overdue() && self.error.is_none()
     }
 
     /// Whether so many snapshots have not become a state that the user must know.
     fn is_overdue(&self) -> bool {
         self.attempts > ATTEMPTS_MAX
+    }
+
+    /// Why the cluster gets no state, although all logs can be pushed.
+    pub(super) fn obstacle(&self) -> Option<Error> {
+        let text = "a queue deletes its jobs before they can be read, which --local-group prevents, or the store's owner has died and no application has opened it since";
+        let overdue = self.is_overdue().then(|| Error::new(ErrorKind::Busy, text));
+        self.error.clone().or(overdue)
     }
 
     /// The instant up to which the streams are being sent.
@@ -155,7 +165,7 @@ impl States {
                 Err(Fault::Fatal(error)) => {
                     // Retention has overtaken the snapshot, and the next one starts later.
                     if error.kind() != ErrorKind::OffsetOutOfRange {
-                        warn_of_no_state(format_args!("{error}"));
+                        self.error = Some(error);
                     }
                     goal.is_whole = false;
                 }
@@ -172,8 +182,9 @@ impl States {
     fn is_snapshot_due(&self, pusher: &Pusher<'_>) -> bool {
         self.taken.as_ref().is_none_or(|taken| {
             let pause = taken.at.elapsed();
-            let is_wanted =
-                self.is_expected() || pause >= PATIENCE || taken.ends != ends_of(pusher);
+            let is_wanted = self.is_expected()
+                || pause >= PATIENCE.max(taken.cost * IDLE_PAUSE_PER_COST)
+                || taken.ends != ends_of(pusher);
             is_wanted && pause >= taken.cost * PAUSE_PER_COST
         })
     }
@@ -187,8 +198,8 @@ impl States {
     ) {
         let ends = ends_of(pusher);
         let began = Stopwatch::start();
-        let snapshot = Snapshot::take(&pusher.manager, &RealFs, dir)
-            .inspect_err(|error| warn_of_no_state(format_args!("{error}")));
+        let snapshot = Snapshot::take(&pusher.manager, &RealFs, dir);
+        self.error = snapshot.as_ref().err().cloned();
         self.taken = Some(Taken {
             at: Stopwatch::start(),
             cost: began.elapsed(),
@@ -197,14 +208,9 @@ impl States {
         // A backlog outdates snapshots for as long as it has gaps.
         let has_backlog = streams
             .iter()
-            .any(|stream| stream.has_met_gap && stream.unsent() > 0);
+            .any(|stream| stream.is_outdated && stream.unsent() > 0);
         self.attempts = self.attempts.saturating_add((!has_backlog).into());
         let is_whole = is_whole() && streams.iter().all(|stream| stream.stuck.is_none());
-        if self.is_overdue() && snapshot.is_ok() && is_whole {
-            warn_of_no_state(format_args!(
-                "its files change too fast, or its owner has died and no application has opened it since"
-            ));
-        }
         let Ok(Some(mut snapshot)) = snapshot else {
             if snapshot.is_err() || self.failing.get_or_insert(began).elapsed() >= PATIENCE {
                 for stream in streams {
@@ -216,7 +222,7 @@ impl States {
         self.failing = None;
         let mut is_whole = snapshot.has_groups && is_whole;
         for stream in streams {
-            stream.has_met_gap = false;
+            stream.is_outdated = false;
             let log = snapshot.logs.get_mut(stream.log.partition());
             stream.bound = log.as_ref().map_or(Offset::ZERO, |log| log.offsets.end);
             is_whole &= log.is_some() && stream.progress.next <= stream.bound;
@@ -224,7 +230,7 @@ impl States {
                 trim(log, pusher.args.local_group.as_deref());
                 let may_skip =
                     pusher.args.continue_after.contains(&Loss::Deleted) && stream.timers.is_none();
-                stream.needed_from = may_skip.then_some(log.offsets.start);
+                stream.needs = Some(Needs::of(log, stream.log.cut_count(), may_skip));
                 if let Some(map) = &mut stream.map
                     && map.len() > named_offsets(log).count() + 4 * RUNS_KEPT
                 {
@@ -237,7 +243,7 @@ impl States {
 
     /// Ends the goal if the streams have reached it, or if it is outdated. Returns its state, unless the cluster has an equal one.
     pub(super) fn reach(&mut self, pusher: &Pusher<'_>, streams: &[Stream]) -> Option<State> {
-        let is_outdated = streams.iter().any(|stream| stream.has_met_gap);
+        let is_outdated = streams.iter().any(|stream| stream.is_outdated);
         let is_reached = streams.iter().all(|stream| stream.unsent() == 0);
         let mut goal = self.goal.take_if(|_| is_outdated || is_reached)?;
         let is_at_end =
@@ -366,7 +372,7 @@ fn map_pushed(
     for offset in unknown {
         if let Some(map) = stream.map.as_ref().filter(|_| is_unknown(stream, offset)) {
             let found = locate(client, stream, config, map, offset)?;
-            stream.has_met_gap |= found.has_gap;
+            stream.is_outdated |= found.has_gap;
             if let Some(map) = &mut stream.map {
                 map.cover(found.local, found.target, found.runs);
             }

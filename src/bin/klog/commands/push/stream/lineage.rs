@@ -1,13 +1,54 @@
 //! Keeps track of which records in the cluster belong to a store's log, and where they are.
 
+use std::ops::Range;
+
+use klog::TopicKind;
 use klog::error::Result;
+use klog::store::admin::LogSnapshot;
 use klog::types::Offset;
 
 use super::Stream;
 use crate::cluster::ledger::Lineage;
 use crate::cluster::offset_map::{OffsetMap, Run};
-use crate::cluster::state::LogState;
-use crate::commands::push::sender::Sender;
+use crate::cluster::sender::Sender;
+use crate::cluster::state::{LogState, drops_finished};
+
+/// The records of a log that a snapshot needs: all from `from` on, and those of the `jobs`.
+#[derive(Clone)]
+pub(crate) struct Needs {
+    from: Offset,
+    /// In ascending order.
+    jobs: Vec<Offset>,
+    /// Whether the stream passes what retention has deleted, without a new session.
+    pub(super) skips_deleted: bool,
+    /// The log's truncation counter when the snapshot was taken.
+    pub(super) truncations: u64,
+}
+
+impl Needs {
+    pub(crate) fn of(log: &LogSnapshot, truncations: u64, skips_deleted: bool) -> Self {
+        let mut from = log.offsets.start;
+        let mut jobs = Vec::new();
+        if drops_finished(&log.declaration) {
+            let next = log.groups.iter().map(|group| group.next).min();
+            from = next.unwrap_or(log.offsets.end);
+            let unfinished = log.groups.iter().flat_map(|group| &group.unfinished);
+            jobs.extend(unfinished.map(|(offset, _)| *offset));
+            jobs.sort_unstable();
+        }
+        Self {
+            from,
+            jobs,
+            skips_deleted,
+            truncations,
+        }
+    }
+
+    pub(super) fn has_any_in(&self, offsets: &Range<Offset>) -> bool {
+        let first = self.jobs.partition_point(|job| *job < offsets.start);
+        offsets.end > self.from || self.jobs.get(first).is_some_and(|job| *job < offsets.end)
+    }
+}
 
 impl Stream {
     /// Makes a resumed stream note where its records are. `stored` is its log in the latest state.
@@ -68,10 +109,21 @@ impl Stream {
     }
 
     /// Notes offsets without a record. Among the timers they may have had the tombstone of one that the cluster has.
-    pub(super) fn note_gap(&mut self, end: Offset) {
-        self.has_met_gap = true;
+    pub(super) fn note_gap(&mut self, gap: &Range<Offset>) {
+        self.is_outdated |= if self.log.config().kind() == Some(TopicKind::Table) {
+            // Only a record before the active segment supersedes another, and the snapshot has those.
+            let segments = self.log.segments();
+            segments
+                .last()
+                .is_none_or(|active| active.base_offset() > self.bound)
+        } else {
+            self.needs
+                .as_ref()
+                .is_none_or(|needs| needs.has_any_in(gap))
+        };
         if let Some(timers) = &mut self.timers {
-            timers.must_restart |= end > self.gaps_known_below;
+            timers.must_restart |= gap.end > self.gaps_known_below;
+            self.is_outdated |= timers.must_restart;
         }
     }
 

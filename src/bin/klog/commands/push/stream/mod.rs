@@ -8,18 +8,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use klog::error::{Error, Result};
-use klog::io::{Clock, RealFs, SystemClock};
+use klog::io::{Clock, SystemClock};
 use klog::log::{CursorOptions, Log, RecordSlice};
 use klog::types::{Offset, TimestampMs, TopicPartition};
 
 use super::args::PushArgs;
-use super::continuity::{Continuity, Writers};
 use super::refusal::Suspect;
+use crate::cluster::continuity::{Continuity, Writers};
 use crate::cluster::fault::{Fault, Outcome, Stopwatch};
 use crate::cluster::fingerprint::Fingerprint;
 use crate::cluster::ledger::{Progress, progress_key};
 use crate::cluster::offset_map::OffsetMap;
 
+pub(super) use lineage::Needs;
 pub(super) use position::ResumeAt;
 pub(super) use send::Sending;
 
@@ -62,10 +63,10 @@ pub(super) struct Stream {
     pub(super) bound: Offset,
     /// Present if it is sent with the states of its store. It has no offset from `progress.next` on.
     pub(super) map: Option<OffsetMap>,
-    /// Whether it has passed an offset without a record since this was last reset.
-    pub(super) has_met_gap: bool,
-    /// Present if it passes the records that retention has deleted, without a new session: the first offset that its state needs.
-    pub(super) needed_from: Option<Offset>,
+    /// What the snapshot that is being sent needs of the log.
+    pub(super) needs: Option<Needs>,
+    /// Whether the log may have lost a record of that snapshot before it was read.
+    pub(super) is_outdated: bool,
     /// Present for a store's timers.
     pub(super) timers: Option<Timers>,
     /// The log's truncation counter when it was last compared with the progress.
@@ -89,12 +90,10 @@ impl Stream {
     }
 
     pub(super) fn to(log: Arc<Log>, target: TopicPartition) -> Result<Self> {
-        let own_id = klog::manager::stored_log_id(&RealFs, &log.dir())?;
-        let id = own_id.or(log.topic_id());
-        let log_id = id.map(|id| format!("{id}.{}", log.partition().partition));
-        let progress = Progress::new(log_id, log.start_offset());
+        let writers = Writers::new(&log)?;
+        let progress = Progress::new(writers.log_id(&log), log.start_offset());
         Ok(Self {
-            writers: Writers::new(&log, own_id),
+            writers,
             target,
             log,
             progress,
@@ -106,8 +105,8 @@ impl Stream {
             committed_locally: None,
             bound: Offset::MAX,
             map: None,
-            has_met_gap: false,
-            needed_from: None,
+            is_outdated: false,
+            needs: None,
             timers: None,
             checked_at: None,
             has_reported_gap: false,
@@ -159,6 +158,9 @@ impl Stream {
         if self.checked_at.replace(truncations) != Some(truncations) {
             self.committed_locally = None;
         }
+        // The snapshot may describe records that a truncation has removed since.
+        let needs = self.needs.as_ref();
+        self.is_outdated |= needs.is_some_and(|needs| needs.truncations != truncations);
         Ok(())
     }
 
@@ -169,7 +171,7 @@ impl Stream {
         (self.checked_at == Some(self.log.cut_count()) && !is_broken).then_some(next)
     }
 
-    pub(super) fn move_to(&mut self, next: Offset) {
+    fn move_to(&mut self, next: Offset) {
         if let Some(map) = self.map.as_mut().filter(|_| next < self.progress.next) {
             map.truncate(next);
         }

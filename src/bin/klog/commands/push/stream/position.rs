@@ -5,11 +5,11 @@ use klog::log::{ControlRecords, CursorOptions};
 use klog::types::{Offset, TopicPartition};
 
 use super::{Stream, identify};
+use crate::cluster::continuity::Continuity;
 use crate::cluster::fault::{Fault, Outcome};
 use crate::cluster::fingerprint::{Fingerprint, in_range};
 use crate::cluster::ledger::{Lineage, Progress};
 use crate::commands::push::args::Loss;
-use crate::commands::push::continuity::Continuity;
 
 const LOST: &str = "the log was truncated, restored from a backup or lost an unflushed tail";
 
@@ -255,7 +255,9 @@ impl Stream {
     /// Ends the session if the log no longer continues from what was sent. The next one decides what to do.
     pub(super) fn check(&mut self) -> Outcome<()> {
         self.read_writers()?;
-        self.pass_deleted();
+        if self.pass_deleted() && self.progress.next < self.log.start_offset() {
+            return Ok(());
+        }
         let checked = match self.mismatch(&self.progress) {
             Ok(Some(mismatch)) => return Err(self.interruption(&mismatch)),
             Ok(None) => self.rewind_to_unsent(),
@@ -267,20 +269,31 @@ impl Stream {
         Ok(())
     }
 
-    /// A busy queue deletes its finished jobs sooner than a new session could start.
-    fn pass_deleted(&mut self) {
-        let (next, start) = (self.progress.next, self.log.start_offset());
+    /// Passes the offsets below the bound that retention has deleted, and returns whether it may. A busy queue deletes its finished
+    /// jobs sooner than a new session could start.
+    fn pass_deleted(&mut self) -> bool {
         let is_intact = !matches!(self.continuity(&self.progress), Continuity::Broken(_));
-        if let Some(needed) = self.needed_from.filter(|_| next < start && is_intact) {
+        let Some(needs) = self
+            .needs
+            .as_ref()
+            .filter(|needs| needs.skips_deleted && is_intact)
+        else {
+            return false;
+        };
+        let deleted = self.progress.next..self.log.start_offset().min(self.bound);
+        if !deleted.is_empty() {
             eprintln!(
-                "klog: warning: {}: offsets {next}..{} were deleted locally before they were pushed; continuing at offset {start}",
+                "klog: warning: {}: offsets {}..{} were deleted locally before they were pushed; continuing at offset {}",
                 self.log.partition(),
-                start + -1
+                deleted.start,
+                deleted.end + -1,
+                deleted.end
             );
-            self.has_met_gap |= needed < start;
+            self.is_outdated |= needs.has_any_in(&deleted);
             self.is_dirty = true;
-            self.move_to(start);
+            self.move_to(deleted.end);
         }
+        true
     }
 
     /// As [`Self::check`], for records that were just sent.

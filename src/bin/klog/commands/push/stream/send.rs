@@ -9,10 +9,10 @@ use klog::types::{Offset, TimestampMs};
 use super::{Stream, identify};
 use crate::cluster::fault::Outcome;
 use crate::cluster::fingerprint::committed_cursor;
+use crate::cluster::sender::Sender;
+use crate::cluster::signals;
 use crate::cluster::tombstones;
 use crate::commands::push::refusal::{Skipped, Suspect, foresee};
-use crate::commands::push::sender::Sender;
-use crate::commands::push::signals;
 
 const RECORDS_AT_ONCE: usize = 1000;
 /// What a record counts for besides its key, value and headers.
@@ -36,9 +36,8 @@ impl Stream {
     pub(crate) fn check_idle(&mut self) -> Outcome<()> {
         self.check()?;
         match committed_cursor(&self.log, self.progress.next).next_records(1) {
-            Err(e) if e.is_log_truncation() || self.progress.next < self.log.start_offset() => {
-                return self.check_idle();
-            }
+            Err(e) if e.is_log_truncation() => return self.check_idle(),
+            Err(_) if self.progress.next < self.log.start_offset() => return self.check(),
             Err(e) => self.stop_reading(e),
             Ok(_) => {}
         }
@@ -168,7 +167,7 @@ impl Stream {
         if gap.is_empty() {
             return true;
         }
-        self.note_gap(gap.end);
+        self.note_gap(&gap);
         if self.must_restart_timers() {
             return false;
         }

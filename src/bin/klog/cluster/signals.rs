@@ -14,7 +14,7 @@ static IS_DEADLY: LazyLock<Arc<AtomicBool>> = LazyLock::new(|| Arc::new(true.int
 /// The signal that was deferred, or 0.
 static PENDING: LazyLock<Arc<AtomicUsize>> = LazyLock::new(Arc::default);
 
-pub(super) fn install() -> Result<()> {
+pub(crate) fn install() -> Result<()> {
     let install = |signal: i32| {
         flag::register_conditional_default(signal, Arc::clone(&IS_DEADLY))?;
         flag::register_usize(signal, Arc::clone(&PENDING), signal.unsigned_abs() as usize)?;
@@ -28,7 +28,7 @@ pub(super) fn install() -> Result<()> {
 }
 
 /// Runs `work`. A signal that arrives meanwhile ends the process afterwards.
-pub(super) fn deferred<T>(work: impl FnOnce() -> T) -> T {
+pub(crate) fn deferred<T>(work: impl FnOnce() -> T) -> T {
     IS_DEADLY.store(false, SeqCst);
     let done = work();
     IS_DEADLY.store(true, SeqCst);
@@ -39,6 +39,6 @@ pub(super) fn deferred<T>(work: impl FnOnce() -> T) -> T {
 }
 
 /// Whether a signal is waiting for [`deferred`] to return.
-pub(super) fn is_pending() -> bool {
+pub(crate) fn is_pending() -> bool {
     PENDING.load(SeqCst) != 0
 }

@@ -3,6 +3,7 @@
 use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::ffi::CStr;
+use std::ops::Range;
 use std::time::Duration;
 
 use klog::error::{Error, ErrorKind};
@@ -17,7 +18,6 @@ use rdkafka::producer::{
 };
 use rdkafka::{ClientContext, TopicPartitionList};
 
-use super::refusal::Refusal;
 use super::signals;
 use crate::cluster::fault::{Fault, Outcome, SLOW_LINK, Stopwatch, code_of, fatal};
 use crate::cluster::native::{TopicIds, commit_in_transaction, topic_ids};
@@ -29,6 +29,14 @@ const STEP: Duration = Duration::from_millis(2);
 /// How long an abort may take while the cluster is failing.
 const BRIEF: Duration = Duration::from_secs(2);
 const UNCOUNTED_MAX: usize = 32 << 20;
+
+/// Batches that a broker refused because of their records.
+pub(crate) struct Refusal {
+    pub(crate) target: TopicPartition,
+    /// The local offsets of those records.
+    pub(crate) offsets: Range<Offset>,
+    pub(crate) error: Error,
+}
 
 /// What a partition has acknowledged.
 #[derive(Default)]
@@ -141,12 +149,12 @@ impl ProducerContext for Reports {
     }
 }
 
-pub(super) struct Sender {
+pub(crate) struct Sender {
     producer: BaseProducer<Reports>,
     /// The topics that it writes to, as they were at the start.
-    pub(super) ids: TopicIds,
+    pub(crate) ids: TopicIds,
     /// The name of the codec that it compresses with.
-    pub(super) codec: String,
+    pub(crate) codec: String,
     is_transactional: bool,
     /// Bytes of keys and headers since the last flush.
     uncounted: Cell<usize>,
@@ -155,7 +163,7 @@ pub(super) struct Sender {
 
 impl Sender {
     /// With a transactional id, this fences earlier producers and ends their open transaction.
-    pub(super) fn new(
+    pub(crate) fn new(
         settings: &Settings,
         transactional_id: Option<&str>,
         batch_bytes: i64,
@@ -211,7 +219,7 @@ impl Sender {
     ///
     /// A signal aborts the transaction, and then ends the process. Without a transaction it waits until `work` is done, so
     /// that no record is repeated.
-    pub(super) fn transaction(&self, work: impl FnOnce() -> Outcome<()>) -> Outcome<()> {
+    pub(crate) fn transaction(&self, work: impl FnOnce() -> Outcome<()>) -> Outcome<()> {
         signals::deferred(|| {
             if self.is_transactional {
                 self.producer
@@ -242,12 +250,12 @@ impl Sender {
     }
 
     /// The records that made the last transaction fail, if any did.
-    pub(super) fn take_refusal(&self) -> Option<Refusal> {
+    pub(crate) fn take_refusal(&self) -> Option<Refusal> {
         self.producer.context().refusal.lock().take()
     }
 
     /// Header names must be UTF-8.
-    pub(super) fn send(&self, target: &TopicPartition, record: &Record<'_>) -> Outcome<()> {
+    pub(crate) fn send(&self, target: &TopicPartition, record: &Record<'_>) -> Outcome<()> {
         let offset = record.offset;
         let mut message =
             BaseRecord::with_opaque_to(&target.topic, offset.0.try_into().unwrap_or(usize::MAX))
@@ -274,7 +282,7 @@ impl Sender {
         self.enqueue(target, message)
     }
 
-    pub(super) fn send_text(&self, target: &TopicPartition, key: &str, value: &str) -> Outcome<()> {
+    pub(crate) fn send_text(&self, target: &TopicPartition, key: &str, value: &str) -> Outcome<()> {
         self.enqueue(
             target,
             BaseRecord::with_opaque_to(&target.topic, 0)
@@ -283,7 +291,7 @@ impl Sender {
         )
     }
 
-    pub(super) fn send_tombstone(&self, target: &TopicPartition, key: &str) -> Outcome<()> {
+    pub(crate) fn send_tombstone(&self, target: &TopicPartition, key: &str) -> Outcome<()> {
         let record = BaseRecord::with_opaque_to(&target.topic, 0);
         self.enqueue(target, record.key(key.as_bytes()))
     }
@@ -319,7 +327,7 @@ impl Sender {
     }
 
     /// Bounds the memory of keys and headers. librdkafka's queue limit counts only values.
-    pub(super) fn account(&self, bytes: usize) -> Outcome<()> {
+    pub(crate) fn account(&self, bytes: usize) -> Outcome<()> {
         self.uncounted.update(|sum| sum + bytes);
         if self.uncounted.get() > UNCOUNTED_MAX {
             self.flush()
@@ -329,7 +337,7 @@ impl Sender {
     }
 
     /// Waits until every record is acknowledged.
-    pub(super) fn flush(&self) -> Outcome<()> {
+    pub(crate) fn flush(&self) -> Outcome<()> {
         self.uncounted.set(0);
         let waited = self.wait_for_queue(0, self.timeout, || self.is_interrupted());
         self.producer
@@ -370,7 +378,7 @@ impl Sender {
 
     /// Ends the session if one of these topics was deleted or re-created, which librdkafka does not report. The next
     /// session finds out what was lost.
-    pub(super) fn check_unchanged<'a>(
+    pub(crate) fn check_unchanged<'a>(
         &self,
         mut names: impl Iterator<Item = &'a str> + Clone,
     ) -> Outcome<()> {
@@ -384,22 +392,22 @@ impl Sender {
     }
 
     /// Handles one pending report or log line.
-    pub(super) fn poll(&self) {
+    pub(crate) fn poll(&self) {
         self.producer.poll(Duration::ZERO);
     }
 
     /// The offset after the last record that the partition acknowledged to this sender, or 0.
-    pub(super) fn end_of(&self, target: &TopicPartition) -> i64 {
+    pub(crate) fn end_of(&self, target: &TopicPartition) -> i64 {
         self.with_target(target, |known| known.end)
     }
 
     /// Starts to note where the partition stores the records.
-    pub(super) fn track(&self, target: &TopicPartition) {
+    pub(crate) fn track(&self, target: &TopicPartition) {
         self.with_target(target, |known| known.runs = Some(Vec::new()));
     }
 
     /// Ends [`Self::track`], and returns the acknowledged records.
-    pub(super) fn take_runs(&self, target: &TopicPartition) -> Option<Vec<Run>> {
+    pub(crate) fn take_runs(&self, target: &TopicPartition) -> Option<Vec<Run>> {
         self.with_target(target, |known| known.runs.take())
     }
 
@@ -413,7 +421,7 @@ impl Sender {
     }
 
     /// Adds a group's offsets to the transaction.
-    pub(super) fn commit_offsets(
+    pub(crate) fn commit_offsets(
         &self,
         group: &CStr,
         offsets: &TopicPartitionList,

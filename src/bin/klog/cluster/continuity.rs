@@ -8,7 +8,7 @@ use klog::log::Log;
 use klog::types::Offset;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Continuity {
+pub(crate) enum Continuity {
     Proven,
     /// The history cannot tell.
     Unproven,
@@ -17,7 +17,7 @@ pub(super) enum Continuity {
 }
 
 #[derive(Clone)]
-pub(super) struct Writers {
+pub(crate) struct Writers {
     /// The log id, which also names the writer that created the log.
     creator: Option<Uuid>,
     /// A broker appends without an entry in the history.
@@ -27,22 +27,28 @@ pub(super) struct Writers {
 
 impl Writers {
     /// Starts with an empty history; [`Self::reload`] reads it.
-    pub(super) fn new(log: &Log, creator: Option<Uuid>) -> Self {
-        Self {
-            creator,
+    pub(crate) fn new(log: &Log) -> Result<Self> {
+        Ok(Self {
+            creator: klog::manager::stored_log_id(&klog::RealFs, &log.dir())?,
             may_be_incomplete: log.dir().with_file_name(meta_properties::FILE).exists(),
             history: WriterHistory::default(),
-        }
+        })
+    }
+
+    /// What identifies the log in its progress.
+    pub(crate) fn log_id(&self, log: &Log) -> Option<String> {
+        let id = self.creator.or(log.topic_id())?;
+        Some(format!("{id}.{}", log.partition().partition))
     }
 
     /// Returns whether the history has changed.
-    pub(super) fn reload(&mut self, log: &Log) -> Result<bool> {
+    pub(crate) fn reload(&mut self, log: &Log) -> Result<bool> {
         let history = log.writer_history()?;
         Ok(std::mem::replace(&mut self.history, history) != self.history)
     }
 
     /// The writer of the offset before `next`.
-    pub(super) fn before(&self, next: Offset) -> Option<Uuid> {
+    pub(crate) fn before(&self, next: Offset) -> Option<Uuid> {
         match self.history.writer_of(next + -1) {
             WrittenBy::Creator => self.creator,
             WrittenBy::Writer(id) => Some(id),
@@ -51,7 +57,7 @@ impl Writers {
     }
 
     /// `then` is what [`Self::before`] returned when the log was pushed up to `next`.
-    pub(super) fn compare(&self, next: Offset, then: Option<Uuid>) -> Continuity {
+    pub(crate) fn compare(&self, next: Offset, then: Option<Uuid>) -> Continuity {
         match self.history.writer_of(next + -1) {
             WrittenBy::Writer(now) if Some(now) != then => {
                 let then = if then == self.creator {

@@ -9,28 +9,29 @@ use klog::log::Log;
 use klog::types::{Offset, TopicPartition};
 
 use crate::cluster::client::Client;
+use crate::cluster::continuity::Writers;
 use crate::cluster::fault::Outcome;
 use crate::cluster::fingerprint::last_record;
-use crate::cluster::ledger::{Ledger, Lineage, Progress, encode_claim, progress_key};
+use crate::cluster::ledger::{
+    Ledger, Lineage, Progress, claim_id, encode_claim, place_of, progress_key,
+};
 use crate::cluster::native::TopicIds;
+use crate::cluster::sender::Sender;
 use crate::cluster::settings::Settings;
-use crate::commands::push::sender::Sender;
-use crate::commands::push::stream::Stream;
-use crate::commands::push::{claim_id, place_of};
 
 /// A lost store that turns up again is recognised after this many take-overs.
 const REPLACED_MAX: usize = 8;
 
 /// A log whose offsets are the cluster's, and that has all it will get from there.
-pub(crate) struct Restored {
-    pub(crate) log: Arc<Log>,
-    pub(crate) target: TopicPartition,
+pub(super) struct Restored {
+    pub(super) log: Arc<Log>,
+    pub(super) target: TopicPartition,
     /// The cluster's offset after the last record that was restored or undone.
-    pub(crate) target_next: i64,
-    pub(crate) lineage: Lineage,
+    pub(super) target_next: i64,
+    pub(super) lineage: Lineage,
 }
 
-pub(crate) struct TakeOver<'a> {
+pub(super) struct TakeOver<'a> {
     sender: Sender,
     progress_log: &'a TopicPartition,
     source: String,
@@ -50,7 +51,7 @@ fn replaced_by_successor(lost: &Progress) -> Vec<String> {
 
 impl<'a> TakeOver<'a> {
     /// Ends the open transaction of `source`, and makes its pusher exit. Returns the final progress too.
-    pub(crate) fn claim(
+    pub(super) fn claim(
         settings: &Settings,
         reader: &Client,
         progress_log: &'a TopicPartition,
@@ -73,7 +74,7 @@ impl<'a> TakeOver<'a> {
     }
 
     /// Replaces the progress of the source. A push then recognises the directory by its log ids, and continues at their ends.
-    pub(crate) fn finish(self, ledger: &Ledger, logs: Vec<Restored>) -> Outcome<()> {
+    pub(super) fn finish(self, ledger: &Ledger, logs: Vec<Restored>) -> Outcome<()> {
         let mut records = BTreeMap::new();
         // The application will create the logs that are younger than the state again.
         for entry in ledger.entries().filter(|entry| entry.source == self.source) {
@@ -92,24 +93,24 @@ impl<'a> TakeOver<'a> {
             );
         }
         for restored in logs {
-            let mut stream = Stream::to(Arc::clone(&restored.log), restored.target)?;
-            stream.read_writers()?;
-            stream.move_to(restored.log.end_offset());
-            let key = stream.key(&self.source);
+            let log = &restored.log;
+            let mut writers = Writers::new(log)?;
+            writers.reload(log)?;
+            let log_id = writers.log_id(log);
+            let key = progress_key(&self.source, log.partition(), &restored.target.topic);
             let mut lineage = restored.lineage;
             if let Some((lost, _)) = ledger.progress(&key) {
                 lineage.replaced = replaced_by_successor(lost);
-                lineage
-                    .replaced
-                    .retain(|id| Some(id) != stream.progress.log_id.as_ref());
+                lineage.replaced.retain(|id| Some(id) != log_id.as_ref());
             }
             let progress = Progress {
-                last: last_record(&restored.log)?,
+                last: last_record(log)?,
                 target_next: restored.target_next,
-                target_id: restored.log.topic_id(),
+                target_id: log.topic_id(),
                 complete_at: Some(SystemClock.now()),
                 lineage: Some(lineage),
-                ..stream.progress
+                writer: writers.before(log.end_offset()),
+                ..Progress::new(log_id, log.end_offset())
             };
             records.insert(key, progress);
         }
