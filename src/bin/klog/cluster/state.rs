@@ -86,6 +86,37 @@ pub(crate) fn drops_finished(declaration: &Declaration) -> bool {
     declaration.kind == Some(TopicKind::Queue) && groups.is_some_and(|names| !names.is_empty())
 }
 
+/// The records of a queue that some group has not finished: all from `from` on, and those of the `jobs`.
+#[derive(Clone)]
+pub(crate) struct Unconsumed {
+    from: Offset,
+    /// In ascending order.
+    jobs: Vec<Offset>,
+}
+
+impl Unconsumed {
+    pub(crate) fn all_from(from: Offset) -> Self {
+        Self {
+            from,
+            jobs: Vec::new(),
+        }
+    }
+
+    /// Without groups, there are none below `end`.
+    pub(crate) fn of(groups: &[GroupProgress], end: Offset) -> Self {
+        let unfinished = groups.iter().flat_map(|group| &group.unfinished);
+        let mut jobs: Vec<_> = unfinished.map(|(offset, _)| *offset).collect();
+        jobs.sort_unstable();
+        let from = groups.iter().map(|group| group.next).min().unwrap_or(end);
+        Self { from, jobs }
+    }
+
+    pub(crate) fn has_any_in(&self, offsets: &Range<Offset>) -> bool {
+        let first = self.jobs.partition_point(|job| *job < offsets.start);
+        offsets.end > self.from || self.jobs.get(first).is_some_and(|job| *job < offsets.end)
+    }
+}
+
 impl LogState {
     /// Where a local offset of the snapshot is in the cluster.
     pub(crate) fn place_of(&self, local: Offset) -> Place {

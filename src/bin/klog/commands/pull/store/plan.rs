@@ -1,6 +1,5 @@
 //! What each log of a restored store gets from the cluster. All offsets here are the cluster's, which the restored logs keep.
 
-use std::collections::BTreeSet;
 use std::ops::Range;
 
 use clap::ValueEnum;
@@ -13,7 +12,7 @@ use super::survey::{Observed, Verdict, target_of};
 use crate::cluster::client::Client;
 use crate::cluster::fault::Outcome;
 use crate::cluster::ledger::{Ledger, Lineage, progress_key};
-use crate::cluster::state::{LogState, drops_finished};
+use crate::cluster::state::{LogState, Unconsumed, drops_finished};
 use crate::options::args::CodecName;
 
 pub(super) struct LogPlan<'a> {
@@ -157,16 +156,13 @@ impl<'a> LogPlan<'a> {
     /// Returns a test of whether the record at an offset is copied.
     pub(super) fn filter(&self, keeps_finished: bool) -> impl Fn(Offset) -> bool {
         let undone = self.undone();
-        let mut unread_from = Offset::ZERO;
-        let mut unfinished = BTreeSet::new();
-        if drops_finished(&self.state.snapshot.declaration) && !keeps_finished {
-            let next = self.groups.iter().map(|group| group.next).min();
-            unread_from = next.unwrap_or(Offset(self.state.target_end));
-            let jobs = self.groups.iter().flat_map(|group| &group.unfinished);
-            unfinished.extend(jobs.map(|(offset, _)| *offset));
-        }
+        let needed = if drops_finished(&self.state.snapshot.declaration) && !keeps_finished {
+            Unconsumed::of(&self.groups, Offset(self.state.target_end))
+        } else {
+            Unconsumed::all_from(Offset::ZERO)
+        };
         move |offset| {
-            let is_needed = offset >= unread_from || unfinished.contains(&offset);
+            let is_needed = needed.has_any_in(&(offset..offset.next()));
             is_needed && !undone.iter().any(|range| range.contains(&offset.0))
         }
     }

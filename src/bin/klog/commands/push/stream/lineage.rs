@@ -11,14 +11,12 @@ use super::Stream;
 use crate::cluster::ledger::Lineage;
 use crate::cluster::offset_map::{OffsetMap, Run};
 use crate::cluster::sender::Sender;
-use crate::cluster::state::{LogState, drops_finished};
+use crate::cluster::state::{LogState, Unconsumed, drops_finished};
 
-/// The records of a log that a snapshot needs: all from `from` on, and those of the `jobs`.
+/// The records of a log that a snapshot needs.
 #[derive(Clone)]
 pub(crate) struct Needs {
-    from: Offset,
-    /// In ascending order.
-    jobs: Vec<Offset>,
+    pub(super) records: Unconsumed,
     /// Whether the stream passes what retention has deleted, without a new session.
     pub(super) skips_deleted: bool,
     /// The log's truncation counter when the snapshot was taken.
@@ -27,26 +25,16 @@ pub(crate) struct Needs {
 
 impl Needs {
     pub(crate) fn of(log: &LogSnapshot, truncations: u64, skips_deleted: bool) -> Self {
-        let mut from = log.offsets.start;
-        let mut jobs = Vec::new();
-        if drops_finished(&log.declaration) {
-            let next = log.groups.iter().map(|group| group.next).min();
-            from = next.unwrap_or(log.offsets.end);
-            let unfinished = log.groups.iter().flat_map(|group| &group.unfinished);
-            jobs.extend(unfinished.map(|(offset, _)| *offset));
-            jobs.sort_unstable();
-        }
+        let records = if drops_finished(&log.declaration) {
+            Unconsumed::of(&log.groups, log.offsets.end)
+        } else {
+            Unconsumed::all_from(log.offsets.start)
+        };
         Self {
-            from,
-            jobs,
+            records,
             skips_deleted,
             truncations,
         }
-    }
-
-    pub(super) fn has_any_in(&self, offsets: &Range<Offset>) -> bool {
-        let first = self.jobs.partition_point(|job| *job < offsets.start);
-        offsets.end > self.from || self.jobs.get(first).is_some_and(|job| *job < offsets.end)
     }
 }
 
@@ -119,7 +107,7 @@ impl Stream {
         } else {
             self.needs
                 .as_ref()
-                .is_none_or(|needs| needs.has_any_in(gap))
+                .is_none_or(|needs| needs.records.has_any_in(gap))
         };
         if let Some(timers) = &mut self.timers {
             timers.must_restart |= gap.end > self.gaps_known_below;

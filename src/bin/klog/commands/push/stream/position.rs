@@ -289,7 +289,7 @@ impl Stream {
                 deleted.end + -1,
                 deleted.end
             );
-            self.is_outdated |= needs.has_any_in(&deleted);
+            self.is_outdated |= needs.records.has_any_in(&deleted);
             self.is_dirty = true;
             self.move_to(deleted.end);
         }
