@@ -63,7 +63,7 @@
 //! [`Manager`] and [`Log`] are thread-safe.
 //!
 //! The items documented here are the supported API. Hidden modules and methods remain public for compatibility, but some of
-//! them skip steps that crash safety depends on.
+//! them skip steps that crash safety depends on. Only the items in [`unstable`] may change between releases.
 //!
 //! # Retention
 //!
@@ -131,6 +131,7 @@ pub mod store;
 mod table;
 #[doc(hidden)]
 pub mod types;
+pub mod unstable;
 
 #[doc(inline)]
 pub use {

@@ -18,6 +18,7 @@ const RELEASED_LAYOUT_HASHES: &[u64] = &[
     4_881_513_801_442_910_978, // 0.2.0
     3_914_627_859_466_206_559, // 0.3.0
     7_453_489_397_865_203_361, // 0.4.0
+    7_857_309_505_499_781_522, // 0.5.0
 ];
 
 /// Whether a library whose own layout hash is `library` supports the header with the hash `header`.
@@ -307,6 +308,6 @@ mod tests {
         assert_eq!(of(klog_kafka_error_name(1)), "OFFSET_OUT_OF_RANGE");
         assert_eq!(of(klog_kafka_error_name(-1)), "UNKNOWN_SERVER_ERROR");
         assert_eq!(of(klog_version_string()), env!("CARGO_PKG_VERSION"));
-        assert_eq!(klog_version_number(), 0x0500);
+        assert_eq!(klog_version_number(), 0x0600);
     }
 }

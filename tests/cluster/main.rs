@@ -23,6 +23,7 @@ mod moving;
 mod pull;
 mod push;
 mod recovery;
+mod released;
 mod replaced;
 mod restore;
 mod site;

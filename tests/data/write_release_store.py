@@ -7,7 +7,8 @@ import os
 import signal
 import subprocess
 import sys
-from datetime import timedelta
+from datetime import datetime, timedelta, timezone
+from pathlib import Path
 
 import klog
 
@@ -39,6 +40,49 @@ def write_other_kinds(store: klog.Store) -> None:
     table = store.topic("balances", klog.TABLE, max_age=timedelta(days=36500))
     table.send_many([klog.Record("1", key="ada"), klog.Record("2", key="bob"), klog.Record("3", key="eve")])
     table.send(None, key="eve")
+
+
+def write_compacted_queue(store: klog.Store) -> None:
+    """Passes more than the store's limit through a queue beside two unfinished jobs, so that its segments are compacted."""
+    uploads = store.topic("uploads", klog.QUEUE)
+    worker = uploads.subscribe("resize", **POLICY)
+    for number in range(50):
+        uploads.send(f"{number:<100000}", timeout=10)
+        job = worker.receive(5)
+        if number in (0, 10):
+            job.postpone(timedelta(hours=1))
+        else:
+            job.ack()
+    worker.close()
+
+
+def write_keys(store: klog.Store) -> None:
+    """Writes enough to a table and a history for the closing owner to build their key index."""
+    for name, kind in (("users", klog.TABLE), ("visits", klog.HISTORY)):
+        topic = store.topic(name, kind)
+        topic.send("old", key="user-00")
+        assert topic.get("user-00") == b"old"
+        topic.send_many([klog.Record(f"{number:<8000}", key=f"user-{number:02}") for number in range(20)])
+
+
+def write_timers(store: klog.Store) -> None:
+    """Leaves a timer of each form. One more has fired, one was replaced and one was cancelled."""
+    reminders = store.topic("reminders", klog.QUEUE)
+    reminders.send_later("fired", delay=0)
+    assert reminders.subscribe().receive(5).value == b"fired"
+    reminders.send_later("replaced", delay=timedelta(minutes=1), id="delay")
+    reminders.send_later("delay", delay=timedelta(hours=1), id="delay", key="ada", headers={"trace": "2e"})
+    reminders.send_later("at", at=datetime(2126, 1, 1, tzinfo=timezone.utc), id="at")
+    reminders.send_later("every", every=timedelta(hours=2), id="every")
+    reminders.send_later("cron", cron="0 7 1 6 *", zone="Europe/Berlin", id="cron")
+    reminders.send_later("cancelled", delay=timedelta(minutes=1), id="cancelled")
+    assert reminders.cancel_send("cancelled")
+
+
+def write_paused_group(store: klog.Store) -> None:
+    invoices = store.topic("invoices", klog.QUEUE, groups=["billing"])
+    invoices.send_many(["first", "second"])
+    invoices.pause_group("billing")
 
 
 def write_jobs(store: klog.Store, directory: str) -> subprocess.Popen[str]:
@@ -79,8 +123,19 @@ def write_jobs(store: klog.Store, directory: str) -> subprocess.Popen[str]:
 
 
 def main(directory: str, is_crashed: bool) -> None:
-    store = klog.open(directory, max_bytes=8 << 20)
+    # A full store deletes its key index and the records of its rings, so those come after the limit is raised.
+    with klog.open(directory, max_bytes=4 << 20) as store:
+        write_compacted_queue(store)
+    with klog.open(directory, max_bytes=8 << 20) as store:
+        write_keys(store)
+    assert len(list(Path(directory).glob("*/klog-keys/*.keys"))) == 2
+
+    store = klog.open(directory)
+    store.topic("users").send(None, key="user-19")
+    store.topic("visits").send("new", key="user-00")
     write_other_kinds(store)
+    write_timers(store)
+    write_paused_group(store)
     holder = write_jobs(store, directory)
     # A stopped process keeps its jobs, and does not become the next owner.
     holder.send_signal(signal.SIGSTOP)

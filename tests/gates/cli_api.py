@@ -19,7 +19,8 @@ SAMPLES = [
     "producers good payments-0", "offsets good orders-0 --timestamp=0", f"retain good users-0 --dry-run {CONFIG}",
     f"clean good users-0 --dry-run {CONFIG}", "copy good copy",
     "du groups --json", "groups groups --json", "config groups events --json",
-    "groups store --jobs --json",
+    "groups store --jobs --json", "status timers --json", "jobs timers --json", "get timers users --prefix user --format json",
+    "get timers visits user-00 --history --format json",
 ]
 
 
@@ -73,6 +74,7 @@ def check(*plant):
 
 FIXTURES = {
     "good": "data/klog-0.1.0", "groups": "data/klog-0.2.0", "store": "data/klog-0.4.0-store", "torn": "fixtures/kafka-4.4.0-torn",
+    "timers": "data/klog-0.5.0-store",
 }
 for name, fixture in FIXTURES.items():
     run("tar", "xzf", ROOT / f"tests/{fixture}.tar.gz", "--no-same-owner", cwd=WORK)

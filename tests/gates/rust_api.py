@@ -3,6 +3,7 @@
 
 Structs that can be built by literal, exhaustive enums and traits also get a line that lists their members, so that a new
 field, variant or required method is a break. Types are identified by name, so an item may move if it is re-exported.
+The paths in UNSTABLE are not part of a release.
 """
 
 import json
@@ -11,6 +12,7 @@ import os
 from gate import RELEASED, ROOT, TARGET, edited, main, missing, run, scratch, write_lines
 
 JSON = ["-Zunstable-options", "--output-format=json", "--document-hidden-items", "--cap-lints=allow"]
+UNSTABLE = ("klog::unstable", "klog::ffi::testing")
 
 
 def tagged(value):
@@ -67,6 +69,8 @@ class Api:
             self.add(path, "exhaustive", shape, *sorted(member["name"] for member in members))
 
     def visit(self, item, path):
+        if path in UNSTABLE:
+            return
         kind, inner = tagged(item["inner"])
         generics = self.show(inner.get("generics")) if isinstance(inner, dict) else ""
         if kind == "function":
@@ -140,7 +144,7 @@ def crate(root):
     features = (root == ROOT and os.environ.get("FEATURES")) or "sim,test-hooks,header"
     run("cargo", "rustdoc", "--lib", "--features", features, "--target-dir", TARGET, "--", *JSON,
         cwd=root, RUSTDOC=str(rustdoc))
-    return {line for line in Api(TARGET / "doc/klog.json").lines if not line.startswith("klog::ffi::testing")}
+    return Api(TARGET / "doc/klog.json").lines
 
 
 SAMPLE = """
@@ -150,6 +154,7 @@ pub struct Log { end: u64, }
 pub enum Codec { Gzip, }
 #[non_exhaustive] pub enum Kind { Io, }
 pub trait Clock { fn now(&self); }
+pub mod unstable { pub fn for_the_command() {} }
 """
 
 
@@ -176,6 +181,7 @@ main(
     },
     additions={
         "new function": ("", "pub fn more() {}"),
+        "removed unstable function": ("pub fn for_the_command() {}", ""),
         "hidden module": ("pub mod", "#[doc(hidden)] pub mod"),
         "moved and re-exported": ("pub mod log", "pub mod log { pub use crate::moved::open; } mod moved"),
         "field in an opaque struct": ("u64,", "u64, pub more: u8"),

@@ -1,6 +1,7 @@
 """Replaces the processes of a busy store one by one with those of another release, and back. Either release is the first owner.
 
-Usage: upgrade.py OLD NEW ROUNDS. OLD and NEW are folders with the Python package. KLOG_SEED repeats the order of the victims.
+Usage: upgrade.py OLD NEW ROUNDS OLD-VERSION. OLD and NEW are folders with the Python package. KLOG_SEED repeats the order of
+the victims.
 """
 
 from __future__ import annotations
@@ -43,9 +44,10 @@ ROLLBACK = [
         jobs.send_many(["a", "b", "c"])
         jobs.work("g", lambda job: job.reject("down"), stop_at_end=True)
         assert jobs.discard_jobs("g", id="0:1") == 1
-        jobs.send_later("later", delay=1)
-        jobs.send_later("never", delay=1, id="n")
-        assert jobs.cancel_send("n")
+        reminders = store.topic("reminders", klog.QUEUE)
+        reminders.send_later("later", delay=1)
+        reminders.send_later("never", delay=1, id="n")
+        assert reminders.cancel_send("n")
         """,
     ),
     (
@@ -61,7 +63,8 @@ ROLLBACK = [
         """
         assert sorted(job.value for job in jobs.list_jobs("g", state="dead").jobs) == [b"a", b"c"]
         done = []
-        jobs.work("g", lambda job: done.append(job.value), stop_at_end=True)
+        for topic in (jobs, store.topic("reminders")):
+            topic.work("g", lambda job: done.append(job.value), stop_at_end=True)
         assert done == [b"later"], done
         """,
     ),
@@ -69,7 +72,7 @@ ROLLBACK = [
 
 
 def roll_back_and_forth(sites: dict[str, str]) -> None:
-    """The last release keeps the timers and the dead letters that this one has left."""
+    """An earlier release keeps the dead letters that this one has left. It keeps a due timer too, or fires it once."""
     with tempfile.TemporaryDirectory() as directory:
         for release, step in ROLLBACK:
             opening = f"import klog, sys, time\nwith klog.open({directory!r}) as store:\n        jobs = store.topic('jobs', klog.QUEUE)"
@@ -94,7 +97,7 @@ def main() -> None:
                 run.report()
             finally:
                 run.kill_all()
-        check(run.lines, kill, has_receipts=False)
+        check(run.lines, kill, has_receipts=sys.argv[4] != "0.4.0")
         assert run.lines["copy"] == run.lines["ledger"], "the group in order has lost or repeated a record"
         assert owners["old"] and owners["new"], f"a release never lost its owner: {owners}"
         print(f"{first} first, {'kills' if kill else 'clean exits'} of the owner {dict(owners)}: {run.counts()}", flush=True)

@@ -6,8 +6,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 /// The layers, the highest first. Those in one row do not see each other.
-const LAYERS: [&[&str]; 15] = [
-    &["ffi", "bin"],
+const LAYERS: [&[&str]; 16] = [
+    &["bin"],
+    &["ffi", "unstable"],
     &["store"],
     &["job"],
     &["backup", "repair"],

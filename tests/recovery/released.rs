@@ -5,7 +5,7 @@ use klog::{Manager, Pass};
 
 use crate::support::{command, fixture};
 
-const RELEASES: [&str; 7] = [
+const RELEASES: [&str; 9] = [
     "klog-0.1.0",
     "klog-0.2.0",
     "klog-0.2.0-crashed",
@@ -13,9 +13,16 @@ const RELEASES: [&str; 7] = [
     "klog-0.3.0-crashed",
     "klog-0.4.0",
     "klog-0.4.0-crashed",
+    "klog-0.5.0",
+    "klog-0.5.0-crashed",
 ];
 /// `tests/store/formats.rs` checks their topics and jobs.
-const STORES: [&str; 2] = ["klog-0.4.0-store", "klog-0.4.0-store-crashed"];
+const STORES: [&str; 4] = [
+    "klog-0.4.0-store",
+    "klog-0.4.0-store-crashed",
+    "klog-0.5.0-store",
+    "klog-0.5.0-store-crashed",
+];
 
 #[test]
 fn released_directories_dump_as_they_did_in_their_release() {
@@ -56,7 +63,10 @@ fn released_directories_keep_their_records_through_recovery_retention_and_append
         assert!(expected.len() > 50);
         let mut found = records(&command::dump(&fixture.dir));
         let stored = found.len();
-        if matches!(name, "klog-0.3.0-crashed" | "klog-0.4.0-crashed") {
+        if matches!(
+            name,
+            "klog-0.3.0-crashed" | "klog-0.4.0-crashed" | "klog-0.5.0-crashed"
+        ) {
             // The close has copied the offset of the group "uplink" from its file.
             assert!(found.remove(4).contains("75706c696e6b"));
         }
@@ -112,6 +122,8 @@ fn the_files_of_format_version_3_keep_their_meaning() {
         ("klog-0.3.0-crashed", 65536, 0),
         ("klog-0.4.0", 1404, 243),
         ("klog-0.4.0-crashed", 4096, 0),
+        ("klog-0.5.0", 1404, 243),
+        ("klog-0.5.0-crashed", 4096, 0),
     ] {
         let fixture = fixture::extract(name);
         let bytes = |log: &str| {

@@ -5,9 +5,11 @@ use std::time::Duration;
 
 use klog::TopicKind::{History, Queue, Ring, Table};
 use klog::io::{OpenMode, create_dir_all};
-use klog::store::{Nack, Setting};
+use klog::store::{JobFilter, Nack, Setting};
 use klog::{FileSystem, SimFs, TimestampMs};
 
+use crate::key_index::index_files;
+use crate::keys;
 use crate::setup::*;
 use crate::support::fixture;
 
@@ -85,12 +87,22 @@ fn version_1_and_the_present_one_hold_the_same() {
 
 const HOUR_MS: i64 = 3_600_000;
 
-/// The stores that `tests/data/write_release_store.py` wrote, a few seconds later.
-fn released_stores() -> [Sim; 2] {
-    ["klog-0.4.0-store", "klog-0.4.0-store-crashed"].map(|name| {
-        let now = TimestampMs(1_798_499_715_000);
-        unpack(name, Sim::on(SimFs::new(), &format!("/{name}"), now))
+/// The closed and the crashed store that `tests/data/write_release_store.py` wrote, a few seconds later.
+fn stores_of(release: &str, now: TimestampMs) -> [Sim; 2] {
+    ["store", "store-crashed"].map(|form| {
+        let name = format!("klog-{release}-{form}");
+        unpack(&name, Sim::on(SimFs::new(), &format!("/{name}"), now))
     })
+}
+
+/// The stores that also have timers, a paused group, a compacted queue and a key index.
+fn stores_of_format_5() -> [Sim; 2] {
+    stores_of("0.5.0", TimestampMs(1_798_636_825_000))
+}
+
+fn released_stores() -> impl Iterator<Item = Sim> {
+    let format_4 = stores_of("0.4.0", TimestampMs(1_798_499_715_000));
+    format_4.into_iter().chain(stores_of_format_5())
 }
 
 #[test]
@@ -164,5 +176,96 @@ fn a_released_store_keeps_its_running_delayed_dead_and_requeued_jobs() {
         sim.clock.advance(23 * HOUR_MS);
         assert_eq!(finish_jobs(), "after-delayed 1, delayed 3");
         store.verify(&soon()).unwrap();
+    }
+}
+
+#[test]
+fn a_released_store_fires_each_pending_timer_at_its_time() {
+    const FIRST_OF_JUNE_AT_7_IN_BERLIN: i64 = 1_811_826_000_000;
+    const YEAR_2126: i64 = 4_922_899_200_000;
+    for sim in stores_of_format_5() {
+        let process = sim.start();
+        let reminders = process.store().named("reminders").subscribe("g").unwrap();
+        let sent_until = |time: i64| {
+            sim.clock.advance(time - sim.now().0);
+            process.tick();
+            drain(&reminders)
+        };
+        let start = sim.now().0;
+        assert_eq!(texts(&sent_until(start + HOUR_MS - 60_000)), "fired");
+        let [delayed] = &sent_until(start + HOUR_MS)[..] else {
+            panic!("expected one record");
+        };
+        assert_eq!(text(delayed), "delay");
+        assert_eq!(delayed.key.as_deref(), Some(&b"ada"[..]));
+        assert_eq!(delayed.headers, [(b"trace".to_vec(), Some(b"2e".to_vec()))]);
+        for (time, expected) in [
+            (start + 2 * HOUR_MS, "every"),
+            (start + 4 * HOUR_MS, "every"),
+            (FIRST_OF_JUNE_AT_7_IN_BERLIN - 1, "every"),
+            (FIRST_OF_JUNE_AT_7_IN_BERLIN, "cron"),
+            (YEAR_2126 - 1, "every cron"),
+            (YEAR_2126, "at"),
+        ] {
+            assert_eq!(texts(&sent_until(time)), expected, "at {time}");
+        }
+    }
+}
+
+#[test]
+fn a_released_store_keeps_a_pause_and_the_last_errors() {
+    for sim in stores_of_format_5() {
+        let process = sim.start();
+        let invoices = process.store().named("invoices");
+        let member = invoices.subscribe("billing").unwrap();
+        assert_eq!(texts(&drain(&member)), "");
+        invoices.resume_group("billing", NOW).unwrap();
+        assert_eq!(texts(&drain(&member)), "first second");
+
+        let filter = with(|filter: &mut JobFilter| {
+            filter.group = Some("mail".to_owned());
+            filter.id = Some("0:1".to_owned());
+        });
+        let listed = process
+            .store()
+            .named("jobs")
+            .list_jobs(&filter, None, 1, NOW);
+        assert_eq!(
+            listed.unwrap().jobs[0].error.as_deref(),
+            Some("second failure")
+        );
+    }
+}
+
+#[test]
+fn a_released_store_keeps_the_unfinished_jobs_of_a_compacted_queue() {
+    for sim in stores_of_format_5() {
+        let process = sim.start();
+        let uploads = process.store().named("uploads");
+        assert_eq!(texts(&read(&uploads)), "0 10 48 49");
+        let worker = uploads
+            .subscribe_with(Some("resize"), &retries(5, 0), NOW)
+            .unwrap();
+        assert_eq!(texts(&drain(&worker)), "");
+        sim.clock.advance(HOUR_MS);
+        assert_eq!(texts(&drain(&worker)), "0 10");
+    }
+}
+
+#[test]
+fn a_released_store_answers_lookups_from_its_key_index() {
+    for sim in stores_of_format_5() {
+        let files = index_files(&sim);
+        assert_eq!(files.len(), 2);
+        let process = sim.start();
+        let (users, visits) = (
+            process.store().named("users"),
+            process.store().named("visits"),
+        );
+        let values: Vec<_> = (0..19).map(|number| number.to_string()).collect();
+        assert_eq!(texts(&keys::all(&users)), values.join(" "));
+        assert_eq!(texts(&keys::events(&visits, "user-00")), "old 0 new");
+        // An index that did not match its log would have been deleted.
+        assert_eq!(index_files(&sim), files);
     }
 }

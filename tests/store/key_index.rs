@@ -24,7 +24,7 @@ fn machine(disk: SimFs) -> Sim {
     sim
 }
 
-fn index_files(sim: &Sim) -> Files {
+pub(crate) fn index_files(sim: &Sim) -> Files {
     let mut files = sim.fs.files_below(Path::new(&sim.dir));
     files.retain(|(path, _)| path.iter().any(|part| part == "klog-keys"));
     files

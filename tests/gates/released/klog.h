@@ -109,6 +109,8 @@ inline Struct klog_init() {
 #define KLOG_STORE_SALVAGE 8
 #define KLOG_STORE_EVENTS 16
 #define KLOG_CALL_NOTIFY 1
+#define KLOG_CALL_IN_HANDLER 2
+#define KLOG_CALL_READ_AHEAD 4
 #define KLOG_TOPIC_EXISTING 0
 #define KLOG_TOPIC_QUEUE 1
 #define KLOG_TOPIC_RING 2
@@ -124,7 +126,18 @@ inline Struct klog_init() {
 #define KLOG_NACK_RETRY 0
 #define KLOG_NACK_REJECT 1
 #define KLOG_NACK_POSTPONE 2
+#define KLOG_NACK_ABANDON 3
 #define KLOG_TXN_DISCARD 1
+#define KLOG_WHEN_AFTER 0
+#define KLOG_WHEN_AT 1
+#define KLOG_WHEN_EVERY 2
+#define KLOG_WHEN_CRON 3
+#define KLOG_JOBS_ANY 0
+#define KLOG_JOBS_SCHEDULED 1
+#define KLOG_JOBS_WAITING 2
+#define KLOG_JOBS_RUNNING 3
+#define KLOG_JOBS_DELAYED 4
+#define KLOG_JOBS_DEAD 5
 #define KLOG_CHECKPOINT_RECOVERY_POINT 1
 #define KLOG_CHECKPOINT_LOG_START 2
 #define KLOG_FEATURE_GZIP 1
@@ -228,7 +241,7 @@ inline Struct klog_init() {
 #define KLOG_ERR_PANIC 90
 #define KLOG_ERR_POISONED 91
 #define KLOG_ERR_BUG 92
-#define KLOG_LAYOUT_HASH 7453489397865203361
+#define KLOG_LAYOUT_HASH 7857309505499781522
 typedef int32_t klog_status;
 typedef struct {
     uint32_t struct_size;
@@ -312,6 +325,22 @@ typedef struct {
 typedef struct {
     uint32_t struct_size;
     uint32_t flags;
+    const void *prefix;
+    uint64_t prefix_len;
+    const void *start;
+    uint64_t start_len;
+    const void *end;
+    uint64_t end_len;
+    const void *after;
+    uint64_t after_len;
+    uint64_t reserved[4];
+} klog_key_range;
+typedef struct {
+    uint64_t id;
+} klog_txn;
+typedef struct {
+    uint32_t struct_size;
+    uint32_t flags;
     uint32_t start;
     uint32_t attempts;
     int64_t start_at;
@@ -324,8 +353,23 @@ typedef struct {
     uint64_t id;
 } klog_subscription;
 typedef struct {
-    uint64_t id;
-} klog_txn;
+    uint32_t struct_size;
+    uint32_t kind;
+    int64_t ms;
+    const char *id;
+    const char *expression;
+    const char *zone;
+    uint64_t reserved[4];
+} klog_when;
+typedef struct {
+    uint32_t struct_size;
+    uint32_t state;
+    const char *group;
+    const char *id;
+    const void *key;
+    uint64_t key_len;
+    uint64_t reserved[4];
+} klog_job_filter;
 typedef struct {
     uint64_t id;
 } klog_config;
@@ -694,11 +738,27 @@ klog_status klog_store_get(klog_store store, const char *topic, size_t topic_len
 KLOG_NODISCARD
 klog_status klog_store_get_packed(klog_store store, const char *topic, size_t topic_len, const void *key, size_t key_len, const klog_call *call, klog_delivery *out, void *buf, size_t cap, klog_error *err);
 KLOG_NODISCARD
+klog_status klog_store_end_offsets(klog_store store, const char *topic, size_t topic_len, const klog_call *call, klog_position *buf, size_t cap, size_t *count, klog_error *err);
+KLOG_NODISCARD
 klog_status klog_store_delete_topic(klog_store store, const char *topic, size_t topic_len, const klog_call *call, klog_error *err);
 KLOG_NODISCARD
 klog_status klog_store_delete_group(klog_store store, const char *topic, size_t topic_len, const char *group, size_t group_len, const klog_call *call, klog_error *err);
 KLOG_NODISCARD
 klog_status klog_store_requeue(klog_store store, const char *topic, size_t topic_len, const char *group, size_t group_len, const klog_call *call, uint64_t *count, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_store_scan(klog_store store, const char *topic, size_t topic_len, const klog_key_range *range, const klog_call *call, klog_message *out, size_t max, size_t *count, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_store_scan_packed(klog_store store, const char *topic, size_t topic_len, const klog_key_range *range, const klog_call *call, klog_delivery *out, size_t max, void *buf, size_t cap, uint32_t *more, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_store_count_keys(klog_store store, const char *topic, size_t topic_len, const klog_key_range *range, const klog_call *call, uint64_t *count, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_store_read_key(klog_store store, const char *topic, size_t topic_len, const void *key, size_t key_len, int64_t start, const klog_call *call, klog_message *out, size_t max, size_t *count, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_store_read_key_packed(klog_store store, const char *topic, size_t topic_len, const void *key, size_t key_len, int64_t start, const klog_call *call, klog_delivery *out, size_t max, void *buf, size_t cap, uint32_t *more, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_txn_read_key(klog_txn txn, const char *topic, size_t topic_len, const void *key, size_t key_len, int64_t start, const klog_call *call, klog_message *out, size_t max, size_t *count, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_txn_read_key_packed(klog_txn txn, const char *topic, size_t topic_len, const void *key, size_t key_len, int64_t start, const klog_call *call, klog_delivery *out, size_t max, void *buf, size_t cap, uint32_t *more, klog_error *err);
 KLOG_NODISCARD
 klog_status klog_store_subscribe(klog_store store, const char *topic, size_t topic_len, const char *group, size_t group_len, const klog_subscribe_options *opts, const klog_call *call, klog_subscription *out, klog_error *err);
 KLOG_NODISCARD
@@ -708,6 +768,8 @@ klog_status klog_subscription_receive_packed(klog_subscription subscription, con
 klog_status klog_subscription_close(klog_subscription subscription);
 KLOG_NODISCARD
 klog_status klog_store_ack(klog_store store, const klog_delivery *delivery, const klog_call *call, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_store_ack_many(klog_store store, const klog_delivery *deliveries, size_t count, const klog_call *call, klog_error *err);
 KLOG_NODISCARD
 klog_status klog_store_nack(klog_store store, const klog_delivery *delivery, uint32_t how, int64_t delay_ms, const char *reason, size_t reason_len, const klog_call *call, klog_error *err);
 KLOG_NODISCARD
@@ -724,7 +786,31 @@ KLOG_NODISCARD
 klog_status klog_txn_ack(klog_txn txn, const klog_delivery *delivery, klog_error *err);
 KLOG_NODISCARD
 klog_status klog_txn_commit(klog_txn txn, uint32_t flags, const klog_call *call, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_txn_positions(klog_txn txn, klog_position *buf, size_t cap, size_t *count, klog_error *err);
 klog_status klog_txn_close(klog_txn txn);
+KLOG_NODISCARD
+klog_status klog_store_send_later(klog_store store, const char *topic, size_t topic_len, const klog_record *record, const klog_when *when, const klog_call *call, uint32_t *replaced, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_store_send_later_packed(klog_store store, const char *topic, size_t topic_len, const void *buf, size_t len, const klog_when *when, const klog_call *call, uint32_t *replaced, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_store_cancel_send(klog_store store, const char *topic, size_t topic_len, const char *id, size_t id_len, const klog_call *call, uint32_t *cancelled, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_txn_send_later(klog_txn txn, const char *topic, size_t topic_len, const klog_record *record, const klog_when *when, const klog_call *call, uint32_t *replaced, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_txn_send_later_packed(klog_txn txn, const char *topic, size_t topic_len, const void *buf, size_t len, const klog_when *when, const klog_call *call, uint32_t *replaced, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_txn_cancel_send(klog_txn txn, const char *topic, size_t topic_len, const char *id, size_t id_len, const klog_call *call, uint32_t *cancelled, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_store_list_jobs(klog_store store, const char *topic, size_t topic_len, const klog_job_filter *filter, const char *after, uint32_t limit, const klog_call *call, char *buf, size_t cap, size_t *needed, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_store_retry_jobs(klog_store store, const char *topic, size_t topic_len, const klog_job_filter *filter, const klog_call *call, uint64_t *count, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_store_discard_jobs(klog_store store, const char *topic, size_t topic_len, const klog_job_filter *filter, const klog_call *call, uint64_t *count, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_store_pause_group(klog_store store, const char *topic, size_t topic_len, const char *group, size_t group_len, uint32_t paused, const klog_call *call, klog_error *err);
+KLOG_NODISCARD
+klog_status klog_store_rename_group(klog_store store, const char *topic, size_t topic_len, const char *group, size_t group_len, const char *name, size_t name_len, const klog_call *call, klog_error *err);
 KLOG_NODISCARD
 klog_status klog_config_create(uint32_t kind, klog_config *out, klog_error *err);
 KLOG_NODISCARD

@@ -1,0 +1,65 @@
+//! The state that a release has pushed is restored by every later one.
+
+use klog::store::JobState;
+
+use crate::harness::free_address;
+use crate::site::Site;
+use crate::stores::*;
+use crate::support::broker::Broker;
+use crate::support::fixture;
+
+#[test]
+fn the_store_that_a_release_has_pushed_is_restored_and_continues() {
+    let pushed = fixture::extract("klog-0.5.0-pushed");
+    let (server, controller) = (free_address(), free_address());
+    let _broker = Broker::start_with(
+        &pushed.dir,
+        &[
+            &format!("controller.quorum.voters=1@{controller}"),
+            &format!("listeners=PLAINTEXT://{server},CONTROLLER://{controller}"),
+            &format!("advertised.listeners=PLAINTEXT://{server}"),
+            // The archive's records get older, and retention must not delete them.
+            "log.initial.task.delay.ms=3600000",
+        ],
+    );
+    let site = Site::of(&server);
+    site.run("pull d -b --groups --take-over");
+    site.run("verify d");
+    let store = open(&site, "d");
+    assert_eq!(store.status(WAIT).unwrap().max_bytes, Some(8 << 20));
+
+    let balances = ["ada", "bob", "eve"].map(|key| get(&store.named("balances"), key));
+    assert_eq!(balances, ["10", "2", "-"]);
+    let queue = store.named("jobs");
+    assert_eq!(jobs(&queue, Some("mail"), Some(JobState::Dead)), ["dead"]);
+    let mut waiting = jobs(&queue, Some("mail"), Some(JobState::Waiting));
+    waiting.sort();
+    assert_eq!(
+        waiting.join(" "),
+        "after-delayed after-running also-running delayed postponed requeued running waiting"
+    );
+    let uploads = jobs(&store.named("uploads"), Some("resize"), None);
+    assert_eq!(
+        uploads.iter().map(|job| job.trim_end()).collect::<Vec<_>>(),
+        ["0", "10"]
+    );
+
+    let invoices = store.named("invoices");
+    let billing = invoices.subscribe("billing").unwrap();
+    assert_eq!(values(&drain(&billing)), "");
+    invoices.resume_group("billing", WAIT).unwrap();
+    assert_eq!(values(&drain(&billing)), "first second");
+
+    // The other timer is pending or sent, depending on today's date.
+    let mut timers = jobs(&store.named("reminders"), None, None);
+    timers.retain(|value| value != "delay");
+    timers.sort();
+    assert_eq!(timers, ["at", "cron", "every"]);
+
+    invoices.send("", "third").unwrap();
+    site.expect(
+        "push d -b --groups --source release",
+        0,
+        "pushed invoices-0 records=1 ",
+    );
+}
