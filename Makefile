@@ -1,4 +1,4 @@
-# Commands for people. Each sets up what it needs; .ci/run calls `make test`, `make test-more` and `make gates`.
+# Commands for people. Each sets up what it needs. .ci/run calls `make test`, `make gates` and a part of `make test-more`.
 CARGO ?= cargo
 CC ?= cc
 CFLAGS ?= -O2
@@ -20,7 +20,7 @@ ORIGIN := $$ORIGIN
 endif
 
 .DEFAULT_GOAL := help
-.PHONY: help quickstart install dist go-lib go-bench check test test-more gates test-long header config-docs bench bench-long growth peers interop java java-install java-bench python-bench tools clean
+.PHONY: help quickstart install dist go-lib go-bench check test gates test-more ci-all test-long header config-docs bench bench-long growth peers interop java java-install java-bench python-bench tools clean
 
 help: ## List these commands.
 	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/  make \1\t\2/p' Makefile | expand -t 20
@@ -54,20 +54,24 @@ dist: ## Build release archives, jars, wheels and a Go module in target/dist: TA
 go-lib: ## Build the static library, and put it where bindings/go looks for it. GO_LIBRARY=FILE takes a built one.
 	@tests/run/go-lib "$(GO_LIBRARY)"
 
+# tests/run/parts.txt lists the parts and their groups.
 check: ## Check formatting, run clippy, the unit tests and the quick engine tests.
-	@tests/run/check $(PARTS)
+	@tests/run/parts $(or $(PARTS),format clippy unit log recovery project)
 
-test: ## Test the engine, the store, the command and each binding. PARTS="go java" selects parts.
-	@tests/run/all $(PARTS)
+test: ## Test the engine, the store, the command and each binding. PARTS="go java" selects parts or groups.
+	@tests/run/parts $(or $(PARTS),test)
 
-test-more: ## Test against live Kafka, under valgrind and the sanitizers, and with all seeds.
-	@tests/run/more $(PARTS)
+gates: ## Run linters, interface gates, instruction counts and a short comparison with Kafka.
+	@tests/run/parts $(or $(PARTS),gates)
 
-gates: ## Run linters, interface gates, TSan, instruction counts, the LTO build and the browser test.
-	@tests/run/gates $(PARTS)
+test-more: ## Test against live Kafka, with all seeds, under the sanitizers, and the packages. CI runs these in turns.
+	@tests/run/parts $(or $(PARTS),$(shell tests/run/turn --all))
+
+ci-all: ## Run everything that CI ever runs: test, gates and test-more. A release needs this.
+	@.ci/run --all
 
 test-long: ## Run fuzzers, sanitizers and many more seeds. Takes hours.
-	@tests/run/long $(PARTS)
+	@tests/run/parts $(or $(PARTS),long)
 
 header: ## Render include/klog.h from src/ffi, and the list of exported functions from it.
 	tests/run/cargo-test --quiet --test abi --no-run

@@ -17,6 +17,9 @@ jobs:
     timeout-minutes: 120
     steps:
       - uses: actions/checkout@v4
+        with:
+          # The history decides which tests run.
+          fetch-depth: 0
       - uses: actions/setup-go@v5
         with:
           go-version: stable

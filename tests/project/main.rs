@@ -12,3 +12,4 @@ mod command;
 mod configuration;
 mod docs;
 mod ownership;
+mod parts;

@@ -30,7 +30,7 @@ pub(crate) fn load(page: &str) -> Loaded {
                 .is_ok_and(|o| o.status.success())
         })
         .unwrap_or_else(|| {
-            panic!("there is no chromium; `make test` installs it, KLOG_SKIP=chromium does without")
+            panic!("there is no chromium; `make test-more` installs it, KLOG_SKIP=chromium does without")
         });
     let output = Command::new(program)
         .args([
