@@ -253,23 +253,56 @@ pub(super) enum Reply {
 
 impl Request {
     /// The revision that an owner needs for it, and what an earlier one cannot do.
+    #[deny(clippy::wildcard_enum_match_arm)]
     pub(super) fn addition(&self) -> Option<(u32, &'static str)> {
         match self {
             Self::Sync(_) => Some((1, "sync on request")),
             Self::Admin(_, Admin::Skip(..)) => {
                 Some((1, "skip jobs without repeating finished ones"))
             }
-            Self::Write(write) if !write.timers.is_empty() => Some((1, "send later")),
+            Self::Write(write) => (!write.timers.is_empty()).then_some((1, "send later")),
             Self::Jobs(_, JobsRequest::IsPending(_)) => Some((1, "send later")),
-            Self::Jobs(..) => Some((
+            Self::Jobs(
+                _,
+                JobsRequest::List(..)
+                | JobsRequest::Retry(_)
+                | JobsRequest::Discard(_)
+                | JobsRequest::Pause(..)
+                | JobsRequest::Rename(..),
+            ) => Some((
                 1,
                 "list jobs, change single ones, or pause or rename a group",
             )),
-            Self::Keys(..) => Some((1, "scan or count keys, or read the records of one")),
+            Self::Keys(
+                _,
+                KeysRequest::Scan(..) | KeysRequest::Count(_) | KeysRequest::Read(..),
+            ) => Some((1, "scan or count keys, or read the records of one")),
             Self::EndOffsets(_) => Some((1, "return end offsets")),
             Self::Salvage => Some((1, "salvage for another process")),
             Self::Holds(..) => Some((1, "take back the records whose answers were lost")),
-            _ => None,
+            // `Negotiate` is sent before the owner's revision is known.
+            Self::Negotiate(_)
+            | Self::Declare(..)
+            | Self::Get(..)
+            | Self::Join(_)
+            | Self::Fetch(..)
+            | Self::Take(..)
+            | Self::Answer(..)
+            | Self::Leave(_)
+            | Self::Status
+            | Self::Metrics
+            | Self::DeleteTopic(_)
+            | Self::DeleteGroup(..)
+            | Self::Requeue(..)
+            | Self::SetLimit(_)
+            | Self::Admin(
+                _,
+                Admin::Append(..)
+                | Admin::Create(_)
+                | Admin::Configure(_)
+                | Admin::Reset(..)
+                | Admin::DeleteRecords(_),
+            ) => None,
         }
     }
 
@@ -295,6 +328,7 @@ impl Request {
     }
 
     /// Whether executing it twice has the effect of executing it once.
+    #[deny(clippy::wildcard_enum_match_arm)]
     pub(super) fn is_repeatable(&self) -> bool {
         match self {
             Self::Write(write) => {
@@ -307,13 +341,45 @@ impl Request {
             Self::Jobs(_, JobsRequest::Retry(filter)) => {
                 filter.id.is_none() || filter.group_in_use().is_some()
             }
-            Self::Admin(_, Admin::Skip(..)) => true,
             Self::DeleteTopic(_)
             | Self::DeleteGroup(..)
             | Self::Requeue(..)
-            | Self::Admin(..)
+            | Self::Admin(
+                _,
+                Admin::Append(..)
+                | Admin::Create(_)
+                | Admin::Configure(_)
+                | Admin::Reset(..)
+                | Admin::DeleteRecords(_),
+            )
             | Self::Jobs(_, JobsRequest::Rename(..)) => false,
-            _ => true,
+            Self::Declare(..)
+            | Self::Get(..)
+            | Self::Join(_)
+            | Self::Fetch(..)
+            | Self::Take(..)
+            | Self::Answer(..)
+            | Self::Leave(_)
+            | Self::Status
+            | Self::Metrics
+            | Self::SetLimit(_)
+            | Self::Admin(_, Admin::Skip(..))
+            | Self::Negotiate(_)
+            | Self::Sync(_)
+            | Self::Salvage
+            | Self::Holds(..)
+            | Self::Jobs(
+                _,
+                JobsRequest::IsPending(_)
+                | JobsRequest::List(..)
+                | JobsRequest::Discard(_)
+                | JobsRequest::Pause(..),
+            )
+            | Self::Keys(
+                _,
+                KeysRequest::Scan(..) | KeysRequest::Count(_) | KeysRequest::Read(..),
+            )
+            | Self::EndOffsets(_) => true,
         }
     }
 
