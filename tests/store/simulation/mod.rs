@@ -2,7 +2,8 @@
 //! timeouts, I/O errors, full disks, power cuts, truncations, resets, restores, changes of the limit, and the [`situations`]. No
 //! worker may be idle beside a due job. Lookups of [`keys`] must agree with sorted maps. Two thirds of the runs also have [`timers`]. After the faults, the same processes must finish all work.
 //!
-//! `KLOG_SEED` is the first seed, and `KLOG_SEEDS` their number.
+//! `KLOG_SEED` is the first seed, and `KLOG_SEEDS` their number. `KLOG_SECONDS` runs seeds for that long instead. The test stops
+//! at the fifth failing seed, unless `KLOG_KEEP_GOING` is set.
 
 mod backlog;
 mod calls;
@@ -19,6 +20,7 @@ mod world;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
+use klog::io::Stopwatch;
 use klog::store::{Position, admin};
 use klog::{Access, BackupOptions, ErrorKind, Offset, SimFs, TopicPartition};
 
@@ -363,12 +365,14 @@ fn setting(name: &str) -> Option<u64> {
 
 #[test]
 fn every_rule_of_the_store_holds() {
-    let (first, seeds) = (
-        setting("KLOG_SEED").unwrap_or(0),
-        setting("KLOG_SEEDS").unwrap_or(SEEDS),
-    );
-    let failed: Vec<_> = (first..first + seeds)
+    let (first, seconds) = (setting("KLOG_SEED").unwrap_or(0), setting("KLOG_SECONDS"));
+    let seeds_max = setting("KLOG_SEEDS").unwrap_or(seconds.map_or(SEEDS, |_| u32::MAX.into()));
+    let failures_max = std::env::var_os("KLOG_KEEP_GOING").map_or(5, |_| usize::MAX);
+    let (watch, mut seeds) = (Stopwatch::start(), 0);
+    let failed: Vec<_> = (first..first + seeds_max)
+        .take_while(|_| seconds.is_none_or(|limit| watch.elapsed_ns() / 1_000_000_000 < limit))
         .filter(|seed| {
+            seeds += 1;
             std::panic::catch_unwind(|| {
                 let mut run = Run::new(*seed, |_| ());
                 (0..STEPS).for_each(|_| run.step());
@@ -377,10 +381,10 @@ fn every_rule_of_the_store_holds() {
             })
             .is_err()
         })
-        .take(5)
+        .take(failures_max)
         .collect();
     let counts = COUNTS.take();
-    println!("{counts:?}");
+    println!("{counts:?}\nran {seeds} seeds from {first}");
     assert!(failed.is_empty(), "the seeds {failed:?} fail");
     let faults = ["kill of the owner", "kill of the caller", "power cut"]
         .iter()

@@ -56,7 +56,7 @@ impl Seeds {
         let watch = Stopwatch::start();
         let next = AtomicU64::new(self.first);
         let end = self.first + self.count;
-        let failed = AtomicU64::new(0);
+        let (started, failed) = (AtomicU64::new(0), AtomicU64::new(0));
         let work = || {
             loop {
                 let seed = next.fetch_add(1, Ordering::SeqCst);
@@ -66,6 +66,7 @@ impl Seeds {
                 if seed >= end || is_late || (failed.load(Ordering::SeqCst) > 0 && !keep_going) {
                     return;
                 }
+                started.fetch_add(1, Ordering::SeqCst);
                 let told = Told { test, seed };
                 match check(seed) {
                     Ok(()) => {}
@@ -90,7 +91,10 @@ impl Seeds {
                 scope.spawn(work);
             }
         });
-        let failed = failed.into_inner();
+        let (started, failed) = (started.into_inner(), failed.into_inner());
+        if self.seconds.is_some() {
+            println!("{test}: ran {started} seeds from {}", self.first);
+        }
         assert!(failed == 0, "{failed} seeds failed");
     }
 }
