@@ -44,6 +44,8 @@ pub(super) struct ProducerLog {
     expiration_ms: i64,
     /// A snapshot that was written and not synced.
     unsynced: Option<Arc<dyn File>>,
+    /// The offset of that snapshot.
+    unsynced_offset: Offset,
     /// A snapshot without producers that was loaded after a crash, and may be unsynced.
     inherited: Option<Offset>,
 }
@@ -76,6 +78,7 @@ impl ProducerLog {
             snapshots: BTreeSet::new(),
             expiration_ms,
             unsynced: None,
+            unsynced_offset: Offset::NONE,
             inherited: None,
         };
         opened.snapshots = match known {
@@ -148,7 +151,7 @@ impl ProducerLog {
         let file = write_snapshot(&*self.fs, &self.path(self.map_end), &self.producers)?;
         match durability {
             Durability::Synced => file.sync()?,
-            Durability::Later => self.unsynced = Some(file),
+            Durability::Later => (self.unsynced, self.unsynced_offset) = (Some(file), self.map_end),
         }
         self.snapshots.insert(self.map_end);
         self.last_snapshot = self.map_end;
@@ -204,12 +207,16 @@ impl ProducerLog {
 
     pub(super) fn remove(&mut self, offset: Offset) -> Result<()> {
         remove_file_if_exists(&*self.fs, &self.path(offset))?;
-        if self.snapshots.last() == Some(&offset) {
-            // It needs no sync now, and the descriptor would keep its blocks.
+        self.forget(offset);
+        Ok(())
+    }
+
+    /// Forgets a deleted snapshot. It needs no sync, and an open descriptor would keep its blocks.
+    fn forget(&mut self, offset: Offset) {
+        self.snapshots.remove(&offset);
+        if self.unsynced_offset == offset {
             self.unsynced = None;
         }
-        self.snapshots.remove(&offset);
-        Ok(())
     }
 
     /// The offsets of the snapshots at or below `offset`.
@@ -233,7 +240,7 @@ impl ProducerLog {
                 Err(e) if e.is_not_found() => {}
                 other => other?,
             }
-            self.snapshots.remove(&offset);
+            self.forget(offset);
         }
         Ok(())
     }

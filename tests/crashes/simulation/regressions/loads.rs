@@ -301,3 +301,18 @@ fn a_truncation_after_a_corrupt_header_opens_no_transaction_or_names_the_file() 
         }
     }
 }
+
+#[test]
+fn a_truncation_closes_the_unsynced_snapshot_that_it_deletes() {
+    // The log 5 is not used again before the open files are checked.
+    check(
+        &[Mode::NoDeleteDelay, Mode::Logs(7)],
+        &[
+            Run(Configure(0, "cleanup.policy", "compact,delete")),
+            Run(Op::Write(5, keyed(1, 38, 10), None, false)),
+            Run(Read(5, 1, 3)),
+            Run(Compact(5, true)),
+            Run(Truncate(5, 60)),
+        ],
+    );
+}
