@@ -123,7 +123,7 @@ impl<'a> QueueCleaner<'a> {
                 continue;
             }
             let batch = source.reader.bytes_of(&scanned)?;
-            let is_finished = |offset| offset >= offsets.start && !self.needed.contains(offset);
+            let is_finished = |offset| !self.needed.contains(offset);
             freed += self.rewriter.share_of(&batch, is_finished)?;
         }
         Ok(freed)

@@ -32,9 +32,9 @@ const LOOK_SEGMENTS: usize = 2;
 pub(super) struct Sparse {
     pub(super) base: Offset,
     pub(super) bytes: u64,
-    /// The bytes of the finished records that follow an unfinished one.
+    /// The bytes of the finished records from the batch of the queue's first unfinished record on. No split frees them.
     pub(super) finished: u64,
-    /// The bytes before the queue's first unfinished record. They count only on a full disk, as a split frees them otherwise.
+    /// The bytes before that batch. They count only on a full disk, as a split frees them otherwise.
     pub(super) spent: u64,
     pub(super) is_active: bool,
 }
@@ -171,8 +171,7 @@ impl Queues {
                     return Ok((then.spent, then.finished));
                 }
                 let spent = segment.position_of(offsets.start, bytes)?.unwrap_or(0);
-                let finished = has_gaps.then(|| cleaner.measure(segment, bytes, &offsets));
-                Ok((spent, finished.transpose()?.unwrap_or(0)))
+                Ok((spent, cleaner.measure(segment, bytes, &offsets)?))
             };
             let (spent, finished) = match measure() {
                 Err(e) if e.is_corrupt_data() => (0, 0),

@@ -8,7 +8,9 @@ use std::time::Duration;
 use klog::TopicKind::{History, Queue, Table};
 use klog::io::Volume;
 use klog::io::sim::OpKind;
-use klog::store::{Delivery, Message, Nack, Setting, Subscription, Topic, Transaction, admin};
+use klog::store::{
+    Delivery, Message, Nack, Setting, SubscribeOptions, Subscription, Topic, Transaction, admin,
+};
 use klog::{BackupOptions, ErrorKind, Offset, Store};
 
 use crate::setup::*;
@@ -300,4 +302,36 @@ fn a_backup_beside_compaction_has_the_record_of_each_unfinished_job() {
         }
     });
     println!("{backups} backups");
+}
+
+#[test]
+fn an_unfinished_record_does_not_keep_the_earlier_ones_of_its_batch() {
+    for options in [retries(5, 0), SubscribeOptions::default()] {
+        let sim = Sim::new();
+        let process = sim.start_with(limited(8 << 20));
+        let store = process.store();
+        let names = ["a", "b", "c", "d", "e"];
+        for name in names {
+            let queue = store.topic(name, Queue).unwrap();
+            let jobs = worker(&queue, &options);
+            let batch = (0..90).map(|_| Message::unkeyed([0; 10_000]));
+            queue.send_all(batch.collect(), NOW).unwrap();
+            for job in &drain(&jobs)[..89] {
+                store.ack(job.token, NOW).unwrap();
+            }
+        }
+        // The live data stays below half of the limit.
+        let history = store.topic("h", History).unwrap();
+        for _ in 0..34 {
+            let record = Message::unkeyed(vec![0; 100_000]);
+            history.send_all(vec![record], NOW).unwrap();
+        }
+        store.verify(&soon()).unwrap();
+        process.kill();
+        let process = sim.start();
+        for name in names {
+            let rest = drain(&worker(&process.store().named(name), &options));
+            assert_eq!((offsets(&rest), rest[0].missed), (vec![89], 0));
+        }
+    }
 }

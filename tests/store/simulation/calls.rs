@@ -165,7 +165,7 @@ impl Call {
                             ErrorKind::LogFull | ErrorKind::RecordListTooLarge
                         ) =>
                     {
-                        refused(world, at, write);
+                        refused(world, at, write, &e);
                     }
                     sent => {
                         for (place, (_, record)) in sent?.into_iter().zip(&write.records) {
@@ -212,12 +212,12 @@ impl Call {
 }
 
 /// A caller that was killed while it freed space never sees the refusal. After an I/O error, keeping records is right.
-fn refused(world: &mut World, at: usize, write: &Write) {
+fn refused(world: &mut World, at: usize, write: &Write, error: &klog::Error) {
     if world.has_io_fault || world.process(at).sim.is_dead() {
         return;
     }
     super::count("refusal");
-    world.check_refusal(write);
+    world.check_refusal(write, error.message());
 }
 
 fn transfer(world: &mut World, at: usize, write: &Write, token: Token) -> klog::Result<()> {
@@ -262,7 +262,7 @@ fn transfer(world: &mut World, at: usize, write: &Write, token: Token) -> klog::
         }
         Err(e) if e.kind() == ErrorKind::NotHeld && is_finished => {}
         Err(e) if e.kind() == ErrorKind::LogFull => {
-            refused(world, at, write);
+            refused(world, at, write, &e);
             if let Ack::Job(id) = ack {
                 // The store may have postponed it already.
                 store

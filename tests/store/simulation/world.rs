@@ -522,7 +522,7 @@ impl World {
                     .blocked
                     .is_some()
             {
-                self.check_refusal(&Write::default());
+                self.check_refusal(&Write::default(), "the workers are blocked");
                 self.set_limit(0, None);
             }
         }
@@ -559,7 +559,7 @@ impl World {
     }
 
     /// A write may be refused only if the live data and twice the write exceed half of a limit.
-    pub(super) fn check_refusal(&self, write: &Write) {
+    pub(super) fn check_refusal(&self, write: &Write, reason: &str) {
         let bytes = 2 * write
             .records
             .iter()
@@ -572,9 +572,19 @@ impl World {
                 .any(|(topic, _)| self.model.live_bytes(Some(topic)) + bytes > OWN_LIMIT / 2);
         assert!(
             is_topic_full || self.may_be_full(bytes),
-            "a write was refused with {} bytes in use",
-            self.model.live_bytes(None)
+            "a write was refused with {} bytes in use: {reason}; the files are {:?}",
+            self.model.live_bytes(None),
+            self.file_sizes()
         );
+    }
+
+    fn file_sizes(&self) -> Vec<(std::path::PathBuf, usize)> {
+        let files = self
+            .sim
+            .fs
+            .files_below(std::path::Path::new("/"))
+            .into_iter();
+        files.map(|(path, bytes)| (path, bytes.len())).collect()
     }
 
     /// Whether the live data and so many more `bytes` exceed half of the store's limit.
