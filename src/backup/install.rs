@@ -21,7 +21,8 @@ use crate::io::{
     remove_file_if_exists, replace_file,
 };
 use crate::log::{
-    DirHealth, Log, LogInfo, PropertiesFile, Shutdown, group_files, settle_swaps, start_marker,
+    DirHealth, Log, LogInfo, PropertiesFile, Shutdown, group_files, remove_snapshots, settle_swaps,
+    start_marker,
 };
 use crate::segment::{path_of, remove_files};
 use crate::types::Offset;
@@ -51,6 +52,9 @@ impl Target {
         if staged.overwrites {
             self.mark_incomplete([(name.clone(), staged.source)])?;
             remove_foreign(fs, staged)?;
+        }
+        if self.checkpoints.starts.get(partition) > Some(staged.copied.start) {
+            remove_snapshots(fs, dir)?;
         }
         store_identity(fs, staged)?;
         // Records that the source has deleted must not show, but the copy must not be empty until the new ones do.

@@ -189,6 +189,7 @@ fn load(
         false,
     );
     let health = DirHealth::watched(view.dir.with_file_name(""), shared);
+    health.set_lost_log_starts(view.facts.has_lost_log_starts);
     let config = topics.config(partition, config);
     let (place, mut options) = loading(view.files.clone(), health, &view.dir, partition, &config);
     // Kafka keeps no checkpoints for the metadata log, and recovers all of it at each start.
@@ -333,7 +334,8 @@ impl<'a> Stager<'a> {
         Ok(())
     }
 
-    /// Stages the source's own snapshots where it has intact ones, and otherwise the producers at its end.
+    /// Stages the source's own snapshots where it has intact ones, and otherwise the producers at its end. After the loss of
+    /// the log start offset, its own may lack transactions.
     fn write_snapshots(
         &self,
         view: &View<'_>,
@@ -344,7 +346,9 @@ impl<'a> Stager<'a> {
         for offset in BTreeSet::from([log.ends().0.segment_base, end]) {
             let own = path_of(&view.dir, offset, SegmentFileKind::Snapshot);
             let path = staged_path(&self.dir, offset, &format!("snapshot.{STAGED}"));
-            if let Some(Ok((file, len))) = open_bounded(&*view.files, &own, snapshot::BYTES_MAX)?
+            if !view.facts.has_lost_log_starts
+                && let Some(Ok((file, len))) =
+                    open_bounded(&*view.files, &own, snapshot::BYTES_MAX)?
                 && snapshot::read_entries(len, &mut |to, at| file.read_at(to, at), &mut |_| {})?
                     .is_ok()
             {

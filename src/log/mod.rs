@@ -64,7 +64,9 @@ pub(crate) use dir::{
 };
 pub(crate) use flush::FlushGroup;
 pub use load::{HighWatermark, LoadOptions, RecoveryProgress, SpareThreads};
-pub(crate) use load::{check_link, copy_quarantine, open_all, settle_swaps, start_marker};
+pub(crate) use load::{
+    check_link, copy_quarantine, open_all, remove_snapshots, settle_swaps, start_marker,
+};
 pub use local::LogPlace;
 pub use producer_log::Shutdown;
 pub(crate) use properties::PropertiesFile;
@@ -123,6 +125,7 @@ impl LogPlace {
             dir,
             options,
             rules: self.health.shared().corruption(),
+            has_lost_log_starts: self.health.has_lost_log_starts(),
         }
     }
 }

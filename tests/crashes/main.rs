@@ -20,6 +20,7 @@ mod faults;
 mod full_disk;
 mod full_files;
 mod log_model;
+mod lost_log_start;
 mod new_logs;
 mod power_cuts;
 mod simulation;

@@ -52,6 +52,8 @@ pub(crate) struct Facts {
     pub(crate) is_clean: bool,
     pub(crate) recovery_point: Option<Offset>,
     pub(crate) log_start: Option<Offset>,
+    /// Whether the log start offset checkpoint is malformed.
+    pub(crate) has_lost_log_starts: bool,
     pub(crate) first_dirty: Option<Offset>,
 }
 
@@ -173,6 +175,7 @@ impl<'a> LiveDir<'a> {
             is_clean: after.is_clean && !is_live,
             recovery_point: before.recovery_point.min(after.recovery_point),
             log_start: before.log_start.min(after.log_start),
+            has_lost_log_starts: before.has_lost_log_starts || after.has_lost_log_starts,
             first_dirty: after.first_dirty.or(before.first_dirty),
         };
         if is_live {
@@ -205,6 +208,7 @@ impl<'a> LiveDir<'a> {
             is_clean: marker.is_some(),
             recovery_point: self.recovery_points.get(fs, partition)?,
             log_start: self.log_starts.get(fs, partition)?,
+            has_lost_log_starts: self.log_starts.is_malformed(),
             first_dirty: self.first_dirty.get(fs, partition)?,
         };
         Ok((facts, marker))

@@ -30,6 +30,7 @@ pub(crate) enum Urgency {
 pub(super) struct CheckpointFiles {
     state: Mutex<State>,
     has_postponed: AtomicBool,
+    has_lost_log_starts: AtomicBool,
 }
 
 #[derive(Debug, Default)]
@@ -73,6 +74,16 @@ impl DirHealth {
             }
             outcome => outcome,
         }
+    }
+
+    /// Whether the log start offset checkpoint was malformed when it was last read.
+    pub(crate) fn has_lost_log_starts(&self) -> bool {
+        self.checkpoints.has_lost_log_starts.load(Ordering::SeqCst)
+    }
+
+    pub(crate) fn set_lost_log_starts(&self, are_lost: bool) {
+        let flag = &self.checkpoints.has_lost_log_starts;
+        flag.store(are_lost, Ordering::SeqCst);
     }
 
     /// Whether a checkpoint file is waiting for free space.

@@ -41,7 +41,7 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::format::names::{FileState, SegmentFile, SegmentFileKind};
 use crate::format::uuid::Uuid;
 use crate::format::{epoch_checkpoint, roll_marker};
-use crate::io::{Clock, FileSystem, OverlayFs};
+use crate::io::{Clock, FileSystem, OverlayFs, remove_file_if_exists};
 use crate::segment::{
     Consumer, IndexFiles, Scanned, Segment, SegmentOptions, SegmentWriter, rename_files,
 };
@@ -122,6 +122,8 @@ pub(super) struct Source<'a> {
     pub(super) dir: &'a Arc<Path>,
     pub(super) options: &'a LoadOptions,
     pub(super) rules: &'a CorruptionRules,
+    /// Whether the log start offset checkpoint was malformed, so that deleted records may be readable again.
+    pub(super) has_lost_log_starts: bool,
 }
 
 /// Loads the log of `dir`. A segment that holds offsets too far from its base is split where recovery meets it, and the load
@@ -234,6 +236,10 @@ fn load_once(source: Source<'_>, restart: &mut Option<Restart>) -> Result<Loaded
         files
     };
 
+    if source.has_lost_log_starts && options.log_start == Offset::ZERO {
+        remove_snapshots(&**fs, dir)?;
+    }
+
     let (mut epochs, epoch_state) = EpochFile::open(fs, dir)?;
     if options.new_name.is_none() && may_never_have_been_flushed(options) {
         epochs.distrust();
@@ -275,6 +281,17 @@ fn load_once(source: Source<'_>, restart: &mut Option<Restart>) -> Result<Loaded
         .iter()
         .any(|entry| entry.name == crate::format::key_index::DIR);
     Ok(loaded)
+}
+
+/// Durably removes the producer snapshots of a log whose log start offset falls. A snapshot may have been rebuilt from the former
+/// log start offset, and then lacks the transactions that were open before it.
+pub(crate) fn remove_snapshots(fs: &dyn FileSystem, dir: &Path) -> Result<()> {
+    for file in list_segment_files(fs, dir)? {
+        if file.kind == SegmentFileKind::Snapshot && file.state == FileState::Live {
+            remove_file_if_exists(fs, &dir.join(file.name()))?;
+        }
+    }
+    fs.sync_dir(dir)
 }
 
 /// Whether its process may have been killed before the first flush, so that nothing of the log is durable by itself.

@@ -138,6 +138,10 @@ impl Refresher {
             dir: &dir,
             options: &options,
             rules: &CorruptionRules::default(),
+            has_lost_log_starts: match place {
+                Some(place) => place.health.has_lost_log_starts(),
+                None => self.local.health().has_lost_log_starts(),
+            },
         })?;
         // A truncation may have lowered the log start offset since it was read. Cursors must not resume at the old one.
         seen.stored.log_start = self.confirmed(&dir, LOG_START_FILE, options.log_start)?;

@@ -7,7 +7,7 @@ use std::sync::{Arc, Weak};
 
 use super::{Dirs, LogDir};
 use crate::config::Resolved;
-use crate::error::{ErrorKind, Result};
+use crate::error::{Error, ErrorKind, Result};
 use crate::format::checkpoint::{
     self, HIGH_WATERMARK_FILE, LOG_START_FILE, Offsets, RECOVERY_POINT_FILE,
 };
@@ -69,17 +69,23 @@ impl Listed {
 impl Checkpoints {
     pub(crate) const FILES: [&str; 3] = [RECOVERY_POINT_FILE, LOG_START_FILE, HIGH_WATERMARK_FILE];
 
-    /// Reads the files. A malformed file is treated as empty, and its problem is passed to `warn`.
-    pub(crate) fn read(fs: &dyn FileSystem, dir: &Path, warn: impl FnMut(String)) -> Result<Self> {
+    /// Reads the files. A malformed file is treated as empty, and its problem is passed to `warn` with its name.
+    pub(crate) fn read(
+        fs: &dyn FileSystem,
+        dir: &Path,
+        mut warn: impl FnMut(&str, Error),
+    ) -> Result<Self> {
         let (mut all, mut problems) = (Self::default(), Vec::new());
         for (name, offsets) in Self::FILES.into_iter().zip(&mut all.0) {
             match read_parsed(fs, &dir.join(name), SMALL_FILE_BYTES_MAX, checkpoint::parse)? {
                 Some(Ok(parsed)) => *offsets = parsed,
-                Some(Err(e)) => problems.push(format!("{name}: {e}")),
+                Some(Err(e)) => problems.push((name, e)),
                 None => {}
             }
         }
-        problems.into_iter().for_each(warn);
+        for (name, problem) in problems {
+            warn(name, problem);
+        }
         Ok(all)
     }
 
@@ -145,8 +151,11 @@ impl LogDir {
         fs: &dyn FileSystem,
         report: &mut Report,
     ) -> Result<()> {
-        self.checkpoints = Checkpoints::read(fs, &self.path, |problem| {
-            let text = format!("treated as empty and to be rewritten: {problem}");
+        self.checkpoints = Checkpoints::read(fs, &self.path, |name, problem| {
+            if name == LOG_START_FILE {
+                self.health.set_lost_log_starts(true);
+            }
+            let text = format!("treated as empty and to be rewritten: {name}: {problem}");
             report.add(FindingKind::Repaired, (&self.path, None), text);
         })?;
         Ok(())

@@ -14,6 +14,7 @@ pub(crate) struct ForeignCheckpoint {
     /// Identifies the file that was read; `None` if there was none.
     version: Option<(FileIdentity, TimestampMs, u64)>,
     entries: Offsets,
+    is_malformed: bool,
 }
 
 impl ForeignCheckpoint {
@@ -22,7 +23,13 @@ impl ForeignCheckpoint {
             path,
             version: None,
             entries: Offsets::new(),
+            is_malformed: false,
         }
+    }
+
+    /// Whether the last [`Self::get`] found a malformed file.
+    pub(crate) fn is_malformed(&self) -> bool {
+        self.is_malformed
     }
 
     /// The present entry of a partition. A missing or malformed file is treated as empty.
@@ -38,6 +45,7 @@ impl ForeignCheckpoint {
         };
         if version != self.version {
             let read = read_parsed(fs, &self.path, SMALL_FILE_BYTES_MAX, checkpoint::parse)?;
+            self.is_malformed = matches!(read, Some(Err(_)));
             self.entries = read.and_then(Result::ok).unwrap_or_default();
             self.version = version;
         }

@@ -12,6 +12,7 @@ use parking_lot::Mutex;
 
 use super::Lifecycle;
 use crate::error::{Error, ErrorKind, Result};
+use crate::format::checkpoint::LOG_START_FILE;
 use crate::format::names::{DirKind, classify_dir};
 use crate::io::changes;
 use crate::io::{Clock, Deadline, EntryKind, FileSystem, exists};
@@ -99,7 +100,11 @@ impl OwnersDir {
         }
         if files != cached.files {
             // A malformed file is treated as empty.
-            cached.checkpoints = Arc::new(Checkpoints::read(&*self.fs, &self.path, drop)?);
+            let mut has_lost_log_starts = false;
+            cached.checkpoints = Arc::new(Checkpoints::read(&*self.fs, &self.path, |name, _| {
+                has_lost_log_starts |= name == LOG_START_FILE;
+            })?);
+            self.health.set_lost_log_starts(has_lost_log_starts);
             cached.files = files;
         }
         Ok(Arc::clone(&cached.checkpoints))

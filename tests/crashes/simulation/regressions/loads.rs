@@ -1,5 +1,6 @@
 //! Faults of recovery, truncation and appends.
 
+use super::super::script::NULL_KEY;
 use super::*;
 
 #[test]
@@ -313,6 +314,23 @@ fn a_truncation_closes_the_unsynced_snapshot_that_it_deletes() {
             Run(Read(5, 1, 3)),
             Run(Compact(5, true)),
             Run(Truncate(5, 60)),
+        ],
+    );
+}
+
+#[test]
+fn a_lost_log_start_offset_exposes_no_open_transaction() {
+    let checkpoint = Target::Checkpoint("log-start-offset-checkpoint");
+    check(
+        &[],
+        &[
+            Run(Configure(0, "retention.bytes", "3000")),
+            Run(Configure(0, "klog.on.full", "refuse")),
+            Run(Append(0, keyed(2, NULL_KEY, 10), Transaction(5), false)),
+            Run(Op::Write(0, keyed(2, 29, 10), None, false)),
+            Run(DeleteRecords(0, 90)),
+            Run(PowerCut(177)),
+            Run(Op::Flip(0, checkpoint, 69, false)),
         ],
     );
 }
