@@ -77,6 +77,32 @@ fn the_owner_finds_the_open_transaction() {
 }
 
 #[test]
+fn producers_and_transactions_of_deleted_segments_are_kept() {
+    let (home, copy) = (Home::new(), Home::new());
+    let manager = home.open();
+    let log = t0(&manager);
+    for text in ["I 7/0 0+1", "T 8/0 0+1", "T 9/0 0+1"] {
+        step(text).append(&log).unwrap();
+    }
+    log.roll().unwrap();
+    for text in ["T 9/0 1+1", "P 1"] {
+        step(text).append(&log).unwrap();
+    }
+    manager.delete_records(&log, Offset(3)).unwrap();
+    manager.close().unwrap();
+    let snapshot =
+        |home: &Home| std::fs::read(home.dir.join("t-0/00000000000000000005.snapshot")).unwrap();
+    let before = snapshot(&home);
+    assert_eq!(klog::format::snapshot::parse(&before).unwrap().len(), 3);
+
+    corrupt_checkpoint(&home);
+    back_up(&home, &copy);
+    assert_eq!(snapshot(&copy).len(), before.len());
+    home.open().close().unwrap();
+    assert_eq!(snapshot(&home), before);
+}
+
+#[test]
 fn a_read_only_manager_finds_the_open_transaction() {
     let home = log_with_deleted_transaction();
     let running = home.follow();

@@ -10,6 +10,7 @@ mod corruption;
 mod entries;
 mod layout;
 mod leftovers;
+mod lost_start;
 mod progress;
 mod quarantine;
 mod recover;
@@ -26,6 +27,7 @@ pub(crate) use entries::check_link;
 pub(super) use layout::check_layout;
 pub(crate) use layout::open_all;
 pub(crate) use leftovers::{settle_swaps, start_marker};
+pub(crate) use lost_start::remove_snapshots;
 pub(crate) use quarantine::copy_quarantine;
 pub use threads::SpareThreads;
 
@@ -41,7 +43,7 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::format::names::{FileState, SegmentFile, SegmentFileKind};
 use crate::format::uuid::Uuid;
 use crate::format::{epoch_checkpoint, roll_marker};
-use crate::io::{Clock, FileSystem, OverlayFs, remove_file_if_exists};
+use crate::io::{Clock, FileSystem, OverlayFs};
 use crate::segment::{
     Consumer, IndexFiles, Scanned, Segment, SegmentOptions, SegmentWriter, rename_files,
 };
@@ -236,10 +238,6 @@ fn load_once(source: Source<'_>, restart: &mut Option<Restart>) -> Result<Loaded
         files
     };
 
-    if source.has_lost_log_starts && options.log_start == Offset::ZERO {
-        remove_snapshots(&**fs, dir)?;
-    }
-
     let (mut epochs, epoch_state) = EpochFile::open(fs, dir)?;
     if options.new_name.is_none() && may_never_have_been_flushed(options) {
         epochs.distrust();
@@ -263,6 +261,7 @@ fn load_once(source: Source<'_>, restart: &mut Option<Restart>) -> Result<Loaded
         last_indexed: None,
         unsynced_from: Offset::MAX,
         rules: source.rules,
+        has_lost_start: source.has_lost_log_starts && options.log_start == Offset::ZERO,
         restart,
     };
     changed |= loader.open_segments(files)?;
@@ -283,17 +282,6 @@ fn load_once(source: Source<'_>, restart: &mut Option<Restart>) -> Result<Loaded
     Ok(loaded)
 }
 
-/// Durably removes the producer snapshots of a log whose log start offset falls. A snapshot may have been rebuilt from the former
-/// log start offset, and then lacks the transactions that were open before it.
-pub(crate) fn remove_snapshots(fs: &dyn FileSystem, dir: &Path) -> Result<()> {
-    for file in list_segment_files(fs, dir)? {
-        if file.kind == SegmentFileKind::Snapshot && file.state == FileState::Live {
-            remove_file_if_exists(fs, &dir.join(file.name()))?;
-        }
-    }
-    fs.sync_dir(dir)
-}
-
 /// Whether its process may have been killed before the first flush, so that nothing of the log is durable by itself.
 fn may_never_have_been_flushed(options: &LoadOptions) -> bool {
     options.shutdown == Shutdown::Unclean && options.recovery_point <= options.log_start
@@ -308,6 +296,8 @@ struct Loader<'a> {
     notes: LoadNotes,
     /// Opened so far, rising.
     segments: Vec<Arc<Segment>>,
+    /// Whether the log start offset may have fallen, because its checkpoint was malformed.
+    has_lost_start: bool,
     /// Of the producer snapshots in the directory, once they were asked for.
     snapshots: Option<BTreeSet<Offset>>,
     /// Snapshots above a recovered segment that are still to be removed.
@@ -378,6 +368,9 @@ impl Loader<'_> {
             );
             self.fs.remove_file(&self.dir.join(orphan.name()))?;
             changed = true;
+        }
+        if self.has_lost_start {
+            lost_start::remove_incomplete_snapshots(&**self.fs, self.dir, &segments)?;
         }
         // From the floor of the recovery point on; all of them if it is below the first.
         let recovery_point = self.options.recovery_point;

@@ -1,0 +1,123 @@
+//! Repairs the producer snapshots of a log whose log start offset is lost.
+//!
+//! A snapshot that was rebuilt from the log start offset lacks the transactions that were open before it. Once their records are
+//! readable again, a committed read would return them. Every other snapshot stays, because it may be the only record of a producer
+//! whose segments are deleted. A rebuilt one has forgotten those producers already, so its removal loses nothing.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+use std::sync::Arc;
+
+use super::list_segment_files;
+use crate::error::Result;
+use crate::format::names::{FileState, SegmentFileKind};
+use crate::format::snapshot;
+use crate::io::{FileSystem, open_bounded, remove_file_if_exists};
+use crate::log::segments::with_limits;
+use crate::segment::{BatchReader, Consumer, Segment, Step, path_of};
+use crate::types::{Offset, ProducerId};
+
+/// The first offset of each producer's open transaction.
+type OpenTransactions = BTreeMap<ProducerId, Offset>;
+
+/// Durably removes each snapshot that lacks a transaction which the segments show to be open at its offset.
+pub(super) fn remove_incomplete_snapshots(
+    fs: &dyn FileSystem,
+    dir: &Path,
+    segments: &[Arc<Segment>],
+) -> Result<()> {
+    let mut unchecked = snapshot_offsets(fs, dir)?;
+    let mut incomplete = Vec::new();
+    let mut open = OpenTransactions::new();
+    // Returns whether there are later snapshots.
+    let mut check_until = |end: Offset, open: &OpenTransactions| -> Result<bool> {
+        while let Some(&offset) = unchecked.first()
+            && offset <= end
+        {
+            unchecked.remove(&offset);
+            if lacks_any(fs, &path_of(dir, offset, SegmentFileKind::Snapshot), open)? {
+                incomplete.push(offset);
+            }
+        }
+        Ok(!unchecked.is_empty())
+    };
+    'segments: for (segment, limit) in with_limits(segments, Offset::MAX) {
+        let (file, offsets) = (segment.file(), segment.base_offset()..limit);
+        let mut reader =
+            BatchReader::of_file(file, segment.size_bytes(), offsets, Consumer::Lookup);
+        loop {
+            let scanned = match reader.step()? {
+                Step::Batch(scanned) => scanned,
+                // Corrupt bytes may hide a marker, whose outcome only the later snapshots know.
+                Step::Corrupt(lost) => {
+                    check_until(lost.offsets.start, &open)?;
+                    open.clear();
+                    continue;
+                }
+                Step::End => break,
+            };
+            let header = &scanned.header;
+            if !check_until(header.base_offset, &open)? {
+                break 'segments;
+            }
+            if !header.attributes.is_transactional() {
+                continue;
+            }
+            if !reader.has_valid_crc(&scanned)? {
+                open.clear();
+            } else if header.attributes.is_control() {
+                open.remove(&header.producer_id);
+            } else if header.record_count > 0 {
+                open.entry(header.producer_id).or_insert(header.base_offset);
+            }
+        }
+    }
+    check_until(Offset::MAX, &open)?;
+    if incomplete.is_empty() {
+        return Ok(());
+    }
+    remove(fs, dir, incomplete)
+}
+
+/// Durably removes all snapshots, of a copy that gets those of its source instead.
+pub(crate) fn remove_snapshots(fs: &dyn FileSystem, dir: &Path) -> Result<()> {
+    remove(fs, dir, snapshot_offsets(fs, dir)?)
+}
+
+fn remove(
+    fs: &dyn FileSystem,
+    dir: &Path,
+    offsets: impl IntoIterator<Item = Offset>,
+) -> Result<()> {
+    for offset in offsets {
+        remove_file_if_exists(fs, &path_of(dir, offset, SegmentFileKind::Snapshot))?;
+    }
+    fs.sync_dir(dir)
+}
+
+fn snapshot_offsets(fs: &dyn FileSystem, dir: &Path) -> Result<BTreeSet<Offset>> {
+    let files = list_segment_files(fs, dir)?.into_iter();
+    let snapshots = files
+        .filter(|file| file.kind == SegmentFileKind::Snapshot && file.state == FileState::Live);
+    Ok(snapshots.map(|file| file.offset).collect())
+}
+
+/// Whether a snapshot omits one of these transactions, or its first records. A corrupt snapshot is left for the load to report.
+fn lacks_any(fs: &dyn FileSystem, path: &Path, open: &OpenTransactions) -> Result<bool> {
+    if open.is_empty() {
+        return Ok(false);
+    }
+    let Some(Ok((file, len))) = open_bounded(fs, path, snapshot::BYTES_MAX)? else {
+        return Ok(false);
+    };
+    let mut known = 0;
+    let read = snapshot::read_entries(len, &mut |to, at| file.read_at(to, at), &mut |stored| {
+        let entry = stored.entry();
+        if let (Some(stored_first), Some(first)) =
+            (entry.txn_first_offset, open.get(&entry.producer_id))
+        {
+            known += usize::from(stored_first <= *first);
+        }
+    })?;
+    Ok(read.is_ok() && known < open.len())
+}
