@@ -74,6 +74,23 @@ fn offsets_of(header: &BatchHeader) -> Range<Offset> {
     first..header.last_offset.saturating_next()
 }
 
+/// The batch with a queue's first unfinished record. It is measured once for all its offsets, because a consumer that works in
+/// order changes that record with each acknowledgement.
+pub(crate) struct Head {
+    pub(crate) offsets: Range<Offset>,
+    pub(crate) position: u64,
+    /// See [`Rewriter::prefix_shares`].
+    shares: Vec<(Offset, u64)>,
+}
+
+impl Head {
+    /// About how many of its bytes the records before `offset` take.
+    pub(crate) fn bytes_before(&self, offset: Offset) -> u64 {
+        let passed = self.shares.iter().take_while(|(next, _)| *next <= offset);
+        passed.last().map_or(0, |(_, bytes)| *bytes)
+    }
+}
+
 /// Reads and rewrites the segments of one queue. The caller of a rewrite excludes other cleaning.
 pub(crate) struct QueueCleaner<'a> {
     log: &'a Log,
@@ -127,6 +144,33 @@ impl<'a> QueueCleaner<'a> {
             freed += self.rewriter.share_of(&batch, is_finished)?;
         }
         Ok(freed)
+    }
+
+    /// Reads the batch that has both `offset` and earlier records, if there is one among the first `bytes` of a segment.
+    pub(crate) fn head_at(
+        &mut self,
+        segment: &Arc<Segment>,
+        bytes: u64,
+        offset: Offset,
+    ) -> Result<Option<Head>> {
+        let position = segment.position_of(offset, bytes)?.unwrap_or(bytes);
+        let mut source = Source::new(segment, position..bytes, Offset::MAX, &self.options);
+        let Some(scanned) = source.next()? else {
+            return Ok(None);
+        };
+        let header = &scanned.header;
+        let offsets = offsets_of(header);
+        if header.record_count == 0 || header.attributes.is_control() || offsets.start >= offset {
+            return Ok(None);
+        }
+        let shares = self
+            .rewriter
+            .prefix_shares(&source.reader.bytes_of(&scanned)?)?;
+        Ok(Some(Head {
+            offsets,
+            position,
+            shares,
+        }))
     }
 
     /// Replaces consecutive closed segments, which end at `end`, with one. `confirm` must run the swap that it gets, or fail.

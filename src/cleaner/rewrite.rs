@@ -245,17 +245,30 @@ impl Rewriter {
         let mut all = 0;
         let mut matching = 0;
         self.find(batch, |record| {
-            let fields = record
-                .headers
-                .map(|header| header.key.len() + header.value.map_or(0, <[u8]>::len));
-            let content = [record.key, record.value].map(|part| part.map_or(0, <[u8]>::len));
-            let bytes = (RECORD_BYTES_MIN + fields.chain(content).sum::<usize>()) as u128;
+            let bytes = plain_bytes(record);
             all += bytes;
             matching += if matches(record.offset) { bytes } else { 0 };
             false
         })?;
-        let body = batch.bytes().len().saturating_sub(BATCH_HEADER_BYTES) as u128;
-        Ok((body * matching / all.max(1)).try_into().unwrap_or(0))
+        Ok(stored_share(batch, matching, all))
+    }
+
+    /// Pairs of an offset and about how many bytes of a batch the records before it take. Small records share a pair.
+    pub(super) fn prefix_shares(&mut self, batch: &Batch<'_>) -> Result<Vec<(Offset, u64)>> {
+        const STEP_BYTES: u128 = 1024;
+        let mut all = 0;
+        let mut steps: Vec<(Offset, u128)> = Vec::new();
+        self.find(batch, |record| {
+            all += plain_bytes(record);
+            if all >= steps.last().map_or(0, |(_, bytes)| *bytes) + STEP_BYTES {
+                steps.push((record.offset.saturating_next(), all));
+            }
+            false
+        })?;
+        let shares = steps
+            .into_iter()
+            .map(|(offset, bytes)| (offset, stored_share(batch, bytes, all)));
+        Ok(shares.collect())
     }
 
     /// The bytes of a batch without the data records that match.
@@ -427,4 +440,19 @@ fn check_producer(header: &BatchHeader) -> Result<()> {
         header.base_offset
     ))
     .at_offset(header.base_offset))
+}
+
+/// About how many bytes a record takes without compression.
+fn plain_bytes(record: &Record<'_>) -> u128 {
+    let fields = record
+        .headers
+        .map(|header| header.key.len() + header.value.map_or(0, <[u8]>::len));
+    let content = [record.key, record.value].map(|part| part.map_or(0, <[u8]>::len));
+    (RECORD_BYTES_MIN + fields.chain(content).sum::<usize>()) as u128
+}
+
+/// The stored bytes of a batch that fall to `part` of `all` its plain bytes.
+fn stored_share(batch: &Batch<'_>, part: u128, all: u128) -> u64 {
+    let body = batch.bytes().len().saturating_sub(BATCH_HEADER_BYTES) as u128;
+    (body * part / all.max(1)).try_into().unwrap_or(0)
 }

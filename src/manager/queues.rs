@@ -14,7 +14,7 @@ use super::compaction::Compaction;
 use super::context::Context;
 use super::dirs::Dirs;
 use super::groups::Groups;
-use crate::cleaner::queue::{Needed, QueueCleaner};
+use crate::cleaner::queue::{Head, Needed, QueueCleaner};
 use crate::config::TopicKind;
 use crate::error::{Error, ErrorKind, Result};
 use crate::log::{Log, note_atomic_writes, with_limits};
@@ -89,6 +89,7 @@ struct Measured {
     needed: i64,
     finished: u64,
     spent: u64,
+    head: Option<Arc<Head>>,
 }
 
 /// What is known about a segment, by base offset.
@@ -164,14 +165,25 @@ impl Queues {
                 continue;
             }
             let bytes = segment.size_bytes();
-            let earlier = recall(&before, segment)
-                .filter(|then| then.offsets == offsets && then.needed == count);
-            let measure = || -> Result<_> {
-                if let Some(then) = earlier {
+            let earlier = recall(&before, segment);
+            let mut head = earlier.as_ref().and_then(|then| then.head.clone());
+            head.take_if(|head| !head.offsets.contains(&offsets.start));
+            let earlier = earlier.filter(|then| then.offsets == offsets && then.needed == count);
+            let mut measure = || -> Result<_> {
+                if let Some(then) = &earlier {
                     return Ok((then.spent, then.finished));
                 }
+                if !has_gaps && head.is_none() {
+                    head = cleaner
+                        .head_at(segment, bytes, offsets.start)?
+                        .map(Arc::new);
+                }
+                if !has_gaps && let Some(head) = &head {
+                    return Ok((head.position, head.bytes_before(offsets.start)));
+                }
                 let spent = segment.position_of(offsets.start, bytes)?.unwrap_or(0);
-                Ok((spent, cleaner.measure(segment, bytes, &offsets)?))
+                let finished = has_gaps.then(|| cleaner.measure(segment, bytes, &offsets));
+                Ok((spent, finished.transpose()?.unwrap_or(0)))
             };
             let (spent, finished) = match measure() {
                 Err(e) if e.is_corrupt_data() => (0, 0),
@@ -182,6 +194,7 @@ impl Queues {
                 needed: count,
                 finished,
                 spent,
+                head,
             };
             known.insert(base, (Arc::downgrade(segment), measured));
             found.push(Sparse {
@@ -208,6 +221,7 @@ impl Queues {
                 memory.measured.entry(chosen.base).and_modify(|(_, known)| {
                     known.finished = 0;
                     known.spent = 0;
+                    known.head = None;
                 });
             });
         }

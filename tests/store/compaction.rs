@@ -305,6 +305,27 @@ fn a_backup_beside_compaction_has_the_record_of_each_unfinished_job() {
 }
 
 #[test]
+fn refused_sends_do_not_read_the_first_batch_again_after_each_acknowledgement() {
+    let sim = Sim::new();
+    let process = sim.start_with(limited(8 << 20));
+    let queue = process.store().topic("q", Queue).unwrap();
+    let member = queue.subscribe("g").unwrap();
+    let batch = || (0..500).map(|_| Message::unkeyed([0; 1000])).collect();
+    while queue.send_all(batch(), NOW).is_ok() {}
+    let records = drain(&member);
+    let before = sim.fs.counts().bytes_read;
+    for record in &records[..40] {
+        process.store().ack(record.token, NOW).unwrap();
+        assert_eq!(
+            queue.send_all(batch(), NOW).unwrap_err().kind(),
+            klog::ErrorKind::LogFull
+        );
+    }
+    let read = sim.fs.counts().bytes_read - before;
+    assert!(read < 4 * 500_000, "{read}");
+}
+
+#[test]
 fn an_unfinished_record_does_not_keep_the_earlier_ones_of_its_batch() {
     for options in [retries(5, 0), SubscribeOptions::default()] {
         let sim = Sim::new();
