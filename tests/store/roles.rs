@@ -192,8 +192,8 @@ fn handles_whose_directory_was_replaced_touch_nothing_in_the_new_one() {
     for restore in [
         "mv data old && mv backup data",
         "rm -r data/* && cp -R backup/. data",
-        // As rsync does it without --delete.
-        "cd backup && find . -type f ! -name .lock -exec mv {} ../data/{} ';'",
+        // As rsync does it without --delete. It too begins with the top directory, and only `klog.store` reveals the restore.
+        "mv backup/klog.store data && cd backup && find . -type f ! -name .lock -exec mv {} ../data/{} ';'",
     ] {
         let root = tempfile::tempdir().unwrap();
         let dir = root.path().join("data");
