@@ -285,6 +285,36 @@ fn a_segment_that_is_older_than_the_limit_is_split_or_left_alone() {
 }
 
 #[test]
+fn a_table_that_fills_a_new_limit_can_be_emptied_after_each_segment_was_compacted_once() {
+    let disk = disk();
+    let manager = open(&unlimited().set(TABLE.0, TABLE.1), &disk);
+    (0..820).for_each(|key| _ = put(&t0(&manager), key, 10_000).unwrap());
+    manager.close().unwrap();
+    let delete =
+        |log: &Log, key: usize| _ = log.append_one(Some(&key.to_be_bytes()), None).unwrap();
+
+    // This compaction splits the old segment, and frees too little for the headroom.
+    let manager = open(&limited(TABLE), &disk);
+    let t = t0(&manager);
+    (770..820).for_each(|key| delete(&t, key));
+    assert_eq!(fill(|_| put(&t, 0, 10_000)).0, 0);
+    assert!(
+        t.segments()
+            .iter()
+            .all(|segment| segment.size_bytes() <= LIMIT / 16)
+    );
+    delete(&t, 0);
+    (500..770).for_each(|key| delete(&t, key));
+    manager.close().unwrap();
+    assert!(du(&disk) + LIMIT / 16 > LIMIT);
+
+    // The first segment keeps nearly all its records, so its copy does not fit.
+    let manager = open(&limited(TABLE), &disk);
+    (500..600).for_each(|key| _ = put(&t0(&manager), key, 10_000).unwrap());
+    assert!(du(&disk) <= LIMIT);
+}
+
+#[test]
 fn a_refused_write_deletes_no_unread_record() {
     let manager = open(&limited(RING), &disk());
     let (t, kept) = (t0(&manager), log(&manager, "kept-0"));

@@ -74,6 +74,13 @@ pub(super) struct DirState {
     since_append: Option<u64>,
     /// The log, the base offset and the size of each segment that is older than the limit, and too large for the headroom.
     older: Vec<(usize, i64, u64)>,
+    /// Whether the directory has been too full for the headroom ever since the limit was set.
+    lacks_headroom: bool,
+}
+
+/// A directory with no more than this has the headroom to rewrite an ordinary segment.
+fn full_bytes(limit: u64) -> u64 {
+    limit / 8 * 7
 }
 
 /// A log of a deleting topic, and its start offset before a call.
@@ -186,7 +193,10 @@ impl World {
     pub(super) fn set_limit(&mut self, limit: u64) -> Checked {
         // Such a directory may lack the headroom even for a small segment.
         let is_crowded = [0, 1].map(|dir| self.machine.du(dir) > limit * 3 / 4);
-        let mut dirs: [DirState; 2] = Default::default();
+        let mut dirs = [0, 1].map(|dir| DirState {
+            lacks_headroom: self.machine.du(dir) > full_bytes(limit),
+            ..DirState::default()
+        });
         for (log, model, handle) in self.present() {
             let segments = handle.segments();
             let sizes = segments
@@ -201,11 +211,17 @@ impl World {
         Ok(())
     }
 
-    /// By how much a directory may have exceeded its limit in this step, to split a segment that is older than the limit.
+    /// By how much a directory may have exceeded its limit in this step, to rewrite data that is older than the limit.
     pub(super) fn split_allowance(&mut self, dir: usize) -> u64 {
         let mut older = std::mem::take(&mut self.dirs[dir].older);
-        let count = older.len() as u64;
-        let largest = older.iter().map(|(.., bytes)| *bytes).max();
+        let mut largest = older.iter().map(|(.., bytes)| *bytes).max();
+        let mut count = older.len() as u64;
+        // Until the older data has shrunk, no segment can be rewritten within the limit, however often it was rewritten before.
+        if let (true, Some(limit)) = (self.dirs[dir].lacks_headroom, self.limit) {
+            largest = largest.max(Some(limit / 16));
+            count = count.max(1);
+            self.dirs[dir].lacks_headroom = self.machine.du(dir) > full_bytes(limit);
+        }
         older.retain(|&(log, base, bytes)| {
             self.log(log).is_ok_and(|log| {
                 log.segments()

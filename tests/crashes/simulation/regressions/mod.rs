@@ -4,6 +4,7 @@ mod atomic;
 mod backups;
 mod consumers;
 mod followers;
+mod limits;
 mod loads;
 mod moves;
 
