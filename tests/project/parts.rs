@@ -211,6 +211,8 @@ fn consecutive_commits_run_each_part_that_takes_turns_once() {
     drawn.sort();
     assert_eq!(drawn, Vec::from_iter(all.clone()));
     assert_eq!(repository.drawn_parts("--all"), all);
+    repository.run("git rev-parse HEAD~3 > .git/shallow");
+    assert_eq!(repository.drawn_parts(""), all);
     repository.run("rm -rf .git");
     assert_eq!(repository.drawn_parts(""), all);
 }
