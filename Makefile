@@ -10,12 +10,8 @@ PREFIX ?= /usr/local
 VERSION := $(shell sed -n '/^version = /{s/.*"\(.*\)"/\1/p;q;}' Cargo.toml)
 FIXTURE := tests/fixtures/kafka-4.4.0-broker.tar.gz
 ifeq ($(shell uname -s),Darwin)
-SHARED := libklog.dylib
-SONAME := libklog.0.dylib
 ORIGIN := @loader_path
 else
-SHARED := libklog.so
-SONAME := libklog.so.0
 ORIGIN := $$ORIGIN
 endif
 
@@ -26,11 +22,10 @@ help: ## List these commands.
 	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/  make \1\t\2/p' Makefile | expand -t 20
 
 quickstart: ## Build the library, and run the C example on a directory that a Kafka broker wrote.
-	$(CARGO) rustc --profile quick --lib --crate-type cdylib --no-default-features
+	KLOG_PROFILE=quick packaging/build
 	@rm -rf $(SHOW)
-	@mkdir -p $(SHOW)/lib $(SHOW)/data
-	@cp $(QUICK)/$(SHARED) $(SHOW)/lib/$(SONAME)
-	@ln -s $(SONAME) $(SHOW)/lib/$(SHARED)
+	@mkdir -p $(SHOW)/data
+	@packaging/libraries $(QUICK)/libklog.a $(SHOW)/lib
 	@gzip -dc $(FIXTURE) | tar -xf - -C $(SHOW)/data
 	@$(CC) $(STRICT) $(CFLAGS) -Iinclude examples/quickstart.c -o $(SHOW)/quickstart \
 		-L$(SHOW)/lib -lklog -Wl,-rpath,'$(ORIGIN)/lib'
@@ -40,11 +35,9 @@ PROFILE := release
 BUILT := $(TARGET)/$(PROFILE:dev=debug)
 install dist: export KLOG_PROFILE := $(PROFILE)
 
-# The command first: what it leaves as the library was not optimised as a whole.
 install: ## Build and install libraries, headers, pkg-config and CMake files, command and its manual: PREFIX=, DESTDIR=.
-	@packaging/build --command --features cluster || { packaging/build --command && \
+	@packaging/build --both --features cluster || { packaging/build --both && \
 		echo 'Installing without `klog push` and `klog pull`, which need a C++ compiler, pkg-config, and the OpenSSL and zlib headers.'; }
-	packaging/build
 	ARCHIVE=$(BUILT)/libklog.a COMMAND=$(BUILT)/klog VERSION=$(VERSION) \
 		PREFIX=$(PREFIX) DESTDIR=$(DESTDIR) packaging/install
 

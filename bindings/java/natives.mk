@@ -5,7 +5,6 @@
 #   JAVA_HOME      a JDK, for its jni.h
 #   KLOG_NATIVES_BUILT   set by `make dist`, which has already built the target `library` for each platform
 CC ?= cc
-CARGO ?= cargo
 ROOT := ../..
 OUT := target
 CARGO_OUT := $(or $(CARGO_TARGET_DIR),$(ROOT)/target)
@@ -45,7 +44,7 @@ ifeq ($(origin KLOG_ARCHIVE),file)
 # cargo knows whether there is something to do.
 $(KLOG_ARCHIVE): archive
 archive:
-	cd $(ROOT) && $(CARGO) rustc --quiet --profile quick --lib --crate-type staticlib --no-default-features
+	cd $(ROOT) && KLOG_PROFILE=quick packaging/build --quiet
 endif
 
 $(MADE)/Functions.java: AS := interface

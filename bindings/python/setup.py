@@ -42,7 +42,9 @@ def archive() -> Path:
         return ROOT / given
     if not shutil.which(os.environ.get("CARGO", "cargo")):
         raise SystemExit("cannot build klog: cargo was not found. Install Rust, or a wheel from `make dist`.")
-    subprocess.run([ROOT / "packaging/build", "--locked"], check=True)
+    # The module is stripped, so line tables would only cost time.
+    environment = {"CARGO_PROFILE_RELEASE_DEBUG": "false", **os.environ}
+    subprocess.run([ROOT / "packaging/build", "--locked"], check=True, env=environment)
     profile = os.environ.get("KLOG_PROFILE", "release")
     return ROOT / os.environ.get("CARGO_TARGET_DIR", "target") / {"dev": "debug"}.get(profile, profile) / "libklog.a"
 
