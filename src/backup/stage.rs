@@ -22,8 +22,8 @@ use crate::io::{
 };
 use crate::log::{
     Custody, DirHealth, Finding, HighWatermark, LoadNotes, LoadOptions, Log, LogPlace,
-    PropertiesFile, Shared, Shutdown, check_link, group_files, open_all, read_writer_history,
-    settle_swaps,
+    PropertiesFile, Shared, Shutdown, check_link, group_files, incomplete_snapshots, open_all,
+    read_writer_history, settle_swaps,
 };
 use crate::manager::{StoredTopics, check_topic_case, stored_log_id};
 use crate::segment::{Consumer, Scanned, Segment, path_of};
@@ -343,10 +343,15 @@ impl<'a> Stager<'a> {
         audience: Audience,
     ) -> Result<Vec<(Offset, Snapshot)>> {
         let (fs, end, mut staged) = (&*self.target.fs, log.end_offset(), Vec::new());
+        let incomplete = if view.facts.has_lost_log_starts {
+            incomplete_snapshots(&*view.files, &view.dir, log.segments().as_slice())?
+        } else {
+            Vec::new()
+        };
         for offset in BTreeSet::from([log.ends().0.segment_base, end]) {
             let own = path_of(&view.dir, offset, SegmentFileKind::Snapshot);
             let path = staged_path(&self.dir, offset, &format!("snapshot.{STAGED}"));
-            if !view.facts.has_lost_log_starts
+            if !incomplete.contains(&offset)
                 && let Some(Ok((file, len))) =
                     open_bounded(&*view.files, &own, snapshot::BYTES_MAX)?
                 && snapshot::read_entries(len, &mut |to, at| file.read_at(to, at), &mut |_| {})?

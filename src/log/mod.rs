@@ -65,7 +65,8 @@ pub(crate) use dir::{
 pub(crate) use flush::FlushGroup;
 pub use load::{HighWatermark, LoadOptions, RecoveryProgress, SpareThreads};
 pub(crate) use load::{
-    check_link, copy_quarantine, open_all, remove_snapshots, settle_swaps, start_marker,
+    check_link, copy_quarantine, incomplete_snapshots, open_all, remove_snapshots, settle_swaps,
+    start_marker,
 };
 pub use local::LogPlace;
 pub use producer_log::Shutdown;

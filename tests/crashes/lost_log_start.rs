@@ -85,21 +85,25 @@ fn producers_and_transactions_of_deleted_segments_are_kept() {
         step(text).append(&log).unwrap();
     }
     log.roll().unwrap();
-    for text in ["T 9/0 1+1", "P 1"] {
-        step(text).append(&log).unwrap();
-    }
+    step("T 9/0 1+1").append(&log).unwrap();
+    log.roll().unwrap();
+    step("P 1").append(&log).unwrap();
     manager.delete_records(&log, Offset(3)).unwrap();
     manager.close().unwrap();
-    let snapshot =
-        |home: &Home| std::fs::read(home.dir.join("t-0/00000000000000000005.snapshot")).unwrap();
-    let before = snapshot(&home);
-    assert_eq!(klog::format::snapshot::parse(&before).unwrap().len(), 3);
+    // At the active segment's base, from which a recovery starts, and at the end.
+    let snapshots = |home: &Home| {
+        [4, 5].map(|offset| {
+            std::fs::read(home.dir.join(format!("t-0/{offset:020}.snapshot"))).unwrap()
+        })
+    };
+    let before = snapshots(&home);
+    assert_eq!(klog::format::snapshot::parse(&before[0]).unwrap().len(), 3);
 
     corrupt_checkpoint(&home);
     back_up(&home, &copy);
-    assert_eq!(snapshot(&copy).len(), before.len());
+    assert_eq!(snapshots(&copy), before);
     home.open().close().unwrap();
-    assert_eq!(snapshot(&home), before);
+    assert_eq!(snapshots(&home), before);
 }
 
 #[test]

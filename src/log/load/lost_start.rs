@@ -20,12 +20,25 @@ use crate::types::{Offset, ProducerId};
 /// The first offset of each producer's open transaction.
 type OpenTransactions = BTreeMap<ProducerId, Offset>;
 
-/// Durably removes each snapshot that lacks a transaction which the segments show to be open at its offset.
+/// Durably removes the [`incomplete_snapshots`].
 pub(super) fn remove_incomplete_snapshots(
     fs: &dyn FileSystem,
     dir: &Path,
     segments: &[Arc<Segment>],
 ) -> Result<()> {
+    let incomplete = incomplete_snapshots(fs, dir, segments)?;
+    if incomplete.is_empty() {
+        return Ok(());
+    }
+    remove(fs, dir, incomplete)
+}
+
+/// The offsets of the snapshots that lack a transaction which the segments show to be open there.
+pub(crate) fn incomplete_snapshots(
+    fs: &dyn FileSystem,
+    dir: &Path,
+    segments: &[Arc<Segment>],
+) -> Result<Vec<Offset>> {
     let mut unchecked = snapshot_offsets(fs, dir)?;
     let mut incomplete = Vec::new();
     let mut open = OpenTransactions::new();
@@ -73,10 +86,7 @@ pub(super) fn remove_incomplete_snapshots(
         }
     }
     check_until(Offset::MAX, &open)?;
-    if incomplete.is_empty() {
-        return Ok(());
-    }
-    remove(fs, dir, incomplete)
+    Ok(incomplete)
 }
 
 /// Durably removes all snapshots, of a copy that gets those of its source instead.

@@ -27,7 +27,7 @@ pub(crate) use entries::check_link;
 pub(super) use layout::check_layout;
 pub(crate) use layout::open_all;
 pub(crate) use leftovers::{settle_swaps, start_marker};
-pub(crate) use lost_start::remove_snapshots;
+pub(crate) use lost_start::{incomplete_snapshots, remove_snapshots};
 pub(crate) use quarantine::copy_quarantine;
 pub use threads::SpareThreads;
 
