@@ -80,7 +80,7 @@ pub(super) struct DirState {
 
 /// A directory with no more than this has the headroom to rewrite an ordinary segment.
 fn full_bytes(limit: u64) -> u64 {
-    limit / 8 * 7
+    limit / 10 * 9
 }
 
 /// A log of a deleting topic, and its start offset before a call.
@@ -211,17 +211,11 @@ impl World {
         Ok(())
     }
 
-    /// By how much a directory may have exceeded its limit in this step, to rewrite data that is older than the limit.
+    /// By how much a directory may have exceeded its limit in this step, to split a segment that is older than the limit.
     pub(super) fn split_allowance(&mut self, dir: usize) -> u64 {
         let mut older = std::mem::take(&mut self.dirs[dir].older);
-        let mut largest = older.iter().map(|(.., bytes)| *bytes).max();
-        let mut count = older.len() as u64;
-        // Until the older data has shrunk, no segment can be rewritten within the limit, however often it was rewritten before.
-        if let (true, Some(limit)) = (self.dirs[dir].lacks_headroom, self.limit) {
-            largest = largest.max(Some(limit / 16));
-            count = count.max(1);
-            self.dirs[dir].lacks_headroom = self.machine.du(dir) > full_bytes(limit);
-        }
+        let count = older.len() as u64;
+        let largest = older.iter().map(|(.., bytes)| *bytes).max();
         older.retain(|&(log, base, bytes)| {
             self.log(log).is_ok_and(|log| {
                 log.segments()
@@ -232,6 +226,16 @@ impl World {
         self.dirs[dir].older = older;
         // The new segments have indexes of their own.
         largest.map_or(0, |bytes| bytes + bytes / 8 + count * SPLIT_BYTES)
+    }
+
+    /// By how much a rewrite may briefly have exceeded the limit in this step. Until the older data has shrunk, no segment can be
+    /// rewritten within the limit, however often it was rewritten before.
+    pub(super) fn rewrite_allowance(&mut self, dir: usize) -> u64 {
+        let Some(limit) = self.limit.filter(|_| self.dirs[dir].lacks_headroom) else {
+            return 0;
+        };
+        self.dirs[dir].lacks_headroom = self.machine.du(dir) > full_bytes(limit);
+        limit / 16 + SPLIT_BYTES
     }
 
     fn live_bytes(&self, dir: usize) -> u64 {

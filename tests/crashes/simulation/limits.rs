@@ -42,7 +42,8 @@ impl World {
             .filter(|(_, most)| *most < u64::MAX)
         {
             let (found, peak) = (self.machine.du(dir), peaks[dir]);
-            if found.max(peak) > most + self.split_allowance(dir) {
+            let (split, rewrite) = (self.split_allowance(dir), self.rewrite_allowance(dir));
+            if found > most + split || peak > most + split.max(rewrite) {
                 return Rule::SizeLimit.broken(format!(
                     "directory {dir} has {found} bytes and had {peak}, but may have {most}"
                 ));
