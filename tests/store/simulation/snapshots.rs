@@ -35,8 +35,11 @@ impl World {
             let listed = workers
                 .unfinished
                 .binary_search_by_key(&Offset(offset), |job| job.0);
-            let is_unfinished = offset >= workers.next.0 || listed.is_ok();
-            let is_purged = offset < self.model.partitions[&("q", number)].purged_below;
+            let partition = &self.model.partitions[&("q", number)];
+            // A group that was rewound does not get the records that compaction has removed.
+            let is_ahead = offset >= workers.next.0 && !partition.removed.contains(&offset);
+            let is_unfinished = is_ahead || listed.is_ok();
+            let is_purged = offset < partition.purged_below;
             match job.finished {
                 Finished::No => assert!(
                     is_unfinished || is_purged,
