@@ -168,9 +168,14 @@ impl Run {
         let mut pending = timers.pending();
         let ends = pending.find(|(_, timer)| id.is_some() && timer.id == id);
         self.next_id += 1;
+        // The store rounds a delay up by a millisecond, but a send without a delay is due at once.
+        let due_in_ms = match self.random.between(1, 3 * DELAY_MS) {
+            1 => 0,
+            later => later,
+        };
         let timer = Timer {
             id: id.clone(),
-            due_ms: self.world.sim.now().0 + self.random.between(1, 3 * DELAY_MS),
+            due_ms: self.world.sim.now().0 + due_in_ms,
             bytes,
             has_fired: false,
         };
@@ -188,7 +193,7 @@ impl Run {
             Some((serial, timer)) => {
                 let record = Message::new(serial.to_string(), vec![0; timer.bytes]);
                 let delay_ms = timer.due_ms - self.world.sim.now().0;
-                let when = When::After(Duration::from_millis(delay_ms as u64 - 1));
+                let when = When::After(Duration::from_millis((delay_ms as u64).saturating_sub(1)));
                 topic.send_later(record, when, id, NOW)?
             }
             None => topic.cancel_send(id.unwrap(), NOW)?,
