@@ -13,7 +13,7 @@ const HOUR: u64 = 3600;
 struct Part {
     name: String,
     group: String,
-    start: String,
+    after: Vec<String>,
     tools: Vec<String>,
     own_code: Vec<String>,
 }
@@ -39,7 +39,7 @@ fn parts() -> Vec<Part> {
         Part {
             name: next(),
             group: next(),
-            start: next(),
+            after: next().split(',').map(str::to_owned).collect(),
             tools: next()
                 .split(',')
                 .filter(|tool| *tool != "-")
@@ -88,8 +88,11 @@ fn each_row_has_a_name_of_its_own_and_known_tools_and_paths() {
     let mut names: BTreeSet<_> = parts.iter().map(|part| &part.group).collect();
     for part in &parts {
         let name = &part.name;
+        for earlier in &part.after {
+            let is_known = ["-", "*"].contains(&earlier.as_str()) || names.contains(earlier);
+            assert!(is_known, "{name}: {earlier} is not an earlier part");
+        }
         assert!(names.insert(name), "{name} is used twice");
-        assert!(["-", "beside", "after"].contains(&&*part.start), "{name}");
         for tool in &part.tools {
             let forms = ["[TOOL]=", " TOOL)", " TOOL |"].map(|form| form.replace("TOOL", tool));
             assert!(
@@ -231,6 +234,7 @@ fn a_change_to_its_own_code_adds_a_part_while_it_is_recent() {
         runs.count()
     };
 
+    repository.commit("README.md");
     repository.write(file, "");
     assert_eq!(repository.run("tests/run/recent").trim(), file);
     repository.commit(file);
@@ -247,13 +251,14 @@ fn ci_counts_the_parts_of_a_run_and_fails_if_one_does() {
     let mut repository = Repository::new();
     repository.write(
         "tests/run/parts.txt",
-        "slow test beside -\nquick test - -\nlast test after -\nlint gates - -\nodd one - - a\neven two - - b\nhours long - -\n",
+        "first test * -\nslow test - -\nlast test slow -\nquick test - -\nlint gates - -\nodd one - - a\neven two - - b\nhours long - -\n",
     );
     repository.write("tests/run/setup", "provide() { :; }");
     repository.commit("README.md");
     let last_line = |commands: &str, arguments: &str| {
         let passing = "part_slow() { until [ -e quick ]; do sleep 0.1; done; echo 'test result: ok. 5 passed; 0 failed'; touch slow; }
-            part_quick() { touch quick; }
+            part_first() { sleep 0.5; touch first; }
+            part_quick() { mv first quick; }
             part_last() { rm slow quick; }
             part_lint() { :; }; part_odd() { :; }; part_even() { :; }";
         repository.write("tests/run/commands", &format!("{passing}\n{commands}"));
@@ -264,14 +269,14 @@ fn ci_counts_the_parts_of_a_run_and_fails_if_one_does() {
         assert_eq!(output.status.success(), line.ends_with(" 0 failed"));
         line
     };
-    assert_eq!(last_line("", ""), "9 passed, 0 failed");
-    assert_eq!(last_line("", "--all"), "10 passed, 0 failed");
+    assert_eq!(last_line("", ""), "10 passed, 0 failed");
+    assert_eq!(last_line("", "--all"), "11 passed, 0 failed");
     for failing in [
         "part_lint() { false; }",
         "part_lint() { exit 3; }",
         "part_lint() { echo 'test result: ok. 0 passed; 0 failed'; }",
         "unset -f part_lint",
     ] {
-        assert_eq!(last_line(failing, ""), "8 passed, 1 failed", "{failing}");
+        assert_eq!(last_line(failing, ""), "9 passed, 1 failed", "{failing}");
     }
 }
