@@ -334,15 +334,25 @@ impl Model {
 
     /// Checks the next record of the dead-letter queue.
     pub(super) fn bury(&mut self, letter: Rec) {
-        let open = self
+        let open: Vec<_> = self
             .jobs
             .values_mut()
-            .filter(|job| job.id == letter.id && job.finished <= Finished::Maybe);
-        let job = open
-            .min_by_key(|job| job.finished)
-            .unwrap_or_else(|| panic!("{letter:?} is finished, and became a dead letter"));
-        assert!(job.may_be_dead(), "{job:?} became a dead letter");
-        job.finished = Finished::Yes;
+            .filter(|job| job.id == letter.id && job.finished <= Finished::Maybe)
+            .collect();
+        assert!(
+            open.iter().any(|job| job.may_be_dead()),
+            "{letter:?} became a dead letter, and its unfinished jobs are {open:?}"
+        );
+        // After a reset, a record can be a job and a requeued letter at once. The letter does not show which of them has died.
+        let dead: Vec<_> = open.into_iter().filter(|job| job.may_be_dead()).collect();
+        let finished = if dead.len() == 1 {
+            Finished::Yes
+        } else {
+            Finished::Maybe
+        };
+        for job in dead {
+            job.finished = finished;
+        }
         self.letters.push(letter);
     }
 

@@ -1,7 +1,7 @@
 //! The steps of an operator: retrying or discarding one job, and pausing or renaming the workers' group.
 
 use klog::ErrorKind;
-use klog::store::JobFilter;
+use klog::store::{JobFilter, JobState};
 
 use super::Run;
 use super::calls::Call;
@@ -31,11 +31,18 @@ impl Run {
             return;
         }
         let (is_delayed, id) = *self.random.pick(&ids);
-        let filter = with(|filter: &mut JobFilter| {
+        let mut filter = with(|filter: &mut JobFilter| {
             filter.group = Some("w".into());
             filter.id = Some(format!("{}:{}", id.0, id.1));
         });
         let queue = self.world.store(at).named("q");
+        // After a reset or a truncation, a dead letter can have the id of a job. Only the state then selects the job alone.
+        if let Ok(page) = queue.list_jobs(&filter, None, 2, NOW)
+            && page.jobs.iter().any(|job| job.state == JobState::Dead)
+        {
+            let mut states = page.jobs.iter().map(|job| job.state);
+            filter.state = states.find(|state| *state != JobState::Dead);
+        }
         let is_retry = is_delayed && !self.random.once_in(3);
         let outcome = if is_retry {
             queue.retry_jobs(&filter, NOW)
