@@ -236,7 +236,10 @@ fn a_change_to_its_own_code_adds_a_part_while_it_is_recent() {
 
     repository.commit("README.md");
     repository.write(file, "");
-    assert_eq!(repository.run("tests/run/recent").trim(), file);
+    assert_eq!(
+        repository.run("tests/run/recent"),
+        format!("README.md\n{file}\n")
+    );
     repository.commit(file);
     repository.now += 3 * HOUR;
     assert_eq!(runs_with_cluster(&mut repository), groups.len());
