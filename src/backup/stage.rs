@@ -454,6 +454,7 @@ fn commits(view: &View<'_>, log: &Log) -> Result<group_files::Commits> {
     {
         if let Some(now) = log.identity()?
             && slot.identity.valid_below(&now, slot.offset) >= Some(end)
+            && !slot.identity.has_lost_writer(&now, slot.offset)
         {
             (slot.offset, slot.identity) = (end, CommitIdentity::new(&now, end));
         }

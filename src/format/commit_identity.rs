@@ -87,6 +87,13 @@ impl CommitIdentity {
         }
     }
 
+    /// Whether the history of `log` became corrupt after the commit of `offset`, and so cannot show a truncation since then.
+    pub(crate) fn has_lost_writer(&self, log: &LogIdentity, offset: Offset) -> bool {
+        self.writer != WrittenBy::Unknown
+            && log.history.is_lost()
+            && log.history.writer_of(offset + -1) == WrittenBy::Unknown
+    }
+
     /// Compares the ids. Returns `None` if they do not decide.
     fn is_same_log(&self, log: &LogIdentity) -> Option<bool> {
         let same_topic = self.topic_id.zip(log.topic_id).map(|(a, b)| a == b);

@@ -48,6 +48,11 @@ impl WriterHistory {
         Self(vec![FORGOTTEN; 2])
     }
 
+    /// Whether the earliest entries are missing because the file was corrupt. A history that was trimmed instead is full.
+    pub(crate) fn is_lost(&self) -> bool {
+        self.0.starts_with(&[FORGOTTEN; 2]) && self.0.len() < ENTRIES_MAX
+    }
+
     /// The entries without the starts of holes.
     fn starts(&self) -> impl DoubleEndedIterator<Item = &(Offset, Uuid)> {
         let starts_hole =
@@ -308,6 +313,7 @@ mod tests {
             (WriterHistory::default(), false),
         ];
         for (mut history, is_possible) in cases {
+            assert_eq!(history.is_lost(), history == WriterHistory::lost());
             for number in 10..1200 {
                 history.add(Offset(number), id(number.unsigned_abs().into()));
                 assert_eq!(history.may_have_gap_until(Offset(7)), is_possible);
@@ -315,6 +321,7 @@ mod tests {
             }
             assert_eq!(history.0.len(), ENTRIES_MAX);
             assert!(history.unchanged_below(Unknown) > Some(Offset(200)));
+            assert!(!history.is_lost());
         }
     }
 

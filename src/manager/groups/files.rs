@@ -86,6 +86,7 @@ impl Files {
     pub(super) fn position(
         &mut self,
         log: &Log,
+        consumed: &mut Consumed<'_>,
         group: &str,
         slot: &Slot,
     ) -> Result<Option<Offset>> {
@@ -100,9 +101,27 @@ impl Files {
         };
         let (entry, seen) = (Entry::new(commit, Offset::NONE), self.seen(log, group));
         entry.is_reported.set(seen.is_reported);
-        let position = Consumed::new(log).position(group, &entry, true);
+        let position = consumed.position(group, &entry, true);
         seen.is_reported = entry.is_reported.get();
         position
+    }
+
+    /// Reports, once, that the commit that was just read counts only up to `position`, because it cannot be checked.
+    pub(super) fn report_unchecked(
+        &mut self,
+        log: &Log,
+        group: &str,
+        slot: &Slot,
+        position: Offset,
+    ) {
+        if !std::mem::replace(&mut self.seen(log, group).is_reported, true) {
+            let text = format!(
+                "the committed offset of group {group} is lowered from {} to {position}: klog.writers was corrupt, so the records \
+                 from there on may have been replaced",
+                slot.offset
+            );
+            log.report_lowered_position(position, text);
+        }
     }
 
     /// Reports no correction of the commit that was just read, because the program has asked for the truncation.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use super::shard::Entry;
 use crate::error::Result;
 use crate::format::commit_identity::{CommitIdentity, LogIdentity};
+use crate::format::group_file::Slot;
 use crate::format::offset_commit::Metadata;
 use crate::log::Log;
 use crate::types::Offset;
@@ -40,6 +41,12 @@ impl<'l> Consumed<'l> {
     /// What a commit of `offset` stores to name its records.
     pub(super) fn identify(&mut self, offset: Offset) -> Result<Option<CommitIdentity>> {
         Ok(self.identity()?.map(|log| CommitIdentity::new(log, offset)))
+    }
+
+    /// Whether the records of a commit cannot be checked, because the log's writer history became corrupt since.
+    pub(super) fn has_lost_writer(&mut self, slot: &Slot) -> Result<bool> {
+        let now = self.identity()?;
+        Ok(now.is_some_and(|now| slot.identity.has_lost_writer(now, slot.offset)))
     }
 
     /// The position of a group, including a correction that the next append will store. Reports a correction once.

@@ -234,10 +234,29 @@ impl State {
     ) -> Result<Option<(Option<Offset>, Slot)>> {
         match self.files.read(log, group)? {
             Some(slot) if self.foreign_commit_time(log, group) <= Some(slot.time) => {
-                Ok(Some((self.files.position(log, group, &slot)?, slot)))
+                Ok(Some((self.slot_position(log, group, &slot)?, slot)))
             }
             _ => Ok(None),
         }
+    }
+
+    /// The position for the commit that was just read from a group's file.
+    fn slot_position(&mut self, log: &Log, group: &str, slot: &Slot) -> Result<Option<Offset>> {
+        let mut consumed = Consumed::new(log);
+        let Some(position) = self.files.position(log, &mut consumed, group, slot)? else {
+            return Ok(None);
+        };
+        if !consumed.has_lost_writer(slot)? {
+            return Ok(Some(position));
+        }
+        // A truncation cannot change the file of a running consumer, so only the writer history would show it. It does lower the
+        // copy in `__consumer_offsets`. Falling back to that copy repeats records instead of skipping them.
+        let copy = self.logged_position(log, group).ok().flatten();
+        let safe = copy.unwrap_or(log.start_offset()).min(position);
+        if safe < position {
+            self.files.report_unchecked(log, group, slot, safe);
+        }
+        Ok(Some(safe))
     }
 
     /// The time of a group's entry, if its writer knows nothing of group files. An unreadable offsets log has no entry.

@@ -247,6 +247,35 @@ fn a_commit_of_truncated_records_skips_none_of_their_replacements() {
 }
 
 #[test]
+fn a_commit_skips_no_replacements_although_the_history_of_the_truncation_is_corrupt() {
+    for (copied, expected) in [(None, 0), (Some(2), 2), (Some(7), 4)] {
+        let home = Home::new();
+        let (owner, first) = (owner(&home), consumer(&home));
+        if let Some(offset) = copied {
+            commit_g(&first, offset);
+            owner.checkpoint().unwrap();
+        }
+        commit_g(&first, 10);
+        owner.truncate_to(&t0(&owner), Offset(4)).unwrap();
+        fill(&t0(&owner), 8);
+        owner.abandon();
+        first.close().unwrap();
+        home.flip("klog.writers", 90);
+
+        let (owner, second) = (home.open(), consumer(&home));
+        assert_eq!(position(&owner, "g"), Ok(Some(expected)));
+        assert_eq!(resume(&second, "g").unwrap().position().0, expected);
+        let mut reports = repairs(&owner);
+        reports.retain(|text| text.contains(&format!("from 10 to {expected}: klog.writers")));
+        assert_eq!(reports.len(), 1);
+
+        // A commit after the corruption counts in full.
+        commit_g(&second, 11);
+        assert_eq!(position(&owner, "g"), Ok(Some(11)));
+    }
+}
+
+#[test]
 fn a_consumer_follows_a_move_and_not_a_new_log_of_the_same_name() {
     let (home, other) = (Home::new(), Home::new());
     let options = || ManagerOptions {

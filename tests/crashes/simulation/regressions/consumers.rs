@@ -198,3 +198,24 @@ fn offsets_survive_the_replacement_of_a_corrupt_properties_file() {
         );
     }
 }
+
+#[test]
+fn retention_keeps_replaced_records_although_the_history_of_the_truncation_is_corrupt() {
+    let ops = [
+        Configure(0, "retention.bytes", "800"),
+        Configure(0, "klog.retention.groups", "g"),
+        Configure(0, "klog.on.full", "refuse"),
+        Append(0, old(1, 1, 10), Transaction(1), false),
+        EndTransaction(0, 1, false),
+        Consumer(0, 0, PollAndCommit(2, false)),
+        Truncate(0, 0),
+        Append(0, keyed(2, 0, 0), Builder, false),
+        Append(0, keyed(3, 1, 0), Builder, false),
+        Append(0, keyed(3, 0, 0), Builder, false),
+        Op::Flip(0, Target::LogFile("klog.writers"), 51, false),
+        Append(0, keyed(1, 1, 40), Builder, false),
+        Op::Write(1, keyed(2, 0, 0), None, false),
+        Op::Write(1, keyed(3, 0, 40), None, false),
+    ];
+    check(&[Mode::OneDir, Mode::Logs(2)], &ops.map(Run));
+}
