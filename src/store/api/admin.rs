@@ -86,40 +86,62 @@ pub fn stored_limit(fs: &dyn FileSystem, dir: &Path) -> Result<Option<u64>> {
 /// Stores and applies the size limit.
 pub fn set_limit(store: &Store, max_bytes: Option<u64>) -> Result<()> {
     store
-        .call(&Request::SetLimit(max_bytes), &Patience::ENDLESS)
+        .call(&Request::SetLimit { max_bytes }, &Patience::ENDLESS)
         .map(drop)
 }
 
 fn change(topic: &Topic, change: Admin) -> Result<Vec<Position>> {
     topic.store.write(
-        Call::of(&Request::Admin(topic.name.clone(), change)),
+        Call::of(&Request::Admin {
+            topic: topic.name.clone(),
+            change,
+        }),
         &Patience::ENDLESS,
     )
 }
 
 /// Durably appends one encoded batch, without waiting for space. Returns its first offset.
 pub fn append(topic: &Topic, partition: i32, batch: Vec<u8>, only_deletes: bool) -> Result<Offset> {
-    Ok(
-        change(topic, Admin::Append(partition, batch, only_deletes))?
-            .first()
-            .map_or(Offset::NONE, |first| first.offset),
-    )
+    Ok(change(
+        topic,
+        Admin::Append {
+            partition,
+            batch,
+            only_deletes,
+        },
+    )?
+    .first()
+    .map_or(Offset::NONE, |first| first.offset))
 }
 
 /// Sets topic keys, and deletes those without a value.
 pub fn configure(topic: &Topic, keys: Vec<(String, Option<String>)>) -> Result<()> {
-    change(topic, Admin::Configure(keys)).map(drop)
+    change(topic, Admin::Configure { keys }).map(drop)
 }
 
 /// Sets the offsets of a group by partition, and deletes those that are `None`. Its members continue from there.
 pub fn reset(topic: &Topic, group: &str, offsets: Vec<(i32, Option<Offset>)>) -> Result<()> {
-    change(topic, Admin::Reset(group.to_owned(), offsets)).map(drop)
+    change(
+        topic,
+        Admin::Reset {
+            group: group.to_owned(),
+            offsets,
+        },
+    )
+    .map(drop)
 }
 
 /// Finishes a group's records below these positions. Unlike [`reset`], it leaves the later jobs as they are. UNSUPPORTED if the
 /// owner is klog 0.4.0.
 pub fn skip(topic: &Topic, group: &str, below: Vec<Position>) -> Result<()> {
-    change(topic, Admin::Skip(group.to_owned(), below)).map(drop)
+    change(
+        topic,
+        Admin::Skip {
+            group: group.to_owned(),
+            below,
+        },
+    )
+    .map(drop)
 }
 
 /// How many finished jobs of a group run again if its offset in `log` is reset, or committed in order. The manager must have
@@ -130,12 +152,12 @@ pub fn finished_ahead(manager: &Manager, log: &Log, group: &str) -> Result<u64> 
 
 /// Deletes the records below these positions, and returns the new log start offsets.
 pub fn delete_records(topic: &Topic, below: Vec<Position>) -> Result<Vec<Position>> {
-    change(topic, Admin::DeleteRecords(below))
+    change(topic, Admin::DeleteRecords { below })
 }
 
 /// Creates a partition of a topic that has no kind.
 pub fn create(topic: &Topic, partition: i32) -> Result<()> {
-    change(topic, Admin::Create(partition)).map(drop)
+    change(topic, Admin::Create { partition }).map(drop)
 }
 
 /// The topic and the group whose dead letters a queue of this name holds.

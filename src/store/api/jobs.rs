@@ -56,7 +56,11 @@ impl Topic {
         // The owner looks at a bounded number of records for each request.
         loop {
             let left = (limit - page.jobs.len()).try_into().unwrap_or(u32::MAX);
-            let request = JobsRequest::List(filter.clone(), page.next.take(), left);
+            let request = JobsRequest::List {
+                filter: filter.clone(),
+                after: page.next.take(),
+                max: left,
+            };
             let Reply::Jobs(part) = self.request(request, patience)? else {
                 return Err(unexpected_reply());
             };
@@ -82,29 +86,49 @@ impl Topic {
 
     /// Durably stops the deliveries to a group. Its members can still answer the records that they have.
     pub fn pause_group(&self, group: &str, patience: &Patience<'_>) -> Result<()> {
-        self.request(JobsRequest::Pause(group.to_owned(), true), patience)
-            .map(drop)
+        self.request(
+            JobsRequest::Pause {
+                group: group.to_owned(),
+                is_paused: true,
+            },
+            patience,
+        )
+        .map(drop)
     }
 
     /// Durably undoes [`Self::pause_group`].
     pub fn resume_group(&self, group: &str, patience: &Patience<'_>) -> Result<()> {
-        self.request(JobsRequest::Pause(group.to_owned(), false), patience)
-            .map(drop)
+        self.request(
+            JobsRequest::Pause {
+                group: group.to_owned(),
+                is_paused: false,
+            },
+            patience,
+        )
+        .map(drop)
     }
 
     /// Gives a group another name, with its offsets, jobs and dead letters. Fails with BUSY while it has members. After a crash,
     /// repeat the call.
     pub fn rename_group(&self, group: &str, name: &str, patience: &Patience<'_>) -> Result<()> {
         self.request(
-            JobsRequest::Rename(group.to_owned(), name.to_owned()),
+            JobsRequest::Rename {
+                group: group.to_owned(),
+                new_name: name.to_owned(),
+            },
             patience,
         )
         .map(drop)
     }
 
     fn request(&self, request: JobsRequest, patience: &Patience<'_>) -> Result<Reply> {
-        self.store
-            .call(&Request::Jobs(self.name.clone(), request), patience)
+        self.store.call(
+            &Request::Jobs {
+                topic: self.name.clone(),
+                request,
+            },
+            patience,
+        )
     }
 
     pub(super) fn count(&self, request: JobsRequest, patience: &Patience<'_>) -> Result<u64> {

@@ -86,12 +86,15 @@ impl Topic {
         size: PageSize,
         patience: &Patience<'_>,
     ) -> Result<Page<Delivery>> {
-        self.page(KeysRequest::Scan(range, size), patience)
+        self.page(KeysRequest::Scan { range, size }, patience)
     }
 
     /// Counts the keys that [`Self::scan`] would return, without reading their records.
     pub fn count_keys(&self, range: &KeyRange, patience: &Patience<'_>) -> Result<u64> {
-        let request = Request::Keys(self.name.clone(), KeysRequest::Count(range.clone()));
+        let request = Request::Keys {
+            topic: self.name.clone(),
+            request: KeysRequest::Count(range.clone()),
+        };
         match self.store.call(&request, patience)? {
             Reply::Count(count) => Ok(count),
             _ => Err(unexpected_reply()),
@@ -121,11 +124,21 @@ impl Topic {
         patience: &Patience<'_>,
     ) -> Result<Page<Delivery>> {
         let start = resume_at(start, None)?;
-        self.page(KeysRequest::Read(key.to_vec(), start, size), patience)
+        self.page(
+            KeysRequest::Read {
+                key: key.to_vec(),
+                start,
+                size,
+            },
+            patience,
+        )
     }
 
     fn page(&self, request: KeysRequest, patience: &Patience<'_>) -> Result<Page<Delivery>> {
-        let request = Request::Keys(self.name.clone(), request);
+        let request = Request::Keys {
+            topic: self.name.clone(),
+            request,
+        };
         match self.store.call(&request, patience)? {
             Reply::Page(page) => Ok(page),
             _ => Err(unexpected_reply()),
@@ -134,7 +147,9 @@ impl Topic {
 
     /// Returns for each partition the offset after its last record. It covers every send that has returned before the call.
     pub fn end_offsets(&self, patience: &Patience<'_>) -> Result<Vec<Position>> {
-        let request = Request::EndOffsets(self.name.clone());
+        let request = Request::EndOffsets {
+            topic: self.name.clone(),
+        };
         match self.store.call(&request, patience)? {
             Reply::Positions(ends) => Ok(ends),
             _ => Err(unexpected_reply()),

@@ -112,7 +112,7 @@ impl Store {
             let link = node.links();
             let positions = match (node.call_for(call, None, patience)?, call.request) {
                 (Reply::Stored(positions), _) => positions,
-                (Reply::Deferred(positions, stretch), Request::Write(write)) => {
+                (Reply::Deferred { positions, stretch }, Request::Write(write)) => {
                     let sent = write.sends.first().zip(positions.last());
                     let ((topic, _), last) = sent.ok_or_else(unexpected_reply)?;
                     node.note_deferred(topic, stretch, last.offset, link);
@@ -152,7 +152,11 @@ impl Store {
         patience: &Patience<'_>,
     ) -> Result<Topic> {
         self.call(
-            &Request::Declare(name.to_owned(), kind, options.clone()),
+            &Request::Declare {
+                topic: name.to_owned(),
+                kind,
+                options: options.clone(),
+            },
             patience,
         )
         .map(|_| self.named(name))
@@ -160,8 +164,13 @@ impl Store {
 
     /// Deletes a topic with its records, groups and dead letters. For the dead-letter queue of an existing group, only the records.
     pub fn delete_topic(&self, name: &str, patience: &Patience<'_>) -> Result<()> {
-        self.call(&Request::DeleteTopic(name.to_owned()), patience)
-            .map(drop)
+        self.call(
+            &Request::DeleteTopic {
+                topic: name.to_owned(),
+            },
+            patience,
+        )
+        .map(drop)
     }
 
     /// Acknowledges a record, and in a subscription in order the earlier ones of its partition. It survives a crash, is synced

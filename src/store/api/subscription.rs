@@ -111,8 +111,14 @@ impl Member {
             (state.take.serial, state.take.max) =
                 (state.take.serial + 1, max.try_into().unwrap_or(u32::MAX));
             let request = match self.reader.options.work {
-                Some(_) => Request::Take(Arc::clone(&self.reader), state.take),
-                None => Request::Fetch(Arc::clone(&self.reader), state.progress.clone()),
+                Some(_) => Request::Take {
+                    reader: Arc::clone(&self.reader),
+                    take: state.take,
+                },
+                None => Request::Fetch {
+                    reader: Arc::clone(&self.reader),
+                    progress: state.progress.clone(),
+                },
             };
             let view = self.view.lock().clone();
             let call = Call {
@@ -123,8 +129,13 @@ impl Member {
             let reply = node.call_for(call, Some(self), patience)?;
             state.take.confirmed = state.take.serial;
             let (records, progress, view) = match reply {
-                Reply::Records(records, progress) => (records, progress, None),
-                Reply::RecordsIn(records, progress, view, max_age_ms) => {
+                Reply::Records { records, progress } => (records, progress, None),
+                Reply::RecordsIn {
+                    records,
+                    progress,
+                    view,
+                    max_age_ms,
+                } => {
                     state.max_age_ms = max_age_ms;
                     self.can_expire.store(max_age_ms.is_some(), SeqCst);
                     (records, progress, Some(view))
@@ -158,7 +169,10 @@ impl Member {
         let Some(held) = holdings.take_untold(node.links()) else {
             return Ok(());
         };
-        let request = Request::Holds(Arc::clone(&self.reader), held);
+        let request = Request::Holds {
+            reader: Arc::clone(&self.reader),
+            held,
+        };
         match node.call_for(Call::of(&request), Some(self), patience) {
             Err(e) if e.kind() != ErrorKind::Unsupported => {
                 holdings.tell_again();
@@ -188,7 +202,11 @@ impl Member {
         nack: Option<Nack>,
         patience: &Patience<'_>,
     ) -> Result<()> {
-        let request = Request::Answer(Arc::clone(&self.reader), token, nack);
+        let request = Request::Answer {
+            reader: Arc::clone(&self.reader),
+            token,
+            nack,
+        };
         let call = Call {
             views: &[self.view_of(token)],
             ..Call::of(&request)
@@ -270,7 +288,7 @@ impl Subscription {
             options: options.clone(),
         });
         let joined = store.call(&Request::Join(Arc::clone(&reader)), patience);
-        let Reply::Joined(instance, progress) =
+        let Reply::Joined { instance, progress } =
             joined.inspect_err(|_| undo_join(store.node(), &reader))?
         else {
             return Err(unexpected_reply());

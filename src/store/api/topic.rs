@@ -62,10 +62,13 @@ impl Topic {
         key: impl Into<Vec<u8>>,
         patience: &Patience<'_>,
     ) -> Result<Option<Delivery>> {
-        match self
-            .store
-            .call(&Request::Get(self.name.clone(), key.into()), patience)?
-        {
+        match self.store.call(
+            &Request::Get {
+                topic: self.name.clone(),
+                key: key.into(),
+            },
+            patience,
+        )? {
             Reply::Found(found) => Ok(found),
             _ => Err(unexpected_reply()),
         }
@@ -95,7 +98,10 @@ impl Topic {
     pub fn delete_group(&self, group: &str, patience: &Patience<'_>) -> Result<()> {
         self.store
             .call(
-                &Request::DeleteGroup(self.name.clone(), group.to_owned()),
+                &Request::DeleteGroup {
+                    topic: self.name.clone(),
+                    group: group.to_owned(),
+                },
                 patience,
             )
             .map(drop)
@@ -111,7 +117,10 @@ impl Topic {
     /// Puts the dead letters of a group back for its workers, and returns their number.
     pub fn requeue(&self, group: &str, patience: &Patience<'_>) -> Result<u64> {
         match self.store.call(
-            &Request::Requeue(self.name.clone(), group.to_owned()),
+            &Request::Requeue {
+                topic: self.name.clone(),
+                group: group.to_owned(),
+            },
             patience,
         )? {
             Reply::Count(count) => Ok(count),

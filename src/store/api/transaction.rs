@@ -157,11 +157,14 @@ impl Transaction {
         if let Some(found) = known.keys.get(&key) {
             return Ok(found.clone());
         }
-        let request = Request::Get(topic.name.clone(), key.clone());
+        let request = Request::Get {
+            topic: topic.name.clone(),
+            key: key.clone(),
+        };
         patience.check()?;
         let (found, view) = match get_in_turn(self.store.node(), self.number, &request, patience)? {
             Reply::Found(found) => (found, None),
-            Reply::FoundIn(found, view) => (found, Some(view)),
+            Reply::FoundIn { found, view } => (found, Some(view)),
             _ => return Err(unexpected_reply()),
         };
         self.condition_views.push(view);
@@ -199,11 +202,18 @@ impl Transaction {
         patience: &Patience<'_>,
     ) -> Result<Page<Delivery>> {
         self.check_own(topic)?;
-        let read = KeysRequest::Read(key.to_vec(), resume_at(start, None)?, size);
-        let request = Request::Keys(topic.name.clone(), read);
+        let read = KeysRequest::Read {
+            key: key.to_vec(),
+            start: resume_at(start, None)?,
+            size,
+        };
+        let request = Request::Keys {
+            topic: topic.name.clone(),
+            request: read,
+        };
         patience.check()?;
         let reply = get_in_turn(self.store.node(), self.number, &request, patience)?;
-        let Reply::PageIn(page, latest, view) = reply else {
+        let Reply::PageIn { page, latest, view } = reply else {
             return Err(unexpected_reply());
         };
         self.known.entry(topic.name.clone()).or_default();
@@ -298,7 +308,7 @@ impl Transaction {
                 let replaced = std::mem::replace(&mut earlier.action, change.action);
                 return Ok(matches!(replaced, TimerAction::Set(..)));
             }
-            let count = topic.count(JobsRequest::IsPending(id.to_owned()), patience)?;
+            let count = topic.count(JobsRequest::IsPending { id: id.to_owned() }, patience)?;
             change.was_pending = Some(count > 0);
         }
         let was_pending = change.was_pending == Some(true);

@@ -96,7 +96,13 @@ fn delete_with_letters(parts: &Parts, name: &str, recorder: Option<&Arc<Recorder
             format!("there is no topic {name} to delete"),
         ));
     };
-    admit(recorder, Intent::DeleteTopic(log_id(first)?, None))?;
+    admit(
+        recorder,
+        Intent::DeleteTopic {
+            log_id: log_id(first)?,
+            below: None,
+        },
+    )?;
     // These come first, so that a later topic of this name cannot inherit them.
     for dead in catalog
         .names()
@@ -126,7 +132,13 @@ fn discard_dead(
     let mut slot = slot.lock();
     let log = Arc::clone(&dead.logs[0]);
     let end = log.end_offset();
-    admit(recorder, Intent::DeleteTopic(log_id(&log)?, Some(end)))?;
+    admit(
+        recorder,
+        Intent::DeleteTopic {
+            log_id: log_id(&log)?,
+            below: Some(end),
+        },
+    )?;
     let needed = match slot.as_mut().map(|group| &mut group.mode) {
         Some(Mode::Parallel(work)) => work
             .discard_failed(scope)
@@ -311,7 +323,10 @@ pub(super) fn requeue(
     let intent = if letters.is_empty() {
         Intent::Change
     } else {
-        Intent::Requeue(letters.end, count)
+        Intent::Requeue {
+            below: letters.end,
+            count,
+        }
     };
     admit(recorder, intent)?;
     work.requeue(scope).map(|()| count)
@@ -340,15 +355,19 @@ pub(super) fn change(
         );
         return Err(Error::new(ErrorKind::InvalidTopic, text));
     }
-    if let &Admin::Create(partition) = change {
+    if let &Admin::Create { partition } = change {
         create_partition(parts, &TopicPartition::new(name, partition))?;
     }
     let (manager, topic) = (&parts.manager, parts.catalog.topic(name)?);
     let log = |partition| manager.log(&TopicPartition::new(name, partition));
     let mut positions = Vec::new();
     match change {
-        Admin::Create(_) => {}
-        &Admin::Append(partition, ref batch, only_deletes) => {
+        Admin::Create { .. } => {}
+        &Admin::Append {
+            partition,
+            ref batch,
+            only_deletes,
+        } => {
             let share = match topic.kind() {
                 Some(TopicKind::Table) if only_deletes => Share::Unlimited,
                 _ => Share::Plain,
@@ -372,7 +391,7 @@ pub(super) fn change(
                 offset: done.first_offset,
             });
         }
-        Admin::Configure(keys) => {
+        Admin::Configure { keys } => {
             let (mut set, mut delete, _no_change) = (
                 ConfigSet::topic(),
                 Vec::new(),
@@ -386,7 +405,7 @@ pub(super) fn change(
             }
             manager.alter_topic_config(name, &set.topic_overrides()?, &delete)?;
         }
-        Admin::Reset(group, offsets) => {
+        Admin::Reset { group, offsets } => {
             admit(recorder, Intent::Change)?;
             let scope = Scope {
                 parts,
@@ -395,7 +414,7 @@ pub(super) fn change(
             };
             reset(scope, offsets)?;
         }
-        Admin::Skip(group, below) => {
+        Admin::Skip { group, below } => {
             let scope = Scope {
                 parts,
                 topic: &topic,
@@ -403,7 +422,7 @@ pub(super) fn change(
             };
             skip(scope, below)?;
         }
-        Admin::DeleteRecords(below) => {
+        Admin::DeleteRecords { below } => {
             for &Position { partition, offset } in below {
                 let log = log(partition)?;
                 let offset = manager.delete_records(&log, offset)?;

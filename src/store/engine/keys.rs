@@ -113,7 +113,7 @@ pub(super) fn get(
         return Ok(Reply::Found(found));
     }
     let view = views::after_read(parts, &topic, [topic.lane_of(key)].into_iter())?;
-    Ok(Reply::FoundIn(found, view))
+    Ok(Reply::FoundIn { found, view })
 }
 
 pub(super) fn execute(
@@ -131,7 +131,7 @@ pub(super) fn execute(
         ..*size
     };
     match request {
-        KeysRequest::Scan(range, size) => {
+        KeysRequest::Scan { range, size } => {
             let page = sight.look(|visible| index.scan(range, bounded(size), visible))?;
             sight.sync_all().map(|()| Reply::Page(page))
         }
@@ -139,10 +139,10 @@ pub(super) fn execute(
             let count = sight.look(|visible| index.count(range, visible))?;
             sight.sync_all().map(|()| Reply::Count(count))
         }
-        KeysRequest::Read(key, ..) if must_wait(parts, session, call, name, key) => {
+        KeysRequest::Read { key, .. } if must_wait(parts, session, call, name, key) => {
             Ok(Reply::Empty)
         }
-        KeysRequest::Read(key, start, size) => {
+        KeysRequest::Read { key, start, size } => {
             let read = |visible: Visible<'_>| {
                 index.read_key(key, *start, bounded(size), visible, call.wants_view)
             };
@@ -159,7 +159,7 @@ pub(super) fn execute(
                 return Ok(Reply::Page(page));
             }
             let view = views::after_read(parts, &topic, [topic.lane_of(key)].into_iter())?;
-            Ok(Reply::PageIn(page, latest, view))
+            Ok(Reply::PageIn { page, latest, view })
         }
     }
 }

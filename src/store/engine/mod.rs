@@ -223,9 +223,11 @@ impl Engine {
         }
         let done = |()| Reply::Done;
         match call.request {
-            Request::Declare(topic, kind, options) => {
-                declare::declare(parts, session, topic, *kind, options).map(done)
-            }
+            Request::Declare {
+                topic,
+                kind,
+                options,
+            } => declare::declare(parts, session, topic, *kind, options).map(done),
             Request::Write(write) => {
                 let reply = write::write(parts, session, write, call, recorder);
                 if let Some(contender) = call.contender {
@@ -238,18 +240,20 @@ impl Engine {
                 }
                 reply
             }
-            Request::Get(topic, key) => keys::get(parts, session, call, topic, key),
-            Request::Keys(topic, request) => keys::execute(parts, session, call, topic, request),
-            Request::EndOffsets(topic) => keys::end_offsets(parts, session, topic),
+            Request::Get { topic, key } => keys::get(parts, session, call, topic, key),
+            Request::Keys { topic, request } => keys::execute(parts, session, call, topic, request),
+            Request::EndOffsets { topic } => keys::end_offsets(parts, session, topic),
             Request::Join(reader) => subscribe::join(parts, session, reader),
-            Request::Fetch(reader, progress) => {
+            Request::Fetch { reader, progress } => {
                 subscribe::fetch(parts, session, reader, progress.clone(), call)
             }
-            Request::Take(reader, take) => subscribe::take(parts, session, reader, *take),
-            Request::Answer(reader, token, nack) => {
-                subscribe::answer(parts, session, reader, *token, nack.as_ref(), call.view(0))
-            }
-            Request::Holds(reader, held) => {
+            Request::Take { reader, take } => subscribe::take(parts, session, reader, *take),
+            Request::Answer {
+                reader,
+                token,
+                nack,
+            } => subscribe::answer(parts, session, reader, *token, nack.as_ref(), call.view(0)),
+            Request::Holds { reader, held } => {
                 subscribe::keep_only(parts, session, reader, held).map(done)
             }
             Request::Leave(reader) => subscribe::leave(parts, session, reader).map(done),
@@ -261,22 +265,22 @@ impl Engine {
                 .check_recovered()
                 .and_then(|()| report::metrics(parts))
                 .map(Reply::Text),
-            Request::DeleteTopic(topic) => admin::delete_topic(parts, topic, recorder).map(done),
-            Request::DeleteGroup(topic, group) => {
+            Request::DeleteTopic { topic } => admin::delete_topic(parts, topic, recorder).map(done),
+            Request::DeleteGroup { topic, group } => {
                 admin::delete_group(parts, topic, group, recorder).map(done)
             }
-            Request::Requeue(topic, group) => {
+            Request::Requeue { topic, group } => {
                 admin::requeue(parts, topic, group, recorder).map(Reply::Count)
             }
-            Request::Admin(topic, change) => admin::change(parts, topic, change, recorder),
-            Request::Jobs(topic, request) => jobs::execute(parts, topic, request, recorder),
-            Request::Negotiate(revision) => Ok(Reply::Count(REVISION.min(*revision).into())),
+            Request::Admin { topic, change } => admin::change(parts, topic, change, recorder),
+            Request::Jobs { topic, request } => jobs::execute(parts, topic, request, recorder),
+            Request::Negotiate { revision } => Ok(Reply::Count(REVISION.min(*revision).into())),
             Request::Sync(sends) => {
                 parts.sync()?;
                 views::count_lost(parts, sends).map(Reply::Count)
             }
             Request::Salvage => self.salvage(),
-            Request::SetLimit(limit) => {
+            Request::SetLimit { max_bytes: limit } => {
                 // A manager's limit is fixed, so the next owner applies it.
                 if *limit != parts.limit()
                     || crate::manager::read_stored_limit(&*parts.fs, &parts.dir).is_err()

@@ -50,7 +50,13 @@ pub(super) fn earlier_reply(
             };
             is_stored.then(positions).transpose()?
         }
-        (Request::Admin(topic, Admin::Append(..)), Intent::Write(sends)) => {
+        (
+            Request::Admin {
+                topic,
+                change: Admin::Append { .. },
+            },
+            Intent::Write(sends),
+        ) => {
             let appended = sends.iter().flat_map(|sent| &sent.appended);
             let positions = appended.map(|batch| Position {
                 partition: batch.partition,
@@ -59,7 +65,7 @@ pub(super) fn earlier_reply(
             are_stored(parts, [topic.as_str()].into_iter().zip(sends))?
                 .then(|| Reply::Stored(positions.collect()))
         }
-        (Request::DeleteTopic(topic), &Intent::DeleteTopic(id, below)) => {
+        (Request::DeleteTopic { topic }, &Intent::DeleteTopic { log_id: id, below }) => {
             let is_deleted = match parts.catalog.logs_of(topic)?.first() {
                 Some(log) if log_id(log)? == id => {
                     let start = Requeued::of(&parts.manager, log)?.first_dead();
@@ -70,18 +76,27 @@ pub(super) fn earlier_reply(
             is_deleted.then_some(Reply::Done)
         }
         (
-            Request::DeleteGroup(topic, group)
-            | Request::Jobs(topic, JobsRequest::Rename(group, _)),
+            Request::DeleteGroup { topic, group }
+            | Request::Jobs {
+                topic,
+                request: JobsRequest::Rename { group, .. },
+            },
             Intent::Change,
         ) => (!admin::has_group(parts, topic, group)?).then_some(Reply::Done),
-        (Request::Requeue(topic, group), &Intent::Requeue(end, count)) => {
+        (Request::Requeue { topic, group }, &Intent::Requeue { below: end, count }) => {
             let dead = parts.catalog.topic(&dead_letters_of(topic, group))?;
             let is_requeued = Requeued::of(&parts.manager, &dead.logs[0])?.first_dead() >= end;
             is_requeued.then_some(Reply::Count(count))
         }
         // It had no letter to put back. The dead jobs that it has requeued in place are no longer dead.
-        (Request::Requeue(..), Intent::Change) => None,
-        (Request::Admin(topic, Admin::Reset(group, offsets)), Intent::Change) => {
+        (Request::Requeue { .. }, Intent::Change) => None,
+        (
+            Request::Admin {
+                topic,
+                change: Admin::Reset { group, offsets },
+            },
+            Intent::Change,
+        ) => {
             // A second reset would undo what the group has finished since the first.
             for &(partition, offset) in offsets {
                 let log = parts
@@ -93,7 +108,13 @@ pub(super) fn earlier_reply(
             }
             None
         }
-        (Request::Jobs(_, JobsRequest::Retry(_)), Intent::Change) => {
+        (
+            Request::Jobs {
+                request: JobsRequest::Retry(_),
+                ..
+            },
+            Intent::Change,
+        ) => {
             return Err(no_proof("the extra send of a schedule leaves no trace"));
         }
         _ => return Err(no_proof("the receipt does not fit the call")),

@@ -87,10 +87,10 @@ pub(super) fn join(parts: &Parts, session: &Session, reader: &Reader) -> Result<
         && parts.catalog.find(&reader.topic)?.is_none()
     {
         // A group without workers has no dead letters to list.
-        return parts
-            .catalog
-            .topic(source)
-            .map(|_| Reply::Joined(0, Progress::default()));
+        return parts.catalog.topic(source).map(|_| Reply::Joined {
+            instance: 0,
+            progress: Progress::default(),
+        });
     }
     let (topic, options) = (parts.catalog.topic(&reader.topic)?, &reader.options);
     if options.stop_at_end {
@@ -133,7 +133,10 @@ pub(super) fn join(parts: &Parts, session: &Session, reader: &Reader) -> Result<
             &mut progress,
         )?;
     }
-    Ok(Reply::Joined(topic.instance, progress))
+    Ok(Reply::Joined {
+        instance: topic.instance,
+        progress,
+    })
 }
 
 /// Moves the places back that are beyond records which were replaced since they were read. Returns whether there were any.
@@ -253,15 +256,15 @@ pub(super) fn fetch(
     // A reader that starts at the log end offset needs a view before its first record.
     if call.wants_view && (has_moved || call.view(0).is_none()) {
         let view = views::after_read(parts, &topic, 0..topic.logs.len())?;
-        return Ok(Reply::RecordsIn(
+        return Ok(Reply::RecordsIn {
             records,
             progress,
             view,
-            MaxAge::length_ms(&topic.logs[0]),
-        ));
+            max_age_ms: MaxAge::length_ms(&topic.logs[0]),
+        });
     }
     match failure {
-        _ if has_moved => Ok(Reply::Records(records, progress)),
+        _ if has_moved => Ok(Reply::Records { records, progress }),
         Some(error) => Err(error),
         None if is_at_end => Err(at_end()),
         None => wait(parts, &topic, session, version),
@@ -311,7 +314,10 @@ pub(super) fn take(
     );
     match taken? {
         records if records.is_empty() => wait(parts, &topic, session, version),
-        records => Ok(Reply::Records(records, Progress::default())),
+        records => Ok(Reply::Records {
+            records,
+            progress: Progress::default(),
+        }),
     }
 }
 

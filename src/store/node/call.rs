@@ -133,7 +133,7 @@ impl Attempts<'_> {
             Outcome::Replied(Err(e))
                 if self.is_repeated
                     && e.kind() == ErrorKind::NotHeld
-                    && matches!(request, Request::Answer(_, _, Some(_))) =>
+                    && matches!(request, Request::Answer { nack: Some(_), .. }) =>
             {
                 return Ok(Some(Ok(Reply::Done)));
             }
@@ -250,6 +250,9 @@ fn is_shortage(request: &Request, error: &Error) -> bool {
     is_lack
         && matches!(
             request,
-            Request::Fetch(..) | Request::Take(..) | Request::Answer(..) | Request::Holds(..)
+            Request::Fetch { .. }
+                | Request::Take { .. }
+                | Request::Answer { .. }
+                | Request::Holds { .. }
         )
 }

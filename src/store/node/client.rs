@@ -83,7 +83,7 @@ impl Calls {
         match (outcome, request) {
             (
                 Outcome::Replied(Ok(Reply::Empty)),
-                Request::Fetch(reader, _) | Request::Take(reader, _),
+                Request::Fetch { reader, .. } | Request::Take { reader, .. },
             ) => {
                 self.awaited.insert(reader.topic.clone());
             }

@@ -170,7 +170,7 @@ impl<'p> Limit<'p> {
 
 /// Asks a new connection for its revision. Returns `None` if it has ended.
 pub(super) fn negotiate(link: &dyn Link, limit: &mut Limit<'_>) -> Result<Option<u32>> {
-    match link.call(Call::of(&Request::Negotiate(REVISION)), limit) {
+    match link.call(Call::of(&Request::Negotiate { revision: REVISION }), limit) {
         Outcome::Replied(Ok(Reply::Count(revision))) => {
             Ok(Some(REVISION.min(revision.try_into().unwrap_or(u32::MAX))))
         }

@@ -172,7 +172,12 @@ impl Node {
             *self.thread.lock() = Some(thread::spawn("klog-store", move || node.run())?);
         }
         if limit != Setting::Keep {
-            self.call(&Request::SetLimit(limit.or(None)), patience)?;
+            self.call(
+                &Request::SetLimit {
+                    max_bytes: limit.or(None),
+                },
+                patience,
+            )?;
         }
         if self.options.salvage && !is_owner {
             self.ask_for_salvage(patience)?;

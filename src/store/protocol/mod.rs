@@ -89,6 +89,7 @@ pub(super) struct Reader {
 /// How far a subscription in order has read a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Place {
+    /// The index of the partition among the topic's logs.
     pub(super) lane: u32,
     pub(super) offset: Offset,
     /// Where it stops.
@@ -150,73 +151,153 @@ pub(super) enum TimerAction {
     Set(When, Message),
 }
 
-/// A request about the jobs of one topic. A leading string names a group.
+/// A request about the jobs of one topic.
 #[derive(Debug)]
 pub(super) enum JobsRequest {
     /// Counts the pending sends with this id.
-    IsPending(String),
-    /// With the place to continue at, and the most jobs. The page may have fewer, or none, even before the end.
-    List(JobFilter, Option<String>, u32),
+    IsPending {
+        id: String,
+    },
+    /// The page may have fewer than `max` jobs, or none, even before the end.
+    List {
+        filter: JobFilter,
+        /// The `next` of the previous page.
+        after: Option<String>,
+        max: u32,
+    },
     Retry(JobFilter),
     Discard(JobFilter),
-    Pause(String, bool),
-    Rename(String, String),
+    Pause {
+        group: String,
+        is_paused: bool,
+    },
+    Rename {
+        group: String,
+        new_name: String,
+    },
 }
 
 /// A request about the keys of one topic.
 #[derive(Debug)]
 pub(super) enum KeysRequest {
-    Scan(KeyRange, PageSize),
+    Scan {
+        range: KeyRange,
+        size: PageSize,
+    },
     Count(KeyRange),
     /// The records of a key, from an offset on.
-    Read(Vec<u8>, Offset, PageSize),
+    Read {
+        key: Vec<u8>,
+        start: Offset,
+        size: PageSize,
+    },
 }
 
 /// A change by the command to one topic.
 #[derive(Debug)]
 pub(super) enum Admin {
-    /// An encoded batch for a partition, and whether all its records are tombstones.
-    Append(i32, Vec<u8>, bool),
-    Create(i32),
-    /// Keys with their values; `None` deletes one.
-    Configure(Vec<(String, Option<String>)>),
-    /// A group and its new offsets; `None` deletes one.
-    Reset(String, Vec<(i32, Option<Offset>)>),
-    /// A group, and the positions below which it finishes everything.
-    Skip(String, Vec<Position>),
-    DeleteRecords(Vec<Position>),
+    Append {
+        partition: i32,
+        /// Already encoded.
+        batch: Vec<u8>,
+        /// Whether all its records are tombstones.
+        only_deletes: bool,
+    },
+    Create {
+        partition: i32,
+    },
+    /// Sets keys to their values. `None` deletes a key.
+    Configure {
+        keys: Vec<(String, Option<String>)>,
+    },
+    /// Sets a group's offsets by partition. `None` deletes an offset.
+    Reset {
+        group: String,
+        offsets: Vec<(i32, Option<Offset>)>,
+    },
+    /// Finishes all that a group has below these positions.
+    Skip {
+        group: String,
+        below: Vec<Position>,
+    },
+    DeleteRecords {
+        below: Vec<Position>,
+    },
 }
 
-/// A leading string names a topic, and a second one a group.
+/// All that a handle can ask of the owner.
 #[derive(Debug)]
 pub(super) enum Request {
-    Declare(String, Option<TopicKind>, TopicOptions),
+    Declare {
+        topic: String,
+        kind: Option<TopicKind>,
+        options: TopicOptions,
+    },
     Write(Write),
-    Get(String, Vec<u8>),
+    Get {
+        topic: String,
+        key: Vec<u8>,
+    },
     Join(Arc<Reader>),
-    Fetch(Arc<Reader>, Progress),
-    Take(Arc<Reader>, Take),
-    /// `None` acknowledges.
-    Answer(Arc<Reader>, Token, Option<Nack>),
+    Fetch {
+        reader: Arc<Reader>,
+        progress: Progress,
+    },
+    Take {
+        reader: Arc<Reader>,
+        take: Take,
+    },
+    /// Acknowledges a record, unless there is a `nack`.
+    Answer {
+        reader: Arc<Reader>,
+        token: Token,
+        nack: Option<Nack>,
+    },
     Leave(Arc<Reader>),
     Status,
     Metrics,
-    DeleteTopic(String),
-    DeleteGroup(String, String),
-    Requeue(String, String),
-    SetLimit(Option<u64>),
-    Admin(String, Admin),
-    /// A client's first request, with its revision. The reply counts the connection's. An owner of revision 0 refuses it.
-    Negotiate(u32),
+    DeleteTopic {
+        topic: String,
+    },
+    DeleteGroup {
+        topic: String,
+        group: String,
+    },
+    Requeue {
+        topic: String,
+        group: String,
+    },
+    SetLimit {
+        max_bytes: Option<u64>,
+    },
+    Admin {
+        topic: String,
+        change: Admin,
+    },
+    /// A client's first request. The reply counts the connection's revision. An owner of revision 0 refuses it.
+    Negotiate {
+        revision: u32,
+    },
     /// Makes all deferred sends and acknowledgements durable. The reply counts the listed sends that a disk failure has lost.
     Sync(Vec<DeferredSends>),
     /// If loading or reading a log has found corruption, recovers the files again with salvage.
     Salvage,
-    /// The lanes and offsets of all the records that a worker has not answered. It does not hold any other.
-    Holds(Arc<Reader>, Vec<(u32, Offset)>),
-    Jobs(String, JobsRequest),
-    Keys(String, KeysRequest),
-    EndOffsets(String),
+    /// A worker holds only these records, each given by the log index and the offset of its token.
+    Holds {
+        reader: Arc<Reader>,
+        held: Vec<(u32, Offset)>,
+    },
+    Jobs {
+        topic: String,
+        request: JobsRequest,
+    },
+    Keys {
+        topic: String,
+        request: KeysRequest,
+    },
+    EndOffsets {
+        topic: String,
+    },
 }
 
 #[derive(Debug)]
@@ -230,24 +311,47 @@ pub(super) enum Reply {
     Reset,
     Stored(Vec<Position>),
     Found(Option<Delivery>),
-    /// With the instance of the topic.
-    Joined(u64, Progress),
-    Records(Vec<Delivery>, Progress),
+    Joined {
+        /// Tells the topic from a later one of its name.
+        instance: u64,
+        progress: Progress,
+    },
+    Records {
+        records: Vec<Delivery>,
+        progress: Progress,
+    },
     Status(Status),
     Text(String),
     Count(u64),
     /// As `Found`, for a call that wants a view.
-    FoundIn(Option<Delivery>, View),
-    /// As `Records`, for a call that wants a view. The last field is the topic's `max_age` in milliseconds.
-    RecordsIn(Vec<Delivery>, Progress, View, Option<i64>),
+    FoundIn {
+        found: Option<Delivery>,
+        view: View,
+    },
+    /// As `Records`, for a call that wants a view.
+    RecordsIn {
+        records: Vec<Delivery>,
+        progress: Progress,
+        view: View,
+        /// That of the topic, so that the handle can drop the records that expire while it holds them.
+        max_age_ms: Option<i64>,
+    },
     /// The call was not executed, because its receipt cannot be written. It may be repeated without a ticket.
     NoReceipt,
     /// As `Stored`, for a call that wants a view and whose records are not synced yet.
-    Deferred(Vec<Position>, Stretch),
+    Deferred {
+        positions: Vec<Position>,
+        stretch: Stretch,
+    },
     Jobs(JobPage),
     Page(Page<Delivery>),
-    /// As `Page`, for a read of one key that wants a view. With the offset of the key's latest record.
-    PageIn(Page<Delivery>, Option<Offset>, View),
+    /// As `Page`, for a read of one key that wants a view.
+    PageIn {
+        page: Page<Delivery>,
+        /// The offset of the key's latest record.
+        latest: Option<Offset>,
+        view: View,
+    },
     Positions(Vec<Position>),
 }
 
@@ -257,52 +361,58 @@ impl Request {
     pub(super) fn addition(&self) -> Option<(u32, &'static str)> {
         match self {
             Self::Sync(_) => Some((1, "sync on request")),
-            Self::Admin(_, Admin::Skip(..)) => {
-                Some((1, "skip jobs without repeating finished ones"))
-            }
+            Self::Admin {
+                change: Admin::Skip { .. },
+                ..
+            } => Some((1, "skip jobs without repeating finished ones")),
             Self::Write(write) => (!write.timers.is_empty()).then_some((1, "send later")),
-            Self::Jobs(_, JobsRequest::IsPending(_)) => Some((1, "send later")),
-            Self::Jobs(
-                _,
-                JobsRequest::List(..)
-                | JobsRequest::Retry(_)
-                | JobsRequest::Discard(_)
-                | JobsRequest::Pause(..)
-                | JobsRequest::Rename(..),
-            ) => Some((
+            Self::Jobs {
+                request: JobsRequest::IsPending { .. },
+                ..
+            } => Some((1, "send later")),
+            Self::Jobs {
+                request:
+                    JobsRequest::List { .. }
+                    | JobsRequest::Retry(_)
+                    | JobsRequest::Discard(_)
+                    | JobsRequest::Pause { .. }
+                    | JobsRequest::Rename { .. },
+                ..
+            } => Some((
                 1,
                 "list jobs, change single ones, or pause or rename a group",
             )),
-            Self::Keys(
-                _,
-                KeysRequest::Scan(..) | KeysRequest::Count(_) | KeysRequest::Read(..),
-            ) => Some((1, "scan or count keys, or read the records of one")),
-            Self::EndOffsets(_) => Some((1, "return end offsets")),
+            Self::Keys {
+                request: KeysRequest::Scan { .. } | KeysRequest::Count(_) | KeysRequest::Read { .. },
+                ..
+            } => Some((1, "scan or count keys, or read the records of one")),
+            Self::EndOffsets { .. } => Some((1, "return end offsets")),
             Self::Salvage => Some((1, "salvage for another process")),
-            Self::Holds(..) => Some((1, "take back the records whose answers were lost")),
+            Self::Holds { .. } => Some((1, "take back the records whose answers were lost")),
             // `Negotiate` is sent before the owner's revision is known.
-            Self::Negotiate(_)
-            | Self::Declare(..)
-            | Self::Get(..)
+            Self::Negotiate { .. }
+            | Self::Declare { .. }
+            | Self::Get { .. }
             | Self::Join(_)
-            | Self::Fetch(..)
-            | Self::Take(..)
-            | Self::Answer(..)
+            | Self::Fetch { .. }
+            | Self::Take { .. }
+            | Self::Answer { .. }
             | Self::Leave(_)
             | Self::Status
             | Self::Metrics
-            | Self::DeleteTopic(_)
-            | Self::DeleteGroup(..)
-            | Self::Requeue(..)
-            | Self::SetLimit(_)
-            | Self::Admin(
-                _,
-                Admin::Append(..)
-                | Admin::Create(_)
-                | Admin::Configure(_)
-                | Admin::Reset(..)
-                | Admin::DeleteRecords(_),
-            ) => None,
+            | Self::DeleteTopic { .. }
+            | Self::DeleteGroup { .. }
+            | Self::Requeue { .. }
+            | Self::SetLimit { .. }
+            | Self::Admin {
+                change:
+                    Admin::Append { .. }
+                    | Admin::Create { .. }
+                    | Admin::Configure { .. }
+                    | Admin::Reset { .. }
+                    | Admin::DeleteRecords { .. },
+                ..
+            } => None,
         }
     }
 
@@ -310,10 +420,10 @@ impl Request {
     pub(super) fn is_for_subscription(&self) -> bool {
         match self {
             Self::Join(_)
-            | Self::Fetch(..)
-            | Self::Take(..)
-            | Self::Answer(..)
-            | Self::Holds(..) => true,
+            | Self::Fetch { .. }
+            | Self::Take { .. }
+            | Self::Answer { .. }
+            | Self::Holds { .. } => true,
             Self::Write(write) => !write.acks.is_empty(),
             _ => false,
         }
@@ -338,48 +448,57 @@ impl Request {
                     && write.timers.iter().all(only_checks)
             }
             // Only its id selects a schedule, which each retry would send again.
-            Self::Jobs(_, JobsRequest::Retry(filter)) => {
-                filter.id.is_none() || filter.group_in_use().is_some()
+            Self::Jobs {
+                request: JobsRequest::Retry(filter),
+                ..
+            } => filter.id.is_none() || filter.group_in_use().is_some(),
+            Self::DeleteTopic { .. }
+            | Self::DeleteGroup { .. }
+            | Self::Requeue { .. }
+            | Self::Admin {
+                change:
+                    Admin::Append { .. }
+                    | Admin::Create { .. }
+                    | Admin::Configure { .. }
+                    | Admin::Reset { .. }
+                    | Admin::DeleteRecords { .. },
+                ..
             }
-            Self::DeleteTopic(_)
-            | Self::DeleteGroup(..)
-            | Self::Requeue(..)
-            | Self::Admin(
-                _,
-                Admin::Append(..)
-                | Admin::Create(_)
-                | Admin::Configure(_)
-                | Admin::Reset(..)
-                | Admin::DeleteRecords(_),
-            )
-            | Self::Jobs(_, JobsRequest::Rename(..)) => false,
-            Self::Declare(..)
-            | Self::Get(..)
+            | Self::Jobs {
+                request: JobsRequest::Rename { .. },
+                ..
+            } => false,
+            Self::Declare { .. }
+            | Self::Get { .. }
             | Self::Join(_)
-            | Self::Fetch(..)
-            | Self::Take(..)
-            | Self::Answer(..)
+            | Self::Fetch { .. }
+            | Self::Take { .. }
+            | Self::Answer { .. }
             | Self::Leave(_)
             | Self::Status
             | Self::Metrics
-            | Self::SetLimit(_)
-            | Self::Admin(_, Admin::Skip(..))
-            | Self::Negotiate(_)
+            | Self::SetLimit { .. }
+            | Self::Admin {
+                change: Admin::Skip { .. },
+                ..
+            }
+            | Self::Negotiate { .. }
             | Self::Sync(_)
             | Self::Salvage
-            | Self::Holds(..)
-            | Self::Jobs(
-                _,
-                JobsRequest::IsPending(_)
-                | JobsRequest::List(..)
-                | JobsRequest::Discard(_)
-                | JobsRequest::Pause(..),
-            )
-            | Self::Keys(
-                _,
-                KeysRequest::Scan(..) | KeysRequest::Count(_) | KeysRequest::Read(..),
-            )
-            | Self::EndOffsets(_) => true,
+            | Self::Holds { .. }
+            | Self::Jobs {
+                request:
+                    JobsRequest::IsPending { .. }
+                    | JobsRequest::List { .. }
+                    | JobsRequest::Discard(_)
+                    | JobsRequest::Pause { .. },
+                ..
+            }
+            | Self::Keys {
+                request: KeysRequest::Scan { .. } | KeysRequest::Count(_) | KeysRequest::Read { .. },
+                ..
+            }
+            | Self::EndOffsets { .. } => true,
         }
     }
 
@@ -387,27 +506,30 @@ impl Request {
     pub(super) fn is_quick(&self) -> bool {
         matches!(
             self,
-            Self::Get(..) | Self::Fetch(..) | Self::Take(..) | Self::Answer(..)
+            Self::Get { .. } | Self::Fetch { .. } | Self::Take { .. } | Self::Answer { .. }
         )
     }
 
     pub(super) fn only_reads(&self) -> bool {
         match self {
-            Self::Declare(_, _, options) => {
+            Self::Declare { options, .. } => {
                 *options
                     == TopicOptions {
                         partitions: options.partitions,
                         ..TopicOptions::default()
                     }
             }
-            Self::Join(reader) | Self::Fetch(reader, _) => reader.group.is_none(),
-            Self::Get(..)
-            | Self::Keys(..)
-            | Self::EndOffsets(_)
+            Self::Join(reader) | Self::Fetch { reader, .. } => reader.group.is_none(),
+            Self::Get { .. }
+            | Self::Keys { .. }
+            | Self::EndOffsets { .. }
             | Self::Status
             | Self::Metrics
-            | Self::Negotiate(_)
-            | Self::Jobs(_, JobsRequest::IsPending(_) | JobsRequest::List(..)) => true,
+            | Self::Negotiate { .. }
+            | Self::Jobs {
+                request: JobsRequest::IsPending { .. } | JobsRequest::List { .. },
+                ..
+            } => true,
             _ => false,
         }
     }

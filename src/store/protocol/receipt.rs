@@ -23,10 +23,10 @@ pub(in crate::store) const ERASED: [u8; HEADER_BYTES + CHECKSUM_BYTES] = [0xff; 
 pub(in crate::store) enum Intent {
     /// A write, with an entry for each of its sends.
     Write(Vec<Sent>),
-    /// The deletion of a topic with this log id, or of its records below an offset.
-    DeleteTopic(u64, Option<Offset>),
-    /// The requeue of the dead letters below an offset, and their number.
-    Requeue(Offset, u64),
+    /// The deletion of a topic, or only of its records `below` an offset.
+    DeleteTopic { log_id: u64, below: Option<Offset> },
+    /// The requeue of the dead letters `below` an offset. The reply has the `count`.
+    Requeue { below: Offset, count: u64 },
     /// Any other change.
     Change,
 }
@@ -60,7 +60,10 @@ pub(in crate::store) fn bytes_for(request: &Request) -> u64 {
             let sends = sends.map(|(_, records)| 1 + records.len().min(PARTITIONS_MAX));
             sends.sum::<usize>() + 2 * usize::from(!write.timers.is_empty())
         }
-        Request::Admin(_, Admin::Append(..)) => 2,
+        Request::Admin {
+            change: Admin::Append { .. },
+            ..
+        } => 2,
         _ => 0,
     };
     (PART_BYTES_MAX * (1 + parts)) as u64

@@ -131,7 +131,11 @@ fn declare(kind: TopicKind, max_age_ms: Setting) -> Request {
         groups: vec!["mail".into()],
         config: vec![("compression.type".into(), "zstd".into())],
     };
-    Request::Declare("jobs".into(), Some(kind), options)
+    Request::Declare {
+        topic: "jobs".into(),
+        kind: Some(kind),
+        options,
+    }
 }
 
 fn write() -> Write {
@@ -195,8 +199,15 @@ fn the_first_frames_keep_their_bytes() {
 fn requests_keep_their_bytes() {
     let topic = || String::from("jobs");
     let group = || String::from("mail");
-    let answer = |nack| Request::Answer(reader(Start::Earliest), TOKEN, nack);
-    let admin = |change| Request::Admin(topic(), change);
+    let answer = |nack| Request::Answer {
+        reader: reader(Start::Earliest),
+        token: TOKEN,
+        nack,
+    };
+    let admin = |change| Request::Admin {
+        topic: topic(),
+        change,
+    };
     let take = Take {
         serial: 56,
         confirmed: 57,
@@ -211,15 +222,33 @@ fn requests_keep_their_bytes() {
         ("history", declare(TopicKind::History, Setting::Limit(63))),
         ("table", declare(TopicKind::Table, Setting::Keep)),
         ("write", Request::Write(write())),
-        ("get", Request::Get(topic(), b"ada".into())),
+        (
+            "get",
+            Request::Get {
+                topic: topic(),
+                key: b"ada".into(),
+            },
+        ),
         ("join", Request::Join(reader(Start::Latest))),
         ("join-at", Request::Join(reader(Start::Offset(Offset(64))))),
         (
             "join-since",
             Request::Join(reader(Start::Time(TimestampMs(65)))),
         ),
-        ("fetch", Request::Fetch(reader(Start::Earliest), progress())),
-        ("take", Request::Take(reader(Start::Earliest), take)),
+        (
+            "fetch",
+            Request::Fetch {
+                reader: reader(Start::Earliest),
+                progress: progress(),
+            },
+        ),
+        (
+            "take",
+            Request::Take {
+                reader: reader(Start::Earliest),
+                take,
+            },
+        ),
         ("ack", answer(None)),
         ("retry", answer(Some(Nack::Retry("busy".into())))),
         ("reject", answer(Some(Nack::Reject("invalid".into())))),
@@ -227,18 +256,50 @@ fn requests_keep_their_bytes() {
         ("leave", Request::Leave(reader(Start::Earliest))),
         ("status", Request::Status),
         ("metrics", Request::Metrics),
-        ("delete-topic", Request::DeleteTopic(topic())),
-        ("delete-group", Request::DeleteGroup(topic(), group())),
-        ("requeue", Request::Requeue(topic(), group())),
-        ("set-limit", Request::SetLimit(Some(8 << 20))),
-        ("append", admin(Admin::Append(66, b"batch".into(), true))),
-        ("configure", admin(Admin::Configure(keys))),
-        ("reset", admin(Admin::Reset(group(), offsets))),
+        ("delete-topic", Request::DeleteTopic { topic: topic() }),
+        (
+            "delete-group",
+            Request::DeleteGroup {
+                topic: topic(),
+                group: group(),
+            },
+        ),
+        (
+            "requeue",
+            Request::Requeue {
+                topic: topic(),
+                group: group(),
+            },
+        ),
+        (
+            "set-limit",
+            Request::SetLimit {
+                max_bytes: Some(8 << 20),
+            },
+        ),
+        (
+            "append",
+            admin(Admin::Append {
+                partition: 66,
+                batch: b"batch".into(),
+                only_deletes: true,
+            }),
+        ),
+        ("configure", admin(Admin::Configure { keys })),
+        (
+            "reset",
+            admin(Admin::Reset {
+                group: group(),
+                offsets,
+            }),
+        ),
         (
             "delete-records",
-            admin(Admin::DeleteRecords(vec![POSITION])),
+            admin(Admin::DeleteRecords {
+                below: vec![POSITION],
+            }),
         ),
-        ("create", admin(Admin::Create(67))),
+        ("create", admin(Admin::Create { partition: 67 })),
     ];
     let plain = |request| OwnedCall {
         request,
@@ -262,10 +323,19 @@ fn responses_keep_their_bytes() {
         ("reset", reply(Reply::Reset)),
         ("stored", reply(Reply::Stored(vec![POSITION]))),
         ("found", reply(Reply::Found(Some(delivery())))),
-        ("joined", reply(Reply::Joined(70, progress()))),
+        (
+            "joined",
+            reply(Reply::Joined {
+                instance: 70,
+                progress: progress(),
+            }),
+        ),
         (
             "records",
-            reply(Reply::Records(vec![delivery()], progress())),
+            reply(Reply::Records {
+                records: vec![delivery()],
+                progress: progress(),
+            }),
         ),
         ("status", reply(Reply::Status(status()))),
         ("text", reply(Reply::Text("metrics".into()))),
@@ -299,16 +369,25 @@ fn the_additions_of_revision_1_keep_their_bytes() {
         last: Offset(90),
     };
     let requests = [
-        ("negotiate", Request::Negotiate(1)),
+        ("negotiate", Request::Negotiate { revision: 1 }),
         ("sync", Request::Sync(vec![sends])),
         ("salvage", Request::Salvage),
         (
             "holds",
-            Request::Holds(reader(Start::Earliest), vec![(78, Offset(79))]),
+            Request::Holds {
+                reader: reader(Start::Earliest),
+                held: vec![(78, Offset(79))],
+            },
         ),
         (
             "skip",
-            Request::Admin("jobs".into(), Admin::Skip("mail".into(), vec![POSITION])),
+            Request::Admin {
+                topic: "jobs".into(),
+                change: Admin::Skip {
+                    group: "mail".into(),
+                    below: vec![POSITION],
+                },
+            },
         ),
     ];
     check("revision-1/request", requests.into());
@@ -332,18 +411,47 @@ fn the_additions_of_revision_1_keep_their_bytes() {
     };
     check("revision-1/call", vec![("write", call)]);
     let replies = [
-        ("found", Reply::FoundIn(Some(delivery()), view.clone())),
+        (
+            "found",
+            Reply::FoundIn {
+                found: Some(delivery()),
+                view: view.clone(),
+            },
+        ),
         (
             "records",
-            Reply::RecordsIn(vec![delivery()], progress(), view, Some(91)),
+            Reply::RecordsIn {
+                records: vec![delivery()],
+                progress: progress(),
+                view,
+                max_age_ms: Some(91),
+            },
         ),
         ("no-receipt", Reply::NoReceipt),
-        ("deferred", Reply::Deferred(vec![POSITION], stretch)),
+        (
+            "deferred",
+            Reply::Deferred {
+                positions: vec![POSITION],
+                stretch,
+            },
+        ),
     ];
     check("revision-1/reply", replies.into());
     let intents = [
-        ("delete-topic", Intent::DeleteTopic(84, Some(Offset(85)))),
-        ("requeue", Intent::Requeue(Offset(86), 87)),
+        (
+            "delete-topic",
+            Intent::DeleteTopic {
+                log_id: 84,
+                below: Some(Offset(85)),
+            },
+        ),
+        (
+            "requeue",
+            Intent::Requeue {
+                below: Offset(86),
+                count: 87,
+            },
+        ),
         ("change", Intent::Change),
     ];
     check("revision-1/intent", intents.into());
@@ -376,27 +484,42 @@ fn the_frames_about_jobs_keep_their_bytes() {
         key: Some(b"key".into()),
         id: Some("0:1".into()),
     };
-    let jobs = |request| Request::Jobs("jobs".into(), request);
+    let jobs = |request| Request::Jobs {
+        topic: "jobs".into(),
+        request,
+    };
     let requests = [
         ("later", Request::Write(write)),
-        ("is-pending", jobs(JobsRequest::IsPending("id".into()))),
+        (
+            "is-pending",
+            jobs(JobsRequest::IsPending { id: "id".into() }),
+        ),
         (
             "list",
-            jobs(JobsRequest::List(
-                filter(JobState::Scheduled),
-                Some("s1.2".into()),
-                96,
-            )),
+            jobs(JobsRequest::List {
+                filter: filter(JobState::Scheduled),
+                after: Some("s1.2".into()),
+                max: 96,
+            }),
         ),
         ("retry", jobs(JobsRequest::Retry(filter(JobState::Delayed)))),
         (
             "discard",
             jobs(JobsRequest::Discard(filter(JobState::Dead))),
         ),
-        ("pause", jobs(JobsRequest::Pause("mail".into(), true))),
+        (
+            "pause",
+            jobs(JobsRequest::Pause {
+                group: "mail".into(),
+                is_paused: true,
+            }),
+        ),
         (
             "rename",
-            jobs(JobsRequest::Rename("mail".into(), "post".into())),
+            jobs(JobsRequest::Rename {
+                group: "mail".into(),
+                new_name: "post".into(),
+            }),
         ),
     ];
     check("revision-1/jobs/request", requests.into());
@@ -427,15 +550,28 @@ fn the_frames_about_keys_keep_their_bytes() {
         records: 1,
         bytes: 2,
     };
-    let keys = |request| Request::Keys("t".into(), request);
+    let keys = |request| Request::Keys {
+        topic: "t".into(),
+        request,
+    };
     let requests = vec![
-        ("scan", keys(KeysRequest::Scan(range.clone(), size))),
+        (
+            "scan",
+            keys(KeysRequest::Scan {
+                range: range.clone(),
+                size,
+            }),
+        ),
         ("count", keys(KeysRequest::Count(range))),
         (
             "read",
-            keys(KeysRequest::Read(b"k".into(), Offset(3), size)),
+            keys(KeysRequest::Read {
+                key: b"k".into(),
+                start: Offset(3),
+                size,
+            }),
         ),
-        ("ends", Request::EndOffsets("t".into())),
+        ("ends", Request::EndOffsets { topic: "t".into() }),
     ];
     check("revision-1/keys/request", requests);
     let page = || Page {
@@ -448,7 +584,14 @@ fn the_frames_about_keys_keep_their_bytes() {
     };
     let replies = vec![
         ("page", Reply::Page(page())),
-        ("page-in", Reply::PageIn(page(), Some(Offset(4)), view)),
+        (
+            "page-in",
+            Reply::PageIn {
+                page: page(),
+                latest: Some(Offset(4)),
+                view,
+            },
+        ),
         ("positions", Reply::Positions(vec![POSITION])),
     ];
     check("revision-1/keys/reply", replies);
@@ -497,6 +640,17 @@ fn the_largest_receipt_fits_its_place() {
     };
     let bytes = receipt::write(1 << 63, &Intent::Write(vec![sent]));
     assert!(bytes.len() as u64 <= receipt::bytes_for(&Request::Write(write())));
-    let bytes = receipt::write(1 << 63, &Intent::DeleteTopic(1 << 63, Some(Offset::MAX)));
-    assert!(bytes.len() as u64 <= receipt::bytes_for(&Request::DeleteTopic("jobs".into())));
+    let bytes = receipt::write(
+        1 << 63,
+        &Intent::DeleteTopic {
+            log_id: 1 << 63,
+            below: Some(Offset::MAX),
+        },
+    );
+    assert!(
+        bytes.len() as u64
+            <= receipt::bytes_for(&Request::DeleteTopic {
+                topic: "jobs".into()
+            })
+    );
 }

@@ -301,14 +301,18 @@ macro_rules! structs {
     )*};
 }
 
+/// The fields of a variant are encoded in the order in which they are listed here, whether they have names or not.
 macro_rules! enums {
-    ($($name:ident $(<$of:ident>)? { $($tag:literal $variant:ident $(($($field:ident),*))?),* $(,)? })*) => {$(
+    ($($name:ident $(<$of:ident>)? {
+        $($tag:literal $variant:ident $(($($field:ident),*))? $({ $($named:ident),* })?),* $(,)?
+    })*) => {$(
         impl$(<$of: Wire>)? Wire for $name$(<$of>)? {
             fn put(&self, out: &mut Vec<u8>) {
                 match self {
-                    $(Self::$variant $(($($field),*))? => {
+                    $(Self::$variant $(($($field),*))? $({ $($named),* })? => {
                         write_varlong(out, $tag);
                         $($($field.put(out);)*)?
+                        $($($named.put(out);)*)?
                     })*
                 }
             }
@@ -317,7 +321,8 @@ macro_rules! enums {
                 match i64::get(input)? {
                     $($tag => {
                         $($(let $field = Wire::get(input)?;)*)?
-                        Some(Self::$variant $(($($field),*))?)
+                        $($(let $named = Wire::get(input)?;)*)?
+                        Some(Self::$variant $(($($field),*))? $({ $($named),* })?)
                     })*
                     _ => None,
                 }
@@ -382,23 +387,81 @@ enums! {
     Setting { 0 Keep, 1 Unlimited, 2 Limit(a) }
     Start { 0 Earliest, 1 Latest, 2 Offset(a), 3 Time(a) }
     Nack { 0 Retry(a), 1 Reject(a), 2 Postpone(a) }
-    Admin { 0 Append(a, b, c), 1 Configure(a), 2 Reset(a, b), 3 DeleteRecords(a), 4 Create(a), 5 Skip(a, b) }
+    Admin {
+        0 Append { partition, batch, only_deletes },
+        1 Configure { keys },
+        2 Reset { group, offsets },
+        3 DeleteRecords { below },
+        4 Create { partition },
+        5 Skip { group, below },
+    }
     Request {
-        0 Declare(a, b, c), 1 Write(a), 2 Get(a, b), 3 Join(a), 4 Fetch(a, b), 5 Take(a, b), 6 Answer(a, b, c), 7 Leave(a),
-        8 Status, 9 Metrics, 10 DeleteTopic(a), 11 DeleteGroup(a, b), 12 Requeue(a, b), 13 SetLimit(a), 14 Admin(a, b),
-        15 Negotiate(a), 16 Sync(a), 17 Salvage, 18 Holds(a, b), 19 Jobs(a, b), 20 Keys(a, b), 21 EndOffsets(a),
+        0 Declare { topic, kind, options },
+        1 Write(a),
+        2 Get { topic, key },
+        3 Join(a),
+        4 Fetch { reader, progress },
+        5 Take { reader, take },
+        6 Answer { reader, token, nack },
+        7 Leave(a),
+        8 Status,
+        9 Metrics,
+        10 DeleteTopic { topic },
+        11 DeleteGroup { topic, group },
+        12 Requeue { topic, group },
+        13 SetLimit { max_bytes },
+        14 Admin { topic, change },
+        15 Negotiate { revision },
+        16 Sync(a),
+        17 Salvage,
+        18 Holds { reader, held },
+        19 Jobs { topic, request },
+        20 Keys { topic, request },
+        21 EndOffsets { topic },
     }
     Reply {
-        0 Done, 1 Empty, 2 Full(a), 3 Reset, 4 Stored(a), 5 Found(a), 6 Joined(a, b), 7 Records(a, b), 8 Status(a), 9 Text(a),
-        10 Count(a), 11 FoundIn(a, b), 12 RecordsIn(a, b, c, d), 13 NoReceipt, 14 Deferred(a, b), 15 Jobs(a), 16 Page(a),
-        17 PageIn(a, b, c), 18 Positions(a),
+        0 Done,
+        1 Empty,
+        2 Full(a),
+        3 Reset,
+        4 Stored(a),
+        5 Found(a),
+        6 Joined { instance, progress },
+        7 Records { records, progress },
+        8 Status(a),
+        9 Text(a),
+        10 Count(a),
+        11 FoundIn { found, view },
+        12 RecordsIn { records, progress, view, max_age_ms },
+        13 NoReceipt,
+        14 Deferred { positions, stretch },
+        15 Jobs(a),
+        16 Page(a),
+        17 PageIn { page, latest, view },
+        18 Positions(a),
     }
     When { 0 At(a), 1 After(a), 2 Every(a), 3 Cron(a, b) }
     TimerAction { 0 Keep, 1 Cancel, 2 Set(a, b) }
     JobState { 1 Scheduled, 2 Waiting, 3 Running, 4 Delayed, 5 Dead }
-    JobsRequest { 0 IsPending(a), 1 List(a, b, c), 2 Retry(a), 3 Discard(a), 4 Pause(a, b), 5 Rename(a, b) }
-    KeysRequest { 0 Scan(a, b), 1 Count(a), 2 Read(a, b, c) }
+    JobsRequest {
+        0 IsPending { id },
+        1 List { filter, after, max },
+        2 Retry(a),
+        3 Discard(a),
+        4 Pause { group, is_paused },
+        5 Rename { group, new_name },
+    }
+    KeysRequest {
+        0 Scan { range, size },
+        1 Count(a),
+        2 Read { key, start, size },
+    }
     WrittenBy { 0 Creator, 1 Writer(a), 2 Unknown }
-    Intent { 0 Write(a), 1 DeleteTopic(a, b), 2 Requeue(a, b), 3 Change }
+    Intent {
+        0 Write(a),
+        1 DeleteTopic { log_id, below },
+        2 Requeue { below, count },
+        3 Change,
+    }
     Response { 0 Reply(a, b), 1 Wake(a), 2 Goodbye }
 }

@@ -40,8 +40,8 @@ pub(super) fn execute(
         })
     };
     Ok(match request {
-        JobsRequest::IsPending(id) => Reply::Count(timers::is_pending(parts, name, id)?.into()),
-        JobsRequest::List(filter, after, max) => {
+        JobsRequest::IsPending { id } => Reply::Count(timers::is_pending(parts, name, id)?.into()),
+        JobsRequest::List { filter, after, max } => {
             let max = (*max as usize).max(1);
             Reply::Jobs(match group_of(filter)? {
                 Some(group) => list(scope(group)?, filter, after.as_deref(), max)?,
@@ -56,11 +56,14 @@ pub(super) fn execute(
             Some(group) => change::discard(scope(group)?, filter)?,
             None => timers::discard(parts, name, filter)?,
         }),
-        JobsRequest::Pause(group, is_paused) => {
+        JobsRequest::Pause { group, is_paused } => {
             pause(scope(group)?, *is_paused)?;
             Reply::Done
         }
-        JobsRequest::Rename(group, new) => {
+        JobsRequest::Rename {
+            group,
+            new_name: new,
+        } => {
             rename::rename(scope(group)?, new, recorder)?;
             Reply::Done
         }

@@ -198,7 +198,7 @@ impl Plan<'_> {
             return Ok(Reply::Stored(positions));
         };
         match views::after_append(topic, chunk.lane) {
-            Ok(stretch) => Ok(Reply::Deferred(positions, stretch)),
+            Ok(stretch) => Ok(Reply::Deferred { positions, stretch }),
             Err(_) if topic.logs[chunk.lane].is_deleted() => Ok(Reply::Stored(positions)),
             Err(e) => Err(outcome_unknown(e)),
         }

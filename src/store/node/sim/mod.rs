@@ -233,9 +233,15 @@ impl SimProcess {
         };
         let requests = [
             Request::Write(write),
-            Request::Requeue("q".into(), "w".into()),
-            Request::DeleteGroup("q".into(), "w".into()),
-            Request::DeleteTopic("q".into()),
+            Request::Requeue {
+                topic: "q".into(),
+                group: "w".into(),
+            },
+            Request::DeleteGroup {
+                topic: "q".into(),
+                group: "w".into(),
+            },
+            Request::DeleteTopic { topic: "q".into() },
         ];
         for request in &requests {
             let call = Call {
@@ -261,10 +267,10 @@ impl SimProcess {
             return false;
         };
         // A fuzzer cannot guess the random ids.
-        if let Request::Fetch(reader, _)
-        | Request::Take(reader, _)
-        | Request::Answer(reader, ..)
-        | Request::Holds(reader, _)
+        if let Request::Fetch { reader, .. }
+        | Request::Take { reader, .. }
+        | Request::Answer { reader, .. }
+        | Request::Holds { reader, .. }
         | Request::Leave(reader) = &mut call.request
             && let Some(member) = self.store.node().members().get(reader.id.number as usize)
         {

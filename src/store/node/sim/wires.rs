@@ -235,7 +235,7 @@ impl Remote {
     fn execute(&self, call: &OwnedCall) -> Outcome {
         let is_addition = !call.as_call().is_plain()
             || call.request.addition().is_some()
-            || matches!(call.request, Request::Negotiate(_));
+            || matches!(call.request, Request::Negotiate { .. });
         let reply = if self.owner.is_old && is_addition {
             Some(Err(Error::invalid_argument(
                 "the store's owner refuses a malformed or unknown request",
@@ -263,7 +263,7 @@ impl Link for Remote {
             .life
             .mishap
             .lock()
-            .take_if(|_| !matches!(call.request, Request::Negotiate(_)));
+            .take_if(|_| !matches!(call.request, Request::Negotiate { .. }));
         let outcome = match mishap {
             None => self.execute(&call),
             Some(SimMishap::BreakAfterStart) => {
