@@ -113,10 +113,11 @@ pub mod format;
 pub mod inspect;
 #[doc(hidden)]
 pub mod io;
-mod job;
 mod keys;
 #[doc(hidden)]
 pub mod log;
+mod log_table;
+mod long_call;
 #[doc(hidden)]
 pub mod manager;
 #[doc(hidden)]
@@ -128,7 +129,6 @@ pub mod service;
 #[doc(hidden)]
 pub mod state;
 pub mod store;
-mod table;
 #[doc(hidden)]
 pub mod types;
 pub mod unstable;
@@ -150,13 +150,14 @@ pub use {
         uuid::Uuid,
     },
     io::{Clock, Deadline, FileSystem, ManualClock, RealFs, SystemClock},
-    job::{Job, JobProgress},
     log::{
         AppendOptions, AppendResult, Condition, ControlRecords, Cursor, CursorOptions, Event,
         EventKind, Finding, FindingKind, FirstBatch, HighWatermark, Isolation, LeaderEpochRule,
         Log, LogInfo, Origin, ProducerStamp, ReadCut, ReadOptions, ReadResult, RecordSlice,
         TimeTarget, TxnMarker, View, WaitKind, WriteDurability,
     },
+    log_table::{Table, TableCursor, TableRecord},
+    long_call::{Job, JobProgress},
     manager::{
         Access, CleanOptions, CleanedLog, CreateOptions, Erased, GroupOffset, HighWatermarks,
         Manager, ManagerOptions, MissingDir, OffsetReset, OpenProgress, Pass, Retained, Roll, Task,
@@ -168,7 +169,6 @@ pub use {
         Waiter, metrics, next_records_waiting, read_waiting, view_waiting, wait,
     },
     store::Store,
-    table::{Table, TableCursor, TableRecord},
     types::{LeaderEpoch, Offset, ProducerId, TimestampMs, TopicPartition},
 };
 

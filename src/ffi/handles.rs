@@ -23,12 +23,12 @@ use super::write::OpenWriteBatch;
 use crate::config::ConfigSet;
 use crate::error::{Error, ErrorKind, Result};
 use crate::io::fork::{PerProcess, forks};
-use crate::job::Job;
 use crate::log::{Cursor, Log, View};
+use crate::log_table::Table;
+use crate::long_call::Job;
 use crate::manager::{Manager, WriteBatch};
 use crate::service::{Appender, Ending, EventStream, Waiter};
 use crate::store::{Store, Subscription, Transaction};
-use crate::table::Table;
 
 /// Slots of one block; blocks are made as they are needed and stay.
 const BLOCK_SLOTS: usize = 1024;

@@ -13,7 +13,7 @@ use super::types::{klog_error, klog_job, klog_job_progress, klog_status};
 use crate::backup::BackupOptions;
 use crate::error::Result;
 use crate::io::{Deadline, RealFs};
-use crate::job::Job;
+use crate::long_call::Job;
 
 /// Starts a job that checks every file of a log directory, as `klog verify` does. It writes nothing and takes no lock,
 /// so the directory may be open. klog_job_wait returns KLOG_ERR_CORRUPT_MESSAGE if any file is corrupt.

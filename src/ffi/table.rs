@@ -20,8 +20,8 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::format::builder::BatchBuilder;
 use crate::format::packed::{HEAD_BYTES, PackedReader, PackedWriter};
 use crate::format::record::Record;
+use crate::log_table::{TableCursor, TableRecord};
 use crate::service::TableOptions;
-use crate::table::{TableCursor, TableRecord};
 use crate::types::{Offset, TimestampMs, TopicPartition, to_usize};
 
 pub(crate) struct OpenTableCursor {

@@ -11,7 +11,7 @@ use super::write::RunWriter;
 use super::{Fault, Outcome, has_all_records, proof};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::key_index::{Footer, Locator, Proof, offset_of};
-use crate::table::SpareCursors;
+use crate::log_table::SpareCursors;
 use crate::types::Offset;
 
 /// The memory in which entries are sorted.

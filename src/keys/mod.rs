@@ -25,7 +25,7 @@ use crate::config::TopicKind;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::key_index::{RunId, key_of};
 use crate::log::Log;
-use crate::table::{KeyLookup, KeyState, LatestRecord, SpareCursors};
+use crate::log_table::{KeyLookup, KeyState, LatestRecord, SpareCursors};
 use crate::types::Offset;
 
 pub(crate) use fetch::Found;

@@ -17,7 +17,7 @@ use super::{Fault, Outcome};
 use crate::error::Result;
 use crate::format::key_index::RunId;
 use crate::log::Version;
-use crate::table::SpareCursors;
+use crate::log_table::SpareCursors;
 
 /// A lookup builds runs itself at so many times the backlog at which the upkeep does.
 const LAG_MAX: u64 = 4;

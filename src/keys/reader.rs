@@ -7,7 +7,7 @@ use crate::error::Result;
 use crate::format::batch::BatchHeader;
 use crate::format::record::Record;
 use crate::log::Log;
-use crate::table::TableRecord;
+use crate::log_table::TableRecord;
 use crate::types::Offset;
 
 const PAGE_BYTES: usize = 1 << 20;

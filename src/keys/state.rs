@@ -10,7 +10,7 @@ use super::{Fault, has_all_records, proof};
 use crate::error::Result;
 use crate::format::key_index::{Locator, RunId};
 use crate::log::{Log, Version};
-use crate::table::SpareCursors;
+use crate::log_table::SpareCursors;
 use crate::types::Offset;
 
 /// In a backlog, an offset counts as so many bytes. That is about what its entry takes in the tail.

@@ -20,7 +20,7 @@ use crate::io::{Clock, wall_time};
 use crate::log::{
     Cursor, CursorOptions, EventListener, Finding, Log, Monitor, Urgency, WriteDurability,
 };
-use crate::table::Catalog;
+use crate::log_table::Catalog;
 use crate::types::{Offset, TimestampMs, TopicPartition};
 
 impl Manager {

@@ -14,7 +14,7 @@ use super::context::Context;
 use super::{FailedLog, Role};
 use crate::error::{Error, ErrorKind, Result};
 use crate::log::{Log, LogCounts};
-use crate::table::Catalog;
+use crate::log_table::Catalog;
 use crate::types::{Offset, TopicPartition};
 
 pub(super) type Logs = BTreeMap<TopicPartition, Arc<Log>>;

@@ -7,7 +7,7 @@ use super::write_queue::Queued;
 use crate::format::builder::BatchBuilder;
 use crate::format::group_notes::Note;
 use crate::log::{AppendResult, Log, Outcome, Witness, WriteItem};
-use crate::table::{KeyCondition, Table};
+use crate::log_table::{KeyCondition, Table};
 use crate::types::Offset;
 
 /// Appends, commits and conditions that [`crate::Manager::write`] applies together. Each is an *item*, numbered from 0 in the

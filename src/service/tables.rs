@@ -6,8 +6,8 @@ use super::CancelToken;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::names::check_topic;
 use crate::log::Log;
+use crate::log_table::{Source, Table};
 use crate::manager::Manager;
-use crate::table::{Source, Table};
 
 /// How a [`Table`] is built.
 #[derive(Clone, Copy, Debug, Default)]

@@ -17,11 +17,11 @@ use crate::format::names::{DirKind, classify_dir};
 use crate::io::changes;
 use crate::io::{Clock, Deadline, EntryKind, FileSystem, exists};
 use crate::log::{DirHealth, FileVersion, Log, LogPlace, OwnerDirs, Refreshed, Stored};
+use crate::log_table::Catalog;
 use crate::manager::Role;
 use crate::manager::context::Context;
 use crate::manager::dirs::{Checkpoints, Dirs, LogDir};
 use crate::manager::registry::contains;
-use crate::table::Catalog;
 use crate::types::{TimestampMs, TopicPartition};
 
 /// The version of a log directory, its expiry, and the version of the registry.

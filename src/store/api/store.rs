@@ -14,7 +14,7 @@ use crate::config::TopicKind;
 use crate::error::{ErrorKind, Result};
 use crate::format::group_notes::MemberId;
 use crate::io::{Deadline, RealFs, SystemClock, absolute};
-use crate::job::Job;
+use crate::long_call::Job;
 use crate::service::Patience;
 use crate::store::engine::Host;
 use crate::store::node::{Attempt, Node, Sockets};

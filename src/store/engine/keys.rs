@@ -9,9 +9,9 @@ use crate::error::Result;
 use crate::format::batch::BatchHeader;
 use crate::format::record::Record;
 use crate::keys::{Found, Page, PageSize, Visible};
+use crate::log_table::{Expected, KeyCondition};
 use crate::store::protocol::{Call, Condition, KeysRequest, Reply};
 use crate::store::{Delivery, Position};
-use crate::table::{Expected, KeyCondition};
 use crate::types::{Offset, TimestampMs};
 
 /// The most that one reply holds, beside its last record.
