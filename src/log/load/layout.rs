@@ -29,11 +29,13 @@ pub(crate) fn open_all(fs: &Arc<dyn FileSystem>, dir: &Arc<Path>) -> Result<Vec<
 /// empty segments inside the range of an earlier one, which a failed roll leaves and which can be deleted.
 pub(crate) fn check_layout(segments: &[Arc<Segment>]) -> Result<Vec<Offset>> {
     let mut shadowed = Vec::new();
-    // The segment that reaches furthest so far, and the offset after it.
-    let mut reach: Option<(&Arc<Segment>, Offset)> = None;
+    // The segment that reaches furthest so far, and the offset after it. In one `Option`, the compiler would compare that offset
+    // before it is set, which valgrind reports in users' programs.
+    let mut furthest: Option<&Arc<Segment>> = None;
+    let mut reach = Offset(i64::MIN);
     for (segment, limit) in with_limits(segments, Offset::MAX) {
         let base = segment.base_offset();
-        match reach {
+        match furthest.map(|earlier| (earlier, reach)) {
             Some((_, end)) if end == base => {}
             Some((_, end)) if end > base && segment.size_bytes() == 0 => shadowed.push(base),
             Some((earlier, end)) if end > base && valid_end(segment, limit)? < end.min(limit) => {
@@ -54,9 +56,10 @@ pub(crate) fn check_layout(segments: &[Arc<Segment>]) -> Result<Vec<Offset>> {
             if end > limit {
                 end = valid_end(segment, limit)?;
             }
-            reach = reach
-                .filter(|(_, known)| *known > end)
-                .or(Some((segment, end)));
+            if end >= reach {
+                furthest = Some(segment);
+                reach = end;
+            }
         }
     }
     Ok(shadowed)
