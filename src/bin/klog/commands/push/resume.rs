@@ -21,11 +21,11 @@ impl Pusher<'_> {
     /// Sets the position of each stream, or marks it as stuck. Prints nothing.
     pub(super) fn resume(&self, known: &Known<'_>, streams: &mut [Stream]) -> Outcome<()> {
         for stream in streams {
-            stream.stuck = self.resume_one(known, stream)?.err();
-            if stream.timers.is_some() {
+            stream.problems.stuck = self.resume_one(known, stream)?.err();
+            if stream.state.timers.is_some() {
                 // Sending the timers again harms no consumer, and a restore uses only the latest series.
-                stream.warnings.clear();
-                if stream.stuck.take().is_some() || stream.progress.last.is_none() {
+                stream.problems.warnings.clear();
+                if stream.problems.stuck.take().is_some() || stream.progress.last.is_none() {
                     stream.restart_timers(known.client.range(&stream.target)?.1)?;
                 }
             }
@@ -77,7 +77,7 @@ impl Pusher<'_> {
                 stream.progress.lineage = Some(Lineage::starting_at(floor)?);
             }
             return Ok(warning.and_then(|warning| {
-                stream.warnings.extend(warning);
+                stream.problems.warnings.extend(warning);
                 stream.begin(self.resume_at)
             }));
         };
@@ -91,7 +91,7 @@ impl Pusher<'_> {
         let accepted = &self.args.continue_after;
         let resumed = stream.resume(progress, end.map(|(_, end)| end), self.resume_at, accepted);
         if stored.is_none() {
-            stream.warnings.push(format!(
+            stream.problems.warnings.push(format!(
                 "{topic} has lost the progress of {name}; continuing at offset {}",
                 stream.progress.next
             ));
@@ -104,8 +104,10 @@ impl Pusher<'_> {
 
 /// Prints the warnings of the streams that can continue.
 pub(super) fn warn(streams: &[Stream], follows: bool) {
-    let streams = streams.iter().filter(|stream| stream.stuck.is_none());
-    for warning in streams.clone().flat_map(|stream| &stream.warnings) {
+    let streams = streams
+        .iter()
+        .filter(|stream| stream.problems.stuck.is_none());
+    for warning in streams.clone().flat_map(|stream| &stream.problems.warnings) {
         eprintln!("klog: warning: {warning}");
     }
     // Logs that were pushed before, or will be followed, and whose writer history does not cover their records.

@@ -67,7 +67,7 @@ impl Pusher<'_> {
             .collect();
         // The cluster may compact a table's values of the latest state away once it has later ones, so those wait for the others.
         let comes_last = |stream: &Stream| {
-            stream.map.is_some() && stream.log.config().kind() == Some(TopicKind::Table)
+            stream.state.map.is_some() && stream.log.config().kind() == Some(TopicKind::Table)
         };
         due.sort_by_key(|at| comes_last(&streams[*at]));
         let starts: Vec<Offset> = streams.iter().map(|stream| stream.progress.next).collect();
@@ -126,9 +126,10 @@ impl Pusher<'_> {
             self.pushed
                 .insert(name.clone(), (total, stream.progress.clone()));
             stream
+                .problems
                 .suspect
                 .take_if(|suspect| suspect.is_passed(stream.progress.next));
-            match &stream.suspect {
+            match &stream.problems.suspect {
                 Some(suspect) => self.suspects.insert(name.clone(), suspect.clone()),
                 None => self.suspects.remove(name),
             };
@@ -136,7 +137,7 @@ impl Pusher<'_> {
             if let Some(group) = self
                 .local_group
                 .as_ref()
-                .filter(|_| stream.timers.is_none())
+                .filter(|_| stream.state.timers.is_none())
             {
                 group.commit(&self.manager, stream);
             }

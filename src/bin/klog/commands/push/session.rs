@@ -54,7 +54,7 @@ impl Session {
         let of_streams = self
             .streams
             .iter()
-            .filter_map(|stream| stream.stuck.as_ref());
+            .filter_map(|stream| stream.problems.stuck.as_ref());
         self.stuck.values().chain(of_streams)
     }
 
@@ -66,7 +66,7 @@ impl Session {
 /// Moves the streams that cannot continue to `stuck`.
 fn set_aside(streams: &mut Vec<Stream>, stuck: &mut Stuck) {
     streams.retain_mut(|stream| {
-        let Some(error) = stream.stuck.take() else {
+        let Some(error) = stream.problems.stuck.take() else {
             return true;
         };
         stuck.insert(stream.log.partition().clone(), error);
@@ -76,8 +76,10 @@ fn set_aside(streams: &mut Vec<Stream>, stuck: &mut Stuck) {
 
 /// Whether any of the user's topics can continue.
 fn has_topic(streams: &[Stream]) -> bool {
-    let mut topics = streams.iter().filter(|stream| stream.timers.is_none());
-    topics.any(|stream| stream.stuck.is_none())
+    let mut topics = streams
+        .iter()
+        .filter(|stream| stream.state.timers.is_none());
+    topics.any(|stream| stream.problems.stuck.is_none())
 }
 
 /// The errors without the repetitions that the partitions of one topic cause.
@@ -235,7 +237,7 @@ impl Pusher<'_> {
             let config = &configs[&*stream.target.topic];
             targets::warn_of_retention(stream, config);
             targets::warn_of_kind(stream, config);
-            stream.suspect = self.suspects.get(stream.log.partition()).cloned();
+            stream.problems.suspect = self.suspects.get(stream.log.partition()).cloned();
         }
         if self.args.at_least_once {
             client.assign(&[(&self.progress_log, rdkafka::Offset::Offset(claim_offset))])?;
@@ -358,7 +360,7 @@ impl Pusher<'_> {
         for stream in session
             .streams
             .iter_mut()
-            .filter(|stream| stream.stuck.is_none())
+            .filter(|stream| stream.problems.stuck.is_none())
         {
             stream.check_idle()?;
             if follows {

@@ -59,7 +59,7 @@ impl Pusher<'_> {
         let of_streams = streams.iter().map(|stream| {
             (
                 stream.log.partition(),
-                stream.stuck.as_ref().map_or(Ok(stream), Err),
+                stream.problems.stuck.as_ref().map_or(Ok(stream), Err),
             )
         });
         for (name, state) in of_streams.chain(failed.iter().map(|(name, e)| (name, Err(e)))) {

@@ -39,7 +39,7 @@ pub(super) fn prepare(
             Ok(count) => count,
             Err(Fault::Fatal(error)) => {
                 for stream in streams {
-                    stream.stuck = Some(error.clone());
+                    stream.problems.stuck = Some(error.clone());
                 }
                 continue;
             }
@@ -53,7 +53,7 @@ pub(super) fn prepare(
                 "cannot push {}: topic {name} has too few partitions ({count}); run `kafka-topics.sh --alter --topic {name} --partitions {needed}`",
                 stream.log.partition()
             );
-            stream.stuck = Some(Error::new(ErrorKind::InvalidPartitions, text));
+            stream.problems.stuck = Some(Error::new(ErrorKind::InvalidPartitions, text));
         }
         let config = topics.config(&name)?;
         configs.insert(name, config);
@@ -165,7 +165,7 @@ pub(super) fn ids_of<'a>(
 pub(super) fn warn_of_kind(stream: &Stream, config: &TopicConfig) {
     let target = &*stream.target.topic;
     let difference = kinds::compare(&stream.log, target, |key| config.get(key));
-    if let Some(difference) = difference.filter(|_| stream.timers.is_none()) {
+    if let Some(difference) = difference.filter(|_| stream.state.timers.is_none()) {
         let purpose = if difference.loses_records {
             "To keep them all"
         } else {

@@ -90,9 +90,11 @@ impl States {
             let name = stream.log.partition();
             let stored = latest.as_ref().and_then(|state| state.logs.get(name));
             stream.begin_tracking(stored)?;
-            stream.bound = stream.progress.next;
+            stream.state.bound = stream.progress.next;
             let selection = latest.as_ref().map(|state| &state.selection);
-            if (stream.timers.as_ref()).is_some_and(|timers| Some(&timers.topics) != selection) {
+            if (stream.state.timers.as_ref())
+                .is_some_and(|timers| Some(&timers.topics) != selection)
+            {
                 stream.restart_timers(stream.progress.target_range().end)?;
             }
         }
@@ -208,13 +210,13 @@ impl States {
         // A backlog outdates snapshots for as long as it has gaps.
         let has_backlog = streams
             .iter()
-            .any(|stream| stream.is_outdated && stream.unsent() > 0);
+            .any(|stream| stream.state.is_outdated && stream.unsent() > 0);
         self.attempts = self.attempts.saturating_add((!has_backlog).into());
-        let is_whole = is_whole() && streams.iter().all(|stream| stream.stuck.is_none());
+        let is_whole = is_whole() && streams.iter().all(|stream| stream.problems.stuck.is_none());
         let Ok(Some(mut snapshot)) = snapshot else {
             if snapshot.is_err() || self.failing.get_or_insert(began).elapsed() >= PATIENCE {
                 for stream in streams {
-                    stream.bound = Offset::MAX;
+                    stream.state.bound = Offset::MAX;
                 }
             }
             return;
@@ -222,16 +224,16 @@ impl States {
         self.failing = None;
         let mut is_whole = snapshot.has_groups && is_whole;
         for stream in streams {
-            stream.is_outdated = false;
+            stream.state.is_outdated = false;
             let log = snapshot.logs.get_mut(stream.log.partition());
-            stream.bound = log.as_ref().map_or(Offset::ZERO, |log| log.offsets.end);
-            is_whole &= log.is_some() && stream.progress.next <= stream.bound;
+            stream.state.bound = log.as_ref().map_or(Offset::ZERO, |log| log.offsets.end);
+            is_whole &= log.is_some() && stream.progress.next <= stream.state.bound;
             if let Some(log) = log {
                 trim(log, pusher.args.local_group.as_deref());
-                let may_skip =
-                    pusher.args.continue_after.contains(&Loss::Deleted) && stream.timers.is_none();
-                stream.needs = Some(Needs::of(log, stream.log.cut_count(), may_skip));
-                if let Some(map) = &mut stream.map
+                let may_skip = pusher.args.continue_after.contains(&Loss::Deleted)
+                    && stream.state.timers.is_none();
+                stream.state.needs = Some(Needs::of(log, stream.log.cut_count(), may_skip));
+                if let Some(map) = &mut stream.state.map
                     && map.len() > named_offsets(log).count() + 4 * RUNS_KEPT
                 {
                     *map = map.reduced(named_offsets(log), RUNS_KEPT);
@@ -243,11 +245,12 @@ impl States {
 
     /// Ends the goal if the streams have reached it, or if it is outdated. Returns its state, unless the cluster has an equal one.
     pub(super) fn reach(&mut self, pusher: &Pusher<'_>, streams: &[Stream]) -> Option<State> {
-        let is_outdated = streams.iter().any(|stream| stream.is_outdated);
+        let is_outdated = streams.iter().any(|stream| stream.state.is_outdated);
         let is_reached = streams.iter().all(|stream| stream.unsent() == 0);
         let mut goal = self.goal.take_if(|_| is_outdated || is_reached)?;
-        let is_at_end =
-            |stream: &Stream| stream.stuck.is_none() && stream.progress.next == stream.bound;
+        let is_at_end = |stream: &Stream| {
+            stream.problems.stuck.is_none() && stream.progress.next == stream.state.bound
+        };
         if is_outdated || !goal.is_whole || !streams.iter().all(is_at_end) {
             return None;
         }
@@ -277,7 +280,7 @@ impl States {
 
     fn log_state(&mut self, stream: &Stream, snapshot: LogSnapshot) -> Option<LogState> {
         let lineage = stream.progress.lineage.as_ref()?;
-        let map = stream.map.as_ref()?;
+        let map = stream.state.map.as_ref()?;
         if named_offsets(&snapshot).any(|offset| map.get(offset).is_none()) {
             return None;
         }
@@ -361,7 +364,7 @@ fn map_pushed(
     snapshot: &LogSnapshot,
 ) -> Outcome<()> {
     let is_unknown = |stream: &Stream, offset: Offset| {
-        let map = stream.map.as_ref();
+        let map = stream.state.map.as_ref();
         offset < stream.progress.next && map.is_some_and(|map| map.get(offset).is_none())
     };
     let unknown = named_offsets(snapshot).filter(|offset| is_unknown(stream, *offset));
@@ -370,10 +373,15 @@ fn map_pushed(
         client.check_allowed(&stream.target.topic, &[Operation::Read])?;
     }
     for offset in unknown {
-        if let Some(map) = stream.map.as_ref().filter(|_| is_unknown(stream, offset)) {
+        if let Some(map) = stream
+            .state
+            .map
+            .as_ref()
+            .filter(|_| is_unknown(stream, offset))
+        {
             let found = locate(client, stream, config, map, offset)?;
-            stream.is_outdated |= found.has_gap;
-            if let Some(map) = &mut stream.map {
+            stream.state.is_outdated |= found.has_gap;
+            if let Some(map) = &mut stream.state.map {
                 map.cover(found.local, found.target, found.runs);
             }
         }

@@ -39,7 +39,7 @@ pub(in crate::commands::push) fn stream(
     };
     match provide() {
         Ok(mut stream) => {
-            stream.timers = Some(Timers {
+            stream.state.timers = Some(Timers {
                 topics: args.topics.clone(),
                 must_restart: false,
             });

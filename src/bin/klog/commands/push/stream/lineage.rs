@@ -53,7 +53,7 @@ impl Stream {
             target: 0,
         });
         map.truncate(self.progress.next);
-        self.map = Some(map);
+        self.state.map = Some(map);
         self.is_dirty |= !lineage.has_states;
         Ok(())
     }
@@ -61,7 +61,7 @@ impl Stream {
     /// Adds what the cluster has acknowledged to the progress. The transaction has sent the offsets from `from` on.
     pub(crate) fn note_acknowledged(&mut self, sender: &Sender, from: Offset) {
         let before = self.progress.target_range().end;
-        if let Some((map, runs)) = self.map.as_mut().zip(sender.take_runs(&self.target)) {
+        if let Some((map, runs)) = self.state.map.as_mut().zip(sender.take_runs(&self.target)) {
             // A check may have moved the stream back, to offsets that were reused.
             let from = runs.first().map_or(from, |run| run.local.start.min(from));
             map.truncate(from);
@@ -72,7 +72,8 @@ impl Stream {
         if let Some(lineage) = &mut progress.lineage {
             lineage.records = lineage.records.map(|records| records + self.records);
             // A push that has sent nothing leaves the latest state valid.
-            lineage.has_states = self.map.is_some() || lineage.has_states && self.records == 0;
+            lineage.has_states =
+                self.state.map.is_some() || lineage.has_states && self.records == 0;
         }
     }
 
@@ -83,7 +84,7 @@ impl Stream {
         self.progress.epoch = None;
         self.move_to(self.log.start_offset());
         self.gaps_known_below = self.log.end_offset();
-        if let Some(timers) = &mut self.timers {
+        if let Some(timers) = &mut self.state.timers {
             timers.must_restart = false;
         }
         self.is_dirty = true;
@@ -91,27 +92,29 @@ impl Stream {
     }
 
     pub(crate) fn must_restart_timers(&self) -> bool {
-        self.timers
+        self.state
+            .timers
             .as_ref()
             .is_some_and(|timers| timers.must_restart)
     }
 
     /// Notes offsets without a record. Among the timers they may have had the tombstone of one that the cluster has.
     pub(super) fn note_gap(&mut self, gap: &Range<Offset>) {
-        self.is_outdated |= if self.log.config().kind() == Some(TopicKind::Table) {
+        self.state.is_outdated |= if self.log.config().kind() == Some(TopicKind::Table) {
             // Only a record before the active segment supersedes another, and the snapshot has those.
             let segments = self.log.segments();
             segments
                 .last()
-                .is_none_or(|active| active.base_offset() > self.bound)
+                .is_none_or(|active| active.base_offset() > self.state.bound)
         } else {
-            self.needs
+            self.state
+                .needs
                 .as_ref()
                 .is_none_or(|needs| needs.records.has_any_in(gap))
         };
-        if let Some(timers) = &mut self.timers {
+        if let Some(timers) = &mut self.state.timers {
             timers.must_restart |= gap.end > self.gaps_known_below;
-            self.is_outdated |= timers.must_restart;
+            self.state.is_outdated |= timers.must_restart;
         }
     }
 
@@ -124,7 +127,7 @@ impl Stream {
 
     /// Whether the record with this key is the timer of a topic that is not pushed.
     pub(super) fn is_foreign_timer(&self, key: Option<&[u8]>) -> bool {
-        let topics = self.timers.as_ref().map(|timers| &timers.topics);
+        let topics = self.state.timers.as_ref().map(|timers| &timers.topics);
         let Some(topics) = topics.filter(|topics| !topics.is_empty()) else {
             return false;
         };

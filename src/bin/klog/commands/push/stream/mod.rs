@@ -43,23 +43,21 @@ pub(super) struct Timers {
     pub(super) must_restart: bool,
 }
 
-#[derive(Clone)]
-pub(super) struct Stream {
-    pub(super) log: Arc<Log>,
-    pub(super) target: TopicPartition,
-    pub(super) progress: Progress,
-    /// Whether `progress` differs from what the cluster has stored.
-    pub(super) is_dirty: bool,
-    /// The records sent in the current transaction.
-    pub(super) records: u64,
+/// What has gone wrong with a stream, or must be reported.
+#[derive(Clone, Default)]
+pub(super) struct Problems {
     /// Why it cannot continue in this session.
     pub(super) stuck: Option<Error>,
+    /// The records among which the cluster has refused one.
     pub(super) suspect: Option<Suspect>,
     /// About the offset that it resumes at.
     pub(super) warnings: Vec<String>,
-    /// The last commit for `--local-group` since the log was truncated.
-    pub(super) committed_locally: Option<Offset>,
-    /// It sends nothing from this offset on.
+}
+
+/// What a stream needs if it is part of a store's state, which must describe one instant of all logs.
+#[derive(Clone)]
+pub(super) struct StatePush {
+    /// The stream sends nothing from this offset on.
     pub(super) bound: Offset,
     /// Present if it is sent with the states of its store. It has no offset from `progress.next` on.
     pub(super) map: Option<OffsetMap>,
@@ -69,6 +67,34 @@ pub(super) struct Stream {
     pub(super) is_outdated: bool,
     /// Present for a store's timers.
     pub(super) timers: Option<Timers>,
+}
+
+impl Default for StatePush {
+    /// That of a log which is sent by itself.
+    fn default() -> Self {
+        Self {
+            bound: Offset::MAX,
+            map: None,
+            needs: None,
+            is_outdated: false,
+            timers: None,
+        }
+    }
+}
+
+#[derive(Clone)]
+pub(super) struct Stream {
+    pub(super) log: Arc<Log>,
+    pub(super) target: TopicPartition,
+    pub(super) progress: Progress,
+    /// Whether `progress` differs from what the cluster has stored.
+    pub(super) is_dirty: bool,
+    /// The records sent in the current transaction.
+    pub(super) records: u64,
+    pub(super) problems: Problems,
+    /// The last commit for `--local-group` since the log was truncated.
+    pub(super) committed_locally: Option<Offset>,
+    pub(super) state: StatePush,
     /// The log's truncation counter when it was last compared with the progress.
     checked_at: Option<u64>,
     has_reported_gap: bool,
@@ -99,15 +125,9 @@ impl Stream {
             progress,
             is_dirty: true,
             records: 0,
-            stuck: None,
-            suspect: None,
-            warnings: Vec::new(),
+            problems: Problems::default(),
             committed_locally: None,
-            bound: Offset::MAX,
-            map: None,
-            is_outdated: false,
-            needs: None,
-            timers: None,
+            state: StatePush::default(),
             checked_at: None,
             has_reported_gap: false,
             gaps_known_below: Offset::NONE,
@@ -121,12 +141,12 @@ impl Stream {
 
     /// The end of what can be sent now.
     fn end(&self) -> Offset {
-        self.log.last_stable_offset().min(self.bound)
+        self.log.last_stable_offset().min(self.state.bound)
     }
 
     /// The offsets that can be sent now, including markers and aborted records.
     pub(super) fn unsent(&self) -> i64 {
-        match self.stuck {
+        match self.problems.stuck {
             Some(_) => 0,
             None => (self.end() - self.progress.next).max(0),
         }
@@ -137,6 +157,7 @@ impl Stream {
         let next = self.progress.next;
         self.unsent() > 0
             && self
+                .problems
                 .suspect
                 .as_ref()
                 .is_some_and(|suspect| suspect.is_searching(next))
@@ -159,8 +180,8 @@ impl Stream {
             self.committed_locally = None;
         }
         // The snapshot may describe records that a truncation has removed since.
-        let needs = self.needs.as_ref();
-        self.is_outdated |= needs.is_some_and(|needs| needs.truncations != truncations);
+        let needs = self.state.needs.as_ref();
+        self.state.is_outdated |= needs.is_some_and(|needs| needs.truncations != truncations);
         Ok(())
     }
 
@@ -172,7 +193,12 @@ impl Stream {
     }
 
     fn move_to(&mut self, next: Offset) {
-        if let Some(map) = self.map.as_mut().filter(|_| next < self.progress.next) {
+        if let Some(map) = self
+            .state
+            .map
+            .as_mut()
+            .filter(|_| next < self.progress.next)
+        {
             map.truncate(next);
         }
         (self.progress.next, self.progress.writer) = (next, self.writers.before(next));

@@ -97,7 +97,7 @@ impl Stream {
         };
         let Some(mismatch) = mismatch else {
             if self.named_in(resume_at).is_some_and(|at| at != stored.next) {
-                self.warnings.push(format!(
+                self.problems.warnings.push(format!(
                     "{}: --resume-at is ignored, because the log matches its progress and continues at offset {}. To send it again, pass a new --source NAME",
                     self.log.partition(),
                     stored.next
@@ -180,7 +180,7 @@ impl Stream {
             return Err(self.copy_refusal());
         }
         if start > Offset::ZERO {
-            self.warnings.push(format!(
+            self.problems.warnings.push(format!(
                 "{name}: the offsets before {start} were deleted locally before the first push"
             ));
         }
@@ -215,7 +215,7 @@ impl Stream {
         } else {
             String::new()
         };
-        self.warnings.push(format!(
+        self.problems.warnings.push(format!(
             "{name}: {why}; continuing at offset {}{skipped}",
             self.progress.next
         ));
@@ -274,13 +274,14 @@ impl Stream {
     fn pass_deleted(&mut self) -> bool {
         let is_intact = !matches!(self.continuity(&self.progress), Continuity::Broken(_));
         let Some(needs) = self
+            .state
             .needs
             .as_ref()
             .filter(|needs| needs.skips_deleted && is_intact)
         else {
             return false;
         };
-        let deleted = self.progress.next..self.log.start_offset().min(self.bound);
+        let deleted = self.progress.next..self.log.start_offset().min(self.state.bound);
         if !deleted.is_empty() {
             eprintln!(
                 "klog: warning: {}: offsets {}..{} were deleted locally before they were pushed; continuing at offset {}",
@@ -289,7 +290,7 @@ impl Stream {
                 deleted.end + -1,
                 deleted.end
             );
-            self.is_outdated |= needs.records.has_any_in(&deleted);
+            self.state.is_outdated |= needs.records.has_any_in(&deleted);
             self.is_dirty = true;
             self.move_to(deleted.end);
         }

@@ -47,7 +47,7 @@ impl Stream {
     /// The offset that a reader's error names is no value for `--resume-at`: the records before it may be unsent.
     pub(super) fn stop_reading(&mut self, error: Error) {
         let name = self.log.partition();
-        self.stuck = Some(if error.kind() == ErrorKind::CorruptMessage {
+        self.problems.stuck = Some(if error.kind() == ErrorKind::CorruptMessage {
             error.context(format_args!(
                 "{name} (run `klog repair --salvage`, then push again without --resume-at)"
             ))
@@ -61,11 +61,10 @@ impl Stream {
         self.check()?;
         let (log, from) = (self.log.clone(), self.progress.next);
         let (end, mut bytes) = (self.end(), 0);
-        let mut limit = self
-            .suspect
-            .as_ref()
+        let suspect = self.problems.suspect.as_ref();
+        let mut limit = suspect
             .map_or(Offset::MAX, |suspect| suspect.limit(from))
-            .min(self.bound);
+            .min(self.state.bound);
         let (mut cursor, mut skipped) =
             (committed_cursor(&log, from), Skipped::new(log.partition()));
         // The last record of each read from the file. The owner may truncate and rewrite the log between two reads.
@@ -75,15 +74,15 @@ impl Stream {
                 .complete_at
                 .unwrap_or(TimestampMs(last.timestamp))
         });
-        let is_at_risk = self.timers.is_none()
+        let is_at_risk = self.state.timers.is_none()
             && complete_at.is_some_and(|time| tombstones::is_at_risk(&log, time));
-        if self.map.is_some() {
+        if self.state.map.is_some() {
             sending.sender.track(&self.target);
         }
         self.is_dirty = true;
         while bytes <= sending.quota
             && self.progress.next < limit
-            && self.stuck.is_none()
+            && self.problems.stuck.is_none()
             && !self.must_restart_timers()
             && !signals::is_pending()
         {
@@ -108,7 +107,7 @@ impl Stream {
             // The number of records that were sent or skipped, and the offset to continue at.
             let (mut passed, mut next) = (0, self.progress.next);
             for record in records.iter() {
-                let gap = next..record.offset.min(self.bound);
+                let gap = next..record.offset.min(self.state.bound);
                 self.check_gap(is_at_risk, gap.start, gap.end);
                 if !self.may_pass(gap.clone(), sending) {
                     break;
@@ -117,15 +116,14 @@ impl Stream {
                 if next >= limit || bytes > sending.quota {
                     break;
                 }
-                let verdict = self
-                    .suspect
-                    .as_ref()
+                let suspect = self.problems.suspect.as_ref();
+                let verdict = suspect
                     .and_then(|suspect| suspect.verdict_on(&record))
                     .cloned();
                 if verdict.is_some() && sending.skips {
                     // Refused records often come in runs, so the next one is tried on its own.
                     limit = next.next();
-                    self.suspect = Some(Suspect::new(limit..limit.next()));
+                    self.problems.suspect = Some(Suspect::new(limit..limit.next()));
                 }
                 let (all, uncounted) = sizes(&record);
                 match verdict.or_else(|| foresee(&record, &self.target, sending.needs_key)) {
@@ -139,7 +137,7 @@ impl Stream {
                             "{error}. --continue-after refused skips this record of {}",
                             log.partition()
                         );
-                        self.stuck = Some(Error::new(error.kind(), text));
+                        self.problems.stuck = Some(Error::new(error.kind(), text));
                         break;
                     }
                     None => {
@@ -194,7 +192,7 @@ impl Stream {
             let text = format!(
                 "{why}; --continue-after deleted sends the others, and --local-group keeps later ones"
             );
-            self.stuck = Some(Error::new(klog::ErrorKind::OffsetOutOfRange, text));
+            self.problems.stuck = Some(Error::new(klog::ErrorKind::OffsetOutOfRange, text));
         }
         sending.skips_deleted
     }
